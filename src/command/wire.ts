@@ -51,6 +51,14 @@ export class WireWriter {
     return written;
   }
 
+  /** `finish` without a copy, for who makes one at once: valid until something is written again. */
+  lend(): Buffer {
+    if (this.#bytes.length > keptBytesMax) return this.finish();
+    const written = this.#bytes.subarray(0, this.#length);
+    this.#length = 0;
+    return written;
+  }
+
   /**
    * `finish` with one more field of type bytes behind the rest: a large value is copied once, to
    * memory that `allocate` gives.
@@ -236,6 +244,11 @@ export class WireReader {
 
   /** uint64 up to 2^53 - 1. */
   varint(): number {
+    const first = this.#at < this.#end ? (this.#bytes[this.#at] ?? 0x80) : 0x80;
+    if (first < 0x80) {
+      this.#at += 1;
+      return first;
+    }
     let value = 0;
     let factor = 1;
     for (let count = 0; count < 10; count++) {

@@ -16,6 +16,8 @@ export interface Frame {
 
 /** What a link reads from and writes to: a socket, or a child's pipe. */
 export interface ByteStream {
+  /** Bytes that were written and have not left this process. */
+  readonly writableLength: number;
   /** `taken` is called when the bytes have left this process, after this returns. */
   write(bytes: Buffer, taken?: () => void): boolean;
   on(event: 'data', listener: (chunk: Buffer) => void): unknown;
@@ -28,6 +30,12 @@ export interface ByteStream {
 /** Settings of a link. */
 export interface LinkOptions {
   readonly frameBytesMax: number;
+  /**
+   * What was said leaves when turns of the loop bring no more, not with the first one. No timer: a
+   * process with nothing else to do waits for microseconds. For where a batch costs the other side
+   * much, and no idle core would begin with half of it meanwhile.
+   */
+  readonly gathers?: boolean;
   readonly onFrame: (frame: Frame) => void;
   /** All frames of one chunk were handed over: the place to answer in batches. */
   readonly onBatchEnd?: () => void;
@@ -42,13 +50,20 @@ const initialBytes = 64 * 1024;
 /** A buffer that grew beyond this is given back after it was written. */
 const keptBytesMax = 1024 * 1024;
 
+/** A link that gathers does so up to a hundred small commands, and for so many turns. */
+const gatheredBytesMax = 12 * 1024;
+const gatheredTurnsMax = 32;
+/** A request is read in one turn and may be passed on at the end of the next. */
+const quietTurnsMax = 2;
+
 /** An open link. Not for use after `close`. */
 export class Link {
   readonly #stream: ByteStream;
   readonly #options: LinkOptions;
   #out = Buffer.allocUnsafeSlow(initialBytes);
   #outLength = 0;
-  #flushing = false;
+  /** Set while something waits for the end of a turn. */
+  #due: NodeJS.Immediate | undefined;
   #closed = false;
   /** A frame that has not arrived whole, at its full length, and how much of it is there. */
   #part: Buffer | undefined;
@@ -101,16 +116,14 @@ export class Link {
       at += part.length;
     }
     this.#outLength = at;
-    if (!this.#flushing) {
-      this.#flushing = true;
-      setImmediate(() => this.flush());
-    }
+    this.#due ??= setImmediate(this.#turnEnded, 1, 0, 0);
   }
 
   /** Hands everything queued to the stream now, in one write; whether nothing is left to take. */
   flush(): boolean {
-    this.#flushing = false;
-    if (this.#closed || this.#outLength === 0) return this.#untaken === 0;
+    clearImmediate(this.#due);
+    this.#due = undefined;
+    if (this.#closed || this.#outLength === 0) return this.#stream.writableLength === 0;
     // The stream keeps what it is given until the kernel took it, so it gets a copy of the right
     // size: a fresh buffer of full size for every turn would keep the garbage collector busy.
     let bytes: Buffer;
@@ -124,7 +137,7 @@ export class Link {
     this.#outLength = 0;
     this.#untaken += 1;
     if (!this.#stream.write(bytes, this.#taken)) this.#blocked = true;
-    return false;
+    return this.#stream.writableLength === 0;
   }
 
   /** Calls `done` once the stream has taken what {@link flush} said is left. */
@@ -137,6 +150,15 @@ export class Link {
     this.#stream.destroy();
     this.#end(undefined);
   }
+
+  readonly #turnEnded = (turns: number, quietBefore: number, bytesBefore: number): void => {
+    const bytes = this.#outLength;
+    const quiet = bytes > bytesBefore ? 0 : quietBefore + 1;
+    const hasRoom = bytes < gatheredBytesMax && turns < gatheredTurnsMax;
+    if (this.#options.gathers === true && hasRoom && quiet < quietTurnsMax) {
+      this.#due = setImmediate(this.#turnEnded, turns + 1, quiet, bytes);
+    } else this.flush();
+  };
 
   readonly #taken = (): void => {
     this.#untaken -= 1;

@@ -2,9 +2,13 @@
 // their types, over one Link. A method is answered once; an event is not answered.
 import { unreachable } from '#invariant.ts';
 import { Places } from '#places.ts';
-import { type ByteStream, type Frame, Link } from './link.ts';
+import { type ByteStream, type Frame, Link, type LinkOptions } from './link.ts';
 
-/** How values of one type cross a seam. `decode` may keep no reference to `bytes`. */
+/**
+ * How values of one type cross a seam. What `encode` gives is copied before anything else is
+ * encoded. A part of `bytes` keeps all that arrived with it: `decode` copies what may stay for
+ * long.
+ */
 export interface SeamCodec<T> {
   encode(value: T): Uint8Array;
   decode(bytes: Buffer): T;
@@ -55,13 +59,7 @@ const callsApart = 2 ** 11;
 const replyBit = 0x80;
 
 /** Settings of one end of a seam. */
-export interface SeamOptions {
-  readonly frameBytesMax: number;
-  /** All frames of one chunk were handled: the place to send what was collected. */
-  readonly onBatchEnd?: () => void;
-  /** The other side is gone; called once. */
-  readonly onClose: (reason: Error | undefined) => void;
-}
+export type SeamOptions = Omit<LinkOptions, 'onFrame'>;
 
 type Handler = (payload: Buffer, request: number) => void;
 
@@ -76,9 +74,8 @@ export class Seam {
 
   constructor(stream: ByteStream, options: SeamOptions) {
     this.#link = new Link(stream, {
-      frameBytesMax: options.frameBytesMax,
+      ...options,
       onFrame: (frame) => this.#dispatch(frame),
-      ...(options.onBatchEnd === undefined ? {} : { onBatchEnd: options.onBatchEnd }),
       onClose: (reason) => {
         this.#pending.forEach((done, place) => {
           this.#pending.take(place);
@@ -97,6 +94,11 @@ export class Seam {
   /** Whether the other side is gone. */
   get closed(): boolean {
     return this.#link.closed;
+  }
+
+  /** Whether something was said in this turn that has not left: more would leave with it. */
+  get isCollecting(): boolean {
+    return this.#link.pendingBytes > 0;
   }
 
   /** Calls that have not been answered yet. */

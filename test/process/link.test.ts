@@ -60,6 +60,7 @@ test('frames sent in one turn arrive in order and leave in one write', async (t)
         writes += 1;
         return left.write(bytes);
       },
+      writableLength: 0,
       on: left.on.bind(left),
       destroy: () => left.destroy(),
     },
@@ -103,7 +104,11 @@ test('frames arrive whole wherever their bytes are cut, also large ones beside s
     }),
   );
   for (const step of [1, 2, 3, 4, 5, 7, 11, 4096, 65_536, whole.length]) {
-    const stream = Object.assign(new EventEmitter(), { write: () => true, destroy: () => {} });
+    const stream = Object.assign(new EventEmitter(), {
+      writableLength: 0,
+      write: () => true,
+      destroy: () => {},
+    });
     const frames: Received[] = [];
     let batches = 0;
     let batchedFrames = 0;
@@ -196,4 +201,23 @@ test('a call whose other side dies ends once, as gone', async (t) => {
   assert.equal(caller.closed, true);
   caller.call(never, Buffer.from('y'), ({ kind }) => ended.push(kind));
   assert.deepEqual(ended, ['gone', 'gone']);
+});
+
+test('a link that gathers writes when turns bring no more, when it has much, or behind 32 turns', async () => {
+  /** Frames in each write, when one is sent in each of so many turns. */
+  const batchesOf = async (turns: number, frameBytes: number): Promise<readonly number[]> => {
+    const batches: number[] = [];
+    const write = (bytes: Buffer): boolean => batches.push(bytes.length / frameBytes) > 0;
+    const stream = Object.assign(new EventEmitter(), { writableLength: 0, write, destroy() {} });
+    const link = new Link(stream, { ...ignore, gathers: true });
+    for (let turn = 0; turn < turns + 2; turn++) {
+      if (turn < turns) link.send(1, 0, Buffer.alloc(frameBytes - 9));
+      await new Promise((resolve) => setImmediate(resolve));
+    }
+    return batches;
+  };
+  assert.deepEqual(await batchesOf(1, 100), [1]);
+  assert.deepEqual(await batchesOf(10, 100), [10]);
+  assert.deepEqual(await batchesOf(40, 100), [32, 8]);
+  assert.deepEqual(await batchesOf(7, 4096), [3, 3, 1]);
 });

@@ -23,7 +23,7 @@ import {
 } from '#process/seam.ts';
 import type { UsersStart } from './users-seam.ts';
 
-/** One writer for all: `finish` copies, and no encoding calls another one. */
+/** One writer for all: the link copies what it is lent, and no encoding calls another one. */
 const scratch = new WireWriter();
 
 /** What a front needs to serve. It reads certificates and keys by itself. */
@@ -120,7 +120,7 @@ const proposalCodec: SeamCodec<FrontProposal> = {
     out.bytesField(4, proposal.command);
     out.varintField(5, proposal.stored?.statements ?? 0);
     out.varintField(6, proposal.stored?.turns ?? 0);
-    return out.finish();
+    return out.lend();
   },
   decode: (bytes) => {
     const input = new WireReader(bytes);
@@ -152,7 +152,7 @@ const proposeReplyCodec: SeamCodec<ProposeReply> = {
       out.varintField(4, reply.index);
       out.bytesField(5, reply.outcome);
     }
-    return out.finish();
+    return out.lend();
   },
   decode: (bytes) => {
     const input = new WireReader(bytes);
@@ -163,7 +163,8 @@ const proposeReplyCodec: SeamCodec<ProposeReply> = {
       const tag = input.tag();
       if (readRefusal(input, tag, draft)) continue;
       if (tag === 32 + wireType.varint) index = input.varint();
-      else if (tag === 40 + wireType.bytes) outcome = Buffer.from(input.bytes());
+      // Not a copy: the answer is made of it at once.
+      else if (tag === 40 + wireType.bytes) outcome = input.bytes();
       else input.skip(tag);
     }
     return draft.code === '' ? { kind: 'outcome', index, outcome } : refusalFrom(draft);
@@ -175,7 +176,7 @@ const readIndexReplyCodec: SeamCodec<ReadIndexReply> = {
     const out = scratch;
     if (reply.kind === 'refused') refusalFields(out, reply);
     else out.varintField(4, reply.index);
-    return out.finish();
+    return out.lend();
   },
   decode: (bytes) => {
     const input = new WireReader(bytes);
@@ -196,7 +197,7 @@ const forwardCodec: SeamCodec<FrontForward> = {
     const out = scratch;
     out.varintField(1, forward.deadlineMs);
     out.bytesField(2, forward.request);
-    return out.finish();
+    return out.lend();
   },
   decode: (bytes) => {
     const input = new WireReader(bytes);
@@ -217,7 +218,7 @@ const forwardedCodec: SeamCodec<FrontForwarded> = {
     const out = scratch;
     if (reply.kind === 'refused') refusalFields(out, reply);
     else out.bytesField(4, reply.bytes);
-    return out.finish();
+    return out.lend();
   },
   decode: (bytes) => {
     const input = new WireReader(bytes);
@@ -258,7 +259,7 @@ const viewCodec: SeamCodec<ViewPush> = {
       out.stringField(10, view.leader.peerAddress);
     }
     out.varintField(11, view.generation);
-    return out.finish();
+    return out.lend();
   },
   decode: (bytes) => {
     const input = new WireReader(bytes);

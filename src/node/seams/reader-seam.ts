@@ -11,7 +11,7 @@ import {
   type SeamEvent,
 } from '#process/seam.ts';
 
-/** One writer for all: `finish` copies, and no encoding calls another one. */
+/** One writer for all: the link copies what it is lent, and no encoding calls another one. */
 const scratch = new WireWriter();
 
 /** What a reader needs to open the database. */
@@ -46,7 +46,7 @@ const readCodec: SeamCodec<ReaderRead> = {
     out.varintField(2, read.rowsMax);
     out.varintField(3, read.bytesMax);
     out.bytesField(4, read.command);
-    return out.finish();
+    return out.lend();
   },
   decode: (bytes) => {
     const input = new WireReader(bytes);
@@ -57,7 +57,7 @@ const readCodec: SeamCodec<ReaderRead> = {
       if (tag === 8 + wireType.varint) render = input.varint();
       else if (tag === 16 + wireType.varint) rowsMax = input.varint();
       else if (tag === 24 + wireType.varint) bytesMax = input.varint();
-      else if (tag === 32 + wireType.bytes) command = Buffer.from(input.bytes());
+      else if (tag === 32 + wireType.bytes) command = input.bytes();
       else input.skip(tag);
     }
     return { render, rowsMax, bytesMax, command };
@@ -73,7 +73,7 @@ const rowsCodec: SeamCodec<ReaderRows> = {
     out.stringField(4, rows.error);
     out.bytesField(5, rows.json);
     out.varintField(6, rows.schemaIndex);
-    return out.finish();
+    return out.lend();
   },
   decode: (bytes) => {
     const input = new WireReader(bytes);

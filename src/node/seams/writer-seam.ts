@@ -15,7 +15,7 @@ import {
 import type { EntryKind } from '#raft/entry.ts';
 import type { Membership } from '#raft/membership.ts';
 
-/** One writer for all: `finish` copies, and no encoding calls another one. */
+/** One writer for all: the link copies what it is lent, and no encoding calls another one. */
 const scratch = new WireWriter();
 
 /** What a writer needs to open the database. */
@@ -70,7 +70,7 @@ const entriesCodec: SeamCodec<readonly CommittedEntry[]> = {
       out.varintField(4, entry.render);
       out.bytesField(5, entry.data);
     }
-    return out.finish();
+    return out.lend();
   },
   decode: (bytes) => {
     // One copy for the whole batch: entries outlive the frame they came in.
@@ -111,7 +111,7 @@ const appliedCodec: SeamCodec<AppliedBatch> = {
       out.varintField(5, index);
       out.bytesField(6, outcome);
     }
-    return out.finish();
+    return out.lend();
   },
   decode: (bytes) => {
     const input = new WireReader(Buffer.from(bytes));
@@ -191,7 +191,7 @@ const trialCodec: SeamCodec<Trial> = {
       out.varintField(3, render);
       out.bytesField(4, digest);
     }
-    return out.finish();
+    return out.lend();
   },
   decode: (bytes) => {
     const input = new WireReader(Buffer.from(bytes));
@@ -221,7 +221,7 @@ const trialResultCodec: SeamCodec<TrialResult> = {
       out.varintField(5, result.index);
     } else if (result.kind === 'schema-changed') out.varintField(2, result.schemaIndex);
     else if (result.kind === 'trouble') out.stringField(2, result.reason);
-    return out.finish();
+    return out.lend();
   },
   decode: (bytes) => {
     const input = new WireReader(Buffer.from(bytes));

@@ -131,8 +131,15 @@ const pagesPerStep = 1024;
 
 type Prepared = Database.Statement<unknown[], unknown>;
 
-const bound = (bindings: Bindings): unknown[] =>
-  bindings.named === undefined ? [bindings.anonymous] : [bindings.anonymous, bindings.named];
+/**
+ * So many values are passed one by one: the binding takes them out of an array at twice the cost.
+ */
+const spreadMax = 64;
+
+const bound = ({ anonymous, named }: Bindings): readonly unknown[] => {
+  if (named !== undefined) return [anonymous, named];
+  return anonymous.length <= spreadMax ? anonymous : [anonymous];
+};
 
 const statementOf = (prepared: Prepared): EngineStatement => {
   if (prepared.reader) prepared.raw(true);
@@ -148,10 +155,7 @@ const statementOf = (prepared: Prepared): EngineStatement => {
     readonly: prepared.readonly,
     run: (bindings) => {
       // The binding's own type does not say so, but with exact integers on the id is a bigint.
-      const { changes, lastInsertRowid } =
-        bindings.named === undefined
-          ? prepared.run(bindings.anonymous)
-          : prepared.run(bindings.anonymous, bindings.named);
+      const { changes, lastInsertRowid } = prepared.run(...bound(bindings));
       return { changes, lastInsertRowid: BigInt(lastInsertRowid) };
     },
     all: (bindings, exact) => {

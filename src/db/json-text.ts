@@ -34,6 +34,34 @@ export const jsonReal = (value: number): string => {
   return Number.isFinite(value) ? String(value) : 'null';
 };
 
+/** What Go escapes and JSON.stringify does not. */
+const markup = /[<>&\u2028\u2029]/g;
+
+/** Escapes make a text six times as long at most: far from what a string can hold. */
+const plainCharactersMax = 4 * 1024 * 1024;
+
+/**
+ * Arrays with a comma between, at half the cost of value by value. Undefined unless they hold only
+ * null, numbers below 2^53 but -0, and texts that have `charactersMax` together at most.
+ */
+export const jsonOfPlainRows = (
+  rows: readonly (readonly unknown[])[],
+  charactersMax: number,
+): string | undefined => {
+  let left = Math.min(charactersMax, plainCharactersMax);
+  for (const row of rows) {
+    left -= row.length;
+    for (const value of row) {
+      if (typeof value === 'string') left -= value.length;
+      else if (value !== null && !isPlainNumber(value)) return undefined;
+    }
+  }
+  return left < 0 ? undefined : JSON.stringify(rows).replace(markup, unicodeEscape).slice(1, -1);
+};
+
+const isPlainNumber = (value: unknown): boolean =>
+  typeof value === 'number' && Math.abs(value) <= Number.MAX_SAFE_INTEGER && !Object.is(value, -0);
+
 const textOf = (bytes: Uint8Array): string =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('utf8');
 

@@ -43,6 +43,16 @@ const schemaText = `SELECT type, name, sql FROM sqlite_schema
 /** Rewritten texts kept; the longest takes 2 MiB with its original, most some hundred bytes. */
 const rewrittenMax = 256;
 
+/** No read joins an older snapshot: it would keep the write-ahead log from beginning anew. */
+const sharedMsMax = 2;
+
+/** A read transaction that is open. */
+interface Snapshot {
+  readonly appliedIndex: number;
+  readonly schemaIndex: number;
+  readonly sinceMs: number;
+}
+
 class OpenReader implements Reader {
   readonly #connection: QueryConnection;
   readonly #options: ReaderOptions;
@@ -52,6 +62,9 @@ class OpenReader implements Reader {
   readonly #rows: RowCounts;
   readonly #garbage: StatementGarbage;
   #lookedAfter = -1;
+  #isTogether = false;
+  /** Left open by a read for the next one. */
+  #shared: Snapshot | undefined;
   #guard: Guard | undefined;
   #schemaIndex = -1;
   /** Texts of reads with double-quoted strings, as they are run under this schema. */
@@ -77,20 +90,35 @@ class OpenReader implements Reader {
   }
 
   read(request: ReadRequest): ReadReply {
-    const started = this.#options.clock.monotonicMs();
-    return this.#inSnapshot((schemaIndex, appliedIndex) => {
-      const { texts, doubleQuotedStrings = false } = request;
+    const startedMs = this.#options.clock.monotonicMs();
+    try {
+      const snapshot = this.#shared ?? this.#begin();
       const { preparations } = this.#queries;
-      const result = this.#queries.run({
-        ...request,
-        texts: doubleQuotedStrings ? texts.map((text) => this.#withStrings(text)) : texts,
-        rowsMax: Math.min(request.rowsMax, rowsMax),
-        bytesMax: Math.min(request.bytesMax, resultBytesMax),
-      });
-      if (this.#queries.preparations !== preparations) this.#garbage.count(texts);
-      const microseconds = Math.round((this.#options.clock.monotonicMs() - started) * 1000);
-      return { ...result, appliedIndex, schemaIndex, microseconds };
-    });
+      const { json, error } = this.#queries.run(this.#asItRuns(request));
+      const endedMs = this.#options.clock.monotonicMs();
+      const isNew = this.#queries.preparations !== preparations;
+      if (isNew) this.#garbage.count(request.texts);
+      const stays = this.#isTogether && !isNew && endedMs - snapshot.sinceMs < sharedMsMax;
+      // Some errors end the transaction.
+      if (stays && this.#connection.engine.inTransaction) this.#shared = snapshot;
+      else this.#end();
+      const { appliedIndex, schemaIndex } = snapshot;
+      const microseconds = Math.round((endedMs - startedMs) * 1000);
+      return { json, error, appliedIndex, schemaIndex, microseconds };
+    } catch (thrown) {
+      this.#end();
+      throw thrown;
+    }
+  }
+
+  together(work: () => void): void {
+    this.#isTogether = true;
+    try {
+      work();
+    } finally {
+      this.#isTogether = false;
+      this.#end();
+    }
   }
 
   contentHash(onSnapshot: (appliedIndex: number) => void = () => undefined): ContentHash {
@@ -111,9 +139,13 @@ class OpenReader implements Reader {
   intact(): boolean {
     // Only what was prepared since the last look can have changed anything; most texts come again.
     const { preparations } = this.#queries;
-    if (preparations !== this.#lookedAfter && !this.#connection.unchanged()) return false;
+    if (preparations === this.#lookedAfter) {
+      return this.#shared !== undefined || !this.#connection.engine.inTransaction;
+    }
+    if (this.#shared !== undefined) this.#end();
+    if (!this.#connection.unchanged()) return false;
     this.#lookedAfter = preparations;
-    return !this.#connection.engine.inTransaction;
+    return true;
   }
 
   tidy(): void {
@@ -126,14 +158,36 @@ class OpenReader implements Reader {
   }
 
   #inSnapshot<Reply>(work: (schemaIndex: number, appliedIndex: number) => Reply): Reply {
-    this.#connection.begin();
     try {
-      const { schemaIndex, index } = this.#store.read();
-      if (schemaIndex !== this.#schemaIndex) this.#forgetSchema(schemaIndex);
-      return work(schemaIndex, index);
+      const { schemaIndex, appliedIndex } = this.#shared ?? this.#begin();
+      return work(schemaIndex, appliedIndex);
     } finally {
-      this.#connection.end();
+      this.#end();
     }
+  }
+
+  #begin(): Snapshot {
+    this.#connection.begin();
+    const { schemaIndex, index } = this.#store.readIndexes();
+    if (schemaIndex !== this.#schemaIndex) this.#forgetSchema(schemaIndex);
+    return { appliedIndex: index, schemaIndex, sinceMs: this.#options.clock.monotonicMs() };
+  }
+
+  #end(): void {
+    this.#shared = undefined;
+    this.#connection.end();
+  }
+
+  #asItRuns(request: ReadRequest): ReadRequest {
+    const { texts, statements, transaction, render, doubleQuotedStrings = false } = request;
+    return {
+      texts: doubleQuotedStrings ? texts.map((text) => this.#withStrings(text)) : texts,
+      statements,
+      transaction,
+      render,
+      rowsMax: Math.min(request.rowsMax, rowsMax),
+      bytesMax: Math.min(request.bytesMax, resultBytesMax),
+    };
   }
 
   #currentGuard(): Guard {

@@ -34,7 +34,7 @@ import { isMachineError, machineFault } from './machine-errors.ts';
 import { maintainedIn } from './maintained.ts';
 import { clusterKey, makeTables, PositionStore } from './position.ts';
 import { storedConfiguration } from './stored-configuration.ts';
-import { WriteAheadLog } from './write-ahead-log.ts';
+import { busyTimeoutMs, WriteAheadLog } from './write-ahead-log.ts';
 import type { AppliedBatch, CommittedEntry, Writer } from './writer.ts';
 
 /** How to open a writer. */
@@ -60,9 +60,6 @@ export interface WriterOptions {
   /** For durations only; the log's time comes with the entries. */
   readonly clock: Clock;
 }
-
-/** How long to wait for a lock: nobody but a reader that closes ever holds one against us. */
-const busyTimeoutMs = 5000;
 
 const requireCluster = (store: PositionStore, cluster: string | undefined): void => {
   if (cluster === undefined) return;
@@ -164,7 +161,9 @@ const openOn = (
 const openCurrent = (options: WriterOptions): OpenGeneration => {
   const paths = currentDatabaseFiles(options.dataFolder, options.files);
   const engine = openEngine(paths.database, { readonly: false, busyTimeoutMs });
-  const writeAheadLog = new WriteAheadLog(engine, paths.writeAheadLog, options.files);
+  const writeAheadLog = new WriteAheadLog(engine, paths.writeAheadLog, options.files, () =>
+    options.clock.monotonicMs(),
+  );
   try {
     return openOn(engine, writeAheadLog, paths, options);
   } catch (thrown) {

@@ -62,7 +62,8 @@ export class OutcomeChain {
 
   /** The chain after this entry. */
   digest(): Buffer {
-    return hash('sha256', this.#bytes.subarray(0, this.#length), 'buffer');
+    // Asked for as a buffer it comes in memory of its own, at three times the cost.
+    return Buffer.from(hash('sha256', this.#bytes.subarray(0, this.#length), 'binary'), 'binary');
   }
 
   #reserve(bytes: number): void {

@@ -141,6 +141,7 @@ const checkVersion = (engine: Engine): void => {
 export class PositionStore {
   readonly #engine: Engine;
   readonly #select: EngineStatement;
+  readonly #selectIndexes: EngineStatement;
   readonly #replaceIndex: EngineStatement;
   readonly #replaceRow: EngineStatement;
   readonly #selectValue: EngineStatement;
@@ -152,6 +153,7 @@ export class PositionStore {
     checkVersion(engine);
     this.#engine = engine;
     this.#select = engine.prepare(selectPosition);
+    this.#selectIndexes = engine.prepare('SELECT applied_index, schema_index FROM _stockade_meta');
     this.#replaceIndex = engine.prepare(
       "REPLACE INTO _stockade_meta VALUES (0, ?, ?, 0, 0, x'', 0, x'')",
     );
@@ -170,6 +172,12 @@ export class PositionStore {
   read(): Position {
     const row = this.#select.all(noBindings, false)[0];
     return row === undefined ? origin : positionFrom(row);
+  }
+
+  /** Of the stored position what every read needs. */
+  readIndexes(): Pick<Position, 'index' | 'schemaIndex'> {
+    const row = this.#selectIndexes.all(noBindings, false)[0];
+    return { index: numberFrom(row?.[0] ?? 0), schemaIndex: numberFrom(row?.[1] ?? 0) };
   }
 
   /** Applied index and epoch of the database now. */

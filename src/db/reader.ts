@@ -57,6 +57,11 @@ export interface Reader {
   judge(request: JudgeRequest): JudgeReply;
   read(request: ReadRequest): ReadReply;
   /**
+   * Reads within `work` may share a snapshot, which costs more than a read by key. All of them must
+   * have been asked for before this is called: each then sees all that was committed before it was.
+   */
+  together(work: () => void): void;
+  /**
    * Reads all rows: some 500 a millisecond. `onSnapshot` is told the index that is hashed before
    * that begins: from then on what is applied makes no difference.
    *

@@ -3,7 +3,7 @@
 import { renderBits } from '#command/outcome.ts';
 import { timeFromInteger, timeFromText } from './declared-time.ts';
 import type { EngineColumn, SqlValue } from './engine.ts';
-import { jsonBytes, jsonReal, jsonString, jsonText } from './json-text.ts';
+import { jsonBytes, jsonOfPlainRows, jsonReal, jsonString, jsonText } from './json-text.ts';
 
 /** Bounds of one request's results; beyond either an error takes the place of the result. */
 export interface ResultBounds {
@@ -47,6 +47,9 @@ export interface ResultShape {
   readonly kinds: readonly ColumnKind[];
   /** Only storage classes tell what to write: integers have to be read as bigint. */
   readonly needsExact: boolean;
+  /** `names` and `types` as JSON. */
+  readonly namesText: string;
+  readonly typesText: string;
 }
 
 const timeTypes = new Set(['date', 'datetime', 'timestamp']);
@@ -70,8 +73,11 @@ const kindOf = (type: string): ColumnKind => {
 export const shapeOf = (columns: readonly EngineColumn[]): ResultShape => {
   const types = columns.map(({ type }) => (type ?? '').toLowerCase());
   const kinds = types.map(kindOf);
+  const names = columns.map(({ name }) => name);
   return {
-    names: columns.map(({ name }) => name),
+    names,
+    namesText: list(names),
+    typesText: list(types),
     qualifiedNames: columns.map(({ name, table }) => (table === null ? name : `${table}.${name}`)),
     types,
     kinds,
@@ -173,6 +179,20 @@ export class RowsText {
     this.#checkBytes(this.#text.length);
   }
 
+  /** All rows at once, in place of {@link add}; throws as that does. */
+  addAll(rows: readonly (readonly SqlValue[])[]): void {
+    const { rowsMax, bytesMax } = this.#bounds;
+    const isPlain = !this.#shape.needsExact && !this.#associative && rows.length <= rowsMax;
+    const text = isPlain ? jsonOfPlainRows(rows, bytesMax) : undefined;
+    if (text === undefined) {
+      for (const row of rows) this.add(row);
+      return;
+    }
+    this.#rows = rows.length;
+    this.#text = text;
+    this.#checkBytes(text.length);
+  }
+
   /** The element of `results`; `seconds` is written when timings are wanted. */
   finish(render: number, seconds: number): string {
     const time = timing(render, seconds);
@@ -182,7 +202,10 @@ export class RowsText {
     }
     if (this.#names.length === 0) return '{}';
     const values = this.#rows === 0 ? '' : `,"values":[${this.#text}]`;
-    return `{"columns":${list(this.#names)},"types":${list(this.#types)}${values}${time}}`;
+    const shape = this.#shape;
+    const names = this.#names === shape.names ? shape.namesText : list(this.#names);
+    const types = this.#types === shape.types ? shape.typesText : list(this.#types);
+    return `{"columns":${names},"types":${types}${values}${time}}`;
   }
 
   #firstRow(row: readonly SqlValue[]): void {
@@ -241,10 +264,10 @@ export const writeText = (
   rowsAffected: number,
   seconds: number,
 ): string => {
-  const id = lastInsertId === 0n ? '' : `,"last_insert_id":${lastInsertId}`;
   const rows = rowsAffected === 0 ? '' : `,"rows_affected":${rowsAffected}`;
   const none = (render & renderBits.associative) === 0 ? '' : ',"rows":null';
-  return `{${`${id}${rows}${timing(render, seconds)}${none}`.slice(1)}}`;
+  const rest = `${rows}${timing(render, seconds)}${none}`;
+  return lastInsertId === 0n ? `{${rest.slice(1)}}` : `{"last_insert_id":${lastInsertId}${rest}}`;
 };
 
 /** The element for a read of nothing: a text without a statement has no columns. */

@@ -191,10 +191,8 @@ export class QueryRunner {
   #read({ piece, prepared, bindings }: Ready, rows: RowsText, exact: boolean): RowsText {
     const { statement } = prepared;
     // All at once is faster by half, but it is one block of memory: only where few rows can come.
-    const found = this.#fewRows(piece, prepared)
-      ? statement.all(bindings, exact)
-      : statement.iterate(bindings, exact);
-    for (const row of found) rows.add(row);
+    if (this.#fewRows(piece, prepared)) rows.addAll(statement.all(bindings, exact));
+    else for (const row of statement.iterate(bindings, exact)) rows.add(row);
     return rows;
   }
 

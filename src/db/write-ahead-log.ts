@@ -1,6 +1,6 @@
 // When the write-ahead log is written back. The size of its file says how much there is to write
 // only if the file shrinks again: SQLite begins anew at its start after a checkpoint, but keeps its
-// length. Without that every batch behind the first 16 MiB would end in a checkpoint of its own,
+// length. Without that every batch behind the first one would end in a checkpoint of its own,
 // with three syncs.
 import type { FileSystem } from '#io/file-system.ts';
 import { fileBytes, syncFile } from './database-files.ts';
@@ -9,18 +9,26 @@ import { type Engine, noBindings } from './engine.ts';
 const mib = 1024 * 1024;
 
 /**
- * A log larger than this is written back between batches. The longest of bulks one after the other
- * took 31 to 57 ms with it, and 56 to 57 ms with 32 MiB, at the same rate.
+ * A log larger than this is written back between batches, and writes wait for that: the pause grows
+ * with it (docs/PERFORMANCE.md).
  */
-const checkpointBytes = 16 * mib;
+const checkpointBytes = 4 * mib;
 
 /**
- * To this the file is cut when it begins anew (setting journal_size_limit): room without growing.
+ * To this the file is cut when it begins anew (setting journal_size_limit): nearly all of it stays,
+ * because a sync of what was written over is cheaper than one of what was added.
  */
-export const keptBytes = 8 * mib;
+export const keptBytes = checkpointBytes - mib / 16;
 
-/** A checkpoint that readers held up is tried again when the log has grown by this. */
+/** The log begins anew only when nobody reads from it: for quick reads the writer waits so long. */
+const readersWaitMs = 5;
+
+/** It waits again when the log has grown by this; what can be done without is tried that often. */
 const retryBytes = 4 * mib;
+export const writeBackRetryMs = 50;
+
+/** How long to wait for a lock: nobody but a reader that closes ever holds one against a writer. */
+export const busyTimeoutMs = 5000;
 
 /**
  * Writes what an earlier writer has left once more, with what it holds, and syncs it; nobody else
@@ -51,8 +59,13 @@ export class WriteAheadLog {
   #isLeft = true;
   /** The size below which nothing is done. */
   #nextBytes = checkpointBytes;
+  /** When a checkpoint that readers held up is tried again. */
+  #againMs = Number.POSITIVE_INFINITY;
+  readonly #nowMs: () => number;
 
-  constructor(engine: Engine, path: string, files: FileSystem) {
+  /** @param nowMs a monotonic clock */
+  constructor(engine: Engine, path: string, files: FileSystem, nowMs: () => number) {
+    this.#nowMs = nowMs;
     this.#engine = engine;
     this.#path = path;
     this.#files = files;
@@ -78,25 +91,41 @@ export class WriteAheadLog {
   writeBack(): boolean {
     this.secureLeft();
     const before = this.#checkpoint('NOOP');
-    return this.#checkpoint('PASSIVE') > before;
-  }
-
-  /** Pages of the log that are in the database file afterwards. */
-  #checkpoint(mode: 'NOOP' | 'PASSIVE'): number {
-    const statement = this.#engine.prepare(`PRAGMA wal_checkpoint(${mode})`);
-    const [[, , written] = []] = statement.all(noBindings, false);
-    return Number(written ?? 0);
+    return this.#checkpoint('PASSIVE').written > before.written;
   }
 
   /** Writes the log back if there is much of it, behind `before`; whether it did. */
   maintain(before: () => void = () => undefined): boolean {
     const bytes = fileBytes(this.#path, this.#files);
-    if (bytes < checkpointBytes) this.#nextBytes = checkpointBytes;
-    if (bytes < this.#nextBytes) return false;
+    if (bytes < checkpointBytes) {
+      this.#nextBytes = checkpointBytes;
+      this.#againMs = Number.POSITIVE_INFINITY;
+      return false;
+    }
+    const hasGrown = bytes >= this.#nextBytes;
+    if (!hasGrown && this.#nowMs() < this.#againMs) return false;
     before();
     this.secureLeft();
-    this.#engine.execute('PRAGMA wal_checkpoint(PASSIVE)');
-    this.#nextBytes = bytes + retryBytes;
-    return true;
+    if (hasGrown) this.#nextBytes = bytes + retryBytes;
+    const isFree = this.#restart(hasGrown ? readersWaitMs : 0);
+    this.#againMs = isFree ? Number.POSITIVE_INFINITY : this.#nowMs() + writeBackRetryMs;
+    return hasGrown || isFree;
+  }
+
+  /** Writes back as far as readers let it; whether the next write begins the log anew. */
+  #restart(waitMs: number): boolean {
+    this.#engine.execute(`PRAGMA busy_timeout = ${waitMs}`);
+    try {
+      return !this.#checkpoint('RESTART').isHeldUp;
+    } finally {
+      this.#engine.execute(`PRAGMA busy_timeout = ${busyTimeoutMs}`);
+    }
+  }
+
+  /** `written`: pages of the log that are in the database file afterwards. */
+  #checkpoint(mode: 'NOOP' | 'PASSIVE' | 'RESTART'): { isHeldUp: boolean; written: number } {
+    const statement = this.#engine.prepare(`PRAGMA wal_checkpoint(${mode})`);
+    const [[busy, , written] = []] = statement.all(noBindings, false);
+    return { isHeldUp: busy !== 0, written: Number(written ?? 0) };
   }
 }

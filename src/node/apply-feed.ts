@@ -182,8 +182,9 @@ export class ApplyFeed {
     if (last === undefined) return;
     let bytes = 0;
     const frame = entries.map((entry): CommittedEntry => {
-      bytes += entry.data.length;
-      return { ...entry, render: this.#events.renderOf(entry) };
+      const { index, term, kind, data } = entry;
+      bytes += data.length;
+      return { index, term, kind, data, render: this.#events.renderOf(entry) };
     });
     this.#sentIndex = last.index;
     this.#frames.push(entries);

@@ -1,6 +1,7 @@
 // The main program of a front: the HTTPS API, its users and its readers. It never sees the peer
 // key, never runs user SQL itself and never waits synchronously.
 import { randomBytes, randomInt } from 'node:crypto';
+import { availableParallelism } from 'node:os';
 import { openAuth } from '#auth/open-auth.ts';
 import type { DeniedRecord } from '#command/member.ts';
 import { CodedError } from '#errors.ts';
@@ -42,13 +43,16 @@ import {
 import { frontQueries, killInFront } from './seams/queries-seam.ts';
 import { recordAudit, replaceUsers } from './seams/users-seam.ts';
 import { openHttpsMaterial } from './tls-material.ts';
-import { WalWatch, walBytesIn, walReadMsMin } from './wal-watch.ts';
+import { WalWatch, walBytesIn } from './wal-watch.ts';
 
 /** How often connections are cut whose certificate has ended. */
 const certificateSweepMs = 1000;
 
 /** How long running requests may take to finish when the front stops. */
 const drainMs = 5000;
+
+/** On so few cores the processes of a node take turns: nothing is gained by overlapping them. */
+const crowdedCoresMax = 2;
 
 // While the node opens its database.
 const firstReader = spawnReader();
@@ -80,10 +84,7 @@ const openFront = async (start: FrontStart, seam: Seam, log: Logger): Promise<Op
     log,
   });
   readers.warm(firstReader);
-  new WalWatch(
-    () => walBytesIn(start.dataFolder, systemEffects.files),
-    () => readers.endOldest(walReadMsMin),
-  ).start();
+  new WalWatch(() => walBytesIn(start.dataFolder, systemEffects.files), readers, nowMs).start();
   const backend = new FrontBackend(start, seam, readers, nowMs);
   seam.hear(pushView, (view) => backend.update(view));
   const ends = (): readonly CertificateEnd[] => endsOfHttps(material.current());
@@ -200,7 +201,12 @@ let open: OpenFront | undefined;
 let nodeEnds: readonly CertificateEnd[] = [];
 let denied: readonly DeniedRecord[] = [];
 
-const seam = new Seam(pipeToParent(), { frameBytesMax, onClose: () => process.exit(0) });
+const seam = new Seam(pipeToParent(), {
+  frameBytesMax,
+  // Node, log and writer spend as much on a batch as on thirty of its writes.
+  gathers: availableParallelism() <= crowdedCoresMax,
+  onClose: () => process.exit(0),
+});
 
 // Readers end when their pipe closes; one that is stuck in SQLite does not see that it does.
 process.on('exit', () => open?.readers.close());

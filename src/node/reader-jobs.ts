@@ -9,13 +9,26 @@ export interface Asker {
   readonly requestId: string;
 }
 
+/** What a reader says of a job beside its result. */
+export interface Report {
+  /** False: the reader is to be replaced. */
+  readonly intact: boolean;
+  /** How long it was at it. */
+  readonly microseconds?: number;
+}
+
+/** Of a job whose answer says nothing of either. */
+export const untold = (): Report => ({ intact: true });
+
 /** One request. */
 export interface Job extends Asker {
+  /** Of rows; what is not may be a write's judgement. */
+  readonly isRead: boolean;
   readonly deadlineMs: number;
   /** How long it may run once it is a reader's turn to do it. */
   readonly runMs: number;
   readonly since: number;
-  readonly send: (seam: Seam, answered: (intact: boolean) => void) => void;
+  readonly send: (seam: Seam, answered: (report: Report) => void) => void;
   readonly fail: (refusal: BackendRefusal) => void;
   /** Set when it was answered or refused; later answers are dropped. */
   over: boolean;
@@ -75,9 +88,6 @@ export const refusal = (code: BackendRefusal['code'], message: string): BackendR
 /** A read that nobody waits for any longer may go on for so long: another reader costs as much. */
 export const unwantedMs = 250;
 
-/** Requests under way to one reader: enough for a batch, few enough to move. */
-export const flightsMax = 64;
-
 /** Requests waiting for a reader, all users together. */
 export const waitingMax = 10_000;
 
@@ -94,4 +104,20 @@ export const makeRoom = (queues: ReadonlyMap<string, Job[]>, user: string): bool
   if (most.length <= (queues.get(user)?.length ?? 0) + 1) return false;
   most.pop()?.fail(tooManyWait);
   return true;
+};
+
+/** Refuses what has waited beyond its deadline; how many jobs left the queues, ended ones too. */
+export const failOverdue = (queues: Map<string, Job[]>, now: number): number => {
+  let gone = 0;
+  for (const [user, queue] of queues) {
+    const left = queue.filter((job) => {
+      if (now - job.since <= job.deadlineMs) return !job.over;
+      job.fail(refusal('timeout', 'the time was over before a reader was free'));
+      return false;
+    });
+    gone += queue.length - left.length;
+    if (left.length === 0) queues.delete(user);
+    else queues.set(user, left);
+  }
+  return gone;
 };

@@ -31,20 +31,29 @@ let folder = '';
 let doubleQuotedStrings = false;
 const quick = new QuickTexts();
 
-const afterwards = (): void => {
+/** Whose read was done last: its answer may not have left. */
+let lastUser: string | undefined;
+
+const together = (work: () => void): void => {
+  if (reader === undefined) work();
+  else reader.together(work);
   // Answers first: nobody waits for the collector.
   seam.flush();
   reader?.tidy();
 };
 
-const seam = new Seam(pipeToParent(), {
+const seam: Seam = new Seam(pipeToParent(), {
   frameBytesMax,
-  onBatchEnd: afterwards,
+  onBatchEnd: () => turns.begin(),
   onClose: () => process.exit(0),
 });
-const turns = new ReaderTurns(seam, afterwards);
-const mayBeLong = (): boolean => false;
-const isQuick = (): boolean => true;
+const turns = new ReaderTurns(seam, together);
+
+/** For all but reads: nobody's answer waits for it, and its own waits for nobody. */
+const alone = (): boolean => {
+  lastUser = undefined;
+  return false;
+};
 
 seam.serve(startReader, (start, reply) => {
   keepCodeCache();
@@ -64,27 +73,29 @@ seam.serve(startReader, (start, reply) => {
 });
 
 seam.serve(splitText, (text, reply) => {
-  turns.take(mayBeLong, () => reply(splitDump(text)));
+  turns.take(alone, () => reply(splitDump(text)));
 });
 
 seam.serve(judgeTexts, (request, reply) => {
   // New texts all of them: how long each takes nobody knows.
-  turns.take(mayBeLong, () => {
+  turns.take(alone, () => {
     if (reader !== undefined) reply(reader.judge({ ...request, doubleQuotedStrings }));
   });
 });
 
 seam.serve(runRead, (request, reply) => {
-  const { texts, statements, transaction } = decodeCommand(request.command);
+  const { texts, statements, transaction, user } = decodeCommand(request.command);
   const { render, rowsMax, bytesMax } = request;
-  const bounds = { render, rowsMax, bytesMax, doubleQuotedStrings };
+  const read = { texts, statements, transaction, render, rowsMax, bytesMax, doubleQuotedStrings };
   turns.take(
-    () => quick.all(texts),
+    // A text that was quick may be endless with other values, and whose answer is kept back by it
+    // would be killed in its place: that is never somebody else.
+    () => user === lastUser && quick.all(texts),
     () => {
       if (reader === undefined) return;
-      const startedMs = performance.now();
-      const rows = reader.read({ texts, statements, transaction, ...bounds });
-      quick.ran(texts, performance.now() - startedMs);
+      lastUser = user;
+      const rows = reader.read(read);
+      quick.ran(texts, rows.microseconds / 1000);
       reply({
         intact: reader.intact(),
         appliedIndex: rows.appliedIndex,
@@ -98,7 +109,7 @@ seam.serve(runRead, (request, reply) => {
 });
 
 seam.serve(readChanges, (wanted, reply) => {
-  turns.take(isQuick, () => {
+  turns.take(alone, () => {
     changes ??= ChangeReader.open(folder, systemEffects.files);
     reply(changes?.read(wanted) ?? null);
   });

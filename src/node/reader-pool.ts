@@ -14,16 +14,19 @@ import type { BackendRefusal } from '#http/backend.ts';
 import type { Child } from '#process/child.ts';
 import type { Method } from '#process/seam.ts';
 import type { Logger } from './logger.ts';
+import { isSlow, mayBeHeld, readerFor, slowMs } from './reader-choice.ts';
 import {
   type Asker,
-  flightsMax,
+  failOverdue,
   type Job,
   judgeRunMsFor,
   makeRoom,
   type PooledReader,
   pooled,
+  type Report,
   refusal,
   tooManyWait,
+  untold,
   unwantedMs,
   waitingMax,
 } from './reader-jobs.ts';
@@ -37,12 +40,6 @@ import {
   splitText,
 } from './seams/reader-seam.ts';
 import { UserPace } from './user-pace.ts';
-
-/** A request that runs longer is slow: those behind it are moved. */
-const slowMs = 25;
-
-/** Nothing is sent to a reader that has to do for longer than this already. */
-const aheadMsMax = 5;
 
 /** How exact deadlines are. */
 const turnMs = 10;
@@ -67,6 +64,7 @@ export class ReaderPool {
   readonly #timer: NodeJS.Timeout;
   #waiting = 0;
   #closed = false;
+  #holdsSlow = false;
   /** Process ids of the readers. */
   readonly pids = () => [...this.#readers].map((reader) => reader.process.pid);
   /** How many readers were killed because a deadline passed. */
@@ -92,7 +90,7 @@ export class ReaderPool {
     done: (reply: JudgeReply | BackendRefusal) => void,
   ): void {
     const bounds = { deadlineMs, runMs: judgeRunMsFor(request.texts) };
-    this.#submit(asker, bounds, judgeTexts, request, () => true, done);
+    this.#submit(asker, bounds, judgeTexts, request, untold, done);
   }
 
   /** Takes SQL text apart; `done` is called once. */
@@ -102,7 +100,7 @@ export class ReaderPool {
     deadlineMs: number,
     done: (reply: SplitDump | BackendRefusal) => void,
   ): void {
-    this.#submit(asker, { deadlineMs, runMs: deadlineMs }, splitText, text, () => true, done);
+    this.#submit(asker, { deadlineMs, runMs: deadlineMs }, splitText, text, untold, done);
   }
 
   /** Reads captured changes, null when there are none; `done` is called once. */
@@ -115,7 +113,7 @@ export class ReaderPool {
     const bounds = { deadlineMs, runMs: deadlineMs };
     const found = (reply: ChangesFound | null | BackendRefusal): void =>
       done(reply !== null && 'kind' in reply ? reply : { found: reply });
-    this.#submit(asker, bounds, readChanges, wanted, () => true, found);
+    this.#submit(asker, bounds, readChanges, wanted, untold, found);
   }
 
   /** Runs a read; `done` is called once. */
@@ -126,13 +124,25 @@ export class ReaderPool {
     done: (reply: ReaderRows | BackendRefusal) => void,
   ): void {
     const bounds = { deadlineMs, runMs: deadlineMs };
-    this.#submit(asker, bounds, runRead, request, ({ intact }) => intact, done);
+    this.#submit(asker, bounds, runRead, request, (rows) => rows, done);
   }
 
   /** The database was replaced: every reader is replaced, what was under way runs again. */
   renew(): void {
     for (const reader of [...this.#readers]) this.#replace(reader);
     this.warm();
+  }
+
+  /** Whether a reader is at something that is slow, or will be. */
+  hasSlow(): boolean {
+    const now = this.#options.now();
+    return [...this.#readers].some((reader) => isSlow(reader, now));
+  }
+
+  /** While `held`, reads of users whose reads are slow are not begun; see wal-watch.ts. */
+  holdSlow(held: boolean): void {
+    this.#holdsSlow = held;
+    if (!held) this.#dispatch();
   }
 
   /**
@@ -189,7 +199,7 @@ export class ReaderPool {
     bounds: Pick<Job, 'deadlineMs' | 'runMs'>,
     method: Method<Request, Reply>,
     request: Request,
-    intact: (reply: Reply) => boolean,
+    reportOf: (reply: Reply) => Report,
     done: (reply: Reply | BackendRefusal) => void,
   ): void {
     const isFull = this.#waiting >= waitingMax;
@@ -206,18 +216,26 @@ export class ReaderPool {
     const job: Job = {
       user,
       requestId,
-      ...bounds,
+      isRead: method.kind === runRead.kind,
+      deadlineMs: bounds.deadlineMs,
+      runMs: bounds.runMs,
       since: this.#options.now(),
       over: false,
       fail: finish,
       send: (seam, answered) => {
         seam.call(method, request, (answer) => {
           if (answer.kind === 'gone') return;
-          answered(intact(answer.reply));
+          answered(reportOf(answer.reply));
           finish(answer.reply);
         });
       },
     };
+    const isNext = this.#waiting === 0 && !this.#isHeld(job);
+    const reader = isNext ? this.#readerFor(user, job.since) : undefined;
+    if (reader !== undefined) {
+      this.#send(reader, job);
+      return;
+    }
     this.#enqueue(job);
     this.#dispatch();
   }
@@ -231,17 +249,20 @@ export class ReaderPool {
 
   /** Hands out what waits, users in turn; what is `late` is worth another reader. */
   #dispatch(late = false): void {
+    const now = this.#options.now();
     let starved = false;
     for (let progress = true; progress; ) {
       progress = false;
       starved = false;
       for (const [user, queue] of [...this.#queues]) {
-        const reader = this.#readerFor(user);
+        const next = queue.findIndex((job) => !this.#isHeld(job));
+        if (next < 0) continue;
+        const reader = this.#readerFor(user, now);
         if (reader === undefined) {
           starved = true;
           continue;
         }
-        const job = queue.shift();
+        const [job] = queue.splice(next, 1);
         // The user goes to the end of the round.
         this.#queues.delete(user);
         if (queue.length > 0) this.#queues.set(user, queue);
@@ -256,23 +277,12 @@ export class ReaderPool {
     if (allReady && (late || this.#readers.size === 0)) this.#start();
   }
 
-  /** The least loaded reader that may take a job of this user and is not held up by a slow one. */
-  #readerFor(user: string): PooledReader | undefined {
-    const now = this.#options.now();
-    const held = [...this.#readers].filter(({ flights }) =>
-      flights.some(({ job, moved }) => job.user === user && !moved && !job.over),
-    );
-    const atShare = held.length >= Math.max(1, this.#options.readersMax - 1);
-    let best: PooledReader | undefined;
-    for (const reader of this.#readers) {
-      const { flights } = reader;
-      if (!reader.ready || flights.length >= flightsMax) continue;
-      if (flights.length > 0 && now - reader.headSince > slowMs) continue;
-      if (reader.aheadMs > aheadMsMax) continue;
-      if (atShare && !held.includes(reader)) continue;
-      if (best === undefined || flights.length < best.flights.length) best = reader;
-    }
-    return best;
+  #isHeld(job: Job): boolean {
+    return this.#holdsSlow && mayBeHeld(job, this.#pace.expectedMs(job.user));
+  }
+
+  #readerFor(user: string, now: number): PooledReader | undefined {
+    return readerFor(this.#readers, user, this.#options.readersMax, now);
   }
 
   #send(reader: PooledReader, job: Job): void {
@@ -280,9 +290,11 @@ export class ReaderPool {
     const expectedMs = this.#pace.expectedMs(job.user);
     reader.flights.push({ job, moved: false });
     reader.aheadMs += expectedMs;
-    job.send(reader.process.seam, (intact) => {
+    job.send(reader.process.seam, ({ intact, microseconds }) => {
       const now = this.#options.now();
-      this.#pace.ran(job.user, now - reader.headSince);
+      // Answers come in batches: seen from here the first one takes the time of all.
+      const ranMs = microseconds === undefined ? now - reader.headSince : microseconds / 1000;
+      this.#pace.ran(job.user, ranMs);
       reader.flights.shift();
       reader.aheadMs = reader.flights.length === 0 ? 0 : reader.aheadMs - expectedMs;
       reader.headSince = now;
@@ -313,7 +325,9 @@ export class ReaderPool {
       this.#replace(reader);
     }
     if (this.#waiting === 0) return;
-    this.#failOverdue(now);
+    // Whoever is refused may ask anew at once.
+    const gone = failOverdue(this.#queues, now);
+    this.#waiting -= gone;
     this.#dispatch(true);
   };
 
@@ -322,19 +336,6 @@ export class ReaderPool {
       if (flight.job.over || flight.moved) continue;
       flight.moved = true;
       this.#enqueue(flight.job);
-    }
-  }
-
-  #failOverdue(now: number): void {
-    for (const [user, queue] of this.#queues) {
-      const left = queue.filter((job) => {
-        if (now - job.since <= job.deadlineMs) return !job.over;
-        job.fail(refusal('timeout', 'the time was over before a reader was free'));
-        return false;
-      });
-      this.#waiting -= queue.length - left.length;
-      if (left.length === 0) this.#queues.delete(user);
-      else this.#queues.set(user, left);
     }
   }
 

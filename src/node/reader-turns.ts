@@ -12,23 +12,27 @@ interface Turn {
 /** See the head of this file. */
 export class ReaderTurns {
   readonly #seam: Seam;
-  readonly #onDone: () => void;
+  readonly #together: (work: () => void) => void;
   readonly #waiting: Turn[] = [];
   #sending = false;
 
-  /** @param onDone called when what had to wait is done */
-  constructor(seam: Seam, onDone: () => void) {
+  /** @param together runs turns that have all arrived before the first of them begins */
+  constructor(seam: Seam, together: (work: () => void) => void) {
     this.#seam = seam;
-    this.#onDone = onDone;
+    this.#together = together;
   }
 
-  /** Does `work` when its turn comes, mostly now; answers may wait for it when it `isQuick`. */
+  /** Does `work` when its turn comes; answers may wait for it when it `isQuick`. */
   take(isQuick: () => boolean, work: () => void): void {
     this.#waiting.push({ isQuick, work });
-    if (!this.#sending) this.#go();
   }
 
-  #go(): void {
+  /** All that came together was taken. */
+  begin(): void {
+    if (!this.#sending && this.#waiting.length > 0) this.#together(this.#go);
+  }
+
+  readonly #go = (): void => {
     for (let turn = this.#waiting[0]; turn !== undefined; turn = this.#waiting[0]) {
       if (!turn.isQuick() && !this.#seam.flush()) {
         this.#sending = true;
@@ -38,11 +42,10 @@ export class ReaderTurns {
       this.#waiting.shift();
       turn.work();
     }
-  }
+  };
 
   readonly #goOn = (): void => {
     this.#sending = false;
-    this.#go();
-    if (!this.#sending) this.#onDone();
+    this.begin();
   };
 }

@@ -1,32 +1,68 @@
 // Keeps SQLite's write-ahead log bounded while reads go on. It begins anew only when no reader
 // looks into it; reads that overlap without end would let it grow as large as all that is written.
-// Beyond a bound the oldest of them is ended.
+// So slow reads leave a gap now and then, and beyond a bound the oldest of them is ended. Writes
+// never wait for this, nor do users whose reads are quick.
 import { currentDatabaseFiles, fileBytes } from '#db/database-files.ts';
 import type { FileSystem } from '#io/file-system.ts';
 
 const mib = 1024 * 1024;
 
-/** The writer writes back at 16 MiB; so much more means that reads hold it up for long. */
+/**
+ * A gap is left each time that the log has grown by so much: the writer has tried in vain three
+ * times by then. All fronts of a node see the same size, and so leave theirs together.
+ */
+const gapEveryBytes = 16 * mib;
+
+/** A read waits no longer than this for those before it. */
+const gapMsMax = 1000;
+
+/** When the last slow read is over the writer has so long; it tries every 50 ms. */
+const gapOpenMs = 150;
+
+/** Behind a gap that did not help none is left for so many times as long as it was. */
+const restPerGap = 4;
+
+/** So much means that single reads hold it up for long. */
 const walBytesMax = 256 * mib;
 
 /** Reads that have just begun are not what holds it up. */
-export const walReadMsMin = 1000;
+const readMsMin = 1000;
 
-/** At full speed the log grows by some tens of MiB between two looks. */
-const lookEveryMs = 500;
+/** Behind a read that was ended the writer has so long before the next one is. */
+const endEveryMs = 500;
+
+/** At full speed the log grows by a few MiB between two looks. */
+const lookEveryMs = 50;
 
 /** Bytes of the current database's write-ahead log. Throws what the file system does. */
 export const walBytesIn = (dataFolder: string, files: FileSystem): number =>
   fileBytes(currentDatabaseFiles(dataFolder, files).writeAheadLog, files);
 
+/** The readers of a front. */
+export interface WatchedReaders {
+  /** Whether a read runs that is slow, or will be. */
+  hasSlow(): boolean;
+  /** Whether reads that will be slow wait. */
+  holdSlow(held: boolean): void;
+  endOldest(ranMs: number): unknown;
+}
+
 /** See the head of this file. */
 export class WalWatch {
   readonly #bytes: () => number;
-  readonly #endOldest: () => void;
+  readonly #readers: WatchedReaders;
+  readonly #nowMs: () => number;
+  #gap: { readonly sinceMs: number; busyMs: number } | undefined;
+  /** Of `gapEveryBytes`, when the last gap began. */
+  #step = 0;
+  #restsUntilMs = 0;
+  #endsFromMs = 0;
 
-  constructor(bytes: () => number, endOldest: () => void) {
+  /** @param nowMs a monotonic clock */
+  constructor(bytes: () => number, readers: WatchedReaders, nowMs: () => number) {
     this.#bytes = bytes;
-    this.#endOldest = endOldest;
+    this.#readers = readers;
+    this.#nowMs = nowMs;
   }
 
   /** Looks from now on, as long as the process lives. */
@@ -34,14 +70,38 @@ export class WalWatch {
     setInterval(() => this.look(), lookEveryMs).unref();
   }
 
-  /** Looks now. A file that cannot be looked at (an image takes its place) is looked at later. */
+  /** Looks now; at the file only while slow reads run or wait. */
   look(): void {
-    let bytes = 0;
-    try {
-      bytes = this.#bytes();
-    } catch {
-      return;
+    const hasSlow = this.#readers.hasSlow();
+    if (!hasSlow && this.#gap === undefined) return;
+    const [bytes, now] = [this.#size(), this.#nowMs()];
+    const step = Math.floor(bytes / gapEveryBytes);
+    if (bytes > walBytesMax && now >= this.#endsFromMs) {
+      this.#endsFromMs = now + endEveryMs;
+      this.#readers.endOldest(readMsMin);
     }
-    if (bytes > walBytesMax) this.#endOldest();
+    this.#step = Math.min(this.#step, step);
+    if (step === 0) this.#restsUntilMs = 0;
+    if (this.#gap !== undefined) {
+      if (hasSlow) this.#gap.busyMs = now;
+      const isOver = now - this.#gap.sinceMs >= gapMsMax || now - this.#gap.busyMs >= gapOpenMs;
+      if (step > 0 && !isOver) return;
+      if (step > 0) this.#restsUntilMs = now + (now - this.#gap.sinceMs) * restPerGap;
+      this.#gap = undefined;
+      this.#readers.holdSlow(false);
+    } else if (step > this.#step && now >= this.#restsUntilMs) {
+      this.#step = step;
+      this.#gap = { sinceMs: now, busyMs: now };
+      this.#readers.holdSlow(true);
+    }
+  }
+
+  /** A file that cannot be looked at (an image takes its place) holds up nobody. */
+  #size(): number {
+    try {
+      return this.#bytes();
+    } catch {
+      return 0;
+    }
   }
 }

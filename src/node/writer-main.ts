@@ -1,6 +1,7 @@
 // The main program of the writer process: opens the database, applies what the node sends, exits
 // when the pipe closes. It is reachable from a request only through the log.
 import { openWriter, type WriterOptions } from '#db/open-writer.ts';
+import { writeBackRetryMs } from '#db/write-ahead-log.ts';
 import type { Writer } from '#db/writer.ts';
 import { CodedError } from '#errors.ts';
 import { keepCodeCache } from '#io/code-cache.ts';
@@ -43,15 +44,19 @@ const nowMs = (): number => systemEffects.clock.monotonicMs();
 const numbers = new WriterNumbers(nowMs);
 const processNumbers = new ProcessNumbers('writer', systemEffects.files, nowMs);
 
+const maintain = (): void => {
+  // Answers first: the checkpoint that may follow is nobody's wait.
+  seam.flush();
+  guarded(() => {
+    if (writer !== undefined) numbers.maintain(writer);
+  });
+};
+// Reads that held it up may end while nothing is written.
+setInterval(maintain, writeBackRetryMs).unref();
+
 const seam = new Seam(pipeToParent(), {
   frameBytesMax,
-  onBatchEnd: () => {
-    // Answers first: the checkpoint that may follow is nobody's wait.
-    seam.flush();
-    guarded(() => {
-      if (writer !== undefined) numbers.maintain(writer);
-    });
-  },
+  onBatchEnd: maintain,
   onClose: () => {
     writer?.close();
     process.exit(0);

@@ -379,3 +379,29 @@ for (const text of changes) {
     assert.equal(connection.unchanged(), false);
   });
 }
+
+test('reads that came together share a snapshot for 2 ms; whoever comes later sees what was written', (t) => {
+  const dataFolder = temporaryFolder(t);
+  const writer = writerIn(t, dataFolder);
+  executed(writer, ['CREATE TABLE t(a)']);
+  let nowMs = 0;
+  const clock = { ...effects.clock, monotonicMs: () => nowMs };
+  const reader = openReader({ dataFolder, ...effects, clock });
+  t.after(() => reader.close());
+  const seen: string[] = [];
+  const countAndWrite = (): void => {
+    seen.push(/\[\[(\d+)/.exec(queried(reader, ['SELECT count(*) FROM t']))?.[1] ?? '');
+    assert.equal(reader.intact(), true);
+    executed(writer, ['INSERT INTO t VALUES(1)']);
+  };
+  reader.together(() => {
+    // Behind a text that is new the connection is looked at, in no transaction.
+    for (let count = 0; count < 3; count++) countAndWrite();
+    nowMs += 2;
+    for (let count = 0; count < 3; count++) countAndWrite();
+  });
+  reader.together(countAndWrite);
+  countAndWrite();
+  countAndWrite();
+  assert.equal(seen.join(' '), '0 1 1 1 4 4 6 7 8');
+});

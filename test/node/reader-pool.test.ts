@@ -43,11 +43,12 @@ const ask = (
   sql: string,
   deadlineMs = patienceMs,
   requestId = 'r',
+  positional: readonly bigint[] = [],
 ) =>
   new Promise<ReaderRows | { readonly code: string }>((resolve) => {
     const command = encodeCommand({
       texts: [sql],
-      statements: [{ text: 0, positional: [], named: [] }],
+      statements: [{ text: 0, positional, named: [] }],
       transaction: false,
       schemaIndex: 0,
       changesSchema: false,
@@ -168,6 +169,40 @@ test('the answer to a quick read does not wait for an endless one that came with
   await ask(pool, 'ada', 'SELECT 1');
   const together = [ask(pool, 'ada', 'SELECT 1'), ask(pool, 'eve', endless, 4000)];
   assert.deepEqual((await Promise.all(together)).map(rowsOf), [one, 'timeout']);
+});
+
+test('a text that was quick and is endless now keeps back no answer of another user', async (t) => {
+  const pool = openPool(t, 1);
+  const counts =
+    'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LIMIT ?) SELECT max(x) FROM c';
+  for (let run = 0; run < 200; run++) await ask(pool, 'eve', counts, patienceMs, 'r', [1n]);
+  const honest = ask(pool, 'ada', 'SELECT 1', 20_000);
+  const hostile = ask(pool, 'eve', counts, patienceMs, 'hostile', [-1n]);
+  assert.equal(rowsOf(await honest), one);
+  pool.cancel('hostile');
+  assert.equal(rowsOf(await hostile), 'killed');
+});
+
+test('while slow reads are held, quick users read, writes are judged, and who is short of time goes', async (t) => {
+  const pool = openPool(t, 1);
+  const slow =
+    'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x+1 FROM c LIMIT 1000000) SELECT 1 FROM c WHERE x = 1';
+  for (let known = 0; known < 3; known++) await ask(pool, 'eve', slow);
+  assert.equal(pool.hasSlow(), false);
+  pool.holdSlow(true);
+  sent = 0;
+  const held = ask(pool, 'eve', slow);
+  assert.equal(rowsOf(await ask(pool, 'ada', 'SELECT 1')), one);
+  const judged = await new Promise<object>((resolve) => {
+    pool.judge({ user: 'eve', requestId: 'r' }, { texts: ['SELECT 2'] }, patienceMs, resolve);
+  });
+  assert.ok('verdicts' in judged);
+  assert.equal(sent, 1);
+  const hurried = ask(pool, 'eve', 'SELECT 1', 4000);
+  assert.equal(sent, 2);
+  await hurried;
+  pool.holdSlow(false);
+  assert.equal(rowsOf(await held), one);
 });
 
 test('a flood of slow reads is done once each, or nearly so, by readers that stay', async (t) => {

@@ -26,9 +26,12 @@ test('what may take long begins when a large answer before it has left, and noth
   });
   const options = { frameBytesMax: 2 * largeBytes, onClose: () => undefined };
   const front = new Seam(socket, options);
-  const reader = new Seam(other, options);
+  const reader: Seam = new Seam(other, { ...options, onBatchEnd: () => turns.begin() });
   const done: string[] = [];
-  const turns = new ReaderTurns(reader, () => done.push('all'));
+  const turns = new ReaderTurns(reader, (work) => {
+    work();
+    done.push('end');
+  });
   const serve = <Reply>(method: Method<undefined, Reply>, name: string, answer: Reply): void => {
     reader.serve(method, (_request, reply) => {
       const work = (): void => {
@@ -50,8 +53,8 @@ test('what may take long begins when a large answer before it has left, and noth
   socket.pause();
   while (done.length < 2) await new Promise((resolve) => setImmediate(resolve));
   for (let turn = 0; turn < 100; turn++) await new Promise((resolve) => setImmediate(resolve));
-  assert.deepEqual(done, ['large', 'quick']);
+  assert.deepEqual(done, ['large', 'quick', 'end']);
   socket.resume();
   await Promise.all(answers);
-  assert.deepEqual(done, ['large', 'quick', 'long', 'quick', 'all']);
+  assert.deepEqual(done, ['large', 'quick', 'end', 'long', 'quick', 'end']);
 });

@@ -1,4 +1,4 @@
-// When a read is ended for the sake of the write-ahead log.
+// When reads wait, and when one is ended, for the sake of the write-ahead log.
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -8,30 +8,78 @@ import { openWriter } from '#db/open-writer.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import { WalWatch, walBytesIn } from '#node/wal-watch.ts';
 
-test('a read is ended at each look that sees more than 256 MiB, and at no other', () => {
+const mib = 2 ** 20;
+
+/** A watch, and what it has told its readers. */
+const watched = () => {
+  const state = { slow: true, held: false, ended: 0 };
   let bytes: number | Error = 0;
-  let ended = 0;
-  const watch = new WalWatch(
-    () => {
-      if (bytes instanceof Error) throw bytes;
-      return bytes;
+  let nowMs = 0;
+  const size = (): number => {
+    if (bytes instanceof Error) throw bytes;
+    return bytes;
+  };
+  const readers = {
+    hasSlow: () => state.slow,
+    holdSlow: (held: boolean) => {
+      state.held = held;
     },
-    () => {
-      ended += 1;
+    endOldest: () => {
+      state.ended += 1;
     },
-  );
-  for (const [seen, expected] of [
-    [0, 0],
-    [256 * 2 ** 20, 0],
-    [256 * 2 ** 20 + 1, 1],
-    [300 * 2 ** 20, 2],
-    [new Error('the folder is being replaced'), 2],
-    [32 * 2 ** 20, 2],
-  ] as const) {
+  };
+  const watch = new WalWatch(size, readers, () => nowMs);
+  /** Whether slow reads wait behind a look, so much later, at a log of this size. */
+  const look = (laterMs: number, seen: number | Error): boolean => {
+    nowMs += laterMs;
     bytes = seen;
     watch.look();
-    assert.equal(ended, expected);
+    return state.held;
+  };
+  return { state, look };
+};
+
+test('a read is ended each half second in which there are more than 256 MiB, and in no other', () => {
+  const { state, look } = watched();
+  for (const [seen, expected] of [
+    [0, 0],
+    [256 * mib, 0],
+    [256 * mib + 1, 1],
+    [300 * mib, 2],
+    [new Error('the folder is being replaced'), 2],
+    [32 * mib, 2],
+  ] as const) {
+    look(450, seen);
+    look(50, seen);
+    assert.equal(state.ended, expected);
   }
+});
+
+test('slow reads wait from 16 MiB on until the log has begun anew, again and again', () => {
+  const { look } = watched();
+  for (let round = 0; round < 3; round++) {
+    const held = [15, 16, 20, 4].map((size) => look(50, size * mib));
+    assert.deepEqual(held, [false, true, true, false]);
+  }
+});
+
+test('behind a read that goes on others wait a second, then not for four', () => {
+  const { look } = watched();
+  assert.equal(look(50, 16 * mib), true);
+  assert.equal(look(999, 20 * mib), true);
+  assert.equal(look(1, 20 * mib), false);
+  assert.equal(look(3999, 100 * mib), false);
+  assert.equal(look(1, 100 * mib), true);
+});
+
+test('a large file to which nothing is written holds up reads once, and not for long', () => {
+  const { state, look } = watched();
+  assert.equal(look(50, 40 * mib), true);
+  state.slow = false;
+  assert.equal(look(100, 40 * mib), true);
+  assert.equal(look(50, 40 * mib), false);
+  state.slow = true;
+  assert.equal(look(60_000, 40 * mib), false);
 });
 
 test('the size is that of the current database, and 0 before there is a log', (t) => {

@@ -26,6 +26,7 @@ import {
 import { methodsFor, routes } from './route-table.ts';
 import type { Services } from './services.ts';
 import { type BodyPace, SlowBodies } from './slow-bodies.ts';
+import { TurnQueue } from './turn-queue.ts';
 
 declare module 'fastify' {
   interface FastifyRequest {
@@ -72,6 +73,11 @@ const dataRoutes: ReadonlyMap<string, DataRoute> = new Map(
 export class Intake {
   readonly #options: IntakeOptions;
   readonly #bodies: SlowBodies;
+  /**
+   * Plain requests are taken up when all of a turn are read: TLS and the kernel between each two
+   * would drive this code out of the processor's caches.
+   */
+  readonly #plain = new TurnQueue();
   #requests = 0;
 
   constructor(options: IntakeOptions) {
@@ -112,6 +118,12 @@ export class Intake {
     const route = dataRoutes.get(mark < 0 ? url : url.slice(0, mark));
     if (route?.methods.includes(method) !== true) return false;
     if (body.length > this.#options.gate.bodyBytesMax) return false;
+    this.#plain.push(() => this.#takePlain(request, answer, route, body));
+    return true;
+  }
+
+  #takePlain(request: PlainRequest, answer: PlainAnswer, route: DataRoute, body: Buffer): void {
+    if (request.socket.destroyed) return;
     const { exchange, parameterFault } = this.#arrive(request, answer, route);
     try {
       this.#options.gate.check(exchange, route, parameterFault, () => {
@@ -121,7 +133,6 @@ export class Intake {
       // As fastify does for the others.
       this.#fail(exchange, error);
     }
-    return true;
   }
 
   #read(exchange: Exchange, route: Route, message: IncomingMessage): void {

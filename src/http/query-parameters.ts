@@ -95,6 +95,26 @@ export const parametersDefault: Parameters = Object.freeze({
  */
 export const parametersFrom = (query: string): Parameters | string => {
   if (query === '') return parametersDefault;
+  if (query.length > keptCharactersMax) return readParameters(query);
+  const known = kept.get(query);
+  if (known !== undefined) return known;
+  const read = readParameters(query);
+  if (typeof read === 'string' || read.q !== undefined || read.after !== '') return read;
+  if (kept.size >= keptMax) kept.clear();
+  // A part of a text keeps the whole alive, and that is a head with its credentials.
+  const own = structuredClone(query);
+  kept.set(own, readParameters(own));
+  return read;
+};
+
+/**
+ * Clients send the same few options again and again; what holds a statement or an id is not kept.
+ */
+const kept = new Map<string, Parameters | string>();
+const keptMax = 64;
+const keptCharactersMax = 128;
+
+const readParameters = (query: string): Parameters | string => {
   const values = valuesFrom(query);
   if (typeof values === 'string') return values;
   const fault = faultIn(values);

@@ -8,6 +8,9 @@ import type { Route } from './route.ts';
 export const untouched = (route: Route | undefined): 'no' | undefined =>
   route?.changes === true ? 'no' : undefined;
 
+const isNamed = (name: string, usual: string): boolean =>
+  name.length === usual.length && (name === usual || name.toLowerCase() === usual.toLowerCase());
+
 /** RFC 9112 3.2: one Host, and a target that does not name another. */
 export const formFault = (
   exchange: Exchange,
@@ -18,10 +21,8 @@ export const formFault = (
   let authorizationHeaders = 0;
   for (let at = 0; at < rawHeaders.length; at += 2) {
     const name = rawHeaders[at] ?? '';
-    if (name.length === 4 && name.toLowerCase() === 'host') hostHeaders += 1;
-    else if (name.length === 13 && name.toLowerCase() === 'authorization') {
-      authorizationHeaders += 1;
-    }
+    if (isNamed(name, 'Host')) hostHeaders += 1;
+    else if (isNamed(name, 'Authorization')) authorizationHeaders += 1;
   }
   if (hostHeaders !== 1) return codedAnswer('bad_request', 'A request has exactly one Host header');
   if (authorizationHeaders > 1) {

@@ -63,8 +63,9 @@ const notUtf8 = 'the body is not UTF-8';
 const tooLong = `a statement has more than ${statementBytesMax} bytes`;
 
 const statementsFrom = (body: Buffer): Statements => {
-  if (!isUtf8(body)) fail(notUtf8);
   const source = body.toString('utf8');
+  // What is not UTF-8 has become this character.
+  if (source.includes('\ufffd') && !isUtf8(body)) fail(notUtf8);
   if (isTooDeep(source, jsonDepthMax)) fail(`nested deeper than ${jsonDepthMax} levels`);
   const exact = delicateNumber.test(source);
   const parsed = parse(source, exact);
@@ -194,6 +195,7 @@ const numberFrom = (value: number, exact: boolean): Value => {
 
 /** rqlite stores a text of the form X'hex' as the bytes it spells. */
 const textOrBlob = (text: string): Value => {
+  if (!text.includes("'")) return text;
   if (!text.endsWith("'") && !/'\s+$/.test(text.slice(-64))) return text;
   const hex = blobText.exec(text)?.[1];
   return hex === undefined ? text : Buffer.from(hex, 'hex');

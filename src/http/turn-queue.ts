@@ -3,12 +3,18 @@
 
 /** Runs what was queued in one turn of the event loop at its end, in order. */
 export class TurnQueue {
+  readonly #later: (run: () => void) => unknown;
   #jobs: (() => void)[] = [];
+
+  /** @param later calls back when they are to run, if that is sooner than at the end of the turn */
+  constructor(later: (run: () => void) => unknown = setImmediate) {
+    this.#later = later;
+  }
 
   /** Queues a job for the end of this turn. */
   push(job: () => void): void {
     this.#jobs.push(job);
-    if (this.#jobs.length === 1) setImmediate(this.#run);
+    if (this.#jobs.length === 1) this.#later(this.#run);
   }
 
   readonly #run = (): void => {

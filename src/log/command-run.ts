@@ -1,7 +1,7 @@
-// Nearly all of a log is commands, one behind the other in one term. A start has to know that they
-// are there and follow each other, not what they say: so they are counted along their bytes,
-// without an object for each of some hundred thousand. Whatever does not look exactly so is left to
-// `decodeBatch`.
+// Nearly all of a log is commands, one behind the other in one term. Whoever appends or starts has
+// to know that they are there and follow each other, not what they say: so they are counted along
+// their bytes, without an object for each of some hundred thousand. Whatever does not look exactly
+// so is left to `decodeBatch`.
 import { type LogIndex, logIndex } from '#raft/log-index.ts';
 import { type Term, term } from '#raft/term.ts';
 import { decodeBatch, type LogRecord } from './log-record.ts';
@@ -14,7 +14,7 @@ export interface CommandRun {
   readonly count: number;
 }
 
-/** What a start reads of a batch. */
+/** What the log itself reads of a batch. */
 export type ReadRecord = LogRecord | CommandRun;
 
 /** The bytes before an entry's fields, and before each of them (src/command/log.proto). */

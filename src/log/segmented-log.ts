@@ -13,10 +13,10 @@ import { requirePrivate } from '#io/private-path.ts';
 import type { Random } from '#io/random.ts';
 import type { Entry } from '#raft/entry.ts';
 import type { LogIndex } from '#raft/log-index.ts';
+import { readBatch } from './command-run.ts';
 import type { DurableLogOptions, RecoveredLog } from './durable-log.ts';
 import { crcSeedOf, encodeFrameHeader, frameBytesOf } from './frame.ts';
 import { spareWantedAtShare } from './limits.ts';
-import { decodeBatch } from './log-record.ts';
 import { emptyBeginning, LogState } from './log-state.ts';
 import { PositionIndex } from './position-index.ts';
 import { EntryReader } from './read-entries.ts';
@@ -149,7 +149,7 @@ export class SegmentedLog {
   }
 
   #append(payload: Uint8Array): number {
-    const records = decodeBatch(payload);
+    const records = readBatch(payload);
     const bytes = frameBytesOf(payload.length);
     if (this.#active.position + bytes > this.#active.segment.bytes) this.#rotate(bytes);
     const active = this.#active;

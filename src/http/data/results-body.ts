@@ -1,9 +1,9 @@
 // The body of an answer with results: rqlite's keys in rqlite's order, those that are empty left
-// out. The elements of `results` come as bytes from reader or writer; many are not copied.
-import { largeAnswerBytes } from '#http/front-limits.ts';
+// out. The elements of `results` come as bytes from reader or writer; they are not copied.
 import { goJsonString, prettyJson } from '#http/go-json.ts';
 
 const head = Buffer.from('{"results":[');
+const plainEnd = Buffer.from(']}');
 
 /** What stands beside the results. */
 export interface BodyTail {
@@ -27,14 +27,11 @@ export const resultsBody = (
   const time = tail.seconds === undefined || tail.seconds === 0 ? '' : `,"time":${tail.seconds}`;
   const index = tail.raftIndex === 0 ? '' : `,"raft_index":${tail.raftIndex}`;
   const sequence = tail.sequence === undefined ? '' : `,"sequence_number":${tail.sequence}`;
-  const end = `]${error}${time}${sequence}${index}}`;
-  if (json.length >= largeAnswerBytes && !pretty) {
-    return [head, Buffer.from(json.buffer, json.byteOffset, json.byteLength), Buffer.from(end)];
-  }
-  const endBytes = error === '' ? end.length : Buffer.byteLength(end);
-  const body = Buffer.allocUnsafe(head.length + json.length + endBytes);
-  head.copy(body);
-  body.set(json, head.length);
-  body.write(end, head.length + json.length);
-  return [pretty ? Buffer.from(prettyJson(body.toString('utf8'))) : body];
+  const more = `${error}${time}${sequence}${index}`;
+  const parts = [
+    head,
+    Buffer.isBuffer(json) ? json : Buffer.from(json.buffer, json.byteOffset, json.byteLength),
+    more === '' ? plainEnd : Buffer.from(`]${more}}`),
+  ];
+  return pretty ? [Buffer.from(prettyJson(Buffer.concat(parts).toString('utf8')))] : parts;
 };

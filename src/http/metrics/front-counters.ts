@@ -7,12 +7,17 @@ import { Histogram } from './histogram.ts';
 /** Why a connection was refused: broken TLS, a certificate that proves nothing, or too many. */
 export type RefusedFor = 'handshake' | 'certificate' | 'limit';
 
+/** Of one route. */
+interface RouteCounts {
+  /** By status. */
+  readonly answers: Map<number, number>;
+  readonly durations: Histogram;
+}
+
 /** Counts requests. */
 export class FrontCounters {
-  readonly #answers = new Map<string, number>();
+  readonly #routes = new Map<string, RouteCounts>();
   readonly #refusals = new Map<string, number>();
-  /** By route. */
-  readonly #durations = new Map<string, Histogram>();
   readonly #refusedConnections = new Map<RefusedFor, number>();
   readonly #nowMs: () => number;
   #inFlight = 0;
@@ -30,9 +35,9 @@ export class FrontCounters {
   /** Its answer is on its way. */
   answered({ route, status, refusalCode, startedMs }: Exchange): void {
     this.#inFlight -= 1;
-    const path = route?.path ?? 'none';
-    count(this.#answers, `${path} ${status}`);
-    this.#durationsOf(path).observe((this.#nowMs() - startedMs) / 1000);
+    const { answers, durations } = this.#countsOf(route?.path ?? 'none');
+    count(answers, status);
+    durations.observe((this.#nowMs() - startedMs) / 1000);
     if (refusalCode !== undefined) count(this.#refusals, refusalCode);
   }
 
@@ -43,10 +48,13 @@ export class FrontCounters {
 
   /** The numbers now. */
   samples(): readonly Sample[] {
-    const answers = [...this.#answers].map(([key, value]) => {
-      const [route = '', status = ''] = key.split(' ');
-      return { name: 'stockade_http_requests_total', labels: { route, status }, value };
-    });
+    const answers = [...this.#routes].flatMap(([route, counts]) =>
+      [...counts.answers].map(([status, value]) => ({
+        name: 'stockade_http_requests_total',
+        labels: { route, status: String(status) },
+        value,
+      })),
+    );
     const refusals = [...this.#refusals].map(([code, value]) => ({
       name: 'stockade_http_refusals_total',
       labels: { code },
@@ -57,8 +65,8 @@ export class FrontCounters {
       labels: { port: 'api', reason },
       value,
     }));
-    const durations = [...this.#durations].flatMap(([route, histogram]) =>
-      histogram.samples('stockade_http_request_duration_seconds', { route }),
+    const durations = [...this.#routes].flatMap(([route, counts]) =>
+      counts.durations.samples('stockade_http_request_duration_seconds', { route }),
     );
     return [
       ...answers,
@@ -69,11 +77,11 @@ export class FrontCounters {
     ];
   }
 
-  #durationsOf(path: string): Histogram {
-    const known = this.#durations.get(path);
+  #countsOf(path: string): RouteCounts {
+    const known = this.#routes.get(path);
     if (known !== undefined) return known;
-    const made = new Histogram();
-    this.#durations.set(path, made);
+    const made = { answers: new Map<number, number>(), durations: new Histogram() };
+    this.#routes.set(path, made);
     return made;
   }
 }

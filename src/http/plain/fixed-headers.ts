@@ -1,4 +1,4 @@
-// Headers that are the same for many answers: as Node's response takes them, and as the text that
+// Headers that are the same for many answers: as Node's response takes them, and as the bytes that
 // they become, made once.
 
 /** See above. */
@@ -6,7 +6,7 @@ export interface FixedHeaders {
   /** Names and values in turn. */
   readonly list: readonly string[];
   /** The same as lines, each with its end. */
-  readonly text: string;
+  readonly lines: Buffer;
 }
 
 /** What a value may hold: anything but control characters (RFC 9110, 5.5), as Node has it. */
@@ -26,5 +26,5 @@ export const headerLines = (list: readonly string[]): string => {
 /** @throws TypeError for a value that cannot be one */
 export const fixedHeaders = (list: readonly string[]): FixedHeaders => ({
   list,
-  text: headerLines(list),
+  lines: Buffer.from(headerLines(list), 'latin1'),
 });

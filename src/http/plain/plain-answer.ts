@@ -1,10 +1,13 @@
 // The answer to a plain request: head and body leave in one piece, as Node would write them.
 import type { Socket } from 'node:net';
 import { bytesOf, sendParts } from '#http/send-parts.ts';
+import { TurnQueue } from '#http/turn-queue.ts';
 import { type FixedHeaders, headerLines } from './fixed-headers.ts';
 
-/** A larger body is not copied behind its head, but leaves after it. */
-const copiedBytesMax = 64 * 1024;
+/**
+ * A larger body is not copied behind its head: so much garbage has the collector run all the time.
+ */
+const copiedBytesMax = 4 * 1024;
 
 /** Nobody reads them; they are what Node's server writes. */
 const reasons: Readonly<Record<number, string>> = {
@@ -26,15 +29,18 @@ const reasons: Readonly<Record<number, string>> = {
   504: 'Gateway Timeout',
   507: 'Insufficient Storage',
 };
-const statusLines = new Map<number, string>();
+const statusLines = new Map<number, Buffer>();
 
-const statusLine = (status: number): string => {
+const statusLine = (status: number): Buffer => {
   const known = statusLines.get(status);
   if (known !== undefined) return known;
-  const line = `HTTP/1.1 ${status} ${reasons[status] ?? ''}\r\n`;
+  const line = Buffer.from(`HTTP/1.1 ${status} ${reasons[status] ?? ''}\r\n`);
   statusLines.set(status, line);
   return line;
 };
+
+/** Answers that come in one batch are all made, then all sent: each stays in the caches so. */
+const leaving = new TurnQueue((run) => process.nextTick(run));
 
 /** What an answer needs of its connection. */
 export interface AnswerTarget {
@@ -90,24 +96,32 @@ export class PlainAnswer {
     more: readonly string[],
     body: readonly Buffer[],
   ): void {
-    const lines = headerLines(more) + this.#target.lastLines(more.includes('Connection'));
-    const head = `${statusLine(status)}${fixed.text}${lines}\r\n`;
+    const first = statusLine(status);
+    const rest = `${headerLines(more)}${this.#target.lastLines(more.includes('Connection'))}\r\n`;
     this.headersSent = true;
     const { socket } = this.#target;
     const bytes = bytesOf(body);
-    if (bytes > copiedBytesMax) {
+    const isLarge = bytes > copiedBytesMax;
+    let at = first.length + fixed.lines.length;
+    const whole = Buffer.allocUnsafe(at + rest.length + (isLarge ? 0 : bytes));
+    whole.set(first);
+    whole.set(fixed.lines, first.length);
+    at += whole.write(rest, at, 'latin1');
+    if (isLarge) {
       this.#target.sending(bytes);
-      socket.write(head, 'latin1');
-      sendParts(socket, body, (last) => {
+      sendParts(socket, [whole, ...body], (last) => {
         socket.write(last ?? '', this.#onTaken);
         this.#target.answered();
       });
       return;
     }
-    const whole = Buffer.allocUnsafe(head.length + bytes);
-    let at = whole.write(head, 0, 'latin1');
-    for (const part of body) at += part.copy(whole, at);
-    socket.write(whole, this.#onTaken);
-    this.#target.answered();
+    for (const part of body) {
+      whole.set(part, at);
+      at += part.length;
+    }
+    leaving.push(() => {
+      socket.write(whole, this.#onTaken);
+      this.#target.answered();
+    });
   }
 }

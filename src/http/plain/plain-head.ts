@@ -41,8 +41,14 @@ const notPlain: ReadonlySet<string> = new Set([
   'http2-settings',
 ]);
 
-/** Names as clients spell them, so that most need not be made lower case each time. */
-const spellings: ReadonlyMap<string, string> = new Map(
+/** A header's name as it was sent, and in lower case. */
+interface Name {
+  readonly spelled: string;
+  readonly name: string;
+}
+
+/** Names as clients spell them: found by their length, they need not be cut out and hashed. */
+const usualNames = Map.groupBy(
   [
     'Host',
     'Authorization',
@@ -54,22 +60,23 @@ const spellings: ReadonlyMap<string, string> = new Map(
     'Accept-Language',
     'User-Agent',
     'Idempotency-Key',
-  ].flatMap((name) => {
-    const lower = name.toLowerCase();
+  ].flatMap((spelled): Name[] => {
+    const name = spelled.toLowerCase();
     return [
-      [name, lower],
-      [lower, lower],
+      { spelled, name },
+      { spelled: name, name },
     ];
   }),
+  ({ name }) => name.length,
 );
 
-/** The lower-case name; undefined when it is none that is plain. */
-const nameFrom = (text: string): string | undefined => {
-  const known = spellings.get(text);
-  if (known !== undefined) return known;
-  if (!plainName.test(text)) return undefined;
-  const name = text.toLowerCase();
-  return notPlain.has(name) ? undefined : name;
+/** The name from `start` to `end`; undefined when it is none that is plain. */
+const nameAt = (text: string, start: number, end: number): Name | undefined => {
+  const usual = usualNames.get(end - start)?.find(({ spelled }) => text.startsWith(spelled, start));
+  if (usual !== undefined) return usual;
+  const spelled = text.slice(start, end);
+  const name = spelled.toLowerCase();
+  return plainName.test(spelled) && !notPlain.has(name) ? { spelled, name } : undefined;
 };
 
 /** What a connection header may say here, and whether the connection ends with the answer. */
@@ -93,7 +100,7 @@ export const plainHeadFrom = (bytes: Buffer, bytesMax: number): PlainHead | unde
     : text.startsWith(getStart)
       ? 'GET'
       : undefined;
-  const lineEnd = text.indexOf('\r\n');
+  const lineEnd = text.indexOf('\r');
   if (method === undefined || !text.startsWith(versionEnd, lineEnd - versionEnd.length)) {
     return undefined;
   }
@@ -102,15 +109,14 @@ export const plainHeadFrom = (bytes: Buffer, bytesMax: number): PlainHead | unde
   const headers: Record<string, string> = {};
   const rawHeaders: string[] = [];
   for (let at = lineEnd + 2; at < text.length; ) {
-    const next = text.indexOf('\r\n', at);
-    const colon = text.indexOf(': ', at);
-    if (colon < 0 || colon > next) return undefined;
-    const spelled = text.slice(at, colon);
-    const name = nameFrom(spelled);
+    const next = text.indexOf('\r', at);
+    const colon = text.indexOf(':', at);
+    if (colon < 0 || colon > next || text[colon + 1] !== ' ') return undefined;
+    const found = nameAt(text, at, colon);
+    if (found === undefined) return undefined;
+    const { spelled, name } = found;
     const value = text.slice(colon + 2, next);
-    if (name === undefined || Object.hasOwn(headers, name) || value.trim() !== value) {
-      return undefined;
-    }
+    if (Object.hasOwn(headers, name) || value.trim() !== value) return undefined;
     if (rawHeaders.length >= 2 * headersMax) return undefined;
     headers[name] = value;
     rawHeaders.push(spelled, value);

@@ -14,6 +14,8 @@ export interface ServerTarget {
   readonly authorization: string | undefined;
   /** Process ids of the servers, as far as they are known. */
   readonly pids: readonly number[];
+  /** Keeps connections; without it each request has one of its own. */
+  readonly agent?: http.Agent;
 }
 
 /** A server's answer. */
@@ -54,7 +56,7 @@ export const ask = (
       {
         method,
         timeout: answerTimeoutMs,
-        agent: false,
+        agent: target.agent ?? false,
         headers: {
           ...headers,
           ...(target.authorization === undefined ? {} : { authorization: target.authorization }),

@@ -3,6 +3,7 @@
 // of a local node, so it works on a cluster.json only.
 import { readdirSync, statSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
+import { Agent } from 'node:https';
 import { dirname, join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { ask, targetFrom } from '../server-target.ts';
@@ -42,21 +43,26 @@ interface Load {
 }
 
 const measure = async (file: string, { seconds, writers, readers, readRows }: Load) => {
-  const target = await targetFrom({ place: file });
+  // With a handshake for each request the server would not come near its full speed.
+  const target = { ...(await targetFrom({ place: file })), agent: new Agent({ keepAlive: true }) };
   const cluster = JSON.parse(await readFile(file, 'utf8')) as {
     nodes: { url: string; data: string }[];
   };
   const data = cluster.nodes.find(({ url }) => url === target.url.origin)?.data ?? dirname(file);
-  const execute = async (statements: readonly unknown[]): Promise<void> => {
-    const answer = await ask(target, 'POST', '/db/execute', JSON.stringify(statements));
+  const execute = async (body: string): Promise<void> => {
+    const answer = await ask(target, 'POST', '/db/execute', body);
     if (answer.status !== 200) throw new Error(answer.body.toString('utf8'));
   };
-  await execute([
-    'CREATE TABLE IF NOT EXISTS bench_pauses(id INTEGER PRIMARY KEY, text TEXT)',
-    'CREATE TABLE IF NOT EXISTS bench_numbers(n INTEGER PRIMARY KEY)',
-  ]);
   await execute(
-    Array.from({ length: 300 }, (_, n) => ['INSERT OR IGNORE INTO bench_numbers VALUES(?)', n]),
+    JSON.stringify([
+      'CREATE TABLE IF NOT EXISTS bench_pauses(id INTEGER PRIMARY KEY, text TEXT)',
+      'CREATE TABLE IF NOT EXISTS bench_numbers(n INTEGER PRIMARY KEY)',
+    ]),
+  );
+  await execute(
+    JSON.stringify(
+      Array.from({ length: 300 }, (_, n) => ['INSERT OR IGNORE INTO bench_numbers VALUES(?)', n]),
+    ),
   );
   const until = performance.now() + seconds * 1000;
   const times: number[] = [];
@@ -64,10 +70,13 @@ const measure = async (file: string, { seconds, writers, readers, readRows }: Lo
   let reads = 0;
   let readsEnded = 0;
   const row = ['INSERT INTO bench_pauses(text) VALUES(?)', 'x'.repeat(100)];
+  const bulk = JSON.stringify(Array.from({ length: bulkRows }, () => row));
+  // The first time it is judged and its code compiled, which is no pause of a server at work.
+  await execute(bulk);
   const write = async (): Promise<void> => {
     while (performance.now() < until) {
       const from = performance.now();
-      await execute(Array.from({ length: bulkRows }, () => row));
+      await execute(bulk);
       times.push(performance.now() - from);
     }
   };

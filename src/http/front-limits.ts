@@ -47,6 +47,11 @@ export const retryAfterSeconds = 1;
  * four, between two looks at what is connected already.
  */
 export const handshakesPerTurn = 1;
+/**
+ * A request takes three or four turns, and would meet a handshake in each: so one lets a request on
+ * an older connection finish first, for so long at most.
+ */
+export const handshakeYieldMs = 3;
 
 /**
  * Connections on which nothing was said yet: half of all, so that whoever speaks finds a place. For
@@ -140,6 +145,8 @@ export const loadBodyMsMax = 5 * 3_600_000;
  * sends on and on reads no answer, and most look for one when a few MiB are gone.
  */
 export const unreadBodyMsMax = 2000;
+/** Of all such bodies together: a fifth of a front's time at most. */
+export const unreadBytesPerMs = 64 * 1024;
 
 /** Streams of changes on a front, and of one user there: each polls a reader again and again. */
 export const changeStreamsMax = 64;

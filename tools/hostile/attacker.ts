@@ -1,7 +1,7 @@
 // One attack in a process of its own, so that what it costs its machine is not taken for waiting of
 // the honest user: where there is CPU for only one of them, the honest user has it. Told what to do
 // by one JSON argument; ends when its input ends, and says then what came of it.
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { setPriority } from 'node:os';
 import { attacks, Tally } from './attacks.ts';
 
@@ -16,6 +16,12 @@ interface Orders {
 }
 
 setPriority(19);
+try {
+  // Linux may share the processors out among sessions first; this process has one of its own.
+  writeFileSync('/proc/self/autogroup', '19');
+} catch {
+  // It does not here.
+}
 const orders = JSON.parse(process.argv[2] ?? '{}') as Orders;
 const attack = attacks.find(({ name }) => name === orders.name);
 if (attack === undefined) throw new Error(`there is no attack ${orders.name}`);

@@ -149,6 +149,7 @@ const startAttack = (name: string): (() => Promise<Attacked>) => {
   const orders = { name, port: Number(port), ca: file.ca, user, passwordFile, connections };
   const child = spawn(process.execPath, [attacker, JSON.stringify(orders)], {
     stdio: ['pipe', 'pipe', 'inherit'],
+    detached: true,
   });
   let text = '';
   child.stdout.on('data', (chunk: Buffer) => {

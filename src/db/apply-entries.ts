@@ -125,6 +125,21 @@ export class Applier {
     };
   }
 
+  /** Commits a transaction that leaves all as it is. @throws CodedError as `apply` */
+  commitNothing(): void {
+    const ledger = this.#ledger;
+    try {
+      ledger.begin();
+      // SQLite does not write a row that is replaced by itself.
+      ledger.store.writeIndex(ledger.position.index, ledger.position.term);
+      ledger.commitSurely(ledger.position);
+    } catch (thrown) {
+      if (!(thrown instanceof MachineError)) throw thrown;
+      ledger.returnToCommitted();
+      throw machineFault('the write-ahead log cannot begin anew', thrown);
+    }
+  }
+
   /** Runs a command and undoes it; see Writer. */
   rehearse(data: Uint8Array): void {
     const { runner, functions } = this.#context;

@@ -195,6 +195,14 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
       slow: [...batch.slow, ...rest.slow],
     };
   };
+  /**
+   * Not with the next entry: in a log that it has not heard of capture finds none behind a crash.
+   */
+  const beginLog = (): void => {
+    open.applier.commitNothing();
+    open.capture?.follow();
+    open.capture?.secure();
+  };
   return {
     get state() {
       const { index, term, schemaIndex, timeMs, chain } = open.applier.position;
@@ -221,7 +229,7 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
     get captured() {
       return open.capture?.numbers();
     },
-    maintain: () => open.writeAheadLog.maintain(() => open.capture?.secure()),
+    maintain: () => open.writeAheadLog.maintain(() => open.capture?.secure(), beginLog),
     durableIndex: () => {
       // What is committed is in the WAL before this, so syncing the WAL makes all of it durable.
       const { index } = open.applier.position;

@@ -60,7 +60,7 @@ export class WriteAheadLog {
   /** The size below which nothing is done. */
   #nextBytes = checkpointBytes;
   /** When a checkpoint that readers held up is tried again. */
-  #againMs = Number.POSITIVE_INFINITY;
+  #againMs = 0;
   readonly #nowMs: () => number;
 
   /** @param nowMs a monotonic clock */
@@ -94,12 +94,14 @@ export class WriteAheadLog {
     return this.#checkpoint('PASSIVE').written > before.written;
   }
 
-  /** Writes the log back if there is much of it, behind `before`; whether it did. */
-  maintain(before: () => void = () => undefined): boolean {
+  /**
+   * Writes the log back if there is much of it, behind `before`; whether it tried. When all of it
+   * is, `beginAnew` has to commit something: only that begins the next log and cuts the file.
+   */
+  maintain(before: () => void, beginAnew: () => void): boolean {
     const bytes = fileBytes(this.#path, this.#files);
     if (bytes < checkpointBytes) {
       this.#nextBytes = checkpointBytes;
-      this.#againMs = Number.POSITIVE_INFINITY;
       return false;
     }
     const hasGrown = bytes >= this.#nextBytes;
@@ -107,9 +109,12 @@ export class WriteAheadLog {
     before();
     this.secureLeft();
     if (hasGrown) this.#nextBytes = bytes + retryBytes;
-    const isFree = this.#restart(hasGrown ? readersWaitMs : 0);
-    this.#againMs = isFree ? Number.POSITIVE_INFINITY : this.#nowMs() + writeBackRetryMs;
-    return hasGrown || isFree;
+    if (this.#restart(hasGrown ? readersWaitMs : 0)) {
+      beginAnew();
+      this.#nextBytes = checkpointBytes;
+    }
+    this.#againMs = this.#nowMs() + writeBackRetryMs;
+    return true;
   }
 
   /** Writes back as far as readers let it; whether the next write begins the log anew. */

@@ -1,9 +1,12 @@
 // When a writer writes its write-ahead log back, on real SQLite.
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { statSync } from 'node:fs';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { currentDatabaseFiles } from '#db/database-files.ts';
+import { openWriter } from '#db/open-writer.ts';
 import { effects, executed, temporaryFolder, writerIn } from './support.ts';
 
 const databaseIn = (folder: string): string => currentDatabaseFiles(folder, effects.files).database;
@@ -54,8 +57,37 @@ test('a WAL that a reader held up is written back when that is gone, without ano
   assert.equal(writer.maintain(), true);
   nowMs += 50;
   assert.equal(writer.maintain(), false, 'it is done');
-  // Who begins now reads the database's file alone, and is in nobody's way.
-  reader.exec('BEGIN; SELECT count(*) FROM t');
-  executed(writer, ['INSERT INTO t VALUES(1)']);
   assert.ok(statSync(`${databaseIn(folder)}-wal`).size < 4 * 1024 * 1024);
+});
+
+test('batches that are each larger than a WAL may be leave none that grows', (t) => {
+  const folder = temporaryFolder(t);
+  const writer = writerIn(t, folder);
+  executed(writer, ['CREATE TABLE t(a)']);
+  for (let batch = 0; batch < 5; batch++) {
+    executed(writer, ['INSERT INTO t VALUES(zeroblob(4400000))']);
+    const { state } = writer;
+    assert.equal(writer.maintain(), true);
+    assert.ok(statSync(`${databaseIn(folder)}-wal`).size < 4 * 1024 * 1024);
+    assert.deepEqual(writer.state, state);
+  }
+});
+
+test('changes of the first batch behind a write-back are found behind a crash', (t) => {
+  const folder = temporaryFolder(t);
+  const changes = { keptBytes: 1e8, onProblem: assert.ifError };
+  const writer = openWriter({ dataFolder: folder, ...effects, changes });
+  executed(writer, ['CREATE TABLE t(a)']);
+  while (!writer.maintain()) executed(writer, ['INSERT INTO t VALUES(zeroblob(500000))']);
+  // What a crash leaves: the database with the batch, the store of changes without.
+  const left = temporaryFolder(t);
+  const copy = (name: string): unknown => execFileSync('cp', ['-a', join(folder, name), left]);
+  copy('changes');
+  executed(writer, ['INSERT INTO t VALUES(1)']);
+  copy('db');
+  const { appliedIndex } = writer.state;
+  writer.close();
+  execFileSync('cp', ['-a', join(left, 'changes'), join(left, 'db'), folder]);
+  const { captured } = writerIn(t, folder, { changes });
+  assert.deepEqual([captured?.gaps, captured?.storedIndex], [0, appliedIndex]);
 });

@@ -239,3 +239,13 @@ test('the last request that a connection may bring is told so', async (context) 
   assert.match(second.toString(), /Connection: close\r\n\r\nab$/);
   await once(socket, 'close');
 });
+
+test('who closes its half of the connection behind a request is answered, then closed', async (context) => {
+  const front = await openTestFront(context);
+  // The first one waits for a hash, the second does not.
+  for (const value of ['7', '8']) {
+    const { socket, answers } = await talk(front);
+    socket.end(query(`SELECT ${value}`));
+    assert.deepEqual(valuesIn(await answers(2)), [value]);
+  }
+});

@@ -1,8 +1,11 @@
 // Who is refused while a body is still being sent learns why, and is not listened to for ever.
 import assert from 'node:assert/strict';
+import { IncomingMessage } from 'node:http';
+import { Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { connect, type TLSSocket } from 'node:tls';
-import { unreadBodyMsMax } from '#http/front-limits.ts';
+import { unreadBodyMsMax, unreadBytesPerMs } from '#http/front-limits.ts';
+import { passBy } from '#http/unread-bodies.ts';
 import { eventually } from '../e2e/cluster.ts';
 import { basic, openTestFront, testPassword } from './test-front.ts';
 
@@ -49,4 +52,15 @@ test('DOS-04 who goes on and on sending is disconnected', async (t) => {
     if (!socket.destroyed) socket.write(' ');
     return socket.destroyed;
   });
+});
+
+test('BIG-01 a refused body is taken piece by piece, with turns of the loop between', async () => {
+  const message = new IncomingMessage(new Socket());
+  for (let piece = 0; piece < 10; piece++) message.push(Buffer.alloc(unreadBytesPerMs));
+  message.complete = true;
+  message.push(null);
+  const passed = new Promise<void>((resolve) => passBy(message, resolve));
+  await new Promise((resolve) => setImmediate(resolve));
+  assert.ok(message.readableLength >= 7 * unreadBytesPerMs);
+  await passed;
 });

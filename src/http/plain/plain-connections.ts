@@ -141,6 +141,7 @@ class PlainConnection implements AnswerTarget {
     this.socket = socket;
     this.#options = options;
     this.untilMs = options.nowMs() + headersTimeoutMs;
+    socket.allowHalfOpen = true;
     socket.on('data', this.#onData);
     socket.on('end', this.#onEnd);
     socket.on('error', this.#onError);
@@ -171,7 +172,7 @@ class PlainConnection implements AnswerTarget {
 
   answered(): void {
     this.askedMs = undefined;
-    if (this.#closes) this.socket.destroySoon();
+    if (this.#closes || this.#isLast) this.socket.destroySoon();
     else if (this.socket.writableNeedDrain) this.socket.once('drain', this.#next);
     else this.#next();
   }
@@ -231,6 +232,10 @@ class PlainConnection implements AnswerTarget {
     const { socket } = this;
     // Why it is gone may still be told to whoever listens.
     if (socket.destroyed) return;
+    if (socket.readableEnded) {
+      socket.destroySoon();
+      return;
+    }
     this.#leave();
     // Nothing flows until there is somebody else who listens.
     socket.pause();
@@ -241,6 +246,7 @@ class PlainConnection implements AnswerTarget {
 
   #leave(): void {
     const { socket } = this;
+    socket.allowHalfOpen = false;
     socket.off('data', this.#onData);
     socket.off('end', this.#onEnd);
     socket.off('error', this.#onError);
@@ -249,7 +255,9 @@ class PlainConnection implements AnswerTarget {
   }
 
   readonly #onEnd = (): void => {
-    this.socket.end();
+    // Who has said all that it had to say may still listen.
+    if (this.#state === 'answering') this.#isLast = true;
+    else this.socket.end();
   };
 
   readonly #onError = (): void => {

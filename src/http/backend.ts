@@ -159,6 +159,8 @@ export interface BackendJudge {
 export interface BackendRead {
   readonly user: string;
   readonly requestId: string;
+  /** Those of `command`. */
+  readonly texts: readonly string[];
   readonly command: Uint8Array;
   readonly render: number;
   readonly rowsMax: number;

@@ -1,5 +1,5 @@
 // Which reader of a pool gets a job. It looks at the readers and changes nothing.
-import type { Job, PooledReader } from './reader-jobs.ts';
+import type { PooledReader } from './reader-jobs.ts';
 
 /** A request that runs longer is slow: nothing is put behind it. */
 export const slowMs = 25;
@@ -8,26 +8,23 @@ export const slowMs = 25;
 const flightsMax = 64;
 
 /** Nothing is sent to a reader that has to do for longer than this already. */
-const aheadMsMax = 5;
+export const aheadMsMax = 5;
 
 /**
  * A batch is filled up to so much work before another reader is woken, which costs a fifth of it.
  */
 const batchMs = 1;
 
-/** A read with less time than this has none to wait for others. */
-const heldDeadlineMsMin = 5000;
-
 /** Whether a reader is at something that the writer does not wait for. */
 export const isSlow = ({ flights, aheadMs, headSince }: PooledReader, now: number): boolean =>
   flights.length > 0 && (aheadMs > aheadMsMax || now - headSince > aheadMsMax);
 
-/** Whether a job that will take `expectedMs` is one that waits for the write-ahead log. */
-export const mayBeHeld = ({ isRead, deadlineMs }: Job, expectedMs: number): boolean =>
-  isRead && expectedMs > aheadMsMax && deadlineMs >= heldDeadlineMsMin;
-
 const isHeldBy = ({ flights }: PooledReader, user: string): boolean =>
   flights.some(({ job, moved }) => job.user === user && !moved && !job.over);
+
+/** Not another user's batch: what looks quick there may be made slow on purpose. */
+const isFilledBy = ({ process, aheadMs, flights }: PooledReader, user: string): boolean =>
+  process.seam.isCollecting && aheadMs < batchMs && flights.every(({ job }) => job.user === user);
 
 const takesMore = ({ ready, flights, headSince, aheadMs }: PooledReader, now: number): boolean =>
   ready &&
@@ -36,22 +33,27 @@ const takesMore = ({ ready, flights, headSince, aheadMs }: PooledReader, now: nu
   (flights.length === 0 || now - headSince <= slowMs);
 
 /**
- * Of those that may take a job of this user, who never holds the last of `readersMax`: the one to
- * which a small batch is about to leave, else the least loaded. Undefined: the job has to wait.
+ * Of those that may take a job of this user, who never holds the last of `readersMax`, nor with
+ * slow reads (`expectedMs`) the last that is ready beside another: the one to which a small batch
+ * is about to leave, else the least loaded. Undefined: the job has to wait.
  */
 export const readerFor = (
   readers: ReadonlySet<PooledReader>,
   user: string,
+  expectedMs: number,
   readersMax: number,
   now: number,
 ): PooledReader | undefined => {
-  let held = 0;
-  for (const reader of readers) if (isHeldBy(reader, user)) held += 1;
-  const atShare = held >= Math.max(1, readersMax - 1);
+  let [held, ready] = [0, 0];
+  for (const reader of readers) {
+    if (isHeldBy(reader, user)) held += 1;
+    if (reader.ready) ready += 1;
+  }
+  const atShare = held >= Math.max(1, (expectedMs > aheadMsMax ? ready : readersMax) - 1);
   let best: PooledReader | undefined;
   for (const reader of readers) {
     if (!takesMore(reader, now) || (atShare && !isHeldBy(reader, user))) continue;
-    if (reader.process.seam.isCollecting && reader.aheadMs < batchMs) return reader;
+    if (isFilledBy(reader, user)) return reader;
     if (best === undefined || reader.flights.length < best.flights.length) best = reader;
   }
   return best;

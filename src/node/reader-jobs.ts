@@ -7,6 +7,8 @@ import type { ReaderProcess } from './reader-process.ts';
 export interface Asker {
   readonly user: string;
   readonly requestId: string;
+  /** What is read, where rows are. */
+  readonly texts?: readonly string[];
 }
 
 /** What a reader says of a job beside its result. */
@@ -22,12 +24,13 @@ export const untold = (): Report => ({ intact: true });
 
 /** One request. */
 export interface Job extends Asker {
-  /** Of rows; what is not may be a write's judgement. */
-  readonly isRead: boolean;
+  /** Of a read; none of any other job. */
+  readonly texts: readonly string[];
   readonly deadlineMs: number;
   /** How long it may run once it is a reader's turn to do it. */
   readonly runMs: number;
-  readonly since: number;
+  /** From when its deadline counts. */
+  since: number;
   readonly send: (seam: Seam, answered: (report: Report) => void) => void;
   readonly fail: (refusal: BackendRefusal) => void;
   /** Set when it was answered or refused; later answers are dropped. */

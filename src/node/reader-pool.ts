@@ -13,8 +13,9 @@ import type { JudgeReply, JudgeRequest } from '#db/reader.ts';
 import type { BackendRefusal } from '#http/backend.ts';
 import type { Child } from '#process/child.ts';
 import type { Method } from '#process/seam.ts';
+import { HeldReads } from './held-reads.ts';
 import type { Logger } from './logger.ts';
-import { isSlow, mayBeHeld, readerFor, slowMs } from './reader-choice.ts';
+import { isSlow, readerFor, slowMs } from './reader-choice.ts';
 import {
   type Asker,
   failOverdue,
@@ -40,6 +41,7 @@ import {
   splitText,
 } from './seams/reader-seam.ts';
 import { UserPace } from './user-pace.ts';
+import type { Holding } from './wal-watch.ts';
 
 /** How exact deadlines are. */
 const turnMs = 10;
@@ -61,10 +63,10 @@ export class ReaderPool {
   readonly #readers = new Set<PooledReader>();
   readonly #queues = new Map<string, Job[]>();
   readonly #pace = new UserPace();
+  readonly #held = new HeldReads();
   readonly #timer: NodeJS.Timeout;
   #waiting = 0;
   #closed = false;
-  #holdsSlow = false;
   /** Process ids of the readers. */
   readonly pids = () => [...this.#readers].map((reader) => reader.process.pid);
   /** How many readers were killed because a deadline passed. */
@@ -139,10 +141,11 @@ export class ReaderPool {
     return [...this.#readers].some((reader) => isSlow(reader, now));
   }
 
-  /** While `held`, reads of users whose reads are slow are not begun; see wal-watch.ts. */
-  holdSlow(held: boolean): void {
-    this.#holdsSlow = held;
-    if (!held) this.#dispatch();
+  /** Which reads are not begun from now on. */
+  hold(holding: Holding): void {
+    this.#held.holding = holding;
+    for (const job of this.#held.release(this.#options.now())) this.#enqueue(job);
+    this.#dispatch();
   }
 
   /**
@@ -174,7 +177,8 @@ export class ReaderPool {
       return true;
     };
     // What waits stays in its queue, over; those who hand out pass it by.
-    for (const queue of this.#queues.values()) for (const job of queue) end(job);
+    for (const queue of [...this.#queues.values(), this.#held.jobs])
+      for (const job of queue) end(job);
     for (const reader of [...this.#readers]) {
       const ended = reader.flights.filter(({ job }) => end(job));
       // One behind another has not begun: when its turn comes and it takes long, see #turn.
@@ -195,7 +199,7 @@ export class ReaderPool {
   }
 
   #submit<Request, Reply>(
-    { user, requestId }: Asker,
+    { user, requestId, texts = [] }: Asker,
     bounds: Pick<Job, 'deadlineMs' | 'runMs'>,
     method: Method<Request, Reply>,
     request: Request,
@@ -216,7 +220,7 @@ export class ReaderPool {
     const job: Job = {
       user,
       requestId,
-      isRead: method.kind === runRead.kind,
+      texts,
       deadlineMs: bounds.deadlineMs,
       runMs: bounds.runMs,
       since: this.#options.now(),
@@ -230,10 +234,9 @@ export class ReaderPool {
         });
       },
     };
-    const isNext = this.#waiting === 0 && !this.#isHeld(job);
-    const reader = isNext ? this.#readerFor(user, job.since) : undefined;
+    const reader = this.#waiting === 0 ? this.#readerFor(user, job.since) : undefined;
     if (reader !== undefined) {
-      this.#send(reader, job);
+      this.#send(reader, job, job.since);
       return;
     }
     this.#enqueue(job);
@@ -255,21 +258,19 @@ export class ReaderPool {
       progress = false;
       starved = false;
       for (const [user, queue] of [...this.#queues]) {
-        const next = queue.findIndex((job) => !this.#isHeld(job));
-        if (next < 0) continue;
         const reader = this.#readerFor(user, now);
         if (reader === undefined) {
           starved = true;
           continue;
         }
-        const [job] = queue.splice(next, 1);
+        const job = queue.shift();
         // The user goes to the end of the round.
         this.#queues.delete(user);
         if (queue.length > 0) this.#queues.set(user, queue);
         if (job === undefined) continue;
         this.#waiting -= 1;
         progress = true;
-        if (!job.over) this.#send(reader, job);
+        if (!job.over) this.#send(reader, job, now);
       }
     }
     if (!starved || this.#readers.size >= this.#options.readersMax) return;
@@ -277,17 +278,15 @@ export class ReaderPool {
     if (allReady && (late || this.#readers.size === 0)) this.#start();
   }
 
-  #isHeld(job: Job): boolean {
-    return this.#holdsSlow && mayBeHeld(job, this.#pace.expectedMs(job.user));
-  }
-
   #readerFor(user: string, now: number): PooledReader | undefined {
-    return readerFor(this.#readers, user, this.#options.readersMax, now);
+    const expectedMs = this.#pace.expectedMs(user);
+    return readerFor(this.#readers, user, expectedMs, this.#options.readersMax, now);
   }
 
-  #send(reader: PooledReader, job: Job): void {
-    if (reader.flights.length === 0) reader.headSince = this.#options.now();
+  #send(reader: PooledReader, job: Job, sentMs: number): void {
     const expectedMs = this.#pace.expectedMs(job.user);
+    if (this.#held.keeps(job, expectedMs, sentMs)) return;
+    if (reader.flights.length === 0) reader.headSince = sentMs;
     reader.flights.push({ job, moved: false });
     reader.aheadMs += expectedMs;
     job.send(reader.process.seam, ({ intact, microseconds }) => {
@@ -295,6 +294,7 @@ export class ReaderPool {
       // Answers come in batches: seen from here the first one takes the time of all.
       const ranMs = microseconds === undefined ? now - reader.headSince : microseconds / 1000;
       this.#pace.ran(job.user, ranMs);
+      this.#held.ran(job, ranMs);
       reader.flights.shift();
       reader.aheadMs = reader.flights.length === 0 ? 0 : reader.aheadMs - expectedMs;
       reader.headSince = now;
@@ -387,7 +387,7 @@ export class ReaderPool {
   }
 
   #failWaiting(why: BackendRefusal): void {
-    const jobs = [...this.#queues.values()].flat();
+    const jobs = [...this.#queues.values(), this.#held.release(this.#options.now())].flat();
     this.#queues.clear();
     this.#waiting = 0;
     for (const job of jobs) job.fail(why);

@@ -1,7 +1,7 @@
 // Keeps SQLite's write-ahead log bounded while reads go on. It begins anew only when no reader
 // looks into it; reads that overlap without end would let it grow as large as all that is written.
 // So slow reads leave a gap now and then, and beyond a bound the oldest of them is ended. Writes
-// never wait for this, nor do users whose reads are quick.
+// never wait for this, nor do quick reads.
 import { currentDatabaseFiles, fileBytes } from '#db/database-files.ts';
 import type { FileSystem } from '#io/file-system.ts';
 
@@ -12,6 +12,9 @@ const mib = 1024 * 1024;
  * times by then. All fronts of a node see the same size, and so leave theirs together.
  */
 const gapEveryBytes = 16 * mib;
+
+/** From so many times that, 128 MiB, all reads of a slow user wait. */
+const usersFromStep = 8;
 
 /** A read waits no longer than this for those before it. */
 const gapMsMax = 1000;
@@ -38,12 +41,14 @@ const lookEveryMs = 50;
 export const walBytesIn = (dataFolder: string, files: FileSystem): number =>
   fileBytes(currentDatabaseFiles(dataFolder, files).writeAheadLog, files);
 
+/** Which reads wait: those whose texts were slow of late, or all of users whose reads were. */
+export type Holding = 'none' | 'slow-texts' | 'slow-users';
+
 /** The readers of a front. */
 export interface WatchedReaders {
   /** Whether a read runs that is slow, or will be. */
   hasSlow(): boolean;
-  /** Whether reads that will be slow wait. */
-  holdSlow(held: boolean): void;
+  hold(holding: Holding): void;
   endOldest(ranMs: number): unknown;
 }
 
@@ -88,11 +93,12 @@ export class WalWatch {
       if (step > 0 && !isOver) return;
       if (step > 0) this.#restsUntilMs = now + (now - this.#gap.sinceMs) * restPerGap;
       this.#gap = undefined;
-      this.#readers.holdSlow(false);
+      this.#readers.hold('none');
     } else if (step > this.#step && now >= this.#restsUntilMs) {
       this.#step = step;
       this.#gap = { sinceMs: now, busyMs: now };
-      this.#readers.holdSlow(true);
+      // Texts that are never the same twice must not let it grow for ever.
+      this.#readers.hold(step < usersFromStep ? 'slow-texts' : 'slow-users');
     }
   }
 

@@ -63,7 +63,7 @@ const ask = (
         return command;
       },
     };
-    pool.read({ user, requestId }, request, deadlineMs, resolve);
+    pool.read({ user, requestId, texts: [sql] }, request, deadlineMs, resolve);
   });
 
 const rowsOf = (reply: ReaderRows | { readonly code: string }): string =>
@@ -175,6 +175,7 @@ test('a text that was quick and is endless now keeps back no answer of another u
   const pool = openPool(t, 1);
   const counts =
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LIMIT ?) SELECT max(x) FROM c';
+  await ask(pool, 'ada', 'SELECT 1');
   for (let run = 0; run < 200; run++) await ask(pool, 'eve', counts, patienceMs, 'r', [1n]);
   const honest = ask(pool, 'ada', 'SELECT 1', 20_000);
   const hostile = ask(pool, 'eve', counts, patienceMs, 'hostile', [-1n]);
@@ -183,26 +184,41 @@ test('a text that was quick and is endless now keeps back no answer of another u
   assert.equal(rowsOf(await hostile), 'killed');
 });
 
-test('while slow reads are held, quick users read, writes are judged, and who is short of time goes', async (t) => {
+test('while slow reads are held, their user reads by key and has writes judged; held ones can be ended', async (t) => {
   const pool = openPool(t, 1);
   const slow =
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x+1 FROM c LIMIT 1000000) SELECT 1 FROM c WHERE x = 1';
   for (let known = 0; known < 3; known++) await ask(pool, 'eve', slow);
   assert.equal(pool.hasSlow(), false);
-  pool.holdSlow(true);
+  pool.hold('slow-texts');
   sent = 0;
   const held = ask(pool, 'eve', slow);
-  assert.equal(rowsOf(await ask(pool, 'ada', 'SELECT 1')), one);
+  assert.equal(rowsOf(await ask(pool, 'eve', 'SELECT 1')), one);
+  pool.hold('slow-users');
+  const ended = ask(pool, 'eve', 'SELECT 3', 1, 'ended');
   const judged = await new Promise<object>((resolve) => {
     pool.judge({ user: 'eve', requestId: 'r' }, { texts: ['SELECT 2'] }, patienceMs, resolve);
   });
   assert.ok('verdicts' in judged);
   assert.equal(sent, 1);
-  const hurried = ask(pool, 'eve', 'SELECT 1', 4000);
-  assert.equal(sent, 2);
-  await hurried;
-  pool.holdSlow(false);
+  assert.equal(pool.cancel('ended'), true);
+  assert.equal(rowsOf(await ended), 'killed');
+  pool.hold('none');
   assert.equal(rowsOf(await held), one);
+});
+
+test('a read is not put behind that of another user while a reader is idle', async (t) => {
+  const pool = openPool(t, 2);
+  const slow =
+    'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x+1 FROM c LIMIT 1000000) SELECT 1 FROM c WHERE x = 1';
+  // Until both readers are ready it is handed out twice.
+  for (let tries = 0; ; tries++) {
+    assert.ok(tries < 200);
+    for (let run = 0; run < 40; run++) await ask(pool, 'eve', 'SELECT 1');
+    sent = 0;
+    await Promise.all([ask(pool, 'eve', slow), ask(pool, 'ada', 'SELECT 1')]);
+    if (sent === 2 && pool.pids().length === 2) return;
+  }
 });
 
 test('a flood of slow reads is done once each, or nearly so, by readers that stay', async (t) => {

@@ -12,7 +12,7 @@ const mib = 2 ** 20;
 
 /** A watch, and what it has told its readers. */
 const watched = () => {
-  const state = { slow: true, held: false, ended: 0 };
+  const state = { slow: true, holding: 'none', ended: 0 };
   let bytes: number | Error = 0;
   let nowMs = 0;
   const size = (): number => {
@@ -21,8 +21,8 @@ const watched = () => {
   };
   const readers = {
     hasSlow: () => state.slow,
-    holdSlow: (held: boolean) => {
-      state.held = held;
+    hold: (holding: string) => {
+      state.holding = holding;
     },
     endOldest: () => {
       state.ended += 1;
@@ -34,7 +34,7 @@ const watched = () => {
     nowMs += laterMs;
     bytes = seen;
     watch.look();
-    return state.held;
+    return state.holding !== 'none';
   };
   return { state, look };
 };
@@ -70,6 +70,15 @@ test('behind a read that goes on others wait a second, then not for four', () =>
   assert.equal(look(1, 20 * mib), false);
   assert.equal(look(3999, 100 * mib), false);
   assert.equal(look(1, 100 * mib), true);
+});
+
+test('from 128 MiB on reads wait by their users, not only by their texts', () => {
+  const holdings = [127, 128].map((size) => {
+    const { state, look } = watched();
+    look(50, size * mib);
+    return state.holding;
+  });
+  assert.deepEqual(holdings, ['slow-texts', 'slow-users']);
 });
 
 test('a large file to which nothing is written holds up reads once, and not for long', () => {

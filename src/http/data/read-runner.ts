@@ -109,6 +109,7 @@ export class ReadRunner {
       {
         user,
         requestId,
+        texts,
         command,
         render,
         rowsMax,

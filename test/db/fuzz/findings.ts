@@ -28,6 +28,7 @@ export const findings: readonly (readonly [why: string, text: string])[] = [
   ['looked cheap', 'INSERT INTO t(a) SELECT json_group_array(a) OVER (ORDER BY id) FROM t'],
   ['looked cheap', "UPDATE t SET a = (SELECT snippet(ft, 0, '', '', '', 9) FROM ft('a'))"],
   ['took the time of the node', "INSERT INTO t(a) VALUES(julianday('now' || char(0)))"],
+  ['looked like a write', 'PRAGMA journal_mode'],
   ['was refused', 'ALTER TABLE t ADD COLUMN n1 CHECK (n1 > 0)'],
   ['looked cheap', "UPDATE t SET a = replace(hex(zeroblob(900000)), '0', hex(zeroblob(250)))"],
 ];

@@ -238,8 +238,12 @@ export class Oracle {
     const { user, system } = process.cpuUsage(started);
     const tookMs = (user + system) / 1000;
     if (tookMs > slowMs) return `${Math.round(tookMs)} ms: ${piece.text}`;
-    if (verdict.access === 'read' && !readonly && !piece.explained)
-      return `not read-only: ${piece.text}`;
+    // SQLite has one program for asking and for setting it; a change of it is seen below.
+    const asksMode = piece.verb === 'PRAGMA' && /journal_mode/i.test(piece.text);
+    const mayLookSo =
+      piece.explained ||
+      (asksMode && !piece.tokens.some(({ start }) => /[=(]/.test(piece.text[start] ?? '')));
+    if (verdict.access === 'read' && !readonly && !mayLookSo) return `not read-only: ${piece.text}`;
     if (this.#stateNow() !== this.#state) return `the connection changed: ${piece.text}`;
     if (this.#filesNow() !== this.#files) return `files changed: ${piece.text}`;
     return undefined;

@@ -72,7 +72,7 @@ const load = (cluster: Cluster, file: string): Promise<void> =>
     createReadStream(file).pipe(asked);
   });
 
-/** Some 16 MiB in SQLite's write-ahead log. */
+/** Some 16 MiB of writes, the last of which are still in SQLite's write-ahead log. */
 const fillLog = async (cluster: Cluster): Promise<void> => {
   const rowsOfBulk = Array.from({ length: 100 }, () => [
     'INSERT INTO big(a, text) VALUES(?, ?)',

@@ -47,11 +47,6 @@ export const retryAfterSeconds = 1;
  * four, between two looks at what is connected already.
  */
 export const handshakesPerTurn = 1;
-/**
- * A request takes three or four turns, and would meet a handshake in each: so one lets a request on
- * an older connection finish first, for so long at most.
- */
-export const handshakeYieldMs = 3;
 
 /**
  * Connections on which nothing was said yet: half of all, so that whoever speaks finds a place. For

@@ -5,7 +5,7 @@
 import type { Socket } from 'node:net';
 import { sourceOf } from '#auth/attempt-limiter.ts';
 import { handshakeTimeoutMs } from '#limits.ts';
-import { handshakesPerTurn, handshakeYieldMs } from './front-limits.ts';
+import { handshakesPerTurn } from './front-limits.ts';
 
 interface Waiting {
   readonly socket: Socket;
@@ -19,14 +19,9 @@ export class HandshakeTurns {
   /** By source; the map's order is the order of turns. */
   readonly #waiting = new Map<string, Waiting[]>();
   #running = false;
-  readonly #isServing: () => boolean;
 
-  /**
-   * @param nowMs a monotonic clock
-   * @param isServing whether somebody who is connected is about to be answered
-   */
-  constructor(nowMs: () => number, isServing: () => boolean = () => false) {
-    this.#isServing = isServing;
+  /** @param nowMs a monotonic clock */
+  constructor(nowMs: () => number) {
     this.#nowMs = nowMs;
   }
 
@@ -41,16 +36,7 @@ export class HandshakeTurns {
     socket.on('error', ignore);
     if (this.#running) return;
     this.#running = true;
-    this.#later();
-  }
-
-  #later(): void {
-    setImmediate(() => this.#whenFree(this.#nowMs() + handshakeYieldMs));
-  }
-
-  #whenFree(untilMs: number): void {
-    if (this.#isServing() && this.#nowMs() < untilMs) setTimeout(() => this.#whenFree(untilMs), 1);
-    else this.#turn();
+    setImmediate(() => this.#turn());
   }
 
   /** One turn of the loop; what is connected already is served before the next one. */
@@ -66,7 +52,7 @@ export class HandshakeTurns {
       begun += 1;
     }
     this.#running = this.#waiting.size > 0;
-    if (this.#running) this.#later();
+    if (this.#running) setImmediate(() => this.#turn());
   }
 
   #next(): Waiting | undefined {

@@ -73,7 +73,7 @@ export const createServer = (
   server.timeout = answerMsMax;
   // Before anything of TLS is done for it.
   const silent = new SilentConnections(nowMs, () => onRefused('handshake'));
-  const turns = new HandshakeTurns(nowMs, () => plain.isServing);
+  const turns = new HandshakeTurns(nowMs);
   const beginTls = server.listeners('connection');
   server.removeAllListeners('connection');
   server.on('connection', (socket: Socket) => {

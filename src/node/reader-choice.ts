@@ -33,23 +33,18 @@ const takesMore = ({ ready, flights, headSince, aheadMs }: PooledReader, now: nu
   (flights.length === 0 || now - headSince <= slowMs);
 
 /**
- * Of those that may take a job of this user, who never holds the last of `readersMax`, nor with
- * slow reads (`expectedMs`) the last that is ready beside another: the one to which a small batch
- * is about to leave, else the least loaded. Undefined: the job has to wait.
+ * Of those that may take a job of this user, who never holds the last of `readersMax`: the one to
+ * which a small batch is about to leave, else the least loaded. Undefined: the job has to wait.
  */
 export const readerFor = (
   readers: ReadonlySet<PooledReader>,
   user: string,
-  expectedMs: number,
   readersMax: number,
   now: number,
 ): PooledReader | undefined => {
-  let [held, ready] = [0, 0];
-  for (const reader of readers) {
-    if (isHeldBy(reader, user)) held += 1;
-    if (reader.ready) ready += 1;
-  }
-  const atShare = held >= Math.max(1, (expectedMs > aheadMsMax ? ready : readersMax) - 1);
+  let held = 0;
+  for (const reader of readers) if (isHeldBy(reader, user)) held += 1;
+  const atShare = held >= Math.max(1, readersMax - 1);
   let best: PooledReader | undefined;
   for (const reader of readers) {
     if (!takesMore(reader, now) || (atShare && !isHeldBy(reader, user))) continue;

@@ -177,8 +177,9 @@ export class ReaderPool {
       return true;
     };
     // What waits stays in its queue, over; those who hand out pass it by.
-    for (const queue of [...this.#queues.values(), this.#held.jobs])
+    for (const queue of [...this.#queues.values(), this.#held.jobs]) {
       for (const job of queue) end(job);
+    }
     for (const reader of [...this.#readers]) {
       const ended = reader.flights.filter(({ job }) => end(job));
       // One behind another has not begun: when its turn comes and it takes long, see #turn.
@@ -279,8 +280,7 @@ export class ReaderPool {
   }
 
   #readerFor(user: string, now: number): PooledReader | undefined {
-    const expectedMs = this.#pace.expectedMs(user);
-    return readerFor(this.#readers, user, expectedMs, this.#options.readersMax, now);
+    return readerFor(this.#readers, user, this.#options.readersMax, now);
   }
 
   #send(reader: PooledReader, job: Job, sentMs: number): void {

@@ -54,26 +54,3 @@ test('who has waited for longer than a handshake may take, or has hung up, is no
   assert.deepEqual(begun, ['new']);
   assert.equal(late.destroyed, true);
 });
-
-test('a handshake waits for a request that is being served, 3 ms at most', async () => {
-  let [nowMs, looks, begun, serving] = [0, 0, 0, true];
-  const isServing = (): boolean => {
-    looks += 1;
-    return serving;
-  };
-  const turns = new HandshakeTurns(() => nowMs, isServing);
-  for (const address of ['192.0.2.1', '192.0.2.2']) {
-    turns.arrived(socketFrom(address), () => {
-      begun += 1;
-    });
-  }
-  const begunSoon = async (): Promise<number> => {
-    for (const until = looks + 3; looks < until && begun < 2; ) await turn();
-    return begun;
-  };
-  assert.equal(await begunSoon(), 0);
-  nowMs = 3;
-  assert.equal(await begunSoon(), 1);
-  serving = false;
-  assert.equal(await begunSoon(), 2);
-});

@@ -3,7 +3,7 @@
 // anything else (plain-head.ts), or that does not wait for its turn, a connection is handed to
 // Node's server with all its bytes, and stays there.
 import type { Socket } from 'node:net';
-import { connectionCheckMs, handshakeYieldMs, plainBytesMax } from '#http/front-limits.ts';
+import { connectionCheckMs, plainBytesMax } from '#http/front-limits.ts';
 import { takingMsMax } from '#http/send-parts.ts';
 import { headerBytesMax, headersTimeoutMs, keepAliveTimeoutMs, requestTimeoutMs } from '#limits.ts';
 import { type AnswerTarget, PlainAnswer } from './plain-answer.ts';
@@ -37,17 +37,9 @@ export class PlainConnections {
   #timer: NodeJS.Timeout | undefined;
   #serve: ServePlain = () => false;
   #date = '';
-  /** Of those that have asked before, the one that asked last. */
-  #latest: PlainConnection | undefined;
 
   constructor(options: PlainOptions) {
     this.#options = options;
-  }
-
-  /** Whether a client that keeps its connection has just asked, and has no answer yet. */
-  get isServing(): boolean {
-    const askedMs = this.#latest?.askedMs;
-    return askedMs !== undefined && this.#options.nowMs() - askedMs < handshakeYieldMs;
   }
 
   /** From now on requests are served; before, everything is Node's. */
@@ -71,9 +63,6 @@ export class PlainConnections {
       serve: this.#serve,
       date: () => this.#date,
       toNode,
-      askedAgain: () => {
-        this.#latest = connection;
-      },
       over: () => this.#open.delete(connection),
     });
     this.#open.add(connection);
@@ -108,8 +97,6 @@ interface ConnectionOptions extends PlainOptions {
   readonly serve: ServePlain;
   readonly date: () => string;
   readonly toNode: () => void;
-  /** Called for each request but the first. */
-  readonly askedAgain: () => void;
   /** Called once, when the connection is closed or handed over. */
   readonly over: () => void;
 }
@@ -125,8 +112,6 @@ class PlainConnection implements AnswerTarget {
   readonly #options: ConnectionOptions;
   /** When it is given up, by the monotonic clock. */
   untilMs: number;
-  /** When the request came that is not answered yet. */
-  askedMs: number | undefined;
   #state: 'new' | 'idle' | 'reading' | 'answering' = 'new';
   #requests = 0;
   /** The request at hand is the last one of its client. */
@@ -171,7 +156,6 @@ class PlainConnection implements AnswerTarget {
   }
 
   answered(): void {
-    this.askedMs = undefined;
     if (this.#closes || this.#isLast) this.socket.destroySoon();
     else if (this.socket.writableNeedDrain) this.socket.once('drain', this.#next);
     else this.#next();
@@ -212,9 +196,7 @@ class PlainConnection implements AnswerTarget {
       complete: true,
     } as const;
     this.#state = 'answering';
-    this.askedMs = this.#options.nowMs();
-    this.untilMs = this.askedMs + this.#options.answerMsMax;
-    if (this.#requests > 1) this.#options.askedAgain();
+    this.untilMs = this.#options.nowMs() + this.#options.answerMsMax;
     const answer = new PlainAnswer(this);
     if (!this.#options.serve(request, answer, bytes.subarray(bodyStart))) {
       this.#handOver(bytes);

@@ -41,7 +41,7 @@ const markup = /[<>&\u2028\u2029]/g;
 const plainCharactersMax = 4 * 1024 * 1024;
 
 /**
- * Arrays with a comma between, at half the cost of value by value. Undefined unless they hold only
+ * Arrays with a comma between, at less cost than value by value. Undefined unless they hold only
  * null, numbers below 2^53 but -0, and texts that have `charactersMax` together at most.
  */
 export const jsonOfPlainRows = (

@@ -140,7 +140,7 @@ export const loadBodyMsMax = 5 * 3_600_000;
  * sends on and on reads no answer, and most look for one when a few MiB are gone.
  */
 export const unreadBodyMsMax = 2000;
-/** Of all such bodies together: a fifth of a front's time at most. */
+/** Of all such bodies together: some 100 MiB pass in that time. */
 export const unreadBytesPerMs = 64 * 1024;
 
 /** Streams of changes on a front, and of one user there: each polls a reader again and again. */

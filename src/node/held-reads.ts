@@ -1,13 +1,10 @@
 // Reads that wait while the write-ahead log gets its gap (wal-watch.ts). They are told by their
 // texts: an application is mostly one user, whose reads by key must not wait for its reports.
+import { textCharactersMax, textsMax } from './quick-texts.ts';
 import { aheadMsMax } from './reader-choice.ts';
 import { type Job, waitingMax } from './reader-jobs.ts';
 import type { Holding } from './wal-watch.ts';
 
-/** Texts that are remembered; when there are more, all are forgotten. */
-const textsMax = 1000;
-/** A longer text is a one-off. */
-const textCharactersMax = 4096;
 /** In a row: once any text is, on a busy machine. */
 const slowRunsMin = 2;
 

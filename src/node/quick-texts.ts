@@ -2,9 +2,9 @@
 // the same text may take longer with other parameters.
 
 /** Texts that are remembered; when there are more, all are forgotten. */
-const textsMax = 1000;
+export const textsMax = 1000;
 /** A longer text is a one-off. */
-const textCharactersMax = 4096;
+export const textCharactersMax = 4096;
 /** What takes longer is not quick, however often it was before. */
 const quickMs = 2;
 /**

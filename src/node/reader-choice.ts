@@ -10,9 +10,7 @@ const flightsMax = 64;
 /** Nothing is sent to a reader that has to do for longer than this already. */
 export const aheadMsMax = 5;
 
-/**
- * A batch is filled up to so much work before another reader is woken, which costs a fifth of it.
- */
+/** A batch is filled up to so much work before another reader is woken. */
 const batchMs = 1;
 
 /** Whether a reader is at something that the writer does not wait for. */

@@ -1,7 +1,7 @@
 // Keeps SQLite's write-ahead log bounded while reads go on. It begins anew only when no reader
 // looks into it; reads that overlap without end would let it grow as large as all that is written.
 // So slow reads leave a gap now and then, and beyond a bound the oldest of them is ended. Writes
-// never wait for this, nor do quick reads.
+// never wait for this; quick reads only when the log is very large and their user's others slow.
 import { currentDatabaseFiles, fileBytes } from '#db/database-files.ts';
 import type { FileSystem } from '#io/file-system.ts';
 

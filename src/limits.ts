@@ -173,3 +173,18 @@ export const conflictsMax = 4096;
  * the time of the log, and so many (about 12 MiB). Part of what a command does: see `keptMs`.
  */
 export const endedTransactionsMax = 100_000;
+
+/** Entries that are answered before SQLite commits them: what a crash has applied anew. */
+export const groupEntriesMax = 512;
+
+/** The writer's work on them, milliseconds: their COMMIT, for which a read waits, grows with it. */
+export const groupWorkMsMax = 10;
+
+/** They are committed this often whatever happens, milliseconds. */
+export const groupCommitEveryMs = 250;
+
+/** Commits are grouped behind so many batches without a read: where reads come, none waits. */
+export const unreadBatchesMax = 8;
+
+/** How long reads wait for a database file that lacks answered writes, milliseconds. */
+export const visibleWaitMs = 5000;

@@ -41,6 +41,7 @@ export const encodeCommand = (command: Command): Buffer => {
   for (const statement of command.statements) writeStatement(writer, 8, statement);
   if (idempotency !== undefined) writeIdempotency(writer, 9, idempotency);
   if (interactive !== undefined) writeInteractive(writer, 10, interactive);
+  if (command.small === true) writer.varintField(11, 1);
   return writer.finish();
 };
 
@@ -76,6 +77,7 @@ export const decodeCommand = (input: Uint8Array): Command => {
   let format = 0;
   let transaction = false;
   let changesSchema = false;
+  let small = false;
   let schemaIndex = 0;
   let user = '';
   let requestId = '';
@@ -114,19 +116,32 @@ export const decodeCommand = (input: Uint8Array): Command => {
       case tagOf(10, bytes):
         interactive = readInteractive(reader, interactive);
         break;
+      case tagOf(11, varint):
+        small = reader.varint() !== 0;
+        break;
       default:
-        reader.skip(tag, 10);
+        reader.skip(tag, 11);
     }
   }
   checkCommandFormat(format, idempotency !== undefined, interactive !== undefined);
-  const command = { texts, statements, transaction, schemaIndex, changesSchema, user, requestId };
-  checkTable(command);
-  if (idempotency === undefined && interactive === undefined) return command;
-  if (idempotency !== undefined) checkIdempotency(idempotency);
-  if (interactive !== undefined) checkInteractive(interactive);
-  return {
-    ...command,
-    ...(idempotency === undefined ? {} : { idempotency }),
-    ...(interactive === undefined ? {} : { interactive }),
+  const command: { -readonly [Field in keyof Command]: Command[Field] } = {
+    texts,
+    statements,
+    transaction,
+    schemaIndex,
+    changesSchema,
+    user,
+    requestId,
   };
+  checkTable(command);
+  if (small) command.small = true;
+  if (idempotency !== undefined) {
+    checkIdempotency(idempotency);
+    command.idempotency = idempotency;
+  }
+  if (interactive !== undefined) {
+    checkInteractive(interactive);
+    command.interactive = interactive;
+  }
+  return command;
 };

@@ -70,4 +70,6 @@ export interface Command {
   readonly idempotency?: Idempotency;
   /** Absent: it is carried out wherever it stands in the log. */
   readonly interactive?: Interactive;
+  /** It was judged to take little time. A hint: what comes of it is the same without. */
+  readonly small?: boolean;
 }

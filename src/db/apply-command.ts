@@ -120,7 +120,7 @@ const runOrRefuse = (context: CommandContext, command: CommandEntry): CommandEnd
 export const applyInBatch = (context: CommandContext, command: CommandEntry): Outcome => {
   const { ledger } = context;
   ledger.startEntry(command.entry);
-  ledger.writeIndexFirst(command.entry);
+  if (context.runner.seesCounters(command.work.units)) ledger.writeIndexFirst(command.entry);
   const { outcome, failed } = runOrRefuse(context, command);
   invariant(!failed || ledger.transactions.open, 'no statement of a batch ends its transaction');
   keepOutcome(ledger, command, outcome, failed);

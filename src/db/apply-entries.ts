@@ -22,6 +22,7 @@ import {
 } from './apply-maintenance.ts';
 import { commandWork } from './apply-work.ts';
 import { requireSettings } from './cluster-settings.ts';
+import { CommitGroup } from './commit-group.ts';
 import type { DeterministicFunctions } from './deterministic-functions.ts';
 import type { Engine } from './engine.ts';
 import { EntryTimes } from './entry-times.ts';
@@ -47,6 +48,8 @@ export interface ApplierOptions {
   readonly effects: LoadEffects;
   /** Each entry has a transaction of its own; what comes of it is the same. */
   readonly oneByOne: boolean;
+  /** A group was committed: the file has everything up to this entry. */
+  readonly onCommitted: (index: number) => void;
   /** A clock for durations, milliseconds. */
   readonly nowMs: () => number;
   /** The processor time of this thread, milliseconds. */
@@ -62,6 +65,8 @@ export class Applier {
   readonly #oneByOne: boolean;
   readonly #maintenance: MaintenanceContext;
   readonly #times: EntryTimes;
+  readonly #group = new CommitGroup();
+  readonly #onCommitted: (index: number) => void;
   #replacedAt: Position | undefined;
   #schemaSolo: boolean;
   #vacuumsSkipped = 0;
@@ -72,6 +77,7 @@ export class Applier {
     const { engine, store, functions, epoch, bounds, effects, nowMs } = options;
     this.#engine = engine;
     this.#oneByOne = options.oneByOne;
+    this.#onCommitted = options.onCommitted;
     this.#ledger = new Ledger(engine, store, epoch);
     const { transactions } = this.#ledger;
     const runner = new PieceRunner({ engine, transactions, functions, bounds, nowMs });
@@ -83,9 +89,9 @@ export class Applier {
     this.#schemaSolo = schemaNeedsSolo(engine);
   }
 
-  /** Where the last committed transaction left the database. */
+  /** Where the database stands, with an open group. */
   get position(): Position {
-    return this.#replacedAt ?? this.#ledger.committed;
+    return this.#replacedAt ?? this.#ledger.position;
   }
 
   /** Another database is in use by now; the entries behind `position` are for its own applier. */
@@ -102,14 +108,17 @@ export class Applier {
    * @throws CodedError `storage_failed` or `disk_full`: errors of this machine that came twice;
    *   `config_invalid`: the cluster has other settings than this database was opened with
    */
-  apply(entries: readonly CommittedEntry[]): AppliedBatch {
+  apply(entries: readonly CommittedEntry[], mayGroup: boolean): AppliedBatch {
     this.#outcomes = [];
     this.#marks = [];
     this.#times.begin();
+    const sinceMs = this.#context.nowMs();
     try {
-      this.#applyAll(entries, this.#oneByOne);
+      const staysOpen = this.#applyAll(entries, this.#oneByOne) && mayGroup && this.#ledger.begun;
+      const workMs = this.#context.nowMs() - sinceMs;
+      if (!(staysOpen && this.#group.add(entries.length, workMs))) this.#commitBatch();
     } catch (thrown) {
-      if (!(thrown instanceof MachineError)) throw thrown;
+      if (this.#group.isOpen || !(thrown instanceof MachineError)) throw this.#lost(thrown);
       this.#applyOneByOne(entries);
     }
     const { index, term, schemaIndex, chain } = this.position;
@@ -121,8 +130,18 @@ export class Applier {
       marks: this.#marks,
       outcomes: this.#outcomes,
       replaced: this.replaced,
+      grouped: this.#group.isOpen,
       slow: this.#times.slow,
     };
+  }
+
+  /** Commits an open group. @throws CodedError as `apply` */
+  commit(): void {
+    try {
+      if (this.#group.isOpen) this.#commitBatch();
+    } catch (thrown) {
+      throw this.#lost(thrown);
+    }
   }
 
   /** Commits a transaction that leaves all as it is. @throws CodedError as `apply` */
@@ -187,6 +206,17 @@ export class Applier {
     }
   }
 
+  /** What is open is never committed now: the next writer has its entries from the log. */
+  #lost(thrown: unknown): unknown {
+    this.#group.end();
+    if (!(thrown instanceof MachineError)) return thrown;
+    this.#returnToCommitted();
+    return machineFault(
+      `entry ${this.position.index + 1} cannot be applied on this machine`,
+      thrown,
+    );
+  }
+
   #notYetApplied(entries: readonly CommittedEntry[]): readonly CommittedEntry[] {
     return entries.filter(({ index }) => index > this.position.index);
   }
@@ -198,23 +228,25 @@ export class Applier {
       this.#readSchemaAnew();
       this.#applyAll(this.#notYetApplied(entries), true);
     } catch (thrown) {
-      if (!(thrown instanceof MachineError)) throw thrown;
-      this.#returnToCommitted();
-      const index = this.position.index + 1;
-      throw machineFault(`entry ${index} cannot be applied on this machine`, thrown);
+      throw this.#lost(thrown);
     }
   }
 
-  #applyAll(entries: readonly CommittedEntry[], alone: boolean): void {
+  /** Whether all were small writes. Unless `alone`, the last transaction may be open still. */
+  #applyAll(entries: readonly CommittedEntry[], alone: boolean): boolean {
+    let areSmall = true;
     for (const entry of entries) {
       const command = this.#commandOf(entry);
+      areSmall &&= command?.kind === 'command' && command.work.command.small === true;
+      // What was answered does not wait behind what may take long.
+      if (!areSmall && this.#group.isOpen) this.#commitBatch();
       const kept = command?.kind === 'command' ? this.#keptFor(command) : undefined;
       if (command?.kind === 'maintenance') {
         this.#commitBatch();
         this.#applyMaintenance(command);
       } else if (command?.kind === 'load') {
         this.#applyLoad(command.load);
-        if (alone && !this.replaced) this.#commitBatch();
+        if (alone) this.#commitBatch();
       } else if (command !== undefined && kept !== undefined) {
         this.#finish(entry, applyRepeated(this.#ledger, command, kept));
         if (alone) this.#commitBatch();
@@ -230,13 +262,13 @@ export class Applier {
       }
       if (entry.index % outcomeMarkStride === 0) this.#mark();
       this.#times.ended(entry.index);
-      if (this.replaced) return;
+      if (this.replaced) break;
     }
-    this.#commitBatch();
+    return areSmall;
   }
 
   #mark(): void {
-    const { index, chain } = this.#replacedAt ?? this.#ledger.position;
+    const { index, chain } = this.position;
     this.#marks.push({ index, chain });
   }
 
@@ -311,7 +343,9 @@ export class Applier {
   }
 
   #commitBatch(): void {
-    if (this.#ledger.begun) this.#ledger.commitSurely(this.#ledger.position);
+    if (!this.#ledger.begun || this.replaced) return;
+    this.#ledger.commitSurely(this.#ledger.position);
+    if (this.#group.end()) this.#onCommitted(this.position.index);
   }
 
   #finish(entry: CommittedEntry, outcome: Outcome | undefined): void {

@@ -52,6 +52,8 @@ export interface WriterOptions {
   readonly foreignKeys?: boolean;
   /** What entries change is captured; undefined: it is not. */
   readonly changes?: CaptureSettings;
+  /** Hears how far the file has come when a transaction that had stayed open was committed. */
+  readonly onCommitted?: (index: number) => void;
   /** Rows and bytes of one request's results (defaults: limits.ts). */
   readonly rowsMax?: number;
   readonly bytesMax?: number;
@@ -131,6 +133,7 @@ const openOn = (
     bounds,
     effects: options,
     oneByOne: options.changes !== undefined,
+    onCommitted: (index) => options.onCommitted?.(index),
     nowMs: () => options.clock.monotonicMs(),
     processorMs: () => options.clock.processorMs(),
   });
@@ -179,8 +182,8 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
   let open = openCurrent(options);
   let vacuumsSkipped = 0;
   /** What a load leaves over of the entries is applied to the database that it has brought. */
-  const apply = (entries: readonly CommittedEntry[]): AppliedBatch => {
-    const batch = open.applier.apply(entries);
+  const apply = (entries: readonly CommittedEntry[], mayGroup = false): AppliedBatch => {
+    const batch = open.applier.apply(entries, mayGroup);
     open.capture?.follow();
     if (!batch.replaced) return batch;
     vacuumsSkipped += open.applier.vacuumsSkipped;
@@ -194,6 +197,11 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
       replaced: true,
       slow: [...batch.slow, ...rest.slow],
     };
+  };
+  const commit = (): void => open.applier.commit();
+  const beforeWriteBack = (): void => {
+    commit();
+    open.capture?.secure();
   };
   /**
    * Not with the next entry: in a log that it has not heard of capture finds none behind a crash.
@@ -217,20 +225,26 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
     },
     engine: () => open.fingerprint(),
     apply,
+    commit,
     rehearse: (data) => {
+      commit();
       open.applier.rehearse(data);
     },
     maintained: () => ({
       lastMs: maintainedIn(open.store),
       vacuumsSkipped: vacuumsSkipped + open.applier.vacuumsSkipped,
     }),
-    tryTransaction: (trial) => open.applier.tryTransaction(trial),
+    tryTransaction: (trial) => {
+      commit();
+      return open.applier.tryTransaction(trial);
+    },
     noteHighWater: (index) => open.capture?.noteHighWater(index),
     get captured() {
       return open.capture?.numbers();
     },
-    maintain: () => open.writeAheadLog.maintain(() => open.capture?.secure(), beginLog),
+    maintain: () => open.writeAheadLog.maintain(beforeWriteBack, beginLog),
     durableIndex: () => {
+      commit();
       // What is committed is in the WAL before this, so syncing the WAL makes all of it durable.
       const { index } = open.applier.position;
       open.writeAheadLog.sync();
@@ -240,13 +254,14 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
       removeLeftovers(dataFolder, temporary, files);
     },
     reap: () => {
-      open.capture?.secure();
+      beforeWriteBack();
       return {
         generations: removeLeftovers(dataFolder, false, files),
         checkpoints: open.writeAheadLog.writeBack() ? 1 : 0,
       };
     },
     close: () => {
+      commit();
       open.close();
       lock.release();
     },

@@ -11,6 +11,7 @@ import {
   noBindings,
   type SqlValue,
 } from './engine.ts';
+import { schemaSeesCounters } from './leftover-counters.ts';
 import { statementErrorFrom } from './machine-errors.ts';
 import {
   errorText,
@@ -61,6 +62,7 @@ export class PieceRunner {
    * depends on how many came together: while there is one each write gets a savepoint.
    */
   #virtual = false;
+  #seesCounters = true;
   #stale = false;
 
   constructor({ engine, transactions, functions, bounds, nowMs }: PieceContext) {
@@ -98,6 +100,12 @@ export class PieceRunner {
     this.texts.forgetPrepared();
     guardRowids(this.#engine);
     this.#virtual = this.#engine.value(virtualTables) === 1;
+    this.#seesCounters = schemaSeesCounters(this.#engine);
+  }
+
+  /** Whether these could see what ran before them; see leftover-counters.ts. */
+  seesCounters(units: readonly Unit[]): boolean {
+    return this.#seesCounters || units.some(({ cached }) => cached.seesCounters);
   }
 
   /**

@@ -2,6 +2,7 @@
 // each. Nothing that is computed from data may depend on what is in here.
 import { invariant } from '#invariant.ts';
 import { type Engine, type EngineStatement, StatementError } from './engine.ts';
+import { pieceSeesCounters } from './leftover-counters.ts';
 import { type ResultShape, shapeOf } from './result-text.ts';
 import { type Piece, type StatementText, takeApart } from './statement-text.ts';
 
@@ -18,6 +19,8 @@ export interface PreparedPiece {
 /** A text with its statements, prepared when first run. */
 export interface CachedText extends StatementText {
   readonly prepared: (PreparedPiece | undefined)[];
+  /** See leftover-counters.ts. */
+  readonly seesCounters: boolean;
 }
 
 /** Texts kept; each costs some 3 kB, and 50 bytes a character (tokens, SQLite's program). */
@@ -61,7 +64,9 @@ export class TextCache {
   get(text: string): CachedText {
     const known = this.#texts.get(text);
     if (known !== undefined) return known;
-    const made: CachedText = { ...takeApart(text), prepared: [] };
+    const parts = takeApart(text);
+    const seesCounters = parts.pieces.some(pieceSeesCounters);
+    const made: CachedText = { ...parts, prepared: [], seesCounters };
     if (text.length > cachedTextLengthMax) return made;
     this.#texts.set(text, made);
     this.#characters += text.length;

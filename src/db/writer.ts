@@ -32,6 +32,8 @@ export interface AppliedBatch {
   readonly outcomes: readonly { readonly index: number; readonly outcome: Uint8Array }[];
   /** A loaded file took the place of the database: readers of the old one are of no use. */
   readonly replaced: boolean;
+  /** Its transaction is still open: readers do not see it, and it ends with this writer. */
+  readonly grouped: boolean;
   /** The entries that took long by themselves, in order. */
   readonly slow: readonly SlowEntry[];
 }
@@ -72,10 +74,14 @@ export interface Writer {
   /** What computes the data, see engine-fingerprint.ts; a twentieth of a second. */
   engine(): string;
   /**
+   * @param mayGroup behind small writes the transaction may stay open for the next batch. Whatever
+   *   may take long, or needs the file, commits it first.
    * @throws CodedError `storage_failed` or `disk_full` for errors of this machine, `config_invalid`
    *   when the cluster has other settings than this writer was opened with; exit then
    */
-  apply(entries: readonly CommittedEntry[]): AppliedBatch;
+  apply(entries: readonly CommittedEntry[], mayGroup?: boolean): AppliedBatch;
+  /** Commits a transaction that has stayed open, if there is one. @throws as `apply` */
+  commit(): void;
   /**
    * Runs a command (`data` of an entry) as `apply` would, between batches, and undoes all of it:
    * whoever calls kills this process when it takes too long. Errors are not a verdict; it returns

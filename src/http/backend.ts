@@ -159,6 +159,8 @@ export interface BackendJudge {
 export interface BackendRead {
   readonly user: string;
   readonly requestId: string;
+  /** Its client has asked for whatever is here, however old. */
+  readonly mayBeStale: boolean;
   /** Those of `command`. */
   readonly texts: readonly string[];
   readonly command: Uint8Array;

@@ -2,7 +2,7 @@
 // outcomes to whoever waits. Entries come from the core's memory, older ones from the log.
 import type { AppliedBatch, CommittedEntry } from '#db/writer.ts';
 import { invariant } from '#invariant.ts';
-import { writerBytesInFlightMax, writerFramesInFlightMax } from '#limits.ts';
+import { groupEntriesMax, writerBytesInFlightMax, writerFramesInFlightMax } from '#limits.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import type { Entry } from '#raft/entry.ts';
 import { indexAfter, type LogIndex, logIndex } from '#raft/log-index.ts';
@@ -14,9 +14,9 @@ const frameEntriesBytesMax = 1024 * 1024;
 const frameEntriesMax = 1024;
 /**
  * A writer that begins gets as many entries one a frame: should one of them never end, what takes
- * so long is known by its index. It need not be more than a frame: those before it were committed.
+ * so long is known by its index. Those before its frame and its group were committed.
  */
-const singleEntries = frameEntriesMax;
+const singleEntries = frameEntriesMax + groupEntriesMax;
 
 /** What the feed needs of the node. */
 export interface ApplyFeedEvents {

@@ -1,6 +1,7 @@
 // The front's view of its node: implements the interface that `http` declares, over the seam to the
 // node and the pool of readers.
 import { decodeForwardReply, encodeForwardRequest } from '#command/forward-codec.ts';
+import type { Verdict } from '#command/verdict.ts';
 import { CodedError } from '#errors.ts';
 import type {
   Backend,
@@ -31,8 +32,10 @@ import {
 } from './seams/front-admin-seam.ts';
 import { forward, propose, readIndex, type ViewPush } from './seams/front-seam.ts';
 import { killQuery, listQueries } from './seams/queries-seam.ts';
+import { beginReads, endReads } from './seams/reads-seam.ts';
 import { transact } from './seams/transaction-seam.ts';
 import { reloadAuthFile } from './seams/users-seam.ts';
+import { ReadGate } from './visibility/read-gate.ts';
 
 const gone: BackendRefusal = {
   kind: 'refused',
@@ -68,6 +71,7 @@ export class FrontBackend implements Backend {
   view: NodeView;
   readonly #seam: Seam;
   readonly #readers: ReaderPool;
+  readonly #gate: ReadGate;
   readonly #deadlines: Deadlines;
   readonly #nowMs: () => number;
   #indexWaiters: IndexWaiter[] = [];
@@ -91,6 +95,11 @@ export class FrontBackend implements Backend {
     this.#captures = capturesChanges;
     this.#seam = seam;
     this.#readers = readers;
+    this.#gate = new ReadGate({
+      // A front whose node is gone ends.
+      beginReads: (done) => seam.call(beginReads, undefined, done),
+      endReads: () => seam.notify(endReads, undefined),
+    });
     this.#nowMs = nowMs;
     this.#saidMs = nowMs();
     this.#deadlines = new Deadlines(nowMs);
@@ -111,12 +120,13 @@ export class FrontBackend implements Backend {
 
   /** The node says how it stands. */
   update(push: ViewPush): void {
-    const { generation, ...view } = push;
+    const { generation, catchingUp, ...view } = push;
     // First the readers: who is told below that an entry is applied reads it in the new database.
     if (generation !== this.#generation) this.#readers.renew();
     this.#generation = generation;
     this.view = { name: this.view.name, ...view };
     this.#saidMs = this.#nowMs();
+    this.#gate.update(push.appliedIndex, catchingUp);
     if (this.#indexWaiters.length === 0) return;
     const reached = this.#indexWaiters.filter(({ index }) => index <= push.appliedIndex);
     if (reached.length === 0) return;
@@ -161,18 +171,33 @@ export class FrontBackend implements Backend {
   };
 
   judge: Backend['judge'] = ({ user, requestId, texts, unbounded, deadlineMs }, done) => {
-    this.#readers.judge({ user, requestId }, { texts, heavy: unbounded }, deadlineMs, (reply) => {
-      done('kind' in reply ? reply : { kind: 'verdicts', ...reply });
-    });
+    const ask = (isFinal: boolean): void => {
+      this.#readers.judge({ user, requestId }, { texts, heavy: unbounded }, deadlineMs, (reply) => {
+        if ('kind' in reply) done(reply);
+        else if (isFinal || !reply.verdicts.some(restsOnRows)) done({ kind: 'verdicts', ...reply });
+        else
+          this.#gate.pass({ requestId, mayBeStale: true }, (no) =>
+            no === undefined ? ask(true) : done(no),
+          );
+      });
+    };
+    // The file always has the schema: writes with texts of their own need not end a group.
+    ask(this.#gate.isOpen);
   };
 
   read: Backend['read'] = (request, done) => {
-    this.#readers.read(request, request, request.deadlineMs, (reply) => {
-      if ('kind' in reply) done(reply);
-      else {
-        const { json, error, schemaIndex, microseconds } = reply;
-        done({ kind: 'rows', json, error, schemaIndex, microseconds });
+    this.#gate.pass(request, (refusal) => {
+      if (refusal !== undefined) {
+        done(refusal);
+        return;
       }
+      this.#readers.read(request, request, request.deadlineMs, (reply) => {
+        if ('kind' in reply) done(reply);
+        else {
+          const { json, error, schemaIndex, microseconds } = reply;
+          done({ kind: 'rows', json, error, schemaIndex, microseconds });
+        }
+      });
     });
   };
 
@@ -201,9 +226,13 @@ export class FrontBackend implements Backend {
   };
 
   backup: Backend['backup'] = (request) =>
-    this.#permitted('backup', 'This node makes as many backups as it may; try later', () =>
-      openBackup({ folder: this.#folder, ...request }),
-    );
+    this.#permitted('backup', 'This node makes as many backups as it may; try later', async () => {
+      const refusal = await new Promise<BackendRefusal | undefined>((resolve) => {
+        this.#gate.pass({ requestId: '', mayBeStale: false }, resolve);
+      });
+      if (refusal !== undefined) throw new CodedError(refusal.code, refusal.message);
+      return openBackup({ folder: this.#folder, ...request });
+    });
 
   split: Backend['split'] = ({ user, requestId, text, deadlineMs }, done) => {
     this.#readers.split({ user, requestId }, text, deadlineMs, done);
@@ -231,7 +260,8 @@ export class FrontBackend implements Backend {
 
   queries: Backend['queries'] = () => this.#seam.ask(listQueries, undefined);
   kill: Backend['kill'] = (id) => this.#seam.ask(killQuery, { id });
-  cancel: Backend['cancel'] = (requestId) => this.#readers.cancel(requestId);
+  cancel: Backend['cancel'] = (requestId) =>
+    this.#gate.cancel(requestId) || this.#readers.cancel(requestId);
 
   get readers(): number {
     return this.#readers.pids().length;
@@ -283,6 +313,12 @@ export class FrontBackend implements Backend {
     });
   }
 }
+
+/** Whether other rows might have made it another one. */
+const restsOnRows = (verdict: Verdict): boolean =>
+  verdict.kind === 'allowed'
+    ? verdict.holds !== 'always'
+    : verdict.kind === 'refused' && verdict.code === 'statement_too_expensive';
 
 /** Another node's bytes may be anything: what cannot be read says nothing of what was done. */
 const forwardedFrom = (bytes: Buffer): ForwardedReply => {

@@ -31,12 +31,16 @@ import { createSeedPool } from './seed-pool.ts';
 import { SlowUsers } from './slow-users.ts';
 import { OlderMembers } from './transactions/older-members.ts';
 import { OpenTransactions } from './transactions/open-transactions.ts';
+import { CatchUp } from './visibility/catch-up.ts';
+import { GroupCommits } from './visibility/group-commits.ts';
 import type { WriterProcess } from './writer-process.ts';
 
 /** The joined parts, once all are open. */
 export interface LoopParts extends Opened {
   readonly driver: ConsensusDriver;
   readonly feed: ApplyFeed;
+  readonly groups: GroupCommits;
+  readonly catchUp: CatchUp;
   readonly proposals: Proposals;
   readonly rounds: ReadRounds;
   readonly rehearsals: Rehearsals;
@@ -59,7 +63,7 @@ export interface LoopHooks {
   schemaIndex(): number;
   /** Why no proposal is taken now, of those that only free room (`frees`) or any other. */
   closed(frees: boolean): BackendRefusal | undefined;
-  /** The writer has committed these entries. */
+  /** The writer has applied these entries. */
   applied(batch: AppliedBatch, entries: readonly Entry[]): void;
   /** These entries entered the log. */
   appended(entries: readonly Entry[]): void;
@@ -88,8 +92,11 @@ export const joinParts = (
   const seed = createSeedPool(effects.random);
   const penalties = new Penalties(() => effects.clock.monotonicMs());
   const slowUsers = new SlowUsers(() => effects.clock.monotonicMs(), options.log);
+  const groups: GroupCommits = new GroupCommits(() => disk.closed(false) === undefined);
+  // Nothing is tried out on less than was answered.
+  const writer = () => (groups.isReplaying ? undefined : hooks.writer());
   const rehearsals = new Rehearsals({
-    writer: () => hooks.writer(),
+    writer,
     open: () => raft.softState.role === 'leader' && hooks.closed(false) === undefined,
     afterwards: () => driver.schedule(),
     seed,
@@ -124,7 +131,7 @@ export const joinParts = (
     ...{ format: maintenanceFormat, members, transport },
   });
   const transactions = new OpenTransactions({
-    writer: () => hooks.writer(),
+    writer,
     proposals,
     leadsIn: () => (raft.softState.role === 'leader' ? raft.softState.term : undefined),
     lastIndex: () => raft.lastIndex,
@@ -170,6 +177,7 @@ export const joinParts = (
     ...opened,
     folder: config.node.data,
     driver: () => driver,
+    visible: () => new Promise((resolve) => groups.whenVisible(resolve)),
     onRestart: (image) => {
       agreement.imageTaken();
       hooks.restarted(image);
@@ -288,7 +296,8 @@ export const joinParts = (
     ...opened,
     ...{ agreement, disk, driver, feed, images, numbers, own, paced, proposals, rehearsals },
     transactions,
-    ...{ rounds, trimmer, vitals },
+    ...{ groups, rounds, trimmer, vitals },
+    catchUp: new CatchUp(raft, options.identity.name, monotonicMs),
   };
 };
 

@@ -109,6 +109,7 @@ export class NodeLoop {
       ready:
         this.#ready && agreement.isFit && !disk.isStalled && !removal.removed && !own.isRestoring,
       quarantined: agreement.quarantine.mark !== undefined,
+      catchingUp: this.#parts.catchUp.holdsReads(feed.appliedIndex),
       generation: this.#options.keeper.adoptions,
     });
   }
@@ -125,6 +126,7 @@ export class NodeLoop {
   attachFronts(fronts: Fronts, audit: Pick<AuditLog, 'state'>): void {
     this.#fronts = fronts;
     this.#audit = audit;
+    fronts.push(this.view());
     this.#timers.push(setInterval(() => fronts.push(this.view()), viewEveryMs));
   }
 
@@ -216,7 +218,7 @@ export class NodeLoop {
 
   /** Starts ticking; called once. */
   start(): void {
-    const { consensus, feed, proposals, driver, removal } = this.#parts;
+    const { consensus, feed, groups, proposals, driver, removal } = this.#parts;
     const leads = (): boolean => consensus.raft.softState.role === 'leader';
     this.#options.keeper.attach({
       onReady: (writer) => {
@@ -224,7 +226,7 @@ export class NodeLoop {
         this.#schemaIndex = writer.started.schemaIndex;
         const appliedIndex = logIndex(writer.started.appliedIndex);
         this.#parts.agreement.started(appliedIndex, writer.started.outcomeChain);
-        feed.attach(writer.apply, appliedIndex);
+        feed.attach(groups.attach(writer, appliedIndex, consensus.raft.lastIndex), appliedIndex);
         proposals.observeTime(writer.started.timeMs);
         proposals.resultsLost(appliedIndex);
         this.#parts.transactions.applied();
@@ -307,7 +309,7 @@ export class NodeLoop {
   #maybeReady(): void {
     const { feed, consensus } = this.#parts;
     // An empty database belongs to nobody yet: the first entry says who the members are.
-    if (this.#parts.own.isRestoring) return;
+    if (this.#parts.own.isRestoring || this.#parts.groups.isReplaying) return;
     if (this.#ready || feed.appliedIndex < Math.max(1, this.#readyIndex)) return;
     if (consensus.raft.softState.leader === undefined) return;
     this.#ready = true;

@@ -32,9 +32,11 @@ import {
 } from './seams/front-admin-seam.ts';
 import { type FrontProposal, forward, propose, readIndex } from './seams/front-seam.ts';
 import { killQuery as killQueryMethod, listQueries } from './seams/queries-seam.ts';
+import { beginReads, endReads } from './seams/reads-seam.ts';
 import { transact } from './seams/transaction-seam.ts';
 import { stepDown } from './step-down.ts';
 import type { OpenTransactions } from './transactions/open-transactions.ts';
+import type { GroupCommits } from './visibility/group-commits.ts';
 import type { WriterKeeper } from './writer-keeper.ts';
 
 /** What answers need of the node. */
@@ -43,6 +45,7 @@ export interface ServeFrontContext {
   readonly rehearsals: Rehearsals;
   readonly paced: PacedWrites;
   readonly transactions: OpenTransactions;
+  readonly groups: GroupCommits;
   readonly rounds: ReadRounds;
   readonly calls: PeerCallsContext;
   readonly membership: MembershipChanges;
@@ -79,7 +82,7 @@ const takeProposal = (
 
 /** Attaches the node's methods to a front's seam. */
 export const serveFront = (seam: Seam, context: ServeFrontContext): void => {
-  const { proposals, rounds, calls, permits } = context;
+  const { proposals, rounds, calls, permits, groups } = context;
   seam.serve(propose, (proposal, reply) => takeProposal(context, proposal, reply));
   seam.serve(transact, (step, reply) => context.transactions.transact(step, reply));
   seam.serve(readIndex, ({ kind }, reply) => {
@@ -87,6 +90,8 @@ export const serveFront = (seam: Seam, context: ServeFrontContext): void => {
     else if (calls.raft.softState.role === 'leader') rounds.request(reply);
     else leaderReadIndex(calls, reply);
   });
+  seam.serve(beginReads, (_request, reply) => groups.beginReads(seam, () => reply(undefined)));
+  seam.hear(endReads, () => groups.endReads(seam));
   seam.serve(forward, (request, reply) => forwardToLeader(calls, request, reply));
   seam.serve(probeNodes, ({ replicas, timeoutMs }, reply) => {
     void probeMembers(calls, replicas, timeoutMs).then(reply);

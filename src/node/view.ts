@@ -17,6 +17,7 @@ export interface ViewSources {
   readonly schemaIndex: number;
   readonly ready: boolean;
   readonly quarantined: boolean;
+  readonly catchingUp: boolean;
   readonly generation: number;
 }
 
@@ -53,6 +54,7 @@ export const viewOf = (sources: ViewSources): ViewPush => {
     leaderContactMs: role === 'leader' ? 0 : silentMs,
     ready: sources.ready,
     quarantined: sources.quarantined,
+    catchingUp: sources.catchingUp,
     generation: sources.generation,
   };
 };

@@ -6,7 +6,7 @@ import type { Writer } from '#db/writer.ts';
 import { CodedError } from '#errors.ts';
 import { keepCodeCache } from '#io/code-cache.ts';
 import { meansNoRoom, systemErrorText } from '#io/file-system.ts';
-import { frameBytesMax } from '#limits.ts';
+import { frameBytesMax, groupCommitEveryMs } from '#limits.ts';
 import { pipeToParent } from '#process/child.ts';
 import { Seam } from '#process/seam.ts';
 import { maintainedSamples } from './maintenance/maintained-samples.ts';
@@ -18,8 +18,10 @@ import {
   applyEntries,
   captureFailed,
   changesSent,
+  commitGroup,
   durableIndexOf,
   engineOfWriter,
+  groupCommitted,
   reapFolder,
   rehearsalStarted,
   rehearseCommand,
@@ -53,6 +55,15 @@ const maintain = (): void => {
 };
 // Reads that held it up may end while nothing is written.
 setInterval(maintain, writeBackRetryMs).unref();
+
+const commit = (): void => guarded(() => writer?.commit());
+setInterval(commit, groupCommitEveryMs).unref();
+
+const onCommitted = (index: number): void => {
+  // At once: reads may wait for it, and what follows may take long.
+  seam.notify(groupCommitted, index);
+  seam.flush();
+};
 
 const seam = new Seam(pipeToParent(), {
   frameBytesMax,
@@ -124,6 +135,7 @@ seam.serve(startWriter, (start, reply) => {
       dataFolder: start.folder,
       cluster: start.cluster,
       foreignKeys: start.foreignKeys,
+      onCommitted,
       ...changesOf(start),
       ...(start.generation === undefined ? {} : { generation: start.generation }),
       ...systemEffects,
@@ -145,14 +157,16 @@ seam.serve(startWriter, (start, reply) => {
   if (writer !== undefined) setTimeout(guardFromNowOn, guardAfterMs).unref();
 });
 
-seam.serve(applyEntries, (entries, reply) => {
+seam.serve(applyEntries, ({ entries, mayGroup }, reply) => {
   guarded(() => {
     // The answer to a frame that came along with this one must not wait behind what may never end.
     seam.flush();
     if (entries.some(({ kind }) => kind === 'command')) guardFromNowOn();
-    if (writer !== undefined) reply(numbers.apply(writer, entries));
+    if (writer !== undefined) reply(numbers.apply(writer, entries, mayGroup));
   });
 });
+
+seam.hear(commitGroup, commit);
 
 seam.hear(changesSent, ({ index }) => {
   guarded(() => writer?.noteHighWater(index));
@@ -196,6 +210,7 @@ seam.serve(reapFolder, (_request, reply) => {
 seam.serve(rehearseCommand, (data, reply) => {
   guarded(() => {
     // What was answered before must not wait behind a write that may never end.
+    writer?.commit();
     seam.notify(rehearsalStarted, undefined);
     seam.flush();
     guardFromNowOn();
@@ -207,6 +222,7 @@ seam.serve(rehearseCommand, (data, reply) => {
 seam.serve(tryTransaction, (trial, reply) => {
   guarded(() => {
     // As with a rehearsal: what may never end keeps no answer back.
+    writer?.commit();
     seam.notify(trialStarted, undefined);
     seam.flush();
     guardFromNowOn();

@@ -9,15 +9,16 @@ import { processorMsOf } from '#io/proc-text.ts';
 import { frameBytesMax } from '#limits.ts';
 import type { Child } from '#process/child.ts';
 import { Seam } from '#process/seam.ts';
-import type { SendToWriter } from './apply-feed.ts';
 import { spawnWriter } from './early-children.ts';
 import type { Logger } from './logger.ts';
 import {
   applyEntries,
   captureFailed,
   changesSent,
+  commitGroup,
   durableIndexOf,
   engineOfWriter,
+  groupCommitted,
   reapFolder,
   rehearsalStarted,
   rehearseCommand,
@@ -31,6 +32,7 @@ import {
   writerFailed,
   writerSamples,
 } from './seams/writer-seam.ts';
+import type { GroupingWriter } from './visibility/group-commits.ts';
 
 /** A started writer's first report. */
 export type OpenWriter = Extract<WriterStarted, { readonly kind: 'open' }>;
@@ -42,7 +44,7 @@ export interface WriterProcessEvents {
 }
 
 /** One writer process. */
-export class WriterProcess {
+export class WriterProcess implements GroupingWriter {
   readonly started: OpenWriter;
   readonly pid: number;
   readonly #child: Child;
@@ -98,11 +100,19 @@ export class WriterProcess {
   }
 
   /** Applies entries; `done` gets undefined when the writer died first. */
-  readonly apply: SendToWriter = (entries, done) => {
-    this.#seam.call(applyEntries, entries, (answer) => {
+  readonly apply: GroupingWriter['apply'] = (entries, mayGroup, done) => {
+    this.#seam.call(applyEntries, { entries, mayGroup }, (answer) => {
       done(answer.kind === 'reply' ? answer.reply : undefined);
     });
   };
+
+  commit(): void {
+    this.#seam.notify(commitGroup, undefined);
+  }
+
+  onCommitted(listener: (index: number) => void): void {
+    this.#seam.hear(groupCommitted, listener);
+  }
 
   /** Runs a command between batches and undoes it; one at a time. */
   rehearse(data: Uint8Array, started: () => void, done: (ended: boolean) => void): void {

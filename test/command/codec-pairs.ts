@@ -81,14 +81,14 @@ const commandPair = pairOf({
   values: fc
     .tuple(
       table,
-      fc.tuple(fc.boolean(), index, fc.boolean(), text, text),
+      fc.tuple(fc.boolean(), index, fc.boolean(), text, text, fc.boolean()),
       fc.option(idempotency),
       fc.option(interactive),
     )
     .map(
       ([
         statements,
-        [transaction, schemaIndex, changesSchema, user, requestId],
+        [transaction, schemaIndex, changesSchema, user, requestId, small],
         kept,
         fenced,
       ]): Command => ({
@@ -98,6 +98,7 @@ const commandPair = pairOf({
         changesSchema,
         user,
         requestId,
+        ...(small ? { small } : {}),
         ...(kept === null ? {} : { idempotency: kept }),
         ...(fenced === null ? {} : { interactive: fenced }),
       }),
@@ -132,7 +133,9 @@ const commandPair = pairOf({
     requestId,
     idempotency: kept,
     interactive: fenced,
+    small,
   }) => ({
+    ...(small ? { small } : {}),
     texts,
     statements: statements.map(statementFrom),
     transaction,

@@ -76,6 +76,7 @@ export interface CommandOptions {
   readonly render?: number;
   readonly timeMs?: number;
   readonly user?: string;
+  readonly small?: boolean;
   /** A key under which this may be sent again; the digest is of the statements. */
   readonly key?: string | undefined;
   /** It commits the interactive transaction of this number, behind that entry. */
@@ -140,6 +141,7 @@ export const commandEntry = (
     transaction: options.transaction ?? false,
     schemaIndex: options.schemaIndex ?? 0,
     changesSchema: false,
+    small: options.small ?? false,
     user: options.user ?? 'ada',
     ...(options.key === undefined ? {} : { idempotency: keyed(options.key, statements) }),
     ...(options.interactive === undefined

@@ -227,7 +227,10 @@ const applyIn = async (
     });
     assert.equal(started.kind, 'open', JSON.stringify(started));
     for (let count = 0; count < restartEvery && from < entries.length; count += 1) {
-      const applied = await seam.ask(applyEntries, entries.slice(from, from + batch));
+      const applied = await seam.ask(applyEntries, {
+        entries: entries.slice(from, from + batch),
+        mayGroup: true,
+      });
       from = applied.appliedIndex;
       chain = Buffer.from(applied.outcomeChain).toString('hex');
     }

@@ -33,7 +33,7 @@ const countsFrom = (summary: string): ReadonlyMap<string, number> =>
       .map((fields) => [fields.at(-1) ?? '', Number(fields[0])]),
   );
 
-test('a small write of one client costs one fdatasync and two pages of the database', async (t) => {
+test('a small write of one client costs one fdatasync and less than 8 KiB', async (t) => {
   if (process.platform !== 'linux') return t.skip('/proc is of Linux');
   const cluster = await Cluster.start(1);
   t.after(() => cluster.remove());
@@ -61,9 +61,8 @@ test('a small write of one client costs one fdatasync and two pages of the datab
   await insert(writes);
   const bytesPerWrite = (writtenBytes(pids) - before) / writes;
   t.diagnostic(`${Math.round(bytesPerWrite)} bytes a write`);
-  // The log's page and two of the database with their frames; a page more now and then, when the
-  // table grows or the log begins another page.
-  assert.ok(bytesPerWrite < 3.5 * 4096, `${bytesPerWrite} bytes a write`);
+  // The log's page; two of the database for each group of writes.
+  assert.ok(bytesPerWrite < 8192, `${bytesPerWrite} bytes a write`);
 
   if (spawnSync(straceProgram, ['-V']).status !== 0)
     return t.diagnostic('no strace: syncs not counted');
@@ -98,5 +97,5 @@ test('a small write of one client costs one fdatasync and two pages of the datab
   assert.equal((counts.get('fdatasync') ?? 0) + (counts.get('fsync') ?? 0), writes);
   assert.equal(counts.get('pwritev'), writes, 'one append to the log each');
   // A frame of the write-ahead log is two calls, header and page.
-  assert.ok((counts.get('pwrite64') ?? 0) <= writes * 4 * 1.1, JSON.stringify([...counts]));
+  assert.ok((counts.get('pwrite64') ?? 0) <= writes * 2, JSON.stringify([...counts]));
 });

@@ -18,6 +18,7 @@ const push = {
   leaderContactMs: 7,
   ready: true,
   quarantined: false,
+  catchingUp: false,
   generation: 0,
 } as const;
 

@@ -266,6 +266,13 @@ export declare type Command = Message<"stockade.v1.Command"> & {
    * @generated from field: stockade.v1.Interactive interactive = 10;
    */
   interactive?: Interactive | undefined;
+
+  /**
+   * It was judged to take little time. A hint: what comes of it is the same without.
+   *
+   * @generated from field: bool small = 11;
+   */
+  small: boolean;
 };
 
 /**

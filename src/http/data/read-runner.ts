@@ -109,6 +109,7 @@ export class ReadRunner {
       {
         user,
         requestId,
+        mayBeStale: request.level === 'none' && request.freshnessMs === 0,
         texts,
         command,
         render,

@@ -66,7 +66,17 @@ export class WriteRunner {
       return;
     }
     const changesSchema = judgement.access === 'schema';
-    const sent = { texts, statements, transaction, schemaIndex, changesSchema, user, requestId };
+    const small = judgement.cost === 'small';
+    const sent = {
+      texts,
+      statements,
+      transaction,
+      schemaIndex,
+      changesSchema,
+      user,
+      requestId,
+      small,
+    };
     let command: Buffer;
     try {
       command = encodeCommand(

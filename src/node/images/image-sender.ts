@@ -13,6 +13,8 @@ export interface ImageSenderOptions {
   readonly folder: string;
   readonly log: Logger;
   readonly transport: Pick<Transport, 'sendImage'>;
+  /** Resolves when the database file has all that is applied by now. */
+  readonly visible: () => Promise<void>;
   /** The present term. */
   readonly term: () => number;
   /** The image for the node was taken, or cannot be sent. */
@@ -83,7 +85,8 @@ export class ImageSender {
   #makerFor(appliedIndex: number): ImageMaker {
     if (this.#maker === undefined) {
       this.#askedIndex = appliedIndex;
-      this.#maker = new ImageMaker(this.#options.folder, this.#idle, this.#options.log);
+      const mayBegin = Promise.all([this.#idle, this.#options.visible()]);
+      this.#maker = new ImageMaker(this.#options.folder, mayBegin, this.#options.log);
       this.#idle = this.#maker.ended;
     }
     return this.#maker;

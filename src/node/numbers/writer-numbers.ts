@@ -28,9 +28,13 @@ export class WriterNumbers {
   }
 
   /** Applies a batch; what it throws is not counted. */
-  apply(writer: Writer, entries: readonly CommittedEntry[]): ReturnType<Writer['apply']> {
+  apply(
+    writer: Writer,
+    entries: readonly CommittedEntry[],
+    mayGroup: boolean,
+  ): ReturnType<Writer['apply']> {
     const since = this.#nowMs();
-    const batch = writer.apply(entries);
+    const batch = writer.apply(entries, mayGroup);
     this.#batches.observe((this.#nowMs() - since) / 1000);
     this.#entries += entries.length;
     return batch;

@@ -239,6 +239,8 @@ const roles: readonly NodeView['role'][] = ['follower', 'candidate', 'leader'];
 /** The part of the view that changes with every batch. */
 export interface ViewPush extends Omit<NodeView, 'name' | 'leader'> {
   readonly leader: LeaderView | undefined;
+  /** Reads wait; see visibility/catch-up.ts. */
+  readonly catchingUp: boolean;
   /** Grows when the database was replaced: readers of the old one are of no use then. */
   readonly generation: number;
 }
@@ -247,7 +249,11 @@ const viewCodec: SeamCodec<ViewPush> = {
   encode: (view) => {
     const out = scratch;
     out.varintField(1, roles.indexOf(view.role));
-    out.varintField(2, (view.voter ? 1 : 0) + (view.ready ? 2 : 0) + (view.quarantined ? 4 : 0));
+    const { voter, ready, quarantined, catchingUp } = view;
+    out.varintField(
+      2,
+      (voter ? 1 : 0) + (ready ? 2 : 0) + (quarantined ? 4 : 0) + (catchingUp ? 8 : 0),
+    );
     out.varintField(3, view.term);
     out.varintField(4, view.commitIndex);
     out.varintField(5, view.appliedIndex);
@@ -281,6 +287,7 @@ const viewCodec: SeamCodec<ViewPush> = {
       voter: (flags & 1) !== 0,
       ready: (flags & 2) !== 0,
       quarantined: (flags & 4) !== 0,
+      catchingUp: (flags & 8) !== 0,
       term,
       commitIndex,
       appliedIndex,

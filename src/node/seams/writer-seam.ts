@@ -60,9 +60,16 @@ export interface WriterFailure {
 
 const kinds: readonly EntryKind[] = ['command', 'configuration', 'barrier'];
 
-const entriesCodec: SeamCodec<readonly CommittedEntry[]> = {
-  encode: (entries) => {
+/** A batch for the writer; see `Writer.apply`. */
+interface EntriesFrame {
+  readonly entries: readonly CommittedEntry[];
+  readonly mayGroup: boolean;
+}
+
+const entriesCodec: SeamCodec<EntriesFrame> = {
+  encode: ({ entries, mayGroup }) => {
     const out = scratch;
+    out.varintField(6, mayGroup ? 1 : 0);
     for (const entry of entries) {
       out.varintField(1, entry.index);
       out.varintField(2, entry.term);
@@ -75,6 +82,7 @@ const entriesCodec: SeamCodec<readonly CommittedEntry[]> = {
   decode: (bytes) => {
     // One copy for the whole batch: entries outlive the frame they came in.
     const input = new WireReader(Buffer.from(bytes));
+    const mayGroup = number(input, 6) === 1;
     const entries: CommittedEntry[] = [];
     while (!input.done) {
       const index = number(input, 1);
@@ -85,7 +93,7 @@ const entriesCodec: SeamCodec<readonly CommittedEntry[]> = {
       field(input, 5, wireType.bytes);
       entries.push({ index, term, kind, render, data: input.bytes() });
     }
-    return entries;
+    return { entries, mayGroup };
   },
 };
 
@@ -102,6 +110,7 @@ const appliedCodec: SeamCodec<AppliedBatch> = {
       out.bytesField(9, chain);
     }
     out.varintField(10, batch.replaced ? 1 : 0);
+    out.varintField(14, batch.grouped ? 1 : 0);
     out.varintField(11, batch.slow.length);
     for (const { index, processorMs } of batch.slow) {
       out.varintField(12, index);
@@ -126,6 +135,7 @@ const appliedCodec: SeamCodec<AppliedBatch> = {
       return { index, chain: input.bytes() };
     });
     const replaced = number(input, 10) === 1;
+    const grouped = number(input, 14) === 1;
     const slow = Array.from({ length: number(input, 11) }, () => ({
       index: number(input, 12),
       processorMs: number(input, 13),
@@ -136,8 +146,17 @@ const appliedCodec: SeamCodec<AppliedBatch> = {
       field(input, 6, wireType.bytes);
       outcomes.push({ index, outcome: input.bytes() });
     }
-    const position = { appliedIndex, appliedTerm, schemaIndex, outcomeChain };
-    return { ...position, marks, outcomes, replaced, slow };
+    return {
+      appliedIndex,
+      appliedTerm,
+      schemaIndex,
+      outcomeChain,
+      marks,
+      outcomes,
+      replaced,
+      grouped,
+      slow,
+    };
   },
 };
 
@@ -159,11 +178,17 @@ export const startWriter: Method<WriterStart, WriterStarted> = {
 };
 
 /** Applies entries in order; several frames may be under way, answered in order. */
-export const applyEntries: Method<readonly CommittedEntry[], AppliedBatch> = {
+export const applyEntries: Method<EntriesFrame, AppliedBatch> = {
   kind: 2,
   request: entriesCodec,
   reply: appliedCodec,
 };
+
+/** An open group is to be committed. */
+export const commitGroup: SeamEvent<undefined> = { kind: 17, value: emptyCodec };
+
+/** A group was committed: the file has everything up to this entry. */
+export const groupCommitted: SeamEvent<number> = { kind: 18, value: jsonCodec() };
 
 /** The highest applied index that survives a power cut. */
 export const durableIndexOf: Method<undefined, { readonly index: number }> = {

@@ -68,7 +68,8 @@ export const applyStops = (
 ): Stop | undefined => {
   for (const stop of stops) {
     const from = writer.state.appliedIndex;
-    if (stop.through > from) onBatch(writer.apply(entries.slice(from, stop.through)));
+    const mayGroup = stop.through % 3 !== 0;
+    if (stop.through > from) onBatch(writer.apply(entries.slice(from, stop.through), mayGroup));
     const rehearsed = entries[stop.rehearse - 1];
     if (rehearsed !== undefined) {
       writer.rehearse(rehearsed.data);

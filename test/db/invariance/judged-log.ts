@@ -80,6 +80,7 @@ export const judgeLog = (
           transaction: command.transaction,
           render: renderBits.wanted,
           timeMs: entryTimeMs + index * 1234,
+          small: index % 11 !== 0,
           key,
           interactive,
         });

@@ -33,6 +33,7 @@ const setUp = (t: TestContext) => {
         };
       },
     },
+    visible: () => Promise.resolve(),
     term: () => 5,
     onEnd: (to, taken) => ends.push(`${to} ${taken ? 'taken' : 'failed'}`),
   });

@@ -1,0 +1,26 @@
+// Whether a command could see what last_insert_rowid() and changes() were left at by whatever ran
+// before it, which differs between replicas. Setting them anew costs as much as a small write, so
+// it is done only then. Letters decide, wherever they stand: a false alarm costs a little speed.
+import { type Engine, noBindings } from './engine.ts';
+import type { Piece } from './statement-text.ts';
+
+const plainVerbs: ReadonlySet<string> = new Set(['INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
+
+/** It asks for them, or is an INSERT that may change rows without setting an id: an upsert. */
+const inStatement = /changes|last_insert_rowid|conflict/i;
+
+/** The same of triggers, views and defaults; and of what takes rows without a rowid. */
+const inSchema = /changes|last_insert_rowid|without|instead|virtual/i;
+
+const usersObjects = "SELECT sql FROM sqlite_schema WHERE substr(name, 1, 10) <> '_stockade_'";
+
+/** Whether a statement could, whatever the schema. */
+export const pieceSeesCounters = ({ verb, explained, text }: Piece): boolean =>
+  explained || !plainVerbs.has(verb) || inStatement.test(text);
+
+/** Whether any statement could under the present schema. */
+export const schemaSeesCounters = (engine: Engine): boolean =>
+  engine
+    .prepare(usersObjects)
+    .all(noBindings, false)
+    .some(([sql]) => inSchema.test(String(sql)));

@@ -35,20 +35,25 @@ const programs = join(root, 'build', 'programs');
 const fromSources = process.env.STOCKADE_TEST_SOURCES === '1';
 if (!fromSources) await bundlePrograms(programs);
 
-// Two files at once: most wait for disks, sockets and child processes, and the machines are small.
+// Without it each test, and each process of one, strips the types of all its sources anew. It is
+// the programs' own, because a node starts with no other.
+const codeCache = join(fromSources ? root : programs, 'build', 'code-cache');
+const env = { ...process.env, NODE_COMPILE_CACHE: codeCache };
+
+// Three files at once keep two cores busy: many wait for elections, disks and timeouts.
 const child = spawn(
   process.execPath,
   [
     '--disable-warning=ExperimentalWarning',
     '--test',
-    '--test-concurrency=2',
+    '--test-concurrency=3',
     '--test-reporter=spec',
     ...options,
     ...files,
   ],
   {
     stdio: 'inherit',
-    env: fromSources ? process.env : { ...process.env, STOCKADE_TEST_PROGRAMS: programs },
+    env: fromSources ? env : { ...env, STOCKADE_TEST_PROGRAMS: programs },
   },
 );
 child.on('exit', (code) => process.exit(code ?? 1));

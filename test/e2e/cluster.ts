@@ -7,6 +7,7 @@ import { Agent } from 'node:https';
 import { createServer, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { bcryptCostMin } from '#auth/password.ts';
 import { prepareFolder } from '#cli/up/prepare.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
@@ -166,6 +167,17 @@ export interface Office {
   readonly term: number;
 }
 
+const newFolder = (parent = mkdtempSync(join(tmpdir(), 'stockade-e2e-'))): string =>
+  join(parent, 'cluster');
+
+/** As `stockade up` does, with the cheapest hash: every front of every test compares with it. */
+const prepare = async (root: string, count: number): Promise<number> => {
+  const portBase = await freePortBase(count);
+  const effects = { files: systemFiles, random: cryptoRandom, progress: () => undefined };
+  prepareFolder({ root, count, portBase, hashCost: bcryptCostMin, ...effects });
+  return portBase;
+};
+
 /** A running cluster. */
 export class Cluster {
   readonly folder: string;
@@ -198,25 +210,23 @@ export class Cluster {
   static async start(
     nodes = 3,
     options: readonly string[] = [],
-    folder?: string,
+    parent?: string,
   ): Promise<Cluster> {
-    const parent = folder ?? mkdtempSync(join(tmpdir(), 'stockade-e2e-'));
-    const portBase = await freePortBase(nodes);
-    return Cluster.resume(join(parent, 'cluster'), portBase, nodes, [
-      '--nodes',
-      String(nodes),
-      '--port-base',
-      String(portBase),
-      ...options,
-    ]);
+    const folder = newFolder(parent);
+    return Cluster.resume(folder, await prepare(folder, nodes), nodes, options);
   }
 
-  /** The same with more settings, in YAML, for every node. */
+  /** The same as a newcomer does it: `stockade up` makes the folder itself. */
+  static async startFromNothing(nodes: number): Promise<Cluster> {
+    const portBase = await freePortBase(nodes);
+    const options = ['--nodes', String(nodes), '--port-base', String(portBase)];
+    return Cluster.resume(newFolder(), portBase, nodes, options);
+  }
+
+  /** Three nodes with more settings, in YAML, for each. */
   static async startWith(settings: string, options: readonly string[] = []): Promise<Cluster> {
-    const folder = join(mkdtempSync(join(tmpdir(), 'stockade-e2e-')), 'cluster');
-    const [count, portBase] = [3, await freePortBase(3)];
-    const effects = { files: systemFiles, random: cryptoRandom, progress: () => undefined };
-    prepareFolder({ root: folder, count, portBase, ...effects });
+    const [folder, count] = [newFolder(), 3];
+    const portBase = await prepare(folder, count);
     for (const name of ['n1', 'n2', 'n3'])
       appendFileSync(join(folder, name, 'node.yaml'), settings);
     return Cluster.resume(folder, portBase, count, options);

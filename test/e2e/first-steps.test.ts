@@ -43,7 +43,7 @@ const pasted = async (command: string): Promise<string> => {
 };
 
 test('three nodes come up, the printed commands work as pasted, a second run has the data', async (t) => {
-  const cluster = await Cluster.start(3);
+  const cluster = await Cluster.startFromNothing(3);
   t.after(() => cluster.remove());
   const commands = pastedCommands(cluster.stdout);
   assert.equal(commands.length, 3, cluster.stdout);
@@ -97,7 +97,7 @@ test('`npm start` does the same from the sources, and stops as it is told to', a
 });
 
 test('one node works alone, secrets are for the owner only', async (t) => {
-  const cluster = await Cluster.start(1);
+  const cluster = await Cluster.startFromNothing(1);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)']);
   assert.deepEqual(await cluster.query(0, 'SELECT a FROM t', 'strong'), [[1]]);
@@ -114,7 +114,7 @@ test('one node works alone, secrets are for the owner only', async (t) => {
 });
 
 test('a further node is admitted to a cluster of `stockade up` by the same commands', async (t) => {
-  const cluster = await Cluster.start(1);
+  const cluster = await Cluster.startFromNothing(1);
   t.after(() => cluster.remove());
   const admitting = new Running(['admit', 'n2', '--data', cluster.folder]);
   t.after(() => admitting.stop());

@@ -40,6 +40,8 @@ export interface PrepareOptions {
   readonly portBase: number;
   readonly files: FileSystem;
   readonly random: Random;
+  /** Of the administrator's password; by default the usual one. */
+  readonly hashCost?: number;
   /** Told what happens, for the terminal. */
   readonly progress: (what: string) => void;
 }
@@ -71,7 +73,7 @@ const fill = (layout: UpLayout, options: PrepareOptions): void => {
   };
 
   progress('making the administrator');
-  const { password, authFile } = newAdministrator(random);
+  const { password, authFile } = newAdministrator(random, options.hashCost);
   write(layout.adminPassword, `${password}\n`);
   write(layout.auth, authFile);
   writePair(layout.adminCertificate, layout.adminKey, { kind: 'user', name: adminName }, []);

@@ -45,6 +45,25 @@ const keepPlaces = (program) => ({
   },
 });
 
+/**
+ * `import` of a module of Node.js reads all that it exports, and so loads what Node would have
+ * loaded when needed: WebCrypto with node:crypto, readline with node:fs. Here only what is used is.
+ */
+const leanBuiltins = {
+  name: 'lean-builtins',
+  setup: ({ onResolve, onLoad }) => {
+    onResolve({ filter: /^node:/ }, ({ path }) => ({ path, namespace: 'builtin' }));
+    onLoad({ filter: /./, namespace: 'builtin' }, ({ path }) => {
+      const module = `process.getBuiltinModule('${path}')`;
+      const lines = Object.keys(process.getBuiltinModule(path)).map(
+        (name) => `export const ${name} = /* @__PURE__ */ part('${name}');`,
+      );
+      const head = `const part = (name) => ${module}[name]; export default /* @__PURE__ */ ${module};`;
+      return { contents: [head, ...lines].join('\n') };
+    });
+  },
+};
+
 /** What is there already stays untouched: somebody may be reading it. */
 const write = ({ path, contents }) => {
   if (existsSync(path) && readFileSync(path).equals(contents)) return;
@@ -67,7 +86,7 @@ const bundle = async (program, target) => {
     format: 'esm',
     logLevel: 'warning',
     write: false,
-    plugins: [keepPlaces(program)],
+    plugins: [keepPlaces(program), leanBuiltins],
   });
   for (const file of outputFiles) write(file);
 };

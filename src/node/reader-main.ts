@@ -10,6 +10,7 @@ import { keepCodeCache } from '#io/code-cache.ts';
 import { frameBytesMax } from '#limits.ts';
 import { pipeToParent } from '#process/child.ts';
 import { Seam } from '#process/seam.ts';
+import { collectGarbage } from './collector.ts';
 import { systemEffects } from './node-effects.ts';
 import { QuickTexts } from './quick-texts.ts';
 import { ReaderTurns } from './reader-turns.ts';
@@ -60,11 +61,10 @@ seam.serve(startReader, (start, reply) => {
   try {
     ({ doubleQuotedStrings, folder } = start);
     spillInto(prepareSpillFolder(folder, systemEffects.files));
-    const { gc: collect } = globalThis;
     reader = openReader({
       dataFolder: start.folder,
       ...systemEffects,
-      ...(collect === undefined ? {} : { collect: () => collect() }),
+      collect: collectGarbage,
     });
     reply({ error: '' });
   } catch (error) {

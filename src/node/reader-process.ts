@@ -40,8 +40,7 @@ export interface ReaderProcess {
 export const spawnReader = (): Child =>
   spawnChild({
     file: program,
-    // The collector is called by the reader as well: see statement-garbage.ts.
-    execArguments: ['--max-semi-space-size=4', '--expose-gc'],
+    execArguments: ['--max-semi-space-size=4'],
     title: 'stockade-reader',
     takesHandle: false,
     shellLimits: limits,

@@ -14,7 +14,7 @@ import { createReadStream, mkdtempSync, readFileSync, rmSync, statSync } from 'n
 import { request } from 'node:https';
 import { connect } from 'node:net';
 import { loadavg, tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { dirname, join, resolve as absolute } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { parseArgs } from 'node:util';
 import { percentile } from '../../tools/bench/figures.ts';
@@ -39,7 +39,7 @@ const print = (text: string): void => {
 
 /** Where src/io/code-cache.ts has it; a node refuses any other. */
 const codeCacheOf = (program: string): string =>
-  join(dirname(program), '..', '..', 'build', 'code-cache');
+  absolute(dirname(program), '..', '..', 'build', 'code-cache');
 
 const folder = mkdtempSync(join(tmpdir(), 'stockade-restart-'));
 
@@ -123,6 +123,9 @@ const restart = async (
       env: { PATH: '/usr/bin:/bin', NODE_COMPILE_CACHE: codeCacheOf(program) },
     },
   );
+  child.once('exit', (code) => {
+    if (code !== null) throw new Error(`${program} ended with ${code}`);
+  });
   const next = child.pid ?? 0;
   const serves = (path: string, body?: string): Promise<boolean> =>
     new Promise((resolve) => {

@@ -1,4 +1,4 @@
-// Whole files as streams, for commands: what a person saves and sends. Not for a server's own data.
+// Whole files as streams, for commands: what a person saves and sends. And a sync beside the loop.
 import { randomBytes } from 'node:crypto';
 import { createReadStream, createWriteStream } from 'node:fs';
 import { open, rename, rm, stat } from 'node:fs/promises';
@@ -7,6 +7,16 @@ import type { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 
 const privateMode = 0o600;
+
+/** Syncs a file or folder without blocking this thread. Errors are the operating system's. */
+export const syncPath = async (path: string): Promise<void> => {
+  const opened = await open(path, 'r');
+  try {
+    await opened.sync();
+  } finally {
+    await opened.close();
+  }
+};
 
 /**
  * Saves a stream under a name (mode 0600): beside it until it is whole and durable, so that the
@@ -24,12 +34,7 @@ export const saveStream = async (
     source.on('data', (chunk: Buffer) => onBytes(chunk.length));
     await pipeline(source, target);
     await rename(temporary, path);
-    const folder = await open(dirname(path), 'r');
-    try {
-      await folder.sync();
-    } finally {
-      await folder.close();
-    }
+    await syncPath(dirname(path));
   } catch (error) {
     await rm(temporary, { force: true });
     throw error;

@@ -118,6 +118,7 @@ export class DiskGuard {
   stop(): void {
     clearInterval(this.#timer);
     clearImmediate(this.#filler);
+    this.#filler = undefined;
     this.#reserve.close();
   }
 
@@ -171,18 +172,22 @@ export class DiskGuard {
     }
   }
 
-  /** Makes the reserve, a piece a turn. */
+  /** Makes the reserve, each piece when the one before is on the disk. */
   #fill(): void {
     clearImmediate(this.#filler);
-    this.#filler = setImmediate(() => {
+    const filler = setImmediate(() => {
       if (this.#watch.state.level !== 'ample') return;
       try {
-        if (this.#reserve.fillPiece(this.#watch.state)) this.#fill();
+        if (!this.#reserve.fillPiece(this.#watch.state)) return;
+        void this.#reserve.written().then(() => {
+          if (this.#filler === filler) this.#fill();
+        });
       } catch (error) {
         this.#release();
         this.#options.log.warn({ err: error }, 'the reserve on the disk could not be made');
       }
     });
+    this.#filler = filler;
   }
 }
 

@@ -2,6 +2,7 @@
 // node start, recover and write back its database. Written in pieces, because it is made while the
 // node serves.
 import { join } from 'node:path';
+import { syncPath } from '#io/file-streams.ts';
 import type { FileSystem, FileSystemSpace, OpenFile } from '#io/file-system.ts';
 import { reserveBytesMax, reservePieceBytes, reserveShare } from './bounds.ts';
 
@@ -41,6 +42,14 @@ export class ReserveFile {
     if (filling.bytes < wanted) return true;
     this.#close();
     return false;
+  }
+
+  /**
+   * Resolves when the pieces so far are on the disk, or cannot be. Left to the kernel, all of them
+   * would be written at once, in front of some sync of the log.
+   */
+  written(): Promise<void> {
+    return syncPath(this.#path).catch(() => undefined);
   }
 
   /** Gives the bytes back to the disk; true when there were any. */

@@ -19,6 +19,8 @@ export interface Administrator {
 /** A new administrator. @param hashCost bcrypt's; by default that of all hashes made here */
 export const newAdministrator = (random: Random, hashCost?: number): Administrator => {
   const password = Buffer.from(random.bytes(passwordBytes)).toString('base64url');
-  const users = [{ username: adminName, password: hashPassword(password, hashCost), perms: ['all'] }];
+  const users = [
+    { username: adminName, password: hashPassword(password, hashCost), perms: ['all'] },
+  ];
   return { password, authFile: `${JSON.stringify(users, null, 2)}\n` };
 };

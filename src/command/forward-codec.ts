@@ -6,7 +6,7 @@ import { isIdempotencyKey, isTransactionId, type Statement } from './command.ts'
 import { checkKeyedFormat, formatVersion, keyedFormat } from './format.ts';
 import { type ForwardReply, type ForwardRequest, forwardKinds, type Level } from './forward.ts';
 import { checkTable, readStatement, writeStatement } from './statement-codec.ts';
-import { brokenMessage, tagOf, WireReader, WireWriter, wireType } from './wire.ts';
+import { brokenMessage, noBytes, tagOf, WireReader, WireWriter, wireType } from './wire.ts';
 
 const { varint, bytes } = wireType;
 
@@ -217,7 +217,7 @@ export const decodeForwardReply = (input: Uint8Array): ForwardReply => {
   let servedBy = '';
   let error = '';
   let warning = '';
-  let json: Uint8Array = Buffer.alloc(0);
+  let json: Uint8Array = noBytes;
   while (!reader.done) {
     const tag = reader.tag();
     switch (tag) {

@@ -1,7 +1,7 @@
 // The bytes of an Outcome (outcome.proto), on the way from the writer to whoever proposed.
 import { unreachable } from '#invariant.ts';
 import type { Outcome } from './outcome.ts';
-import { brokenMessage, tagOf, WireReader, WireWriter, wireType } from './wire.ts';
+import { brokenMessage, noBytes, tagOf, WireReader, WireWriter, wireType } from './wire.ts';
 
 const { varint, bytes } = wireType;
 const kindResults = 1;
@@ -54,7 +54,7 @@ export const decodeOutcome = (input: Uint8Array): Outcome => {
   let schemaIndex = 0;
   let microseconds = 0;
   let error = '';
-  let json: Uint8Array = Buffer.alloc(0);
+  let json: Uint8Array = noBytes;
   let index = 0;
   let lost = false;
   while (!reader.done) {

@@ -3,7 +3,7 @@ import { invariant } from '#invariant.ts';
 import { checkFormat, formatVersion } from './format.ts';
 import type { Allocate } from './lasting-bytes.ts';
 import type { Proposal } from './proposal.ts';
-import { brokenMessage, tagOf, WireReader, WireWriter, wireType } from './wire.ts';
+import { brokenMessage, noBytes, tagOf, WireReader, WireWriter, wireType } from './wire.ts';
 
 const { varint, bytes } = wireType;
 
@@ -31,7 +31,7 @@ export const decodeProposal = (input: Uint8Array): Proposal => {
   const reader = new WireReader(input);
   let format = 0;
   let timeMs = 0;
-  let seed: Uint8Array = Buffer.alloc(0);
+  let seed: Uint8Array = noBytes;
   let command: Uint8Array = seed;
   while (!reader.done) {
     const tag = reader.tag();

@@ -9,6 +9,9 @@ import type { Allocate } from './lasting-bytes.ts';
 /** Wire types of the encoding (protobuf.dev, "Encoding", message structure). */
 export const wireType = { varint: 0, fixed64: 1, bytes: 2, fixed32: 5 } as const;
 
+/** What a field of bytes is until it is read: even an empty buffer costs much to make. */
+export const noBytes: Buffer = Buffer.alloc(0);
+
 const initialBytes = 1024;
 /** A writer's buffer that grew beyond this is given away with the message instead of kept. */
 const keptBytesMax = 256 * 1024;
@@ -68,7 +71,8 @@ export class WireWriter {
     this.tag(field, wireType.bytes);
     this.#varint(value.length);
     const message = allocate(this.#length + value.length);
-    message.set(this.#bytes.subarray(0, this.#length));
+    // A few bytes: a view of them would cost more.
+    for (let at = 0; at < this.#length; at++) message[at] = this.#bytes[at] ?? 0;
     message.set(value, this.#length);
     this.#length = 0;
     return message;

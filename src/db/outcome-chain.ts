@@ -35,8 +35,9 @@ export class OutcomeChain {
   /** Begins entry `index` after the chain `previous`; `pending` are records it has already. */
   start(previous: Buffer, index: number, pending: Buffer): void {
     this.#length = headBytes;
-    this.#bytes.set(previous.subarray(0, digestBytes));
+    this.#bytes.set(previous);
     this.#view.setBigUint64(digestBytes, BigInt(index));
+    if (pending.length === 0) return;
     this.#reserve(pending.length);
     this.#bytes.set(pending, this.#length);
     this.#length += pending.length;

@@ -33,6 +33,8 @@ const fail = (fault: string): never => {
  * written as reals (`1.0`, `1e3`). It may match inside a string; that only costs time.
  */
 const delicateNumber = /\d{16}|[[,:\s]-?\d+(?:\.0+(?!\d)|(?:\.\d+)?[eE])/;
+/** Part of each of them, and found sooner. */
+const delicatePart = /\d(?:\d{15}|\.0|[eE])/;
 const int64Max = 2n ** 63n - 1n;
 const int64Min = -(2n ** 63n);
 const integerSource = /^-?\d+$/;
@@ -67,7 +69,7 @@ const statementsFrom = (body: Buffer): Statements => {
   // What is not UTF-8 has become this character.
   if (source.includes('\ufffd') && !isUtf8(body)) fail(notUtf8);
   if (isTooDeep(source, jsonDepthMax)) fail(`nested deeper than ${jsonDepthMax} levels`);
-  const exact = delicateNumber.test(source);
+  const exact = delicatePart.test(source) && delicateNumber.test(source);
   const parsed = parse(source, exact);
   if (!Array.isArray(parsed)) return fail('invalid request');
   if (parsed.length === 0) fail(noStatements);

@@ -279,6 +279,7 @@ export class NodeLoop {
 
   #appended(entries: readonly Entry[]): void {
     if (this.#parts.membership.appended(entries)) this.setPeersLater();
+    if (this.#parts.consensus.raft.softState.role === 'leader') return;
     observeEntries(entries, (timeMs) => this.#parts.proposals.observeTime(timeMs));
   }
 

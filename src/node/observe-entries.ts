@@ -1,5 +1,5 @@
 // What the node learns of time from entries on their way to its disk, before they are applied: no
-// later entry may be before theirs.
+// later entry may be before theirs. A leader knows the times of its own.
 import { decodeProposal } from '#command/proposal-codec.ts';
 import type { Entry } from '#raft/entry.ts';
 

@@ -46,7 +46,9 @@ const nowMs = (): number => systemEffects.clock.monotonicMs();
 const numbers = new WriterNumbers(nowMs);
 const processNumbers = new ProcessNumbers('writer', systemEffects.files, nowMs);
 
+let hasCommitted = false;
 const maintain = (): void => {
+  hasCommitted = false;
   // Answers first: the checkpoint that may follow is nobody's wait.
   seam.flush();
   guarded(() => {
@@ -67,7 +69,8 @@ const onCommitted = (index: number): void => {
 
 const seam = new Seam(pipeToParent(), {
   frameBytesMax,
-  onBatchEnd: maintain,
+  // Without a COMMIT the write-ahead log has not grown.
+  onBatchEnd: () => (hasCommitted ? maintain() : seam.flush()),
   onClose: () => {
     writer?.close();
     process.exit(0);
@@ -162,7 +165,10 @@ seam.serve(applyEntries, ({ entries, mayGroup }, reply) => {
     // The answer to a frame that came along with this one must not wait behind what may never end.
     seam.flush();
     if (entries.some(({ kind }) => kind === 'command')) guardFromNowOn();
-    if (writer !== undefined) reply(numbers.apply(writer, entries, mayGroup));
+    if (writer === undefined) return;
+    const batch = numbers.apply(writer, entries, mayGroup);
+    hasCommitted ||= !batch.grouped;
+    reply(batch);
   });
 });
 

@@ -14,7 +14,7 @@ import { createReadStream, mkdtempSync, readFileSync, rmSync, statSync } from 'n
 import { request } from 'node:https';
 import { connect } from 'node:net';
 import { loadavg, tmpdir } from 'node:os';
-import { dirname, join, resolve as absolute } from 'node:path';
+import { resolve as absolute, dirname, join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { parseArgs } from 'node:util';
 import { percentile } from '../../tools/bench/figures.ts';

@@ -1,6 +1,6 @@
 // What the node and its fronts say to each other.
 import type { DeniedRecord } from '#command/member.ts';
-import { WireReader, WireWriter, wireType } from '#command/wire.ts';
+import { noBytes, WireReader, WireWriter, wireType } from '#command/wire.ts';
 import type { Applied, ErrorCode } from '#errors.ts';
 import type {
   BackendProposal,
@@ -125,7 +125,7 @@ const proposalCodec: SeamCodec<FrontProposal> = {
   decode: (bytes) => {
     const input = new WireReader(bytes);
     let [render, schemaIndex, flags, statements, turns] = [0, 0, 0, 0, 0];
-    let command: Buffer = Buffer.alloc(0);
+    let command: Buffer = noBytes;
     while (!input.done) {
       const tag = input.tag();
       if (tag === 8 + wireType.varint) render = input.varint();
@@ -158,7 +158,7 @@ const proposeReplyCodec: SeamCodec<ProposeReply> = {
     const input = new WireReader(bytes);
     const draft = emptyRefusal();
     let index = 0;
-    let outcome: Buffer = Buffer.alloc(0);
+    let outcome: Buffer = noBytes;
     while (!input.done) {
       const tag = input.tag();
       if (readRefusal(input, tag, draft)) continue;
@@ -202,7 +202,7 @@ const forwardCodec: SeamCodec<FrontForward> = {
   decode: (bytes) => {
     const input = new WireReader(bytes);
     let deadlineMs = 0;
-    let request: Buffer = Buffer.alloc(0);
+    let request: Buffer = noBytes;
     while (!input.done) {
       const tag = input.tag();
       if (tag === 8 + wireType.varint) deadlineMs = input.varint();
@@ -223,7 +223,7 @@ const forwardedCodec: SeamCodec<FrontForwarded> = {
   decode: (bytes) => {
     const input = new WireReader(bytes);
     const draft = emptyRefusal();
-    let reply: Buffer = Buffer.alloc(0);
+    let reply: Buffer = noBytes;
     while (!input.done) {
       const tag = input.tag();
       if (readRefusal(input, tag, draft)) continue;

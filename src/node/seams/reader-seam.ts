@@ -1,5 +1,5 @@
 // What a front and its readers say to each other.
-import { WireReader, WireWriter, wireType } from '#command/wire.ts';
+import { noBytes, WireReader, WireWriter, wireType } from '#command/wire.ts';
 import type { ChangesFound, ChangesWanted } from '#db/changes/read-changes.ts';
 import type { SplitDump } from '#db/load/split-dump.ts';
 import type { ContentHash, JudgeReply, JudgeRequest } from '#db/reader.ts';
@@ -51,7 +51,7 @@ const readCodec: SeamCodec<ReaderRead> = {
   decode: (bytes) => {
     const input = new WireReader(bytes);
     let [render, rowsMax, bytesMax] = [0, 0, 0];
-    let command: Uint8Array = Buffer.alloc(0);
+    let command: Uint8Array = noBytes;
     while (!input.done) {
       const tag = input.tag();
       if (tag === 8 + wireType.varint) render = input.varint();
@@ -80,7 +80,7 @@ const rowsCodec: SeamCodec<ReaderRows> = {
     let intact = false;
     let [appliedIndex, schemaIndex, microseconds] = [0, 0, 0];
     let error = '';
-    let json: Buffer = Buffer.alloc(0);
+    let json: Buffer = noBytes;
     while (!input.done) {
       const tag = input.tag();
       if (tag === 8 + wireType.varint) intact = input.varint() === 1;

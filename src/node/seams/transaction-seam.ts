@@ -1,6 +1,6 @@
 // What a front says to its node about interactive transactions. Goes over the same pipe as the
 // rest: its numbers start at 60.
-import { WireReader, WireWriter, wireType } from '#command/wire.ts';
+import { noBytes, WireReader, WireWriter, wireType } from '#command/wire.ts';
 import type { TransactionReply } from '#http/backend.ts';
 import { invariant, unreachable } from '#invariant.ts';
 import type { TransactionStep } from '#node/transactions/open-transactions.ts';
@@ -32,7 +32,7 @@ const stepCodec: SeamCodec<TransactionStep> = {
     const input = new WireReader(bytes);
     let [kind, render] = [0, 0];
     const texts = ['', '', '', ''];
-    let command: Buffer = Buffer.alloc(0);
+    let command: Buffer = noBytes;
     while (!input.done) {
       const tag = input.tag();
       const at = Math.floor(tag / 8);
@@ -85,7 +85,7 @@ const replyCodec: SeamCodec<TransactionReply> = {
     const draft = emptyRefusal();
     let [kind, number] = [0, 0];
     let id = '';
-    let json: Buffer = Buffer.alloc(0);
+    let json: Buffer = noBytes;
     while (!input.done) {
       const tag = input.tag();
       if (readRefusal(input, tag, draft)) continue;

@@ -116,6 +116,7 @@ export const doors: readonly Door[] = [
   { module: 'node:process', only: ['node/', 'cli/', 'certs-tool/'] },
   { module: 'node:os', only: ['io/', 'node/', 'cli/'] },
   { module: 'node:v8', only: ['node/'] },
+  { module: 'node:vm', only: ['node/collector.ts'] },
   { module: 'node:readline', only: ['cli/', 'certs-tool/'] },
   { module: 'node:readline/promises', only: ['cli/', 'certs-tool/'] },
   { module: 'node:crypto', only: effects },

@@ -109,6 +109,7 @@ test('the writer counts batches, entries and write-backs; the disk is told by it
   numbers.apply(
     writer,
     barriers(1, 2).map((entry) => ({ ...entry, render: 0 })),
+    false,
   );
   numbers.maintain(writer);
   const samples = numbers.samples();

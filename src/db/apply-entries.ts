@@ -112,10 +112,10 @@ export class Applier {
     this.#outcomes = [];
     this.#marks = [];
     this.#times.begin();
-    const sinceMs = this.#context.nowMs();
+    const sinceMs = this.#times.lastMs;
     try {
       const staysOpen = this.#applyAll(entries, this.#oneByOne) && mayGroup && this.#ledger.begun;
-      const workMs = this.#context.nowMs() - sinceMs;
+      const workMs = this.#times.lastMs - sinceMs;
       if (!(staysOpen && this.#group.add(entries.length, workMs))) this.#commitBatch();
     } catch (thrown) {
       if (this.#group.isOpen || !(thrown instanceof MachineError)) throw this.#lost(thrown);
@@ -234,12 +234,14 @@ export class Applier {
 
   /** Whether all were small writes. Unless `alone`, the last transaction may be open still. */
   #applyAll(entries: readonly CommittedEntry[], alone: boolean): boolean {
+    const sinceMs = this.#times.lastMs;
     let areSmall = true;
     for (const entry of entries) {
       const command = this.#commandOf(entry);
       areSmall &&= command?.kind === 'command' && command.work.command.small === true;
       // What was answered does not wait behind what may take long.
-      if (!areSmall && this.#group.isOpen) this.#commitBatch();
+      const mayWait = areSmall && this.#group.hasTimeFor(this.#times.lastMs - sinceMs);
+      if (!mayWait && this.#group.isOpen) this.#commitBatch();
       const kept = command?.kind === 'command' ? this.#keptFor(command) : undefined;
       if (command?.kind === 'maintenance') {
         this.#commitBatch();

@@ -13,10 +13,15 @@ export class CommitGroup {
     return this.#entries > 0;
   }
 
+  /** Whether it may stay open behind so much more work, milliseconds. */
+  hasTimeFor(workMs: number): boolean {
+    return this.#workMs + workMs <= groupWorkMsMax;
+  }
+
   /** Adds a batch that took so long; false: the group is full, and to be committed with it. */
   add(entries: number, workMs: number): boolean {
     if (this.#entries + entries > groupEntriesMax) return false;
-    if (this.#workMs + workMs > groupWorkMsMax) return false;
+    if (!this.hasTimeFor(workMs)) return false;
     this.#entries += entries;
     this.#workMs += workMs;
     return true;

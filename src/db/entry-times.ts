@@ -33,6 +33,11 @@ export class EntryTimes {
     return this.#slow;
   }
 
+  /** When the last entry ended, or the batch began. */
+  get lastMs(): number {
+    return this.#sinceMs;
+  }
+
   /** A batch begins. */
   begin(): void {
     this.#slow = [];

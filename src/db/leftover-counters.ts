@@ -4,7 +4,8 @@
 import { type Engine, noBindings } from './engine.ts';
 import type { Piece } from './statement-text.ts';
 
-const plainVerbs: ReadonlySet<string> = new Set(['INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
+/** By its first word: behind WITH, a table named `replace` is taken for the verb. */
+const plainStart = /^\s*(?:insert|replace|update|delete)\s/i;
 
 /** It asks for them, or is an INSERT that may change rows without setting an id: an upsert. */
 const inStatement = /changes|last_insert_rowid|conflict/i;
@@ -15,8 +16,8 @@ const inSchema = /changes|last_insert_rowid|without|instead|virtual/i;
 const usersObjects = "SELECT sql FROM sqlite_schema WHERE substr(name, 1, 10) <> '_stockade_'";
 
 /** Whether a statement could, whatever the schema. */
-export const pieceSeesCounters = ({ verb, explained, text }: Piece): boolean =>
-  explained || !plainVerbs.has(verb) || inStatement.test(text);
+export const pieceSeesCounters = ({ text }: Piece): boolean =>
+  !plainStart.test(text) || inStatement.test(text);
 
 /** Whether any statement could under the present schema. */
 export const schemaSeesCounters = (engine: Engine): boolean =>

@@ -341,7 +341,7 @@ export interface Backend {
    * @throws CodedError `queue_full` while as many are made as may be, `disk_full`,
    *   `storage_failed`, `bad_request`
    */
-  backup(request: BackendBackup): Promise<ByteSource>;
+  backup(request: BackendBackup, mayBeStale: boolean): Promise<ByteSource>;
   /** Takes SQL text that is to be loaded apart. */
   split(
     request: {

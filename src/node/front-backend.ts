@@ -225,10 +225,10 @@ export class FrontBackend implements Backend {
     });
   };
 
-  backup: Backend['backup'] = (request) =>
+  backup: Backend['backup'] = (request, mayBeStale) =>
     this.#permitted('backup', 'This node makes as many backups as it may; try later', async () => {
       const refusal = await new Promise<BackendRefusal | undefined>((resolve) => {
-        this.#gate.pass({ requestId: '', mayBeStale: false }, resolve);
+        this.#gate.pass({ requestId: '', mayBeStale }, resolve);
       });
       if (refusal !== undefined) throw new CodedError(refusal.code, refusal.message);
       return openBackup({ folder: this.#folder, ...request });

@@ -93,8 +93,8 @@ export const joinParts = (
   const penalties = new Penalties(() => effects.clock.monotonicMs());
   const slowUsers = new SlowUsers(() => effects.clock.monotonicMs(), options.log);
   const groups: GroupCommits = new GroupCommits(() => disk.closed(false) === undefined);
-  // Nothing is tried out on less than was answered.
-  const writer = () => (groups.isReplaying ? undefined : hooks.writer());
+  const lacksAnswered = (): boolean => groups.isReplaying || catchUp.isBehind;
+  const writer = () => (lacksAnswered() ? undefined : hooks.writer());
   const rehearsals = new Rehearsals({
     writer,
     open: () => raft.softState.role === 'leader' && hooks.closed(false) === undefined,
@@ -248,6 +248,12 @@ export const joinParts = (
   });
   const { restore } = options;
   const leads = (): boolean => raft.softState.role === 'leader';
+  const catchUp: CatchUp = new CatchUp({
+    feed,
+    lastIndex: () => raft.lastIndex,
+    leadsOrIsAlone: () => leads() || raft.membership.voters.join() === options.identity.name,
+    writerIsWell: () => hooks.writer() !== undefined && keeper.trouble === '' && !disk.isStalled,
+  });
   const own: OwnWork = new OwnWork({
     restore,
     maintenance: new Maintenance({
@@ -277,7 +283,7 @@ export const joinParts = (
     backups: openScheduledBackups({
       ...{ config, effects, monotonicMs, log: options.log, alarms: agreement.alarms },
       identity: options.identity,
-      mayRun: () => leads() && agreement.isFit && !own.isRestoring,
+      mayRun: () => leads() && agreement.isFit && !own.isRestoring && !lacksAnswered(),
     }),
     loop: {
       leads,
@@ -296,8 +302,7 @@ export const joinParts = (
     ...opened,
     ...{ agreement, disk, driver, feed, images, numbers, own, paced, proposals, rehearsals },
     transactions,
-    ...{ groups, rounds, trimmer, vitals },
-    catchUp: new CatchUp(raft, options.identity.name, monotonicMs),
+    ...{ catchUp, groups, rounds, trimmer, vitals },
   };
 };
 

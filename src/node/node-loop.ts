@@ -109,7 +109,7 @@ export class NodeLoop {
       ready:
         this.#ready && agreement.isFit && !disk.isStalled && !removal.removed && !own.isRestoring,
       quarantined: agreement.quarantine.mark !== undefined,
-      catchingUp: this.#parts.catchUp.holdsReads(feed.appliedIndex),
+      catchingUp: this.#parts.catchUp.isBehind,
       generation: this.#options.keeper.adoptions,
     });
   }
@@ -308,9 +308,9 @@ export class NodeLoop {
   }
 
   #maybeReady(): void {
-    const { feed, consensus } = this.#parts;
+    const { feed, consensus, own, groups, catchUp } = this.#parts;
     // An empty database belongs to nobody yet: the first entry says who the members are.
-    if (this.#parts.own.isRestoring || this.#parts.groups.isReplaying) return;
+    if (own.isRestoring || groups.isReplaying || catchUp.isBehind) return;
     if (this.#ready || feed.appliedIndex < Math.max(1, this.#readyIndex)) return;
     if (consensus.raft.softState.leader === undefined) return;
     this.#ready = true;

@@ -67,6 +67,15 @@ test('a group is bounded in entries and in work', (t) => {
   assert.equal(writer.apply([insert(groupEntriesMax + 3)], true).grouped, false);
 });
 
+test('a group does not wait for the end of a batch that takes long', (t) => {
+  const { writer, clock, told } = opened(t);
+  writer.apply([insert(2)], true);
+  let reads = 0;
+  clock.monotonicMs = () => groupWorkMsMax * reads++;
+  writer.apply([insert(3), insert(4), insert(5)], true);
+  assert.deepEqual(told, [3]);
+});
+
 test('nothing is grouped without leave, nor where changes are captured', (t) => {
   assert.equal(opened(t).writer.apply([insert(2)]).grouped, false);
   assert.equal(opened(t, { changes: capturing }).writer.apply([insert(2)], true).grouped, false);
@@ -84,6 +93,8 @@ const counters = 'last_insert_rowid() || "Changes"()';
 for (const [schema, statement] of [
   ['CREATE TABLE u(a)', `INSERT INTO u VALUES(${counters})`],
   ['CREATE TABLE u(a)', 'EXPLAIN INSERT INTO u VALUES(1)'],
+  ['CREATE TABLE u(a)', 'WITH replace AS (SELECT 1) UPDATE t SET a = 5'],
+  ['CREATE TABLE u(a)', 'WITH replace AS (SELECT 1) SELECT 1'],
   ['CREATE TABLE u(a)', 'INSERT INTO u SELECT * FROM t'],
   ['CREATE TABLE u(a)', 'DELETE FROM u RETURNING a'],
   [`CREATE TABLE u(a DEFAULT (${counters}))`, 'INSERT INTO u DEFAULT VALUES'],

@@ -111,7 +111,7 @@ test('state says what was applied, and still does after a restart', (t) => {
       schemaIndex: 3,
       marks: [],
       outcomes: [3],
-      ...{ replaced: false, slow: batch.slow },
+      ...{ replaced: false, grouped: false, slow: batch.slow },
     },
   );
   const expected = {

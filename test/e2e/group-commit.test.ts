@@ -2,7 +2,8 @@
 // finds them, also when the writer or the whole node was killed while it held them.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { lookInto } from '../db/counted-log.ts';
+import { unreadBatchesMax } from '#limits.ts';
+import { appliedIn, lookInto } from '../db/counted-log.ts';
 import { Cluster, eventually, whenReady } from './cluster.ts';
 
 test('what was answered and not yet committed is in the next read, backup and restart', async (t) => {
@@ -48,4 +49,38 @@ test('what was answered and not yet committed is in the next read, backup and re
   process.kill(pid, 'SIGKILL');
   const first = await eventually('it serves again', () => count('weak').catch(() => undefined));
   assert.deepEqual(first, [[written]], 'behind the death of the node');
+});
+
+test('a write by key may wait for its COMMIT; none that searches or walks what is stored does', async (t) => {
+  const cluster = await Cluster.start(1);
+  t.after(() => cluster.remove());
+  await cluster.execute(0, ['CREATE TABLE t(id INTEGER PRIMARY KEY, n, v)', 'CREATE TABLE u(a)']);
+  await cluster.execute(
+    0,
+    Array.from({ length: 40 }, () => "INSERT INTO t(v) VALUES('a')"),
+  );
+  const database = lookInto(cluster.file.nodes[0]?.data ?? '');
+  t.after(() => database.close());
+  const isAnsweredEarly = async (text: string): Promise<boolean> => {
+    for (let row = 0; row < 2 * unreadBatchesMax; row++)
+      await cluster.execute(0, ['INSERT INTO u VALUES(1)']);
+    const answer = (await cluster.execute(0, [[text, 'a']], '?raft_index')) as Record<
+      string,
+      number
+    >;
+    return appliedIn(database) < Number(answer['raft_index']);
+  };
+  await eventually('it waits', () => isAnsweredEarly('UPDATE t SET n = n + 1, v = ? WHERE id = 1'));
+  for (const text of [
+    'UPDATE t SET n = v LIKE ? WHERE id = 1',
+    'UPDATE t SET n = lower(v) = ?',
+    'SELECT lower(v) = ? FROM t',
+  ]) {
+    // The first time it is judged, which may end a group by itself.
+    assert.deepEqual(
+      [await isAnsweredEarly(text), await isAnsweredEarly(text)],
+      [false, false],
+      text,
+    );
+  }
 });

@@ -32,6 +32,8 @@ export type Judgement =
       readonly cost: Cost;
       /** What writes that are small have to do with what is stored; nothing for others. */
       readonly stored: StoredWork;
+      /** Writes that search nothing and work on one stored row at most: reads may wait for them. */
+      readonly quick: boolean;
       /** All of them only make room. */
       readonly frees: boolean;
       /** Some statement takes rows by LIMIT in no fixed order. */
@@ -224,6 +226,7 @@ const judgementOf = (
     access,
     cost,
     stored: stored ?? noWork,
+    quick: isSmall && isQuick(stored, verdicts),
     frees,
     unordered,
     faulty,
@@ -234,6 +237,11 @@ const judgementOf = (
       : request.statements,
   };
 };
+
+const isQuick = (stored: StoredWork | undefined, verdicts: readonly Verdict[]): boolean =>
+  stored !== undefined &&
+  stored.turns <= 1 &&
+  verdicts.every((verdict) => verdict.kind === 'allowed' && verdict.searches === 0);
 
 const inPlace = (statement: Statement, verdict: Verdict | undefined): Statement =>
   verdict?.kind === 'allowed' ? valuesInPlace(statement, verdict.parameters) : statement;

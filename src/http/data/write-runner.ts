@@ -59,14 +59,13 @@ export class WriteRunner {
       return;
     }
     const { transaction, user, requestId, render, idempotencyKey } = request;
-    const { statements, schemaIndex } = judgement;
+    const { statements, schemaIndex, quick: small } = judgement;
     const texts = loggedTexts(judgement, request.kind !== 'execute');
     if (texts === undefined) {
       done({ kind: 'error', answer: onlyByItself });
       return;
     }
     const changesSchema = judgement.access === 'schema';
-    const small = judgement.cost === 'small';
     const sent = {
       texts,
       statements,

@@ -48,7 +48,11 @@ export const dbBackup: OrdinaryRoute = {
     if (services.backend.view.quarantined) {
       throw new CodedError('replica_differs', 'The data of this node is not what the others have');
     }
-    return { status: 200, contentType, body: await services.backend.backup(backup) };
+    return {
+      status: 200,
+      contentType,
+      body: await services.backend.backup(backup, parameters.noLeader),
+    };
   },
 };
 

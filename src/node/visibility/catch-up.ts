@@ -1,36 +1,35 @@
 // Behind a crash the log of a node may hold writes that were answered and that its database lacks:
 // those of an open group, and after a cut of power more. Where it leads, or will because it is
-// alone, reads wait until they are applied anew.
+// alone, nothing is read until they are applied anew.
 import { visibleWaitMs } from '#limits.ts';
-import type { Raft } from '#raft/raft.ts';
+import type { ApplyFeed } from '#node/apply-feed.ts';
 
-type Core = Pick<Raft, 'lastIndex' | 'softState' | 'membership'>;
+/** What is looked at; all of it changes. */
+export interface CatchUpContext {
+  readonly lastIndex: () => number;
+  readonly leadsOrIsAlone: () => boolean;
+  readonly feed: Pick<ApplyFeed, 'appliedIndex' | 'stalledMs'>;
+  /** Whether a writer runs, on a disk that works. */
+  readonly writerIsWell: () => boolean;
+}
 
 /** See the head of this file. */
 export class CatchUp {
-  readonly #raft: Core;
-  readonly #self: string;
-  readonly #nowMs: () => number;
+  readonly #context: CatchUpContext;
   /** The end of the log at the start, unless a leader has cut it since. */
   #index: number;
-  #untilMs: number | undefined;
 
-  /** @param nowMs a monotonic clock */
-  constructor(raft: Core, self: string, nowMs: () => number) {
-    this.#raft = raft;
-    this.#self = self;
-    this.#nowMs = nowMs;
-    this.#index = raft.lastIndex;
+  constructor(context: CatchUpContext) {
+    this.#context = context;
+    this.#index = context.lastIndex();
   }
 
-  /** Whether reads wait now. Not for long: a node that cannot apply still serves what it has. */
-  holdsReads(appliedIndex: number): boolean {
-    this.#index = Math.min(this.#index, this.#raft.lastIndex);
-    if (appliedIndex >= this.#index) return false;
-    const { softState, membership } = this.#raft;
-    const isAlone = membership.voters.length === 1 && membership.voters[0] === this.#self;
-    if (softState.role !== 'leader' && !isAlone) return false;
-    this.#untilMs ??= this.#nowMs() + visibleWaitMs;
-    return this.#nowMs() < this.#untilMs;
+  /** Whether the database may lack what this node answered before it started. */
+  get isBehind(): boolean {
+    const { lastIndex, leadsOrIsAlone, feed, writerIsWell } = this.#context;
+    this.#index = Math.min(this.#index, lastIndex());
+    if (feed.appliedIndex >= this.#index || !leadsOrIsAlone()) return false;
+    // An entry that takes so long was in no group, and all before it are committed.
+    return !(feed.stalledMs > visibleWaitMs / 2 && writerIsWell());
   }
 }

@@ -30,7 +30,10 @@ const behind = refusal(
 /** See the head of this file. */
 export class ReadGate {
   readonly #node: GateNode;
-  #state: 'shut' | 'opening' | 'overdue' | 'open' = 'shut';
+  #state: 'shut' | 'opening' | 'open' = 'shut';
+  #isOverdue = false;
+  /** Set from when the first read waits until the gate is open. */
+  #stopClock: (() => void) | undefined;
   #isCatchingUp = true;
   #appliedIndex = 0;
   #unreadBatches = 0;
@@ -61,8 +64,14 @@ export class ReadGate {
   pass(read: GatedRead, passed: Passed): void {
     this.#unreadBatches = 0;
     if (this.isOpen) passed();
-    else if (this.#state === 'overdue') passed(read.mayBeStale ? undefined : behind);
-    else this.#waiting.push({ read, passed });
+    else if (this.#isOverdue) passed(read.mayBeStale ? undefined : behind);
+    else {
+      this.#waiting.push({ read, passed });
+      this.#stopClock ??= awakeTimeout(visibleWaitMs, () => {
+        this.#isOverdue = true;
+        this.#release();
+      });
+    }
     if (this.#state === 'shut') this.#open();
   }
 
@@ -76,19 +85,18 @@ export class ReadGate {
 
   #open(): void {
     this.#state = 'opening';
-    const cancel = awakeTimeout(visibleWaitMs, () => {
-      this.#state = 'overdue';
-      this.#release();
-    });
     this.#node.beginReads(() => {
-      cancel();
       this.#state = 'open';
       this.#release();
     });
   }
 
   #release(): void {
-    if (!this.isOpen && this.#state !== 'overdue') return;
+    if (this.isOpen) {
+      this.#stopClock?.();
+      this.#stopClock = undefined;
+      this.#isOverdue = false;
+    } else if (!this.#isOverdue) return;
     for (const { read, passed } of this.#waiting.splice(0)) this.pass(read, passed);
   }
 }

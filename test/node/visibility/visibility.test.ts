@@ -5,8 +5,10 @@ import { test } from 'node:test';
 import type { AppliedBatch } from '#db/writer.ts';
 import { visibleWaitMs } from '#limits.ts';
 import type { SendToWriter } from '#node/apply-feed.ts';
+import { CatchUp } from '#node/visibility/catch-up.ts';
 import { GroupCommits, type GroupingWriter } from '#node/visibility/group-commits.ts';
 import { ReadGate } from '#node/visibility/read-gate.ts';
+import { logIndex } from '#raft/log-index.ts';
 import { type Draw, drawFrom } from '../../db/invariance/draw.ts';
 
 type Pipe = (() => void)[];
@@ -159,4 +161,34 @@ test('when a COMMIT is overdue only who asked for any data reads; a waiting read
   asked.shift()?.();
   read('weak');
   assert.deepEqual(seen, ['weak reads']);
+});
+
+test('a restarted leader whose disk fails refuses reads for good; one at an endless entry does not', (t) => {
+  t.mock.timers.enable({ apis: ['setInterval'] });
+  const feed = { appliedIndex: logIndex(7), stalledMs: 10 * visibleWaitMs };
+  let isWell = false;
+  const catchUp = new CatchUp({
+    feed,
+    lastIndex: () => 9,
+    leadsOrIsAlone: () => true,
+    writerIsWell: () => isWell,
+  });
+  const gate = new ReadGate({ beginReads: (done) => done(), endReads: assert.fail });
+  const read = (): string => {
+    let seen = 'waits';
+    gate.update(feed.appliedIndex, catchUp.isBehind);
+    gate.pass({ requestId: 'r', mayBeStale: false }, (refusal) => {
+      seen = refusal?.code ?? 'reads';
+    });
+    return seen;
+  };
+  assert.equal(read(), 'waits');
+  t.mock.timers.tick(10 * visibleWaitMs);
+  assert.equal(read(), 'not_ready');
+  isWell = true;
+  assert.equal(read(), 'reads');
+  feed.stalledMs = 0;
+  assert.equal(read(), 'waits');
+  feed.appliedIndex = logIndex(9);
+  assert.equal(read(), 'reads');
 });

@@ -225,17 +225,20 @@ const applyIn = async (
       changeBytes: 0,
       generation: undefined,
     });
+    if (started.kind !== 'open') child.kill();
     assert.equal(started.kind, 'open', JSON.stringify(started));
+    const isKilled = starts % 2 === 1;
     for (let count = 0; count < restartEvery && from < entries.length; count += 1) {
       const applied = await seam.ask(applyEntries, {
         entries: entries.slice(from, from + batch),
-        mayGroup: true,
+        // No node is here that would send a lost group anew.
+        mayGroup: !isKilled,
       });
       from = applied.appliedIndex;
       chain = Buffer.from(applied.outcomeChain).toString('hex');
     }
-    if (starts % 2 === 0) await seam.ask(stopWriter, undefined);
-    else child.kill();
+    if (isKilled) child.kill();
+    else await seam.ask(stopWriter, undefined);
     await child.ended;
   }
   return `${chain}\n${contentIn(folder)}`;

@@ -1,6 +1,7 @@
 // Keeps the books of one writer: its transactions, and the position that is stored with each. No
 // transaction opens without the check that the database stands where this writer left it, and none
 // commits without the position that belongs to it.
+import { noBytes } from '#command/wire.ts';
 import { invariant } from '#invariant.ts';
 import { EndedTransactions } from './ended-transactions.ts';
 import type { Engine, SqlError } from './engine.ts';
@@ -9,8 +10,6 @@ import { OutcomeChain } from './outcome-chain.ts';
 import type { Position, PositionStore } from './position.ts';
 import { Transactions } from './transactions.ts';
 import type { CommittedEntry } from './writer.ts';
-
-const noBytes = Buffer.alloc(0);
 
 /** The books. */
 export class Ledger {
@@ -33,11 +32,6 @@ export class Ledger {
     this.#epoch = epoch;
     this.#committed = store.read();
     this.#position = this.#committed;
-  }
-
-  /** Where the last committed transaction left the database. */
-  get committed(): Position {
-    return this.#committed;
   }
 
   /** Where the open transaction stands. */

@@ -19,7 +19,7 @@ export const countedEntry = (index: number): CommittedEntry => {
   if (index === 1) return commandEntry(1, ['CREATE TABLE counted(entry INTEGER, data)']);
   const text = timesOf(index) > 1 ? insertAlone : insert;
   const statements = Array.from({ length: timesOf(index) }, () => [text, BigInt(index)] as const);
-  return commandEntry(index, statements, { schemaIndex: 1, render: 1 });
+  return commandEntry(index, statements, { schemaIndex: 1, render: 1, small: true });
 };
 
 /** Entries `from` to `through`, both included. */

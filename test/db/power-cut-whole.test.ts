@@ -24,7 +24,7 @@ import {
   survivor,
   watchedFiles,
 } from './power-cut-files.ts';
-import { commandEntry, temporaryFolder, writerIn } from './support.ts';
+import { commandEntry, effects, temporaryFolder, writerIn } from './support.ts';
 
 const batches = Number(process.env['STOCKADE_POWER_CUT_BATCHES'] ?? 40);
 
@@ -107,12 +107,17 @@ test('a cut of power at any sync of log and database loses nothing that was ackn
       synced = filesOf(folder).writeAheadLog;
     },
   );
-  const writer: Writer = writerIn(t, folder, { files });
+  // No group ends because this machine is slow.
+  const clock = { ...effects.clock, monotonicMs: () => 1 };
+  const writer: Writer = writerIn(t, folder, { files, clock });
+  const other = temporaryFolder(t);
+  const undisturbed = writerIn(t, other);
   const disk = new SimulatedDisk();
   const log = openOn(disk, { segmentBytes });
   let acknowledged = 0;
   let durable = 0;
   let trims = 0;
+  let groups = 0;
   let checkpoints = 0;
   const losses: number[] = [];
   const cut = (chain: string | undefined, now = filesOf(folder)): void => {
@@ -127,8 +132,10 @@ test('a cut of power at any sync of log and database loses nothing that was ackn
     log.append({ entries: entries.map(loggedOf) });
     acknowledged = last;
     cut(undefined);
-    writer.apply(entries);
-    cut(chainNow(folder));
+    if (writer.apply(entries, draw(3) > 0).grouped) groups += 1;
+    undisturbed.apply(entries);
+    const chain = chainNow(other);
+    cut(chain);
     if (batch % batchesPerCheckpoint === 0) {
       writer.rehearse(large);
       const before = filesOf(folder);
@@ -138,19 +145,19 @@ test('a cut of power at any sync of log and database loses nothing that was ackn
       const { database, writeAheadLog } = filesOf(folder);
       const half = { ...before, database: survivor(before.database, database, draw) };
       synced = before.writeAheadLog;
-      cut(chainNow(folder), half);
+      cut(chain, half);
       synced = writeAheadLog;
     }
     if (draw(3) === 0 || durable === 0) durable = writer.durableIndex();
     if (draw(4) === 0) {
       log.log.trim(logIndex(Math.max(0, durable - draw(10))));
       trims += 1;
-      cut(chainNow(folder));
+      cut(chain);
     }
   }
-  assert.ok(trims >= batches / 10 && checkpoints > 0);
+  assert.ok(trims >= batches / 10 && checkpoints > 0 && groups >= batches / 10);
   assert.ok(new Set(losses).size > 5, 'the cuts lose something each time, and not the same');
   t.diagnostic(
-    `${batches} batches, ${losses.length} cuts, ${trims} trims, ${checkpoints} checkpoints, at most ${Math.max(...losses)} entries lost by the database`,
+    `${batches} batches (${groups} left uncommitted), ${losses.length} cuts, ${trims} trims, ${checkpoints} checkpoints, at most ${Math.max(...losses)} entries lost by the database`,
   );
 });

@@ -13,7 +13,8 @@ export type Bound =
 
 const none: Bound = { kind: 'bound', bindings: noBindings };
 
-const sqlValue = (value: Value): SqlValue =>
+/** What is bound for a parameter. */
+export const sqlValue = (value: Value): SqlValue =>
   typeof value === 'boolean' ? (value ? 1n : 0n) : value;
 
 const withoutBooleans = (values: readonly Value[]): values is readonly SqlValue[] => {

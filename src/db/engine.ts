@@ -132,7 +132,7 @@ const pagesPerStep = 1024;
 type Prepared = Database.Statement<unknown[], unknown>;
 
 /** So many values are passed one by one: the binding is slow to take them out of an array. */
-const spreadMax = 64;
+const spreadMax = 1024;
 
 const bound = ({ anonymous, named }: Bindings): readonly unknown[] => {
   if (named !== undefined) return [anonymous, named];

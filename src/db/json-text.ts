@@ -37,8 +37,14 @@ export const jsonReal = (value: number): string => {
 /** What Go escapes and JSON.stringify does not. */
 const markup = /[<>&\u2028\u2029]/g;
 
+const markupCharacters = ['<', '>', '&', '\u2028', '\u2029'];
+
+/** JSON of another encoder as Go's. To look for one character is ten times as fast as for five. */
+export const escapeMarkup = (json: string): string =>
+  markupCharacters.some((one) => json.includes(one)) ? json.replace(markup, unicodeEscape) : json;
+
 /** Escapes make a text six times as long at most: far from what a string can hold. */
-const plainCharactersMax = 4 * 1024 * 1024;
+export const plainCharactersMax = 4 * 1024 * 1024;
 
 /**
  * Arrays with a comma between, at less cost than value by value. Undefined unless they hold only
@@ -56,7 +62,7 @@ export const jsonOfPlainRows = (
       else if (value !== null && !isPlainNumber(value)) return undefined;
     }
   }
-  return left < 0 ? undefined : JSON.stringify(rows).replace(markup, unicodeEscape).slice(1, -1);
+  return left < 0 ? undefined : escapeMarkup(JSON.stringify(rows)).slice(1, -1);
 };
 
 const isPlainNumber = (value: unknown): boolean =>

@@ -182,13 +182,28 @@ export class RowsText {
   /** All rows at once, in place of {@link add}; throws as that does. */
   addAll(rows: readonly (readonly SqlValue[])[]): void {
     const { rowsMax, bytesMax } = this.#bounds;
-    const isPlain = !this.#shape.needsExact && !this.#associative && rows.length <= rowsMax;
+    const isPlain = this.isPlain && rows.length <= rowsMax;
     const text = isPlain ? jsonOfPlainRows(rows, bytesMax) : undefined;
     if (text === undefined) {
       for (const row of rows) this.add(row);
       return;
     }
-    this.#rows = rows.length;
+    this.addEncoded(text, rows.length);
+  }
+
+  /** Rows are arrays, and no type of a column has a say in how a value is written. */
+  get isPlain(): boolean {
+    return !this.#shape.needsExact && !this.#associative;
+  }
+
+  /** Rows so far. */
+  get count(): number {
+    return this.#rows;
+  }
+
+  /** All plain rows, no more than may be, as JSON. @throws ResultError when it is too long */
+  addEncoded(text: string, count: number): void {
+    this.#rows = count;
     this.#text = text;
     this.#checkBytes(text.length);
   }
@@ -264,6 +279,12 @@ export const writeText = (
   rowsAffected: number,
   seconds: number,
 ): string => {
+  const isBare = (render & (renderBits.timings | renderBits.associative)) === 0;
+  if (isBare && rowsAffected === 1 && lastInsertId !== 0n) {
+    // What a bulk has hundreds of; numbers are written faster than bigints.
+    const id = Number(lastInsertId);
+    return `{"last_insert_id":${Number.isSafeInteger(id) ? id : lastInsertId},"rows_affected":1}`;
+  }
   const rows = rowsAffected === 0 ? '' : `,"rows_affected":${rowsAffected}`;
   const none = (render & renderBits.associative) === 0 ? '' : ',"rows":null';
   const rest = `${rows}${timing(render, seconds)}${none}`;

@@ -2,7 +2,7 @@
 // chain what each did. Which transaction that is, and what happens when it ends, is the applier's.
 import type { CommandWork, Unit } from './apply-work.ts';
 import type { OutcomeChain } from './outcome-chain.ts';
-import type { PieceRunner } from './run-piece.ts';
+import type { PieceOutcome, PieceRunner } from './run-piece.ts';
 
 /** What a stretch of a command's units did. */
 export interface CommandResult {
@@ -28,6 +28,13 @@ export const nextStatement = (work: CommandWork, at: number): number => {
   return next + 1;
 };
 
+const recordAll = (all: readonly PieceOutcome[], chain: OutcomeChain, texts: string[]): void => {
+  for (const { code, rowsAffected, lastInsertId, text } of all) {
+    chain.record(code, rowsAffected, lastInsertId);
+    if (text !== '') texts.push(text);
+  }
+};
+
 /** Runs units `from` up to `until` (all: the number of units). @throws MachineError */
 export const runUnits = (
   runner: PieceRunner,
@@ -40,6 +47,12 @@ export const runUnits = (
   let schemaChanged = false;
   let at = range.from;
   while (at < range.until) {
+    const merged = runner.runMerged(work, at, range.until, range.render);
+    if (merged !== undefined) {
+      recordAll(merged, chain, texts);
+      at += merged.length;
+      continue;
+    }
     const unit = work.units[at];
     if (unit === undefined) break;
     const outcome = runner.run(unit, range.render);

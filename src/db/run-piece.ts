@@ -1,7 +1,7 @@
 // Runs one statement of a command on the writer and says what it did. It knows nothing of
 // transactions: whoever calls it has opened one and decides what an error means for it.
 import { renderBits } from '#command/outcome.ts';
-import type { Unit } from './apply-work.ts';
+import type { CommandWork, Unit } from './apply-work.ts';
 import { bindParameters } from './bind-parameters.ts';
 import type { DeterministicFunctions } from './deterministic-functions.ts';
 import {
@@ -13,6 +13,7 @@ import {
 } from './engine.ts';
 import { schemaSeesCounters } from './leftover-counters.ts';
 import { statementErrorFrom } from './machine-errors.ts';
+import { MergedInserts } from './merged-inserts.ts';
 import {
   errorText,
   nothingRead,
@@ -57,6 +58,7 @@ export class PieceRunner {
   #bytesLeft = 0;
   readonly #nowMs: () => number;
   readonly #counters: EngineStatement;
+  readonly #merged: MergedInserts;
   /**
    * A virtual table keeps rows in memory until a savepoint or the COMMIT, and how it stores them
    * depends on how many came together: while there is one each write gets a savepoint.
@@ -73,12 +75,14 @@ export class PieceRunner {
     this.#bounds = bounds;
     this.#nowMs = nowMs;
     this.#counters = engine.prepare('SELECT changes(), last_insert_rowid()');
+    this.#merged = new MergedInserts(engine, transactions);
     this.forgetSchema();
   }
 
   /** Before the statements of a command: its results share one bound, of so many bytes at most. */
   startCommand(bytesMax = this.#bounds.bytesMax): void {
     this.#bytesLeft = Math.min(bytesMax, this.#bounds.bytesMax);
+    this.#merged.startCommand();
   }
 
   /**
@@ -98,6 +102,7 @@ export class PieceRunner {
   forgetSchema(): void {
     this.#stale = false;
     this.texts.forgetPrepared();
+    this.#merged.forgetSchema();
     guardRowids(this.#engine);
     this.#virtual = this.#engine.value(virtualTables) === 1;
     this.#seesCounters = schemaSeesCounters(this.#engine);
@@ -141,6 +146,30 @@ export class PieceRunner {
     const outcome = this.#runPrepared(piece, prepared, bound.bindings, render);
     if (outcome.code === '' && touchesSchema(piece)) this.#schemaTouched(piece);
     return outcome;
+  }
+
+  /**
+   * Runs several units from `from` on at once, where merged-inserts.ts can: all of them succeeded.
+   * Undefined: none was run.
+   *
+   * @throws MachineError
+   */
+  runMerged(
+    work: CommandWork,
+    from: number,
+    until: number,
+    render: number,
+  ): readonly PieceOutcome[] | undefined {
+    // To undo a merge would make either read anew what it has in memory.
+    if (this.#virtual || work.touchesSchema) return undefined;
+    const started = this.#startedMs(render);
+    const rowids = this.#merged.run(work.units, from, until);
+    if (rowids === undefined) return undefined;
+    const seconds = this.#secondsSince(started) / rowids.length;
+    return rowids.map((lastInsertId) => {
+      const text = render === 0 ? '' : writeText(render, lastInsertId, 1, seconds);
+      return { code: '', rowsAffected: 1, lastInsertId, text };
+    });
   }
 
   /** Within a savepoint of its own. */

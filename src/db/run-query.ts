@@ -5,8 +5,10 @@ import { renderBits } from '#command/outcome.ts';
 import { CodedError } from '#errors.ts';
 import { bindParameters } from './bind-parameters.ts';
 import { boundOf } from './cost-bound.ts';
+import { encodedRowsMax, prepareEncoded, readEncoded } from './encoded-query.ts';
 import { type Bindings, type Engine, sqlErrorFrom } from './engine.ts';
 import { explain } from './explain.ts';
+import { plainCharactersMax } from './json-text.ts';
 import type { RowCounts } from './judge-cost.ts';
 import { isMachineError } from './machine-errors.ts';
 import type { QueryConnection } from './query-connection.ts';
@@ -34,6 +36,12 @@ export interface QueryResult {
 const fewRowsMax = 5000;
 /** Runs of a text between two looks at how many rows it may return; a look takes 50 µs. */
 const runsPerBound = 256;
+
+/**
+ * SQLite encodes the rows of a query that has run so often (preparing that costs as much as 500
+ * rows), with so many rows, and so quickly that it does no harm if it has to be run twice.
+ */
+const encodedFrom = { runs: 3, rows: 32, msMax: 50 };
 
 const writeInQuery = 'attempt to change database via query operation';
 
@@ -74,12 +82,14 @@ const messageFrom = (thrown: unknown): string => {
 /** Runs queries on one connection. */
 export class QueryRunner {
   readonly #engine: Engine;
+  readonly #connection: QueryConnection;
   readonly #rows: RowCounts;
   readonly #texts: TextCache;
   readonly #nowMs: () => number;
 
   constructor(connection: QueryConnection, rows: RowCounts, nowMs: () => number) {
     this.#engine = connection.engine;
+    this.#connection = connection;
     this.#rows = rows;
     this.#texts = new TextCache(connection.engine, (piece) => connection.textOf(piece));
     this.#nowMs = nowMs;
@@ -128,8 +138,11 @@ export class QueryRunner {
     const unified = (render & renderBits.rows) !== 0;
     if ('message' in ready) return errorText(render, ready.message, ready.running || !unified);
     try {
-      const rows = this.#rowsOf(ready, render, bounds);
-      return rows.finish(render, (this.#nowMs() - started) / 1000);
+      this.#countRun(ready);
+      const rows = this.#encodedRows(ready, render, bounds) ?? this.#rowsOf(ready, render, bounds);
+      const ms = this.#nowMs() - started;
+      if (ready.prepared.encoded === 'untried') this.#tryEncoding(ready, rows, ms);
+      return rows.finish(render, ms / 1000);
     } catch (thrown) {
       return errorText(render, messageFrom(thrown), true);
     }
@@ -176,6 +189,31 @@ export class QueryRunner {
       : { piece, prepared, shape, bindings: bound.bindings };
   }
 
+  #tryEncoding({ piece, prepared, bindings }: Ready, rows: RowsText, ms: number): void {
+    const { statement, runs, fewRows } = prepared;
+    if (rows.count < encodedFrom.rows || rows.count > encodedRowsMax || !rows.isPlain) return;
+    if (runs < encodedFrom.runs || ms > encodedFrom.msMax) return;
+    prepared.encoded = 'unfit';
+    if (piece.explained || piece.verb !== 'SELECT') return;
+    const query = { text: this.#connection.textOf(piece), statement, bindings, fewRows };
+    prepared.encoded = prepareEncoded(this.#engine, query) ?? 'unfit';
+  }
+
+  #encodedRows(ready: Ready, render: number, bounds: ResultBounds): RowsText | undefined {
+    const { prepared, shape, bindings } = ready;
+    const statement = prepared.encoded;
+    if (typeof statement === 'string') return undefined;
+    const rows = new RowsText(shape, render, bounds);
+    if (!rows.isPlain) return undefined;
+    // Unless this goes well: no text is run twice more than once.
+    prepared.encoded = 'unfit';
+    const found = readEncoded(statement, bindings, Math.min(bounds.bytesMax, plainCharactersMax));
+    if (found === undefined || found.count > bounds.rowsMax) return undefined;
+    prepared.encoded = statement;
+    rows.addEncoded(found.text, found.count);
+    return rows;
+  }
+
   /** Reads with plain numbers where they suffice, and anew with exact ones where they did not. */
   #rowsOf(ready: Ready, render: number, bounds: ResultBounds): RowsText {
     const { shape } = ready;
@@ -188,22 +226,21 @@ export class QueryRunner {
     }
   }
 
-  #read({ piece, prepared, bindings }: Ready, rows: RowsText, exact: boolean): RowsText {
+  #read({ prepared, bindings }: Ready, rows: RowsText, exact: boolean): RowsText {
     const { statement } = prepared;
     // All at once is faster by half, but it is one block of memory: only where few rows can come.
-    if (this.#fewRows(piece, prepared)) rows.addAll(statement.all(bindings, exact));
+    if (prepared.fewRows) rows.addAll(statement.all(bindings, exact));
     else for (const row of statement.iterate(bindings, exact)) rows.add(row);
     return rows;
   }
 
-  /** Asked when a text comes again, and now and then after that: tables grow. */
-  #fewRows(piece: Piece, prepared: PreparedPiece): boolean {
+  /** Asks whether rows are few when a text comes again, and now and then: tables grow. */
+  #countRun({ piece, prepared }: Ready): void {
     prepared.runs += 1;
-    if (prepared.runs % runsPerBound === 2 && !piece.explained && piece.verb !== 'PRAGMA') {
-      this.#rows.forget();
-      prepared.fewRows =
-        boundOf(explain(this.#engine, piece), this.#rows.ofRoot).steps <= fewRowsMax;
-    }
-    return prepared.fewRows;
+    if (prepared.runs % runsPerBound !== 2 || piece.explained || piece.verb === 'PRAGMA') return;
+    this.#rows.forget();
+    const fewRows = boundOf(explain(this.#engine, piece), this.#rows.ofRoot).steps <= fewRowsMax;
+    if (fewRows !== prepared.fewRows) prepared.encoded = 'untried';
+    prepared.fewRows = fewRows;
   }
 }

@@ -14,6 +14,8 @@ export interface PreparedPiece {
   /** How often a reader has run it, and whether it then returned few rows at most. */
   runs: number;
   fewRows: boolean;
+  /** Its form of encoded-query.ts, once a reader has found that worth trying. */
+  encoded: EngineStatement | 'untried' | 'unfit';
 }
 
 /** A text with its statements, prepared when first run. */
@@ -92,7 +94,7 @@ export class TextCache {
     this.#preparations += 1;
     const statement = this.#engine.prepare(this.#textOf(piece));
     const shape = statement.returnsRows ? shapeOf(statement.columns()) : undefined;
-    const made = { statement, shape, runs: 0, fewRows: false };
+    const made: PreparedPiece = { statement, shape, runs: 0, fewRows: false, encoded: 'untried' };
     text.prepared[at] = made;
     return made;
   }

@@ -33,6 +33,9 @@ export const encodeFrameHeader = (frame: number, payload: Uint8Array, crcSeed: n
   return bytes;
 };
 
+/** The byte of a header that is zero in all: numbers end at 2^53. */
+export const frameNumberTopByte = 15;
+
 /** The number that a header at `at` would have; there must be as many bytes. */
 export const frameNumberAt = (bytes: Buffer, at: number): number =>
   bytes.readUInt32LE(at + 12) * 2 ** 32 + bytes.readUInt32LE(at + 8);

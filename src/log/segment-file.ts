@@ -9,6 +9,7 @@ import {
   frameHeaderAt,
   frameHeaderBytes,
   frameNumberAt,
+  frameNumberTopByte,
   payloadMatches,
 } from './frame.ts';
 import { windowBytes } from './limits.ts';
@@ -105,6 +106,7 @@ export class SegmentReader {
           offset += zerosBytes - 2 * frameAlignmentBytes;
           continue;
         }
+        if (bytes[offset + frameNumberTopByte] !== 0) continue;
         const number = frameNumberAt(bytes, offset);
         if (number < frame || number > numberMax) continue;
         if (frameHeaderAt(bytes, offset, this.#crcSeed) !== undefined) return at + offset;

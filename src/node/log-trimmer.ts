@@ -42,6 +42,8 @@ export interface LogTrimmerOptions {
   readonly segmentBytes: number;
   /** What an image would have to carry. When it throws, the size does not count this time. */
   readonly databaseBytes: () => number;
+  /** The cluster has no other member. */
+  readonly isAlone: () => boolean;
   /** The highest applied index that survives a power cut; rejects when there is no writer now. */
   readonly durableIndex: () => Promise<number>;
   /** Entries behind this one are needed by an image under way; undefined when there is none. */
@@ -159,7 +161,9 @@ export class LogTrimmer {
 
   /** Most bytes of entries that stay although nobody needs them now. */
   #windowBytes(): number {
-    const { trailingBytes, segmentBytes, databaseBytes } = this.#options;
+    const { trailingBytes, segmentBytes, databaseBytes, isAlone } = this.#options;
+    // Nobody can have missed anything, and nobody serves while this node checks its log at a start.
+    if (isAlone()) return Math.min(trailingBytes, segmentBytes);
     try {
       const share = Math.max(databaseShare * databaseBytes(), segmentsMin * segmentBytes);
       return Math.min(trailingBytes, share);

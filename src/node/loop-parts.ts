@@ -220,6 +220,7 @@ export const joinParts = (
       log,
       ...config.raft,
       databaseBytes,
+      isAlone: () => leads() && raft.followers.length === 0,
       durableIndex: () => keeper.durableIndex(),
       heldIndex: () => lowest(images.heldIndex, agreement.quarantine.heldIndex),
     },

@@ -248,7 +248,7 @@ export const settings: readonly Setting[] = [
     256 * 1024 * 1024,
     1024 * 1024,
     1024 * 1024 * 1024 * 1024,
-    'Most bytes of them, and no more than a quarter of the database or four segments; ' +
+    'Most bytes of them, and no more than a quarter of the database or four segments (one on a single node); ' +
       'four times as many while another node needs them.',
   ),
   {

@@ -32,6 +32,7 @@ const trimmed = (
       trailingBytes: 1e9,
       segmentBytes: 10 * entryBytes,
       databaseBytes: () => 1e9,
+      isAlone: () => false,
       durableIndex: () => Promise.resolve(node.database.appliedIndex),
       heldIndex: () => undefined,
       ...options,
@@ -89,6 +90,14 @@ test('of a small database a quarter of its bytes stays, but four segments', asyn
   databaseBytes = 0;
   await write(100);
   assert.ok(kept() >= 35 && kept() <= 65, `${kept()} entries`);
+});
+
+test('a node that is alone keeps one segment', async () => {
+  const options = { trailingEntries: 1e6, trailingBytes: 300 * entryBytes, isAlone: () => true };
+  const { write, trimmedIndex, appliedIndex } = trimmed(['a'], options);
+  await write(400);
+  const kept = appliedIndex() - trimmedIndex();
+  assert.ok(kept >= 10 && kept <= 30, `${kept} entries`);
 });
 
 test('where the size of the database cannot be told, what is configured stays', async () => {
@@ -182,6 +191,7 @@ test('an adopted image takes the place of what was counted before it', async () 
       trailingBytes: 1e9,
       segmentBytes: 1,
       databaseBytes: () => 0,
+      isAlone: () => false,
       durableIndex: () => Promise.resolve(2),
       heldIndex: () => undefined,
     },

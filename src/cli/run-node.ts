@@ -2,6 +2,7 @@
 // tells systemd, and stops it when it is asked to.
 import { keepCodeCache } from '#io/code-cache.ts';
 import { systemFiles } from '#io/file-system.ts';
+import { collectLessOften } from '#node/collector.ts';
 import { addressText, configFrom } from '#node/config.ts';
 import type { EarlyChildren } from '#node/early-children.ts';
 import { createLogger } from '#node/logger.ts';
@@ -71,6 +72,7 @@ export const runNode = async (input: CommandInput, children: EarlyChildren): Pro
       }),
     );
     keepCodeCache();
+    collectLessOften();
   });
   reload = () => void node.reload();
   if (isReloadOwed) reload();

@@ -12,7 +12,7 @@ import { methodsFor } from './route-table.ts';
 import { sendBytes } from './send-bytes.ts';
 import { bytesOf, sendParts } from './send-parts.ts';
 import type { TurnQueue } from './turn-queue.ts';
-import { passBy } from './unread-bodies.ts';
+import type { UnreadBodies } from './unread-bodies.ts';
 import type { UnsentAnswers } from './unsent-answers.ts';
 
 /** Name of the header that carries the request id. */
@@ -39,6 +39,7 @@ export interface AnswerHeaders {
 export class AnswerWriter {
   readonly #queue: TurnQueue;
   readonly #unsent: UnsentAnswers;
+  readonly #unread: UnreadBodies;
   readonly #onDone: (exchange: Exchange) => void;
   readonly #onFault: OnFault;
   readonly #version: string;
@@ -55,13 +56,14 @@ export class AnswerWriter {
    */
   constructor(
     queue: TurnQueue,
-    unsent: UnsentAnswers,
+    { unsent, unread }: { readonly unsent: UnsentAnswers; readonly unread: UnreadBodies },
     headers: AnswerHeaders,
     onDone: (exchange: Exchange) => void,
     onFault: OnFault,
   ) {
     this.#queue = queue;
     this.#unsent = unsent;
+    this.#unread = unread;
     this.#version = headers.version;
     this.#onDone = onDone;
     this.#onFault = onFault;
@@ -195,7 +197,7 @@ export class AnswerWriter {
           if (!more) response.end(last);
           else {
             response.write(last);
-            passBy(response.req, () => response.end());
+            this.#unread.passBy(response.req, () => response.end());
           }
         });
       }

@@ -29,17 +29,20 @@ export const readBody = (
   const finish = (error: Error | null, body?: Buffer): void => {
     if (over) return;
     over = true;
+    // The message may live for much longer.
+    chunks = undefined;
+    first = undefined;
     done(error, body);
   };
   message.on('data', (chunk: Buffer) => {
+    if (over) return;
     bytes += chunk.length;
     if (bytes > bytesMax) {
-      chunks = undefined;
-      first = undefined;
+      // The rest is taken at the pace of unread-bodies.ts, or not at all.
+      message.pause();
       finish(tooLarge(bytesMax));
       return;
     }
-    if (over) return;
     if (first === undefined) first = chunk;
     else if (chunks === undefined) chunks = [first, chunk];
     else chunks.push(chunk);

@@ -47,6 +47,10 @@ export const retryAfterSeconds = 1;
  * four, between two looks at what is connected already.
  */
 export const handshakesPerTurn = 1;
+/** A handshake waits so long for a request under way: a small one takes less. */
+export const lullWaitMsMax = 5;
+/** None waits for a lull that is this late already: under load, as many are made as ever. */
+export const handshakeLateMs = 250;
 
 /**
  * Connections on which nothing was said yet: half of all, so that whoever speaks finds a place. For
@@ -140,8 +144,10 @@ export const loadBodyMsMax = 5 * 3_600_000;
  * sends on and on reads no answer, and most look for one when a few MiB are gone.
  */
 export const unreadBodyMsMax = 2000;
-/** Of all such bodies together: some 100 MiB pass in that time. */
+/** Of all such bodies together, until so many bytes have passed; then as these come back. */
 export const unreadBytesPerMs = 64 * 1024;
+export const unreadBurstBytes = 64 * 1024 * 1024;
+export const unreadRefillBytesPerMs = 2 * 1024;
 
 /** Streams of changes on a front, and of one user there: each polls a reader again and again. */
 export const changeStreamsMax = 64;

@@ -28,6 +28,7 @@ import { type KillVerdict, RunningRequests, type SlowRequest } from './running/r
 import { securityHeaders } from './security-headers.ts';
 import type { Services } from './services.ts';
 import { TurnQueue } from './turn-queue.ts';
+import { UnreadBodies } from './unread-bodies.ts';
 import { UnsentAnswers } from './unsent-answers.ts';
 
 /** How a front is made. */
@@ -148,10 +149,9 @@ export const createFront = async (options: FrontOptions): Promise<Front> => {
     },
   });
   const headers = { ...(await securityHeaders()), version };
-  const unsent = new UnsentAnswers(nowMs);
   const writer = new AnswerWriter(
     new TurnQueue(),
-    unsent,
+    { unsent: new UnsentAnswers(nowMs), unread: new UnreadBodies(nowMs) },
     headers,
     (exchange) => {
       gate.release(exchange);

@@ -5,7 +5,8 @@
 import type { Socket } from 'node:net';
 import { sourceOf } from '#auth/attempt-limiter.ts';
 import { handshakeTimeoutMs } from '#limits.ts';
-import { handshakesPerTurn } from './front-limits.ts';
+import { handshakeLateMs, handshakesPerTurn } from './front-limits.ts';
+import type { Lulls } from './lulls.ts';
 
 interface Waiting {
   readonly socket: Socket;
@@ -18,10 +19,12 @@ export class HandshakeTurns {
   readonly #nowMs: () => number;
   /** By source; the map's order is the order of turns. */
   readonly #waiting = new Map<string, Waiting[]>();
+  readonly #lulls: Lulls;
   #running = false;
 
   /** @param nowMs a monotonic clock */
-  constructor(nowMs: () => number) {
+  constructor(nowMs: () => number, lulls: Lulls) {
+    this.#lulls = lulls;
     this.#nowMs = nowMs;
   }
 
@@ -36,8 +39,14 @@ export class HandshakeTurns {
     socket.on('error', ignore);
     if (this.#running) return;
     this.#running = true;
-    setImmediate(() => this.#turn());
+    setImmediate(this.#turnInLull);
   }
+
+  readonly #turnInLull = (): void => {
+    const [next] = this.#waiting.values().next().value ?? [];
+    if (this.#nowMs() - (next?.sinceMs ?? 0) >= handshakeLateMs) this.#turn();
+    else this.#lulls.inNext(() => this.#turn());
+  };
 
   /** One turn of the loop; what is connected already is served before the next one. */
   #turn(): void {
@@ -52,7 +61,7 @@ export class HandshakeTurns {
       begun += 1;
     }
     this.#running = this.#waiting.size > 0;
-    if (this.#running) setImmediate(() => this.#turn());
+    if (this.#running) setImmediate(this.#turnInLull);
   }
 
   #next(): Waiting | undefined {

@@ -21,6 +21,7 @@ import {
   socketIdleMsMin,
 } from './front-limits.ts';
 import { HandshakeTurns } from './handshake-turns.ts';
+import { Lulls } from './lulls.ts';
 import type { RefusedFor } from './metrics/front-counters.ts';
 import { PlainConnections } from './plain/plain-connections.ts';
 import { SilentConnections } from './silent-connections.ts';
@@ -73,7 +74,8 @@ export const createServer = (
   server.timeout = answerMsMax;
   // Before anything of TLS is done for it.
   const silent = new SilentConnections(nowMs, () => onRefused('handshake'));
-  const turns = new HandshakeTurns(nowMs);
+  const lulls = new Lulls(nowMs);
+  const turns = new HandshakeTurns(nowMs, lulls);
   const beginTls = server.listeners('connection');
   server.removeAllListeners('connection');
   server.on('connection', (socket: Socket) => {
@@ -98,6 +100,7 @@ export const createServer = (
     answerMsMax,
     requestsMax: requestsPerSocketMax,
     refuseSlow,
+    lulls,
   });
   const beginHttp = server.listeners('secureConnection');
   server.removeAllListeners('secureConnection');
@@ -220,6 +223,9 @@ const refuse = (error: NodeJS.ErrnoException, socket: Socket): void => {
   }
   // Its client may be gone by now, and on a connection without TLS nobody else listens.
   socket.on('error', () => socket.destroy());
+  // Node takes its parser off a connection whose data somebody else listens to.
+  socket.removeAllListeners('data');
+  socket.on('data', () => undefined);
   const [line, message] = refusals.get(error.code ?? '') ?? refusedAsUnreadable;
   const body = JSON.stringify({ error: message, code: 'bad_request' });
   socket.end(

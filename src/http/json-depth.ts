@@ -9,21 +9,20 @@ const [quote, backslash] = [0x22, 0x5c];
 const [opening, closing, curly] = [0x7b, 0x7d, 0x20];
 
 /** Index of the quote that ends the string which begins at `at`; -1 when there is none. */
-const endOfString = (source: string, at: number): number => {
-  for (let end = source.indexOf('"', at + 1); end >= 0; end = source.indexOf('"', end + 1)) {
-    let before = end - 1;
-    while (source.charCodeAt(before) === backslash) before -= 1;
-    if ((end - before) % 2 === 1) return end;
+const endOfString = (source: Buffer, at: number): number => {
+  for (let end = at + 1; end < source.length; end += 1) {
+    if (source[end] === quote) return end;
+    if (source[end] === backslash) end += 1;
   }
   return -1;
 };
 
 /** False also for a text that is not JSON, unless it is too deep before that shows. */
-export const isTooDeep = (source: string, depthMax: number): boolean => {
+export const isTooDeep = (source: Buffer, depthMax: number): boolean => {
   if (source.length < scannedLengthMin) return false;
   let depth = 0;
   for (let at = 0; at < source.length; at += 1) {
-    const code = source.charCodeAt(at);
+    const code = source[at] ?? 0;
     if (code === quote) {
       at = endOfString(source, at);
       if (at < 0) return false;

@@ -4,18 +4,44 @@
 import type { Socket } from 'node:net';
 import { pipelinedPerTurnMax } from './front-limits.ts';
 
+/** What tells llhttp that no message follows the one whose head it has read. */
+const noFurtherMessages = 2;
+
+/**
+ * Node goes on with what has arrived, whatever becomes of its connection. Where its parser is not
+ * as expected here, a flood costs more and nothing else changes.
+ */
+const stopParsing = (socket: Socket): void => {
+  const parser: unknown = Reflect.get(socket, 'parser');
+  if (parser instanceof Object) Reflect.set(parser, 'onIncoming', () => noFurtherMessages);
+};
+
 /** See the head of this file. */
 export class PipelinedLimit {
-  /** Of this turn only. */
-  readonly #counts = new Map<Socket, number>();
+  /** Of this turn only: all requests of a connection but its first. */
+  #behind = new Map<Socket, (() => void)[]>();
 
-  /** One more request; false: it is one too many, and the connection is to be cut. */
-  takes(socket: Socket): boolean {
-    if (this.#counts.size === 0) setImmediate(this.#clear);
-    const count = (this.#counts.get(socket) ?? 0) + 1;
-    this.#counts.set(socket, count);
-    return count <= pipelinedPerTurnMax;
+  /**
+   * Calls `serve`: at once for the first request of a turn, for others at its end. With one too
+   * many the connection is cut, and none of these is served.
+   */
+  take(socket: Socket, serve: () => void): void {
+    if (this.#behind.size === 0) setImmediate(this.#turnEnded);
+    const behind = this.#behind.get(socket);
+    if (behind === undefined) {
+      this.#behind.set(socket, []);
+      serve();
+    } else if (behind.push(serve) >= pipelinedPerTurnMax) {
+      stopParsing(socket);
+      socket.destroy();
+    }
   }
 
-  readonly #clear = (): void => this.#counts.clear();
+  readonly #turnEnded = (): void => {
+    const all = this.#behind;
+    this.#behind = new Map();
+    for (const [socket, behind] of all) {
+      if (!socket.destroyed) for (const serve of behind) serve();
+    }
+  };
 }

@@ -46,11 +46,11 @@ export class RoutedRequests {
   }
 
   #take(request: IncomingMessage, response: ServerResponse): void {
-    if (!this.#pipelined.takes(request.socket)) {
-      request.socket.destroy();
-      return;
-    }
     watchChunks(request, () => refuseCrumbs(request.socket));
+    this.#pipelined.take(request.socket, () => this.#route(request, response));
+  }
+
+  #route(request: IncomingMessage, response: ServerResponse): void {
     if (this.#router === undefined) {
       void this.#ready().then(() => this.#router?.handle(request, response));
     } else this.#router.handle(request, response);

@@ -65,10 +65,10 @@ const notUtf8 = 'the body is not UTF-8';
 const tooLong = `a statement has more than ${statementBytesMax} bytes`;
 
 const statementsFrom = (body: Buffer): Statements => {
+  if (isTooDeep(body, jsonDepthMax)) fail(`nested deeper than ${jsonDepthMax} levels`);
   const source = body.toString('utf8');
   // What is not UTF-8 has become this character.
   if (source.includes('\ufffd') && !isUtf8(body)) fail(notUtf8);
-  if (isTooDeep(source, jsonDepthMax)) fail(`nested deeper than ${jsonDepthMax} levels`);
   const exact = delicatePart.test(source) && delicateNumber.test(source);
   const parsed = parse(source, exact);
   if (!Array.isArray(parsed)) return fail('invalid request');

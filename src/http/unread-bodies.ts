@@ -1,31 +1,59 @@
 // What a client still sends when its answer is there already. A connection that is closed with
 // bytes unread is reset, and the client never reads why its request was refused.
 import type { IncomingMessage } from 'node:http';
-import { unreadBodyMsMax, unreadBytesPerMs } from './front-limits.ts';
+import {
+  unreadBodyMsMax,
+  unreadBurstBytes,
+  unreadBytesPerMs,
+  unreadRefillBytesPerMs,
+} from './front-limits.ts';
 
-/** Bodies that pass by now: they share one pace, or decrypting them would be all that is done. */
-let passing = 0;
+/**
+ * The bodies that pass by at one front. They share a pace, or decrypting them would be all that is
+ * done; and a token bucket: a mistake now and then passes quickly, a flood does not.
+ */
+export class UnreadBodies {
+  readonly #nowMs: () => number;
+  #passing = 0;
+  #bytesLeft = unreadBurstBytes;
+  #countedMs = 0;
 
-/** Lets the rest of a body pass by, for a while; `done` is called once, then or when all is in. */
-export const passBy = (message: IncomingMessage, done: () => void): void => {
-  let [over, bytes] = [false, 0];
-  passing += 1;
-  const finish = (): void => {
-    if (over) return;
-    over = true;
-    passing -= 1;
-    clearTimeout(timer);
-    done();
-  };
-  const timer = setTimeout(finish, unreadBodyMsMax);
-  message.once('end', finish);
-  message.once('close', finish);
-  message.on('data', (chunk: Buffer) => {
-    bytes += chunk.length;
-    if (bytes < unreadBytesPerMs) return;
-    bytes = 0;
-    message.pause();
-    setTimeout(() => message.resume(), passing).unref();
-  });
-  message.resume();
-};
+  /** @param nowMs a monotonic clock */
+  constructor(nowMs: () => number) {
+    this.#nowMs = nowMs;
+  }
+
+  /** Lets the rest of a body pass by, for a while; `done` is called once, then or at its end. */
+  passBy(message: IncomingMessage, done: () => void): void {
+    let [over, bytes] = [false, 0];
+    this.#passing += 1;
+    const finish = (): void => {
+      if (over) return;
+      over = true;
+      this.#passing -= 1;
+      clearTimeout(timer);
+      done();
+    };
+    const timer = setTimeout(finish, unreadBodyMsMax);
+    message.once('end', finish);
+    message.once('close', finish);
+    message.on('data', (chunk: Buffer) => {
+      bytes += chunk.length;
+      if (bytes < unreadBytesPerMs) return;
+      message.pause();
+      setTimeout(() => message.resume(), this.#pauseMsBehind(bytes)).unref();
+      bytes = 0;
+    });
+    message.resume();
+  }
+
+  #pauseMsBehind(bytes: number): number {
+    const now = this.#nowMs();
+    const refilled = this.#bytesLeft + (now - this.#countedMs) * unreadRefillBytesPerMs;
+    // No debt outlasts the bodies that made it.
+    const debtMax = unreadBodyMsMax * unreadRefillBytesPerMs;
+    this.#bytesLeft = Math.max(-debtMax, Math.min(unreadBurstBytes, refilled) - bytes);
+    this.#countedMs = now;
+    return Math.max(this.#passing, -this.#bytesLeft / unreadRefillBytesPerMs);
+  }
+}

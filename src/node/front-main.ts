@@ -21,6 +21,7 @@ import { httpsServerOptions } from '#tls/tls-options.ts';
 import { identifyUser } from '#tls/user-identity.ts';
 import { keptFor } from './auth-file-keeper.ts';
 import { CertificateCountdown, countdownEveryMs } from './certificate-countdown.ts';
+import { collectLessOften, collectYoung } from './collector.ts';
 import { FrontBackend } from './front-backend.ts';
 import { createLogger, type Logger } from './logger.ts';
 import { MaterialWatch, materialLookEveryMs } from './material-watch.ts';
@@ -53,6 +54,12 @@ const drainMs = 5000;
 
 /** On so few cores the processes of a node take turns: nothing is gained by overlapping them. */
 const crowdedCoresMax = 2;
+
+/**
+ * Connections outlive a collection, which takes 10 ms for the thousand that fill the young
+ * generation. Under a flood of them many short pauses are better than few long ones.
+ */
+const connectionsPerCollection = 128;
 
 // While the node opens its database.
 const firstReader = spawnReader();
@@ -130,6 +137,11 @@ const openFront = async (start: FrontStart, seam: Seam, log: Logger): Promise<Op
     },
     onDenied: (denial) => log.warn({ ...denial }, 'denied'),
     onFault: (requestId, error) => log.error({ requestId, err: error }, 'a fault of this program'),
+  });
+  let connections = 0;
+  front.server.on('connection', () => {
+    connections += 1;
+    if (connections % connectionsPerCollection === 0) collectYoung();
   });
   setInterval(() => front.sweepCertificates(), certificateSweepMs).unref();
   const watch = new MaterialWatch({
@@ -222,6 +234,7 @@ seam.hear(pushCertificates, (ends) => {
 
 seam.serve(startFront, (start, reply) => {
   keepCodeCache();
+  collectLessOften();
   const log = createLogger(start.logLevel, start.logFormat, { node: start.name, part: 'front' });
   openFront(start, seam, log).then(
     (opened) => {

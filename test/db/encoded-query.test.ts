@@ -104,6 +104,8 @@ test('bounds, other shapes of results and a new schema are heeded', (t) => {
     assert.equal(encodes(warm(range), 170n, options), false);
   }
   const text = warm(range);
-  write('DROP VIEW mixed; ALTER TABLE t DROP COLUMN s; ALTER TABLE t ADD COLUMN s BOOLEAN DEFAULT 1');
+  write(
+    'DROP VIEW mixed; ALTER TABLE t DROP COLUMN s; ALTER TABLE t ADD COLUMN s BOOLEAN DEFAULT 1',
+  );
   assert.equal(encodes(text), false);
 });

@@ -74,7 +74,10 @@ const replica = (t: TestContext, table: string, seed: number, merges: boolean) =
       'INSERT INTO seen VALUES(changes(), last_insert_rowid())',
       'DELETE FROM t WHERE a > 500000',
     ]);
-    const options = { transaction: draw.chance(30), render: draw.pick([1, 1 | renderBits.associative]) };
+    const options = {
+      transaction: draw.chance(30),
+      render: draw.pick([1, 1 | renderBits.associative]),
+    };
     return executed(writer, [...bulk, behind], options);
   });
   const database = lookInto(folder);

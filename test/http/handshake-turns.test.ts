@@ -4,6 +4,7 @@ import { Socket } from 'node:net';
 import { test } from 'node:test';
 import { handshakesPerTurn } from '#http/front-limits.ts';
 import { HandshakeTurns } from '#http/handshake-turns.ts';
+import { Lulls } from '#http/lulls.ts';
 import { handshakeTimeoutMs } from '#limits.ts';
 
 /** A socket that seems to come from an address. */
@@ -13,7 +14,7 @@ const socketFrom = (address: string): Socket =>
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 test('DOS-05 a flood of connections begins a few handshakes a turn; another address is not behind it', async () => {
-  const turns = new HandshakeTurns(() => 0);
+  const turns = new HandshakeTurns(() => 0, new Lulls(() => 0));
   const begun: string[] = [];
   const arrive = (address: string): void =>
     turns.arrived(socketFrom(address), () => begun.push(address));
@@ -29,7 +30,7 @@ test('DOS-05 a flood of connections begins a few handshakes a turn; another addr
 });
 
 test('DOS-05 addresses of one IPv6 /64 have one turn together', async () => {
-  const turns = new HandshakeTurns(() => 0);
+  const turns = new HandshakeTurns(() => 0, new Lulls(() => 0));
   const begun: string[] = [];
   const arrive = (address: string): void =>
     turns.arrived(socketFrom(address), () => begun.push(address));
@@ -41,7 +42,7 @@ test('DOS-05 addresses of one IPv6 /64 have one turn together', async () => {
 
 test('who has waited for longer than a handshake may take, or has hung up, is not begun with', async () => {
   let nowMs = 0;
-  const turns = new HandshakeTurns(() => nowMs);
+  const turns = new HandshakeTurns(() => nowMs, new Lulls(() => nowMs));
   const begun: string[] = [];
   const late = socketFrom('192.0.2.1');
   const gone = socketFrom('192.0.2.2');

@@ -5,6 +5,7 @@ import { type AddressInfo, connect as connectTcp, createServer } from 'node:net'
 import { test } from 'node:test';
 import { connect, type TLSSocket } from 'node:tls';
 import { answerBytesPerSecondMin, connectionCheckMs } from '#http/front-limits.ts';
+import { Lulls } from '#http/lulls.ts';
 import type { Sample } from '#http/metrics/exposition.ts';
 import { fixedHeaders } from '#http/plain/fixed-headers.ts';
 import { PlainConnections } from '#http/plain/plain-connections.ts';
@@ -218,6 +219,7 @@ test('the last request that a connection may bring is told so', async (context) 
     nowMs: () => performance.now(),
     answerMsMax: 10_000,
     requestsMax: 2,
+    lulls: new Lulls(() => 0),
     refuseSlow: (socket) => socket.destroy(),
   });
   const headers = fixedHeaders(['Content-Length', '2']);

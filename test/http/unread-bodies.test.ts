@@ -4,8 +4,13 @@ import { IncomingMessage } from 'node:http';
 import { Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { connect, type TLSSocket } from 'node:tls';
-import { unreadBodyMsMax, unreadBytesPerMs } from '#http/front-limits.ts';
-import { passBy } from '#http/unread-bodies.ts';
+import {
+  unreadBodyMsMax,
+  unreadBurstBytes,
+  unreadBytesPerMs,
+  unreadRefillBytesPerMs,
+} from '#http/front-limits.ts';
+import { UnreadBodies } from '#http/unread-bodies.ts';
 import { eventually } from '../e2e/cluster.ts';
 import { basic, openTestFront, testPassword } from './test-front.ts';
 
@@ -59,8 +64,27 @@ test('BIG-01 a refused body is taken piece by piece, with turns of the loop betw
   for (let piece = 0; piece < 10; piece++) message.push(Buffer.alloc(unreadBytesPerMs));
   message.complete = true;
   message.push(null);
-  const passed = new Promise<void>((resolve) => passBy(message, resolve));
+  const passed = new Promise<void>((resolve) => new UnreadBodies(() => 0).passBy(message, resolve));
   await new Promise((resolve) => setImmediate(resolve));
   assert.ok(message.readableLength >= 7 * unreadBytesPerMs);
   await passed;
+});
+
+test('behind a flood bodies pass slowly, and quickly again later', (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  let now = 0;
+  const unread = new UnreadBodies(() => now);
+  const pauseMsBehind = (bytes: number): number => {
+    const message = new IncomingMessage(new Socket());
+    unread.passBy(message, () => undefined);
+    message.emit('data', Buffer.allocUnsafe(bytes));
+    let ms = 0;
+    for (; message.isPaused(); ms++) t.mock.timers.tick(1);
+    message.emit('close');
+    return ms;
+  };
+  assert.equal(pauseMsBehind(unreadBurstBytes), 1);
+  assert.equal(pauseMsBehind(unreadBytesPerMs), unreadBytesPerMs / unreadRefillBytesPerMs);
+  now += 1000;
+  assert.equal(pauseMsBehind(unreadBytesPerMs), 1);
 });

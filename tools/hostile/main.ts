@@ -17,6 +17,7 @@ const { values } = parseArgs({
     cluster: { type: 'string', default: './stockade-data' },
     seconds: { type: 'string', default: '10' },
     connections: { type: 'string', default: '10000' },
+    // Ids, with commas between.
     only: { type: 'string', default: '' },
     // Whose requests the attacks are that need a login; else the administrator's, who waits in the
     // same line as the attack then.
@@ -167,7 +168,9 @@ const startAttack = (name: string): (() => Promise<Attacked>) => {
 await work(leader.url, Math.min(2000, seconds * 1000));
 
 const rows = [];
-for (const attack of attacks.filter(({ id }) => values.only === '' || values.only === id)) {
+for (const attack of attacks.filter(
+  ({ id }) => values.only === '' || values.only.split(',').includes(id),
+)) {
   const idle = await work(leader.url, seconds * 1000);
   const end = startAttack(attack.name);
   // The attacker has to start first.

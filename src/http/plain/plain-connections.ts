@@ -4,6 +4,7 @@
 // Node's server with all its bytes, and stays there.
 import type { Socket } from 'node:net';
 import { connectionCheckMs, plainBytesMax } from '#http/front-limits.ts';
+import type { Lulls } from '#http/lulls.ts';
 import { takingMsMax } from '#http/send-parts.ts';
 import { headerBytesMax, headersTimeoutMs, keepAliveTimeoutMs, requestTimeoutMs } from '#limits.ts';
 import { type AnswerTarget, PlainAnswer } from './plain-answer.ts';
@@ -25,6 +26,8 @@ export interface PlainOptions {
   readonly requestsMax: number;
   /** Tells a client that it was too slow, and disconnects it. */
   readonly refuseSlow: (socket: Socket) => void;
+  /** Told of all requests of a connection but its first. */
+  readonly lulls: Lulls;
 }
 
 /** Serves a request whose answer is given once; false: it is not one that is served here. */
@@ -114,6 +117,7 @@ class PlainConnection implements AnswerTarget {
   untilMs: number;
   #state: 'new' | 'idle' | 'reading' | 'answering' = 'new';
   #requests = 0;
+  #endsLull = false;
   /** The request at hand is the last one of its client. */
   #isLast = false;
   /** The answer that was sent is the last one. */
@@ -156,6 +160,7 @@ class PlainConnection implements AnswerTarget {
   }
 
   answered(): void {
+    this.#requestOver();
     if (this.#closes || this.#isLast) this.socket.destroySoon();
     else if (this.socket.writableNeedDrain) this.socket.once('drain', this.#next);
     else this.#next();
@@ -197,10 +202,18 @@ class PlainConnection implements AnswerTarget {
     } as const;
     this.#state = 'answering';
     this.untilMs = this.#options.nowMs() + this.#options.answerMsMax;
+    this.#endsLull = this.#requests > 1;
+    if (this.#endsLull) this.#options.lulls.begun();
     const answer = new PlainAnswer(this);
     if (!this.#options.serve(request, answer, bytes.subarray(bodyStart))) {
+      this.#requestOver();
       this.#handOver(bytes);
     }
+  }
+
+  #requestOver(): void {
+    if (this.#endsLull) this.#options.lulls.ended();
+    this.#endsLull = false;
   }
 
   readonly #next = (): void => {
@@ -247,6 +260,7 @@ class PlainConnection implements AnswerTarget {
   };
 
   readonly #onClose = (): void => {
+    this.#requestOver();
     this.#options.over();
   };
 }

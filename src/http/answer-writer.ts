@@ -197,7 +197,7 @@ export class AnswerWriter {
           if (!more) response.end(last);
           else {
             response.write(last);
-            this.#unread.passBy(response.req, () => response.end());
+            this.#unread.passBy(response.req, exchange.userName, () => response.end());
           }
         });
       }

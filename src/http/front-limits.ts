@@ -144,8 +144,9 @@ export const loadBodyMsMax = 5 * 3_600_000;
  * sends on and on reads no answer, and most look for one when a few MiB are gone.
  */
 export const unreadBodyMsMax = 2000;
-/** Of all such bodies together, until so many bytes have passed; then as these come back. */
+/** Of all such bodies together. */
 export const unreadBytesPerMs = 64 * 1024;
+/** Of one user so many bytes pass at that pace, and more as they come back. */
 export const unreadBurstBytes = 64 * 1024 * 1024;
 export const unreadRefillBytesPerMs = 2 * 1024;
 

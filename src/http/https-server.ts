@@ -225,7 +225,7 @@ const refuse = (error: NodeJS.ErrnoException, socket: Socket): void => {
   socket.on('error', () => socket.destroy());
   // Node takes its parser off a connection whose data somebody else listens to.
   socket.removeAllListeners('data');
-  socket.on('data', () => undefined);
+  socket.on('data', () => socket.pause());
   const [line, message] = refusals.get(error.code ?? '') ?? refusedAsUnreadable;
   const body = JSON.stringify({ error: message, code: 'bad_request' });
   socket.end(

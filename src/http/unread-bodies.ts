@@ -10,13 +10,13 @@ import {
 
 /**
  * The bodies that pass by at one front. They share a pace, or decrypting them would be all that is
- * done; and a token bucket: a mistake now and then passes quickly, a flood does not.
+ * done; each user has a token bucket: a mistake now and then passes quickly, a flood does not.
  */
 export class UnreadBodies {
   readonly #nowMs: () => number;
   #passing = 0;
-  #bytesLeft = unreadBurstBytes;
-  #countedMs = 0;
+  /** By user: as many as auth files have named. */
+  readonly #buckets = new Map<string, { readonly bytes: number; readonly atMs: number }>();
 
   /** @param nowMs a monotonic clock */
   constructor(nowMs: () => number) {
@@ -24,7 +24,7 @@ export class UnreadBodies {
   }
 
   /** Lets the rest of a body pass by, for a while; `done` is called once, then or at its end. */
-  passBy(message: IncomingMessage, done: () => void): void {
+  passBy(message: IncomingMessage, user: string, done: () => void): void {
     let [over, bytes] = [false, 0];
     this.#passing += 1;
     const finish = (): void => {
@@ -41,19 +41,20 @@ export class UnreadBodies {
       bytes += chunk.length;
       if (bytes < unreadBytesPerMs) return;
       message.pause();
-      setTimeout(() => message.resume(), this.#pauseMsBehind(bytes)).unref();
+      setTimeout(() => message.resume(), this.#pauseMsBehind(user, bytes)).unref();
       bytes = 0;
     });
     message.resume();
   }
 
-  #pauseMsBehind(bytes: number): number {
+  #pauseMsBehind(user: string, bytes: number): number {
     const now = this.#nowMs();
-    const refilled = this.#bytesLeft + (now - this.#countedMs) * unreadRefillBytesPerMs;
+    const before = this.#buckets.get(user) ?? { bytes: unreadBurstBytes, atMs: now };
+    const refilled = before.bytes + (now - before.atMs) * unreadRefillBytesPerMs;
     // No debt outlasts the bodies that made it.
     const debtMax = unreadBodyMsMax * unreadRefillBytesPerMs;
-    this.#bytesLeft = Math.max(-debtMax, Math.min(unreadBurstBytes, refilled) - bytes);
-    this.#countedMs = now;
-    return Math.max(this.#passing, -this.#bytesLeft / unreadRefillBytesPerMs);
+    const left = Math.max(-debtMax, Math.min(unreadBurstBytes, refilled) - bytes);
+    this.#buckets.set(user, { bytes: left, atMs: now });
+    return Math.max(this.#passing, -left / unreadRefillBytesPerMs);
   }
 }

@@ -64,19 +64,21 @@ test('BIG-01 a refused body is taken piece by piece, with turns of the loop betw
   for (let piece = 0; piece < 10; piece++) message.push(Buffer.alloc(unreadBytesPerMs));
   message.complete = true;
   message.push(null);
-  const passed = new Promise<void>((resolve) => new UnreadBodies(() => 0).passBy(message, resolve));
+  const passed = new Promise<void>((resolve) =>
+    new UnreadBodies(() => 0).passBy(message, 'eve', resolve),
+  );
   await new Promise((resolve) => setImmediate(resolve));
   assert.ok(message.readableLength >= 7 * unreadBytesPerMs);
   await passed;
 });
 
-test('behind a flood bodies pass slowly, and quickly again later', (t) => {
+test('behind a flood its sender has bodies pass slowly, and quickly again later', (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   let now = 0;
   const unread = new UnreadBodies(() => now);
-  const pauseMsBehind = (bytes: number): number => {
+  const pauseMsBehind = (bytes: number, user = 'eve'): number => {
     const message = new IncomingMessage(new Socket());
-    unread.passBy(message, () => undefined);
+    unread.passBy(message, user, () => undefined);
     message.emit('data', Buffer.allocUnsafe(bytes));
     let ms = 0;
     for (; message.isPaused(); ms++) t.mock.timers.tick(1);
@@ -85,6 +87,7 @@ test('behind a flood bodies pass slowly, and quickly again later', (t) => {
   };
   assert.equal(pauseMsBehind(unreadBurstBytes), 1);
   assert.equal(pauseMsBehind(unreadBytesPerMs), unreadBytesPerMs / unreadRefillBytesPerMs);
+  assert.equal(pauseMsBehind(unreadBytesPerMs, 'ada'), 1);
   now += 1000;
   assert.equal(pauseMsBehind(unreadBytesPerMs), 1);
 });

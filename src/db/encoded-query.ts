@@ -1,8 +1,14 @@
 // A query whose rows SQLite itself writes as JSON: handing values over one by one costs more than
 // finding them. It writes integers, texts and NULL as we do; for any other value, and any doubt,
 // there is no result here, and the query is run as it was sent (docs/SQL.md, "Encoded queries").
-import { type Bindings, type Engine, type EngineStatement, sqlErrorFrom } from './engine.ts';
-import { escapeMarkup } from './json-text.ts';
+import {
+  type Bindings,
+  type Engine,
+  type EngineStatement,
+  type SqlValue,
+  sqlErrorFrom,
+} from './engine.ts';
+import { escapeMarkup, plainCharactersMax } from './json-text.ts';
 
 /** Rows as JSON arrays with a comma between. */
 export interface EncodedRows {
@@ -21,22 +27,25 @@ export interface QueryToEncode {
   readonly fewRows: boolean;
 }
 
-/** Of a query that may return any number of rows: 20 MB before escapes. */
+/** Of a query that may return any number of rows: 5 MB before escapes. */
 export const encodedRowsMax = 5000;
-const rowBytesMax = 4096;
+const rowBytesMax = 1024;
 
 /** No user has a table whose name begins so. */
 const sent = '_stockade_sent';
 const bounded = '_stockade_bounded';
 
-/** How SQLite's REALs end, and the one that stands for a row that is not for it. Or a text. */
-const endOfReal = /\.\d+(?:e[+-]?\d+)?(?:[,\]]|$)/;
+/** Fails, and so ends the query at the first row that is not for it. */
+const giveUp = "json_array(x'ff')";
+
+/** How SQLite's REALs end; a text may look so, too. */
+const endOfReal = /\.\d+(?:e[+-]?\d+)?[,\]]/;
 
 /** Steps that give values of tables as they are: no compound, subquery or virtual table. */
 const plainStep = /^(?:SCAN|SEARCH|USE TEMP B-TREE|BLOOM FILTER) (?!.*VIRTUAL TABLE)/s;
 
 /** SQLite takes what a JSON function has generated for JSON, not for a text. */
-const storedText = 'SELECT 1 FROM pragma_table_xinfo(?) WHERE name = ? AND hidden = 0';
+const storedText = 'SELECT 1 FROM temp.pragma_table_xinfo(?) WHERE name = ? AND hidden = 0';
 
 const areStored = (engine: Engine, statement: EngineStatement): boolean => {
   const stored = engine.prepare(storedText);
@@ -53,8 +62,9 @@ const wrapped = ({ text, statement, fewRows }: QueryToEncode): string => {
   if (!fewRows) unfit.push(`${bytes.join(' + ')} > ${rowBytesMax}`);
   const rows = fewRows ? sent : `(SELECT * FROM ${sent} LIMIT ${encodedRowsMax + 1}) AS ${bounded}`;
   // Under an aggregate other than count, min and max a subquery keeps its ORDER BY.
+  const json = `group_concat(iif(${unfit.join(' OR ')}, ${giveUp}, json_array(${names.join()})))`;
   return `WITH ${sent}(${names.join()}) AS (${text}\n) SELECT count(*),
-    group_concat(iif(${unfit.join(' OR ')}, 0.5, json_array(${names.join()}))) FROM ${rows}`;
+    iif(octet_length(${json}) > ${plainCharactersMax}, ${giveUp}, ${json}) FROM ${rows}`;
 };
 
 const ownStep = new RegExp(`^(?:CO-ROUTINE|SCAN) (?:${sent}|${bounded})$`);
@@ -85,6 +95,16 @@ export const prepareEncoded = (
   }
 };
 
+const runEncoded = (statement: EngineStatement, bindings: Bindings): readonly SqlValue[] => {
+  try {
+    return statement.all(bindings, false)[0] ?? [];
+  } catch (thrown) {
+    // After others the snapshot may be gone.
+    if (!/^SQLITE_(?:ERROR|TOOBIG)$/.test(sqlErrorFrom(thrown)?.code ?? '')) throw thrown;
+    return [];
+  }
+};
+
 /**
  * The rows; undefined when they have to be read one by one, or are longer than `charactersMax`.
  *
@@ -95,7 +115,8 @@ export const readEncoded = (
   bindings: Bindings,
   charactersMax: number,
 ): EncodedRows | undefined => {
-  const [count, joined] = statement.all(bindings, false)[0] ?? [];
+  const [count, joined] = runEncoded(statement, bindings);
+  if (count === undefined) return undefined;
   const text = typeof joined === 'string' ? joined : '';
   if (Number(count) > encodedRowsMax || text.length > charactersMax) return undefined;
   if (text.includes('.') && endOfReal.test(text)) return undefined;

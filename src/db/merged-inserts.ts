@@ -1,6 +1,7 @@
 // Runs many equal INSERTs of one row each as one INSERT of many rows, at a third of the cost. Only
 // where nobody can tell: same rows, rowids, results and counters, so that a replica that does not
 // merge stays equal (docs/SQL.md, "Merged inserts"). What fails is undone and left to the caller.
+// In case that somebody can tell after all, what is merged follows from command and schema alone.
 import { invariant } from '#invariant.ts';
 import type { Unit } from './apply-work.ts';
 import { sqlValue } from './bind-parameters.ts';
@@ -13,7 +14,7 @@ import type { Transactions } from './transactions.ts';
 /** Rows of one statement: fewer gain little, more gain little more. */
 const rowsMin = 8;
 const rowsMax = 32;
-/** Texts that are looked at under one schema; each keeps some 130 kB at most. */
+/** Texts that are remembered; each keeps some 130 kB at most. */
 const textsMax = 256;
 const textLengthMax = 4096;
 
@@ -34,7 +35,7 @@ const countAlike = (units: readonly Unit[], from: number, until: number, plan: P
     const unit = units[at];
     const key = keyOf(unit, plan);
     const isAlike =
-      unit?.cached === first?.cached &&
+      unit?.statement.text === first?.statement.text &&
       unit?.statement.positional.length === plan.width &&
       unit.statement.named.length === 0 &&
       (chooses ? typeof key === 'bigint' : key === null);
@@ -73,10 +74,14 @@ export class MergedInserts {
    */
   run(units: readonly Unit[], from: number, until: number): readonly bigint[] | undefined {
     if (this.#failed || until - from <= rowsMin) return undefined;
-    const cached = units[from]?.cached;
-    if (cached === undefined || cached !== units[from + rowsMin]?.cached) return undefined;
+    const before = from > 0 ? units[from - 1] : undefined;
+    if (before === undefined || before.statement.text !== units[from]?.statement.text) {
+      return undefined;
+    }
+    if (before.statement.text !== units[from + rowsMin]?.statement.text) return undefined;
+    const { cached } = before;
     const [piece] = cached.pieces;
-    // One that was never prepared may be refused, or no SQL at all.
+    // The first of its kind ran alone; unless that prepared it, it is refused or no SQL at all.
     if (piece === undefined || cached.pieces.length > 1 || cached.prepared[0] === undefined) {
       return undefined;
     }
@@ -90,8 +95,9 @@ export class MergedInserts {
 
   #planOf(piece: Piece): Plan | undefined {
     const plans = this.#plans;
-    if (piece.verb === 'INSERT' && !plans.has(piece.text) && plans.size < textsMax) {
-      if (piece.text.length > textLengthMax) return undefined;
+    if (piece.verb !== 'INSERT' || piece.text.length > textLengthMax) return undefined;
+    if (!plans.has(piece.text)) {
+      if (plans.size >= textsMax) plans.clear();
       const insert = plainInsertOf(this.#engine, piece);
       plans.set(piece.text, insert && { ...insert, statements: new Map() });
     }

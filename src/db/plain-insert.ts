@@ -1,6 +1,6 @@
 // Whether an INSERT does nothing but store one row of parameters, or fail. In doubt it does more:
 // letters decide, wherever they stand, and a false alarm costs a little speed.
-import type { Engine } from './engine.ts';
+import type { Engine, SqlValue } from './engine.ts';
 import type { Piece } from './statement-text.ts';
 import { nameOf, type Token } from './tokenizer.ts';
 
@@ -27,11 +27,19 @@ const notAscii = /\P{ASCII}/u;
 const notPlain = /conflict|references|autoincrement|random|changes|last_insert_rowid|without/i;
 
 /** The table, unless there are triggers on it; and whether its key is other than the rowid. */
-const tableText = `SELECT sql, EXISTS (SELECT 1 FROM pragma_index_list(:name) WHERE origin = 'pk')
+const tableText = `SELECT sql, EXISTS (SELECT 1 FROM temp.pragma_index_list(:name) WHERE origin = 'pk')
   FROM sqlite_schema WHERE type = 'table' AND rootpage > 0 AND lower(name) = :name
   AND NOT EXISTS (SELECT 1 FROM sqlite_schema WHERE type = 'trigger' AND lower(tbl_name) = :name)`;
 
-const columnsText = 'SELECT lower(name), pk FROM pragma_table_info(:name) ORDER BY cid';
+const columnsText = `SELECT lower(name), pk, hidden, dflt_value FROM temp.pragma_table_xinfo(:name)
+  ORDER BY cid`;
+
+/** A text, a number, or a word such as NULL and CURRENT_TIME. */
+const literal = /^(?:'[^']*'|-?[\w.]+)$/;
+
+/** SQLite computes what is constant once a statement, and the first row may change it in place. */
+const isComputed = ([, , hidden, standard]: readonly SqlValue[]): boolean =>
+  hidden !== 0 || !literal.test(String(standard));
 
 const formOf = (text: string, { kind, start, end }: Token): string => {
   const raw = text.slice(start, end).toLowerCase();
@@ -51,6 +59,7 @@ export const plainInsertOf = (engine: Engine, piece: Piece): PlainInsert | undef
   const [sql, hasOtherKey] = engine.prepare(tableText).all(bindings, false)[0] ?? [];
   if (typeof sql !== 'string' || notPlain.test(sql)) return undefined;
   const columns = engine.prepare(columnsText).all(bindings, false);
+  if (columns.some(isComputed)) return undefined;
   const names = columns.map(([column]) => column);
   // A name twice, or one of the rowid's own.
   if (names.filter((column) => listed.includes(String(column))).length !== listed.length) {

@@ -8,7 +8,6 @@ import { boundOf } from './cost-bound.ts';
 import { encodedRowsMax, prepareEncoded, readEncoded } from './encoded-query.ts';
 import { type Bindings, type Engine, sqlErrorFrom } from './engine.ts';
 import { explain } from './explain.ts';
-import { plainCharactersMax } from './json-text.ts';
 import type { RowCounts } from './judge-cost.ts';
 import { isMachineError } from './machine-errors.ts';
 import type { QueryConnection } from './query-connection.ts';
@@ -207,7 +206,7 @@ export class QueryRunner {
     if (!rows.isPlain) return undefined;
     // Unless this goes well: no text is run twice more than once.
     prepared.encoded = 'unfit';
-    const found = readEncoded(statement, bindings, Math.min(bounds.bytesMax, plainCharactersMax));
+    const found = readEncoded(statement, bindings, bounds.bytesMax);
     if (found === undefined || found.count > bounds.rowsMax) return undefined;
     prepared.encoded = statement;
     rows.addEncoded(found.text, found.count);

@@ -103,6 +103,9 @@ test('bounds, other shapes of results and a new schema are heeded', (t) => {
   for (const options of [{ rowsMax: 169 }, { bytesMax: 500 }, { render }]) {
     assert.equal(encodes(warm(range), 170n, options), false);
   }
+  const failsLate = warm(`${range} AND json(iif(id > 170, '{', 1))`);
+  write("INSERT INTO t VALUES(171, '', 1)");
+  assert.equal(encodes(failsLate, 171n), false);
   const text = warm(range);
   write(
     'DROP VIEW mixed; ALTER TABLE t DROP COLUMN s; ALTER TABLE t ADD COLUMN s BOOLEAN DEFAULT 1',

@@ -20,7 +20,7 @@ const plain = [
   't(id INTEGER PRIMARY KEY DESC, a UNIQUE, b NOT NULL)',
   't(id INTEGER, a, b NUMERIC, PRIMARY KEY(id DESC))',
   't(id INT PRIMARY KEY, a CHECK(a IS NOT 0), b DEFAULT CURRENT_TIMESTAMP)',
-  't(g AS (a || b) STORED, a, "ID" INTEGER PRIMARY KEY, b)',
+  't(a DEFAULT -1, "ID" INTEGER PRIMARY KEY, b)',
   't(id INTEGER PRIMARY KEY, a INTEGER, b TEXT) STRICT',
   't(id INTEGER PRIMARY KEY, a UNIQUE, b); CREATE TABLE c(x REFERENCES t(a))',
 ];
@@ -31,6 +31,8 @@ const others = [
   't(id, a UNIQUE ON CONFLICT IGNORE, b)',
   't(id INTEGER PRIMARY KEY, a REFERENCES t, b)',
   't(id, a, b DEFAULT (random()))',
+  't(id, a, b REAL DEFAULT (json(1)), g AS (subtype(b)) STORED)',
+  't(id, a, b REAL DEFAULT (json(1))); CREATE INDEX i ON t(subtype(b))',
   't(id, a, b DEFAULT (changes()))',
   't(id, a, b); CREATE TRIGGER r AFTER INSERT ON T BEGIN DELETE FROM t WHERE a % 3; END',
 ];

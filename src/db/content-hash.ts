@@ -115,8 +115,8 @@ const textRows = (engine: Engine, text: string, name: string): readonly string[]
     .map(([value]) => String(value));
 
 /** Columns that are stored: generated ones follow from them, and may fail where they are read. */
-const columnsText = 'SELECT name FROM pragma_table_xinfo(?) WHERE hidden = 0 ORDER BY cid';
-const anyColumnsText = 'SELECT name FROM pragma_table_xinfo(?)';
+const columnsText = 'SELECT name FROM temp.pragma_table_xinfo(?) WHERE hidden = 0 ORDER BY cid';
+const anyColumnsText = 'SELECT name FROM temp.pragma_table_xinfo(?)';
 
 /** A name under which the rowid can be read: a column may have taken some of them, or all. */
 const rowidOf = (engine: Engine, table: string): string | undefined => {
@@ -137,7 +137,7 @@ const rowsText = (engine: Engine, name: string, type: string, withoutRowid: bool
 };
 
 /** Shadow tables hold what their virtual table makes of batches; it is read itself. */
-const tablesText = `SELECT name, type, wr FROM pragma_table_list WHERE schema = 'main'
+const tablesText = `SELECT name, type, wr FROM temp.pragma_table_list WHERE schema = 'main'
   AND type IN ('table', 'virtual') AND name NOT IN ('sqlite_schema', 'sqlite_master')`;
 
 const schemaText = `SELECT type, name, tbl_name, sql FROM main.sqlite_schema

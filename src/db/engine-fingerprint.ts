@@ -50,7 +50,7 @@ const floatDigest = (engine: Engine): string => {
  */
 export const engineFingerprint = (engine: Engine): string => {
   const options = engine
-    .prepare('SELECT compile_options FROM pragma_compile_options ORDER BY 1')
+    .prepare('SELECT compile_options FROM temp.pragma_compile_options ORDER BY 1')
     .all(noBindings, false)
     // The compiler's name says nothing of what it made.
     .map(([option]) => String(option))

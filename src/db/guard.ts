@@ -12,7 +12,7 @@ import { MovedValues } from './moved-values.ts';
 import { onlyInQueries, readsEverything } from './pragma-list.ts';
 import type { JudgeRequest } from './reader.ts';
 import { failed, refuseCost, refused, tooExpensive } from './refused-verdicts.ts';
-import { refuseSchemaText, repeatedName, selectedText } from './schema-rules.ts';
+import { refuseHiding, refuseSchemaText, repeatedName, selectedText } from './schema-rules.ts';
 import type { Refusal } from './statement-class.ts';
 import { type Piece, type StatementText, takeApart, takeSentApart } from './statement-text.ts';
 import { keywordOf, nameOf } from './tokenizer.ts';
@@ -310,6 +310,7 @@ export class Guard {
     if (error !== undefined) return failed(error);
     if (this.#standing) return verdict;
     const later =
+      refuseHiding(piece, (name) => this.#twin.has(name)) ??
       this.#strayReference(piece) ??
       this.#unreadable(piece, verdict) ??
       (makesVirtual ? (this.#taken(tables) ?? this.#misused(before)) : undefined);

@@ -65,11 +65,11 @@ const virtualRows = 10_000;
 
 /** Where virtual tables keep a row for each of theirs. */
 const shadowsText = `SELECT name FROM sqlite_schema WHERE type = 'table'
-  AND lower(name) IN (SELECT lower(value) || suffix FROM json_each(?),
+  AND lower(name) IN (SELECT lower(value) || suffix FROM temp.json_each(?),
     (SELECT '_docsize' AS suffix UNION SELECT '_content' UNION SELECT '_rowid'))`;
 
 const rootsText = `SELECT rootpage FROM sqlite_schema WHERE type = 'table' AND rootpage > 0
-  AND lower(name) IN (SELECT lower(value) FROM json_each(?))`;
+  AND lower(name) IN (SELECT lower(value) FROM temp.json_each(?))`;
 
 /** Counts rows of tables and indexes by their root page. */
 export class RowCounts {

@@ -35,7 +35,7 @@ const quote = (name: string): string => `"${name.replaceAll('"', '""')}"`;
  * Tables with rowids. Of shadow tables one that every rowid passes through; a guard costs there
  * that the index is written row by row.
  */
-const tablesText = `SELECT l.name FROM pragma_table_list AS l
+const tablesText = `SELECT l.name FROM temp.pragma_table_list AS l
   WHERE l.schema = 'main' AND l.wr = 0
     AND (l.type = 'table' OR l.type = 'shadow' AND (l.name GLOB '*_docsize'
       OR l.name GLOB '*_rowid' OR l.name GLOB '*_content' AND NOT EXISTS (
@@ -47,8 +47,8 @@ const tablesText = `SELECT l.name FROM pragma_table_list AS l
  * columns, and the INTEGER PRIMARY KEY.
  */
 const tableText = `SELECT :name, :sql LIKE '%autoincrement%',
-  (SELECT group_concat(lower(name), char(0)) FROM pragma_table_xinfo(:name)),
-  (SELECT max(name) FROM pragma_table_info(:name) WHERE pk > 0 AND upper(type) = 'INTEGER'
+  (SELECT group_concat(lower(name), char(0)) FROM temp.pragma_table_xinfo(:name)),
+  (SELECT max(name) FROM temp.pragma_table_info(:name) WHERE pk > 0 AND upper(type) = 'INTEGER'
     HAVING count(*) = 1)`;
 
 const textsText = "SELECT name, sql FROM sqlite_schema WHERE type = 'table' AND rootpage > 0";

@@ -164,6 +164,23 @@ export const repeatedName = (names: readonly string[]): string | undefined => {
   return names.find((_name, at) => lower.indexOf(lower[at] ?? '') < at);
 };
 
+const builtinTable = /^(?:pragma_|jsonb?_(?:each|tree)$)/;
+
+/**
+ * Of a statement that was tried out: it made what hides a table-valued function of SQLite. Our own
+ * statements ask for these behind `temp.`, but table rules and older versions go by the name.
+ */
+export const refuseHiding = (
+  { text, tokens }: Piece,
+  exists: (table: string) => boolean,
+): Refusal | undefined => {
+  const name = tokens
+    .map((token) => nameOf(text, token))
+    .find((one) => builtinTable.test(one) && exists(one));
+  if (name === undefined) return undefined;
+  return refusal(`the name ${name} is that of a function of SQLite`, 'use another name');
+};
+
 /** Why this statement may not change the schema; undefined when it may. */
 export const refuseSchemaText = (piece: Piece): Refusal | undefined => {
   const called = forbiddenFunction(piece);

@@ -10,6 +10,6 @@ const statisticsText = `SELECT name FROM sqlite_schema
 export const forgetShadowStatistics = (engine: Engine): void => {
   for (const [table] of engine.prepare(statisticsText).all(noBindings, false)) {
     engine.execute(`DELETE FROM ${String(table)} WHERE tbl IN
-      (SELECT name FROM pragma_table_list WHERE schema = 'main' AND type = 'shadow')`);
+      (SELECT name FROM temp.pragma_table_list WHERE schema = 'main' AND type = 'shadow')`);
   }
 };

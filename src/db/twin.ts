@@ -94,30 +94,30 @@ export const twinErrorFrom = (thrown: unknown): string | undefined =>
  * A rowid, a primary key or a unique index of which every column is given. NULLs are equal to
  * nothing, so columns that may hold them make nothing unique.
  */
-const uniqueText = `WITH given(name) AS (SELECT value FROM json_each(:given)),
+const uniqueText = `WITH given(name) AS (SELECT value FROM temp.json_each(:given)),
   columns AS (SELECT lower(name) AS name, lower(type) AS type, pk, "notnull" AS filled
-    FROM pragma_table_info(:table))
-  SELECT 1 FROM pragma_table_list(:table) t WHERE t.type = 'table' AND EXISTS (
+    FROM temp.pragma_table_info(:table))
+  SELECT 1 FROM temp.pragma_table_list(:table) t WHERE t.type = 'table' AND EXISTS (
     SELECT 1 FROM given WHERE name IN ('rowid', 'oid', '_rowid_')
       AND name NOT IN (SELECT name FROM columns))
   UNION ALL SELECT 1 FROM columns WHERE pk = 1 AND type = 'integer'
     AND (SELECT count(*) FROM columns WHERE pk > 0) = 1 AND name IN (SELECT name FROM given)
-  UNION ALL SELECT 1 FROM pragma_index_list(:table) i WHERE i."unique" = 1 AND i.partial = 0
-    AND NOT EXISTS (SELECT 1 FROM pragma_index_info(i.name) c
+  UNION ALL SELECT 1 FROM temp.pragma_index_list(:table) i WHERE i."unique" = 1 AND i.partial = 0
+    AND NOT EXISTS (SELECT 1 FROM temp.pragma_index_info(i.name) c
       WHERE c.name IS NULL OR lower(c.name) NOT IN (SELECT name FROM given)
         OR lower(c.name) NOT IN (SELECT name FROM columns WHERE filled = 1))`;
 
 /** Foreign keys whose parent is a table that SQLite or a virtual table keeps for itself. */
-const strayReferencesText = `SELECT f."table" AS parent FROM pragma_table_list AS l, pragma_foreign_key_list(l.name) AS f
+const strayReferencesText = `SELECT f."table" AS parent FROM temp.pragma_table_list AS l, temp.pragma_foreign_key_list(l.name) AS f
   WHERE l.schema = 'main' AND l.type = 'table' AND (substr(lower(f."table"), 1, 7) = 'sqlite_'
-    OR lower(f."table") IN (SELECT lower(name) FROM pragma_table_list WHERE type = 'shadow'))`;
+    OR lower(f."table") IN (SELECT lower(name) FROM temp.pragma_table_list WHERE type = 'shadow'))`;
 
 /** Columns that change with others of a table: generated ones, and by foreign keys. */
 const followersText = `SELECT lower(t.name) AS written, lower(t.name) AS changed, lower(c.name) AS name
-    FROM pragma_table_list AS t, pragma_table_xinfo(t.name) AS c
+    FROM temp.pragma_table_list AS t, temp.pragma_table_xinfo(t.name) AS c
     WHERE t.schema = 'main' AND t.type = 'table' AND c.hidden IN (2, 3)
   UNION SELECT lower(f."table"), lower(t.name), lower(f."from")
-    FROM pragma_table_list AS t, pragma_foreign_key_list(t.name) AS f
+    FROM temp.pragma_table_list AS t, temp.pragma_foreign_key_list(t.name) AS f
     WHERE t.schema = 'main' AND t.type = 'table' AND f.on_update = 'CASCADE'`;
 
 /** Virtual tables first: they make their shadow tables themselves. */
@@ -193,7 +193,7 @@ export class Twin {
   shadowTables(): ReadonlySet<string> {
     this.#shadows ??= new Set(
       this.#database
-        .prepare("SELECT name FROM pragma_table_list WHERE type = 'shadow'")
+        .prepare("SELECT name FROM temp.pragma_table_list WHERE type = 'shadow'")
         .all()
         .map(({ name }) => String(name).toLowerCase()),
     );
@@ -203,7 +203,7 @@ export class Twin {
   /** Names in lower case of the tables of users. */
   tables(): readonly string[] {
     return this.#database
-      .prepare("SELECT name FROM pragma_table_list WHERE schema = 'main' AND type = 'table'")
+      .prepare("SELECT name FROM temp.pragma_table_list WHERE schema = 'main' AND type = 'table'")
       .all()
       .map(({ name }) => String(name).toLowerCase());
   }

@@ -23,7 +23,7 @@ export const makeVisibleSchema = (engine: Engine, views: VisibleSchema): void =>
   engine.execute(`CREATE TEMP VIEW ${temporary} AS SELECT type, name, tbl_name, rootpage, sql
     FROM main.sqlite_schema WHERE false`);
   engine.execute(`CREATE TEMP VIEW ${tables} AS SELECT schema, name, type, ncol, wr, strict
-    FROM pragma_table_list WHERE name = 'sqlite_temp_schema'
+    FROM temp.pragma_table_list WHERE name = 'sqlite_temp_schema'
       OR schema = 'main' AND substr(lower(name), 1, 10) <> '_stockade_'`);
 };
 

@@ -21,7 +21,7 @@ const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
 
 const schemaText = `SELECT s.type, s.name, s.tbl_name, s.sql, coalesce(t.type, '')
   FROM sqlite_schema s
-  LEFT JOIN pragma_table_list t ON s.type = 'table' AND t.schema = 'main' AND t.name = s.name
+  LEFT JOIN temp.pragma_table_list t ON s.type = 'table' AND t.schema = 'main' AND t.name = s.name
   WHERE s.sql IS NOT NULL ORDER BY s.rowid`;
 
 const schemaOf = (engine: Engine): readonly SchemaRow[] =>
@@ -42,7 +42,7 @@ const byName = (left: SchemaRow, right: SchemaRow): number =>
   Buffer.compare(Buffer.from(left.name), Buffer.from(right.name));
 
 /** Columns that hold a value of their own: generated ones are left to the table. */
-const columnsText = 'SELECT name FROM pragma_table_xinfo(?) WHERE hidden = 0 ORDER BY cid';
+const columnsText = 'SELECT name FROM temp.pragma_table_xinfo(?) WHERE hidden = 0 ORDER BY cid';
 
 const columnsOf = (engine: Engine, table: string): readonly string[] =>
   engine

@@ -82,12 +82,12 @@ const stored = 0;
 const virtual = 2;
 
 const columnsText = `SELECT x.name, x.type, x.dflt_value, x.hidden, x.pk,
-    (SELECT strict FROM pragma_table_list(?) WHERE schema = 'main')
-  FROM pragma_table_xinfo(?) AS x ORDER BY x.cid`;
+    (SELECT strict FROM temp.pragma_table_list(?) WHERE schema = 'main')
+  FROM temp.pragma_table_xinfo(?) AS x ORDER BY x.cid`;
 
 /** A table WITHOUT ROWID lies in the index of its key: the key's columns first, then the others. */
-const keyedText = `SELECT x.cid, x.key FROM pragma_table_list(?) AS t
-  JOIN pragma_index_list(t.name) AS l JOIN pragma_index_xinfo(l.name) AS x
+const keyedText = `SELECT x.cid, x.key FROM temp.pragma_table_list(?) AS t
+  JOIN temp.pragma_index_list(t.name) AS l JOIN temp.pragma_index_xinfo(l.name) AS x
   WHERE t.schema = 'main' AND t.wr = 1 AND l.origin = 'pk' ORDER BY x.seqno`;
 
 /** What a column added later holds in older rows; SQLite allows only constants there. */
@@ -140,7 +140,7 @@ const shapeOf = (engine: Engine, { name, root, sql }: SchemaRow): TableShape => 
 /** `INTEGER PRIMARY KEY DESC` is a key with an index of its own, not the rowid. */
 const keepsRowid = (engine: Engine, name: string): boolean =>
   engine
-    .prepare("SELECT count(*) FROM pragma_index_list(?) WHERE origin = 'pk'")
+    .prepare("SELECT count(*) FROM temp.pragma_index_list(?) WHERE origin = 'pk'")
     .all({ anonymous: [name] }, false)[0]?.[0] === 0;
 
 /** Reads the schema of a version. `known` saves work for tables that are as they were. */

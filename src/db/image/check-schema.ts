@@ -14,7 +14,7 @@ export type Refuse = (why: string) => CodedError;
 /** In the order in which they can be made: what an object names comes before it. */
 const schemaText = `
   SELECT s.type, s.name, s.sql, t.type = 'virtual'
-  FROM sqlite_schema s LEFT JOIN pragma_table_list t ON t.schema = 'main' AND t.name = s.name
+  FROM sqlite_schema s LEFT JOIN temp.pragma_table_list t ON t.schema = 'main' AND t.name = s.name
   WHERE s.sql IS NOT NULL AND coalesce(t.type, '') <> 'shadow'
     AND NOT (s.type IN ('table', 'index') AND substr(lower(s.tbl_name), 1, 10) = '_stockade_')
     AND NOT (s.type = 'table' AND lower(s.name) IN
@@ -26,7 +26,7 @@ const schemaText = `
 const notInShadows = new Set(['AS', 'GENERATED', 'CHECK', 'DEFAULT', 'REFERENCES', 'COLLATE']);
 
 const shadowsText = `SELECT s.name, s.sql FROM sqlite_schema s
-  JOIN pragma_table_list t ON t.schema = 'main' AND t.name = s.name
+  JOIN temp.pragma_table_list t ON t.schema = 'main' AND t.name = s.name
   WHERE s.type = 'table' AND t.type = 'shadow'`;
 
 /** A table is taken for a shadow by its name alone, and the guard judges none. */

@@ -27,8 +27,8 @@ export const copyDatabase = async (
   try {
     // The first read opens the snapshot that all of the copy sees.
     engine.execute('BEGIN');
-    const pages = Number(engine.value('SELECT page_count FROM pragma_page_count'));
-    const pageBytes = Number(engine.value('SELECT page_size FROM pragma_page_size'));
+    const pages = Number(engine.value('SELECT page_count FROM temp.pragma_page_count'));
+    const pageBytes = Number(engine.value('SELECT page_size FROM temp.pragma_page_size'));
     requireRoom(dirname(path), times * pages * pageBytes, files);
     look(engine);
     await engine.copyTo(path, () => writeOut(path, files));

@@ -4,10 +4,10 @@ import { type Engine, noBindings, type SqlValue } from '#db/engine.ts';
 import { rowidEnd } from '#db/rowid-space.ts';
 
 const tablesText = `SELECT l.name,
-    (SELECT group_concat(lower(name), char(0)) FROM pragma_table_xinfo(l.name)),
-    (SELECT max(name) FROM pragma_table_info(l.name) WHERE pk > 0 AND upper(type) = 'INTEGER'
+    (SELECT group_concat(lower(name), char(0)) FROM temp.pragma_table_xinfo(l.name)),
+    (SELECT max(name) FROM temp.pragma_table_info(l.name) WHERE pk > 0 AND upper(type) = 'INTEGER'
       HAVING count(*) = 1)
-  FROM pragma_table_list AS l
+  FROM temp.pragma_table_list AS l
   WHERE l.schema = 'main' AND l.wr = 0 AND l.type IN ('table', 'shadow')
     AND substr(l.name, 1, 7) <> 'sqlite_'`;
 

@@ -6,7 +6,7 @@ import { crisisMergeMax } from '#db/index-commands.ts';
 /** Half of what SQLite allows; an index that merges its segments has some dozens. */
 const segmentsMax = 1000;
 
-const indexesText = `SELECT substr(name, 1, length(name) - length('_config')) FROM pragma_table_list
+const indexesText = `SELECT substr(name, 1, length(name) - length('_config')) FROM temp.pragma_table_list
   WHERE schema = 'main' AND type = 'shadow' AND name GLOB '*_config'`;
 
 const isFull = (engine: Engine, index: string): boolean => {

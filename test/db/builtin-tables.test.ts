@@ -55,7 +55,7 @@ test('a log that has such tables already is applied, read and hashed, and they c
   assert.match(queried(reader, ['SELECT count(*) FROM t']), /\[\[12\]\]/);
   assert.equal(reader.contentHash().appliedIndex, 2);
   for (const text of [
-    'DELETE FROM t ORDER BY a LIMIT 1',
+    'INSERT INTO t SELECT a FROM t ORDER BY a LIMIT 1',
     ...names.map((one) => `DROP TABLE ${one}`),
   ]) {
     assert.equal(verdict(reader, text, true).kind, 'allowed', text);

@@ -12,7 +12,13 @@ import { MovedValues } from './moved-values.ts';
 import { onlyInQueries, readsEverything } from './pragma-list.ts';
 import type { JudgeRequest } from './reader.ts';
 import { failed, refuseCost, refused, tooExpensive } from './refused-verdicts.ts';
-import { refuseHiding, refuseSchemaText, repeatedName, selectedText } from './schema-rules.ts';
+import {
+  refuseHiding,
+  refuseSchemaText,
+  refuseTruthColumn,
+  repeatedName,
+  selectedText,
+} from './schema-rules.ts';
 import type { Refusal } from './statement-class.ts';
 import { type Piece, type StatementText, takeApart, takeSentApart } from './statement-text.ts';
 import { keywordOf, nameOf } from './tokenizer.ts';
@@ -297,7 +303,7 @@ export class Guard {
     const selected = selectedText(piece);
     const repeated =
       selected?.namesColumns === true ? this.#repeatedName(selected.select) : undefined;
-    if (repeated !== undefined) {
+    if (repeated !== undefined && !this.#standing) {
       const reason = `the column name ${repeated} occurs twice`;
       return refused({ reason, hint: 'give each column a name of its own with AS' });
     }
@@ -311,6 +317,8 @@ export class Guard {
     if (this.#standing) return verdict;
     const later =
       refuseHiding(piece, (name) => this.#twin.has(name)) ??
+      refuseTruthColumn(piece) ??
+      this.#unopenable(piece) ??
       this.#strayReference(piece) ??
       this.#unreadable(piece, verdict) ??
       (makesVirtual ? (this.#taken(tables) ?? this.#misused(before)) : undefined);
@@ -323,6 +331,15 @@ export class Guard {
       .map((token) => nameOf(text, token))
       .find((name) => name.startsWith('sqlite_') || this.#twin.shadowTables().has(name));
     return parent === undefined ? undefined : strayReference(parent);
+  }
+
+  /** A full-text index with the name of one of its columns cannot even be dropped. */
+  #unopenable({ text, tokens }: Piece): Refusal | undefined {
+    const name = tokens.at(-1);
+    const renames = keywordOf(text, tokens.at(-3)) === 'RENAME';
+    if (!renames || !this.#twin.isFullText(nameOf(text, name))) return undefined;
+    const reason = this.#errorOf(`SELECT * FROM ${text.slice(name?.start)}`);
+    return reason ? { reason, hint: 'use a name that none of its columns has' } : undefined;
   }
 
   /** Columns made of columns that were added before may be too much for whoever reads them all. */

@@ -39,7 +39,8 @@ const tablesText = `SELECT l.name FROM temp.pragma_table_list AS l
   WHERE l.schema = 'main' AND l.wr = 0
     AND (l.type = 'table' OR l.type = 'shadow' AND (l.name GLOB '*_docsize'
       OR l.name GLOB '*_rowid' OR l.name GLOB '*_content' AND NOT EXISTS (
-        SELECT 1 FROM sqlite_schema WHERE name = replace(l.name, '_content', '_docsize'))))
+        SELECT 1 FROM sqlite_schema WHERE type = 'table' AND rootpage > 0
+          AND name = substr(l.name, 1, length(l.name) - length('content')) || 'docsize')))
     AND substr(l.name, 1, 7) <> 'sqlite_' AND substr(lower(l.name), 1, 10) <> '_stockade_'`;
 
 /**

@@ -161,10 +161,16 @@ const isKept = (piece: Piece): boolean => {
 /** A column name that occurs twice: SQLite draws the name of the later one at random. */
 export const repeatedName = (names: readonly string[]): string | undefined => {
   const lower = names.map((name) => name.toLowerCase());
+  // A subquery has numbered them already: up to `a:4`, then at random.
+  const numbered = names.find(
+    (name) => /:\d{3,}$/.test(name) && lower.includes(name.toLowerCase().replace(/\d+$/, '4')),
+  );
+  if (numbered !== undefined) return numbered.replace(/:\d+$/, '');
   return names.find((_name, at) => lower.indexOf(lower[at] ?? '') < at);
 };
 
-const builtinTable = /^(?:pragma_|jsonb?_(?:each|tree)$)/;
+/** And the virtual table whose shadow tables would be taken for this program's own. */
+const builtinTable = /^(?:_stockade$|pragma_|jsonb?_(?:each|tree)$)/;
 
 /**
  * Of a statement that was tried out: it made what hides a table-valued function of SQLite. Our own
@@ -178,7 +184,18 @@ export const refuseHiding = (
     .map((token) => nameOf(text, token))
     .find((one) => builtinTable.test(one) && exists(one));
   if (name === undefined) return undefined;
-  return refusal(`the name ${name} is that of a function of SQLite`, 'use another name');
+  return refusal(`the name ${name} is reserved`, 'use another name');
+};
+
+const beforeColumns = new Set(['ADD', 'DROP', 'COLUMN', 'TO']);
+
+/** TRUE and FALSE mean a column where there is one of that name, also in indexes made before. */
+export const refuseTruthColumn = ({ verb, text, tokens }: Piece): Refusal | undefined => {
+  const isTruth = (token: Token, at: number): boolean =>
+    ['true', 'false'].includes(nameOf(text, token)) &&
+    beforeColumns.has(keywordOf(text, tokens[at - 1]));
+  if (verb !== 'ALTER' || !tokens.some(isTruth)) return undefined;
+  return refusal('the name true or false would change what the schema means', 'use another name');
 };
 
 /** Why this statement may not change the schema; undefined when it may. */

@@ -163,7 +163,8 @@ export class Twin {
     this.#database.enableDefensive(false);
     this.#database.exec('BEGIN');
     for (const object of inLoadOrder(objects)) {
-      if (this.has(object.name)) continue;
+      // Shadow tables are there already. Triggers have names of their own.
+      if (object.type !== 'trigger' && this.has(object.name)) continue;
       const error = this.#loadObject(object);
       if (error !== undefined) return { name: object.name, error };
     }

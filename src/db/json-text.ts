@@ -39,7 +39,7 @@ const markup = /[<>&\u2028\u2029]/g;
 
 const markupCharacters = ['<', '>', '&', '\u2028', '\u2029'];
 
-/** JSON of another encoder as Go's. To look for one character is ten times as fast as for five. */
+/** JSON of another encoder as Go's. Most has nothing to escape, and needs no pattern. */
 export const escapeMarkup = (json: string): string =>
   markupCharacters.some((one) => json.includes(one)) ? json.replace(markup, unicodeEscape) : json;
 

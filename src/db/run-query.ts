@@ -6,7 +6,7 @@ import { CodedError } from '#errors.ts';
 import { bindParameters } from './bind-parameters.ts';
 import { boundOf } from './cost-bound.ts';
 import { encodedRowsMax, prepareEncoded, readEncoded } from './encoded-query.ts';
-import { type Bindings, type Engine, sqlErrorFrom } from './engine.ts';
+import { type Bindings, sqlErrorFrom } from './engine.ts';
 import { explain } from './explain.ts';
 import type { RowCounts } from './judge-cost.ts';
 import { isMachineError } from './machine-errors.ts';
@@ -37,8 +37,8 @@ const fewRowsMax = 5000;
 const runsPerBound = 256;
 
 /**
- * SQLite encodes the rows of a query that has run so often (preparing that costs as much as 500
- * rows), with so many rows, and so quickly that it does no harm if it has to be run twice.
+ * SQLite encodes the rows of a query that has run so often and with so many rows that preparing it
+ * pays, and so quickly that it does no harm if it has to be run twice.
  */
 const encodedFrom = { runs: 3, rows: 32, msMax: 50 };
 
@@ -80,14 +80,12 @@ const messageFrom = (thrown: unknown): string => {
 
 /** Runs queries on one connection. */
 export class QueryRunner {
-  readonly #engine: Engine;
   readonly #connection: QueryConnection;
   readonly #rows: RowCounts;
   readonly #texts: TextCache;
   readonly #nowMs: () => number;
 
   constructor(connection: QueryConnection, rows: RowCounts, nowMs: () => number) {
-    this.#engine = connection.engine;
     this.#connection = connection;
     this.#rows = rows;
     this.#texts = new TextCache(connection.engine, (piece) => connection.textOf(piece));
@@ -195,7 +193,7 @@ export class QueryRunner {
     prepared.encoded = 'unfit';
     if (piece.explained || piece.verb !== 'SELECT') return;
     const query = { text: this.#connection.textOf(piece), statement, bindings, fewRows };
-    prepared.encoded = prepareEncoded(this.#engine, query) ?? 'unfit';
+    prepared.encoded = prepareEncoded(this.#connection.engine, query) ?? 'unfit';
   }
 
   #encodedRows(ready: Ready, render: number, bounds: ResultBounds): RowsText | undefined {
@@ -238,7 +236,8 @@ export class QueryRunner {
     prepared.runs += 1;
     if (prepared.runs % runsPerBound !== 2 || piece.explained || piece.verb === 'PRAGMA') return;
     this.#rows.forget();
-    const fewRows = boundOf(explain(this.#engine, piece), this.#rows.ofRoot).steps <= fewRowsMax;
+    const program = explain(this.#connection.engine, piece);
+    const fewRows = boundOf(program, this.#rows.ofRoot).steps <= fewRowsMax;
     if (fewRows !== prepared.fewRows) prepared.encoded = 'untried';
     prepared.fewRows = fewRows;
   }

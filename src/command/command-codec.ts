@@ -42,6 +42,7 @@ export const encodeCommand = (command: Command): Buffer => {
   if (idempotency !== undefined) writeIdempotency(writer, 9, idempotency);
   if (interactive !== undefined) writeInteractive(writer, 10, interactive);
   if (command.small === true) writer.varintField(11, 1);
+  if (command.withoutForeignKeys === true) writer.varintField(12, 1);
   return writer.finish();
 };
 
@@ -78,6 +79,7 @@ export const decodeCommand = (input: Uint8Array): Command => {
   let transaction = false;
   let changesSchema = false;
   let small = false;
+  let withoutForeignKeys = false;
   let schemaIndex = 0;
   let user = '';
   let requestId = '';
@@ -119,8 +121,11 @@ export const decodeCommand = (input: Uint8Array): Command => {
       case tagOf(11, varint):
         small = reader.varint() !== 0;
         break;
+      case tagOf(12, varint):
+        withoutForeignKeys = reader.varint() !== 0;
+        break;
       default:
-        reader.skip(tag, 11);
+        reader.skip(tag, 12);
     }
   }
   checkCommandFormat(format, idempotency !== undefined, interactive !== undefined);
@@ -135,6 +140,7 @@ export const decodeCommand = (input: Uint8Array): Command => {
   };
   checkTable(command);
   if (small) command.small = true;
+  if (withoutForeignKeys) command.withoutForeignKeys = true;
   if (idempotency !== undefined) {
     checkIdempotency(idempotency);
     command.idempotency = idempotency;

@@ -72,4 +72,6 @@ export interface Command {
   readonly interactive?: Interactive;
   /** It was judged to take little time. A hint: what comes of it is the same without. */
   readonly small?: boolean;
+  /** A transaction of a dump that says `PRAGMA foreign_keys=OFF`: its tables come in any order. */
+  readonly withoutForeignKeys?: boolean;
 }

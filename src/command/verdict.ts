@@ -35,6 +35,9 @@ export type Verdict =
       readonly touches: number;
       /** What it makes of stored values; one that others have made longer may grow further. */
       readonly moves: readonly StoredMove[];
+      /** Tables whose rows were counted for `steps`, and those it adds rows to; lower case. */
+      readonly scans: readonly string[];
+      readonly fills: readonly string[];
       /** How long it may be remembered: all but `always` follows from the rows of tables. */
       readonly holds: 'always' | 'awhile' | 'once';
       /** It only makes room (DELETE, DROP): a disk that is nearly full still takes it. */

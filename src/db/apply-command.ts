@@ -9,7 +9,7 @@ import { keepOutcome } from './keep-outcome.ts';
 import type { Ledger } from './ledger.ts';
 import type { Position } from './position.ts';
 import { errorText } from './result-text.ts';
-import { type CommandResult, nextStatement, runUnits } from './run-command.ts';
+import { behindFailure, type CommandResult, runUnits } from './run-command.ts';
 import type { PieceRunner } from './run-piece.ts';
 import { touchesSchema } from './statement-text.ts';
 import type { CommittedEntry } from './writer.ts';
@@ -147,6 +147,15 @@ export const applyWhole = (
   context: CommandContext,
   command: CommandEntry,
   besides: (outcome: Outcome) => void = () => undefined,
+): Outcome =>
+  context.ledger.transactions.under(command.work.command, () =>
+    commitWhole(context, command, besides),
+  );
+
+const commitWhole = (
+  context: CommandContext,
+  command: CommandEntry,
+  besides: (outcome: Outcome) => void,
 ): Outcome => {
   const { ledger } = context;
   const { entry, work } = command;
@@ -236,8 +245,8 @@ const recordFailedUnit = (
 ): CommandResult => {
   const { ledger, runner } = context;
   const { render } = command;
-  const texts = render === 0 ? [] : [errorText(render, error.message, false)];
-  const next = nextStatement(command.work, at);
+  const { next, texts: left } = behindFailure(command.work, at, render);
+  const texts = render === 0 ? [] : [errorText(render, error.message, false), ...left];
   const result = { texts, next, failed: true, schemaChanged: false };
   runner.undone();
   ledger.chain.record(error.code, 0, 0n);

@@ -29,10 +29,10 @@ import { EntryTimes } from './entry-times.ts';
 import { applyRepeated, findKept, mayBeRepeated, type Repetition } from './keep-outcome.ts';
 import { Ledger } from './ledger.ts';
 import { MachineError, machineFault, statementErrorFrom } from './machine-errors.ts';
-import { OutcomeChain, type OutcomeMark, outcomeMarkStride } from './outcome-chain.ts';
+import { type OutcomeMark, outcomeMarkStride } from './outcome-chain.ts';
 import { configurationKey, type Position, type PositionStore } from './position.ts';
 import type { ResultBounds } from './result-text.ts';
-import { runUnits } from './run-command.ts';
+import { rehearseUnits } from './run-command.ts';
 import { PieceRunner } from './run-piece.ts';
 import { schemaNeedsSolo } from './schema-tokens.ts';
 import { type Trial, type TrialResult, tryTransaction } from './try-transaction.ts';
@@ -167,16 +167,7 @@ export class Applier {
     functions.startEntry(work.functionsOf.timeMs, work.functionsOf.seed);
     runner.startCommand();
     try {
-      const chain = new OutcomeChain();
-      let next = 0;
-      while (next < work.units.length) {
-        // ON CONFLICT ROLLBACK ends the transaction: what follows would stay.
-        if (!transactions.open) transactions.begin();
-        const range = { from: next, until: next + 1, render: 0 };
-        const done = runUnits(runner, chain, work, range);
-        if (done.failed && work.command.transaction) break;
-        ({ next } = done);
-      }
+      transactions.under(work.command, () => rehearseUnits(runner, transactions, work));
     } catch (thrown) {
       if (!(thrown instanceof MachineError)) throw thrown;
     } finally {

@@ -71,7 +71,11 @@ export const commandWork = (proposal: Proposal, cache: TextCache): CommandWork =
     functionsOf: command.interactive ?? { timeMs, seed },
     command,
     units: unitsOf(command, texts),
-    solo: schema || command.changesSchema || texts.some(({ solo }) => solo),
+    solo:
+      schema ||
+      command.changesSchema ||
+      command.withoutForeignKeys === true ||
+      texts.some(({ solo }) => solo),
     touchesSchema: schema,
   };
 };

@@ -1,9 +1,19 @@
 // A digest of all that users stored, in one snapshot: equal on replicas that agree, whatever their
 // files look like. The layout is on the page docs/formats/database.md; changing it makes replicas
 // of two versions differ, so it has a version.
+
 import { createHash, type Hash } from 'node:crypto';
 import { CodedError } from '#errors.ts';
 import { type Engine, noBindings, type SqlValue, sqlErrorFrom } from './engine.ts';
+import { unlessFailing } from './machine-errors.ts';
+import { folded, quoted } from './names.ts';
+import {
+  columnsOf,
+  hasRowids,
+  type SchemaObject,
+  type TableKind,
+  tablesOf,
+} from './schema-objects.ts';
 import { isInternalName } from './statement-class.ts';
 
 /** One table's part. */
@@ -106,39 +116,44 @@ class ValueHash {
   }
 }
 
-const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
+type Rows = Iterable<readonly SqlValue[]>;
+type Table = SchemaObject & TableKind;
 
-const textRows = (engine: Engine, text: string, name: string): readonly string[] =>
-  engine
-    .prepare(text)
-    .all({ anonymous: [name] }, false)
-    .map(([value]) => String(value));
+/** SQLITE_MAX_COLUMN: beside so many a result has no room for the rowid. */
+const columnsMax = 2000;
 
-/** Columns that are stored: generated ones follow from them, and may fail where they are read. */
-const columnsText = 'SELECT name FROM temp.pragma_table_xinfo(?) WHERE hidden = 0 ORDER BY cid';
-const anyColumnsText = 'SELECT name FROM temp.pragma_table_xinfo(?)';
+function* sideBySide(left: IterableIterator<readonly SqlValue[]>, right: Rows): Rows {
+  try {
+    for (const row of right) {
+      const first = left.next();
+      if (first.done !== true) yield [...first.value, ...row];
+    }
+  } finally {
+    left.return?.();
+  }
+}
 
-/** A name under which the rowid can be read: a column may have taken some of them, or all. */
-const rowidOf = (engine: Engine, table: string): string | undefined => {
-  const taken = new Set(
-    textRows(engine, anyColumnsText, table).map((column) => column.toLowerCase()),
-  );
-  return ['rowid', '_rowid_', 'oid'].find((name) => !taken.has(name));
-};
-
-/** A table's or a virtual table's rows, in the order of their keys. */
-const rowsText = (engine: Engine, name: string, type: string, withoutRowid: boolean): string => {
-  const columns = textRows(engine, columnsText, name).map(quoted);
-  const rowid = withoutRowid ? undefined : rowidOf(engine, name);
-  const selected = [...(rowid === undefined ? [] : [rowid]), ...columns].join(', ');
+/** In the order of their keys. Generated columns follow from the others, and may fail. */
+const rowsOf = (engine: Engine, table: Table): Rows => {
+  const { stored, rowid } = columnsOf(engine, table.name);
   // A table that no index may be used for is read in the order of its rowid or primary key.
-  if (type !== 'virtual') return `SELECT ${selected} FROM main.${quoted(name)} NOT INDEXED`;
-  return `SELECT ${selected} FROM main.${quoted(name)} ORDER BY ${rowid ?? '1'}`;
+  const order = table.kind === 'virtual' ? `ORDER BY ${rowid ?? '1'}` : 'NOT INDEXED';
+  const select = (columns: readonly string[]) =>
+    engine
+      .prepare(`SELECT ${columns.map(quoted).join(', ')} FROM main.${quoted(table.name)} ${order}`)
+      .iterate(noBindings, true);
+  if (rowid === undefined || !hasRowids(table)) return select(stored);
+  if (stored.length < columnsMax) return select([rowid, ...stored]);
+  return sideBySide(select([rowid]), select(stored));
 };
 
-/** Shadow tables hold what their virtual table makes of batches; it is read itself. */
-const tablesText = `SELECT name, type, wr FROM temp.pragma_table_list WHERE schema = 'main'
-  AND type IN ('table', 'virtual') AND name NOT IN ('sqlite_schema', 'sqlite_master')`;
+/** What a full-text index shows of a view may differ each time, or never end. */
+const showsStored = (engine: Engine, { virtual }: Table, tables: readonly Table[]): boolean => {
+  const content = virtual?.content ?? '';
+  if (content === '') return true;
+  const isTable = tables.some(({ kind, name }) => kind === 'table' && folded(name) === content);
+  return isTable && columnsOf(engine, content).computed.length === 0;
+};
 
 const schemaText = `SELECT type, name, tbl_name, sql FROM main.sqlite_schema
   WHERE substr(lower(tbl_name), 1, 10) <> '_stockade_' ORDER BY type, name`;
@@ -147,13 +162,18 @@ const schemaText = `SELECT type, name, tbl_name, sql FROM main.sqlite_schema
 const isStatistics = (name: string): boolean => /^sqlite_stat\d$/.test(name);
 const schemaOfUsersText = schemaText.replace('ORDER', "AND tbl_name NOT LIKE 'sqlite_stat_' ORDER");
 
-const hashOf = (
-  engine: Engine,
-  text: string,
-): { readonly rows: number; readonly digest: string } => {
+const hashOf = (rows: Rows): Omit<TableHash, 'name'> => {
   const hash = new ValueHash();
-  for (const row of engine.prepare(text).iterate(noBindings, true)) hash.row(row);
+  for (const row of rows) hash.row(row);
   return { rows: hash.rows, digest: hash.digest() };
+};
+
+/** A virtual table that has no stored rows to show counts as empty. */
+const tableHashOf = (engine: Engine, table: Table, tables: readonly Table[]): TableHash => {
+  const hash = (): TableHash => ({ name: table.name, ...hashOf(rowsOf(engine, table)) });
+  if (table.kind === 'table') return hash();
+  const shown = showsStored(engine, table, tables) ? unlessFailing(hash) : undefined;
+  return shown ?? { name: table.name, ...hashOf([]) };
 };
 
 const byBytes = (left: TableHash, right: TableHash): number =>
@@ -179,17 +199,13 @@ export const hashContent = (engine: Engine, statistics = true): Content => {
 };
 
 const contentOf = (engine: Engine, statistics: boolean): Content => {
-  const schemaDigest = hashOf(engine, statistics ? schemaText : schemaOfUsersText).digest;
-  const tables = engine
-    .prepare(tablesText)
-    .all(noBindings, false)
-    .map(([name, type, withoutRowid]) => ({
-      name: String(name),
-      text: rowsText(engine, String(name), String(type), withoutRowid === 1),
-    }))
-    .filter(({ name }) => !isInternalName(name.toLowerCase()))
+  const schema = engine.prepare(statistics ? schemaText : schemaOfUsersText);
+  const schemaDigest = hashOf(schema.iterate(noBindings, true)).digest;
+  // Shadow tables hold what their virtual table makes of batches; it is read itself.
+  const tables = tablesOf(engine)
+    .filter(({ kind, name }) => kind !== 'shadow' && !isInternalName(folded(name)))
     .filter(({ name }) => statistics || !isStatistics(name))
-    .map(({ name, text }): TableHash => ({ name, ...hashOf(engine, text) }))
+    .map((table, _at, hashed) => tableHashOf(engine, table, hashed))
     .sort(byBytes);
   const all = new ValueHash();
   all.row([version, schemaDigest]);

@@ -16,6 +16,8 @@ export const nothing: Allowed = {
   ...costless,
   touches: 0,
   moves: [],
+  scans: [],
+  fills: [],
   frees: false,
   unordered: false,
   onlyInQueries: false,
@@ -60,6 +62,8 @@ export const joined = (left: Allowed, right: Allowed): Allowed => ({
   parameters: left.parameters + right.parameters,
   reads: [...new Set([...left.reads, ...right.reads])],
   writes: [...new Set([...left.writes, ...right.writes])],
+  scans: [...new Set([...left.scans, ...right.scans])],
+  fills: [...new Set([...left.fills, ...right.fills])],
   ...joinedCost(left, right),
   touches: left.touches + right.touches,
   // So many are tried out by their number.

@@ -1,6 +1,8 @@
 // What a statement may cost, as a class: nothing more to ask, to be tried out first, or without
 // end. Rows are counted in the snapshot of the reader that judges, each table to the limit and no
 // further.
+
+import { addedRowsMax } from '#command/added-rows.ts';
 import { amplifiedBytesMax, repeatedBytesMax, searchedPairsMax, stepsSmallMax } from '#limits.ts';
 import { boundOf, type RowsOfRoot, type WeightOf } from './cost-bound.ts';
 import { type Engine, type EngineStatement, noBindings, sqlErrorFrom } from './engine.ts';
@@ -12,6 +14,7 @@ import {
   searches,
   searchesStored,
 } from './function-weights.ts';
+import { folded, quoted } from './names.ts';
 import type { Piece } from './statement-text.ts';
 import { type LengthOf, ValueLengths } from './value-lengths.ts';
 
@@ -42,6 +45,8 @@ export interface JudgedCost extends StatementCost {
   readonly growth?: number;
   /** Statements that work on what is stored, for which it counts; left out: 1. */
   readonly statements?: number;
+  /** Tables whose rows were counted for it, in lower case; left out: none. */
+  readonly scans?: readonly string[];
 }
 
 /** Of a statement that does nothing to speak of. */
@@ -96,11 +101,15 @@ export class RowCounts {
     if (rootPage === 0) return virtualRows;
     const known = this.#known.get(rootPage);
     if (known !== undefined) return known;
-    const [name] = this.#table.all({ anonymous: [rootPage] }, false)[0] ?? [];
-    const rows = typeof name === 'string' ? this.#count(name) : 1;
+    const name = this.nameAt(rootPage);
+    const rows = name === '' ? 1 : this.#count(name);
     this.#known.set(rootPage, rows);
     return rows;
   };
+
+  /** Name of the table (or the index's table) with this root page; '' for none. */
+  readonly nameAt = (rootPage: number): string =>
+    String(this.#table.all({ anonymous: [rootPage] }, false)[0]?.[0] ?? '');
 
   /** Rows of the largest virtual table among these. */
   ofVirtual(tables: readonly string[]): number {
@@ -123,8 +132,7 @@ export class RowCounts {
   }
 
   #count(name: string): number {
-    const quoted = `"${name.replaceAll('"', '""')}"`;
-    const text = `SELECT count(*) FROM (SELECT 1 FROM main.${quoted} LIMIT ${stepsSmallMax + 1})`;
+    const text = `SELECT count(*) FROM (SELECT 1 FROM main.${quoted(name)} LIMIT ${stepsSmallMax + 1})`;
     return Number(this.#engine.value(text));
   }
 }
@@ -189,7 +197,7 @@ const listedRows = (code: readonly Instruction[]): number => {
 };
 
 /** How far a table is thought to grow while a verdict is remembered. */
-const grown = (rows: number): number => 2 * rows + 1000;
+const grown = (rows: number): number => 2 * rows + addedRowsMax;
 
 /** So many times through a value that is stored count as a statement of their own. */
 const storedWalksPerStatement = 4;
@@ -218,10 +226,26 @@ const mostShown = (code: readonly Instruction[]): number => {
   return Math.max(0, ...shown.values());
 };
 
+/** A table of the twin. */
+export interface TwinTable {
+  readonly name: string;
+  /** The name under which the database has its rows; '' for none. */
+  readonly was: string;
+  /** The request has neither made it nor renamed any. */
+  readonly isSame: boolean;
+}
+
+/** What is asked of the twin. */
+interface Programs {
+  /** The request has changed the schema, so the database would make another program. */
+  readonly changed: boolean;
+  explain(piece: Piece): readonly Instruction[];
+  readonly tableAt: (root: number) => TwinTable;
+}
+
 /** What the guard knows of a statement besides its text. */
 export interface KnownOfPiece {
-  /** Its program on the twin, when the request makes its tables. */
-  readonly onTwin: () => readonly Instruction[];
+  readonly twin: Programs;
   /** All that it reaches. */
   readonly tables: readonly string[];
   /** It commands a full-text index to go through all that it holds. */
@@ -232,20 +256,25 @@ export interface KnownOfPiece {
   readonly showsPaths?: boolean;
 }
 
+interface Program {
+  readonly code: readonly Instruction[];
+  readonly rowsAt: RowsOfRoot;
+  readonly nameAt: (root: number) => string;
+}
+
 /** The program of a statement; of the twin when the engine lacks what the request makes. */
-const programOf = (
-  engine: Engine,
-  rows: RowCounts,
-  piece: Piece,
-  { onTwin, tables }: KnownOfPiece,
-): { readonly code: readonly Instruction[]; readonly rowsOf: RowsOfRoot } => {
+const programOf = (engine: Engine, rows: RowCounts, piece: Piece, twin: Programs): Program => {
   try {
-    const rowsOf: RowsOfRoot = (root) => (root === 0 ? rows.ofVirtual(tables) : rows.ofRoot(root));
-    return { code: explain(engine, piece), rowsOf };
+    if (!twin.changed)
+      return { code: explain(engine, piece), rowsAt: rows.ofRoot, nameAt: rows.nameAt };
   } catch (thrown) {
     if (sqlErrorFrom(thrown) === undefined) throw thrown;
-    return { code: onTwin(), rowsOf: () => newTableRows };
   }
+  const rowsAt: RowsOfRoot = (root) => {
+    const { was, isSame } = twin.tableAt(root);
+    return Math.max(isSame ? 1 : newTableRows, rows.ofTables([was]));
+  };
+  return { code: twin.explain(piece), rowsAt, nameAt: (root) => twin.tableAt(root).name };
 };
 
 /** How long a bound holds that follows from the rows of the moment. */
@@ -274,7 +303,13 @@ export const costOf = (
     const cost = steps > stepsSmallMax ? 'large' : 'small';
     return { ...costless, cost, steps, holds: 'once' };
   }
-  const { code, rowsOf } = programOf(engine, rows, piece, known);
+  const { code, rowsAt, nameAt } = programOf(engine, rows, piece, known.twin);
+  const counted = new Map<number, number>();
+  const rowsOf: RowsOfRoot = (root) => {
+    const count = counted.get(root) ?? (root === 0 ? rows.ofVirtual(known.tables) : rowsAt(root));
+    counted.set(root, count);
+    return count;
+  };
   let constant = longestConstant(code);
   const makes: WeightOf = (instruction, program, ...turns) => {
     const bytes = madeBytes(instruction, program, ...turns);
@@ -286,23 +321,18 @@ export const costOf = (
     if (searchesStored(instruction, program)) searchesMin = storedSearches;
     return searches(instruction, program, ...turns);
   };
-  let counted = false;
-  const counting: RowsOfRoot = (root) => {
-    counted = true;
-    return rowsOf(root);
-  };
   const ofParameters = new ValueLengths(copiesBrought);
   const ofOthers = new ValueLengths(bytesBrought);
   const ofStored = new ValueLengths(storedBrought);
   const lengths = [ofParameters.made, ofOthers.made];
   const weighed = [makes, seeks, ...lengths, indexWrites(), ofStored.made];
-  const bound = boundOf(code, counting, weighed);
+  const bound = boundOf(code, rowsOf, weighed);
   const { weights } = bound;
   const [made = 0, sought = 0, copied = 0, joined = 0, indexed = 0] = weights;
   const searched = Math.max(sought, searchesMin);
   const turns =
     bound.steps +
-    (known.walksIndex ? rows.ofVirtual(known.tables) : 0) +
+    (known.walksIndex ? rowsOf(0) : 0) +
     (known.checksRows === true ? rows.ofTables(known.tables) : 0);
   if (!Number.isFinite(turns)) return endless;
   const rowsWritten = Math.max(1, turns);
@@ -320,12 +350,14 @@ export const costOf = (
     ((piece.access === 'read' || piece.returning) && mostShown(code) > shownMax) ||
     // An infinite number of searches is large for the shortest constant, and without any.
     searched * Math.max(1, constant) ** 2 > searchedPairsMax;
-  const holds = counted ? holdsFor(code, rowsOf, steps) : 'always';
+  const holds = counted.size > 0 ? holdsFor(code, rowsOf, steps) : 'always';
   // Numbers without end do not reach the front.
   const growth = Math.min(growthTold, ofStored.longest);
   if (large) return { ...costless, cost: 'large', copies: rowsWritten, steps, growth, holds };
   const bytes = Math.max(made, joined, repeats * written, ofOthers.walks);
   const again = Math.max(1, ofStored.walks / storedWalksPerStatement) * ofStored.meetings;
   const statements = Math.floor(Math.min(growthTold, again));
-  return { cost: 'small', copies, steps, searches: searched, bytes, growth, statements, holds };
+  const scans = [...counted.keys()].filter((root) => root > 0).map((root) => folded(nameAt(root)));
+  const sizes = { copies, steps, searches: searched, bytes, growth, statements };
+  return { cost: 'small', ...sizes, holds, scans };
 };

@@ -1,6 +1,8 @@
 // Judges what the authorizer reports about one statement, and keeps what it reaches: the tables for
 // the rules of users, recursion for the bound on cost. Anything that is not on a list is refused.
+
 import { functionAllowed } from './function-list.ts';
+import { folded } from './names.ts';
 import { variesByNode } from './pragma-list.ts';
 import {
   isDeniedName,
@@ -60,6 +62,9 @@ export class Reach {
   /** Read without a column: tables, or subqueries that SQLite reports by their alias. */
   readonly bare = new Set<string>();
   readonly writes = new Set<string>();
+  /** Of these, in lower case: what it adds rows to, and where it changes or removes some. */
+  readonly fills = new Set<string>();
+  readonly changes = new Set<string>();
   recursive = false;
   /** SQLite itself looks through all rows of the table that is altered. */
   checksRows = false;
@@ -94,11 +99,11 @@ export class Reach {
       case action.read:
         return this.#read(report);
       case action.function:
-        return this.#function((report.second ?? '').toLowerCase());
+        return this.#function(folded(report.second ?? ''));
       case action.insert:
       case action.update:
       case action.delete:
-        return this.#write(report.first ?? '');
+        return this.#write(report);
       default:
         return this.#schema(report);
     }
@@ -106,6 +111,11 @@ export class Reach {
 
   get #changesSchema(): boolean {
     return this.#access === 'schema' || this.#access === 'maintenance';
+  }
+
+  /** Not what triggers do: DROP TABLE fires them through foreign keys. */
+  #isSchemaWork({ through }: Report): boolean {
+    return this.#changesSchema && through === null;
   }
 
   /**
@@ -116,16 +126,16 @@ export class Reach {
     if (database !== 'temp') return false;
     if (this.#changesSchema) return !schemaActions.has(code);
     const isLook = this.#access === 'read' && code === action.read;
-    return isLook && isTemporarySchema((first ?? '').toLowerCase());
+    return isLook && isTemporarySchema(folded(first ?? ''));
   }
 
   #read(report: Report): Refusal | undefined {
     const table = report.first ?? '';
-    const name = table.toLowerCase();
+    const name = folded(table);
     if (isDeniedName(name)) return refusal(`the table ${table} is not open`, 'read another table');
     if (this.#access !== 'read') {
       // It holds this program's own tables as well, which are those of a version.
-      if (this.#access === 'write' && schemaTables.has(name)) {
+      if (!this.#isSchemaWork(report) && schemaTables.has(name)) {
         return refusal(`what ${table} holds may differ between nodes`, 'use it in a query only');
       }
       // What ADD COLUMN does where rows could break a CHECK or the type of a STRICT table.
@@ -157,18 +167,21 @@ export class Reach {
       : refusal(`the function ${name}() is not open to statements`, 'use another function');
   }
 
-  #write(table: string): Refusal | undefined {
-    const name = table.toLowerCase();
+  #write(report: Report): Refusal | undefined {
+    const table = report.first ?? '';
+    const name = folded(table);
     if (isInternalName(name)) {
       return refusal(`the table ${table} is this program's own`, 'leave it');
     }
     // CREATE, DROP and ALTER report what they do to SQLite's own tables; nobody else may.
     if (ofSqlite(name)) {
-      return this.#changesSchema
+      return this.#isSchemaWork(report)
         ? undefined
         : refusal(`the table ${table} is SQLite's own`, 'change the schema with CREATE or DROP');
     }
     this.writes.add(table);
+    if (report.action === action.insert) this.fills.add(name);
+    else if (!this.#isSchemaWork(report)) this.changes.add(name);
     return undefined;
   }
 
@@ -176,7 +189,7 @@ export class Reach {
     if (!schemaActions.has(report.action) || !this.#changesSchema) {
       return refusal(`action ${report.action} of SQLite is not open to statements`, 'leave it out');
     }
-    const named = [report.first, report.second].map((name) => (name ?? '').toLowerCase());
+    const named = [report.first, report.second].map((name) => folded(name ?? ''));
     const denied = named.find((name) => name !== '' && isDeniedName(name));
     if (denied !== undefined) return refusal(`the name ${denied} is reserved`, 'use another name');
     const table = ofTable.has(report.action) ? report.second : report.first;

@@ -60,3 +60,14 @@ export const statementErrorFrom = (thrown: unknown): SqlError => {
   if (isMachineError(error.code)) throw new MachineError(error);
   return error;
 };
+
+/** What `work` gives; undefined where it fails by what users made, as it does on every replica. */
+export const unlessFailing = <Result>(work: () => Result): Result | undefined => {
+  try {
+    return work();
+  } catch (thrown) {
+    const error = sqlErrorFrom(thrown);
+    if (error === undefined || isMachineError(error.code)) throw thrown;
+    return undefined;
+  }
+};

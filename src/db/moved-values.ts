@@ -1,12 +1,14 @@
 // What a statement reads from tables and puts back into them, as SQLite's authorizer reports it:
 // whoever reads what was made longer before makes it longer still.
+
 import type { StoredMove } from '#command/stored-lengths.ts';
 import { lengthensText } from './function-weights.ts';
+import { folded } from './names.ts';
 import { action, type Report } from './twin.ts';
 
 /** `table.column`; of a report that names no column the table. */
 const nameIn = ({ first, second }: Report): string =>
-  [first, second].flatMap((name) => (name === null ? [] : [name.toLowerCase()])).join('.');
+  [first, second].flatMap((name) => (name === null ? [] : [folded(name)])).join('.');
 
 /** The schema grows with what is sent. */
 const isOfUsers = (name: string): boolean => !name.startsWith('sqlite_');
@@ -34,10 +36,10 @@ export class MovedValues {
 
   /** One more report. */
   see(report: Report): void {
-    const table = (report.first ?? '').toLowerCase();
+    const table = folded(report.first ?? '');
     const { through } = report;
     if (report.action === action.function) {
-      this.#lengthens ||= through === null && lengthensText((report.second ?? '').toLowerCase());
+      this.#lengthens ||= through === null && lengthensText(folded(report.second ?? ''));
     } else if (report.action === action.read) {
       this.#from.add(table).add(nameIn(report));
       if (through !== null) this.#through.add(through);

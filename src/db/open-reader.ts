@@ -7,7 +7,6 @@ import type { Random } from '#io/random.ts';
 import { resultBytesMax, rowsMax } from '#limits.ts';
 import { hashContent } from './content-hash.ts';
 import { currentDatabaseFiles } from './database-files.ts';
-import { type EngineStatement, noBindings } from './engine.ts';
 import { Guard } from './guard.ts';
 import { costOf, RowCounts } from './judge-cost.ts';
 import { PositionStore } from './position.ts';
@@ -21,8 +20,9 @@ import type {
   ReadRequest,
 } from './reader.ts';
 import { QueryRunner } from './run-query.ts';
+import { objectsOf } from './schema-objects.ts';
+import { isInternalName } from './statement-class.ts';
 import { StatementGarbage } from './statement-garbage.ts';
-import type { SchemaObject } from './twin.ts';
 
 /** How to open a reader. */
 export interface ReaderOptions {
@@ -36,9 +36,6 @@ export interface ReaderOptions {
   /** Runs the garbage collector, all of it; nothing unless given. */
   readonly collect?: () => void;
 }
-
-const schemaText = `SELECT type, name, sql FROM sqlite_schema
-  WHERE sql IS NOT NULL AND substr(lower(name), 1, 10) <> '_stockade_' ORDER BY rowid`;
 
 /** Rewritten texts kept; the longest takes 2 MiB with its original, most some hundred bytes. */
 const rewrittenMax = 256;
@@ -57,7 +54,6 @@ class OpenReader implements Reader {
   readonly #connection: QueryConnection;
   readonly #options: ReaderOptions;
   readonly #store: PositionStore;
-  readonly #schema: EngineStatement;
   readonly #queries: QueryRunner;
   readonly #rows: RowCounts;
   readonly #garbage: StatementGarbage;
@@ -75,7 +71,6 @@ class OpenReader implements Reader {
     this.#connection = connection;
     this.#options = options;
     this.#store = new PositionStore(engine);
-    this.#schema = engine.prepare(schemaText);
     this.#rows = new RowCounts(engine);
     this.#garbage = new StatementGarbage(options.collect ?? (() => undefined));
     this.#queries = new QueryRunner(connection, this.#rows, () => options.clock.monotonicMs());
@@ -191,8 +186,11 @@ class OpenReader implements Reader {
   }
 
   #currentGuard(): Guard {
-    this.#guard ??= new Guard(this.#readSchema(), (piece, known) =>
-      costOf(this.#connection.engine, this.#rows, piece, known),
+    const { engine } = this.#connection;
+    this.#guard ??= new Guard(
+      objectsOf(engine).filter(({ name }) => !isInternalName(name)),
+      (piece, known) => costOf(engine, this.#rows, piece, known),
+      { foreignKeys: engine.value('PRAGMA foreign_keys') === 1 },
     );
     return this.#guard;
   }
@@ -216,12 +214,6 @@ class OpenReader implements Reader {
     this.#rewritten.clear();
     this.#queries.forgetPrepared();
     this.#schemaIndex = schemaIndex;
-  }
-
-  #readSchema(): readonly SchemaObject[] {
-    return this.#schema
-      .all(noBindings, false)
-      .map(([type, name, sql]) => ({ type: String(type), name: String(name), sql: String(sql) }));
   }
 }
 

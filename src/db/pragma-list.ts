@@ -81,14 +81,11 @@ const valuesToRead = new Set([
   ...valuesToReadLater,
 ]);
 
-/** Of these the rows depend on one object of the schema and nothing else. */
-const inWrites = new Set([
-  'pragma_table_info',
-  'pragma_table_xinfo',
-  'pragma_index_info',
-  'pragma_index_xinfo',
-  'pragma_foreign_key_list',
-]);
+/**
+ * Of these the rows depend on one object of the schema and nothing else. Not so of `table_info`:
+ * SQLite may have drawn the names of a view's columns at random.
+ */
+const inWrites = new Set(['pragma_index_info', 'pragma_index_xinfo', 'pragma_foreign_key_list']);
 
 /**
  * Whether a table-valued PRAGMA (lower case) shows what may differ between nodes: their build, or

@@ -4,7 +4,10 @@
 // itself is refused, by triggers of this connection that fire before any of a user's: temporary
 // ones, so that they are in no file and no image. Shadow tables have them too, because that is
 // where full-text and R-tree tables take their rowids from.
+
 import { type Engine, noBindings, type SqlError, type SqlValue } from './engine.ts';
+import { folded, quoted, rowidNames } from './names.ts';
+import { hasRowids, type SchemaObject, tablesOf } from './schema-objects.ts';
 
 /**
  * No rowid is this large: 2^63 - 2^32. One random 63-bit number in two thousand million is; and no
@@ -27,21 +30,21 @@ export const rowidErrorFrom = (error: SqlError): SqlError =>
     ? { code: rowidsExhausted, message }
     : error;
 
-const aliases = ['rowid', '_rowid_', 'oid'];
-
-const quote = (name: string): string => `"${name.replaceAll('"', '""')}"`;
-
 /**
- * Tables with rowids. Of shadow tables one that every rowid passes through; a guard costs there
- * that the index is written row by row.
+ * Tables of users, and of each virtual table one shadow table that every rowid passes through; a
+ * guard costs there that the index is written row by row.
  */
-const tablesText = `SELECT l.name FROM temp.pragma_table_list AS l
-  WHERE l.schema = 'main' AND l.wr = 0
-    AND (l.type = 'table' OR l.type = 'shadow' AND (l.name GLOB '*_docsize'
-      OR l.name GLOB '*_rowid' OR l.name GLOB '*_content' AND NOT EXISTS (
-        SELECT 1 FROM sqlite_schema WHERE type = 'table' AND rootpage > 0
-          AND name = substr(l.name, 1, length(l.name) - length('content')) || 'docsize')))
-    AND substr(l.name, 1, 7) <> 'sqlite_' AND substr(lower(l.name), 1, 10) <> '_stockade_'`;
+const guardedTables = (engine: Engine): readonly SchemaObject[] => {
+  const tables = tablesOf(engine);
+  const passed = new Set(
+    tables.map(({ virtual }) =>
+      virtual?.made.findLast((name) => /_(?:content|docsize|rowid)$/.test(name)),
+    ),
+  );
+  return tables.filter(({ kind, name }) =>
+    kind === 'table' ? !/^(?:sqlite|_stockade)_/i.test(name) : passed.has(folded(name)),
+  );
+};
 
 /**
  * Of a table whether it is AUTOINCREMENT (an alarm too many does no harm), the names of its
@@ -51,8 +54,6 @@ const tableText = `SELECT :name, :sql LIKE '%autoincrement%',
   (SELECT group_concat(lower(name), char(0)) FROM temp.pragma_table_xinfo(:name)),
   (SELECT max(name) FROM temp.pragma_table_info(:name) WHERE pk > 0 AND upper(type) = 'INTEGER'
     HAVING count(*) = 1)`;
-
-const textsText = "SELECT name, sql FROM sqlite_schema WHERE type = 'table' AND rootpage > 0";
 
 const guardsText = "SELECT name, sql FROM sqlite_temp_schema WHERE type = 'trigger'";
 
@@ -66,14 +67,14 @@ const guardsOf = ([name, increments, columns, primaryKey]: readonly SqlValue[]):
   const hidden = String(columns).split('\0');
   const key = typeof primaryKey === 'string' ? primaryKey : undefined;
   // Without an alias and without a key nobody can choose a rowid.
-  const rowid = aliases.find((word) => !hidden.includes(word)) ?? key;
+  const rowid = rowidNames.find((word) => !hidden.includes(word)) ?? key;
   if (rowid === undefined) return new Map();
   // SQLite compares these with the words of the SET clause, whatever they mean.
-  const words = [...(key === undefined ? [] : [key]), ...aliases].map(quote).join(', ');
-  const body = `WHEN new.${quote(rowid)} >= ${rowidEnd} BEGIN SELECT RAISE(ABORT, '${message}'); END`;
+  const words = [...(key === undefined ? [] : [key]), ...rowidNames].map(quoted).join(', ');
+  const body = `WHEN new.${quoted(rowid)} >= ${rowidEnd} BEGIN SELECT RAISE(ABORT, '${message}'); END`;
   const made = (event: string, kind: string): readonly [string, string] => {
     const trigger = `${guardPrefix}${kind}_${table}`;
-    const text = `TRIGGER ${quote(trigger)} ${event} ON main.${quote(table)} ${body}`;
+    const text = `TRIGGER ${quoted(trigger)} ${event} ON main.${quoted(table)} ${body}`;
     return [trigger, text];
   };
   return new Map([
@@ -95,24 +96,17 @@ const knownGuards = new WeakMap<Engine, ReadonlyMap<string, KnownGuards>>();
 
 const wantedGuards = (engine: Engine): ReadonlyMap<string, KnownGuards> => {
   const known = knownGuards.get(engine);
-  const texts = new Map(
-    engine
-      .prepare(textsText)
-      .all(noBindings, false)
-      .map(([name, sql]) => [String(name), String(sql)]),
-  );
   const table = engine.prepare(tableText);
   const wanted = new Map<string, KnownGuards>();
-  for (const [value] of engine.prepare(tablesText).all(noBindings, false)) {
-    const name = String(value);
-    const sql = texts.get(name) ?? '';
+  for (const object of guardedTables(engine)) {
+    const { name, sql } = object;
     const before = known?.get(name);
     if (before?.sql === sql) {
       wanted.set(name, before);
       continue;
     }
     const [row = []] = table.all({ anonymous: [], named: { name, sql } }, false);
-    wanted.set(name, { sql, guards: guardsOf(row) });
+    wanted.set(name, { sql, guards: hasRowids(object) ? guardsOf(row) : new Map() });
   }
   knownGuards.set(engine, wanted);
   return wanted;
@@ -130,7 +124,7 @@ export const guardRowids = (engine: Engine): void => {
   const changes: string[] = [];
   for (const [name, sql] of present) {
     if (!name.startsWith(guardPrefix) || sql === `CREATE ${wanted.get(name) ?? ''}`) continue;
-    changes.push(`DROP TRIGGER temp.${quote(name)}`);
+    changes.push(`DROP TRIGGER temp.${quoted(name)}`);
   }
   for (const [name, text] of wanted) {
     if (present.get(name) !== `CREATE ${text}`) changes.push(`CREATE TEMP ${text}`);

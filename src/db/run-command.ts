@@ -1,8 +1,11 @@
 // Runs the statements of one command within a transaction that is open, and records in the outcome
 // chain what each did. Which transaction that is, and what happens when it ends, is the applier's.
+
 import type { CommandWork, Unit } from './apply-work.ts';
-import type { OutcomeChain } from './outcome-chain.ts';
+import { OutcomeChain } from './outcome-chain.ts';
+import { errorText } from './result-text.ts';
 import type { PieceOutcome, PieceRunner } from './run-piece.ts';
+import type { Transactions } from './transactions.ts';
 
 /** What a stretch of a command's units did. */
 export interface CommandResult {
@@ -21,11 +24,24 @@ const changesSchema = ({ cached, at }: Unit): boolean => {
   return piece?.access === 'schema' && !piece.explained;
 };
 
-/** The first unit of the statement behind that of unit `at`. */
-export const nextStatement = (work: CommandWork, at: number): number => {
-  let next = at;
-  while (work.units[next]?.last === false) next += 1;
-  return next + 1;
+const notRun = 'not run: a change of the schema before it in this request has failed';
+
+/**
+ * Where a command goes on when unit `at` has failed, and the results of statements that are left
+ * out. The rest of its text never runs. If that held a change of the schema nothing else does:
+ * it was judged for a schema that has not come to be.
+ */
+export const behindFailure = (
+  { units, command }: CommandWork,
+  at: number,
+  render: number,
+): Pick<CommandResult, 'next' | 'texts'> => {
+  let next = at + 1;
+  while (units[next - 1]?.last === false) next += 1;
+  const needsNoStop = command.transaction || !command.changesSchema;
+  if (needsNoStop || !units.slice(at, next).some(changesSchema)) return { next, texts: [] };
+  const left = render === 0 ? [] : units.slice(next).filter(({ last }) => last);
+  return { next: units.length, texts: left.map(() => errorText(render, notRun, false)) };
 };
 
 const recordAll = (all: readonly PieceOutcome[], chain: OutcomeChain, texts: string[]): void => {
@@ -60,12 +76,33 @@ export const runUnits = (
     const ok = outcome.code === '';
     if (range.render !== 0 && (!ok || unit.last)) texts.push(outcome.text);
     if (ok && work.touchesSchema && changesSchema(unit)) schemaChanged = true;
-    // The rest of a text whose statement failed does not run.
-    at = ok ? at + 1 : nextStatement(work, at);
-    if (ok) continue;
+    if (ok) {
+      at += 1;
+      continue;
+    }
+    const behind = behindFailure(work, at, range.render);
+    texts.push(...behind.texts);
+    at = behind.next;
     failed = true;
     runner.undone();
     if (work.command.transaction) break;
   }
   return { texts, next: at, failed, schemaChanged };
+};
+
+/** Runs all units, in a transaction that the caller undoes. @throws MachineError */
+export const rehearseUnits = (
+  runner: PieceRunner,
+  transactions: Transactions,
+  work: CommandWork,
+): void => {
+  const chain = new OutcomeChain();
+  let next = 0;
+  while (next < work.units.length) {
+    // ON CONFLICT ROLLBACK ends the transaction: what follows would stay.
+    if (!transactions.open) transactions.begin();
+    const done = runUnits(runner, chain, work, { from: next, until: next + 1, render: 0 });
+    if (done.failed && work.command.transaction) break;
+    ({ next } = done);
+  }
 };

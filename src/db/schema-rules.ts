@@ -1,6 +1,8 @@
 // What a schema statement may not put into the schema, read from its tokens: SQLite reports the
 // functions of defaults, views and triggers only when they are used, and never what a string names.
+
 import { functionAllowed, listedFunctions, timeFunctionNames } from './function-list.ts';
+import { folded } from './names.ts';
 import { isDeniedName, type Refusal } from './statement-class.ts';
 import type { Piece } from './statement-text.ts';
 import { keywordOf, nameOf, type Token } from './tokenizer.ts';
@@ -109,7 +111,7 @@ const movingTime = (piece: Piece): string | undefined => {
   return undefined;
 };
 
-/** Index of the AS in CREATE TABLE ... AS or CREATE VIEW ... AS; -1 when there is none. */
+/** Index of the AS in CREATE TABLE ... AS; -1 when there is none. */
 const asOf = ({ text, tokens }: Piece): number => {
   let depth = 0;
   for (const [at, token] of tokens.entries()) {
@@ -122,33 +124,31 @@ const asOf = ({ text, tokens }: Piece): number => {
 
 const second = (piece: Piece): string => keywordOf(piece.text, piece.tokens[1]);
 
-/** What CREATE TABLE AS or CREATE VIEW selects. */
+/** What CREATE TABLE AS selects. */
 export interface SelectedText {
   readonly select: string;
   /**
    * The statement for a database without rows: the query of a table is not run, it could never end.
    */
   readonly emptied: string;
-  /** The names of the columns are those of the query. */
-  readonly namesColumns: boolean;
-  /** Its rows are stored: it is no view. */
-  readonly fillsTable: boolean;
 }
 
-/** The query in CREATE TABLE AS or CREATE VIEW; undefined for other statements. */
+/** The query in CREATE TABLE AS; undefined for other statements. */
 export const selectedText = (piece: Piece): SelectedText | undefined => {
-  if (piece.verb !== 'CREATE' || !['TABLE', 'VIEW'].includes(second(piece))) return undefined;
-  const as = asOf(piece);
-  const end = piece.tokens[as]?.end;
+  if (piece.verb !== 'CREATE' || second(piece) !== 'TABLE') return undefined;
+  const end = piece.tokens[asOf(piece)]?.end;
   if (end === undefined) return undefined;
   const select = piece.text.slice(end);
-  const namesColumns = !piece.tokens.slice(0, as).some(({ kind }) => kind === 'open');
-  const fillsTable = second(piece) === 'TABLE';
-  const emptied = fillsTable
-    ? `${piece.text.slice(0, end)} SELECT * FROM (${select}\n) LIMIT 0`
-    : piece.text;
-  return { select, emptied, namesColumns, fillsTable };
+  return { select, emptied: `${piece.text.slice(0, end)} SELECT * FROM (${select}\n) LIMIT 0` };
 };
+
+/** What ALTER TABLE has computed for rows that are there: checks and generated columns. */
+export const addedExpressions = ({ verb, text, tokens }: Piece): readonly string[] =>
+  (verb === 'ALTER' ? tokens : []).flatMap(({ kind, start }, at) =>
+    kind === 'open' && ['AS', 'CHECK'].includes(keywordOf(text, tokens[at - 1]))
+      ? [text.slice(start, tokens[closeOf(tokens, at)]?.end)]
+      : [],
+  );
 
 /** Whether what the text says is stored and evaluated again: indexes, checks, generated columns. */
 const isKept = (piece: Piece): boolean => {
@@ -160,10 +160,10 @@ const isKept = (piece: Piece): boolean => {
 
 /** A column name that occurs twice: SQLite draws the name of the later one at random. */
 export const repeatedName = (names: readonly string[]): string | undefined => {
-  const lower = names.map((name) => name.toLowerCase());
+  const lower = names.map((name) => folded(name));
   // A subquery has numbered them already: up to `a:4`, then at random.
   const numbered = names.find(
-    (name) => /:\d{3,}$/.test(name) && lower.includes(name.toLowerCase().replace(/\d+$/, '4')),
+    (name) => /:\d{3,}$/.test(name) && lower.includes(folded(name).replace(/\d+$/, '4')),
   );
   if (numbered !== undefined) return numbered.replace(/:\d+$/, '');
   return names.find((_name, at) => lower.indexOf(lower[at] ?? '') < at);

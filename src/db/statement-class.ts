@@ -153,7 +153,8 @@ const deniedNameIn = (text: string, tokens: readonly Token[]): string | undefine
     const tableString =
       token.kind === 'string' && beforeTables.has(keywordOf(text, tokens[at - 1]));
     const name = named || tableString ? nameOf(text, token) : '';
-    if (isDeniedName(name)) return name;
+    // Also what only JavaScript takes for such a name: earlier versions refuse it as they apply.
+    if (isDeniedName(name.toLowerCase())) return name;
   }
   return undefined;
 };

@@ -1,6 +1,7 @@
 // SQL text to tokens, by SQLite's own rules (its tokenizer is the reference): what counts as white
 // space, as a comment, as a name or as a literal here must count as the same there, or the guard
 // judges another statement than the one that runs. Deviations err towards `illegal`.
+import { asKeyword, folded } from './names.ts';
 
 /** What a token is. `word` is unquoted (keyword or name), `name` is quoted with ", ` or []. */
 export type TokenKind =
@@ -167,15 +168,15 @@ export const tokensOf = (text: string): readonly Token[] => {
 
 /** A word in upper case, as keywords are compared; empty for every other token. */
 export const keywordOf = (text: string, token: Token | undefined): string =>
-  token?.kind === 'word' ? text.slice(token.start, token.end).toUpperCase() : '';
+  token?.kind === 'word' ? asKeyword(text.slice(token.start, token.end)) : '';
 
 /** A name without its quotes, in lower case; empty for tokens that name nothing. */
 export const nameOf = (text: string, token: Token | undefined): string => {
   if (token === undefined) return '';
   const raw = text.slice(token.start, token.end);
-  if (token.kind === 'word') return raw.toLowerCase();
+  if (token.kind === 'word') return folded(raw);
   if (token.kind !== 'name' && token.kind !== 'string') return '';
   const quote = raw.charAt(0);
   const inner = raw.slice(1, -1);
-  return (quote === '[' ? inner : inner.replaceAll(quote + quote, quote)).toLowerCase();
+  return folded(quote === '[' ? inner : inner.replaceAll(quote + quote, quote));
 };

@@ -1,4 +1,6 @@
 // BEGIN, COMMIT and savepoints on the writer's connection.
+import type { Command } from '#command/command.ts';
+import { invariant } from '#invariant.ts';
 import { type Engine, type EngineStatement, noBindings, type SqlError } from './engine.ts';
 import { MachineError, statementErrorFrom } from './machine-errors.ts';
 
@@ -64,6 +66,20 @@ export class Transactions {
       const error = statementErrorFrom(thrown);
       this.rollback();
       return error;
+    }
+  }
+
+  /** Runs transactions of a command, without foreign keys if it says so; none may be open. */
+  under<Result>({ withoutForeignKeys }: Command, work: () => Result): Result {
+    if (withoutForeignKeys !== true || this.#engine.value('PRAGMA foreign_keys') === 0)
+      return work();
+    invariant(!this.open, 'foreign keys are turned off between transactions');
+    this.#engine.execute('PRAGMA foreign_keys = OFF');
+    try {
+      return work();
+    } finally {
+      this.rollback();
+      this.#engine.execute('PRAGMA foreign_keys = ON');
     }
   }
 

@@ -2,20 +2,18 @@
 // place that uses node:sqlite, because that has an authorizer: while a statement is prepared here,
 // SQLite itself reports every table, function and trigger that the statement reaches. Never opens a
 // file: two SQLite libraries on one file in one process would break its locks.
+
 import { constants, DatabaseSync } from 'node:sqlite';
 import { statementBytesMax } from '#limits.ts';
-import { contentTableOf } from './content-tables.ts';
 import { Expansion } from './expansion.ts';
 import { type Instruction, instructionFrom } from './explain.ts';
+import type { TwinTable } from './judge-cost.ts';
+import { folded, quoted } from './names.ts';
+import { type SchemaObject, tablesAmong } from './schema-objects.ts';
 import type { Refusal } from './statement-class.ts';
 import type { Piece } from './statement-text.ts';
-
-/** A row of sqlite_schema. */
-export interface SchemaObject {
-  readonly type: string;
-  readonly name: string;
-  readonly sql: string;
-}
+import { followersText, parentsText, uniqueText } from './twin-queries.ts';
+import { type VirtualTable, virtualTableFrom } from './virtual-tables.ts';
 
 /** An object of the schema that cannot be made, and SQLite's error. */
 export interface BrokenObject {
@@ -90,41 +88,14 @@ export const twinErrorFrom = (thrown: unknown): string | undefined =>
     ? thrown.message
     : undefined;
 
-/**
- * A rowid, a primary key or a unique index of which every column is given. NULLs are equal to
- * nothing, so columns that may hold them make nothing unique.
- */
-const uniqueText = `WITH given(name) AS (SELECT value FROM temp.json_each(:given)),
-  columns AS (SELECT lower(name) AS name, lower(type) AS type, pk, "notnull" AS filled
-    FROM temp.pragma_table_info(:table))
-  SELECT 1 FROM temp.pragma_table_list(:table) t WHERE t.type = 'table' AND EXISTS (
-    SELECT 1 FROM given WHERE name IN ('rowid', 'oid', '_rowid_')
-      AND name NOT IN (SELECT name FROM columns))
-  UNION ALL SELECT 1 FROM columns WHERE pk = 1 AND type = 'integer'
-    AND (SELECT count(*) FROM columns WHERE pk > 0) = 1 AND name IN (SELECT name FROM given)
-  UNION ALL SELECT 1 FROM temp.pragma_index_list(:table) i WHERE i."unique" = 1 AND i.partial = 0
-    AND NOT EXISTS (SELECT 1 FROM temp.pragma_index_info(i.name) c
-      WHERE c.name IS NULL OR lower(c.name) NOT IN (SELECT name FROM given)
-        OR lower(c.name) NOT IN (SELECT name FROM columns WHERE filled = 1))`;
-
-/** Foreign keys whose parent is a table that SQLite or a virtual table keeps for itself. */
-const strayReferencesText = `SELECT f."table" AS parent FROM temp.pragma_table_list AS l, temp.pragma_foreign_key_list(l.name) AS f
-  WHERE l.schema = 'main' AND l.type = 'table' AND (substr(lower(f."table"), 1, 7) = 'sqlite_'
-    OR lower(f."table") IN (SELECT lower(name) FROM temp.pragma_table_list WHERE type = 'shadow'))`;
-
-/** Columns that change with others of a table: generated ones, and by foreign keys. */
-const followersText = `SELECT lower(t.name) AS written, lower(t.name) AS changed, lower(c.name) AS name
-    FROM temp.pragma_table_list AS t, temp.pragma_table_xinfo(t.name) AS c
-    WHERE t.schema = 'main' AND t.type = 'table' AND c.hidden IN (2, 3)
-  UNION SELECT lower(f."table"), lower(t.name), lower(f."from")
-    FROM temp.pragma_table_list AS t, temp.pragma_foreign_key_list(t.name) AS f
-    WHERE t.schema = 'main' AND t.type = 'table' AND f.on_update = 'CASCADE'`;
-
-/** Virtual tables first: they make their shadow tables themselves. */
 const loadOrder = ['table', 'index', 'view', 'trigger'];
-const isVirtual = ({ sql }: Pick<SchemaObject, 'sql'>): boolean =>
-  /^\s*create\s+virtual/i.test(sql);
-const inLoadOrder = (objects: readonly SchemaObject[]): readonly SchemaObject[] => [
+
+/** Whether an object is a virtual table. */
+export const isVirtual = ({ type, name, sql }: SchemaObject): boolean =>
+  type === 'table' && virtualTableFrom(name, sql) !== undefined;
+
+/** As they can be made. Virtual tables first: they make their shadow tables themselves. */
+export const inLoadOrder = (objects: readonly SchemaObject[]): readonly SchemaObject[] => [
   ...objects.filter(isVirtual),
   ...loadOrder.flatMap((type) =>
     objects.filter((object) => object.type === type && !isVirtual(object)),
@@ -139,16 +110,18 @@ export class Twin {
   /** Undefined after a change of the schema, all four. */
   #shadows: ReadonlySet<string> | undefined;
   #expansion: Expansion | undefined;
-  #contents: ReadonlyMap<string, string> | undefined;
+  #virtuals: ReadonlyMap<string, VirtualTable> | undefined;
   #followers: readonly Follower[] | undefined;
-  #changed = false;
+  /** Names of the tables that were loaded, by root page. */
+  #loaded: ReadonlyMap<number, string> = new Map();
+  /** Statements applied since. */
+  readonly #applied: string[] = [];
 
-  constructor() {
+  constructor(foreignKeys: boolean) {
     this.#database = new DatabaseSync(':memory:', {
-      enableForeignKeyConstraints: false,
+      enableForeignKeyConstraints: foreignKeys,
       limits: { attach: 0, sqlLength: 2 * statementBytesMax, vdbeOp: instructionsMax },
     });
-    this.#database.enableDefensive(true);
     for (const name of missingFunctions) {
       this.#database.function(name, { varargs: true, deterministic: true }, () => null);
     }
@@ -158,7 +131,7 @@ export class Twin {
   }
 
   /** Makes the schema; what cannot be made, or undefined. */
-  load(objects: readonly SchemaObject[]): BrokenObject | undefined {
+  load(objects: readonly SchemaObject[], defensive: boolean): BrokenObject | undefined {
     // A table may be older than the virtual table that would have its name for one of its own.
     this.#database.enableDefensive(false);
     this.#database.exec('BEGIN');
@@ -169,12 +142,20 @@ export class Twin {
       if (error !== undefined) return { name: object.name, error };
     }
     this.#database.exec('COMMIT');
-    this.#database.enableDefensive(true);
+    this.#database.enableDefensive(defensive);
+    this.#applied.length = 0;
+    const roots = this.#database.prepare(
+      "SELECT rootpage, name FROM sqlite_schema WHERE type = 'table'",
+    );
+    this.#loaded = new Map(
+      roots.all().map(({ rootpage, name }) => [Number(rootpage), String(name)]),
+    );
     return undefined;
   }
 
   /** Prepares a statement, each of its reports shown to `judge`. */
   prepare(text: string, judge: Judge): Preparation {
+    this.virtualTables();
     this.#judge = judge;
     this.#refusal = undefined;
     try {
@@ -190,24 +171,53 @@ export class Twin {
     }
   }
 
+  /** Whether statements have been applied since it was loaded. */
+  get changed(): boolean {
+    return this.#applied.length > 0;
+  }
+
+  /** All that its schema holds. */
+  objects(): readonly SchemaObject[] {
+    return this.#database
+      .prepare('SELECT type, name, sql FROM sqlite_schema WHERE sql IS NOT NULL')
+      .all()
+      .map(({ type, name, sql }) => ({ type: String(type), name: String(name), sql: String(sql) }));
+  }
+
+  /** By their names in lower case. */
+  virtualTables(): ReadonlyMap<string, VirtualTable> {
+    if (this.#virtuals !== undefined) return this.#virtuals;
+    this.#virtuals = new Map(
+      tablesAmong(this.objects()).flatMap(({ name, virtual }) =>
+        virtual === undefined ? [] : [[folded(name), virtual] as const],
+      ),
+    );
+    // What one does as it is opened is nothing that a statement reaches.
+    for (const name of this.#virtuals.keys()) this.errorOf(`SELECT 1 FROM ${quoted(name)}`);
+    return this.#virtuals;
+  }
+
+  /** Why a text cannot be prepared, whatever it reaches; undefined when it can. */
+  errorOf(text: string): string | undefined {
+    const prepared = this.prepare(text, () => undefined);
+    return prepared.kind === 'error' ? prepared.message : undefined;
+  }
+
   /** Names in lower case of the tables in which virtual tables keep what they store. */
   shadowTables(): ReadonlySet<string> {
-    this.#shadows ??= new Set(
-      this.#database
-        .prepare("SELECT name FROM temp.pragma_table_list WHERE type = 'shadow'")
-        .all()
-        .map(({ name }) => String(name).toLowerCase()),
-    );
+    this.#shadows ??= new Set([...this.virtualTables().values()].flatMap(({ made }) => made));
     return this.#shadows;
   }
 
-  /** Names in lower case of the tables of users. */
-  tables(): readonly string[] {
-    return this.#database
-      .prepare("SELECT name FROM temp.pragma_table_list WHERE schema = 'main' AND type = 'table'")
-      .all()
-      .map(({ name }) => String(name).toLowerCase());
-  }
+  /** Of the root page of a table or an index in one of its programs. */
+  readonly tableAt = (root: number): TwinTable => {
+    const text = `SELECT t.name, t.rootpage FROM sqlite_schema AS o, sqlite_schema AS t
+      WHERE o.rootpage = ? AND t.type = 'table' AND t.name = o.tbl_name`;
+    const { name = '', rootpage } = this.#database.prepare(text).get(root) ?? {};
+    const was = this.#loaded.get(Number(rootpage)) ?? '';
+    const isSame = name === was && !this.#applied.some((sql) => /\brename\b/i.test(sql));
+    return { name: String(name), was, isSame: name === '' || isSame };
+  };
 
   /**
    * Parents of foreign keys that nobody but SQLite or a virtual table writes: an error there would
@@ -215,35 +225,19 @@ export class Twin {
    */
   strayReferences(): readonly string[] {
     return this.#database
-      .prepare(strayReferencesText)
+      .prepare(parentsText)
       .all()
-      .map(({ parent }) => String(parent));
+      .map(({ parent }) => String(parent))
+      .filter(this.isKept);
   }
+
+  /** Whether SQLite or a virtual table keeps the table of this name (lower case) for itself. */
+  readonly isKept = (name: string): boolean =>
+    name.startsWith('sqlite_') || this.shadowTables().has(name);
 
   /** Whether a full-text index has this name (lower case). */
-  readonly isFullText = (name: string): boolean => this.shadowTables().has(`${name}_config`);
-
-  /** Texts of all triggers. */
-  triggers(): readonly string[] {
-    return this.#database
-      .prepare("SELECT sql FROM sqlite_schema WHERE type = 'trigger'")
-      .all()
-      .map(({ sql }) => String(sql));
-  }
-
-  /** Tables that full-text indexes take their text from, by the index; names in lower case. */
-  contentTables(): ReadonlyMap<string, string> {
-    this.#contents ??= new Map(
-      this.#database
-        .prepare("SELECT name, sql FROM sqlite_schema WHERE sql LIKE '%fts5%=%'")
-        .all()
-        .flatMap(({ name, sql }) => {
-          const content = isVirtual({ sql: String(sql) }) ? contentTableOf(String(sql)) : undefined;
-          return content === undefined ? [] : [[String(name).toLowerCase(), content] as const];
-        }),
-    );
-    return this.#contents;
-  }
+  readonly isFullText = (name: string): boolean =>
+    this.virtualTables().get(name)?.module === 'fts5';
 
   /** `table.column` in lower case of what changes besides when these tables are written to. */
   readonly changedWith = (tables: readonly string[]): readonly string[] => {
@@ -280,7 +274,7 @@ export class Twin {
         this.#database
           .prepare("SELECT name, sql FROM sqlite_schema WHERE type = 'view'")
           .all()
-          .map(({ name, sql }) => [String(name).toLowerCase(), String(sql)]),
+          .map(({ name, sql }) => [folded(String(name)), String(sql)]),
       ),
     );
     return this.#expansion;
@@ -297,37 +291,42 @@ export class Twin {
   /** Runs a schema statement that has been judged; its error, or undefined. */
   apply(text: string): string | undefined {
     this.#forget(text);
-    this.#changed = true;
+    this.#applied.push(text);
     try {
       this.#database.exec(text);
       return undefined;
     } catch (thrown) {
+      this.#forgetSchema();
       return messageOf(thrown);
     }
   }
 
-  /** Runs `work`, then undoes what it applied. */
-  undoing<Result>(work: () => Result): Result {
+  /** Runs `work`, then undoes what it applied, unless that `stays`. */
+  trying<Result>(work: () => Result, stays: (result: Result) => boolean): Result {
+    const before = this.#applied.length;
+    let kept = false;
     this.#database.exec('SAVEPOINT judging');
     try {
-      return work();
+      const result = work();
+      kept = stays(result);
+      return result;
     } finally {
-      this.#database.exec('ROLLBACK TO judging; RELEASE judging');
-      if (this.#changed) this.#forgetSchema();
-      this.#changed = false;
+      const undoes = !kept && this.#applied.splice(before).length > 0;
+      this.#database.exec(undoes ? 'ROLLBACK TO judging; RELEASE judging' : 'RELEASE judging');
+      if (undoes) this.#forgetSchema();
     }
   }
 
   /** Most schemas are of a thousand tables that change nothing of this. */
   #forget(text: string): void {
-    if (/\b(?:virtual|view|rename|drop)\b/i.test(text)) this.#forgetSchema();
+    if (/\b(?:virtual|view|alter|drop)\b/i.test(text)) this.#forgetSchema();
     if (/\b(?:as|cascade)\b/i.test(text)) this.#followers = undefined;
   }
 
   #forgetSchema(): void {
     this.#shadows = undefined;
     this.#expansion = undefined;
-    this.#contents = undefined;
+    this.#virtuals = undefined;
     this.#followers = undefined;
   }
 

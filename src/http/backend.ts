@@ -252,6 +252,8 @@ export interface LoadSegment {
   readonly texts: readonly string[];
   /** Places in `texts` of statements that this program made: they need no judge. */
   readonly own: readonly number[];
+  /** A transaction behind `PRAGMA foreign_keys=OFF`. */
+  readonly withoutForeignKeys?: boolean;
 }
 
 /** SQL text taken apart, or why it cannot be loaded. */

@@ -81,24 +81,21 @@ const commandPair = pairOf({
   values: fc
     .tuple(
       table,
-      fc.tuple(fc.boolean(), index, fc.boolean(), text, text, fc.boolean()),
+      fc.tuple(fc.boolean(), index, fc.boolean(), text, text, fc.boolean(), fc.boolean()),
       fc.option(idempotency),
       fc.option(interactive),
     )
     .map(
       ([
         statements,
-        [transaction, schemaIndex, changesSchema, user, requestId, small],
+        [transaction, schemaIndex, changesSchema, user, requestId, small, withoutForeignKeys],
         kept,
         fenced,
       ]): Command => ({
         ...statements,
-        transaction,
-        schemaIndex,
-        changesSchema,
-        user,
-        requestId,
+        ...{ transaction, schemaIndex, changesSchema, user, requestId },
         ...(small ? { small } : {}),
+        ...(withoutForeignKeys ? { withoutForeignKeys } : {}),
         ...(kept === null ? {} : { idempotency: kept }),
         ...(fenced === null ? {} : { interactive: fenced }),
       }),
@@ -133,9 +130,10 @@ const commandPair = pairOf({
     requestId,
     idempotency: kept,
     interactive: fenced,
-    small,
+    ...flags
   }) => ({
-    ...(small ? { small } : {}),
+    ...(flags.small ? { small: true } : {}),
+    ...(flags.withoutForeignKeys ? { withoutForeignKeys: true } : {}),
     texts,
     statements: statements.map(statementFrom),
     transaction,

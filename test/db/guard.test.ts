@@ -131,7 +131,7 @@ const refusedTexts: readonly (readonly [why: string, text: string])[] = [
   ['a check over the time', "CREATE TABLE x(a, CHECK (a < julianday('now')))"],
   ['a partial index over the time', "CREATE INDEX x ON t(a) WHERE unixepoch('subsec') > b"],
   ['a repeated column name', 'CREATE TABLE x AS SELECT a, b, A FROM t'],
-  ['a repeated column name in a view', 'CREATE VIEW x AS SELECT 1 AS n, 2 AS n'],
+  ['names of columns in a write', "INSERT INTO t(a) SELECT name FROM pragma_table_info('t')"],
   ['a lone surrogate', "SELECT '\ud800'"],
   ['an unclosed comment', 'SELECT 1 /* and so on'],
 ];
@@ -213,9 +213,9 @@ const allowedTexts: readonly Expected[] = [
   { text: 'SELECT name FROM sqlite_schema', access: 'read', rows: true, reads: ['sqlite_master'] },
   { text: 'SELECT block FROM stored', access: 'read', rows: true, reads: ['ft_data', 'stored'] },
   {
-    text: "INSERT INTO t(a) SELECT name FROM pragma_table_info('t')",
+    text: "INSERT INTO t(a) SELECT name FROM pragma_index_info('t')",
     access: 'write',
-    reads: ['pragma_table_info'],
+    reads: ['pragma_index_info'],
     writes: ['t'],
   },
   { text: "SELECT * FROM ft WHERE ft MATCH 'x'", access: 'read', rows: true, reads: ['ft'] },

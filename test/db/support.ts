@@ -5,7 +5,6 @@ import { createHash } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { TestContext } from 'node:test';
 import type { Command, Idempotency, Interactive, Statement } from '#command/command.ts';
 import { encodeCommand } from '#command/command-codec.ts';
 import type { Outcome } from '#command/outcome.ts';
@@ -21,6 +20,11 @@ import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 
+/** A test, or whatever else tidies up at its end. */
+export interface Ending {
+  after(tidy: () => void): unknown;
+}
+
 /** The real disk, clock and generator. */
 export const effects = { files: systemFiles, random: cryptoRandom, clock: systemClock };
 
@@ -33,7 +37,7 @@ export const capturing = {
 };
 
 /** A folder that is removed when the test ends. */
-export const temporaryFolder = (context: TestContext): string => {
+export const temporaryFolder = (context: Ending): string => {
   const folder = mkdtempSync(join(tmpdir(), 'stockade-db-'));
   context.after(() => {
     rmSync(folder, { recursive: true, force: true });
@@ -43,7 +47,7 @@ export const temporaryFolder = (context: TestContext): string => {
 
 /** A writer that is closed when the test ends. */
 export const writerIn = (
-  context: TestContext,
+  context: Ending,
   dataFolder: string,
   options: Partial<WriterOptions> = {},
 ): Writer => {
@@ -77,6 +81,9 @@ export interface CommandOptions {
   readonly timeMs?: number;
   readonly user?: string;
   readonly small?: boolean;
+  /** As a front says it that has judged them. */
+  readonly changesSchema?: boolean;
+  readonly withoutForeignKeys?: boolean;
   /** A key under which this may be sent again; the digest is of the statements. */
   readonly key?: string | undefined;
   /** It commits the interactive transaction of this number, behind that entry. */
@@ -140,7 +147,8 @@ export const commandEntry = (
     ...tableOf(statements),
     transaction: options.transaction ?? false,
     schemaIndex: options.schemaIndex ?? 0,
-    changesSchema: false,
+    changesSchema: options.changesSchema ?? false,
+    withoutForeignKeys: options.withoutForeignKeys ?? false,
     small: options.small ?? false,
     user: options.user ?? 'ada',
     ...(options.key === undefined ? {} : { idempotency: keyed(options.key, statements) }),
@@ -185,7 +193,7 @@ export const executed = (
 ): string => resultsText(execute(writer, statements, options));
 
 /** A reader that is closed when the test ends. */
-export const readerIn = (context: TestContext, dataFolder: string): Reader => {
+export const readerIn = (context: Ending, dataFolder: string): Reader => {
   const reader = openReader({ dataFolder, ...effects });
   context.after(() => {
     reader.close();

@@ -228,3 +228,20 @@ test('a node that is alone is booted with a file; a snapshot makes it durable; a
   assert.equal((await send(cluster, 0, 'POST', '/snapshot')).status, 200);
   assert.equal((await send(cluster, 0, 'POST', '/snapshot')).status, 204);
 });
+
+test('a dump loads where foreign keys are enforced, and they are behind it', async (t) => {
+  const cluster = await Cluster.startWith('db:\n  foreignKeys: true\n');
+  t.after(() => cluster.remove());
+  await cluster.execute(0, [
+    'CREATE TABLE parent(a PRIMARY KEY); CREATE TABLE child(a REFERENCES parent)',
+    'INSERT INTO parent VALUES (1); INSERT INTO child VALUES (1)',
+  ]);
+  const dump = await cluster.ask(0, '/db/backup?fmt=sql');
+  await cluster.execute(0, ['DROP TABLE child', 'DROP TABLE parent']);
+  const headers = { 'content-type': 'text/plain' };
+  const loaded = await cluster.ask(1, '/db/load', { body: dump.text, headers });
+  assert.doesNotMatch(loaded.text, /error/);
+  assert.deepEqual(await cluster.query(2, 'SELECT a FROM child'), [[1]]);
+  const orphan = await cluster.ask(0, '/db/execute', { body: '["INSERT INTO child VALUES (2)"]' });
+  assert.match(orphan.text, /FOREIGN KEY constraint failed/);
+});

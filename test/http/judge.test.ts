@@ -54,6 +54,8 @@ const allowed: Verdict = {
   frees: false,
   unordered: false,
   onlyInQueries: false,
+  scans: [],
+  fills: [],
 };
 
 test('a text that cannot be prepared goes into the log as its stand-in only', async (context) => {
@@ -281,4 +283,24 @@ test('a value behind names goes into the log so that versions without places bin
   );
   const short = await write(`[["${insert}", {"x": 1}, 2]]`);
   assert.match(short, /not enough args to execute query: want 4 got 2/);
+});
+
+test('rows that a request adds count for the statements behind them', async (context) => {
+  const { send, backend } = await openTestFront(context);
+  await send('POST', '/db/execute', { user: 'admin', body: '["CREATE TABLE grows(a)"]' });
+  const judge = new Judge(backend, false, () => {});
+  const doubling = 'INSERT INTO grows SELECT * FROM grows';
+  assert.equal((await judged(judge, requestOf(doubling, doubling))).cost, 'large');
+  const ordinary = requestOf('INSERT INTO grows VALUES (1)', 'UPDATE grows SET a = 2');
+  assert.equal((await judged(judge, ordinary)).cost, 'small');
+});
+
+test('a queued change of the schema that fails takes no later write with it', async (context) => {
+  const { send } = await openTestFront(context);
+  const write = (query: string, text: string) =>
+    send('POST', `/db/execute${query}`, { user: 'admin', body: JSON.stringify([text]) });
+  await write('', 'CREATE TABLE twice(a); INSERT INTO twice VALUES (1), (1)');
+  await write('?queue', 'CREATE UNIQUE INDEX once ON twice(a)');
+  await write('?queue&wait', 'INSERT INTO twice VALUES (2)');
+  assert.match((await write('', 'DELETE FROM twice')).text, /"rows_affected":3/);
 });

@@ -273,6 +273,13 @@ export declare type Command = Message<"stockade.v1.Command"> & {
    * @generated from field: bool small = 11;
    */
   small: boolean;
+
+  /**
+   * A transaction of a dump that says `PRAGMA foreign_keys=OFF`: its tables come in any order.
+   *
+   * @generated from field: bool without_foreign_keys = 12;
+   */
+  withoutForeignKeys: boolean;
 };
 
 /**

@@ -3,52 +3,47 @@
 // again when there are virtual tables: these are filled themselves, their shadow tables are not
 // named.
 import { type Engine, noBindings } from '#db/engine.ts';
+import { unlessFailing } from '#db/machine-errors.ts';
+import { folded, quoted } from '#db/names.ts';
+import {
+  columnsOf,
+  objectsOf,
+  type SchemaObject,
+  type TableKind,
+  tablesAmong,
+} from '#db/schema-objects.ts';
 import { isInternalName } from '#db/statement-class.ts';
+import { tokensOf } from '#db/tokenizer.ts';
+import { CodedError } from '#errors.ts';
 import { literalOf } from './sql-literal.ts';
-import { type VirtualTable, virtualTableFrom } from './virtual-table.ts';
 
-/** An object of the schema. */
-interface SchemaRow {
-  readonly type: string;
-  readonly name: string;
-  readonly table: string;
-  readonly sql: string;
-  /** What pragma_table_list says: `table`, `virtual`, `shadow`; '' for what is no table. */
-  readonly kind: string;
-}
+type Table = SchemaObject & TableKind;
 
-const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
-
-const schemaText = `SELECT s.type, s.name, s.tbl_name, s.sql, coalesce(t.type, '')
-  FROM sqlite_schema s
-  LEFT JOIN temp.pragma_table_list t ON s.type = 'table' AND t.schema = 'main' AND t.name = s.name
-  WHERE s.sql IS NOT NULL ORDER BY s.rowid`;
-
-const schemaOf = (engine: Engine): readonly SchemaRow[] =>
-  engine
-    .prepare(schemaText)
-    .all(noBindings, false)
-    .map((row) => row.map(String))
-    .map(([type = '', name = '', table = '', sql = '', kind = '']) => ({
-      type,
-      name,
-      table,
-      sql,
-      kind,
-    }))
-    .filter(({ name, table }) => ![name, table].some((one) => isInternalName(one.toLowerCase())));
-
-const byName = (left: SchemaRow, right: SchemaRow): number =>
+const byName = (left: Table, right: Table): number =>
   Buffer.compare(Buffer.from(left.name), Buffer.from(right.name));
 
-/** Columns that hold a value of their own: generated ones are left to the table. */
-const columnsText = 'SELECT name FROM temp.pragma_table_xinfo(?) WHERE hidden = 0 ORDER BY cid';
+/** A comment at its end would swallow the semicolon. */
+const statementOf = ({ sql }: SchemaObject): string =>
+  `${sql.slice(0, tokensOf(sql).at(-1)?.end)};\n`;
 
-const columnsOf = (engine: Engine, table: string): readonly string[] =>
-  engine
-    .prepare(columnsText)
-    .all({ anonymous: [table] }, false)
-    .map(([name]) => quoted(String(name)));
+const canRead = (engine: Engine, table: string, columns: readonly string[]): boolean => {
+  const counts = columns.map((column) => `count(${quoted(column)})`).join(', ');
+  return unlessFailing(() => engine.value(`SELECT ${counts} FROM ${quoted(table)}`)) !== undefined;
+};
+
+const unfit = (why: string): CodedError =>
+  new CodedError('bad_request', `${why}, so it cannot be written as SQL`, {
+    hint: 'Make a backup as a database file, or name the tables to dump.',
+  });
+
+/** Better no dump than one that does not load. */
+const requireFit = (engine: Engine, { name, virtual }: Table): void => {
+  if (virtual?.content === '') throw unfit(`the full-text index ${name} keeps no text`);
+  const { computed } = columnsOf(engine, name);
+  if (computed.length > 0 && !canRead(engine, name, computed)) {
+    throw unfit(`the table ${name} has a row for which a generated column fails`);
+  }
+};
 
 function* rowsOf(engine: Engine, select: string, insert: string): Generator<string> {
   for (const row of engine.prepare(select).iterate(noBindings, true)) {
@@ -62,33 +57,43 @@ function* rowsOf(engine: Engine, select: string, insert: string): Generator<stri
 }
 
 function* plainRows(engine: Engine, table: string, condition = ''): Generator<string> {
-  const columns = columnsOf(engine, table);
+  const columns = columnsOf(engine, table).stored.map(quoted);
   if (columns.length === 0) return;
   const select = `SELECT ${columns.join(', ')} FROM ${quoted(table)}${condition}`;
   yield* rowsOf(engine, select, `INSERT INTO ${quoted(table)}`);
 }
 
+/** `ordinary`: the ordinary tables of the dump, in lower case. */
 function* virtualRows(
   engine: Engine,
-  { name, rowid, setting, config }: VirtualTable,
+  { name, virtual }: Table,
+  ordinary: ReadonlySet<string>,
 ): Generator<string> {
+  if (virtual === undefined) return;
   const table = quoted(name);
-  if (config !== '') {
+  if (virtual.module === 'fts5') {
     // Settings of a full-text index are set by inserting them.
-    const select = `SELECT k, v FROM ${quoted(config)} WHERE k <> 'version' ORDER BY k`;
+    const select = `SELECT k, v FROM ${quoted(`${name}_config`)} WHERE k <> 'version' ORDER BY k`;
     yield* rowsOf(engine, select, `INSERT INTO ${table}(${table}, rank)`);
   }
-  if (setting !== '') {
-    yield `INSERT INTO ${table}(${table}) VALUES('${setting}');\n`;
-    return;
+  const { stored, rowid } = columnsOf(engine, name);
+  if (virtual.content !== undefined) {
+    if (!canRead(engine, name, stored)) return;
+    // SQLite builds no index from what reads a virtual table; that is given its rows.
+    if (ordinary.has(virtual.content)) {
+      yield `INSERT INTO ${table}(${table}) VALUES('rebuild');\n`;
+      return;
+    }
   }
-  const columns = [...(rowid ? ['rowid'] : []), ...columnsOf(engine, name)].join(', ');
-  const select = `SELECT ${columns} FROM ${table} ORDER BY ${rowid ? 'rowid' : '1'}`;
+  // The first column of an R-tree is its rowid.
+  const key = rowid === undefined || virtual.module.startsWith('rtree') ? [] : [rowid];
+  const columns = [...key, ...stored.map(quoted)].join(', ');
+  const select = `SELECT ${columns} FROM ${table} ORDER BY 1`;
   yield* rowsOf(engine, select, `INSERT INTO ${table}(${columns})`);
 }
 
 /** SQLite's own tables, which are there only once others are. */
-function* ownRows(engine: Engine, tables: readonly SchemaRow[]): Generator<string> {
+function* ownRows(engine: Engine, tables: readonly Table[]): Generator<string> {
   const has = (name: string): boolean => tables.some((table) => table.name === name);
   if (has('sqlite_sequence')) {
     yield 'DELETE FROM "sqlite_sequence";\n';
@@ -105,32 +110,34 @@ function* ownRows(engine: Engine, tables: readonly SchemaRow[]): Generator<strin
  * The pieces of the dump of what this connection sees; it must not change meanwhile. With `only`
  * just these tables, with their indexes and triggers; views need others and are left out then.
  *
- * @throws CodedError `bad_request` for a virtual table that cannot be read back
+ * @throws CodedError `bad_request` for a table that cannot be read back
  */
 export function* dumpSql(engine: Engine, only: readonly string[]): Generator<string> {
-  const wanted = new Set(only.map((name) => name.toLowerCase()));
-  const isWanted = (name: string): boolean => wanted.size === 0 || wanted.has(name.toLowerCase());
-  const schema = schemaOf(engine);
-  const all = schema.filter(({ type }) => type === 'table');
-  const tables = all.filter(({ name }) => !name.startsWith('sqlite_') && isWanted(name));
-  const shown = tables.filter(({ kind }) => kind !== 'shadow').sort(byName);
+  const wanted = new Set(only.map(folded));
+  const isWanted = (name: string): boolean => wanted.size === 0 || wanted.has(folded(name));
+  const schema = objectsOf(engine).filter(({ table }) => !isInternalName(folded(table)));
+  const all = tablesAmong(schema);
+  const shadows = new Set(all.flatMap(({ virtual }) => virtual?.made ?? []));
+  const shown = all
+    .filter(({ name }) => !name.startsWith('sqlite_') && !shadows.has(folded(name)))
+    .filter(({ name }) => isWanted(name))
+    .sort(byName);
   // Before the first byte: an error behind it could only cut the text off.
-  const virtual = new Map(
-    shown
-      .filter(({ kind }) => kind === 'virtual')
-      .map(({ name, sql }) => [name, virtualTableFrom(name, sql)]),
-  );
+  for (const table of shown) requireFit(engine, table);
   yield 'PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n';
-  for (const { name, sql } of shown) {
-    yield `${sql};\n`;
-    if (!virtual.has(name)) yield* plainRows(engine, name);
+  for (const table of shown) {
+    yield statementOf(table);
+    if (table.virtual === undefined) yield* plainRows(engine, table.name);
   }
-  // An index over the content of another table is built when that is there.
-  for (const table of virtual.values()) yield* virtualRows(engine, table);
+  const ordinary = new Set(shown.flatMap(({ name, virtual }) => (virtual ? [] : [folded(name)])));
+  for (const table of shown) yield* virtualRows(engine, table, ordinary);
   if (wanted.size === 0) yield* ownRows(engine, all);
-  for (const { type, table, sql } of schema) {
-    const kept = type === 'view' ? wanted.size === 0 : isWanted(table);
-    if (type !== 'table' && kept) yield `${sql};\n`;
-  }
+  const views = new Set(
+    schema.filter(({ type }) => type === 'view').map(({ name }) => folded(name)),
+  );
+  yield* schema
+    .filter(({ type, table }) => type !== 'table' && isWanted(table))
+    .filter(({ table }) => wanted.size === 0 || !views.has(folded(table)))
+    .map(statementOf);
   yield 'COMMIT;\n';
 }

@@ -1,8 +1,10 @@
 // A backup as an SQLite file that any SQLite opens: what users stored, without this program's own
 // tables, not even in free pages. Runs in a process of its own.
+
 import { type Engine, noBindings } from '#db/engine.ts';
 import type { OpenFile } from '#io/file-system.ts';
 import { type BackupSource, backupPath, openBackupCopy, removeBackupFile } from './backup-copy.ts';
+import { compactCopy } from './compact-copy.ts';
 
 /** A made backup, without a name on the disk: it is gone when it is closed or the process ends. */
 export interface MadeBackup {
@@ -44,7 +46,7 @@ export const makeBackup = async (
     const engine = await openBackupCopy(source, copy, vacuum ? vacuumTimes : plainTimes, look);
     try {
       dropOwnTables(engine);
-      if (vacuum) engine.execute(`VACUUM INTO '${compact.replaceAll("'", "''")}'`);
+      if (vacuum) compactCopy(engine, compact);
     } finally {
       engine.close();
     }

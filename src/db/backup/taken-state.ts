@@ -1,7 +1,9 @@
 // What a backup is of, and whether a file holds it: the position and the content hash of a
 // snapshot, and the content hash of a database file that came from somewhere.
+
 import { hashContent } from '#db/content-hash.ts';
-import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/engine.ts';
+import { type Engine, openEngine, sqlErrorFrom } from '#db/engine.ts';
+import { damagedPages } from '#db/image/find-damage.ts';
 import { PositionStore } from '#db/position.ts';
 import { CodedError } from '#errors.ts';
 
@@ -42,8 +44,8 @@ const checked = (engine: Engine): FileContent => {
   engine.execute('PRAGMA query_only = ON');
   engine.execute('PRAGMA cell_size_check = ON');
   engine.execute('PRAGMA trusted_schema = OFF');
-  const [first] = engine.prepare('PRAGMA quick_check(1)').all(noBindings, false);
-  if (first?.[0] !== 'ok') throw refused(String(first?.[0]));
+  const found = damagedPages(engine);
+  if (found !== undefined) throw refused(found);
   const { digest, rows } = hashContent(engine, false);
   return { digest, rows };
 };

@@ -1,6 +1,10 @@
 // What the rows of each table mean: read from the schema's own rows, as they were in that version
 // of the database, so that no statement runs on the writer's connection for it.
+
 import { type Engine, noBindings, openEngine, type SqlValue } from '#db/engine.ts';
+import { folded, quoted } from '#db/names.ts';
+import { tablesAmong } from '#db/schema-objects.ts';
+import { tokensOf } from '#db/tokenizer.ts';
 import type { PageReader } from './page-versions.ts';
 import { valuesOf } from './record.ts';
 import { payloadOf, treeBelow } from './tree-page.ts';
@@ -43,8 +47,6 @@ export interface Shapes {
 export const schemaRoot = 1;
 
 const own = /^(?:sqlite_|_stockade_)/i;
-/** What full-text and R-tree tables keep beside themselves. */
-const shadow = /^(.*)_(?:data|idx|content|docsize|config|segments|segdir|stat|node|parent|rowid)$/i;
 
 interface SchemaRow {
   readonly type: string;
@@ -70,7 +72,7 @@ const schemaRows = (reader: PageReader): readonly SchemaRow[] => {
 };
 
 const affinityOf = (type: string): string => {
-  const upper = type.toUpperCase();
+  const upper = type.replaceAll(/[a-z]+/g, (part) => part.toUpperCase());
   if (upper.includes('INT')) return 'INTEGER';
   if (/CHAR|CLOB|TEXT/.test(upper)) return 'TEXT';
   if (upper === '' || upper.includes('BLOB')) return 'BLOB';
@@ -94,8 +96,10 @@ const keyedText = `SELECT x.cid, x.key FROM temp.pragma_table_list(?) AS t
 const fallbackOf = (engine: Engine, type: string, text: SqlValue): SqlValue => {
   if (typeof text !== 'string') return null;
   try {
-    engine.execute(`CREATE TEMP TABLE "a default" (x ${type} DEFAULT (${text}))`);
-    engine.execute('INSERT INTO temp."a default" DEFAULT VALUES');
+    // A word by itself is a text; and SQLite reads a default in another way than it stores one.
+    const value = tokensOf(text).length === 1 ? text : `(${text}\n)`;
+    engine.execute(`CREATE TEMP TABLE "a default" AS SELECT 1 AS older;
+      ALTER TABLE temp."a default" ADD x ${type} DEFAULT ${value}`);
     return engine.prepare('SELECT x FROM temp."a default"').all(noBindings, true)[0]?.[0] ?? null;
   } catch {
     // No constant: then every row was written after the column was there.
@@ -124,7 +128,7 @@ const shapeOf = (engine: Engine, { name, root, sql }: SchemaRow): TableShape => 
       const affinity = strict === 1 && written === 'ANY' ? 'BLOB' : affinityOf(written);
       const at = hidden === virtual ? undefined : (placeInKey.get(number) ?? place);
       if (at !== undefined) place += 1;
-      const isKey = keys.length === 1 && pk === 1 && written.toUpperCase() === 'INTEGER';
+      const isKey = keys.length === 1 && pk === 1 && folded(written) === 'integer';
       if (isKey && at !== undefined && keepsRowid(engine, name)) rowidAt = at;
       const fallback = hidden === stored ? fallbackOf(engine, affinity, text ?? null) : null;
       return { name: String(column), at, real: affinity === 'REAL', fallback };
@@ -133,7 +137,7 @@ const shapeOf = (engine: Engine, { name, root, sql }: SchemaRow): TableShape => 
   } catch {
     return { name, root, sql, columns: undefined, rowidAt, keyValues };
   } finally {
-    engine.execute(`DROP TABLE IF EXISTS "${name.replaceAll('"', '""')}"`);
+    engine.execute(`DROP TABLE IF EXISTS ${quoted(name)}`);
   }
 };
 
@@ -148,17 +152,11 @@ export const shapesOf = (reader: PageReader, known?: Shapes): Shapes => {
   const rows = schemaRows(reader);
   const text = JSON.stringify(rows);
   if (text === known?.text) return known;
-  const virtuals = rows.filter(({ type, root }) => type === 'table' && root === 0);
-  const ofVirtual = (name: string): boolean => {
-    const owner = shadow.exec(name)?.[1]?.toLowerCase();
-    return virtuals.some((table) => table.name.toLowerCase() === owner);
-  };
   const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
   try {
     const tables = new Map<string, TableShape>();
-    for (const row of rows) {
-      if (row.type !== 'table' || row.root === 0) continue;
-      if (own.test(row.name) || ofVirtual(row.name)) continue;
+    for (const row of tablesAmong(rows)) {
+      if (row.kind !== 'table' || own.test(row.name)) continue;
       const same = known?.tables.get(row.name);
       const kept = same?.sql === row.sql && same.root === row.root;
       tables.set(row.name, kept ? same : shapeOf(engine, row));

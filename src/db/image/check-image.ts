@@ -1,6 +1,7 @@
 // Checks a database file that came from another node before it is used: its header, its pages, what
 // it says of itself, its schema. It is opened read-only, with nothing in its schema trusted, in a
 // process that can be killed. (SQLite's own advice for database files of unknown origin.)
+
 import { decodeClusterRecord } from '#command/cluster-record-codec.ts';
 import { applySettings, checkVersion, readerSettings } from '#db/connection-settings.ts';
 import { type Engine, openEngine, sqlErrorFrom } from '#db/engine.ts';
@@ -10,6 +11,7 @@ import type { FileSystem } from '#io/file-system.ts';
 import type { Membership } from '#raft/membership.ts';
 import { checkHeader } from './check-header.ts';
 import { checkSchema } from './check-schema.ts';
+import { damagedPages } from './find-damage.ts';
 import { refuseImage } from './refuse-image.ts';
 
 /** What a checked image holds. */
@@ -57,8 +59,8 @@ export const checkImage = (
 };
 
 const checkContent = (engine: Engine, expected: ExpectedImage): CheckedImage => {
-  const found = engine.value('PRAGMA quick_check(1)');
-  if (found !== 'ok') throw refuseImage(`its pages are damaged: ${String(found)}`);
+  const found = damagedPages(engine);
+  if (found !== undefined) throw refuseImage(`its pages are damaged: ${found}`);
   if (!hasOwnTables(engine)) throw refuseImage('it is no database of this program');
   const store = new PositionStore(engine);
   const { index, term } = store.read();

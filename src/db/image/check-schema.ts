@@ -2,42 +2,43 @@
 // to make each of them.
 
 import type { Verdict } from '#command/verdict.ts';
-import { type Engine, noBindings } from '#db/engine.ts';
+import type { Engine } from '#db/engine.ts';
 import { Guard } from '#db/guard.ts';
 import { costless } from '#db/judge-cost.ts';
+import { folded } from '#db/names.ts';
+import { objectsOf, type StoredObject, tablesAmong } from '#db/schema-objects.ts';
+import { isInternalName } from '#db/statement-class.ts';
 import { keywordOf, tokensOf } from '#db/tokenizer.ts';
+import { inLoadOrder, isVirtual } from '#db/twin.ts';
 import type { CodedError } from '#errors.ts';
 
 /** Makes the error for what is wrong with a file; `why` is the end of a sentence. */
 export type Refuse = (why: string) => CodedError;
 
-/** In the order in which they can be made: what an object names comes before it. */
-const schemaText = `
-  SELECT s.type, s.name, s.sql, t.type = 'virtual'
-  FROM sqlite_schema s LEFT JOIN temp.pragma_table_list t ON t.schema = 'main' AND t.name = s.name
-  WHERE s.sql IS NOT NULL AND coalesce(t.type, '') <> 'shadow'
-    AND NOT (s.type IN ('table', 'index') AND substr(lower(s.tbl_name), 1, 10) = '_stockade_')
-    AND NOT (s.type = 'table' AND lower(s.name) IN
-      ('sqlite_sequence', 'sqlite_stat1', 'sqlite_stat3', 'sqlite_stat4'))
-  ORDER BY t.type = 'virtual' DESC,
-    CASE s.type WHEN 'table' THEN 0 WHEN 'index' THEN 1 WHEN 'view' THEN 2 ELSE 3 END, s.rowid`;
+/** SQLite's and this program's own. */
+const isOwn = ({ type, table }: StoredObject): boolean =>
+  (type === 'table' && /^sqlite_(?:sequence|stat[134])$/i.test(table)) ||
+  ((type === 'table' || type === 'index') && isInternalName(folded(table)));
 
 /** What the modules of virtual tables never write into the tables that they keep for themselves. */
 const notInShadows = new Set(['AS', 'GENERATED', 'CHECK', 'DEFAULT', 'REFERENCES', 'COLLATE']);
 
-const shadowsText = `SELECT s.name, s.sql FROM sqlite_schema s
-  JOIN temp.pragma_table_list t ON t.schema = 'main' AND t.name = s.name
-  WHERE s.type = 'table' AND t.type = 'shadow'`;
-
 /** A table is taken for a shadow by its name alone, and the guard judges none. */
-const checkShadows = (engine: Engine, refuse: Refuse): void => {
-  for (const [name, sql] of engine.prepare(shadowsText).all(noBindings, false)) {
-    const text = String(sql);
-    const odd = tokensOf(text).find((token) => notInShadows.has(keywordOf(text, token)));
-    if (odd !== undefined) {
-      throw refuse(`its table ${String(name)} is not as the virtual table would have made it`);
+const withoutShadows = (
+  objects: readonly StoredObject[],
+  refuse: Refuse,
+): readonly StoredObject[] => {
+  const shadows = tablesAmong(objects).filter(({ kind }) => kind === 'shadow');
+  const triggers = objects.filter(({ type }) => type === 'trigger');
+  const triggered = new Set(triggers.map(({ table }) => folded(table)));
+  for (const { name, sql } of shadows) {
+    const isOdd = tokensOf(sql).some((token) => notInShadows.has(keywordOf(sql, token)));
+    if (isOdd || triggered.has(folded(name))) {
+      throw refuse(`its table ${name} is not as the virtual table would have made it`);
     }
   }
+  const names = new Set(shadows.map(({ name }) => name));
+  return objects.filter(({ type, name }) => type !== 'table' || !names.has(name));
 };
 
 /**
@@ -51,22 +52,21 @@ export const checkSchema = (
   refuse: Refuse,
   standing = false,
 ): readonly string[] => {
-  checkShadows(engine, refuse);
-  const rows = engine.prepare(schemaText).all(noBindings, false);
-  const guard = new Guard([], () => costless, standing);
+  const rows = inLoadOrder(withoutShadows(objectsOf(engine), refuse).filter((row) => !isOwn(row)));
+  const guard = new Guard([], () => costless, { origin: standing ? 'image' : 'file' });
   try {
-    const texts = rows.map(([, , sql]) => String(sql));
+    const texts = rows.map(({ sql }) => sql);
     for (const [at, verdict] of guard.judge({ texts, heavy: true }).entries()) {
       if (verdict.kind === 'allowed' && verdict.access === 'schema') continue;
-      const name = String(rows[at]?.[1]);
+      const name = String(rows[at]?.name);
       throw refuse(`its schema holds ${name}, which the guard refuses: ${reasonOf(verdict)}`);
     }
   } finally {
     guard.close();
   }
   return rows
-    .filter(([type, , , isVirtual]) => type === 'trigger' || type === 'view' || isVirtual === 1)
-    .map(([type, name]) => `${String(type)} ${String(name)}`);
+    .filter((row) => row.type === 'trigger' || row.type === 'view' || isVirtual(row))
+    .map(({ type, name }) => `${type} ${name}`);
 };
 
 const reasonOf = (verdict: Verdict): string => {

@@ -41,7 +41,7 @@ export const buildGeneration = (options: BuildOptions): string | undefined => {
   const path = join(folder, databaseName);
   writePieces(path, options.pieces, files);
   try {
-    checkFile(path, 'pages', files);
+    checkFile(path, files);
   } catch (thrown) {
     if (!(thrown instanceof CodedError) || thrown.code !== 'bad_request') throw thrown;
     emptyFolder(loadingFolder(dataFolder), files);

@@ -1,20 +1,19 @@
 // Checks a database file that somebody wants to have in place of the database: its header, its
 // schema, its pages, its counters. It is opened read-only; before its schema is judged nothing in
 // it is trusted, and nothing of it runs. Equal bytes get an equal verdict on every node.
+
 import { applySettings, checkVersion, readerSettings } from '#db/connection-settings.ts';
 import { defineDeterministicFunctions } from '#db/deterministic-functions.ts';
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/engine.ts';
 import { checkHeader } from '#db/image/check-header.ts';
 import { checkSchema } from '#db/image/check-schema.ts';
+import { damagedPages } from '#db/image/find-damage.ts';
 import { isMachineError, MachineError } from '#db/machine-errors.ts';
 import { rowidEnd } from '#db/rowid-space.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { exhaustedTable } from './exhausted-table.ts';
 import { fullIndex } from './full-index.ts';
 import { refuseFile } from './refuse-file.ts';
-
-/** How closely to look: `pages` walks all of them, `all` compares indexes with their tables too. */
-export type Closeness = 'pages' | 'all';
 
 /** What says that the file is bad, though elsewhere it would say that the disk is. */
 const ofTheFile = /^SQLITE_(?:CORRUPT|NOTADB)/;
@@ -35,7 +34,7 @@ export const refusingFile = <Result>(work: () => Result): Result => {
  * @throws CodedError `bad_request` with the reason why it is refused; MachineError for errors of
  *   this machine
  */
-export const checkFile = (path: string, closeness: Closeness, files: FileSystem): void => {
+export const checkFile = (path: string, files: FileSystem): void => {
   checkHeader(path, files, refuseFile);
   refusingFile(() => {
     const engine = openEngine(path, { readonly: true, busyTimeoutMs: 0 });
@@ -43,23 +42,22 @@ export const checkFile = (path: string, closeness: Closeness, files: FileSystem)
       checkVersion(engine);
       applySettings(engine, readerSettings);
       checkSchema(engine, refuseFile);
-      checkContent(engine, closeness);
+      checkContent(engine);
     } finally {
       engine.close();
     }
   });
 };
 
-const checkContent = (engine: Engine, closeness: Closeness): void => {
+const checkContent = (engine: Engine): void => {
   const encoding = String(engine.value('PRAGMA encoding'));
   if (encoding !== 'UTF-8') throw refuseFile(`its texts are ${encoding}, not UTF-8`);
   // The schema is judged by now; indexes and generated columns compute as they will later.
   engine.execute('PRAGMA trusted_schema = ON');
   const functions = defineDeterministicFunctions(engine);
   try {
-    const check = closeness === 'all' ? 'integrity_check' : 'quick_check';
-    const found = engine.value(`PRAGMA ${check}(1)`);
-    if (found !== 'ok') throw refuseFile(`it is damaged: ${String(found)}`);
+    const found = damagedPages(engine);
+    if (found !== undefined) throw refuseFile(`it is damaged: ${found}`);
     const table = exhaustedTable(engine);
     if (table !== undefined) throw refuseFile(`the rowids of its table ${table} are used up`);
     const index = fullIndex(engine);

@@ -1,11 +1,16 @@
 // Makes of a user's database file one of our own: checked, written anew page by page, without what
 // must not come along (statistics, tables under this program's prefix). Only what is made here is
 // replicated. Runs in a process of its own, which can be killed.
+
 import { createHash } from 'node:crypto';
+import { compactCopy } from '#db/backup/compact-copy.ts';
 import { applySettings, checkVersion, readerSettings } from '#db/connection-settings.ts';
+import { defineDeterministicFunctions } from '#db/deterministic-functions.ts';
 import { type Engine, noBindings, openEngine } from '#db/engine.ts';
 import { checkSchema } from '#db/image/check-schema.ts';
+import { checkTables, damagedPages } from '#db/image/find-damage.ts';
 import { piecesOf } from '#db/image/pieces.ts';
+import { quoted } from '#db/names.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { loadFileBytesMax } from '#limits.ts';
 import { checkFile, refusingFile } from './check-file.ts';
@@ -34,7 +39,8 @@ export const convertFile = (from: string, to: string, files: FileSystem): Conver
   settleHeader(from, files);
   rewrite(from, to);
   refusingFile(() => dropWhatStays(to));
-  checkFile(to, 'all', files);
+  checkFile(to, files);
+  refusingFile(() => checkIndexes(to));
   return digestOf(to, files);
 };
 
@@ -77,10 +83,10 @@ const rewrite = (from: string, to: string): void => {
       const encoding = String(engine.value('PRAGMA encoding'));
       if (encoding !== 'UTF-8') throw refuseFile(`its texts are ${encoding}, not UTF-8`);
       checkSchema(engine, refuseFile);
-      const found = engine.value('PRAGMA quick_check(1)');
-      if (found !== 'ok') throw refuseFile(`it is damaged: ${String(found)}`);
+      const found = damagedPages(engine);
+      if (found !== undefined) throw refuseFile(`it is damaged: ${found}`);
       engine.execute(`PRAGMA page_size = ${pageBytes}; PRAGMA auto_vacuum = NONE`);
-      engine.execute(`VACUUM INTO '${to.replaceAll("'", "''")}'`);
+      compactCopy(engine, to);
     } finally {
       engine.close();
     }
@@ -94,13 +100,15 @@ const staysText = `SELECT type, name FROM sqlite_schema WHERE type IN ('table', 
 const dropWhatStays = (path: string): void => {
   const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
   try {
-    engine.execute('PRAGMA synchronous = OFF; PRAGMA foreign_keys = OFF');
+    // Their pages stay, overwritten: VACUUM without INTO would give rows other rowids.
+    engine.execute(
+      'PRAGMA synchronous = OFF; PRAGMA foreign_keys = OFF; PRAGMA secure_delete = ON',
+    );
     const objects = engine.prepare(staysText).all(noBindings, false);
     dropAll(
       engine,
       objects.map(([type, name]) => [String(type), String(name)] as const),
     );
-    if (objects.length > 0) engine.execute('VACUUM');
   } finally {
     engine.close();
   }
@@ -108,7 +116,32 @@ const dropWhatStays = (path: string): void => {
 
 const dropAll = (engine: Engine, objects: readonly (readonly [string, string])[]): void => {
   for (const [type, name] of objects) {
-    engine.execute(`DROP ${type} IF EXISTS "${name.replaceAll('"', '""')}"`);
+    engine.execute(`DROP ${type} IF EXISTS ${quoted(name)}`);
+  }
+};
+
+/** Indexes that cannot be compared with their table are built anew. */
+const checkIndexes = (path: string): void => {
+  const unchecked = withFunctions(path, true, checkTables).filter(({ found }) => found !== 'ok');
+  for (const { name, found } of unchecked) {
+    if (found !== undefined) throw refuseFile(`it is damaged: ${found}`);
+    withFunctions(path, false, (engine) => engine.execute(`REINDEX main.${quoted(name)}`));
+  }
+};
+
+/** On a file whose schema is judged: indexes and generated columns compute as they will later. */
+const withFunctions = <Result>(
+  path: string,
+  readonly: boolean,
+  work: (engine: Engine) => Result,
+): Result => {
+  const engine = openEngine(path, { readonly, busyTimeoutMs: 0 });
+  const functions = defineDeterministicFunctions(engine);
+  try {
+    return work(engine);
+  } finally {
+    functions.close();
+    engine.close();
   }
 };
 

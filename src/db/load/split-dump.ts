@@ -12,6 +12,8 @@ export interface DumpSegment {
   readonly texts: readonly string[];
   /** Places in `texts` of statements that were made here: they need no judge. */
   readonly own: readonly number[];
+  /** A transaction behind `PRAGMA foreign_keys=OFF`. */
+  readonly withoutForeignKeys?: boolean;
 }
 
 /** A dump taken apart, or why it cannot be loaded. */
@@ -28,9 +30,16 @@ const loosePartCharacters = 64 * 1024;
 const word = (piece: Piece, at: number): string => keywordOf(piece.text, piece.tokens[at]);
 const name = (piece: Piece, at: number): string => nameOf(piece.text, piece.tokens[at]);
 
-/** Nothing but a change of a setting that a load does not need. */
+/** Nothing but a change of a setting: no statement of a command. */
 const isSetting = (piece: Piece): boolean =>
   piece.verb === 'PRAGMA' && ['foreign_keys', 'defer_foreign_keys'].includes(name(piece, 1));
+
+/** What `PRAGMA foreign_keys = ...` says; undefined for other statements. */
+const foreignKeysFrom = (piece: Piece): boolean | undefined => {
+  const value = piece.tokens[3];
+  if (piece.verb !== 'PRAGMA' || name(piece, 1) !== 'foreign_keys' || !value) return undefined;
+  return !/^\W?(?:off|no|false|0)\W?$/i.test(piece.text.slice(value.start, value.end));
+};
 
 /** Where the table of INSERT INTO, DELETE FROM stands; quotes of any kind. */
 const targetOf = (piece: Piece): string =>
@@ -74,6 +83,7 @@ class Splitter {
   #texts: string[] = [];
   #own: number[] = [];
   #characters = 0;
+  #foreignKeys = true;
   open = false;
 
   add(piece: Piece): string | undefined {
@@ -108,6 +118,7 @@ class Splitter {
   }
 
   #statement(piece: Piece): void {
+    if (!this.open) this.#foreignKeys = foreignKeysFrom(piece) ?? this.#foreignKeys;
     if (isSetting(piece) || isStatistics(piece)) return;
     const counters = counterTexts(piece);
     for (const text of counters ?? [piece.text]) {
@@ -120,7 +131,9 @@ class Splitter {
 
   #end(keep: boolean): void {
     if (keep && this.#texts.length > 0) {
-      this.segments.push({ transaction: this.open, texts: this.#texts, own: this.#own });
+      const segment = { transaction: this.open, texts: this.#texts, own: this.#own };
+      const isWithout = this.open && !this.#foreignKeys;
+      this.segments.push(isWithout ? { ...segment, withoutForeignKeys: true } : segment);
     }
     this.#texts = [];
     this.#own = [];

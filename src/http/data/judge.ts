@@ -1,6 +1,8 @@
 // Asks what the guard says of a request's statements: from memory when every text is known, else
 // from a reader. A refusal of one statement refuses the request; nothing of it is done then.
+
 import type { TableRules } from '#auth/table-rules.ts';
+import { AddedRows } from '#command/added-rows.ts';
 import type { Statement } from '#command/command.ts';
 import { StoredLengths } from '#command/stored-lengths.ts';
 import type { Value } from '#command/value.ts';
@@ -263,6 +265,7 @@ const storedWorkOf = (
 ): StoredWork | undefined => {
   let [left, made, working, turns] = [stepsSmallMax, 0, 0, 0];
   let lengths: StoredLengths | undefined;
+  const added = statements.length > 1 && verdicts.some(scansRows) ? new AddedRows() : undefined;
   for (const { text, positional, named } of statements) {
     const verdict = verdicts[text];
     if (verdict?.kind !== 'allowed') continue;
@@ -274,13 +277,16 @@ const storedWorkOf = (
     working += verdict.touches;
     if (verdict.touches > 0) turns += Math.max(verdict.touches, verdict.steps);
     if (left < 0 || made > repeatedBytesMax || working > storedWritesMax) return undefined;
-    if (isAmplified(verdict, bytes)) return undefined;
+    if (isAmplified(verdict, bytes) || added?.run(verdict) === true) return undefined;
     if (verdict.moves.length === 0) continue;
     lengths ??= new StoredLengths();
     if (lengths.run(verdict.moves)) return undefined;
   }
   return { statements: working, turns };
 };
+
+const scansRows = (verdict: Verdict): boolean =>
+  verdict.kind === 'allowed' && verdict.scans.length > 0;
 
 const isAmplified = ({ copies, searches }: Allowed, bytes: number): boolean =>
   (copies > 1 && bytes * copies > amplifiedBytesMax) || searches * bytes ** 2 > searchedPairsMax;

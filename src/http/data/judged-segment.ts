@@ -14,6 +14,7 @@ export interface JudgedSegment {
   readonly kind: 'judged';
   readonly texts: readonly string[];
   readonly transaction: boolean;
+  readonly withoutForeignKeys: boolean;
   readonly schemaIndex: number;
   readonly changesSchema: boolean;
   /** It may take long on every node: it is tried out first. */
@@ -78,8 +79,9 @@ export const judgedSegment = (
     texts.add(verdict.instead ?? text);
   }
   texts.end();
-  const { transaction } = segment;
-  return { kind: 'judged', texts: texts.all, transaction, schemaIndex, changesSchema, rehearse };
+  const { transaction, withoutForeignKeys = false } = segment;
+  const how = { transaction, withoutForeignKeys };
+  return { kind: 'judged', texts: texts.all, ...how, schemaIndex, changesSchema, rehearse };
 };
 
 const endless =

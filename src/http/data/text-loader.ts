@@ -93,9 +93,9 @@ export class TextLoader {
 
   #propose(request: DataRequest, judged: JudgedSegment): Promise<DataReply> {
     const { user, requestId, render } = request;
-    const { texts, transaction, schemaIndex, changesSchema, rehearse } = judged;
+    const { texts, transaction, withoutForeignKeys, schemaIndex, changesSchema, rehearse } = judged;
     const statements = texts.map((_, text) => ({ text, positional: [], named: [] }));
-    const what = { texts, statements, transaction, schemaIndex, changesSchema };
+    const what = { texts, statements, transaction, withoutForeignKeys, schemaIndex, changesSchema };
     let command: Buffer;
     try {
       command = encodeCommand({ ...what, user, requestId });

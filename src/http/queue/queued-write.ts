@@ -44,6 +44,8 @@ export interface BatchLimits {
   readonly bytes: number;
 }
 
+const mayChangeSchema = /\b(?:create|drop|alter)\b/i;
+
 /**
  * How many writes from the front of the queue go together: in order, all of one user, so that
  * nobody's statements run under another's name.
@@ -63,6 +65,8 @@ export const batchLength = (waiting: readonly NumberedWrite[], limits: BatchLimi
     // Of one user, but from before and after a reload.
     if (write.tables !== first.tables) break;
     length += 1;
+    // Nothing runs behind a change of the schema that fails.
+    if (write.texts.some((text) => mayChangeSchema.test(text))) break;
   }
   return length;
 };

@@ -1,9 +1,11 @@
 // Draws many texts against the guard and prints what escaped.
 //
-//   node test/db/fuzz/fuzz-main.ts [--cases N] [--seed S] [--last FILE] [--writer]
+//   node test/db/fuzz/fuzz-main.ts [--cases N] [--seed S] [--last FILE] [--writer | --schemas]
 //
 // `--writer`: they are applied by a writer, a database for each thousand; it must never stop.
+// `--schemas`: each case is a database, made of hostile names; see replicas.ts for what must hold.
 // `--last`: the text under way is written there, to be found when the run hangs or crashes.
+
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -11,6 +13,7 @@ import { parseArgs } from 'node:util';
 import { drawFrom } from '../invariance/draw.ts';
 import { fuzz } from './fuzz.ts';
 import { Oracle } from './oracle.ts';
+import { fuzzSchema } from './schema-fuzz.ts';
 import { applyTexts } from './writer-fuzz.ts';
 
 const { values } = parseArgs({
@@ -18,6 +21,7 @@ const { values } = parseArgs({
     cases: { type: 'string', default: '20000' },
     seed: { type: 'string', default: '1' },
     last: { type: 'string', default: '' },
+    schemas: { type: 'boolean', default: false },
     writer: { type: 'boolean', default: false },
   },
 });
@@ -27,6 +31,19 @@ const textsPerDatabase = 1000;
 const print = (text: string): void => {
   process.stdout.write(`${text}\n`);
 };
+
+if (values.schemas) {
+  let failed = 0;
+  for (let at = 1; at <= cases; at += 1) {
+    const problem = await fuzzSchema(seed + at - 1);
+    if (problem !== undefined) {
+      failed += 1;
+      print(problem);
+    }
+    if (at % 100 === 0 || at === cases) print(`${at} databases, ${failed} failed`);
+  }
+  process.exit(failed === 0 ? 0 : 1);
+}
 
 if (values.writer) {
   let applied = 0;

@@ -75,6 +75,8 @@ test('SQL-41 the oracle sees what the guard would have to miss', (t) => {
       frees: false,
       unordered: false,
       onlyInQueries: false,
+      scans: [],
+      fills: [],
     });
   for (const text of [
     "ATTACH ':memory:' AS z",

@@ -1,20 +1,21 @@
 // What the tests of images share: folders with a database in use, images of them, and what lies on
 // the disk afterwards.
+
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import type { TestContext } from 'node:test';
 import { encodeClusterRecord } from '#command/cluster-record-codec.ts';
 import { encodeConfiguration } from '#command/configuration-codec.ts';
 import { noClusterRecord } from '#command/member.ts';
 import type { ImageOffer } from '#db/image/image-offer.ts';
 import { type MadeImage, makeImage } from '#db/image/make-image.ts';
 import { ImageIntake, type TakenImage } from '#db/image/take-image.ts';
+import type { WriterOptions } from '#db/open-writer.ts';
 import type { Writer } from '#db/writer.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { execute, type Written, writerIn } from '../support.ts';
+import { type Ending, execute, type Written, writerIn } from '../support.ts';
 
 export const cluster = '0123456789abcdef0123456789abcdef';
 
@@ -37,11 +38,12 @@ const configuration = encodeConfiguration({
 
 /** A writer whose first entry is a configuration; each text is a request of its own. */
 export const filledWriter = (
-  context: TestContext,
+  context: Ending,
   dataFolder: string,
   requests: readonly Written[] = [],
+  options: Partial<WriterOptions> = {},
 ): Writer => {
-  const writer = writerIn(context, dataFolder, { cluster });
+  const writer = writerIn(context, dataFolder, { cluster, ...options });
   const { appliedIndex } = writer.state;
   const entry = { index: appliedIndex + 1, term: 1, render: 0 };
   writer.apply([{ ...entry, kind: 'configuration', data: configuration }]);
@@ -54,7 +56,7 @@ export const filledWriter = (
 };
 
 /** An image of what is committed, closed when the test ends. */
-export const imageOf = async (context: TestContext, dataFolder: string): Promise<MadeImage> => {
+export const imageOf = async (context: Ending, dataFolder: string): Promise<MadeImage> => {
   const image = await makeImage({
     dataFolder,
     files: systemFiles,

@@ -2,7 +2,6 @@
 import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { TestContext } from 'node:test';
 import Database from 'better-sqlite3';
 import type { LoadStep } from '#command/load-step.ts';
 import { encodeLoadStep } from '#command/load-step-codec.ts';
@@ -11,11 +10,11 @@ import { encodeProposal } from '#command/proposal-codec.ts';
 import { convertFile } from '#db/load/convert-file.ts';
 import type { CommittedEntry, Writer } from '#db/writer.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { entryTimeMs, resultsText, seedOf, temporaryFolder } from '../support.ts';
+import { type Ending, entryTimeMs, resultsText, seedOf, temporaryFolder } from '../support.ts';
 
 /** A database file made by these statements, in a folder that is removed when the test ends. */
 export const fileOf = (
-  context: TestContext,
+  context: Ending,
   make: string | ((database: Database.Database) => void),
 ): string => {
   const path = join(temporaryFolder(context), 'file.sqlite');
@@ -28,14 +27,14 @@ export const fileOf = (
 };
 
 /** What the product makes of a file before it is replicated. */
-export const converted = (context: TestContext, path: string): Buffer => {
+export const converted = (context: Ending, path: string): Buffer => {
   const made = join(temporaryFolder(context), 'made.sqlite');
   convertFile(path, made, systemFiles);
   return readFileSync(made);
 };
 
 /** Writes bytes to a file of their own. */
-export const fileWith = (context: TestContext, bytes: Uint8Array): string => {
+export const fileWith = (context: Ending, bytes: Uint8Array): string => {
   const path = join(temporaryFolder(context), 'bytes.sqlite');
   writeFileSync(path, bytes, { mode: 0o600 });
   return path;

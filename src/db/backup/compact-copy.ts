@@ -1,0 +1,20 @@
+// VACUUM INTO, to the same content hash.
+import { type Engine, openEngine } from '#db/engine.ts';
+
+const hasCounters = (engine: Engine): boolean =>
+  engine.value("SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_sequence'") === 1;
+
+/** Writes a database anew to `path`, where nothing is yet. @throws errors of SQLite */
+export const compactCopy = (engine: Engine, path: string): void => {
+  engine.execute(`VACUUM INTO '${path.replaceAll("'", "''")}'`);
+  if (!hasCounters(engine)) return;
+  const copy = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
+  try {
+    if (hasCounters(copy)) return;
+    // SQLite leaves them out when the last AUTOINCREMENT table is gone.
+    copy.execute(`CREATE TABLE _stockade_counted (id INTEGER PRIMARY KEY AUTOINCREMENT);
+      DROP TABLE _stockade_counted`);
+  } finally {
+    copy.close();
+  }
+};

@@ -1,0 +1,156 @@
+// Tries a schema statement on the twin and judges the schema that comes of it: it must open again,
+// and pass in an image or a backup, where each object is judged by the text that it has by then.
+import type { Verdict } from '#command/verdict.ts';
+import { statementBytesMax } from '#limits.ts';
+import { commandedIndexes } from './index-commands.ts';
+import { folded, quoted, rowidNames } from './names.ts';
+import { reachOf } from './reach-of.ts';
+import { failed, refused } from './refused-verdicts.ts';
+import { hasRowids, type SchemaObject } from './schema-objects.ts';
+import {
+  refuseHiding,
+  refuseSchemaText,
+  refuseTruthColumn,
+  repeatedName,
+  selectedText,
+} from './schema-rules.ts';
+import type { Refusal } from './statement-class.ts';
+import { type Piece, takeApart } from './statement-text.ts';
+import { keywordOf, nameOf } from './tokenizer.ts';
+import { Twin } from './twin.ts';
+
+/**
+ * Where statements are from: a `request`, a `file` that is loaded, or an `image` of what the
+ * cluster has already, perhaps since a version that let users make some things more.
+ */
+export type Origin = 'request' | 'file' | 'image';
+
+const firstOf = <Item>(items: Iterable<Item>, refuse: (item: Item) => Refusal | undefined) => {
+  for (const item of items) {
+    const refusal = refuse(item);
+    if (refusal !== undefined) return refusal;
+  }
+  return undefined;
+};
+
+const strayReference = (table: string | undefined): Refusal | undefined =>
+  table === undefined
+    ? undefined
+    : {
+        reason: `a foreign key would refer to ${table}, which is no table of users`,
+        hint: 'refer to an ordinary table',
+      };
+
+const namesBehind = ({ text, tokens }: Piece, keyword: string): readonly string[] =>
+  tokens
+    .filter((_token, at) => keywordOf(text, tokens[at - 1]) === keyword)
+    .map((token) => nameOf(text, token));
+
+/** A unique one would fail by how a virtual table cuts its rows into pieces. */
+const refuseShadowIndex = (twin: Twin, piece: Piece): Refusal | undefined => {
+  const table = namesBehind(piece, 'INDEX').length > 0 ? namesBehind(piece, 'ON')[0] : undefined;
+  if (table === undefined || !twin.isKept(table)) return undefined;
+  return { reason: `${table} belongs to a virtual table`, hint: 'index an ordinary table' };
+};
+
+/** What CREATE TABLE AS stores is judged as what INSERT does; its names are stored too. */
+const refuseFill = (twin: Twin, select: string): Refusal | undefined =>
+  firstOf(takeApart(select).pieces, (piece) => {
+    const { prepared } = reachOf(twin, { ...piece, access: 'write' }, false);
+    if (prepared.kind === 'refused') return prepared.refusal;
+    const repeated = prepared.kind === 'prepared' ? repeatedName(prepared.columns) : undefined;
+    if (repeated === undefined) return undefined;
+    const reason = `the column name ${repeated} occurs twice`;
+    return { reason, hint: 'give each column a name of its own with AS' };
+  });
+
+/** ALTER TABLE takes what CREATE TABLE would not, such as a misspelt name in double quotes. */
+const refuseRemaking = ({ sql }: SchemaObject): Refusal | undefined => {
+  const empty = new Twin(false);
+  const reason = empty.errorOf(sql);
+  empty.close();
+  return reason ? { reason, hint: 'the table could not be made again from its text' } : undefined;
+};
+
+/** Of a table that is new, or has another text now. */
+const refuseTable = (twin: Twin, table: SchemaObject): Refusal | undefined => {
+  const prepared = twin.prepare(`SELECT * FROM ${quoted(table.name)}`, () => undefined);
+  if (prepared.kind === 'error') {
+    const reason = `its table could not be read: ${prepared.message}`;
+    return { reason, hint: 'use another name, or fewer generated columns' };
+  }
+  const columns = prepared.kind === 'prepared' ? prepared.columns.map(folded) : [];
+  if (!hasRowids(table) || !rowidNames.every((name) => columns.includes(name))) return undefined;
+  return { reason: 'columns would have all names of the rowid', hint: 'rename one of them' };
+};
+
+/** Of any object that is new, or has another text now. */
+const refuseObject = (twin: Twin, object: SchemaObject): Refusal | undefined => {
+  if (Buffer.byteLength(object.sql) > statementBytesMax) {
+    const reason = `a text in the schema would have more than ${statementBytesMax} bytes`;
+    return { reason, hint: 'use shorter names and expressions' };
+  }
+  return (
+    firstOf(takeApart(object.sql).pieces, (piece) => piece.refusal ?? refuseSchemaText(piece)) ??
+    (object.type === 'table' ? (refuseTable(twin, object) ?? refuseRemaking(object)) : undefined)
+  );
+};
+
+/** Of a name that has come to stand for a virtual table: others may have used it before. */
+const refuseVirtual = (
+  twin: Twin,
+  name: string,
+  objects: readonly SchemaObject[],
+): Refusal | undefined => {
+  const virtual = twin.virtualTables().get(folded(name));
+  if (virtual === undefined) return undefined;
+  const near = objects.filter((object) => virtual.reserved.includes(folded(object.name)));
+  const taken = near.find(
+    (one) => one.type !== 'table' || !virtual.made.includes(folded(one.name)),
+  );
+  if (taken !== undefined) {
+    const reason = `the ${taken.type} ${taken.name} would belong to the virtual table`;
+    return { reason, hint: 'give one of them another name' };
+  }
+  if (near.length < virtual.made.length) {
+    return { reason: 'SQLite would leave a table of this index behind', hint: 'make it anew' };
+  }
+  const triggers = objects.filter(({ type }) => type === 'trigger');
+  return (
+    strayReference(twin.strayReferences().find((parent) => virtual.made.includes(parent))) ??
+    firstOf(
+      triggers.flatMap(({ sql }) => takeApart(sql).pieces),
+      (piece) => commandedIndexes(piece, twin.isFullText).refusal,
+    )
+  );
+};
+
+const refuseChanged = (twin: Twin, before: ReadonlySet<string>): Refusal | undefined => {
+  const objects = twin.objects();
+  return firstOf(
+    objects.filter(({ name, sql }) => !before.has(sql) && !name.startsWith('sqlite_')),
+    (object) => refuseObject(twin, object) ?? refuseVirtual(twin, object.name, objects),
+  );
+};
+
+/** Other statements add their own text to the schema and nothing else: no need to compare. */
+const mayDoMore = /\b(?:alter|virtual|_rowid_)\b/i;
+
+/** Applies a statement to the twin; the verdict where it fails or is refused, else undefined. */
+export const trySchema = (twin: Twin, piece: Piece, origin: Origin): Verdict | undefined => {
+  const selected = selectedText(piece);
+  const early = refuseSchemaText(piece) ?? (selected && refuseFill(twin, selected.select));
+  if (early !== undefined) return refused(early);
+  const compares = origin === 'request' && (selected !== undefined || mayDoMore.test(piece.text));
+  const before = compares ? new Set(twin.objects().map(({ sql }) => sql)) : undefined;
+  const error = twin.apply(selected?.emptied ?? piece.text);
+  if (error !== undefined) return failed(error);
+  if (origin === 'image') return undefined;
+  const later =
+    refuseHiding(piece, (name) => twin.has(name)) ??
+    refuseTruthColumn(piece) ??
+    strayReference(namesBehind(piece, 'REFERENCES').find(twin.isKept)) ??
+    refuseShadowIndex(twin, piece) ??
+    (before && refuseChanged(twin, before));
+  return later && refused(later);
+};

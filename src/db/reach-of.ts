@@ -1,0 +1,77 @@
+// All that a statement reaches on a twin. The authorizer says nothing of what a full-text index
+// with `content=` fetches as it runs: a table, another index, or a view with anything in it.
+import { Reach } from './judge-reports.ts';
+import { folded, quoted } from './names.ts';
+import { type Piece, takeApart } from './statement-text.ts';
+import { nameOf } from './tokenizer.ts';
+import type { Preparation, Report, Twin } from './twin.ts';
+
+/** A statement on a twin. */
+export interface Reached {
+  readonly prepared: Preparation;
+  readonly reach: Reach;
+  /** What its full-text indexes show, views taken apart. */
+  readonly contents: readonly string[];
+  /** It has an index fetch rows, which its program does not show. */
+  readonly fetches: boolean;
+}
+
+/**
+ * A virtual table reads its own shadow tables, too; the statement does when it names one, or goes
+ * through a view or a trigger that does.
+ */
+const newReach = (twin: Twin, piece: Piece): Reach => {
+  const { text, tokens } = piece;
+  const shadows = twin.shadowTables();
+  return new Reach(piece, ({ first, through }) => {
+    const name = folded(first ?? '');
+    if (!shadows.has(name)) return false;
+    return through !== null || tokens.some((token) => nameOf(text, token) === name);
+  });
+};
+
+const readBy = ({ reads, bare }: Reach): readonly string[] => [...reads, ...bare];
+
+/** The queries that indexes among `tables` run, and those within them, judged as `access`. */
+const queriesOf = (twin: Twin, tables: readonly string[], access: Piece['access']) => {
+  const queries: Pick<Reached, 'prepared' | 'reach'>[] = [];
+  const seen = new Set(tables.map(folded));
+  for (const table of seen) {
+    const content = twin.virtualTables().get(table)?.content ?? '';
+    if (content === '') continue;
+    for (const piece of takeApart(`SELECT * FROM ${quoted(content)}`).pieces) {
+      const reach = newReach(twin, { ...piece, access });
+      reach.reads.add(content);
+      queries.push({ prepared: twin.prepare(piece.text, (report) => reach.judge(report)), reach });
+      for (const read of readBy(reach)) seen.add(folded(read));
+    }
+  }
+  return queries;
+};
+
+/** Prepares a statement. `walksIndex`: it has a command such as `rebuild`. */
+export const reachOf = (
+  twin: Twin,
+  piece: Piece,
+  walksIndex: boolean,
+  see?: (report: Report) => void,
+): Reached => {
+  const reach = newReach(twin, piece);
+  const prepared = twin.prepare(piece.text, (report) => {
+    see?.(report);
+    return reach.judge(report);
+  });
+  if (prepared.kind !== 'prepared' || twin.virtualTables().size === 0) {
+    return { prepared, reach, contents: [], fetches: false };
+  }
+  const shown = queriesOf(twin, [...readBy(reach), ...reach.writes], 'read');
+  const tables = [...readBy(reach), ...(walksIndex ? reach.writes : reach.changes)];
+  const run = queriesOf(twin, tables, piece.access === 'read' ? 'read' : 'write');
+  reach.recursive ||= run.some((query) => query.reach.recursive);
+  return {
+    prepared: run.find((query) => query.prepared.kind === 'refused')?.prepared ?? prepared,
+    reach,
+    contents: shown.flatMap((query) => readBy(query.reach)),
+    fetches: run.length > 0,
+  };
+};

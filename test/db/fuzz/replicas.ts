@@ -1,0 +1,147 @@
+// Two replicas behind a guard, and all that has to work with whatever the guard lets them make.
+import assert from 'node:assert/strict';
+import { dumpSql } from '#db/backup/dump-sql.ts';
+import { makeBackup } from '#db/backup/make-backup.ts';
+import { contentOfFile, takenStateOf } from '#db/backup/taken-state.ts';
+import { currentDatabaseFiles } from '#db/database-files.ts';
+import { type Engine, noBindings, openEngine } from '#db/engine.ts';
+import { splitDump } from '#db/load/split-dump.ts';
+import type { Reader } from '#db/reader.ts';
+import { hasRowids, tablesOf } from '#db/schema-objects.ts';
+import type { Writer } from '#db/writer.ts';
+import { CodedError } from '#errors.ts';
+import { judgedSegment } from '#http/data/judged-segment.ts';
+import { bytesOf, cluster, filledWriter, imageOf, take } from '../image/support.ts';
+import { converted, fileWith } from '../load/support.ts';
+import {
+  capturing,
+  type Ending,
+  effects,
+  executed,
+  readerIn,
+  temporaryFolder,
+  verdict,
+  writerIn,
+} from '../support.ts';
+
+/** Gives the database of a folder to `look`. */
+const inDatabase = <Result>(folder: string, look: (engine: Engine) => Result): Result => {
+  const { database } = currentDatabaseFiles(folder, effects.files);
+  const engine = openEngine(database, { readonly: true, busyTimeoutMs: 0 });
+  try {
+    return look(engine);
+  } finally {
+    engine.close();
+  }
+};
+
+const kindsText = `SELECT name || ' ' || type || ' ' || (wr AND type <> 'virtual')
+  FROM temp.pragma_table_list WHERE schema = 'main' AND type <> 'view' AND name <> 'sqlite_schema'`;
+
+const checkKinds = (engine: Engine): void => {
+  const ours = tablesOf(engine).map((one) => `${one.name} ${one.kind} ${hasRowids(one) ? 0 : 1}`);
+  const listed = engine.prepare(kindsText).all(noBindings, false).map(String);
+  assert.deepEqual(ours.toSorted(), listed.toSorted(), 'kinds of tables');
+};
+
+/** A load leaves statistics behind, and rows may come in the order of an index. */
+const linesOf = (dump: string): readonly string[] =>
+  dump
+    .split(/;\n(?!--)/)
+    .filter((line) => !/"sqlite_\w+"/.test(line))
+    .toSorted();
+
+/** See the head of this file. */
+export class Replicas {
+  /** Of the replica that captures changes. */
+  readonly folder: string;
+  readonly reader: Reader;
+  readonly #context: Ending;
+  readonly #settings: { readonly cluster: string; readonly foreignKeys: boolean };
+  readonly #otherFolder: string;
+  readonly #writer: Writer;
+  #other: Writer;
+
+  constructor(context: Ending, foreignKeys = false) {
+    this.#context = context;
+    this.#settings = { cluster, foreignKeys };
+    [this.folder, this.#otherFolder] = [temporaryFolder(context), temporaryFolder(context)];
+    this.#writer = filledWriter(context, this.folder, [], { foreignKeys, changes: capturing });
+    this.#other = filledWriter(context, this.#otherFolder, [], { foreignKeys });
+    this.reader = readerIn(context, this.folder);
+  }
+
+  /** Judges and applies a request as a front does; its results, or `refused: ` and why. */
+  send(sent: readonly string[], transaction = false): string {
+    const { verdicts } = this.reader.judge({ texts: sent });
+    const texts: string[] = [];
+    for (const [at, one] of verdicts.entries()) {
+      if (one.kind === 'refused') return `refused: ${one.reason}`;
+      texts.push(one.instead ?? sent[at] ?? '');
+    }
+    const changesSchema = verdicts.some((one) => one.kind === 'allowed' && one.access === 'schema');
+    executed(this.#other, texts, { transaction, changesSchema });
+    return executed(this.#writer, texts, { transaction, changesSchema });
+  }
+
+  /** Of one of them. */
+  restart(): void {
+    this.#other.close();
+    this.#other = writerIn(this.#context, this.#otherFolder, this.#settings);
+  }
+
+  /** The database as SQL. @throws CodedError `bad_request` */
+  dump(folder = this.folder): string {
+    return inDatabase(folder, (engine) => [...dumpSql(engine, [])].join(''));
+  }
+
+  /** They agree, restart and judge; an image is taken, and backups of both kinds load. */
+  async check(): Promise<void> {
+    this.restart();
+    const other = readerIn(this.#context, this.#otherFolder);
+    assert.deepEqual(other.contentHash(), this.reader.contentHash(), 'replicas differ');
+    assert.equal(verdict(other, 'SELECT 1').kind, 'allowed', 'nothing can be judged');
+    inDatabase(this.folder, checkKinds);
+    const image = await imageOf(this.#context, this.folder);
+    await take(this.#otherFolder, image.offer, bytesOf(image));
+    await this.#checkBackup();
+    this.#checkDump();
+  }
+
+  async #checkBackup(): Promise<void> {
+    const backup = await makeBackup({ dataFolder: this.folder, ...effects }, true);
+    const bytes = Buffer.alloc(backup.bytes);
+    backup.read(bytes, 0);
+    backup.close();
+    const path = fileWith(this.#context, bytes);
+    const { digest } = inDatabase(this.folder, takenStateOf);
+    assert.equal(contentOfFile(path).digest, digest, 'the backup does not verify');
+    const loaded = fileWith(this.#context, converted(this.#context, path));
+    assert.equal(contentOfFile(loaded).digest, digest, 'the backup loads as something else');
+  }
+
+  #checkDump(): void {
+    let dump: string;
+    try {
+      dump = this.dump();
+    } catch (thrown) {
+      if (thrown instanceof CodedError && thrown.code === 'bad_request') return;
+      throw thrown;
+    }
+    const folder = temporaryFolder(this.#context);
+    const writer = writerIn(this.#context, folder, this.#settings);
+    const split = splitDump(dump);
+    assert.equal(split.kind, 'segments');
+    for (const segment of split.segments) {
+      const texts = segment.texts.filter((_text, at) => !segment.own.includes(at));
+      const reply = readerIn(this.#context, folder).judge({ texts, heavy: true });
+      const judged = judgedSegment(segment, { kind: 'verdicts', ...reply }, true);
+      if (judged.kind === 'refused') assert.fail(`the dump is refused: ${judged.answer.message}`);
+      const results = executed(writer, judged.texts, judged);
+      assert.doesNotMatch(results, /error/, `the dump fails: ${results}`);
+    }
+    // An index may show what such a view does.
+    if (/CREATE VIEW.*(?:random|rootpage|pragma|rowid)/.test(dump)) return;
+    assert.deepEqual(linesOf(this.dump(folder)), linesOf(dump), 'the dump loads as something else');
+  }
+}

@@ -1,0 +1,62 @@
+// Requests of hostile-schema.ts against replicas.ts, and the fewest of them that still go wrong.
+import { drawFrom } from '../invariance/draw.ts';
+import { hostileSchema } from './hostile-schema.ts';
+import { Replicas } from './replicas.ts';
+
+interface Request {
+  readonly texts: readonly string[];
+  readonly transaction: boolean;
+  readonly restarts: boolean;
+}
+
+const requestsPerSeed = 80;
+
+const problemOf = async (requests: readonly Request[], foreignKeys: boolean) => {
+  const endings: (() => void)[] = [];
+  try {
+    const replicas = new Replicas({ after: (end) => endings.push(end) }, foreignKeys);
+    for (const { texts, transaction, restarts } of requests) {
+      replicas.send(texts, transaction);
+      if (restarts) replicas.restart();
+    }
+    await replicas.check();
+    return undefined;
+  } catch (error) {
+    return String(error).split('\n')[0];
+  } finally {
+    for (const end of endings.toReversed()) end();
+  }
+};
+
+const shrunk = async (
+  all: readonly Request[],
+  fails: (some: readonly Request[]) => Promise<boolean>,
+) => {
+  let requests = all;
+  for (const size of [27, 9, 3, 1]) {
+    for (let at = requests.length - size; at >= 0; at -= size) {
+      const fewer = requests.toSpliced(at, size);
+      if (await fails(fewer)) requests = fewer;
+    }
+  }
+  return requests;
+};
+
+/** What goes wrong with the requests of a seed; even seeds have foreign keys. */
+export const fuzzSchema = async (seed: number): Promise<string | undefined> => {
+  const draw = drawFrom(seed);
+  const text = hostileSchema(draw);
+  const requests = Array.from({ length: requestsPerSeed }, () => ({
+    texts: Array.from({ length: 1 + draw.below(3) }, text),
+    transaction: draw.chance(20),
+    restarts: draw.chance(2),
+  }));
+  const run = (some: readonly Request[]) => problemOf(some, seed % 2 === 0);
+  const problem = await run(requests);
+  if (problem === undefined) return undefined;
+  const fewest = await shrunk(requests, async (some) => (await run(some)) === problem);
+  const lines = fewest.map(({ texts, transaction, restarts }) =>
+    [transaction ? 'BEGIN' : '', ...texts, restarts ? 'restart' : ''].filter(Boolean).join(' | '),
+  );
+  return [`seed ${seed}: ${problem}`, ...lines].join('\n  ');
+};

@@ -8,4 +8,6 @@ export interface Login {
   readonly by: 'password' | 'token' | 'certificate' | 'nothing';
   /** Empty unless it was a token. */
   readonly tokenId: string;
+  /** Of a token: whether its time is over by now. */
+  readonly hasExpired?: () => boolean;
 }

@@ -206,13 +206,14 @@ export class Auth {
       return { kind: 'rejected', reason: 'no such token', user: '' };
     }
     const { token, user, principal } = owned;
-    if (this.#options.wallMs() >= token.expiresMs) {
+    const hasExpired = (): boolean => this.#options.wallMs() >= token.expiresMs;
+    if (hasExpired()) {
       return { kind: 'rejected', reason: 'the token has expired', user };
     }
     if (!principal.mayComeFrom(address)) {
       return { kind: 'rejected', reason: 'not from this address', user };
     }
-    return { kind: 'proved', login: { principal, by: 'token', tokenId: token.id } };
+    return { kind: 'proved', login: { principal, by: 'token', tokenId: token.id, hasExpired } };
   }
 
   #compare(

@@ -30,27 +30,39 @@ const plainValues = (values: readonly Value[], count: number): readonly SqlValue
 const startsWithLetter = /^\p{L}/u;
 const isBadName = ([name]: readonly [string, Value]): boolean => !startsWithLetter.test(name);
 
-/**
- * Values by index less one, as the driver assigns them: each positional one to its place among all
- * that were given (names in front of it count), names to all their places.
- */
+/** What was given with a statement, to be looked up by each of the pieces of its text. */
+interface Given {
+  readonly badName: string | undefined;
+  readonly byName: ReadonlyMap<string | undefined, Value>;
+  /** From 1, among all that were given: names in front of a value count. */
+  readonly byPlace: ReadonlyMap<number, Value>;
+}
+
+const known = new WeakMap<Statement, Given>();
+
+const givenWith = (statement: Statement): Given => {
+  const { positional, named, places } = statement;
+  const given = known.get(statement) ?? {
+    badName: named.find(isBadName)?.[0],
+    byName: new Map(named),
+    byPlace: new Map(positional.map((value, at) => [places?.[at] ?? at + 1, value])),
+  };
+  if (positional.length + named.length > fewValuesMax) known.set(statement, given);
+  return given;
+};
+
+/** So few are quicker gone through again than remembered. */
+const fewValuesMax = 32;
+
+/** Values by index less one, as the driver assigns them: a name goes to all its places. */
 const valuesByIndex = (
   piece: Piece,
-  { positional, named, places }: Statement,
+  { byName, byPlace }: Given,
   taken: number,
-): readonly SqlValue[] => {
-  const values: SqlValue[] = piece.parameters.map(() => null);
-  for (const [position, value] of positional.entries()) {
-    const at = (places?.[position] ?? position + 1) - 1 - taken;
-    if (at >= 0 && at < values.length) values[at] = sqlValue(value);
-  }
-  for (const [name, value] of named) {
-    for (const [at, wanted] of piece.parameters.entries()) {
-      if (wanted === name) values[at] = sqlValue(value);
-    }
-  }
-  return values;
-};
+): readonly SqlValue[] =>
+  piece.parameters.map((name, at) =>
+    sqlValue((byName.has(name) ? byName.get(name) : byPlace.get(taken + at + 1)) ?? null),
+  );
 
 const namedBindings = (piece: Piece, values: readonly SqlValue[]): Bindings => {
   const anonymous: SqlValue[] = [];
@@ -70,6 +82,14 @@ export const nullBindings = (piece: Piece): Bindings =>
     piece.parameters.map(() => null),
   );
 
+/** The engine binds `:a` and `@a` by one name. */
+const boundTwice = ({ parameters }: Piece, values: readonly SqlValue[]): string | undefined => {
+  const last = new Map(parameters.map((name, at) => [name, values[at]]));
+  return parameters.find(
+    (name, at) => name !== undefined && !Object.is(last.get(name), values[at]),
+  );
+};
+
 const error = (message: string): Bound => ({ kind: 'error', message });
 
 /**
@@ -80,18 +100,20 @@ export const bindParameters = (piece: Piece, statement: Statement, taken: number
   const { positional, named } = statement;
   const wanted = piece.parameters.length;
   const given = positional.length + named.length;
-  const badName = named.length === 0 ? undefined : named.find(isBadName);
-  if (badName !== undefined) {
-    return error(`name ${JSON.stringify(badName[0])} does not begin with a letter`);
+  const indexed = piece.named || named.length > 0 ? givenWith(statement) : undefined;
+  if (indexed?.badName !== undefined) {
+    return error(`name ${JSON.stringify(indexed.badName)} does not begin with a letter`);
   }
   if (given - taken < wanted) {
     return error(`not enough args to execute query: want ${wanted} got ${given}`);
   }
   if (wanted === 0) return none;
-  if (!piece.named && named.length === 0) {
-    const own = taken === 0 ? positional : positional.slice(taken);
+  if (indexed === undefined) {
+    const own = taken === 0 ? positional : positional.slice(taken, taken + wanted);
     return { kind: 'bound', bindings: { anonymous: plainValues(own, wanted) } };
   }
-  const values = valuesByIndex(piece, statement, taken);
+  const values = valuesByIndex(piece, indexed, taken);
+  const twice = piece.named ? boundTwice(piece, values) : undefined;
+  if (twice !== undefined) return error(`two parameters named ${twice} are given different values`);
   return { kind: 'bound', bindings: namedBindings(piece, values) };
 };

@@ -15,6 +15,7 @@ import {
   tablesOf,
 } from './schema-objects.ts';
 import { isInternalName } from './statement-class.ts';
+import { nameOf, tokensOf } from './tokenizer.ts';
 
 /** One table's part. */
 export interface TableHash {
@@ -148,11 +149,14 @@ const rowsOf = (engine: Engine, table: Table): Rows => {
 };
 
 /** What a full-text index shows of a view may differ each time, or never end. */
-const showsStored = (engine: Engine, { virtual }: Table, tables: readonly Table[]): boolean => {
-  const content = virtual?.content ?? '';
+const showsStored = (engine: Engine, { sql }: Table, content: string): boolean => {
   if (content === '') return true;
-  const isTable = tables.some(({ kind, name }) => kind === 'table' && folded(name) === content);
-  return isTable && columnsOf(engine, content).computed.length === 0;
+  const tables = tablesOf(engine);
+  if (tables.some(({ virtual }) => virtual?.made.includes(content))) return false;
+  if (!tables.some(({ virtual, name }) => !virtual && folded(name) === content)) return false;
+  const named = new Set(tokensOf(sql).map((token) => nameOf(sql, token)));
+  const computes = columnsOf(engine, content).computed.some((name) => named.has(folded(name)));
+  return !computes && !isStatistics(content);
 };
 
 const schemaText = `SELECT type, name, tbl_name, sql FROM main.sqlite_schema
@@ -168,11 +172,12 @@ const hashOf = (rows: Rows): Omit<TableHash, 'name'> => {
   return { rows: hash.rows, digest: hash.digest() };
 };
 
-/** A virtual table that has no stored rows to show counts as empty. */
-const tableHashOf = (engine: Engine, table: Table, tables: readonly Table[]): TableHash => {
+/** A full-text index that has no stored rows to show counts as empty. */
+const tableHashOf = (engine: Engine, table: Table): TableHash => {
   const hash = (): TableHash => ({ name: table.name, ...hashOf(rowsOf(engine, table)) });
-  if (table.kind === 'table') return hash();
-  const shown = showsStored(engine, table, tables) ? unlessFailing(hash) : undefined;
+  const content = table.virtual?.content;
+  if (content === undefined) return hash();
+  const shown = showsStored(engine, table, content) ? unlessFailing(hash) : undefined;
   return shown ?? { name: table.name, ...hashOf([]) };
 };
 
@@ -205,7 +210,7 @@ const contentOf = (engine: Engine, statistics: boolean): Content => {
   const tables = tablesOf(engine)
     .filter(({ kind, name }) => kind !== 'shadow' && !isInternalName(folded(name)))
     .filter(({ name }) => statistics || !isStatistics(name))
-    .map((table, _at, hashed) => tableHashOf(engine, table, hashed))
+    .map((table) => tableHashOf(engine, table))
     .sort(byBytes);
   const all = new ValueHash();
   all.row([version, schemaDigest]);

@@ -32,6 +32,9 @@ import { takesUnordered } from './unordered-limit.ts';
 /** Copies of views and common tables in one write: some 50 ms to prepare at worst. */
 const expansionsMax = 500;
 
+/** Turns that a PRAGMA counts for: it lists the schema, or some hundred functions. */
+const pragmaSteps = 1000;
+
 /** A statement's verdict, and its text where that is not the one that was sent. */
 interface PieceVerdict {
   readonly verdict: Verdict;
@@ -68,6 +71,8 @@ interface Setting {
   /** The request has one statement only. */
   readonly alone: boolean;
   readonly doubleQuotedStrings: boolean;
+  /** The twin with foreign keys, where they hold. */
+  readonly enforcing: Twin | undefined;
 }
 
 /** In lower case; `pragma_` and it name the table that gives the same rows. */
@@ -84,6 +89,20 @@ const looksOf = (reads: readonly string[]): Partial<Allowed> => {
     onlyInQueries: names.some(onlyInQueries),
     ...(names.some(readsEverything) ? { cost: 'unbounded' } : {}),
   };
+};
+
+/**
+ * Whether a query may fail by the values that it meets, and with it a transaction. It cannot where
+ * it reads one table and has nothing but constants in parentheses.
+ */
+const mayFail = ({ text, tokens }: Piece, reads: readonly string[]): boolean => {
+  let depth = 0;
+  for (const { kind } of tokens) {
+    if (kind === 'open') depth += 1;
+    else if (kind === 'close') depth -= 1;
+    else if (depth > 0 && (kind === 'word' || kind === 'name')) return true;
+  }
+  return reads.length > 1 || /->|\b(?:escape|match)\b/i.test(text);
 };
 
 /** Its effect on the plans of later statements would depend on where a batch ends. */
@@ -110,7 +129,7 @@ const atLeastLarge = <Judged extends JudgedCost>(judged: Judged): Judged =>
 export class Guard {
   /** Without foreign keys: these work for everybody, so what they reach is no matter of rules. */
   readonly #twin = new Twin(false);
-  /** With them: the triggers that they fire are judged like all others. */
+  /** With them: the triggers that they fire must be bounded, and equal on all nodes, too. */
   readonly #enforcing: Twin | undefined;
   readonly #broken: BrokenObject | undefined;
   readonly #costOf: JudgeCost;
@@ -132,7 +151,8 @@ export class Guard {
     if (broken !== undefined) return texts.map((text) => this.#judgeDrop(text, broken, request));
     const alone = texts.flatMap(({ pieces }) => pieces).length === 1;
     const { heavy = false, doubleQuotedStrings = false } = request;
-    const setting = { heavy, alone, doubleQuotedStrings };
+    const enforcing = request.withoutForeignKeys === true ? undefined : this.#enforcing;
+    const setting = { heavy, alone, doubleQuotedStrings, enforcing };
     return this.#trying(
       () => texts.map((text) => this.#judgeOrRefuse(text, setting)),
       () => false,
@@ -217,7 +237,7 @@ export class Guard {
     // The allow-list has judged it by its name; preparing it anywhere would run it.
     if (piece.verb === 'PRAGMA') {
       const reads = [`pragma_${pragmaNameOf(piece)}`];
-      return { ...nothing, returnsRows: true, reads, ...looksOf(reads) };
+      return { ...nothing, returnsRows: true, steps: pragmaSteps, reads, ...looksOf(reads) };
     }
     // Every node would have to prepare it, whoever may wait for it.
     if (
@@ -240,7 +260,9 @@ export class Guard {
     if (access === undefined) {
       return refused({ reason: 'this kind of statement is not known', hint: 'leave it out' });
     }
-    const [twin, whole] = this.#enforced(piece, commanded.walked) ?? [this.#twin, reached];
+    const twin = (access === 'read' ? undefined : setting.enforcing) ?? this.#twin;
+    const whole = twin === this.#twin ? reached : reachOf(twin, piece, commanded.walked);
+    if (whole.prepared.kind === 'error') return failed(whole.prepared.message);
     if (whole.prepared.kind === 'refused') return refused(whole.prepared.refusal);
     const judged = this.#judgeCost(piece, twin, whole, commanded.walked);
     const { growth = 0, statements = 1, scans = [], ...cost } = judged;
@@ -263,18 +285,13 @@ export class Guard {
       unordered: access !== 'read' && this.#takesUnordered(piece),
       onlyInQueries: false,
       ...(access === 'read' ? looksOf(reads) : {}),
+      ...(access === 'read' && reach.varies && mayFail(piece, reads)
+        ? { onlyInQueries: true }
+        : {}),
     };
     return piece.access === 'schema'
       ? this.#judgeSchema(piece, verdict, setting)
       : withOwnGrowth(verdict);
-  }
-
-  /** Undefined without foreign keys, and where it fails by them: it fails on all nodes then. */
-  #enforced(piece: Piece, walksIndex: boolean): readonly [Twin, Reached] | undefined {
-    const twin = this.#enforcing;
-    if (twin === undefined || piece.access === 'read') return undefined;
-    const reached = reachOf(twin, piece, walksIndex);
-    return reached.prepared.kind === 'error' ? undefined : [twin, reached];
   }
 
   #judgeCost(
@@ -306,10 +323,10 @@ export class Guard {
     return [...new Set([...reads, ...tables, ...contents])];
   }
 
-  #judgeSchema(piece: Piece, verdict: Allowed, { heavy }: Setting): Verdict {
+  #judgeSchema(piece: Piece, verdict: Allowed, { heavy, enforcing }: Setting): Verdict {
     const stopped = trySchema(this.#twin, piece, this.#origin);
     if (stopped !== undefined) return stopped;
-    const error = this.#enforcing?.apply(selectedText(piece)?.emptied ?? piece.text);
+    const error = enforcing?.apply(selectedText(piece)?.emptied ?? piece.text);
     if (error !== undefined) return failed(error);
     return (heavy ? undefined : this.#refuseAdded(piece, verdict.writes)) ?? verdict;
   }
@@ -318,7 +335,10 @@ export class Guard {
   #refuseAdded(piece: Piece, tables: readonly string[]): Verdict | undefined {
     const added = addedExpressions(piece).join(', ');
     const [query] = takeApart(added && `SELECT ${added} FROM ${quoted(tables[0] ?? '')}`).pieces;
-    const known = { twin: this.#twin, tables, walksIndex: false };
+    // As for a new table: it is the expression that must be cheap, however many rows there are.
+    const tableAt = () => ({ name: '', was: '', isSame: false });
+    const twin = { changed: true, explain: (one: Piece) => this.#twin.explain(one), tableAt };
+    const known = { twin, tables, walksIndex: false };
     return query && refuseCost(piece, this.#costOf(query, known).cost);
   }
 }

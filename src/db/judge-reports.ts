@@ -65,6 +65,10 @@ export class Reach {
   /** Of these, in lower case: what it adds rows to, and where it changes or removes some. */
   readonly fills = new Set<string>();
   readonly changes = new Set<string>();
+  /** Views, common tables and triggers whose text it runs. */
+  readonly through = new Set<string>();
+  /** A query of what no write may use, because it may differ between nodes. */
+  varies = false;
   recursive = false;
   /** SQLite itself looks through all rows of the table that is altered. */
   checksRows = false;
@@ -86,6 +90,7 @@ export class Reach {
 
   /** Judges a report and remembers it. */
   judge(report: Report): Refusal | undefined {
+    if (report.through !== null) this.through.add(report.through);
     const database = databaseOf(report);
     if (database !== null && database !== 'main' && !this.#looksIntoTemp(report)) {
       return refusal(`the database ${database} is not open`, 'leave out its name');
@@ -153,6 +158,7 @@ export class Reach {
         );
       }
     }
+    this.varies ||= schemaTables.has(name) || variesByNode(name) || this.#isShadow(report);
     this.showsPaths ||= longColumns.has(`${name}.${report.second ?? ''}`);
     (report.second === '' ? this.bare : this.reads).add(table);
     return undefined;
@@ -161,6 +167,9 @@ export class Reach {
   #function(name: string): Refusal | undefined {
     // ALTER TABLE does its work with functions of its own.
     if (this.#verb === 'ALTER' && ofSqlite(name)) return undefined;
+    this.varies ||= !functionAllowed(name, true);
+    // It goes through whatever table a value names.
+    if (name === 'rtreecheck') this.reads.add('pragma_integrity_check');
     if (functionAllowed(name, this.#access !== 'read')) return undefined;
     return functionAllowed(name, false)
       ? refusal(`the function ${name}() may differ between nodes`, 'use it in a query only')

@@ -61,13 +61,14 @@ const refuseFill = (twin: Twin, select: string): Refusal | undefined =>
     const repeated = prepared.kind === 'prepared' ? repeatedName(prepared.columns) : undefined;
     if (repeated === undefined) return undefined;
     const reason = `the column name ${repeated} occurs twice`;
-    return { reason, hint: 'give each column a name of its own with AS' };
+    return { reason, hint: 'give each column a name of its own with AS, without a colon' };
   });
 
 /** ALTER TABLE takes what CREATE TABLE would not, such as a misspelt name in double quotes. */
 const refuseRemaking = ({ sql }: SchemaObject): Refusal | undefined => {
-  const empty = new Twin(false);
-  const reason = empty.errorOf(sql);
+  // With room to spare: where a program is too long depends on the allocator, by a factor of two.
+  const empty = new Twin(false, 1 / 4);
+  const reason = empty.apply(sql);
   empty.close();
   return reason ? { reason, hint: 'the table could not be made again from its text' } : undefined;
 };

@@ -1,7 +1,9 @@
 // All that a statement reaches on a twin. The authorizer says nothing of what a full-text index
 // with `content=` fetches as it runs: a table, another index, or a view with anything in it.
+
 import { Reach } from './judge-reports.ts';
 import { folded, quoted } from './names.ts';
+import { judgeOpened } from './opened-tables.ts';
 import { type Piece, takeApart } from './statement-text.ts';
 import { nameOf } from './tokenizer.ts';
 import type { Preparation, Report, Twin } from './twin.ts';
@@ -12,7 +14,7 @@ export interface Reached {
   readonly reach: Reach;
   /** What its full-text indexes show, views taken apart. */
   readonly contents: readonly string[];
-  /** It has an index fetch rows, which its program does not show. */
+  /** It has an index fetch rows of a view, which its program does not show. */
   readonly fetches: boolean;
 }
 
@@ -30,6 +32,20 @@ const newReach = (twin: Twin, piece: Piece): Reach => {
   });
 };
 
+const prepare = (
+  twin: Twin,
+  piece: Piece,
+  see?: (report: Report) => void,
+): Pick<Reached, 'prepared' | 'reach'> => {
+  const reach = newReach(twin, piece);
+  const prepared = twin.prepare(piece.text, (report) => {
+    see?.(report);
+    return reach.judge(report);
+  });
+  const refusal = prepared.kind === 'prepared' ? judgeOpened(twin, piece, reach) : undefined;
+  return { prepared: refusal === undefined ? prepared : { kind: 'refused', refusal }, reach };
+};
+
 const readBy = ({ reads, bare }: Reach): readonly string[] => [...reads, ...bare];
 
 /** The queries that indexes among `tables` run, and those within them, judged as `access`. */
@@ -40,9 +56,9 @@ const queriesOf = (twin: Twin, tables: readonly string[], access: Piece['access'
     const content = twin.virtualTables().get(table)?.content ?? '';
     if (content === '') continue;
     for (const piece of takeApart(`SELECT * FROM ${quoted(content)}`).pieces) {
-      const reach = newReach(twin, { ...piece, access });
+      const { prepared, reach } = prepare(twin, { ...piece, access });
       reach.reads.add(content);
-      queries.push({ prepared: twin.prepare(piece.text, (report) => reach.judge(report)), reach });
+      queries.push({ prepared, reach });
       for (const read of readBy(reach)) seen.add(folded(read));
     }
   }
@@ -56,22 +72,20 @@ export const reachOf = (
   walksIndex: boolean,
   see?: (report: Report) => void,
 ): Reached => {
-  const reach = newReach(twin, piece);
-  const prepared = twin.prepare(piece.text, (report) => {
-    see?.(report);
-    return reach.judge(report);
-  });
+  const { prepared, reach } = prepare(twin, piece, see);
   if (prepared.kind !== 'prepared' || twin.virtualTables().size === 0) {
     return { prepared, reach, contents: [], fetches: false };
   }
   const shown = queriesOf(twin, [...readBy(reach), ...reach.writes], 'read');
   const tables = [...readBy(reach), ...(walksIndex ? reach.writes : reach.changes)];
   const run = queriesOf(twin, tables, piece.access === 'read' ? 'read' : 'write');
+  reach.varies ||= run.some((query) => query.reach.varies);
   reach.recursive ||= run.some((query) => query.reach.recursive);
   return {
-    prepared: run.find((query) => query.prepared.kind === 'refused')?.prepared ?? prepared,
+    // What fails on the twin may run on the database, and has not been seen to its end.
+    prepared: run.find((query) => query.prepared.kind !== 'prepared')?.prepared ?? prepared,
     reach,
     contents: shown.flatMap((query) => readBy(query.reach)),
-    fetches: run.length > 0,
+    fetches: run.flatMap((query) => readBy(query.reach)).some(twin.isView),
   };
 };

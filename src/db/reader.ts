@@ -9,6 +9,8 @@ export interface JudgeRequest {
   readonly texts: readonly string[];
   /** The user may run statements without a bound on their cost (permission `heavy`). */
   readonly heavy?: boolean;
+  /** They will run without foreign keys. */
+  readonly withoutForeignKeys?: boolean;
   /** A name in double quotes that is no column is a string, as in rqlite; never in DDL. */
   readonly doubleQuotedStrings?: boolean;
 }

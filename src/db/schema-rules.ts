@@ -162,9 +162,7 @@ const isKept = (piece: Piece): boolean => {
 export const repeatedName = (names: readonly string[]): string | undefined => {
   const lower = names.map((name) => folded(name));
   // A subquery has numbered them already: up to `a:4`, then at random.
-  const numbered = names.find(
-    (name) => /:\d{3,}$/.test(name) && lower.includes(folded(name).replace(/\d+$/, '4')),
-  );
+  const numbered = names.find((name) => Number(/:(\d+)$/.exec(name)?.[1]) > 4);
   if (numbered !== undefined) return numbered.replace(/:\d+$/, '');
   return names.find((_name, at) => lower.indexOf(lower[at] ?? '') < at);
 };

@@ -68,7 +68,7 @@ const parametersOf = (text: string, tokens: readonly Token[]): (string | undefin
     if (raw === '?') {
       names.push(undefined);
     } else if (raw.startsWith('?')) {
-      const index = Math.min(Number(raw.slice(1)), parameterIndexMax + 1);
+      const index = indexFrom(raw);
       while (names.length < index) names.push(undefined);
       names[index - 1] ??= raw.slice(1);
     } else if (!indexByName.has(raw)) {
@@ -80,6 +80,20 @@ const parametersOf = (text: string, tokens: readonly Token[]): (string | undefin
 
 /** SQLITE_MAX_VARIABLE_NUMBER: beyond it SQLite refuses the statement. */
 const parameterIndexMax = 32_766;
+
+/** Of `?NNN`; one that SQLite refuses takes no room. */
+const indexFrom = (raw: string): number => {
+  const index = Number(raw.slice(1));
+  return index <= parameterIndexMax ? index : 1;
+};
+
+/** Places for parameters that a text may have besides one a character: each takes memory. */
+const sparePlacesMax = 256;
+
+const tooSparse: Refusal = {
+  reason: 'the numbers of its parameters leave too many out',
+  hint: 'number them from 1 on',
+};
 
 const pieceOf = (text: string, tokens: readonly Token[], until: number): Piece => {
   const first = tokens[0]?.start ?? 0;
@@ -131,18 +145,26 @@ const noPieces: readonly Piece[] = [];
 export const takeSentApart = (text: string): StatementText =>
   text.startsWith(errorMark)
     ? { pieces: noPieces, solo: false, refusal: holdsNul }
-    : takeApart(text);
+    : partsOf(text, text.length + sparePlacesMax);
 
 /** Takes a text apart. Its cost grows with the length of the text; keep the result by text. */
-export const takeApart = (text: string): StatementText => {
+export const takeApart = (text: string): StatementText => partsOf(text, Number.POSITIVE_INFINITY);
+
+const partsOf = (text: string, placesMax: number): StatementText => {
   const refusal = refusalOfText(text);
   if (refusal !== undefined) return { pieces: noPieces, solo: false, refusal };
   const tokens = tokensOf(text);
   const pieces: Piece[] = [];
+  let places = 0;
   for (let from = 0; from < tokens.length; ) {
     const end = statementEnd(text, tokens, from);
     const until = tokens[end]?.start ?? text.length;
-    if (end > from) pieces.push(pieceOf(text, tokens.slice(from, end), until));
+    if (end > from) {
+      const piece = pieceOf(text, tokens.slice(from, end), until);
+      places += piece.parameters.length;
+      if (places > placesMax) return { pieces: noPieces, solo: false, refusal: tooSparse };
+      pieces.push(piece);
+    }
     from = end + 1;
   }
   return { pieces, solo: hasSoloToken(text, tokens), refusal: illegalIn(text, tokens) };

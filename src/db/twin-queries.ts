@@ -29,3 +29,14 @@ export const followersText = `SELECT lower(t.name) AS written, lower(t.name) AS 
   UNION SELECT lower(f."table"), lower(t.name), lower(f."from")
     FROM sqlite_schema AS t, temp.pragma_foreign_key_list(t.name) AS f
     WHERE t.type = 'table' AND t.rootpage > 0 AND f.on_update = 'CASCADE'`;
+
+/** Of each table and index its root page, and the name and root page of its table. */
+export const rootsText = `SELECT o.rootpage AS root, t.name, t.rootpage
+  FROM sqlite_schema AS o, sqlite_schema AS t WHERE t.type = 'table' AND t.name = o.tbl_name`;
+
+/** Of the tables that SQLite makes for itself. */
+export const ownColumns: ReadonlyMap<string, string> = new Map([
+  ['sqlite_sequence', 'name,seq'],
+  ['sqlite_stat1', 'tbl,idx,stat'],
+  ['sqlite_stat4', 'tbl,idx,neq,nlt,ndlt,sample'],
+]);

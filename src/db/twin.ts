@@ -3,7 +3,7 @@
 // SQLite itself reports every table, function and trigger that the statement reaches. Never opens a
 // file: two SQLite libraries on one file in one process would break its locks.
 
-import { constants, DatabaseSync } from 'node:sqlite';
+import { constants, DatabaseSync, type SQLOutputValue } from 'node:sqlite';
 import { statementBytesMax } from '#limits.ts';
 import { Expansion } from './expansion.ts';
 import { type Instruction, instructionFrom } from './explain.ts';
@@ -12,7 +12,7 @@ import { folded, quoted } from './names.ts';
 import { type SchemaObject, tablesAmong } from './schema-objects.ts';
 import type { Refusal } from './statement-class.ts';
 import type { Piece } from './statement-text.ts';
-import { followersText, parentsText, uniqueText } from './twin-queries.ts';
+import { followersText, ownColumns, parentsText, rootsText, uniqueText } from './twin-queries.ts';
 import { type VirtualTable, virtualTableFrom } from './virtual-tables.ts';
 
 /** An object of the schema that cannot be made, and SQLite's error. */
@@ -107,20 +107,22 @@ export class Twin {
   readonly #database: DatabaseSync;
   #judge: Judge | undefined;
   #refusal: Refusal | undefined;
-  /** Undefined after a change of the schema, all four. */
+  /** Undefined after a change of the schema, all five. */
   #shadows: ReadonlySet<string> | undefined;
   #expansion: Expansion | undefined;
   #virtuals: ReadonlyMap<string, VirtualTable> | undefined;
   #followers: readonly Follower[] | undefined;
+  #roots: ReadonlyMap<number, Readonly<Record<string, SQLOutputValue>>> | undefined;
   /** Names of the tables that were loaded, by root page. */
   #loaded: ReadonlyMap<number, string> = new Map();
   /** Statements applied since. */
   readonly #applied: string[] = [];
 
-  constructor(foreignKeys: boolean) {
+  /** @param share of the usual bound on programs */
+  constructor(foreignKeys: boolean, share = 1) {
     this.#database = new DatabaseSync(':memory:', {
       enableForeignKeyConstraints: foreignKeys,
-      limits: { attach: 0, sqlLength: 2 * statementBytesMax, vdbeOp: instructionsMax },
+      limits: { attach: 0, sqlLength: 2 * statementBytesMax, vdbeOp: share * instructionsMax },
     });
     for (const name of missingFunctions) {
       this.#database.function(name, { varargs: true, deterministic: true }, () => null);
@@ -211,12 +213,18 @@ export class Twin {
 
   /** Of the root page of a table or an index in one of its programs. */
   readonly tableAt = (root: number): TwinTable => {
-    const text = `SELECT t.name, t.rootpage FROM sqlite_schema AS o, sqlite_schema AS t
-      WHERE o.rootpage = ? AND t.type = 'table' AND t.name = o.tbl_name`;
-    const { name = '', rootpage } = this.#database.prepare(text).get(root) ?? {};
+    // The schema's own, which nearly every change of it goes through.
+    if (root === 1) return { name: '', was: '', isSame: true };
+    this.#roots ??= new Map(
+      this.#database
+        .prepare(rootsText)
+        .all()
+        .map((row) => [Number(row['root']), row]),
+    );
+    const { name = '', rootpage } = this.#roots.get(root) ?? {};
     const was = this.#loaded.get(Number(rootpage)) ?? '';
     const isSame = name === was && !this.#applied.some((sql) => /\brename\b/i.test(sql));
-    return { name: String(name), was, isSame: name === '' || isSame };
+    return { name: String(name), was, isSame };
   };
 
   /**
@@ -319,11 +327,13 @@ export class Twin {
 
   /** Most schemas are of a thousand tables that change nothing of this. */
   #forget(text: string): void {
+    this.#roots = undefined;
     if (/\b(?:virtual|view|alter|drop)\b/i.test(text)) this.#forgetSchema();
     if (/\b(?:as|cascade)\b/i.test(text)) this.#followers = undefined;
   }
 
   #forgetSchema(): void {
+    this.#roots = undefined;
     this.#shadows = undefined;
     this.#expansion = undefined;
     this.#virtuals = undefined;
@@ -352,9 +362,13 @@ export class Twin {
   }
 
   #loadObject({ name, sql }: SchemaObject): string | undefined {
-    // Tables of SQLite itself are not made by their text.
-    if (name.startsWith('sqlite_stat')) return this.apply('ANALYZE');
-    return name.startsWith('sqlite_') ? undefined : this.apply(sql);
+    if (!name.startsWith('sqlite_')) return this.apply(sql);
+    // Queries may read those that this engine would not have made; their texts nobody has judged.
+    const columns = ownColumns.get(name);
+    if (columns === undefined) return undefined;
+    this.#database.exec(`PRAGMA writable_schema = ON; CREATE TABLE ${name}(${columns});
+      PRAGMA writable_schema = OFF`);
+    return undefined;
   }
 
   #authorize(report: Report): number {

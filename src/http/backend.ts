@@ -152,6 +152,8 @@ export interface BackendJudge {
    * they will only run in a reader, which is killed when its deadline passes.
    */
   readonly unbounded: boolean;
+  /** They will run without foreign keys. */
+  readonly withoutForeignKeys?: boolean;
   readonly deadlineMs: number;
 }
 

@@ -43,6 +43,8 @@ export class Exchange {
   readonly allowedOrigin: string;
   /** Undefined on a route that answers those without credentials too. */
   principal: Principal | undefined;
+  /** Of the token that proved it. */
+  hasExpired: (() => boolean) | undefined;
   /** The gate turned it away. */
   turnedAway = false;
   /** Bytes of this request counted against the front's budget. */

@@ -212,7 +212,10 @@ export const createFront = async (options: FrontOptions): Promise<Front> => {
     serveForwarded: (bytes, done) => {
       serveForwarded({ auth, data, nowMs, peerAddress: options.peerAddress }, bytes, done);
     },
-    cutOff: (reload) => connections.cut(reload),
+    cutOff: (reload) => {
+      changes.endOf(reload.changed);
+      return connections.cut(reload);
+    },
     sweepCertificates: (all = false) => certificates?.sweep(all),
     queries: () => running.list(),
     kill: (id) => running.kill(id),

@@ -159,6 +159,7 @@ export class Gate {
   ): void {
     const { principal } = login;
     exchange.principal = principal;
+    exchange.hasExpired = login.hasExpired;
     const isNew = this.#options.connections.note(exchange.message.socket, login);
     if (principal.mayAll(route.permissions)) {
       const admitted = (): void => this.#rest(exchange, route, parameterFault, pass);

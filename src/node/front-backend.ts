@@ -170,9 +170,11 @@ export class FrontBackend implements Backend {
     });
   };
 
-  judge: Backend['judge'] = ({ user, requestId, texts, unbounded, deadlineMs }, done) => {
+  judge: Backend['judge'] = (request, done) => {
+    const { user, requestId, texts, unbounded, withoutForeignKeys = false, deadlineMs } = request;
+    const asked = { texts, heavy: unbounded, withoutForeignKeys };
     const ask = (isFinal: boolean): void => {
-      this.#readers.judge({ user, requestId }, { texts, heavy: unbounded }, deadlineMs, (reply) => {
+      this.#readers.judge({ user, requestId }, asked, deadlineMs, (reply) => {
         if ('kind' in reply) done(reply);
         else if (isFinal || !reply.verdicts.some(restsOnRows)) done({ kind: 'verdicts', ...reply });
         else

@@ -43,17 +43,17 @@ test('columns upon columns are refused before their table cannot be read any lon
   const folder = temporaryFolder(t);
   const writer = writerIn(t, folder);
   executed(writer, ['CREATE TABLE t(c0)', 'CREATE TABLE u(a)']);
-  for (let at = 1; at < 17; at += 1) executed(writer, [`ALTER TABLE t ADD COLUMN ${doubled(at)}`]);
+  for (let at = 1; at < 13; at += 1) executed(writer, [`ALTER TABLE t ADD COLUMN ${doubled(at)}`]);
   const reader = readerIn(t, folder);
   const add = (from: number, to: number): string =>
     Array.from(
       { length: to - from + 1 },
       (_, at) => `ALTER TABLE t ADD ${doubled(from + at)}`,
     ).join('; ');
-  assert.equal(verdict(reader, add(17, 17), true).kind, 'allowed');
-  assert.equal(verdict(reader, add(17, 18), true).kind, 'refused');
+  assert.equal(verdict(reader, add(13, 13), true).kind, 'allowed');
+  assert.equal(verdict(reader, add(13, 17), true).kind, 'refused');
   // Whoever has such a table gets rid of it, and can do nothing else before.
-  for (let at = 17; at < 20; at += 1) executed(writer, [`ALTER TABLE t ADD COLUMN ${doubled(at)}`]);
+  for (let at = 13; at < 20; at += 1) executed(writer, [`ALTER TABLE t ADD COLUMN ${doubled(at)}`]);
   for (const text of ['SELECT * FROM u', 'DROP TABLE u', 'DROP TABLE t; DROP TABLE u']) {
     const found = verdict(reader, text);
     assert.ok(found.kind === 'refused' && /cannot be judged: t:/.test(found.reason), text);

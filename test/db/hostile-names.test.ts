@@ -34,7 +34,7 @@ const verdicts = [
   ['refused', 'ALTER TABLE f RENAME TO _Stockade'],
   ['refused', 'CREATE VIRTUAL TABLE _stockade USING fts5(a)'],
   ['refused', 'CREATE TABLE u AS SELECT * FROM (SELECT 1 a, 1 a, 1 a, 1 a, 1 a, 1 a)'],
-  ['allowed', 'CREATE TABLE u AS SELECT 1 AS "port:8080"'],
+  ['refused', 'CREATE TABLE u AS SELECT g.* FROM t z, (t a, t b, t c, t d, t e, t f, t g)'],
 ] as const;
 
 for (const [kind, text] of verdicts) {

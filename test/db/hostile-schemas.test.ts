@@ -1,9 +1,11 @@
 // Schemas and requests that got past the guard, or that passed it and spoilt something else.
+
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { eventsIn } from './changes/events.ts';
 import { Replicas } from './fuzz/replicas.ts';
 import { fuzzSchema } from './fuzz/schema-fuzz.ts';
+import { converted, fileOf } from './load/support.ts';
 import { queried, verdict } from './support.ts';
 
 const made = (t: TestContext, ...requests: readonly string[]): Replicas => {
@@ -33,6 +35,7 @@ const sound: Readonly<Record<string, readonly string[]>> = {
   ],
   'an index that shows no rows': [index("a, content='', columnsize=0")],
   'an index of a missing table': [index('a, content=missing')],
+  'an index of an endless view': [endlessView, index('a, c=v')],
   'an index of itself': [index('a, content=f')],
   'an index of a random view': [
     'CREATE VIEW v AS SELECT 1 AS rowid, random() AS a',
@@ -57,7 +60,7 @@ const refusals: readonly (readonly [before: string, text: string, why: RegExp])[
   ['', 'ALTER TABLE t ADD b CHECK (hex(zeroblob(400000000)) <> a)', /large/],
   ['', 'CREATE TABLE u(rowid, oid, _rowid_)', /all names of the rowid/],
   ['CREATE VIEW f_content AS SELECT 1', index('a, content=t'), /would belong/],
-  [index('a'), 'CREATE UNIQUE INDEX i ON f_data(1 + 1)', /belongs to a virtual table/],
+  [index('a'), 'CREATE UNIQUE INDEX i ON f_idx(1 + 1)', /belongs to a virtual table/],
   [index("a, b UNINDEXED, c='', contentless_unindexed=1"), 'ALTER TABLE f RENAME TO g', /behind/],
   [index('name, content=sqlite_schema'), 'INSERT INTO t SELECT * FROM f', /may differ/],
   [`${endlessView}; ${index('a, c=v')}`, "INSERT INTO f(f) VALUES ('rebuild')", /nothing bounds/],
@@ -77,6 +80,35 @@ for (const [before, text, why] of refusals) {
     assert.match(found.kind === 'refused' ? found.reason : found.kind, why);
   });
 }
+
+test('what fails on the twin behind a foreign key or an index does not run', (t) => {
+  const { reader } = made(
+    t,
+    `${child}; CREATE TRIGGER g AFTER DELETE ON c BEGIN SELECT 1 FROM missing; END`,
+    `CREATE VIEW v AS SELECT 1 AS rowid, a FROM missing, t; ${index('a, c=v')}`,
+  );
+  for (const text of ['DELETE FROM p', 'SELECT * FROM f'])
+    assert.equal(verdict(reader, text).kind, 'error');
+});
+
+for (const [options, damage] of [
+  ['a', 'DROP TABLE f_content'],
+  ["a, c=''", "UPDATE f_data SET block = x'00000000ffffffff' WHERE id = 10"],
+  ['a, c=t', 'DELETE FROM f_data WHERE id > 10'],
+] as const) {
+  test(`a file is not loaded behind ${damage}`, (t) => {
+    const filled = `CREATE TABLE t(a); ${index(options)}; INSERT INTO f(rowid, a) VALUES (1, 'x')`;
+    assert.throws(() => converted(t, fileOf(t, `${filled}; ${damage}`)), { code: 'bad_request' });
+  });
+}
+
+test('a dump fills an index of a view', (t) => {
+  const view = "CREATE VIEW v AS SELECT t.rowid AS rowid, a FROM t, json_each('[1]')";
+  const replicas = new Replicas(t);
+  const dump = made(t, view, index('a, c=v')).dump();
+  replicas.send([dump.replaceAll(/^(?:PRAGMA|BEGIN|COMMIT).*/gm, '')]);
+  assert.match(queried(replicas.reader, ["SELECT rowid FROM f('x')"]), /\[\[1\]\]/);
+});
 
 test('a dump that would not load is refused', (t) => {
   assert.throws(() => made(t, index("a, c=''")).dump(), /keeps no text/);

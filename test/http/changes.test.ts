@@ -1,8 +1,11 @@
 // GET /db/changes: what comes, from where on, to whom, and how a stream ends.
+
 import assert from 'node:assert/strict';
 import { request as httpsRequest } from 'node:https';
 import { type TestContext, test } from 'node:test';
+import { newToken } from '#auth/bearer-token.ts';
 import { hashPassword } from '#auth/hash-password.ts';
+import { cryptoRandom } from '#io/random.ts';
 import { eventually } from '../e2e/cluster.ts';
 import { basic, openTestFront, type TestFront, testPassword, testUsers } from './test-front.ts';
 
@@ -183,3 +186,30 @@ test('DOS-08 one user opens so many streams of changes and no more, and what is 
     return false;
   });
 });
+
+for (const end of ['its rights are taken away', 'its token expires']) {
+  test(`a stream ends when ${end}`, async (t) => {
+    const { id, token, digest } = newToken(cryptoRandom);
+    const tokens = [{ id, sha256: digest, expires: '2099-01-01T00:00:00Z' }];
+    const fileOf = (...perms: readonly string[]): string =>
+      JSON.stringify([...testUsers, { username: 'eve', password: null, perms, tokens }]);
+    let wallMs = 0;
+    const front = await openTestFront(t, {
+      captures: true,
+      authFile: fileOf('changes'),
+      authWallMs: () => wallMs,
+    });
+    await write(front, 'CREATE TABLE t(a)');
+    const stream = open(t, front, '/db/changes', { headers: { Authorization: `Bearer ${token}` } });
+    await until(() => stream.text().startsWith(': changes behind entry'));
+    if (end === 'its token expires') wallMs = Date.UTC(2100, 0);
+    else {
+      front.writeAuthFile(fileOf('ready'));
+      front.front.cutOff(front.auth.reload());
+    }
+    await write(front, 'INSERT INTO t VALUES (1)');
+    await until(() => events(stream).length > 0);
+    assert.match(events(stream)[0] ?? '', /"code":"unauthenticated"/);
+    await until(stream.ended);
+  });
+}

@@ -172,7 +172,6 @@ test('writes that are small one by one are large together, rows that were sent a
   const update = 'UPDATE t SET a = a + 1';
   assert.equal(await costOf(update), 'small');
   assert.equal(await costOf(...Array.from({ length: 100 }, () => update)), 'large');
-  assert.equal(await costOf(...Array.from({ length: 100 }, () => 'SELECT sum(a) FROM t')), 'small');
   const texts = Array.from({ length: 100 }, (_, at) => `INSERT INTO t VALUES(${at}), ${rows}`);
   assert.equal(await costOf(...texts), 'small');
 });
@@ -303,4 +302,40 @@ test('a queued change of the schema that fails takes no later write with it', as
   await write('?queue', 'CREATE UNIQUE INDEX once ON twice(a)');
   await write('?queue&wait', 'INSERT INTO twice VALUES (2)');
   assert.match((await write('', 'DELETE FROM twice')).text, /"rows_affected":3/);
+});
+
+test('queries that go into the log cost what they cost now, and together', async (context) => {
+  const { send, backend } = await openTestFront(context);
+  const write = (text: string) =>
+    send('POST', '/db/execute', { user: 'admin', body: JSON.stringify([text]) });
+  const judge = new Judge(backend, false, () => {});
+  const costOf = async (...texts: readonly string[]) =>
+    (await judged(judge, requestOf(...texts))).cost;
+  const join = 'SELECT count(*) FROM n AS a, n AS b, n AS c';
+  await write('CREATE TABLE n(a)');
+  assert.equal(await costOf(join), 'small');
+  await write(`INSERT INTO n VALUES (1)${', (1)'.repeat(999)}`);
+  assert.equal(await costOf(join), 'large');
+  assert.equal(await costOf(...Array.from({ length: 100 }, () => 'SELECT sum(a) FROM n')), 'large');
+  assert.equal(await costOf('PRAGMA function_list;'.repeat(100)), 'large');
+});
+
+test('a query that could fail on some nodes only does not go into the log', async (context) => {
+  const judge = new Judge(openBackend(context), false, () => {});
+  const request = requestOf(
+    'SELECT sqlite_version()',
+    "SELECT count(*) FROM sqlite_master WHERE type IN ('table', 'view')",
+    "SELECT json(iif(sqlite_version() > '3.50', 'x', '1'))",
+  );
+  assert.deepEqual((await judged(judge, request)).looks, [2]);
+});
+
+test('odd parameters are errors, not the end of a writer', async (context) => {
+  const { send } = await openTestFront(context);
+  for (const [body, answer] of [
+    ['[["SELECT :a, @a", 1, 2]]', /different values/],
+    ['["PRAGMA table_info(?32766)"]', /leave too many out/],
+  ] as const) {
+    assert.match((await send('POST', '/db/execute', { user: 'admin', body })).text, answer);
+  }
 });

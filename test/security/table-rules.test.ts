@@ -26,6 +26,8 @@ const schema = [
   'CREATE VIEW open_view AS SELECT v FROM secret',
   'CREATE VIEW fine AS SELECT n FROM notes',
   'CREATE TABLE trapped (t)',
+  'CREATE VIRTUAL TABLE hidden USING fts5(v)',
+  "CREATE VIEW constant AS SELECT 'the secret' AS v",
   'CREATE TRIGGER trap AFTER INSERT ON trapped BEGIN INSERT INTO secret (v) VALUES (new.t); END',
   'CREATE VIRTUAL TABLE search USING fts5(x)',
   "INSERT INTO secret VALUES (1, 'the secret')",
@@ -73,6 +75,13 @@ const forbidden = [
   'SELECT * FROM search_content',
   'SELECT p FROM plain',
   'SELECT 1; SELECT v FROM secret',
+  'SELECT * FROM (SELECT NULL k, NULL v) NATURAL FULL JOIN secret',
+  ...['secret', 'hidden', 'constant'].map(
+    (table) => `SELECT v FROM (SELECT NULL v) FULL JOIN ${table} USING (v)`,
+  ),
+  'SELECT sql FROM (SELECT NULL sql) FULL JOIN sqlite_schema USING (sql)',
+  "SELECT name FROM (SELECT NULL name) FULL JOIN pragma_table_info('secret') USING (name)",
+  "SELECT rtreecheck('secret')",
 ];
 const forbiddenWrites = [
   "INSERT INTO secret (v) VALUES ('x')",
@@ -101,6 +110,8 @@ const forbiddenWrites = [
   'ALTER TABLE orders ADD COLUMN c',
   'DROP TABLE orders',
   'ANALYZE',
+  'INSERT INTO plain SELECT * FROM trapped',
+  'INSERT INTO plain SELECT json(p) FROM (SELECT 1 p) FULL JOIN plain USING (p)',
   'REINDEX',
   'CREATE TABLE c AS SELECT * FROM secret',
 ];
@@ -198,4 +209,21 @@ test('rows read under another schema than the judged one are not given out', asy
   assert.equal((await send('POST', '/db/query', { ...sent, user: 'admin' })).status, 200);
   backend.readsInSchema = undefined;
   assert.equal(backend.view.schemaIndex, schemaIndex);
+});
+
+test('AZ-01 what the guard cannot prepare or name is not run', async (context) => {
+  const { send } = await opened(context);
+  for (const text of [
+    "SELECT 1 FROM main.'_stockade_meta'; SELECT * FROM secret",
+    "SELECT * FROM main.'_stockade_meta'",
+    "SELECT file FROM (SELECT NULL file) FULL JOIN main.'pragma_database_list' USING (file)",
+    "SELECT name FROM (SELECT NULL name) FULL JOIN main.'dbstat' USING (name)",
+  ]) {
+    for (const user of ['clerk', 'admin']) {
+      for (const path of ['/db/query', '/db/query?level=none', '/db/request']) {
+        const answer = await send('POST', path, { user, body: JSON.stringify([text]) });
+        assert.match(answer.text, /no such table|statement_refused/, `${user} ${path}: ${text}`);
+      }
+    }
+  }
 });

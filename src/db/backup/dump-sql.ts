@@ -78,12 +78,10 @@ function* virtualRows(
   }
   const { stored, rowid } = columnsOf(engine, name);
   if (virtual.content !== undefined) {
-    if (!canRead(engine, name, stored)) return;
-    // SQLite builds no index from what reads a virtual table; that is given its rows.
-    if (ordinary.has(virtual.content)) {
+    if (ordinary.has(virtual.content) && canRead(engine, name, stored)) {
       yield `INSERT INTO ${table}(${table}) VALUES('rebuild');\n`;
-      return;
     }
+    return;
   }
   // The first column of an R-tree is its rowid.
   const key = rowid === undefined || virtual.module.startsWith('rtree') ? [] : [rowid];
@@ -91,6 +89,12 @@ function* virtualRows(
   const select = `SELECT ${columns} FROM ${table} ORDER BY 1`;
   yield* rowsOf(engine, select, `INSERT INTO ${table}(${columns})`);
 }
+
+/** As `rebuild`, which fails where a virtual table is read. */
+const refillOf = (engine: Engine, { name }: Table): string => {
+  const columns = ['rowid', ...columnsOf(engine, name).stored.map(quoted)].join(', ');
+  return `INSERT INTO ${quoted(name)}(${columns}) SELECT ${columns} FROM ${quoted(name)};\n`;
+};
 
 /** SQLite's own tables, which are there only once others are. */
 function* ownRows(engine: Engine, tables: readonly Table[]): Generator<string> {
@@ -140,4 +144,12 @@ export function* dumpSql(engine: Engine, only: readonly string[]): Generator<str
     .filter(({ table }) => wanted.size === 0 || !views.has(folded(table)))
     .map(statementOf);
   yield 'COMMIT;\n';
+  if (wanted.size > 0) return;
+  // Nobody knows whether a view can be read, or ever ends: the data do not depend on it.
+  const virtuals = shown.filter(({ virtual }) => virtual !== undefined);
+  const names = new Set([...views, ...virtuals.map(({ name }) => folded(name))]);
+  for (const table of virtuals) {
+    const content = table.virtual?.content;
+    if (content !== undefined && names.has(content)) yield refillOf(engine, table);
+  }
 }

@@ -26,16 +26,14 @@ export interface CheckedTable {
 }
 
 /**
- * Of all tables but full-text indexes that users keep in step themselves.
+ * Of all tables. A virtual one that fails is damaged: it would fail in the writer too.
  *
  * @throws what SQLite says of a file that it cannot read
  */
 export const checkTables = (engine: Engine): readonly CheckedTable[] => {
   const check = engine.prepare('SELECT * FROM temp.pragma_integrity_check(?) LIMIT 1');
-  return tablesOf(engine)
-    .filter(({ virtual }) => virtual?.content === undefined)
-    .map(({ name }) => ({
-      name,
-      found: unlessFailing(() => String(check.all({ anonymous: [name] }, false)[0]?.[0])),
-    }));
+  return tablesOf(engine).map(({ name, kind }) => {
+    const find = (): string => String(check.all({ anonymous: [name] }, false)[0]?.[0]);
+    return { name, found: kind === 'table' ? unlessFailing(find) : find() };
+  });
 };

@@ -17,6 +17,8 @@ import type { ChangesReply, EntryChanges } from './backend-changes.ts';
 /** What a client asked for. */
 export interface StreamRequest {
   readonly principal: Principal;
+  /** Of the token that proved it. */
+  readonly hasExpired: (() => boolean) | undefined;
   readonly requestId: string;
   /** Changes behind this entry; undefined: behind the last one that is there. */
   readonly after: number | undefined;
@@ -38,7 +40,8 @@ const gone = (through: number): CodedError =>
 /** The streams of one front. */
 export class ChangeStreams {
   readonly #backend: Backend;
-  readonly #open = new Map<object, string>();
+  readonly #open = new Map<StreamRequest, string>();
+  readonly #outdated = new WeakSet<StreamRequest>();
   #closed = false;
   #events = 0;
 
@@ -56,22 +59,26 @@ export class ChangeStreams {
         applied: 'no',
       });
     }
-    const stream = {};
-    this.#open.set(stream, name);
+    this.#open.set(request, name);
     const release = (): void => {
-      this.#open.delete(stream);
+      this.#open.delete(request);
     };
     try {
       // Behind everything: where the store begins and ends, and none of its events.
       const first = await this.#poll(request, Number.MAX_SAFE_INTEGER);
       const after = request.after ?? first.storedIndex;
       if (after < first.droppedIndex) throw gone(first.droppedIndex);
-      const isOpen = (): boolean => !this.#closed && this.#open.has(stream);
+      const isOpen = (): boolean => !this.#closed && this.#open.has(request);
       return { bytes: undefined, chunks: this.#chunks(request, after, isOpen), release };
     } catch (error) {
       release();
       throw error;
     }
+  }
+
+  /** Streams of these users end before their next event: their rights have changed. */
+  endOf(users: readonly string[]): void {
+    for (const [request, user] of this.#open) if (users.includes(user)) this.#outdated.add(request);
   }
 
   /** Every stream ends at its next turn; none is opened any more. */
@@ -98,6 +105,9 @@ export class ChangeStreams {
     try {
       for (let quietMs = 0; isOpen(); ) {
         const found = await this.#poll(request, after);
+        if (this.#outdated.has(request) || request.hasExpired?.() === true) {
+          throw new CodedError('unauthenticated', 'the login has changed or expired; ask again');
+        }
         if (after < found.droppedIndex) throw gone(found.droppedIndex);
         const text = found.entries
           .map((entry) => this.#shown(request.principal, wanted, entry))

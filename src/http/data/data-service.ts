@@ -127,7 +127,10 @@ export class DataService {
       const onlyReads = judgement.access === 'read' && !judgement.faulty;
       const again = (): void => this.#readHere(request, done, attempts - 1);
       if (request.kind === 'query' || onlyReads) {
-        this.#reads.local(request, this.#asJudged(request, judgement, done, attempts, again));
+        this.#reads.local(
+          asAllowed(request, judgement),
+          this.#asJudged(request, judgement, done, attempts, again),
+        );
       } else this.#atLeader(request, this.#nowMs(), done);
     };
     this.#judge(request, guarded(this.#onFault, request, done, judged));
@@ -139,7 +142,8 @@ export class DataService {
 
   /**
    * Rows that were read under another schema than the statements were judged by may come from
-   * tables that nobody asked the user's rules about: they are judged and read once more.
+   * tables that nobody asked the user's rules about, and an error may be none any longer: they are
+   * judged and read once more.
    */
   #asJudged(
     request: DataRequest,
@@ -148,7 +152,7 @@ export class DataService {
     attempts: number,
     again: () => void,
   ): JudgedDone {
-    if (request.tables === undefined) return done;
+    if (request.tables === undefined && !judgement.faulty) return done;
     return (reply, schemaIndex) => {
       if (schemaIndex === undefined || schemaIndex === judgement.schemaIndex) {
         done(reply);
@@ -244,7 +248,7 @@ export class DataService {
       const onlyReads = judgement.access === 'read' && !judgement.faulty;
       if (request.kind === 'query' || onlyReads) {
         const read = this.#asJudged(request, judgement, retry, readAttempts, again);
-        this.#reads.asLeader(request, read);
+        this.#reads.asLeader(asAllowed(request, judgement), read);
       } else this.#writes.run(request, retry);
     };
     this.#judge(request, guarded(this.#onFault, request, done, judged));
@@ -285,3 +289,9 @@ export class DataService {
     );
   }
 }
+
+/** A text that fails on the twin was not judged, and might not fail on the database. */
+const asAllowed = (
+  request: DataRequest,
+  { faulty, texts, statements }: Extract<Judgement, { kind: 'judged' }>,
+): DataRequest => (faulty ? { ...request, texts, statements } : request);

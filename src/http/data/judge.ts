@@ -65,7 +65,7 @@ export class Judge {
   readonly #backend: Backend;
   readonly #unbounded: boolean;
   readonly #onFault: OnFault;
-  readonly #cache = new VerdictCache();
+  readonly #cache: VerdictCache;
   /** Requests whose texts were all known, and those that were not. */
   hits = 0;
   misses = 0;
@@ -74,6 +74,7 @@ export class Judge {
     this.#onFault = onFault;
     this.#backend = backend;
     this.#unbounded = unbounded;
+    this.#cache = new VerdictCache(!unbounded);
   }
 
   /** What is remembered for an older schema than this does not hold any longer. */
@@ -88,7 +89,7 @@ export class Judge {
     const known = knownVerdicts(cache, request.texts, this.#backend.view.appliedIndex);
     if (known !== undefined && !dependsOnOrder(known, request)) {
       this.hits += 1;
-      done(judgementOf(cache.schemaIndex, known, request));
+      done(judgementOf(cache.schemaIndex, known, request, this.#unbounded));
       return;
     }
     this.misses += 1;
@@ -99,7 +100,7 @@ export class Judge {
       }
       remember(cache, request.texts, reply, this.#backend.view.appliedIndex);
       if (!dependsOnOrder(reply.verdicts, request) || eachOnceInOrder(request)) {
-        done(judgementOf(reply.schemaIndex, reply.verdicts, request));
+        done(judgementOf(reply.schemaIndex, reply.verdicts, request, this.#unbounded));
       } else this.#judgeInOrder(request, done);
     });
   }
@@ -116,7 +117,7 @@ export class Judge {
       done(
         reply.kind === 'refused'
           ? { kind: 'refused', answer: answerFor(reply) }
-          : judgementOf(reply.schemaIndex, reply.verdicts, inOrder),
+          : judgementOf(reply.schemaIndex, reply.verdicts, inOrder, this.#unbounded),
       );
     });
   }
@@ -182,6 +183,7 @@ const judgementOf = (
   schemaIndex: number,
   verdicts: readonly Verdict[],
   request: Judged,
+  unbounded: boolean,
 ): Judgement => {
   let access: 'read' | 'write' | 'schema' = 'read';
   let cost: Cost = 'small';
@@ -219,7 +221,7 @@ const judgementOf = (
       }
     }
   }
-  const isSmall = cost === 'small' && access !== 'read';
+  const isSmall = cost === 'small' && (access !== 'read' || !unbounded);
   const stored = isSmall ? storedWorkOf(request, verdicts) : noWork;
   if (stored === undefined) cost = 'large';
   return {
@@ -228,7 +230,7 @@ const judgementOf = (
     access,
     cost,
     stored: stored ?? noWork,
-    quick: isSmall && isQuick(stored, verdicts),
+    quick: isSmall && access !== 'read' && isQuick(stored, verdicts),
     frees,
     unordered,
     faulty,

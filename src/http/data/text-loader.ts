@@ -81,7 +81,8 @@ export class TextLoader {
   ): Promise<JudgedSegment | { readonly kind: 'refused'; readonly answer: CodedAnswer }> {
     const texts = segment.texts.filter((_, at) => !segment.own.includes(at));
     const deadlineMs = loadStepDeadlineMs;
-    const request = { user, requestId, texts, unbounded: heavy, deadlineMs };
+    const { withoutForeignKeys = false } = segment;
+    const request = { user, requestId, texts, unbounded: heavy, withoutForeignKeys, deadlineMs };
     return new Promise((resolve) => {
       this.#backend.judge(request, (reply) => {
         if (reply.kind === 'refused') {

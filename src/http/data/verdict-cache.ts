@@ -12,10 +12,15 @@ const entriesMax = 1000;
 const namesMax = 100;
 
 /** How far a verdict may be remembered, by the applied index; undefined: not at all. */
-const lastIndexOf = (verdict: Verdict, appliedIndex: number): number | undefined => {
-  if (verdict.kind !== 'allowed' || verdict.access === 'read' || verdict.holds === 'always') {
-    return Number.POSITIVE_INFINITY;
-  }
+const lastIndexOf = (
+  verdict: Verdict,
+  appliedIndex: number,
+  readsCost: boolean,
+): number | undefined => {
+  // The table may be emptied next.
+  if (verdict.kind === 'refused' && verdict.code === 'statement_too_expensive') return appliedIndex;
+  if (verdict.kind !== 'allowed' || verdict.holds === 'always') return Number.POSITIVE_INFINITY;
+  if (verdict.access === 'read' && !readsCost) return Number.POSITIVE_INFINITY;
   return verdict.holds === 'once' ? undefined : appliedIndex + entriesMax;
 };
 
@@ -30,6 +35,12 @@ export class VerdictCache {
   #young = new Map<string, Known>();
   #old = new Map<string, Known>();
   #youngCharacters = 0;
+  readonly #readsCost: boolean;
+
+  /** @param readsCost they go into the log, where no deadline ends them */
+  constructor(readsCost = false) {
+    this.#readsCost = readsCost;
+  }
 
   /** The schema that the verdicts hold for: index of the last command that changed it. */
   get schemaIndex(): number {
@@ -61,7 +72,7 @@ export class VerdictCache {
     // Names of very many columns would be most of what is remembered.
     const moves = verdict.kind === 'allowed' ? verdict.moves : [];
     if (moves.reduce((sum, { from }) => sum + from.length, 0) > namesMax) return;
-    const lastIndex = lastIndexOf(verdict, appliedIndex);
+    const lastIndex = lastIndexOf(verdict, appliedIndex, this.#readsCost);
     if (lastIndex !== undefined) this.#keep(text, { verdict, lastIndex });
   }
 

@@ -29,10 +29,16 @@ export const dbChanges: OrdinaryRoute = {
     ],
   },
   handle: async (exchange, { changes }) => {
-    const { principal, requestId, parameters } = exchange;
+    const { principal, hasExpired, requestId, parameters } = exchange;
     if (principal === undefined) throw new CodedError('unauthenticated', 'nobody asks');
     const after = afterOf(exchange);
-    const body = await changes.open({ principal, requestId, after, tables: parameters.tables });
+    const body = await changes.open({
+      principal,
+      hasExpired,
+      requestId,
+      after,
+      tables: parameters.tables,
+    });
     return { status: 200, contentType: 'text/event-stream', body };
   },
 };

@@ -132,16 +132,14 @@ export class Replicas {
     const writer = writerIn(this.#context, folder, this.#settings);
     const split = splitDump(dump);
     assert.equal(split.kind, 'segments');
-    for (const segment of split.segments) {
+    for (const segment of split.segments.filter(({ transaction }) => transaction)) {
       const texts = segment.texts.filter((_text, at) => !segment.own.includes(at));
-      const reply = readerIn(this.#context, folder).judge({ texts, heavy: true });
+      const reply = readerIn(this.#context, folder).judge({ ...segment, texts, heavy: true });
       const judged = judgedSegment(segment, { kind: 'verdicts', ...reply }, true);
       if (judged.kind === 'refused') assert.fail(`the dump is refused: ${judged.answer.message}`);
       const results = executed(writer, judged.texts, judged);
       assert.doesNotMatch(results, /error/, `the dump fails: ${results}`);
     }
-    // An index may show what such a view does.
-    if (/CREATE VIEW.*(?:random|rootpage|pragma|rowid)/.test(dump)) return;
     assert.deepEqual(linesOf(this.dump(folder)), linesOf(dump), 'the dump loads as something else');
   }
 }

@@ -1,0 +1,90 @@
+// What a statement reads by its program. The authorizer does not report a table of which only
+// USING or NATURAL take columns, nor one that `INSERT INTO a SELECT * FROM b` copies as it is.
+import type { Instruction } from './explain.ts';
+import type { Reach } from './judge-reports.ts';
+import { folded, quoted } from './names.ts';
+import type { Refusal } from './statement-class.ts';
+import { type Piece, touchesSchema } from './statement-text.ts';
+import { nameOf } from './tokenizer.ts';
+import { action, type Twin } from './twin.ts';
+
+const schemaRoot = 1;
+const tableFunction = /^(?:pragma_|jsonb?_(?:each|tree)$)/;
+
+const unknownTable: Refusal = {
+  reason: 'it reads a virtual table that is not open to statements',
+  hint: 'read another table',
+};
+
+const storedIn = (twin: Twin, code: readonly Instruction[]): readonly string[] =>
+  code
+    .filter(({ opcode }) => opcode === 'OpenRead' || opcode === 'ReopenIdx')
+    .map(({ p2: root, p3: database }) => {
+      if (database !== 0) return 'sqlite_temp_master';
+      return root === schemaRoot ? 'sqlite_master' : twin.tableAt(root).name;
+    });
+
+const addressesIn = (code: readonly Instruction[]): readonly string[] =>
+  code.filter(({ opcode }) => opcode === 'VOpen').map(({ p4 }) => p4);
+
+/** A program has their addresses only. Undefined: one of them is none that could be named. */
+const virtualIn = (
+  twin: Twin,
+  code: readonly Instruction[],
+  likely: readonly string[],
+): readonly string[] | undefined => {
+  const unknown = new Set(addressesIn(code));
+  const declared = twin.virtualTables();
+  const found: string[] = [];
+  for (const name of new Set([...likely, ...declared.keys()])) {
+    if (unknown.size === 0) break;
+    if (!declared.has(name) && !tableFunction.test(name)) continue;
+    const text = `SELECT 1 FROM ${declared.has(name) ? 'main' : 'temp'}.${quoted(name)}`;
+    if (twin.errorOf(text) !== undefined) continue;
+    const [address = ''] = addressesIn(twin.explain({ text, explained: false }));
+    if (unknown.delete(address)) found.push(name);
+  }
+  return unknown.size === 0 ? found : undefined;
+};
+
+/** Of a change of the schema only the triggers that it fires: the rest is SQLite's own work. */
+const codeOf = (twin: Twin, piece: Piece): readonly Instruction[] => {
+  const code = twin.explain(piece);
+  if (!touchesSchema(piece)) return code;
+  const triggers = code.findIndex(({ address }, at) => at > 0 && address === 0);
+  return triggers < 0 ? [] : code.slice(triggers);
+};
+
+/** Has `reach` judge what a statement that prepares opens besides all that was reported. */
+export const judgeOpened = (twin: Twin, piece: Piece, reach: Reach): Refusal | undefined => {
+  if (piece.explained || piece.access === 'unknown') return undefined;
+  if (reach.through.size === 0 && !/from/i.test(piece.text)) return undefined;
+  const named = new Set(piece.tokens.map((token) => nameOf(piece.text, token)));
+  const read = [...reach.reads, ...reach.bare].map(folded);
+  const written = [...reach.writes].map(folded);
+  const code = codeOf(twin, piece);
+  const virtual = virtualIn(twin, code, [...read, ...written, ...named]);
+  if (virtual === undefined) return unknownTable;
+  // To change a row SQLite opens its table, and the counters of AUTOINCREMENT.
+  const known = new Set(
+    [
+      ...(touchesSchema(piece) ? [] : read),
+      ...(named.has('using') || named.has('natural') ? [] : written),
+      ...(named.has('sqlite_sequence') || written.length === 0 ? [] : ['sqlite_sequence']),
+    ].map((name) => name.replace(/^(sqlite_(?:temp_)?)schema$/, '$1master')),
+  );
+  const views = [...reach.through].filter(twin.isView);
+  for (const first of new Set([...storedIn(twin, code), ...virtual, ...views])) {
+    if (known.has(folded(first))) continue;
+    const database = first === 'sqlite_temp_master' ? 'temp' : 'main';
+    const refusal = reach.judge({
+      action: action.read,
+      first,
+      second: null,
+      database,
+      through: '',
+    });
+    if (refusal !== undefined) return refusal;
+  }
+  return undefined;
+};

@@ -115,16 +115,24 @@ export const sqlErrorFrom = (thrown: unknown): SqlError | undefined => {
   if (thrown instanceof Database.SqliteError || thrown instanceof StatementError) {
     return { code: thrown.code, message: thrown.message };
   }
-  // The binding checks some sizes itself, before SQLite would, and knows no other RangeError here:
-  // numbers and names of parameters are counted before anything is bound.
+  // The binding checks some sizes itself, before SQLite would.
   if (thrown instanceof RangeError && thrown.message.endsWith('is too big')) {
     return { code: 'SQLITE_TOOBIG', message: 'string or blob too big' };
   }
   if (thrown instanceof RangeError && thrown.message.includes('more than one statement')) {
     return { code: 'SQLITE_ERROR', message: 'the text holds more than one statement' };
   }
+  // Should SQLite count parameters in another way than we do, it does so on all replicas.
+  if (
+    (thrown instanceof RangeError || thrown instanceof TypeError) &&
+    ofBinding.test(thrown.message)
+  ) {
+    return { code: 'SQLITE_RANGE', message: thrown.message };
+  }
   return undefined;
 };
+
+const ofBinding = /^(?:Too (?:many|few) parameter values|Missing named parameter)/;
 
 /** Between two steps of a copy the process hears what it is told: 4 MiB at a time take some ms. */
 const pagesPerStep = 1024;

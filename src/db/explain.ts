@@ -11,11 +11,12 @@ export interface Instruction {
   readonly p2: number;
   readonly p3: number;
   readonly p4: string;
+  readonly p5?: number;
 }
 
 /** A row of EXPLAIN. */
 export const instructionFrom = (row: readonly unknown[]): Instruction => {
-  const [address, opcode, p1, p2, p3, p4] = row;
+  const [address, opcode, p1, p2, p3, p4, p5] = row;
   return {
     address: Number(address),
     opcode: String(opcode),
@@ -23,6 +24,7 @@ export const instructionFrom = (row: readonly unknown[]): Instruction => {
     p2: Number(p2),
     p3: Number(p3),
     p4: typeof p4 === 'string' ? p4 : '',
+    p5: Number(p5),
   };
 };
 

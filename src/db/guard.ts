@@ -9,6 +9,7 @@ import { commandedIndexes } from './index-commands.ts';
 import { joined, nothing, withOwnGrowth } from './joined-verdicts.ts';
 import { endless, type JudgedCost, type KnownOfPiece } from './judge-cost.ts';
 import { type Origin, trySchema } from './judge-schema.ts';
+import { mayFail } from './may-fail.ts';
 import { MovedValues } from './moved-values.ts';
 import { folded, quoted } from './names.ts';
 import { onlyInQueries, readsEverything } from './pragma-list.ts';
@@ -91,18 +92,14 @@ const looksOf = (reads: readonly string[]): Partial<Allowed> => {
   };
 };
 
-/**
- * Whether a query may fail by the values that it meets, and with it a transaction. It cannot where
- * it reads one table and has nothing but constants in parentheses.
- */
-const mayFail = ({ text, tokens }: Piece, reads: readonly string[]): boolean => {
-  let depth = 0;
-  for (const { kind } of tokens) {
-    if (kind === 'open') depth += 1;
-    else if (kind === 'close') depth -= 1;
-    else if (depth > 0 && (kind === 'word' || kind === 'name')) return true;
+/** Rules go by tokens: SQLite must not read a text in another way, as it does a vertical tab. */
+const refuseMisread = ({ tokens, access, parameters, text }: Piece): Refusal | undefined => {
+  if (tokens.some(({ kind }) => kind === 'illegal')) {
+    return { reason: 'the text holds a character that is no part of SQL', hint: 'remove it' };
   }
-  return reads.length > 1 || /->|\b(?:escape|match)\b/i.test(text);
+  const isVirtual = access === 'schema' && keywordOf(text, tokens[1]) === 'VIRTUAL';
+  if (!isVirtual || parameters.length === 0) return undefined;
+  return { reason: 'a virtual table takes no parameters', hint: 'write its arguments out' };
 };
 
 /** Its effect on the plans of later statements would depend on where a batch ends. */
@@ -260,6 +257,8 @@ export class Guard {
     if (access === undefined) {
       return refused({ reason: 'this kind of statement is not known', hint: 'leave it out' });
     }
+    const misread = this.#origin === 'image' ? undefined : refuseMisread(piece);
+    if (misread !== undefined) return refused(misread);
     const twin = (access === 'read' ? undefined : setting.enforcing) ?? this.#twin;
     const whole = twin === this.#twin ? reached : reachOf(twin, piece, commanded.walked);
     if (whole.prepared.kind === 'error') return failed(whole.prepared.message);

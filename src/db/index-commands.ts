@@ -9,6 +9,14 @@ import { keywordOf, nameOf, type Token } from './tokenizer.ts';
 /** Segments of a level before they are merged: an index is full after 256 to the eighth writes. */
 export const crisisMergeMax = 256;
 
+/** Of `pgsz`: offsets within a page have 16 bits, and a word may add 32 KiB to it. */
+export const indexPageBytesMax = 16_384;
+
+const settingsMax: ReadonlyMap<string, number> = new Map([
+  ['crisismerge', crisisMergeMax],
+  ['pgsz', indexPageBytesMax],
+]);
+
 /** Index of the token behind the parenthesis that closes the one at `open`. */
 const behind = (tokens: readonly Token[], open: number): number => {
   let depth = 0;
@@ -62,11 +70,12 @@ const rowsFrom = (
   }
   if (verb !== 'VALUES') return undefined;
   const rows: Row[] = [];
-  for (let at = from; at === from || tokens[at]?.kind === 'comma'; ) {
+  let at = from;
+  while (at === from || tokens[at]?.kind === 'comma') {
     rows.push(listAt(tokens, at + 1));
     at = behind(tokens, at + 1);
   }
-  return rows;
+  return compounds.has(keywordOf(text, tokens[at])) ? undefined : rows;
 };
 
 const unreadable: Refusal = {
@@ -75,7 +84,7 @@ const unreadable: Refusal = {
 };
 
 const tooHigh: Refusal = {
-  reason: `crisismerge goes up to ${crisisMergeMax}`,
+  reason: `crisismerge goes up to ${crisisMergeMax}, pgsz to ${indexPageBytesMax}`,
   hint: 'give a smaller number, in the text',
 };
 
@@ -113,11 +122,17 @@ const commandsAt = (
   const columns = listAt(tokens, open).map(([column]) => nameOf(text, column));
   const command = columns.indexOf(index);
   if (command < 0 || !isIndex(index)) return [];
+  if (new Set(columns).size < columns.length) return undefined;
+  const rank = columns.indexOf('rank');
   const rows = rowsFrom(text, tokens, behind(tokens, open));
   const found = rows?.flatMap((row) => {
     const [name, ...more] = row[command] ?? [];
-    const isWritten = name?.kind === 'string' && more.length === 0;
-    const value = numberFrom(text, row[columns.indexOf('rank')]);
+    // `*` stands for any number of results.
+    const isShifted = row
+      .slice(0, Math.max(command, rank))
+      .some((result) => text[result.at(-1)?.start ?? 0] === '*');
+    const isWritten = name?.kind === 'string' && more.length === 0 && !isShifted;
+    const value = numberFrom(text, row[rank]);
     return isWritten ? [{ name: nameOf(text, name), value }] : [];
   });
   return found?.length === rows?.length ? found : undefined;
@@ -131,7 +146,7 @@ const walksIndex = ({ name, value }: IndexCommand): boolean =>
   (name === 'merge' && !(Math.abs(value) <= mergedPagesMax));
 
 const isTooHigh = ({ name, value }: IndexCommand): boolean =>
-  name === 'crisismerge' && !(value >= 0 && value <= crisisMergeMax);
+  settingsMax.has(name) && !(value >= 0 && value <= (settingsMax.get(name) ?? 0));
 
 /** What is to be said of the commands in a statement, or in the body of a trigger. */
 export interface CommandedIndexes {

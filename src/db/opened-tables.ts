@@ -1,5 +1,6 @@
 // What a statement reads by its program. The authorizer does not report a table of which only
 // USING or NATURAL take columns, nor one that `INSERT INTO a SELECT * FROM b` copies as it is.
+import { usesCursorNumbers } from './cursor-numbers.ts';
 import type { Instruction } from './explain.ts';
 import type { Reach } from './judge-reports.ts';
 import { folded, quoted } from './names.ts';
@@ -16,6 +17,22 @@ const unknownTable: Refusal = {
   hint: 'read another table',
 };
 
+const cursorNumber: Refusal = {
+  reason: 'the column that has the name of its full-text index may differ between nodes',
+  hint: 'use it for MATCH, and as the first argument of bm25, highlight and snippet',
+};
+
+/** It comes behind those that `*` shows. */
+const hiddenColumns = (twin: Twin, virtual: ReadonlyMap<string, string>) => {
+  const places = new Map<string, number>();
+  for (const [address, name] of virtual) {
+    if (!twin.isFullText(name)) continue;
+    const all = twin.prepare(`SELECT * FROM ${quoted(name)}`, () => undefined);
+    if (all.kind === 'prepared') places.set(address, all.columns.length);
+  }
+  return places;
+};
+
 const storedIn = (twin: Twin, code: readonly Instruction[]): readonly string[] =>
   code
     .filter(({ opcode }) => opcode === 'OpenRead' || opcode === 'ReopenIdx')
@@ -27,22 +44,22 @@ const storedIn = (twin: Twin, code: readonly Instruction[]): readonly string[] =
 const addressesIn = (code: readonly Instruction[]): readonly string[] =>
   code.filter(({ opcode }) => opcode === 'VOpen').map(({ p4 }) => p4);
 
-/** A program has their addresses only. Undefined: one of them is none that could be named. */
+/** Names by address, which is all that a program has. Undefined: one has no name we know. */
 const virtualIn = (
   twin: Twin,
   code: readonly Instruction[],
   likely: readonly string[],
-): readonly string[] | undefined => {
+): ReadonlyMap<string, string> | undefined => {
   const unknown = new Set(addressesIn(code));
   const declared = twin.virtualTables();
-  const found: string[] = [];
+  const found = new Map<string, string>();
   for (const name of new Set([...likely, ...declared.keys()])) {
     if (unknown.size === 0) break;
     if (!declared.has(name) && !tableFunction.test(name)) continue;
     const text = `SELECT 1 FROM ${declared.has(name) ? 'main' : 'temp'}.${quoted(name)}`;
     if (twin.errorOf(text) !== undefined) continue;
     const [address = ''] = addressesIn(twin.explain({ text, explained: false }));
-    if (unknown.delete(address)) found.push(name);
+    if (unknown.delete(address)) found.set(address, name);
   }
   return unknown.size === 0 ? found : undefined;
 };
@@ -58,13 +75,18 @@ const codeOf = (twin: Twin, piece: Piece): readonly Instruction[] => {
 /** Has `reach` judge what a statement that prepares opens besides all that was reported. */
 export const judgeOpened = (twin: Twin, piece: Piece, reach: Reach): Refusal | undefined => {
   if (piece.explained || piece.access === 'unknown') return undefined;
-  if (reach.through.size === 0 && !/from/i.test(piece.text)) return undefined;
-  const named = new Set(piece.tokens.map((token) => nameOf(piece.text, token)));
   const read = [...reach.reads, ...reach.bare].map(folded);
+  const isPlain = reach.through.size === 0 && !/from/i.test(piece.text);
+  if (isPlain && !read.some(twin.isFullText)) return undefined;
+  const named = new Set(piece.tokens.map((token) => nameOf(piece.text, token)));
   const written = [...reach.writes].map(folded);
   const code = codeOf(twin, piece);
   const virtual = virtualIn(twin, code, [...read, ...written, ...named]);
   if (virtual === undefined) return unknownTable;
+  if (usesCursorNumbers(code, hiddenColumns(twin, virtual))) {
+    if (piece.access !== 'read') return cursorNumber;
+    reach.varies = true;
+  }
   // To change a row SQLite opens its table, and the counters of AUTOINCREMENT.
   const known = new Set(
     [
@@ -74,7 +96,7 @@ export const judgeOpened = (twin: Twin, piece: Piece, reach: Reach): Refusal | u
     ].map((name) => name.replace(/^(sqlite_(?:temp_)?)schema$/, '$1master')),
   );
   const views = [...reach.through].filter(twin.isView);
-  for (const first of new Set([...storedIn(twin, code), ...virtual, ...views])) {
+  for (const first of new Set([...storedIn(twin, code), ...virtual.values(), ...views])) {
     if (known.has(folded(first))) continue;
     const database = first === 'sqlite_temp_master' ? 'temp' : 'main';
     const refusal = reach.judge({

@@ -182,10 +182,11 @@ export class PieceRunner {
     this.#transactions.statement.begin();
     const outcome = this.#runPrepared(piece, prepared, bindings, render);
     // RAISE(ROLLBACK) takes the savepoint along with the transaction.
-    if (this.#transactions.open) {
-      this.#transactions.statement.end(outcome.code !== rowidsExhausted);
-    }
-    return outcome;
+    if (!this.#transactions.open) return outcome;
+    // Left to the next statement or the COMMIT it would be nobody's error.
+    const error = this.#transactions.statement.flush();
+    this.#transactions.statement.end(error === undefined && outcome.code !== rowidsExhausted);
+    return error === undefined ? outcome : failed(render, error.code, error.message);
   }
 
   #schemaTouched({ verb }: Piece): void {
@@ -301,8 +302,16 @@ const addRow = (rows: RowsText, row: readonly SqlValue[]): ResultError | undefin
   }
 };
 
+/** A message may hold a name or a value of any length, for each of 10,000 statements. */
+const messageCharactersMax = 1000;
+
+const shortened = (message: string): string =>
+  message.length > messageCharactersMax
+    ? `${message.slice(0, messageCharactersMax).toWellFormed()}...`
+    : message;
+
 const failed = (render: number, code: string, message: string, asRead = false): PieceOutcome => ({
   code,
   ...noEffect,
-  text: render === 0 ? '' : errorText(render, message, asRead),
+  text: render === 0 ? '' : errorText(render, shortened(message), asRead),
 });

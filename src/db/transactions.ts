@@ -21,6 +21,17 @@ export class Savepoint {
     run(this.#savepoint);
   }
 
+  /** Has virtual tables write what they keep in memory, as a new savepoint does; their error. */
+  flush(): SqlError | undefined {
+    try {
+      this.#savepoint.run(noBindings);
+    } catch (thrown) {
+      return statementErrorFrom(thrown);
+    }
+    run(this.#release);
+    return undefined;
+  }
+
   /** Keeps or undoes what happened since. */
   end(keep: boolean): void {
     if (!keep) run(this.#rollbackTo);

@@ -61,7 +61,8 @@ const checkContent = (engine: Engine): void => {
     const table = exhaustedTable(engine);
     if (table !== undefined) throw refuseFile(`the rowids of its table ${table} are used up`);
     const index = fullIndex(engine);
-    if (index !== undefined) throw refuseFile(`its full-text index ${index} is out of segments`);
+    if (index !== undefined)
+      throw refuseFile(`its full-text index ${index} is out of segments, or its pgsz too large`);
     checkCounters(engine);
   } finally {
     functions.close();

@@ -1,0 +1,73 @@
+// Writes that passed the guard and then stopped all writers, or made replicas differ.
+import assert from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import { executed, readerIn, temporaryFolder, verdict, writerIn } from './support.ts';
+
+const opened = (t: TestContext) => {
+  const folder = temporaryFolder(t);
+  const writer = writerIn(t, folder);
+  executed(writer, ['CREATE TABLE t(a)', 'CREATE VIRTUAL TABLE f USING fts5(a)']);
+  return { writer, reader: readerIn(t, folder) };
+};
+
+const withParameter = 'CREATE VIRTUAL TABLE r USING rtree(id, a, b ?)';
+
+test('they are refused', (t) => {
+  const { reader } = opened(t);
+  for (const text of [
+    withParameter,
+    "INSERT INTO f(f, rank) VALUES ('pgsz', 65536)",
+    "INSERT INTO f(f, rank) VALUES ('automerge', 0) UNION ALL SELECT 'crisismerge', 1999",
+    "INSERT INTO f(a, f, rank) SELECT *, '1999' FROM (SELECT 1, 'crisismerge')",
+    "INSERT INTO \vf(f, rank) VALUES ('crisismerge', 1999)",
+    'CREATE TABLE d(a DEFAULT (sqlite_version \v()))',
+    'INSERT INTO t SELECT f FROM f',
+    'CREATE TABLE u AS SELECT f FROM f',
+    "INSERT INTO t SELECT highlight(f, 0, f, '') FROM f('x')",
+    "INSERT INTO t SELECT bm25(a) FROM f('x')",
+    'UPDATE f SET a = f',
+  ]) {
+    assert.equal(verdict(reader, text, true).kind, 'refused', text);
+  }
+});
+
+test('their honest kin are not', (t) => {
+  const { reader } = opened(t);
+  for (const text of [
+    "INSERT INTO f(f, rank) VALUES ('pgsz', 8192)",
+    "INSERT INTO f(f, rowid, a) SELECT 'delete', rowid, * FROM t",
+    "INSERT INTO t SELECT highlight(f, 0, '[', a) || bm25(f) FROM f WHERE f MATCH 'x' ORDER BY bm25(f)",
+    "UPDATE f SET a = 'y' WHERE f MATCH 'x'",
+    'UPDATE f SET a = t.a FROM t WHERE t.rowid = f.rowid',
+    "DELETE FROM f WHERE f = 'x'",
+    "DELETE FROM t WHERE rowid IN (SELECT rowid FROM f('x') ORDER BY rank)",
+  ]) {
+    assert.equal(verdict(reader, text).kind, 'allowed', text);
+  }
+});
+
+test('a constant that fails on some nodes only keeps its query out of the log', (t) => {
+  const text = "SELECT CASE WHEN name > 'a:27' THEN json('x') END FROM pragma_table_info('t')";
+  const found = verdict(opened(t).reader, text);
+  assert.equal(found.kind === 'allowed' && found.onlyInQueries, true);
+});
+
+test('a parameter that SQLite does not count is an error', (t) => {
+  assert.match(executed(opened(t).writer, [[withParameter, 1n]]), /Too many parameter values/);
+});
+
+test('an error is short, whatever it names', (t) => {
+  const table = `CREATE TABLE c(a CONSTRAINT ${'x'.repeat(54_000)} CHECK (a > 0))`;
+  assert.match(
+    executed(opened(t).writer, [table, 'INSERT INTO c VALUES (0)']),
+    /: x{900,1000}\.\.\."/,
+  );
+});
+
+test('an index that fails as it is written fails its statement', (t) => {
+  const { writer } = opened(t);
+  executed(writer, ["INSERT INTO f(f, rank) VALUES ('pgsz', 65536), ('crisismerge', 2)"]);
+  const insert = ['INSERT INTO f VALUES (?)', 'a '.repeat(70_000)] as const;
+  assert.match([1, 2, 3, 4].map(() => executed(writer, [insert])).join(), /error/);
+  assert.doesNotMatch(executed(writer, ['INSERT INTO t VALUES (1)']), /error/);
+});

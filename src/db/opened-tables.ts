@@ -5,8 +5,8 @@ import type { Instruction } from './explain.ts';
 import type { Reach } from './judge-reports.ts';
 import { folded, quoted } from './names.ts';
 import type { Refusal } from './statement-class.ts';
-import { type Piece, touchesSchema } from './statement-text.ts';
-import { nameOf } from './tokenizer.ts';
+import { type Piece, takeApart, touchesSchema } from './statement-text.ts';
+import { nameOf, tokensOf } from './tokenizer.ts';
 import { action, type Twin } from './twin.ts';
 
 const schemaRoot = 1;
@@ -66,19 +66,32 @@ const virtualIn = (
 
 /** Of a change of the schema only the triggers that it fires: the rest is SQLite's own work. */
 const codeOf = (twin: Twin, piece: Piece): readonly Instruction[] => {
-  const code = twin.explain(piece);
-  if (!touchesSchema(piece)) return code;
+  const at = nameOf(piece.text, piece.tokens[1]) === 'query' ? 3 : 1;
+  const [inner = piece] = piece.explained
+    ? takeApart(piece.text.slice(piece.tokens[at]?.start)).pieces
+    : [];
+  const code = twin.explain(inner);
+  if (!touchesSchema(inner)) return code;
   const triggers = code.findIndex(({ address }, at) => at > 0 && address === 0);
   return triggers < 0 ? [] : code.slice(triggers);
 };
 
+/** Of its own text, and of the views and triggers that it runs. */
+const namesIn = (twin: Twin, { text, tokens }: Piece, { through }: Reach): ReadonlySet<string> =>
+  new Set([
+    ...tokens.map((token) => nameOf(text, token)),
+    ...[...through]
+      .flatMap(twin.textsOf)
+      .flatMap((sql) => tokensOf(sql).map((token) => nameOf(sql, token))),
+  ]);
+
 /** Has `reach` judge what a statement that prepares opens besides all that was reported. */
 export const judgeOpened = (twin: Twin, piece: Piece, reach: Reach): Refusal | undefined => {
-  if (piece.explained || piece.access === 'unknown') return undefined;
+  if (piece.access === 'unknown') return undefined;
   const read = [...reach.reads, ...reach.bare].map(folded);
   const isPlain = reach.through.size === 0 && !/from/i.test(piece.text);
   if (isPlain && !read.some(twin.isFullText)) return undefined;
-  const named = new Set(piece.tokens.map((token) => nameOf(piece.text, token)));
+  const named = namesIn(twin, piece, reach);
   const written = [...reach.writes].map(folded);
   const code = codeOf(twin, piece);
   const virtual = virtualIn(twin, code, [...read, ...written, ...named]);

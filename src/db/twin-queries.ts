@@ -40,3 +40,7 @@ export const ownColumns: ReadonlyMap<string, string> = new Map([
   ['sqlite_stat1', 'tbl,idx,stat'],
   ['sqlite_stat4', 'tbl,idx,neq,nlt,ndlt,sample'],
 ]);
+
+/** The view and the trigger of a name. */
+export const textsText = `SELECT sql FROM sqlite_schema
+  WHERE type IN ('view', 'trigger') AND lower(name) = lower(?)`;

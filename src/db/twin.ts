@@ -12,7 +12,14 @@ import { folded, quoted } from './names.ts';
 import { type SchemaObject, tablesAmong } from './schema-objects.ts';
 import type { Refusal } from './statement-class.ts';
 import type { Piece } from './statement-text.ts';
-import { followersText, ownColumns, parentsText, rootsText, uniqueText } from './twin-queries.ts';
+import {
+  followersText,
+  ownColumns,
+  parentsText,
+  rootsText,
+  textsText,
+  uniqueText,
+} from './twin-queries.ts';
 import { type VirtualTable, virtualTableFrom } from './virtual-tables.ts';
 
 /** An object of the schema that cannot be made, and SQLite's error. */
@@ -274,6 +281,13 @@ export class Twin {
     const text = "SELECT 1 FROM sqlite_schema WHERE type = 'view' AND lower(name) = lower(?)";
     return this.#database.prepare(text).get(name) !== undefined;
   };
+
+  /** Of the view and the trigger of this name. */
+  readonly textsOf = (name: string): readonly string[] =>
+    this.#database
+      .prepare(textsText)
+      .all(name)
+      .map(({ sql }) => String(sql));
 
   /** Of the views of this schema. */
   expansion(): Expansion {

@@ -10,27 +10,51 @@ export const goJsonString = (text: string): string =>
     (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
   );
 
-/** Strings as a whole, brackets, commas, colons, and whatever else there is in between. */
-const token = /"(?:[^"\\]|\\.)*"|[{}[\],:]|[^"{}[\],:]+/g;
-const indent = '    ';
+/** Longer JSON stays compact: it may grow tenfold, and nobody else is served meanwhile. */
+const prettyBytesMax = 1024 * 1024;
+
+const indentBytes = 4;
+const [quote, backslash, comma, colon, newline] = [0x22, 0x5c, 0x2c, 0x3a, 0x0a];
+
+/** Writes over the spaces of `into` as far as that reaches; how many bytes all of it takes. */
+const layOut = (compact: Uint8Array, into: Uint8Array): number => {
+  let [length, level] = [0, 0];
+  let [opened, inString, isEscaped] = [false, false, false];
+  const put = (byte: number, spaces: number): void => {
+    if (length < into.length) into[length] = byte;
+    length += 1 + spaces;
+  };
+  for (const byte of compact) {
+    if (inString) {
+      put(byte, 0);
+      inString = isEscaped || byte !== quote;
+      isEscaped = !isEscaped && byte === backslash;
+      continue;
+    }
+    // Brackets and braces differ by this bit.
+    const closes = (byte | 0x20) === 0x7d;
+    if (closes) level -= 1;
+    if (opened !== closes) put(newline, level * indentBytes);
+    put(byte, byte === colon ? 1 : 0);
+    if (byte === comma) put(newline, level * indentBytes);
+    opened = (byte | 0x20) === 0x7b;
+    if (opened) level += 1;
+    inString = byte === quote;
+  }
+  return length;
+};
 
 /**
- * Compact JSON laid out in lines: four spaces a level, `": "`, empty lists and objects in one
- * piece.
+ * Compact JSON, in parts, laid out in lines: four spaces a level, `": "`, empty lists and objects
+ * in one piece.
  */
-export const prettyJson = (compact: string): string => {
-  const out: string[] = [];
-  let level = 0;
-  let opened = false;
-  for (const [piece] of compact.matchAll(token)) {
-    const opens = piece === '{' || piece === '[';
-    const closes = piece === '}' || piece === ']';
-    if (closes) level -= 1;
-    if (opened !== closes) out.push('\n', indent.repeat(level));
-    out.push(piece === ':' ? ': ' : piece);
-    if (piece === ',') out.push('\n', indent.repeat(level));
-    if (opens) level += 1;
-    opened = opens;
-  }
-  return out.join('');
+export const prettyParts = (parts: readonly Buffer[]): readonly Buffer[] => {
+  if (parts.reduce((sum, { length }) => sum + length, 0) > prettyBytesMax) return parts;
+  const compact = Buffer.concat(parts);
+  const pretty = Buffer.alloc(layOut(compact, Buffer.alloc(0)), ' ');
+  layOut(compact, pretty);
+  return [pretty];
 };
+
+/** The same of a text. */
+export const prettyJson = (compact: string): string => prettyParts([Buffer.from(compact)]).join('');

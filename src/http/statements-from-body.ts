@@ -1,12 +1,14 @@
 // A request body to statements, by rqlite's rules (JSON form): strings and arrays of a string and
 // its parameters, mixed. Integers are exact: a number written as an integer that fits 64 bits is
 // INTEGER, any other is REAL. Each distinct text is kept once.
+
 import { isUtf8 } from 'node:buffer';
 import { parseStrictJson } from '#auth/strict-json.ts';
 import type { Statement } from '#command/command.ts';
 import type { Value } from '#command/value.ts';
 import { jsonDepthMax, parametersMax, statementBytesMax, statementsMax } from '#limits.ts';
 import { isTooDeep } from './json-depth.ts';
+import { firstStandIn, keysIn, withStandIns } from './json-numbers.ts';
 
 /** Statements and the table of their texts. */
 export interface Statements {
@@ -28,16 +30,9 @@ const fail = (fault: string): never => {
   throw new Fault(fault);
 };
 
-/**
- * Numbers for which JSON.parse alone is not enough: 16 digits or more (beyond 2^53), and integers
- * written as reals (`1.0`, `1e3`). It may match inside a string; that only costs time.
- */
-const delicateNumber = /\d{16}|[[,:\s]-?\d+(?:\.0+(?!\d)|(?:\.\d+)?[eE])/;
-/** Part of each of them, and found sooner. */
-const delicatePart = /\d(?:\d{15}|\.0|[eE])/;
 const int64Max = 2n ** 63n - 1n;
 const int64Min = -(2n ** 63n);
-const integerSource = /^-?\d+$/;
+const integerSource = /^-?\d{1,19}$/;
 const blobText = /^\s*[xX]'((?:[0-9a-fA-F]{2})*)'\s*$/;
 
 /** Statements of a JSON body. */
@@ -69,19 +64,19 @@ const statementsFrom = (body: Buffer): Statements => {
   const source = body.toString('utf8');
   // What is not UTF-8 has become this character.
   if (source.includes('\ufffd') && !isUtf8(body)) fail(notUtf8);
-  const exact = delicatePart.test(source) && delicateNumber.test(source);
-  const parsed = parse(source, exact);
+  const { text, numbers } = withStandIns(source);
+  const parsed = parse(text);
   if (!Array.isArray(parsed)) return fail('invalid request');
   if (parsed.length === 0) fail(noStatements);
   if (parsed.length > statementsMax) fail(`more than ${statementsMax} statements`);
   const table = new TextTable();
-  const reading = { exact, sawObject: false };
+  const reading = { numbers, keys: 0 };
   const statements: Statement[] = [];
   for (const element of parsed) {
     const statement = statementFrom(element, table, reading);
     if (statement !== undefined) statements.push(statement);
   }
-  if (reading.sawObject) refuseRepeatedKeys(source);
+  if (reading.keys > 0 && reading.keys !== keysIn(source)) refuseRepeatedKeys(source);
   return { texts: table.texts, statements };
 };
 
@@ -106,32 +101,29 @@ class TextTable {
   }
 }
 
-const parse = (source: string, exact: boolean): unknown => {
+const parse = (source: string): unknown => {
   try {
-    return exact ? JSON.parse(source, exactNumber) : JSON.parse(source);
-  } catch (error) {
-    if (error instanceof Fault) throw error;
-    // Not JSON, or (RangeError) nested deeper than the reviver can follow.
+    return JSON.parse(source);
+  } catch {
     return fail('invalid JSON body');
   }
 };
 
 /** Integers become bigint, so that whatever stays a number is REAL. */
-const exactNumber = (_key: string, value: unknown, context?: { source?: string }): unknown => {
-  if (typeof value !== 'number') return value;
-  const source = context?.source ?? '';
-  if (!integerSource.test(source))
-    return Number.isFinite(value) ? value : fail(invalidNumber(source));
-  const integer = BigInt(source);
-  if (integer >= int64Min && integer <= int64Max) return integer;
-  return Number.isFinite(value) ? value : fail(invalidNumber(source));
+const exactNumber = (source: string): bigint | number => {
+  const integer = integerSource.test(source) ? BigInt(source) : undefined;
+  if (integer !== undefined && integer >= int64Min && integer <= int64Max) return integer;
+  const real = Number(source);
+  return Number.isFinite(real) ? real : fail(invalidNumber(source));
 };
 
 const invalidNumber = (source: string): string => `invalid number ${source.slice(0, 40)}`;
 
 interface Reading {
-  readonly exact: boolean;
-  sawObject: boolean;
+  /** What stand-ins stand for. */
+  readonly numbers: readonly string[];
+  /** Of all objects so far. */
+  keys: number;
 }
 
 /** Undefined for an empty text, which has no result entry. */
@@ -156,7 +148,7 @@ const statementFrom = (
       addNamed(named, part, reading);
     } else {
       places?.push(positional.length + (named?.size ?? 0) + 1);
-      positional.push(valueFrom(part, reading.exact));
+      positional.push(valueFrom(part, reading));
     }
   }
   if (text === '') return undefined;
@@ -175,24 +167,24 @@ const isObject = (part: unknown): part is object =>
 const none: readonly (readonly [string, Value])[] = [];
 
 const addNamed = (named: Map<string, Value>, part: object, reading: Reading): void => {
-  reading.sawObject = true;
   for (const [name, value] of Object.entries(part)) {
     if (named.has(name)) fail(`the parameter ${JSON.stringify(name)} is given twice`);
     if (named.size === parametersMax) fail(`more than ${parametersMax} parameters`);
-    named.set(name, valueFrom(value, reading.exact));
+    named.set(name, valueFrom(value, reading));
+    reading.keys += 1;
   }
 };
 
-const valueFrom = (part: unknown, exact: boolean): Value => {
+const valueFrom = (part: unknown, reading: Reading): Value => {
   if (typeof part === 'string') return textOrBlob(part);
-  if (typeof part === 'number') return numberFrom(part, exact);
-  if (typeof part === 'bigint' || typeof part === 'boolean' || part === null) return part;
-  return Array.isArray(part) ? bytesFrom(part, exact) : fail(unsupported(part));
+  if (typeof part === 'number') return numberFrom(part, reading);
+  if (typeof part === 'boolean' || part === null) return part;
+  return Array.isArray(part) ? bytesFrom(part, reading) : fail(unsupported(part));
 };
 
-const numberFrom = (value: number, exact: boolean): Value => {
-  if (!Number.isFinite(value)) fail('invalid number');
-  return !exact && Number.isInteger(value) ? BigInt(value) : value;
+const numberFrom = (value: number, { numbers }: Reading): bigint | number => {
+  if (value >= firstStandIn) return exactNumber(numbers[value - firstStandIn] ?? '');
+  return Number.isInteger(value) ? BigInt(value) : value;
 };
 
 /** rqlite stores a text of the form X'hex' as the bytes it spells. */
@@ -203,15 +195,12 @@ const textOrBlob = (text: string): Value => {
   return hex === undefined ? text : Buffer.from(hex, 'hex');
 };
 
-/** `exact`: integers came as bigint, so a number was written as something else (`1.0`). */
-const bytesFrom = (items: readonly unknown[], exact: boolean): Uint8Array => {
+const bytesFrom = (items: readonly unknown[], reading: Reading): Uint8Array => {
   const bytes = Buffer.alloc(items.length);
-  for (const [at, item] of items.entries()) {
-    const byte = typeof item === 'bigint' ? Number(item) : item;
-    if (exact && typeof item === 'number') return fail(unsupported(item));
-    if (typeof byte !== 'number' || !(byte >= 0 && byte <= 255) || !Number.isInteger(byte)) {
-      return fail(unsupported(item));
-    }
+  for (let at = 0; at < items.length; at += 1) {
+    const byte = items[at];
+    if (typeof byte !== 'number') return fail(unsupported(byte));
+    if ((byte & 0xff) !== byte) return fail(unsupported(numberFrom(byte, reading)));
     bytes[at] = byte;
   }
   return bytes;

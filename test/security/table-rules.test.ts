@@ -12,7 +12,10 @@ const users = [
     username: 'clerk',
     password,
     perms,
-    tables: { read: ['orders', 'Notes', 'open_view', 'search'], write: ['orders', 'plain'] },
+    tables: {
+      read: ['orders', 'Notes', 'open_view', 'search', 'joining'],
+      write: ['orders', 'plain'],
+    },
   },
   { username: 'blind', password, perms, tables: {} },
   { username: 'everything', password, perms, tables: { read: ['*'], write: ['*'] } },
@@ -26,6 +29,8 @@ const schema = [
   'CREATE VIEW open_view AS SELECT v FROM secret',
   'CREATE VIEW fine AS SELECT n FROM notes',
   'CREATE TABLE trapped (t)',
+  'CREATE VIEW joining AS SELECT p FROM (SELECT NULL p) FULL JOIN plain USING (p)',
+  "CREATE VIEW listed AS SELECT value FROM (SELECT 1 value) JOIN json_each('[1]') USING (value)",
   'CREATE VIRTUAL TABLE hidden USING fts5(v)',
   "CREATE VIEW constant AS SELECT 'the secret' AS v",
   'CREATE TRIGGER trap AFTER INSERT ON trapped BEGIN INSERT INTO secret (v) VALUES (new.t); END',
@@ -82,6 +87,9 @@ const forbidden = [
   'SELECT sql FROM (SELECT NULL sql) FULL JOIN sqlite_schema USING (sql)',
   "SELECT name FROM (SELECT NULL name) FULL JOIN pragma_table_info('secret') USING (name)",
   "SELECT rtreecheck('secret')",
+  'EXPLAIN SELECT v FROM (SELECT NULL v) FULL JOIN constant USING (v)',
+  'EXPLAIN QUERY PLAN SELECT v FROM (SELECT NULL v) FULL JOIN secret USING (v)',
+  'SELECT * FROM listed',
 ];
 const forbiddenWrites = [
   "INSERT INTO secret (v) VALUES ('x')",
@@ -110,6 +118,7 @@ const forbiddenWrites = [
   'ALTER TABLE orders ADD COLUMN c',
   'DROP TABLE orders',
   'ANALYZE',
+  'INSERT INTO plain SELECT json(p) FROM joining',
   'INSERT INTO plain SELECT * FROM trapped',
   'INSERT INTO plain SELECT json(p) FROM (SELECT 1 p) FULL JOIN plain USING (p)',
   'REINDEX',

@@ -1,6 +1,6 @@
 // The body of an answer with results: rqlite's keys in rqlite's order, those that are empty left
 // out. The elements of `results` come as bytes from reader or writer; they are not copied.
-import { goJsonString, prettyJson } from '#http/go-json.ts';
+import { goJsonString, prettyParts } from '#http/go-json.ts';
 
 const head = Buffer.from('{"results":[');
 const plainEnd = Buffer.from(']}');
@@ -33,5 +33,5 @@ export const resultsBody = (
     Buffer.isBuffer(json) ? json : Buffer.from(json.buffer, json.byteOffset, json.byteLength),
     more === '' ? plainEnd : Buffer.from(`]${more}}`),
   ];
-  return pretty ? [Buffer.from(prettyJson(Buffer.concat(parts).toString('utf8')))] : parts;
+  return pretty ? prettyParts(parts) : parts;
 };

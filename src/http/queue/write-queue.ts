@@ -213,7 +213,7 @@ export class WriteQueue {
   #write(batch: readonly NumberedWrite[], untilMs: number, over: () => void): void {
     const transaction = this.settings.transaction || batch[0]?.write.whole === true;
     let open = true;
-    this.#options.run(requestFrom(batch, transaction), (reply) => {
+    this.#run(requestFrom(batch, transaction), (reply) => {
       // A fault while the first reply was worked off brings another one.
       if (!open) return;
       open = false;
@@ -231,6 +231,16 @@ export class WriteQueue {
       this.#endAll(batch, end);
       over();
     });
+  }
+
+  /** A refusal that is known comes at once: a thousand of them would be one within the other. */
+  #run(request: DataRequest, done: DataDone): void {
+    let isAtOnce = true;
+    this.#options.run(request, (reply) => {
+      if (isAtOnce) setImmediate(done, reply);
+      else done(reply);
+    });
+    isAtOnce = false;
   }
 
   #tryLater(batch: readonly NumberedWrite[], untilMs: number, over: () => void): void {

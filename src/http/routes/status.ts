@@ -22,7 +22,8 @@ export const status: OrdinaryRoute = {
   },
   handle: async (exchange, services) => {
     const { key, pretty } = exchange.parameters;
-    const document = withHttp(await services.backend.status(), services);
+    const isAdmin = exchange.principal?.may('admin') === true;
+    const document = withHttp(await services.backend.status(), services, isAdmin);
     if (key === undefined) return jsonAnswer(document, pretty);
     // As rqlite: a part is never laid out, and its keys are sorted.
     return jsonAnswer(sorted(partOf(document, key.split('.'))), false);
@@ -33,13 +34,14 @@ export const status: OrdinaryRoute = {
 const withHttp = (
   own: Record<string, unknown>,
   services: Services,
+  isAdmin: boolean,
 ): Readonly<Record<string, unknown>> => {
   const http = {
     bind_addr: services.boundAddress(),
     auth: 'enabled',
     tls: { enabled: 'true' },
     ...allowedOrigins(services),
-    queue: queueStatus(services.queue),
+    queue: queueStatus(services.queue, isAdmin),
   };
   const entries = Object.entries(own).filter(([key]) => key !== 'http');
   const at = entries.findIndex(([key]) => key === 'store') + 1;
@@ -59,7 +61,7 @@ const allowedOrigins = ({ allowOrigins }: Services): Readonly<Record<string, str
   allowOrigins.size === 0 ? {} : { allow_origin: [...allowOrigins].join(',') };
 
 /** `_default` has rqlite's keys; failures stand beside it, because clients compare. */
-const queueStatus = (queue: WriteQueue): Readonly<Record<string, unknown>> => ({
+const queueStatus = (queue: WriteQueue, isAdmin: boolean): Readonly<Record<string, unknown>> => ({
   _default: {
     max_size: queue.settings.depth,
     batch_size: queue.settings.batch,
@@ -69,7 +71,8 @@ const queueStatus = (queue: WriteQueue): Readonly<Record<string, unknown>> => ({
   waiting: queue.size,
   failures: queue.failures.map(({ sequence, code, message, applied }) => ({
     sequence_number: sequence,
-    error: message,
+    // SQLite's errors may hold values.
+    error: isAdmin || code !== 'statement_failed' ? message : 'a statement has failed',
     code,
     applied,
   })),

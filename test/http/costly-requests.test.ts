@@ -1,0 +1,79 @@
+// Single requests that held up a front, or its queue, or told others too much.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { codedAnswer } from '#http/coded-answer.ts';
+import { prettyJson } from '#http/go-json.ts';
+import { firstStandIn, withStandIns } from '#http/json-numbers.ts';
+import { queueStandard, WriteQueue } from '#http/queue/write-queue.ts';
+import { openTestFront } from './test-front.ts';
+
+test('pretty is the layout of JSON.stringify, and a large result stays compact', async (t) => {
+  fc.assert(
+    fc.property(
+      fc.jsonValue(),
+      (value) => prettyJson(JSON.stringify(value)) === JSON.stringify(value, undefined, 4),
+    ),
+  );
+  const { send } = await openTestFront(t);
+  const answer = await send('GET', '/db/query?pretty&q=SELECT+hex(zeroblob(5000000))', {
+    user: 'admin',
+  });
+  assert.match(answer.text.slice(0, 30), /^\{"results":\[\{"columns"/);
+});
+
+test('stand-ins change neither what is JSON nor what it says', () => {
+  const parsed = (text: string, numbers?: readonly string[]): unknown => {
+    try {
+      return JSON.parse(text, (_key, value: unknown) =>
+        numbers && typeof value === 'number' && value >= firstStandIn
+          ? Number(numbers[value - firstStandIn])
+          : value,
+      );
+    } catch {
+      return 'no JSON';
+    }
+  };
+  const part = fc.constantFrom(
+    ...'1 0 .0 e 3 - , , " \\ true 1000000000000000 999999999999999 .99'.split(' '),
+  );
+  const texts = fc.oneof(
+    fc.json(),
+    fc.array(part, { maxLength: 6 }).map((parts) => `[${parts.join('')}]`),
+  );
+  fc.assert(
+    fc.property(texts, (source) => {
+      const { text, numbers } = withStandIns(source);
+      assert.deepEqual(parsed(text, numbers), parsed(source));
+    }),
+    { numRuns: 10_000 },
+  );
+});
+
+test('a full queue of writes that are refused at once is worked off', async () => {
+  const depth = 10_000;
+  const queue = new WriteQueue({
+    ...queueStandard,
+    ...{ depth, batch: depth, firstSequence: 1n, nowMs: () => 0, onFailure: () => undefined },
+    run: (_request, done) =>
+      done({ kind: 'error', answer: codedAnswer('permission_denied', 'no', 'no') }),
+  });
+  const who = { user: 'eve', requestId: '', clientAddress: '', heavy: false, tables: undefined };
+  const write = { ...who, texts: [], statements: [], whole: true, bytes: 1 };
+  await Promise.all(
+    Array.from(
+      { length: depth },
+      () => new Promise((done) => queue.push({ ...write, done }, () => undefined)),
+    ),
+  );
+  assert.equal(queue.failuresTotal, depth);
+});
+
+test('only administrators are shown why a queued statement failed', async (t) => {
+  const { send } = await openTestFront(t);
+  await send('POST', '/db/execute?queue&wait', { user: 'admin', body: `["VALUES (1 'secret')"]` });
+  const shown = async (user: string) =>
+    (await send('GET', '/status?key=http.queue', { user })).text;
+  assert.match(await shown('admin'), /secret/);
+  assert.doesNotMatch(await shown('only-status'), /secret/);
+});

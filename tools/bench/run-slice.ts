@@ -35,6 +35,8 @@ export const runSlice = (job: SliceJob, pids: readonly number[]): Promise<Measur
         const cpuMicroseconds =
           before === undefined || after === undefined ? undefined : after - before;
         done({ ...message.result, cpuMicroseconds });
+        // Node has been seen to wait for a thread of V8 for ever as it exits.
+        child.kill('SIGKILL');
       } else {
         failed(new Error(`no connection to ${job.host}:${job.port}: ${message.reason}`));
         child.kill();

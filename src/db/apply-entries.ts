@@ -160,7 +160,7 @@ export class Applier {
   }
 
   /** Runs a command and undoes it; see Writer. */
-  rehearse(data: Uint8Array): void {
+  rehearse(data: Uint8Array): string {
     const { runner, functions } = this.#context;
     const work = commandWork(decodeProposal(data), runner.texts);
     const { transactions } = this.#ledger;
@@ -168,8 +168,10 @@ export class Applier {
     runner.startCommand();
     try {
       transactions.under(work.command, () => rehearseUnits(runner, transactions, work));
+      return '';
     } catch (thrown) {
       if (!(thrown instanceof MachineError)) throw thrown;
+      return `${thrown.message} (${thrown.code})`;
     } finally {
       transactions.rollback();
       runner.undone();

@@ -15,6 +15,8 @@ import {
 export interface DeterministicFunctions {
   startEntry(timeMs: number, seed: Uint8Array): void;
   startStatement(number: number): void;
+  /** How often 'now' was asked for so far. */
+  clockReads(): number;
   close(): void;
 }
 
@@ -29,7 +31,7 @@ const integerOf = (value: SqlValue): bigint => {
   if (typeof value === 'number') return BigInt(Math.trunc(Number.isFinite(value) ? value : 0));
   const text = value instanceof Uint8Array ? Buffer.from(value).toString('latin1') : (value ?? '');
   const digits = /^[ \t\n\f\r\v]*([+-]?\d+)/.exec(text)?.[1];
-  return digits === undefined ? 0n : BigInt(digits);
+  return digits === undefined ? 0n : BigInt(Math.max(0, Math.min(Number(digits), 2 ** 53)));
 };
 
 const randomFunctions = (source: RandomSource): readonly NamedFunction[] => [
@@ -64,7 +66,7 @@ const totalChanges: NamedFunction = {
  */
 export const defineDeterministicFunctions = (engine: Engine): DeterministicFunctions => {
   const side = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
-  const clock: EntryClock = { timeMs: 0 };
+  const clock: EntryClock = { timeMs: 0, reads: 0 };
   const source = new RandomSource();
   const define = (functions: readonly NamedFunction[], deterministic: boolean): void => {
     for (const { name, parameters, call } of functions) {
@@ -84,6 +86,7 @@ export const defineDeterministicFunctions = (engine: Engine): DeterministicFunct
     startStatement: (number) => {
       source.startStatement(number);
     },
+    clockReads: () => clock.reads,
     close: () => {
       side.close();
     },

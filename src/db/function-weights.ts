@@ -185,7 +185,7 @@ export const lengthening = (instruction: Instruction, program: readonly Instruct
   if (doubling.test(name)) return 2;
   if (name === 'concat' || name === 'geopoly_svg') return 1;
   // What it puts between them is as long as any.
-  if (name === 'concat_ws') return 1000;
+  if (name === 'concat_ws') return isShortText(sourceOf(program, instruction.p2)) ? 2 : 1000;
   if (name !== 'replace') return 0;
   const [from, to] = [1, 2].map((at) => sourceOf(program, instruction.p2 + at)?.p4.length ?? 0);
   return Math.max(1, Math.ceil((to ?? 0) / Math.max(1, from ?? 0)));

@@ -140,6 +140,9 @@ export class RowCounts {
 /** A value of more copies of a parameter is doubted: 64 bytes become a megabyte. */
 const copiesMax = 2 ** 14;
 
+/** The same of what is stored: at 2 GiB SQLite says that the machine is out of memory. */
+const storedCopiesMax = 512;
+
 /** Bytes that a column is thought to hold. */
 const columnBytes = 64;
 
@@ -344,6 +347,7 @@ export const costOf = (
   const large =
     steps > stepsSmallMax ||
     ofParameters.longest > copiesMax ||
+    ofStored.longest > storedCopiesMax ||
     made > amplifiedBytesMax ||
     Math.max(joined, rowsWritten * written, ofOthers.walks) > repeatedBytesMax ||
     known.showsPaths === true ||

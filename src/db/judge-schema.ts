@@ -53,6 +53,32 @@ const refuseShadowIndex = (twin: Twin, piece: Piece): Refusal | undefined => {
   return { reason: `${table} belongs to a virtual table`, hint: 'index an ordinary table' };
 };
 
+const seesSubtypes = /^(?:subtype|jsonb?_(?:quote|array|object|set|insert|replace|array_insert))\(/;
+
+/** A value is marked as JSON while it is written, and no longer when its entry is to be removed. */
+const refuseSubtypes = (twin: Twin, piece: Piece): Refusal | undefined => {
+  if (piece.verb !== 'CREATE' || namesBehind(piece, 'INDEX').length === 0) return undefined;
+  const call = twin
+    .explain(piece)
+    .find(({ opcode, p4 }) => /Func/.test(opcode) && seesSubtypes.test(p4));
+  return (
+    call && {
+      reason: 'a function that builds JSON would corrupt this index',
+      hint: 'index a STORED column',
+    }
+  );
+};
+
+/** SQLite takes it in a branch that is never run, and VACUUM then fails or changes rowids. */
+const refuseRaise = (piece: Piece): Refusal | undefined => {
+  const { text, tokens } = piece;
+  const raises = tokens.some(
+    (token, at) => keywordOf(text, token) === 'RAISE' && tokens[at + 1]?.kind === 'open',
+  );
+  if (!raises || keywordOf(text, tokens[1]) === 'TRIGGER') return undefined;
+  return { reason: 'RAISE is for triggers', hint: 'leave it out' };
+};
+
 /** What CREATE TABLE AS stores is judged as what INSERT does; its names are stored too. */
 const refuseFill = (twin: Twin, select: string): Refusal | undefined =>
   firstOf(takeApart(select).pieces, (piece) => {
@@ -140,7 +166,10 @@ const mayDoMore = /\b(?:alter|virtual|_rowid_)\b/i;
 /** Applies a statement to the twin; the verdict where it fails or is refused, else undefined. */
 export const trySchema = (twin: Twin, piece: Piece, origin: Origin): Verdict | undefined => {
   const selected = selectedText(piece);
-  const early = refuseSchemaText(piece) ?? (selected && refuseFill(twin, selected.select));
+  const early =
+    refuseSchemaText(piece) ??
+    (origin === 'request' ? refuseSubtypes(twin, piece) : undefined) ??
+    (selected && refuseFill(twin, selected.select));
   if (early !== undefined) return refused(early);
   const compares = origin === 'request' && (selected !== undefined || mayDoMore.test(piece.text));
   const before = compares ? new Set(twin.objects().map(({ sql }) => sql)) : undefined;
@@ -150,6 +179,7 @@ export const trySchema = (twin: Twin, piece: Piece, origin: Origin): Verdict | u
   const later =
     refuseHiding(piece, (name) => twin.has(name)) ??
     refuseTruthColumn(piece) ??
+    refuseRaise(piece) ??
     strayReference(namesBehind(piece, 'REFERENCES').find(twin.isKept)) ??
     refuseShadowIndex(twin, piece) ??
     (before && refuseChanged(twin, before));

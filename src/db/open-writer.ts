@@ -228,7 +228,7 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
     commit,
     rehearse: (data) => {
       commit();
-      open.applier.rehearse(data);
+      return open.applier.rehearse(data);
     },
     maintained: () => ({
       lastMs: maintainedIn(open.store),

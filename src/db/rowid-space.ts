@@ -8,6 +8,7 @@
 import { type Engine, noBindings, type SqlError, type SqlValue } from './engine.ts';
 import { folded, quoted, rowidNames } from './names.ts';
 import { hasRowids, type SchemaObject, tablesOf } from './schema-objects.ts';
+import { keywordOf, tokensOf } from './tokenizer.ts';
 
 /**
  * No rowid is this large: 2^63 - 2^32. One random 63-bit number in two thousand million is; and no
@@ -46,11 +47,8 @@ const guardedTables = (engine: Engine): readonly SchemaObject[] => {
   );
 };
 
-/**
- * Of a table whether it is AUTOINCREMENT (an alarm too many does no harm), the names of its
- * columns, and the INTEGER PRIMARY KEY.
- */
-const tableText = `SELECT :name, :sql LIKE '%autoincrement%',
+/** Of a table its name and text, the names of its columns, and the INTEGER PRIMARY KEY. */
+const tableText = `SELECT :name, :sql,
   (SELECT group_concat(lower(name), char(0)) FROM temp.pragma_table_xinfo(:name)),
   (SELECT max(name) FROM temp.pragma_table_info(:name) WHERE pk > 0 AND upper(type) = 'INTEGER'
     HAVING count(*) = 1)`;
@@ -59,10 +57,14 @@ const guardsText = "SELECT name, sql FROM sqlite_temp_schema WHERE type = 'trigg
 
 const guardPrefix = '_stockade_rowids_';
 
+const increments = (sql: string): boolean =>
+  /autoincrement/i.test(sql) &&
+  tokensOf(sql).some((token) => keywordOf(sql, token) === 'AUTOINCREMENT');
+
 type Guards = ReadonlyMap<string, string>;
 
 /** The triggers of a table, by name, without `TEMP`: as SQLite keeps their text. */
-const guardsOf = ([name, increments, columns, primaryKey]: readonly SqlValue[]): Guards => {
+const guardsOf = ([name, sql, columns, primaryKey]: readonly SqlValue[]): Guards => {
   const table = String(name);
   const hidden = String(columns).split('\0');
   const key = typeof primaryKey === 'string' ? primaryKey : undefined;
@@ -71,17 +73,21 @@ const guardsOf = ([name, increments, columns, primaryKey]: readonly SqlValue[]):
   if (rowid === undefined) return new Map();
   // SQLite compares these with the words of the SET clause, whatever they mean.
   const words = [...(key === undefined ? [] : [key]), ...rowidNames].map(quoted).join(', ');
-  const body = `WHEN new.${quoted(rowid)} >= ${rowidEnd} BEGIN SELECT RAISE(ABORT, '${message}'); END`;
-  const made = (event: string, kind: string): readonly [string, string] => {
+  const made = (event: string, kind: string, besides = ''): readonly [string, string] => {
+    const body = `WHEN new.${quoted(rowid)} >= ${rowidEnd}${besides} BEGIN SELECT RAISE(ABORT, '${message}'); END`;
     const trigger = `${guardPrefix}${kind}_${table}`;
     const text = `TRIGGER ${quoted(trigger)} ${event} ON main.${quoted(table)} ${body}`;
     return [trigger, text];
   };
+  // SQLite computes a rowid once for the trigger and once for the row: random() gets one past it.
+  const usedUp = ` OR (SELECT seq FROM main.sqlite_sequence
+    WHERE name = '${table.replaceAll("'", "''")}') >= ${rowidEnd}`;
   return new Map([
     made('AFTER INSERT', 'insert'),
-    made(`AFTER UPDATE OF ${words}`, 'update'),
+    // Before foreign keys cascade: a trigger behind them could end the statement and keep the row.
+    made(`BEFORE UPDATE OF ${words}`, 'update'),
     // Its sequence goes up even for a row that a conflict clause leaves out.
-    ...(increments === 1 ? [made('BEFORE INSERT', 'before')] : []),
+    ...(increments(String(sql)) ? [made('BEFORE INSERT', 'before', usedUp)] : []),
   ]);
 };
 

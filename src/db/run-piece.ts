@@ -131,7 +131,10 @@ export class PieceRunner {
     }
     let prepared: PreparedPiece;
     try {
+      const clockReads = this.#functions.clockReads();
       prepared = this.texts.prepare(cached, at);
+      // With statistics a plan may follow from 'now': replicas must not keep those of other times.
+      if (this.#functions.clockReads() !== clockReads) cached.prepared[at] = undefined;
     } catch (thrown) {
       const { code, message } = statementErrorFrom(thrown);
       return failed(render, code, message);

@@ -6,6 +6,8 @@ import type { Engine, EngineStatement, SqlFunction, SqlValue } from './engine.ts
 /** The time that 'now' means, milliseconds since 1970 UTC. */
 export interface EntryClock {
   timeMs: number;
+  /** How often it was asked for. */
+  reads: number;
 }
 
 /** SQLite reads these words to the first NUL: what stands behind it must not hide one. */
@@ -22,8 +24,10 @@ const noModifier = '+0 seconds';
 const withoutZone = (value: SqlValue): SqlValue =>
   isText(value, 'localtime', 'utc') ? noModifier : value;
 
-const entryTimeText = (clock: EntryClock): string =>
-  new Date(clock.timeMs).toISOString().replace('T', ' ').replace('Z', '');
+const entryTimeText = (clock: EntryClock): string => {
+  clock.reads += 1;
+  return new Date(clock.timeMs).toISOString().replace('T', ' ').replace('Z', '');
+};
 
 /** The arguments with the time value at `at` made explicit. */
 const withTime = (

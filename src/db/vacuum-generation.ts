@@ -2,11 +2,13 @@
 // and a crash leaves one of the two. What it holds stays the same to the last rowid, those of the
 // schema's rows included (by them SQLite orders triggers, plans and what ANALYZE writes); so a
 // replica that has no room for it goes on with the file that it has, and no other can tell.
+
 import { basename, dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import { type FileSystem, meansNoRoom } from '#io/file-system.ts';
+import { compactCopy } from './backup/compact-copy.ts';
 import { type DatabasePaths, fileBytes, makeFolder } from './database-files.ts';
 import { type Engine, noBindings, openEngine, type SqlValue, sqlErrorFrom } from './engine.ts';
 import {
@@ -95,7 +97,7 @@ const schemaOf = (engine: Engine): readonly SchemaRow[] =>
 const copyWithoutFreePages = (from: string, to: string): readonly SchemaRow[] => {
   const source = openEngine(from, { readonly: true, busyTimeoutMs: 5000 });
   try {
-    source.execute(`VACUUM INTO '${to.replaceAll("'", "''")}'`);
+    compactCopy(source, to);
     return schemaOf(source);
   } finally {
     source.close();

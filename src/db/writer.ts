@@ -84,10 +84,10 @@ export interface Writer {
   commit(): void;
   /**
    * Runs a command (`data` of an entry) as `apply` would, between batches, and undoes all of it:
-   * whoever calls kills this process when it takes too long. Errors are not a verdict; it returns
-   * all the same.
+   * whoever calls kills this process when it takes too long. Gives the error of the machine that it
+   * met, which would stop every writer; '' for none. Errors of statements are no verdict.
    */
-  rehearse(data: Uint8Array): void;
+  rehearse(data: Uint8Array): string;
   /** What became of maintenance. */
   maintained(): Maintained;
   /**

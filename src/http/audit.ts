@@ -42,7 +42,8 @@ const flushEveryMs = 1000;
 const isAdministration = ({ permissions, changes }: Route): boolean =>
   permissions.some((name) => administering.has(name) && (changes || name === 'backup'));
 
-const actionOf = ({ message, path }: Exchange): string => `${message.method ?? ''} ${path}`;
+const actionOf = ({ message, shownPath }: Exchange): string =>
+  `${message.method ?? ''} ${shownPath}`;
 
 const byOf = ({ by, tokenId }: Login): string => (tokenId === '' ? by : `${by} ${tokenId}`);
 
@@ -98,7 +99,10 @@ export class FrontAudit {
       const event: AuditEvent = { event: 'login', requestId, user, by: byOf(login), address };
       // While nothing can be kept nobody new changes anything: this line shows whether it can.
       if (this.#failing && this.#options.refuse && route.changes) {
-        this.#record(event, settled);
+        this.#record(event, (durable) => {
+          if (durable) this.admit(exchange, route, login, false, pass, refuse);
+          else settled(false);
+        });
         return;
       }
       this.#repeats.add(`login ${user} ${event.by ?? ''} ${address}`, event);

@@ -22,6 +22,8 @@ export interface RequestHead {
   readonly complete: boolean;
 }
 
+const shownPathCharactersMax = 200;
+
 /** Who sends the answer on its way. */
 export type AnswerTaker = ServerResponse | PlainAnswer;
 
@@ -87,6 +89,11 @@ export class Exchange {
   /** Whether an answer of so many bytes may be held until the client has taken it. */
   fits(bytes: number): boolean {
     return this.#writer.fits(this.userName, bytes);
+  }
+
+  /** For logs: anybody may send a long one. */
+  get shownPath(): string {
+    return this.path.slice(0, shownPathCharactersMax);
   }
 
   /** Whose request this is; empty: nobody's. */

@@ -144,7 +144,7 @@ export const createFront = async (options: FrontOptions): Promise<Front> => {
     alwaysUnauthorized: options.alwaysUnauthorized ?? false,
     hosts: options.hosts === undefined ? undefined : new Set(options.hosts),
     onDenied: (exchange, code, user) => {
-      const { requestId, address, path, message } = exchange;
+      const { requestId, address, shownPath: path, message } = exchange;
       options.onDenied({ requestId, address, method: message.method ?? '', path, user, code });
     },
   });

@@ -1,13 +1,15 @@
 // JSON as rqlite's server writes it, where that differs from JSON.stringify: escaped `<`, `>`, `&`,
 // and the layout of `pretty`. Neither ever parses a number, so every digit survives.
 
-const escaped = /[<>&\u2028\u2029]/g;
+const escapes = ['003c', '003e', '0026', '2028', '2029'].map(
+  (hex) => [String.fromCharCode(Number.parseInt(hex, 16)), `\\u${hex}`] as const,
+);
 
 /** A JSON string, with the characters escaped that Go escapes for HTML's sake. */
 export const goJsonString = (text: string): string =>
-  JSON.stringify(text).replace(
-    escaped,
-    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
+  escapes.reduce(
+    (json, [character, written]) => json.replaceAll(character, written),
+    JSON.stringify(text),
   );
 
 /** Longer JSON stays compact: it may grow tenfold, and nobody else is served meanwhile. */

@@ -80,5 +80,5 @@ export const methodsByPath: ReadonlyMap<string, string> = new Map(
 /** The methods of the route that a request's path leads to; undefined: there is none. */
 export const methodsFor = (path: string): string | undefined =>
   methodsByPath.get(path) ??
-  methodsByPath.get(path.replace(/[^/]+$/, ':id')) ??
-  methodsByPath.get(path.replace(/[^/]+(?=\/[^/]+$)/, ':id'));
+  methodsByPath.get(path.replace(/\/[^/]+$/, '/:id')) ??
+  methodsByPath.get(path.replace(/\/[^/]+(?=\/[^/]+$)/, '/:id'));

@@ -29,7 +29,11 @@ const restMsMin = 5;
 /** A writer, as far as rehearsals need it. */
 export interface RehearsingWriter {
   /** `started` when the writer begins, `done` once: false when it died before the end. */
-  rehearse(data: Uint8Array, started: () => void, done: (ended: boolean) => void): void;
+  rehearse(
+    data: Uint8Array,
+    started: () => void,
+    done: (ended: boolean, trouble?: string) => void,
+  ): void;
   /** Processor time that its process has used, milliseconds; undefined where nobody knows. */
   processorMs(): number | undefined;
   /** SIGKILL; whoever keeps writers starts another one. */
@@ -202,13 +206,13 @@ export class Rehearsals {
           writer.abandon();
         });
       },
-      (ended) => {
+      (ended, trouble = '') => {
         inTime?.();
         const ranMs = now() - startedMs;
         if (overdue) this.killed += 1;
         else this.passed += 1;
         this.#current = undefined;
-        done(verdictOf(ended, overdue ? deadlineMs : undefined));
+        done(verdictOf(ended, overdue ? deadlineMs : undefined) ?? troubleOf(trouble));
         this.#rest(ranMs);
       },
     );
@@ -247,3 +251,9 @@ const verdictOf = (ended: boolean, overdueMs: number | undefined): BackendRefusa
   }
   return ended ? undefined : refused('not_ready', 'the writer was restarted; try again');
 };
+
+/** What the writer takes for an error of its machine may be the write's own, on every node. */
+const troubleOf = (trouble: string): BackendRefusal | undefined =>
+  trouble === ''
+    ? undefined
+    : tooExpensive(`the write met "${trouble}" when it was tried out; nothing was applied`);

@@ -220,8 +220,7 @@ seam.serve(rehearseCommand, (data, reply) => {
     seam.notify(rehearsalStarted, undefined);
     seam.flush();
     guardFromNowOn();
-    writer?.rehearse(data);
-    reply(undefined);
+    reply(writer?.rehearse(data) ?? '');
   });
 });
 

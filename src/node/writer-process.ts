@@ -115,9 +115,15 @@ export class WriterProcess implements GroupingWriter {
   }
 
   /** Runs a command between batches and undoes it; one at a time. */
-  rehearse(data: Uint8Array, started: () => void, done: (ended: boolean) => void): void {
+  rehearse(
+    data: Uint8Array,
+    started: () => void,
+    done: (ended: boolean, trouble?: string) => void,
+  ): void {
     this.#seam.hear(rehearsalStarted, started);
-    this.#seam.call(rehearseCommand, data, ({ kind }) => done(kind === 'reply'));
+    this.#seam.call(rehearseCommand, data, (answer) =>
+      answer.kind === 'reply' ? done(true, answer.reply) : done(false),
+    );
   }
 
   /** Runs a transaction between batches and undoes it; one at a time. */

@@ -1,11 +1,11 @@
 // Writes that passed the guard and then stopped all writers, or made replicas differ.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { executed, readerIn, temporaryFolder, verdict, writerIn } from './support.ts';
+import { entryTimeMs, executed, readerIn, temporaryFolder, verdict, writerIn } from './support.ts';
 
 const opened = (t: TestContext) => {
   const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const writer = writerIn(t, folder, { foreignKeys: true });
   executed(writer, ['CREATE TABLE t(a)', 'CREATE VIRTUAL TABLE f USING fts5(a)']);
   return { writer, reader: readerIn(t, folder) };
 };
@@ -26,6 +26,9 @@ test('they are refused', (t) => {
     "INSERT INTO t SELECT highlight(f, 0, f, '') FROM f('x')",
     "INSERT INTO t SELECT bm25(a) FROM f('x')",
     'UPDATE f SET a = f',
+    'CREATE INDEX i ON t(a) WHERE subtype(a)',
+    "ALTER TABLE t ADD g AS (json_quote(a)); CREATE INDEX i ON t(a) WHERE g = '[]'",
+    'CREATE INDEX i ON t(a) WHERE 1 OR RAISE(IGNORE)',
   ]) {
     assert.equal(verdict(reader, text, true).kind, 'refused', text);
   }
@@ -40,6 +43,7 @@ test('their honest kin are not', (t) => {
     "UPDATE f SET a = 'y' WHERE f MATCH 'x'",
     'UPDATE f SET a = t.a FROM t WHERE t.rowid = f.rowid',
     "DELETE FROM f WHERE f = 'x'",
+    "CREATE INDEX i ON t(a ->> 'x') WHERE json_extract(a, '$.y')",
     "DELETE FROM t WHERE rowid IN (SELECT rowid FROM f('x') ORDER BY rank)",
   ]) {
     assert.equal(verdict(reader, text).kind, 'allowed', text);
@@ -70,4 +74,44 @@ test('an index that fails as it is written fails its statement', (t) => {
   const insert = ['INSERT INTO f VALUES (?)', 'a '.repeat(70_000)] as const;
   assert.match([1, 2, 3, 4].map(() => executed(writer, [insert])).join(), /error/);
   assert.doesNotMatch(executed(writer, ['INSERT INTO t VALUES (1)']), /error/);
+});
+
+const lastRowid = 2n ** 63n - 1n;
+
+test('a counter that was used up behind the back of its guard is no full disk', (t) => {
+  const { writer } = opened(t);
+  executed(writer, ['CREATE TABLE n(id INTEGER PRIMARY KEY AUTOINCREMENT, u NOT NULL)']);
+  const draw = `INSERT OR IGNORE INTO n VALUES (iif(random() > 0, ${lastRowid}, 1), NULL)`;
+  executed(
+    writer,
+    Array.from({ length: 40 }, () => draw),
+  );
+  assert.match(executed(writer, ['INSERT INTO n(u) VALUES (1)']), /rowid_space_exhausted/);
+});
+
+test('no trigger behind a foreign key keeps the last rowid', (t) => {
+  const schema = `CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(a REFERENCES p ON UPDATE CASCADE);
+    CREATE TRIGGER g AFTER UPDATE ON c BEGIN SELECT RAISE(FAIL, 'x'); END;
+    INSERT INTO p VALUES (1); INSERT INTO c VALUES (1)`;
+  assert.match(
+    executed(opened(t).writer, [schema, `UPDATE p SET id = ${lastRowid}`]),
+    /rowid_space_exhausted/,
+  );
+});
+
+test('a plan does not depend on the time at which a replica first met its text', (t) => {
+  const copy = 'INSERT INTO t SELECT c FROM s WHERE a > unixepoch() AND b > 100';
+  const [known, fresh] = [copy, `${copy} `].map((later) => {
+    const { writer, reader } = opened(t);
+    executed(writer, [
+      'CREATE TABLE s(a, b, c); CREATE INDEX sa ON s(a); CREATE INDEX sb ON s(b)',
+      `WITH RECURSIVE n(i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n LIMIT 200)
+        INSERT INTO s SELECT unixepoch() + i, iif(i > 190, 400 - i, i % 120), i FROM n`,
+      'ANALYZE',
+    ]);
+    executed(writer, [copy]);
+    executed(writer, [later], { timeMs: entryTimeMs + 195_000 });
+    return reader.contentHash().digest;
+  });
+  assert.equal(known, fresh);
 });

@@ -263,3 +263,12 @@ test('what comes behind a vacuum in the same batch is applied to the new file', 
   assert.equal(batch.outcomes.length, 2);
   assert.equal(hashOf(folder).appliedIndex, next.index);
 });
+
+test('a vacuum keeps the counters when the last AUTOINCREMENT table is gone', (t) => {
+  const folder = temporaryFolder(t);
+  const writer = writerIn(t, folder);
+  executed(writer, ['CREATE TABLE n(a INTEGER PRIMARY KEY AUTOINCREMENT)', 'DROP TABLE n']);
+  const { digest } = hashOf(folder);
+  assert.equal(writer.apply([entryOf(writer, 'vacuum')]).replaced, true);
+  assert.equal(hashOf(folder).digest, digest);
+});

@@ -245,3 +245,15 @@ test('a dump loads where foreign keys are enforced, and they are behind it', asy
   const orphan = await cluster.ask(0, '/db/execute', { body: '["INSERT INTO child VALUES (2)"]' });
   assert.match(orphan.text, /FOREIGN KEY constraint failed/);
 });
+
+test('a dump of very many rows loads', async (t) => {
+  const cluster = await Cluster.start(1);
+  t.after(() => cluster.remove());
+  const body = `BEGIN; CREATE TABLE s(a); ${'INSERT INTO s VALUES(1);'.repeat(70_000)} COMMIT`;
+  const loaded = await cluster.ask(0, '/db/load', {
+    body,
+    headers: { 'content-type': 'text/plain' },
+  });
+  assert.doesNotMatch(loaded.text, /error/);
+  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM s'), [[70_000]]);
+});

@@ -73,6 +73,10 @@ const poison: readonly (readonly [row: string, ...statements: readonly string[]]
     'a cross join in a subquery',
     'DELETE FROM numbers WHERE n = -(SELECT count(*) FROM numbers a, numbers b, numbers c)',
   ],
+  [
+    'more memory than SQLite asks for',
+    `INSERT INTO sink VALUES (concat(1${', zeroblob(500000000)'.repeat(5)}))`,
+  ],
   ['views upon views', ...nestedViews, 'INSERT INTO sink SELECT n FROM v13'],
   ['unions upon unions', ...unionViews, 'INSERT INTO sink SELECT count(*) FROM w14'],
   [

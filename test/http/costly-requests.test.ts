@@ -77,3 +77,21 @@ test('only administrators are shown why a queued statement failed', async (t) =>
   assert.match(await shown('admin'), /secret/);
   assert.doesNotMatch(await shown('only-status'), /secret/);
 });
+
+test('a load of which a part stays is not said to have done nothing', async (t) => {
+  const { send } = await openTestFront(t);
+  const body = "BEGIN; CREATE TABLE k(a); COMMIT; ATTACH 'x' AS y";
+  const answer = await send('POST', '/db/load', {
+    user: 'admin',
+    body,
+    headers: { 'Content-Type': 'text/plain' },
+  });
+  assert.match(answer.text, /"applied":"unknown"/);
+});
+
+test('a stranger gets no long path into the logs', async (t) => {
+  const { send, denials, audited } = await openTestFront(t);
+  await send('DELETE', `/queries/a#${'a'.repeat(5000)}`);
+  assert.equal(denials.length, 1);
+  assert.ok(JSON.stringify([denials, audited]).length < 1000);
+});

@@ -2,7 +2,7 @@
 // BEGIN and COMMIT in it say, each with its statements. What a dump says about the connection or
 // the statistics is left out; counters of AUTOINCREMENT are set by statements of our own making.
 import { rowidEnd } from '#db/rowid-space.ts';
-import { type Piece, takeApart } from '#db/statement-text.ts';
+import { type Piece, takeSentApart } from '#db/statement-text.ts';
 import { keywordOf, nameOf, type Token } from '#db/tokenizer.ts';
 
 /** Statements that stand or fall together, or one behind the other. */
@@ -145,7 +145,7 @@ const unfit = (reason: string, hint: string): SplitDump => ({ kind: 'unfit', rea
 
 /** Takes a dump apart. */
 export const splitDump = (text: string): SplitDump => {
-  const { pieces, refusal } = takeApart(text);
+  const { pieces, refusal } = takeSentApart(text);
   if (refusal !== undefined) return { kind: 'unfit', ...refusal };
   const splitter = new Splitter();
   for (const piece of pieces) {

@@ -79,7 +79,8 @@ export class TextLoader {
     { user, requestId, heavy }: DataRequest,
     segment: LoadSegment,
   ): Promise<JudgedSegment | { readonly kind: 'refused'; readonly answer: CodedAnswer }> {
-    const texts = segment.texts.filter((_, at) => !segment.own.includes(at));
+    const own = new Set(segment.own);
+    const texts = segment.texts.filter((_, at) => !own.has(at));
     const deadlineMs = loadStepDeadlineMs;
     const { withoutForeignKeys = false } = segment;
     const request = { user, requestId, texts, unbounded: heavy, withoutForeignKeys, deadlineMs };
@@ -140,10 +141,10 @@ export class TextLoader {
 const tooLongToTry =
   'the text holds a write that may run long and is too long to be tried out; have a user with the permission heavy load it';
 
-/** What was done before by the same text stays done. */
+/** What was done before by the same text stays done: nobody may send it again unasked. */
 const behindOthers = (reply: DataReply, segmentsDone: number): DataReply => {
   if (segmentsDone === 0 || reply.kind !== 'error') return reply;
   const { answer } = reply;
   const message = `${answer.message} (the ${segmentsDone} parts of the text before this one are applied)`;
-  return refused({ ...answer, message });
+  return refused({ ...answer, message, applied: 'unknown' });
 };

@@ -146,11 +146,7 @@ const answerResults = (
     raftIndex: parameters.raftIndex ? reply.raftIndex : 0,
   };
   const body = resultsBody(reply.json, tail, parameters.pretty);
-  if (!exchange.fits(bytesOf(body))) {
-    const applied = reply.raftIndex > 0 ? 'yes' : undefined;
-    answerError(exchange, codedAnswer('result_too_large', tooMuchUnsent, applied));
-    return;
-  }
+  if (!fitsOrRefused(exchange, body, reply.raftIndex > 0 ? 'yes' : undefined)) return;
   const servedBy = reply.servedBy === '' ? services.advertisedAddress : reply.servedBy;
   // As rqlite: a request that failed as a whole was served by nobody.
   exchange.json(200, body, reply.error === '' ? servedBy : '', reply.warning);
@@ -164,6 +160,17 @@ const answerWhole = (
   const text = Buffer.from(json).toString('utf8');
   const body = Buffer.from(exchange.parameters.pretty ? prettyJson(text) : text);
   exchange.json(200, [body], servedBy === '' ? advertisedAddress : servedBy);
+};
+
+/** Whether a body may be held until its client takes it; if not the client is told so. */
+export const fitsOrRefused = (
+  exchange: Exchange,
+  body: readonly Buffer[],
+  applied?: 'yes',
+): boolean => {
+  const fits = exchange.fits(bytesOf(body));
+  if (!fits) answerError(exchange, codedAnswer('result_too_large', tooMuchUnsent, applied));
+  return fits;
 };
 
 const tooMuchUnsent =

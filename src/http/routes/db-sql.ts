@@ -17,6 +17,7 @@ import {
   statementsFromJson,
   statementsFromText,
 } from '#http/statements-from-body.ts';
+import { fitsOrRefused } from './data-route.ts';
 
 /** The route. */
 export const dbSql: DataRoute = {
@@ -31,7 +32,14 @@ export const dbSql: DataRoute = {
     summary: 'What becomes of statements before they are run; runs none.',
     parameters: ['q', 'pretty', 'timings'],
     answers: { 200: 'statements' },
-    errors: ['timeout', 'queue_full', 'not_ready', 'replica_differs', 'shutting_down'],
+    errors: [
+      'timeout',
+      'queue_full',
+      'not_ready',
+      'replica_differs',
+      'shutting_down',
+      'result_too_large',
+    ],
   },
   handle: (exchange, body, services) => {
     const read = statementsOf(exchange, body);
@@ -64,7 +72,8 @@ const explain = (
     const seconds = (services.nowMs() - exchange.startedMs) / 1000;
     const time = timings ? Number(seconds.toFixed(9)) : undefined;
     const tail = { error: '', seconds: time, raftIndex: 0 };
-    exchange.json(200, resultsBody(Buffer.from(entries.join(',')), tail, pretty), '');
+    const body = resultsBody(Buffer.from(entries.join(',')), tail, pretty);
+    if (fitsOrRefused(exchange, body)) exchange.json(200, body, '');
   };
   const fail = (answer: CodedAnswer): void => exchange.error(answer);
   services.backend.judge(question, caught(services.onFault, exchange.requestId, fail, judged));

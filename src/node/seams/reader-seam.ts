@@ -103,11 +103,32 @@ export const startReader: Method<ReaderStart, { readonly error: string }> = {
   reply: jsonCodec(),
 };
 
+/** Equal verdicts are sent once: a dump has one for each row, ten times as long as that. */
+const verdictsCodec: SeamCodec<JudgeReply> = {
+  encode: ({ schemaIndex, verdicts }) => {
+    const distinct = new Map<string, number>();
+    const numbers = verdicts.map((verdict) => {
+      const text = JSON.stringify(verdict);
+      if (!distinct.has(text)) distinct.set(text, distinct.size);
+      return distinct.get(text);
+    });
+    return Buffer.from(`[${schemaIndex},[${numbers.join()}],[${[...distinct.keys()].join()}]]`);
+  },
+  decode: (bytes) => {
+    const [schemaIndex, numbers, distinct] = JSON.parse(bytes.toString('utf8')) as [
+      number,
+      readonly number[],
+      JudgeReply['verdicts'],
+    ];
+    return { schemaIndex, verdicts: numbers.flatMap((number) => distinct[number] ?? []) };
+  },
+};
+
 /** Judges texts that the front has not seen under this schema. */
 export const judgeTexts: Method<JudgeRequest, JudgeReply> = {
   kind: 2,
   request: jsonCodec(),
-  reply: jsonCodec(),
+  reply: verdictsCodec,
 };
 
 /** Takes SQL text that is to be loaded apart. */

@@ -198,10 +198,10 @@ export const durableIndexOf: Method<undefined, { readonly index: number }> = {
 };
 
 /** Runs a command (`data` of an entry) between batches and undoes it. */
-export const rehearseCommand: Method<Uint8Array, undefined> = {
+export const rehearseCommand: Method<Uint8Array, string> = {
   kind: 6,
   request: bytesCodec,
-  reply: emptyCodec,
+  reply: jsonCodec(),
 };
 
 /** A rehearsal begins now: from here on its deadline counts. */

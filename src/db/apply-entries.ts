@@ -167,8 +167,7 @@ export class Applier {
     functions.startEntry(work.functionsOf.timeMs, work.functionsOf.seed);
     runner.startCommand();
     try {
-      transactions.under(work.command, () => rehearseUnits(runner, transactions, work));
-      return '';
+      return transactions.under(work.command, () => rehearseUnits(runner, transactions, work));
     } catch (thrown) {
       if (!(thrown instanceof MachineError)) throw thrown;
       return `${thrown.message} (${thrown.code})`;
@@ -183,7 +182,7 @@ export class Applier {
   tryTransaction(trial: Trial): TrialResult {
     const { runner } = this.#context;
     const { transactions } = this.#ledger;
-    let touched = false;
+    let touched = true;
     try {
       transactions.begin();
       const { result, touchesSchema } = tryTransaction(this.#context, trial);

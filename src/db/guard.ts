@@ -278,7 +278,11 @@ export class Guard {
       ...cost,
       touches: growth > 0 && moved.touches ? statements : 0,
       moves: access === 'read' ? [] : moved.moves(growth, this.#twin),
-      scans,
+      // What an INSERT's foreign keys look at gives it no rows.
+      scans:
+        piece.verb === 'INSERT'
+          ? scans.filter((name) => reads.some((read) => folded(read) === name))
+          : scans,
       fills: selectedText(piece) ? [...reach.writes].map(folded) : [...whole.reach.fills],
       frees: !piece.explained && freeingVerbs.has(piece.verb),
       unordered: access !== 'read' && this.#takesUnordered(piece),
@@ -338,6 +342,7 @@ export class Guard {
     const tableAt = () => ({ name: '', was: '', isSame: false });
     const twin = { changed: true, explain: (one: Piece) => this.#twin.explain(one), tableAt };
     const known = { twin, tables, walksIndex: false };
-    return query && refuseCost(piece, this.#costOf(query, known).cost);
+    if (query === undefined || this.#costOf(query, known).cost === 'small') return undefined;
+    return tooExpensive('the expression may take long, or make large values, for each row');
   }
 }

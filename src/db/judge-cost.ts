@@ -275,7 +275,8 @@ const programOf = (engine: Engine, rows: RowCounts, piece: Piece, twin: Programs
   }
   const rowsAt: RowsOfRoot = (root) => {
     const { was, isSame } = twin.tableAt(root);
-    return Math.max(isSame ? 1 : newTableRows, rows.ofTables([was]));
+    // Migrations rename and drop tables all the time, and what is large is refused there.
+    return Math.max(isSame || piece.verb === 'DROP' ? 1 : newTableRows, rows.ofTables([was]));
   };
   return { code: twin.explain(piece), rowsAt, nameAt: (root) => twin.tableAt(root).name };
 };

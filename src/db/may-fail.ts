@@ -3,8 +3,8 @@
 import type { Piece } from './statement-text.ts';
 import { nameOf } from './tokenizer.ts';
 
-const harmlessBefore = /^(?:count|in|where|and|or|not|pragma_\w+)$/;
-const failing = /^(?:escape|match|regexp|over)$/;
+const harmlessBefore = /^(?:count|lower|upper|exists|in|where|and|or|not|pragma_\w+)$/;
+const failing = /^(?:match|regexp|over)$/;
 
 /** Far below the length at which SQLite refuses a pattern. */
 const patternCharactersMax = 1000;
@@ -15,6 +15,14 @@ const failsAt = ({ text, tokens }: Piece, at: number): boolean => {
   if (name === 'like' || name === 'glob') {
     return next?.kind !== 'string' || next.end - next.start > patternCharactersMax;
   }
+  if (name === 'escape')
+    return next?.kind !== 'string' || next.end - next.start !== 3 || second?.kind === 'operator';
+  if (name === 'limit')
+    return (
+      next?.kind !== 'number' ||
+      !/^\d{1,9}$/.test(text.slice(next.start, next.end)) ||
+      (second !== undefined && second.kind !== 'close')
+    );
   if (next?.kind !== 'open' || second?.kind === 'close') return failing.test(name);
   return !harmlessBefore.test(name) || (name.startsWith('pragma_') && third?.kind !== 'close');
 };
@@ -23,5 +31,4 @@ const failsAt = ({ text, tokens }: Piece, at: number): boolean => {
 export const mayFail = (piece: Piece, reads: readonly string[]): boolean =>
   reads.length > 1 ||
   /->|\|\|/.test(piece.text) ||
-  piece.tokens.filter((token) => nameOf(piece.text, token) === 'select').length > 1 ||
   piece.tokens.some((_token, at) => failsAt(piece, at));

@@ -57,6 +57,8 @@ const queriesOf = (twin: Twin, tables: readonly string[], access: Piece['access'
     if (content === '') continue;
     for (const piece of takeApart(`SELECT * FROM ${quoted(content)}`).pieces) {
       const { prepared, reach } = prepare(twin, { ...piece, access });
+      // The index answers what it can without.
+      if (prepared.kind === 'error' && prepared.message === `no such table: ${content}`) continue;
       reach.reads.add(content);
       queries.push({ prepared, reach });
       for (const read of readBy(reach)) seen.add(folded(read));

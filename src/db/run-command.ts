@@ -90,19 +90,28 @@ export const runUnits = (
   return { texts, next: at, failed, schemaChanged };
 };
 
-/** Runs all units, in a transaction that the caller undoes. @throws MachineError */
+const undoneMidway = 'a ROLLBACK of the statements before, without transaction';
+
+/**
+ * Runs all units, in a transaction that the caller undoes; why that shows nothing, or ''.
+ *
+ * @throws MachineError
+ */
 export const rehearseUnits = (
   runner: PieceRunner,
   transactions: Transactions,
   work: CommandWork,
-): void => {
+): string => {
   const chain = new OutcomeChain();
-  let next = 0;
+  let [next, anyDone] = [0, false];
   while (next < work.units.length) {
-    // ON CONFLICT ROLLBACK ends the transaction: what follows would stay.
+    // ON CONFLICT ROLLBACK ends the transaction: here with all before, applied with one statement.
+    if (!transactions.open && anyDone) return undoneMidway;
     if (!transactions.open) transactions.begin();
     const done = runUnits(runner, chain, work, { from: next, until: next + 1, render: 0 });
     if (done.failed && work.command.transaction) break;
+    anyDone = transactions.open || anyDone;
     ({ next } = done);
   }
+  return '';
 };

@@ -21,6 +21,8 @@ export interface PreparedPiece {
 /** A text with its statements, prepared when first run. */
 export interface CachedText extends StatementText {
   readonly prepared: (PreparedPiece | undefined)[];
+  /** How many changes of the schema they were prepared behind. */
+  generation: number;
   /** See leftover-counters.ts. */
   readonly seesCounters: boolean;
 }
@@ -51,6 +53,7 @@ export class TextCache {
   #preparations = 0;
   readonly #texts = new Map<string, CachedText>();
   #characters = 0;
+  #generation = 0;
 
   /** `textOf` gives what is prepared for a piece, when that is not its own text. */
   constructor(engine: Engine, textOf: (piece: Piece) => string = (piece) => piece.text) {
@@ -68,7 +71,7 @@ export class TextCache {
     if (known !== undefined) return known;
     const parts = takeApart(text);
     const seesCounters = parts.pieces.some(pieceSeesCounters);
-    const made: CachedText = { ...parts, prepared: [], seesCounters };
+    const made: CachedText = { ...parts, prepared: [], generation: 0, seesCounters };
     if (text.length > cachedTextLengthMax) return made;
     this.#texts.set(text, made);
     this.#characters += text.length;
@@ -86,6 +89,9 @@ export class TextCache {
 
   /** The prepared statement of piece `at`. @throws what `sqlErrorFrom` understands */
   prepare(text: CachedText, at: number): PreparedPiece {
+    // A command may hold a text that is not kept here, or no longer.
+    if (text.generation !== this.#generation) text.prepared.length = 0;
+    text.generation = this.#generation;
     const known = text.prepared[at];
     if (known !== undefined) return known;
     const piece = text.pieces[at];
@@ -101,6 +107,7 @@ export class TextCache {
 
   /** After a change of the schema: columns and types may be others. */
   forgetPrepared(): void {
+    this.#generation += 1;
     for (const text of this.#texts.values()) text.prepared.length = 0;
   }
 }

@@ -95,6 +95,13 @@ export const twinErrorFrom = (thrown: unknown): string | undefined =>
     ? thrown.message
     : undefined;
 
+/** ANALYZE makes them without a change of the schema's index. */
+const statistics = ['sqlite_stat1', 'sqlite_stat4'].map((name) => ({
+  type: 'table',
+  name,
+  sql: '',
+}));
+
 const loadOrder = ['table', 'index', 'view', 'trigger'];
 
 /** Whether an object is a virtual table. */
@@ -144,7 +151,7 @@ export class Twin {
     // A table may be older than the virtual table that would have its name for one of its own.
     this.#database.enableDefensive(false);
     this.#database.exec('BEGIN');
-    for (const object of inLoadOrder(objects)) {
+    for (const object of inLoadOrder([...objects, ...statistics])) {
       // Shadow tables are there already. Triggers have names of their own.
       if (object.type !== 'trigger' && this.has(object.name)) continue;
       const error = this.#loadObject(object);
@@ -230,7 +237,8 @@ export class Twin {
     );
     const { name = '', rootpage } = this.#roots.get(root) ?? {};
     const was = this.#loaded.get(Number(rootpage)) ?? '';
-    const isSame = name === was && !this.#applied.some((sql) => /\brename\b/i.test(sql));
+    const isSame =
+      name === was && !this.#applied.some((sql) => /\brename\b(?!\s+column\b)/i.test(sql));
     return { name: String(name), was, isSame };
   };
 

@@ -85,7 +85,7 @@ export interface Writer {
   /**
    * Runs a command (`data` of an entry) as `apply` would, between batches, and undoes all of it:
    * whoever calls kills this process when it takes too long. Gives the error of the machine that it
-   * met, which would stop every writer; '' for none. Errors of statements are no verdict.
+   * met, which would stop every writer, or why it could not go on; '' for neither.
    */
   rehearse(data: Uint8Array): string;
   /** What became of maintenance. */

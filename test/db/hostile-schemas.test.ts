@@ -201,3 +201,24 @@ test('rowids of a full-text index stay guarded behind ALTER TABLE in one transac
 test('random schemas of hostile names', async () => {
   for (let seed = 1; seed <= 8; seed += 1) assert.equal(await fuzzSchema(seed), undefined);
 });
+
+test('what honest applications send stays allowed', (t) => {
+  const replicas = made(
+    t,
+    'CREATE TABLE p(a INTEGER PRIMARY KEY); CREATE TABLE c(a REFERENCES p DEFERRABLE INITIALLY DEFERRED)',
+    index('a, content=missing'),
+    'ANALYZE',
+    'SELECT count(*) FROM sqlite_stat1',
+    "SELECT rowid FROM f('x')",
+    `ALTER TABLE t RENAME TO u; CREATE TABLE q(a INTEGER PRIMARY KEY); INSERT INTO q SELECT * FROM p;
+      DROP TABLE p; ALTER TABLE q RENAME TO p`,
+  );
+  for (const text of [
+    'INSERT INTO c VALUES (1); INSERT INTO p VALUES (1)',
+    "SELECT name FROM sqlite_master WHERE name NOT LIKE 'sqlite~_%' ESCAPE '~' ORDER BY name",
+    'SELECT EXISTS (SELECT 1 FROM sqlite_master WHERE lower(tbl_name) = ? LIMIT 1)',
+  ]) {
+    const found = verdict(replicas.reader, text);
+    assert.ok(found.kind === 'allowed' && found.cost === 'small' && !found.onlyInQueries, text);
+  }
+});

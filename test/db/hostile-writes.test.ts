@@ -1,7 +1,15 @@
 // Writes that passed the guard and then stopped all writers, or made replicas differ.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { entryTimeMs, executed, readerIn, temporaryFolder, verdict, writerIn } from './support.ts';
+import {
+  commandEntry,
+  entryTimeMs,
+  executed,
+  readerIn,
+  temporaryFolder,
+  verdict,
+  writerIn,
+} from './support.ts';
 
 const opened = (t: TestContext) => {
   const folder = temporaryFolder(t);
@@ -114,4 +122,20 @@ test('a plan does not depend on the time at which a replica first met its text',
     return reader.contentHash().digest;
   });
   assert.equal(known, fresh);
+});
+
+test('a trial says when a ROLLBACK has taken from it what would stay', (t) => {
+  const { writer } = opened(t);
+  executed(writer, ['CREATE TABLE r(a NOT NULL ON CONFLICT ROLLBACK)']);
+  const texts = ['CREATE TABLE x(a)', 'INSERT INTO r VALUES (NULL)', 'DROP TABLE f'];
+  assert.match(writer.rehearse(commandEntry(3, texts).data), /ROLLBACK/);
+  assert.equal(writer.rehearse(commandEntry(3, texts.slice(1)).data), '');
+});
+
+test('a text that is too long to be kept has the columns of the moment', (t) => {
+  const insert = `INSERT INTO t(a) VALUES (1) ${' '.repeat(20_000)} RETURNING *`;
+  assert.match(
+    executed(opened(t).writer, [insert, 'ALTER TABLE t ADD b', insert]),
+    /"columns":\["a","b"\]/,
+  );
 });

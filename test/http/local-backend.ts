@@ -185,11 +185,14 @@ export class LocalBackend implements Backend {
     setImmediate(() => done(this.view.appliedIndex >= index));
   };
 
-  judge: Backend['judge'] = ({ texts, unbounded }, done) => {
+  judge: Backend['judge'] = ({ texts, unbounded, withoutForeignKeys = false }, done) => {
     this.calls.judge += 1;
     if (this.#refuse(done)) return;
     setImmediate(() =>
-      done({ kind: 'verdicts', ...this.#reader.judge({ texts, heavy: unbounded }) }),
+      done({
+        kind: 'verdicts',
+        ...this.#reader.judge({ texts, heavy: unbounded, withoutForeignKeys }),
+      }),
     );
   };
 

@@ -311,3 +311,20 @@ test('a write that is refused behind the grace, having been tried before, is sai
   );
   await closed;
 });
+
+test('a text that failed halfway is not said to have done nothing', async (context) => {
+  const { queue, failed, rows } = await queueFront(context, { batch: 1 });
+  await queue('["INSERT INTO t VALUES(1); INSERT INTO t VALUES(1)"]', '&wait');
+  assert.deepEqual([await rows(), failed[0]?.applied], [values('1'), 'unknown']);
+});
+
+test('a transaction whose rows cannot be shown is not done again', async (context) => {
+  const { queue, rows } = await queueFront(context, {
+    batch: 2,
+    timeoutMs: 60_000,
+    transaction: true,
+  });
+  await queue('["INSERT INTO t SELECT count(*) FROM t RETURNING zeroblob(13000000)"]');
+  await queue('["INSERT INTO t VALUES(7)"]', '&wait');
+  assert.equal(await rows(), values('0,7'));
+});

@@ -38,12 +38,15 @@ export const isPassing = ({ code, applied }: QueueFault): boolean =>
 export const isOfOneStatement = ({ code, applied }: QueueFault): boolean =>
   applied === 'no' && (ofOneStatement.has(code) || code === 'statement_failed');
 
+/** Rows that cannot be shown: their statement has succeeded, and its transaction goes on. */
+const ofShownRows = /^(?:result too large|Time\.MarshalText): /;
+
 /** Reads a reply. In a transaction one fault means that nothing was applied. */
 export const batchEndFrom = (reply: DataReply, transaction: boolean): BatchEnd => {
   switch (reply.kind) {
     case 'results': {
       const faults = faultsIn(reply.json);
-      const [first] = faults.values();
+      const first = [...faults.values()].find((fault) => !ofShownRows.test(fault));
       if (reply.error !== '') return failed('statement_failed', reply.error, 'no');
       if (transaction && first !== undefined) return failed('statement_failed', first, 'no');
       return { kind: 'written', faults };

@@ -291,7 +291,12 @@ const faultBetween = (
   const own = [...faults].filter(([at]) => at >= from && at < to);
   const message = own[0]?.[1];
   if (message === undefined) return undefined;
-  return { code: 'statement_failed', message, applied: own.length === to - from ? 'no' : 'yes' };
+  // A text that failed may have left rows: by statements before, or by OR FAIL.
+  return {
+    code: 'statement_failed',
+    message,
+    applied: own.length === to - from ? 'unknown' : 'yes',
+  };
 };
 
 const stopped: QueueFault = {

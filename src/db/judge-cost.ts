@@ -69,7 +69,7 @@ const newTableRows = 1000;
 const virtualRows = 10_000;
 
 /** Where virtual tables keep a row for each of theirs. */
-const shadowsText = `SELECT name FROM sqlite_schema WHERE type = 'table'
+const shadowsText = `SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage > 0
   AND lower(name) IN (SELECT lower(value) || suffix FROM temp.json_each(?),
     (SELECT '_docsize' AS suffix UNION SELECT '_content' UNION SELECT '_rowid'))`;
 

@@ -88,3 +88,17 @@ export const columnsOf = (engine: Engine, table: string): Columns => {
   const rowid = rowidNames.find((name) => !taken.has(name));
   return { stored: named(hiddenAs.stored), computed: named(hiddenAs.computed), rowid };
 };
+
+const loadOrder = ['table', 'index', 'view', 'trigger'];
+
+/** Whether an object is a virtual table. */
+export const isVirtual = ({ type, name, sql }: SchemaObject): boolean =>
+  type === 'table' && virtualTableFrom(name, sql) !== undefined;
+
+/** As they can be made. Virtual tables first: they make their shadow tables themselves. */
+export const inLoadOrder = (objects: readonly SchemaObject[]): readonly SchemaObject[] => [
+  ...objects.filter(isVirtual),
+  ...loadOrder.flatMap((type) =>
+    objects.filter((object) => object.type === type && !isVirtual(object)),
+  ),
+];

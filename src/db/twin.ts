@@ -9,7 +9,7 @@ import { Expansion } from './expansion.ts';
 import { type Instruction, instructionFrom } from './explain.ts';
 import type { TwinTable } from './judge-cost.ts';
 import { folded, quoted } from './names.ts';
-import { type SchemaObject, tablesAmong } from './schema-objects.ts';
+import { inLoadOrder, type SchemaObject, tablesAmong } from './schema-objects.ts';
 import type { Refusal } from './statement-class.ts';
 import type { Piece } from './statement-text.ts';
 import {
@@ -17,10 +17,11 @@ import {
   ownColumns,
   parentsText,
   rootsText,
+  statistics,
   textsText,
   uniqueText,
 } from './twin-queries.ts';
-import { type VirtualTable, virtualTableFrom } from './virtual-tables.ts';
+import type { VirtualTable } from './virtual-tables.ts';
 
 /** An object of the schema that cannot be made, and SQLite's error. */
 export interface BrokenObject {
@@ -94,27 +95,6 @@ export const twinErrorFrom = (thrown: unknown): string | undefined =>
   thrown instanceof Error && 'code' in thrown && thrown.code === 'ERR_SQLITE_ERROR'
     ? thrown.message
     : undefined;
-
-/** ANALYZE makes them without a change of the schema's index. */
-const statistics = ['sqlite_stat1', 'sqlite_stat4'].map((name) => ({
-  type: 'table',
-  name,
-  sql: '',
-}));
-
-const loadOrder = ['table', 'index', 'view', 'trigger'];
-
-/** Whether an object is a virtual table. */
-export const isVirtual = ({ type, name, sql }: SchemaObject): boolean =>
-  type === 'table' && virtualTableFrom(name, sql) !== undefined;
-
-/** As they can be made. Virtual tables first: they make their shadow tables themselves. */
-export const inLoadOrder = (objects: readonly SchemaObject[]): readonly SchemaObject[] => [
-  ...objects.filter(isVirtual),
-  ...loadOrder.flatMap((type) =>
-    objects.filter((object) => object.type === type && !isVirtual(object)),
-  ),
-];
 
 /** A twin of one schema. */
 export class Twin {

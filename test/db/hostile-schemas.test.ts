@@ -36,6 +36,13 @@ const sound: Readonly<Record<string, readonly string[]>> = {
   'an index that shows no rows': [index("a, content='', columnsize=0")],
   'an index of a missing table': [index('a, content=missing')],
   'an index of an endless view': [endlessView, index('a, c=v')],
+  'a table that refers to itself and to another': [
+    'CREATE TABLE n(a PRIMARY KEY, b REFERENCES n, c REFERENCES t DEFERRABLE INITIALLY DEFERRED, d REFERENCES n ON DELETE CASCADE)',
+  ],
+  'an index named as if it were a shadow': [
+    'CREATE VIRTUAL TABLE t_rowid USING fts5(b, c=t)',
+    'INSERT INTO t SELECT value FROM json_each(1)',
+  ],
   'an index of itself': [index('a, content=f')],
   'an index of a random view': [
     'CREATE VIEW v AS SELECT 1 AS rowid, random() AS a',

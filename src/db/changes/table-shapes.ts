@@ -154,6 +154,8 @@ export const shapesOf = (reader: PageReader, known?: Shapes): Shapes => {
   if (text === known?.text) return known;
   const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
   try {
+    // Each table is made and dropped without those that it refers to.
+    engine.execute('PRAGMA foreign_keys = OFF');
     const tables = new Map<string, TableShape>();
     for (const row of tablesAmong(rows)) {
       if (row.kind !== 'table' || own.test(row.name)) continue;

@@ -6,10 +6,15 @@ import type { Engine } from '#db/engine.ts';
 import { Guard } from '#db/guard.ts';
 import { costless } from '#db/judge-cost.ts';
 import { folded } from '#db/names.ts';
-import { objectsOf, type StoredObject, tablesAmong } from '#db/schema-objects.ts';
+import {
+  inLoadOrder,
+  isVirtual,
+  objectsOf,
+  type StoredObject,
+  tablesAmong,
+} from '#db/schema-objects.ts';
 import { isInternalName } from '#db/statement-class.ts';
 import { keywordOf, tokensOf } from '#db/tokenizer.ts';
-import { inLoadOrder, isVirtual } from '#db/twin.ts';
 import type { CodedError } from '#errors.ts';
 
 /** Makes the error for what is wrong with a file; `why` is the end of a sentence. */

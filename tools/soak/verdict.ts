@@ -1,7 +1,9 @@
 // What must hold when a soak is over: every acknowledged write is there once, and all nodes hold
 // the same.
+
 import { dirname, join } from 'node:path';
 import { openReader } from '#db/open-reader.ts';
+import type { ContentHash } from '#db/reader.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
@@ -14,7 +16,7 @@ export interface Verdict {
   readonly faults: readonly string[];
 }
 
-const digestOf = (folder: string): { readonly digest: string; readonly rows: number } => {
+const digestOf = (folder: string): ContentHash => {
   const effects = { files: systemFiles, random: cryptoRandom, clock: systemClock };
   const reader = openReader({ dataFolder: join(folder, 'data'), ...effects });
   try {
@@ -43,7 +45,12 @@ export const judge = async (nodes: Nodes, counts: readonly number[]): Promise<Ve
   const faults: string[] = [];
   const chains = await onOneIndex(nodes);
   if (new Set(chains).size !== 1) faults.push(`outcome chains differ: ${chains.join(', ')}`);
-  const digests = nodes.all.map((at) => digestOf(dirname(dataOf(nodes, at))));
+  let digests: readonly ContentHash[] = [];
+  // A file lacks what its writer has in an open group.
+  await until('all files hold the same index', () => {
+    digests = nodes.all.map((at) => digestOf(dirname(dataOf(nodes, at))));
+    return Promise.resolve(new Set(digests.map(({ appliedIndex }) => appliedIndex)).size === 1);
+  });
   if (new Set(digests.map(({ digest }) => digest)).size !== 1) {
     faults.push(`content hashes differ: ${digests.map(({ digest }) => digest).join(', ')}`);
   }

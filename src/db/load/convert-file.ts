@@ -138,6 +138,8 @@ const withFunctions = <Result>(
   const engine = openEngine(path, { readonly, busyTimeoutMs: 0 });
   const functions = defineDeterministicFunctions(engine);
   try {
+    applySettings(engine, readerSettings);
+    engine.execute('PRAGMA trusted_schema = ON');
     return work(engine);
   } finally {
     functions.close();

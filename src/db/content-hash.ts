@@ -149,9 +149,13 @@ const rowsOf = (engine: Engine, table: Table): Rows => {
 };
 
 /** What a full-text index shows of a view may differ each time, or never end. */
-const showsStored = (engine: Engine, { sql }: Table, content: string): boolean => {
+const showsStored = (
+  engine: Engine,
+  { sql }: Table,
+  content: string,
+  tables: readonly Table[],
+): boolean => {
   if (content === '') return true;
-  const tables = tablesOf(engine);
   if (tables.some(({ virtual }) => virtual?.made.includes(content))) return false;
   if (!tables.some(({ virtual, name }) => !virtual && folded(name) === content)) return false;
   const named = new Set(tokensOf(sql).map((token) => nameOf(sql, token)));
@@ -173,11 +177,11 @@ const hashOf = (rows: Rows): Omit<TableHash, 'name'> => {
 };
 
 /** A full-text index that has no stored rows to show counts as empty. */
-const tableHashOf = (engine: Engine, table: Table): TableHash => {
+const tableHashOf = (engine: Engine, table: Table, tables: readonly Table[]): TableHash => {
   const hash = (): TableHash => ({ name: table.name, ...hashOf(rowsOf(engine, table)) });
   const content = table.virtual?.content;
   if (content === undefined) return hash();
-  const shown = showsStored(engine, table, content) ? unlessFailing(hash) : undefined;
+  const shown = showsStored(engine, table, content, tables) ? unlessFailing(hash) : undefined;
   return shown ?? { name: table.name, ...hashOf([]) };
 };
 
@@ -206,11 +210,12 @@ export const hashContent = (engine: Engine, statistics = true): Content => {
 const contentOf = (engine: Engine, statistics: boolean): Content => {
   const schema = engine.prepare(statistics ? schemaText : schemaOfUsersText);
   const schemaDigest = hashOf(schema.iterate(noBindings, true)).digest;
+  const listed = tablesOf(engine);
   // Shadow tables hold what their virtual table makes of batches; it is read itself.
-  const tables = tablesOf(engine)
+  const tables = listed
     .filter(({ kind, name }) => kind !== 'shadow' && !isInternalName(folded(name)))
     .filter(({ name }) => statistics || !isStatistics(name))
-    .map((table) => tableHashOf(engine, table))
+    .map((table) => tableHashOf(engine, table, listed))
     .sort(byBytes);
   const all = new ValueHash();
   all.row([version, schemaDigest]);

@@ -2,11 +2,11 @@
 // drop them should see what users made. A query that names sqlite_schema, or asks for the list of
 // tables, reads a view in its place, whose name nobody can guess; a query for rowids is left as it
 // is, a view has none. Of temporary objects there are none to see: Rails and SQLAlchemy look there.
+
 import type { Engine } from './engine.ts';
+import { rowidNames } from './names.ts';
 import type { Piece } from './statement-text.ts';
 import { keywordOf, nameOf, type Token } from './tokenizer.ts';
-
-const rowids = new Set(['rowid', '_rowid_', 'oid']);
 
 /** Names of the views. */
 export interface VisibleSchema {
@@ -61,7 +61,7 @@ export const withVisibleSchema = (piece: Piece, views: VisibleSchema): string =>
   if (piece.access !== 'read' || piece.explained) return text;
   if (piece.verb === 'PRAGMA') return pragmaText(piece, views);
   const names = tokens.map((token) => (token.kind === 'string' ? '' : nameOf(text, token)));
-  const wantsRowids = names.some((name) => rowids.has(name));
+  const wantsRowids = names.some((name) => rowidNames.includes(name));
   let result = '';
   let copied = 0;
   for (const [at, token] of tokens.entries()) {

@@ -1,5 +1,6 @@
 // What `stockade run` does once its processes are begun: reads the configuration, starts the node,
 // tells systemd, and stops it when it is asked to.
+
 import { keepCodeCache } from '#io/code-cache.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { collectLessOften } from '#node/collector.ts';
@@ -10,6 +11,7 @@ import { startNode } from '#node/node.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import { readPublicText } from '#node/node-files.ts';
 import { processEnvironment } from '#node/process-environment.ts';
+import { exitNow } from '#process/exit.ts';
 import { forbidCoreFiles } from '#process/forbid-core-files.ts';
 import type { CommandInput } from './command.ts';
 import { exitCodes } from './exit-code.ts';
@@ -37,7 +39,7 @@ export const runNode = async (input: CommandInput, children: EarlyChildren): Pro
   }
   const fatal = (error: Error): void => {
     log.fatal({ err: error }, 'this node cannot go on and ends');
-    process.exit(exitCodes.failed);
+    exitNow(exitCodes.failed);
   };
   process.on('uncaughtException', fatal);
   process.on('unhandledRejection', (reason) => {
@@ -79,11 +81,11 @@ export const runNode = async (input: CommandInput, children: EarlyChildren): Pro
   await stopAsked(input.on('supervised'));
   log.info('stopping: running requests finish, leadership is handed over');
   void notify('STOPPING=1');
-  process.once('SIGTERM', () => process.exit(exitCodes.failed));
-  process.once('SIGINT', () => process.exit(exitCodes.failed));
+  process.once('SIGTERM', () => exitNow(exitCodes.failed));
+  process.once('SIGINT', () => exitNow(exitCodes.failed));
   await node.stop();
   log.info('stopped');
-  process.exit(exitCodes.done);
+  exitNow(exitCodes.done);
 };
 
 /** SIGTERM, SIGINT, or the end of standard input where a supervisor holds it. */

@@ -1,5 +1,6 @@
 // The main program of a front: the HTTPS API, its users and its readers. It never sees the peer
 // key, never runs user SQL itself and never waits synchronously.
+
 import { randomBytes, randomInt } from 'node:crypto';
 import { availableParallelism } from 'node:os';
 import { openAuth } from '#auth/open-auth.ts';
@@ -14,6 +15,7 @@ import { keepCodeCache } from '#io/code-cache.ts';
 import { readTextFile } from '#io/text-files.ts';
 import { consoleFileBytesMax, frameBytesMax } from '#limits.ts';
 import { handleFromParent, pipeToParent } from '#process/child.ts';
+import { exitNow } from '#process/exit.ts';
 import { Seam } from '#process/seam.ts';
 import { endsOfHttps } from '#tls/certificate-ends.ts';
 import { denialOf } from '#tls/deny-list.ts';
@@ -217,7 +219,7 @@ const seam = new Seam(pipeToParent(), {
   frameBytesMax,
   // Node, log and writer spend as much on a batch as on thirty of its writes.
   gathers: availableParallelism() <= crowdedCoresMax,
-  onClose: () => process.exit(0),
+  onClose: () => exitNow(0),
 });
 
 // Readers end when their pipe closes; one that is stuck in SQLite does not see that it does.

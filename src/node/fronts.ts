@@ -8,6 +8,7 @@ import type { KillVerdict } from '#http/running/running-requests.ts';
 import { invariant } from '#invariant.ts';
 import type { Child } from '#process/child.ts';
 import type { Seam, SeamEvent } from '#process/seam.ts';
+import type { CallAnswer } from '#transport/transport.ts';
 import { closingOnFailure } from './closing-on-failure.ts';
 import { type FrontProcess, type FrontTold, startFrontProcess } from './front-process.ts';
 import type { ListeningHandle } from './listening-handle.ts';
@@ -35,6 +36,8 @@ export interface FrontsOptions extends FrontTold {
 export class Fronts {
   readonly #options: FrontsOptions;
   readonly #running: (FrontProcess | undefined)[];
+  /** By slot, also of a front that is starting: it must miss nothing that is told meanwhile. */
+  readonly #seams = new Map<number, Seam>();
   #next = 0;
   #stopped = false;
   /** How often a front was lost since the start. */
@@ -69,22 +72,20 @@ export class Fronts {
 
   /** Tells all fronts something of what they were told before they started. */
   tell<Value>(event: SeamEvent<Value>, value: Value): void {
-    for (const front of this.#running) front?.seam.notify(event, value);
+    for (const seam of this.#seams.values()) seam.notify(event, value);
   }
 
-  /**
-   * Answers what a follower forwarded, through one of the fronts; `done` undefined: none is there.
-   */
-  serveForwarded(request: Uint8Array, done: (reply: Uint8Array | undefined) => void): void {
+  /** Answers what a follower forwarded, through one of the fronts. */
+  serveForwarded(request: Uint8Array, done: (answer: CallAnswer) => void): void {
     const running = this.#running.filter((front) => front !== undefined);
     const front = running[this.#next % Math.max(1, running.length)];
     this.#next += 1;
     if (front === undefined) {
-      done(undefined);
+      done('declined');
       return;
     }
     front.seam.call(serveForwarded, request, (answer) => {
-      done(answer.kind === 'reply' ? answer.reply : undefined);
+      done(answer.kind === 'reply' ? answer.reply : 'lost');
     });
   }
 
@@ -150,7 +151,10 @@ export class Fronts {
       handle,
       this.#options,
       {
-        onSeam,
+        onSeam: (seam) => {
+          this.#seams.set(slot, seam);
+          onSeam(seam);
+        },
         onBatchEnd,
         onLost: () => {
           this.#running[slot] = undefined;
@@ -163,7 +167,8 @@ export class Fronts {
     );
     this.#running[slot] = front;
     // A reload while it started went past it.
-    if (authText() !== text) await front.replaceUsers(authText());
+    // If it ends over that, `onLost` starts the next one.
+    if (authText() !== text) await front.replaceUsers(authText()).catch(() => undefined);
   }
 
   #restartLater(slot: number): void {

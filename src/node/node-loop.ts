@@ -1,5 +1,6 @@
 // The loop of one node: consensus, its peers, the way to the writer and what fronts ask, joined.
 // Every event ends in `drain`, so that all that one turn brought leaves in one batch.
+
 import type { TakenImage } from '#db/image/take-image.ts';
 import type { AppliedBatch } from '#db/writer.ts';
 import type { BackendRefusal } from '#http/backend.ts';
@@ -11,7 +12,12 @@ import { logIndex } from '#raft/log-index.ts';
 import type { Message } from '#raft/message.ts';
 import { type NodeId, nodeId } from '#raft/node-id.ts';
 import type { SoftState } from '#raft/ready.ts';
-import type { ImageAnnouncement, IncomingImage, RefusedFor } from '#transport/transport.ts';
+import type {
+  CallAnswer,
+  ImageAnnouncement,
+  IncomingImage,
+  RefusedFor,
+} from '#transport/transport.ts';
 import type { AuditLog } from './audit-log.ts';
 import { addressText } from './config.ts';
 import type { Fronts } from './fronts.ts';
@@ -360,7 +366,7 @@ export class NodeLoop {
     from: NodeName,
     method: number,
     payload: Buffer,
-    reply: (payload: Uint8Array) => void,
+    reply: (answer: CallAnswer) => void,
   ): void {
     if (this.#parts.agreement.answer(from, method, payload, reply)) return;
     if (this.#parts.vitals.answer(method, reply)) return;

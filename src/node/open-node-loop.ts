@@ -95,10 +95,14 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
           if (gate.heeds(from, messages)) loop?.onMessages(messages);
         },
         onCall: (from, method, payload, reply) => {
-          if (!gate.mayCall(from)) return;
+          if (!gate.mayCall(from)) {
+            reply('declined');
+            return;
+          }
           if (introductions.answer(method, reply)) return;
           if (changes?.answer(from, method, payload, reply) === true) return;
-          loop?.onCall(from, method, payload, reply);
+          if (loop === undefined) reply('declined');
+          else loop.onCall(from, method, payload, reply);
         },
         onImage: (from, image, incoming) => {
           if (gate.heeds(from, [])) loop?.onImage(from, image, incoming);

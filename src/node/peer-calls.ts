@@ -1,9 +1,10 @@
 // What nodes ask each other besides Raft: to answer a client's data request, and how they are.
+
 import { formatMax } from '#command/format.ts';
 import type { BackendRefusal, ClusterNode, ReadIndexReply } from '#http/backend.ts';
 import { isNodeName, nodeNameFrom } from '#identity/node-name.ts';
 import type { Raft } from '#raft/raft.ts';
-import type { Transport } from '#transport/transport.ts';
+import type { CallAnswer, Transport } from '#transport/transport.ts';
 import type { Fronts } from './fronts.ts';
 import type { Members } from './members.ts';
 import { refused } from './proposals.ts';
@@ -189,16 +190,13 @@ export const answerPeer = (
   fronts: Fronts | undefined,
   method: number,
   payload: Buffer,
-  reply: (payload: Uint8Array) => void,
+  reply: (answer: CallAnswer) => void,
 ): void => {
   if (method === peerCalls.describe) {
     reply(encodeDescription(ownDescription(context.apiUrl)));
   } else if (method === peerCalls.readIndex) {
     context.rounds.request((answer) => reply(encodeReadIndex(answer)));
-  } else if (method === peerCalls.forward) {
-    fronts?.serveForwarded(payload, (answer) => {
-      // Without an answer the caller's deadline passes: whether the front did the work is unknown.
-      if (answer !== undefined) reply(answer);
-    });
-  }
+  } else if (method === peerCalls.forward && fronts !== undefined) {
+    fronts.serveForwarded(payload, reply);
+  } else reply('declined');
 };

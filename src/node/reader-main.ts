@@ -1,5 +1,6 @@
 // The main program of a reader process: judges statements and runs reads for one front. It holds no
 // state worth keeping: whoever waits too long for it kills it and starts another.
+
 import { decodeCommand } from '#command/command-codec.ts';
 import { ChangeReader } from '#db/changes/read-changes.ts';
 import { prepareSpillFolder } from '#db/database-files.ts';
@@ -9,6 +10,7 @@ import type { Reader } from '#db/reader.ts';
 import { keepCodeCache } from '#io/code-cache.ts';
 import { frameBytesMax } from '#limits.ts';
 import { pipeToParent } from '#process/child.ts';
+import { exitNow } from '#process/exit.ts';
 import { Seam } from '#process/seam.ts';
 import { collectGarbage } from './collector.ts';
 import { systemEffects } from './node-effects.ts';
@@ -46,7 +48,7 @@ const together = (work: () => void): void => {
 const seam: Seam = new Seam(pipeToParent(), {
   frameBytesMax,
   onBatchEnd: () => turns.begin(),
-  onClose: () => process.exit(0),
+  onClose: () => exitNow(0),
 });
 const turns = new ReaderTurns(seam, together);
 
@@ -133,5 +135,5 @@ seam.serve(stopReader, (_request, reply) => {
   changes?.close();
   reply(undefined);
   seam.flush();
-  setImmediate(() => process.exit(0));
+  setImmediate(() => exitNow(0));
 });

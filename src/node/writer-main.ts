@@ -1,5 +1,6 @@
 // The main program of the writer process: opens the database, applies what the node sends, exits
 // when the pipe closes. It is reachable from a request only through the log.
+
 import { openWriter, type WriterOptions } from '#db/open-writer.ts';
 import { writeBackRetryMs } from '#db/write-ahead-log.ts';
 import type { Writer } from '#db/writer.ts';
@@ -8,6 +9,7 @@ import { keepCodeCache } from '#io/code-cache.ts';
 import { meansNoRoom, systemErrorText } from '#io/file-system.ts';
 import { frameBytesMax, groupCommitEveryMs } from '#limits.ts';
 import { pipeToParent } from '#process/child.ts';
+import { exitNow } from '#process/exit.ts';
 import { Seam } from '#process/seam.ts';
 import { maintainedSamples } from './maintenance/maintained-samples.ts';
 import { systemEffects } from './node-effects.ts';
@@ -73,7 +75,7 @@ const seam = new Seam(pipeToParent(), {
   onBatchEnd: () => (hasCommitted ? maintain() : seam.flush()),
   onClose: () => {
     writer?.close();
-    process.exit(0);
+    exitNow(0);
   },
 });
 
@@ -113,7 +115,7 @@ const guarded = (work: () => void): void => {
     isFailed = true;
     seam.notify(writerFailed, failureFrom(error));
     seam.flush();
-    setImmediate(() => process.exit(1));
+    setImmediate(() => exitNow(1));
   }
 };
 
@@ -240,5 +242,5 @@ seam.serve(stopWriter, (_request, reply) => {
   writer = undefined;
   reply(undefined);
   seam.flush();
-  setImmediate(() => process.exit(0));
+  setImmediate(() => exitNow(0));
 });

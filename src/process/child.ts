@@ -1,9 +1,12 @@
 // Children of a node: started with a pipe pair for frames, a bare environment and nothing else. A
 // child that must end now is killed with SIGKILL: nothing a child does needs its consent to stop.
+
 import { type ChildProcess, spawn } from 'node:child_process';
 import { type Server, Socket } from 'node:net';
+import { inspect } from 'node:util';
 import { invariant } from '#invariant.ts';
 import { codeCacheEnvironment } from '#io/code-cache.ts';
+import { exitNow } from './exit.ts';
 import type { ByteStream } from './link.ts';
 
 /**
@@ -85,9 +88,14 @@ export const spawnChild = (options: ChildOptions): Child => {
   };
 };
 
-/** In a child: the pipe to the node. */
-export const pipeToParent = (): ByteStream =>
-  new Socket({ fd: pipeDescriptor, readable: true, writable: true });
+/** In a child, once: the pipe to the node, which closes for certain when a fault ends the child. */
+export const pipeToParent = (): ByteStream => {
+  process.on('uncaughtException', (error) => {
+    process.stderr.write(`${inspect(error)}\n`);
+    exitNow(1);
+  });
+  return new Socket({ fd: pipeDescriptor, readable: true, writable: true });
+};
 
 /** In a child: the listening handle that the node sends as its first message. */
 export const handleFromParent = (): Promise<Server> =>

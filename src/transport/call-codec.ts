@@ -10,10 +10,8 @@ export interface CallFrame {
   readonly payload: Buffer;
 }
 
-/**
- * `busy`: the call was not acted on, too many are open. `too-large`: it was, its result is lost.
- */
-export type ReplyOutcome = 'ok' | 'busy' | 'too-large';
+/** `declined`: the call was not acted on. `lost`: it may have been, and there is no result. */
+export type ReplyOutcome = 'ok' | 'declined' | 'lost';
 
 /** The answer to a call. */
 export interface ReplyFrame {
@@ -24,7 +22,7 @@ export interface ReplyFrame {
 
 const fieldTypes: Readonly<Record<number, FieldType>> = { 1: 'varint', 2: 'varint', 3: 'bytes' };
 
-const outcomes: readonly ReplyOutcome[] = ['ok', 'busy', 'too-large'];
+const outcomes: readonly ReplyOutcome[] = ['ok', 'declined', 'lost'];
 
 const writer = new WireWriter();
 

@@ -68,9 +68,13 @@ const callReplyOf = (reply: ReplyFrame): CallReply => {
   switch (reply.outcome) {
     case 'ok':
       return { kind: 'reply', payload: reply.payload };
-    case 'busy':
-      return { kind: 'failed', reason: 'the peer has too many calls open', sent: false };
-    case 'too-large':
-      return { kind: 'failed', reason: 'the reply is larger than a frame', sent: true };
+    case 'declined':
+      return { kind: 'failed', reason: 'it does not take the call now', sent: false };
+    case 'lost':
+      return {
+        kind: 'failed',
+        reason: 'the reply was lost there, or is larger than a frame',
+        sent: true,
+      };
   }
 };

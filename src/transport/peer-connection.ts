@@ -34,7 +34,7 @@ import {
 import type { ImageFrames } from './image-frames.ts';
 import { decodeMessage, encodeMessage } from './message-codec.ts';
 import { type CallDone, OutstandingCalls } from './outstanding-calls.ts';
-import type { PeerIdentity, TransportOptions } from './transport.ts';
+import type { CallAnswer, PeerIdentity, TransportOptions } from './transport.ts';
 
 /** What a connection tells its owner. */
 export interface ConnectionOwner {
@@ -360,7 +360,7 @@ export class PeerConnection {
     }
     const { id, method, payload: question } = call.value;
     if (this.#repliesOwed >= outstandingCallsMax) {
-      this.#link.send(frameKind.reply, encodeReply(id, 'busy', empty));
+      this.#link.send(frameKind.reply, encodeReply(id, 'declined', empty));
       return;
     }
     this.#repliesOwed += 1;
@@ -373,14 +373,15 @@ export class PeerConnection {
     });
   }
 
-  #reply(id: number, answer: Uint8Array): void {
+  #reply(id: number, answer: CallAnswer): void {
     if (this.#closed) return;
     if (this.#link.unsentBytes > 2 * bulkUnsentBytesMax) {
       this.close('the peer does not take the replies it asked for');
       return;
     }
-    const fits = answer.length <= frameBytesMax - 1024;
-    const frame = fits ? encodeReply(id, 'ok', answer) : encodeReply(id, 'too-large', empty);
+    const sent = answer.length > frameBytesMax - 1024 ? 'lost' : answer;
+    const frame =
+      typeof sent === 'string' ? encodeReply(id, sent, empty) : encodeReply(id, 'ok', sent);
     this.#link.send(frameKind.reply, frame);
   }
 

@@ -114,12 +114,15 @@ export interface TransportOptions {
   readonly onMeeting?: (socket: TLSSocket, proved: ProvedNode) => void;
   /** Messages of one chunk, in order; `from` is proved and equals every message's `from`. */
   readonly onMessages: (from: NodeName, messages: readonly Message[]) => void;
-  /** A call from a peer; `reply` may be called later, once. `payload` is the receiver's to keep. */
+  /**
+   * A call from a peer. `reply` must be called once, now or later: until then the call counts
+   * against its connection. `payload` is the receiver's to keep.
+   */
   readonly onCall: (
     from: NodeName,
     method: number,
     payload: Buffer,
-    reply: (payload: Uint8Array) => void,
+    reply: (answer: CallAnswer) => void,
   ) => void;
   /**
    * A peer offers an image, on a connection of its own; at most one at a time from each peer.
@@ -139,6 +142,9 @@ export interface TransportOptions {
   /** From 0 up to, not including, 1; spreads attempts to reconnect. Need not be unpredictable. */
   readonly random: () => number;
 }
+
+/** What a call is answered with. `declined`: not acted on; `lost`: perhaps, without a result. */
+export type CallAnswer = Uint8Array | 'declined' | 'lost';
 
 /** How a call ended. */
 export type CallReply =

@@ -25,13 +25,15 @@ export const familyOf = (root: number): readonly number[] => {
   return found;
 };
 
+/** Whether a process has this title. */
+export const titleIs = (pid: number, title: string): boolean => {
+  try {
+    return readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0').includes(title);
+  } catch {
+    return false;
+  }
+};
+
 /** The process of the node's children that has this title. */
 export const childOf = (pid: number, title: string): number | undefined =>
-  all().find((child) => {
-    if (child.parent !== pid) return false;
-    try {
-      return readFileSync(`/proc/${child.pid}/cmdline`, 'utf8').split('\0').includes(title);
-    } catch {
-      return false;
-    }
-  })?.pid;
+  all().find((child) => child.parent === pid && titleIs(child.pid, title))?.pid;

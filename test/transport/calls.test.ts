@@ -149,7 +149,7 @@ test('what is larger than a frame is refused before it is sent, or told when it 
     asked[0]?.(large);
     assert.deepEqual(await reply, {
       kind: 'failed',
-      reason: 'the reply is larger than a frame',
+      reason: 'the reply was lost there, or is larger than a frame',
       sent: true,
     });
     const most = large.subarray(1024);

@@ -774,14 +774,14 @@ export enum ReplyOutcome {
   OK = 0,
 
   /**
-   * Too many calls are open on this connection; the call was not acted on.
+   * The call was not acted on: too many are open, or nothing there takes it now.
    *
    * @generated from enum value: REPLY_OUTCOME_BUSY = 1;
    */
   BUSY = 1,
 
   /**
-   * The call was acted on; its result is larger than a frame and lost.
+   * The call may have been acted on; its result is larger than a frame, or was lost.
    *
    * @generated from enum value: REPLY_OUTCOME_TOO_LARGE = 2;
    */

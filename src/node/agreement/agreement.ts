@@ -2,6 +2,7 @@
 // holds now and then and when somebody asks; who differs stops serving. Joins the parts of this
 // folder to the node. Decides nothing that needs a quorum to be safe: the worst it does is to serve
 // no reads, to hand leadership over, and to take the leader's data.
+
 import { Buffer } from 'node:buffer';
 import type { AppliedBatch } from '#db/writer.ts';
 import type { BackendRefusal, ReportReply } from '#http/backend.ts';
@@ -18,7 +19,7 @@ import type { Entry } from '#raft/entry.ts';
 import type { LogIndex } from '#raft/log-index.ts';
 import type { Message } from '#raft/message.ts';
 import { nodeId } from '#raft/node-id.ts';
-import type { Transport } from '#transport/transport.ts';
+import type { CallAnswer, Transport } from '#transport/transport.ts';
 import { answerMsMax, digestEntriesMax, hashMsMax, lookEveryMs } from './bounds.ts';
 import {
   answerCall,
@@ -193,7 +194,7 @@ export class Agreement {
     from: NodeName,
     method: number,
     payload: Buffer,
-    reply: (payload: Uint8Array) => void,
+    reply: (answer: CallAnswer) => void,
   ): boolean {
     const { consensus } = this.#options;
     const { softState } = consensus.raft;

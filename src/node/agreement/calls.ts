@@ -1,10 +1,11 @@
 // What nodes ask each other about agreement, over the calls of the peer protocol, in JSON: it is
 // rare, and read by nobody else. An answer that is not in order is none.
+
 import type { TableHash } from '#db/content-hash.ts';
 import type { ContentHash } from '#db/reader.ts';
 import type { NodeName } from '#identity/node-name.ts';
 import { peerCalls } from '#node/peer-calls.ts';
-import type { Transport } from '#transport/transport.ts';
+import type { CallAnswer, Transport } from '#transport/transport.ts';
 import { digestEntriesMax } from './bounds.ts';
 import { JsonFields } from './json-fields.ts';
 
@@ -148,14 +149,12 @@ export const answerCall = <Request, Reply>(
   call: AgreementCall<Request, Reply>,
   method: number,
   payload: Buffer,
-  reply: (payload: Uint8Array) => void,
+  reply: (answer: CallAnswer) => void,
   answer: (request: Request) => Promise<Reply>,
 ): boolean => {
   if (method !== call.method) return false;
   const request = JsonFields.from(payload, call.readRequest);
-  // A peer that asks what cannot be read waits for its deadline.
-  if (request !== undefined) {
-    void answer(request).then((value) => reply(Buffer.from(JSON.stringify(value))));
-  }
+  if (request === undefined) reply('declined');
+  else void answer(request).then((value) => reply(Buffer.from(JSON.stringify(value))));
   return true;
 };

@@ -1,5 +1,6 @@
 // The main program of the process that makes one backup and hands out its bytes. It ends when the
 // node lets go of it, or is gone, and leaves nothing on the disk.
+
 import { setPriority } from 'node:os';
 import { gzipChunks } from '#db/backup/gzip-chunks.ts';
 import { makeBackup } from '#db/backup/make-backup.ts';
@@ -8,6 +9,7 @@ import { frameBytesMax } from '#limits.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import { type BackupRequest, beginBackup, nextChunk } from '#node/seams/backup-seam.ts';
 import { pipeToParent } from '#process/child.ts';
+import { exitNow } from '#process/exit.ts';
 import { Seam } from '#process/seam.ts';
 import { failureOf } from './failure.ts';
 
@@ -38,7 +40,7 @@ let released = false;
 
 const release = (): void => {
   chunks?.close();
-  process.exit(0);
+  exitNow(0);
 };
 
 const seam = new Seam(pipeToParent(), {

@@ -1,17 +1,19 @@
 // The main program of the process that posts captured changes. It ends when the node lets go of it,
 // or is gone: whoever leads next goes on behind what was taken.
+
 import { ChangeReader } from '#db/changes/read-changes.ts';
 import { frameBytesMax } from '#limits.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import { senderState, startSender } from '#node/seams/sender-seam.ts';
 import { pipeToParent } from '#process/child.ts';
+import { exitNow } from '#process/exit.ts';
 import { Seam } from '#process/seam.ts';
 import { Sender } from './sender.ts';
 import { WebhookClient } from './webhook-client.ts';
 
 const givenUp = new AbortController();
 
-const seam = new Seam(pipeToParent(), { frameBytesMax, onClose: () => process.exit(0) });
+const seam = new Seam(pipeToParent(), { frameBytesMax, onClose: () => exitNow(0) });
 
 seam.serve(startSender, ({ folder, node, webhook }, reply) => {
   try {

@@ -1,12 +1,14 @@
 // The main program of the process that takes one image in: bytes from a peer are written, unpacked
 // and opened here and nowhere else. It ends when the node lets go of it, or is gone; what is not a
 // generation by then is removed.
+
 import { setPriority } from 'node:os';
 import { ImageIntake } from '#db/image/take-image.ts';
 import { frameBytesMax } from '#limits.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import { discardIntake, finishIntake, startIntake, takeBytes } from '#node/seams/image-seam.ts';
 import { pipeToParent } from '#process/child.ts';
+import { exitNow } from '#process/exit.ts';
 import { Seam } from '#process/seam.ts';
 import { processNiceness } from './bounds.ts';
 import { reasonOf } from './reason-of.ts';
@@ -17,7 +19,7 @@ const seam = new Seam(pipeToParent(), {
   frameBytesMax,
   onClose: () => {
     intake?.clear();
-    process.exit(0);
+    exitNow(0);
   },
 });
 

@@ -1,5 +1,6 @@
 // The main program of the process that makes one image and hands out its bytes. It ends when the
 // node lets go of it, or is gone, and leaves nothing on the disk.
+
 import { setPriority } from 'node:os';
 import { clearFolder, imagesFolder } from '#db/generations.ts';
 import { type MadeImage, makeImage } from '#db/image/make-image.ts';
@@ -7,6 +8,7 @@ import { frameBytesMax } from '#limits.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import { makeImageOf, readImage } from '#node/seams/image-seam.ts';
 import { pipeToParent } from '#process/child.ts';
+import { exitNow } from '#process/exit.ts';
 import { Seam } from '#process/seam.ts';
 import { processNiceness } from './bounds.ts';
 import { reasonOf } from './reason-of.ts';
@@ -18,7 +20,7 @@ const seam = new Seam(pipeToParent(), {
   frameBytesMax,
   onClose: () => {
     if (folder !== undefined) clearFolder(imagesFolder(folder), systemEffects.files);
-    process.exit(0);
+    exitNow(0);
   },
 });
 

@@ -1,6 +1,7 @@
 // The main program of the process that takes a database file in: bytes of a user are written,
 // opened and converted here and nowhere else. It ends when the front lets go of it, or is gone, and
 // leaves nothing on the disk.
+
 import { setPriority } from 'node:os';
 import { Upload } from '#db/load/upload.ts';
 import { MachineError } from '#db/machine-errors.ts';
@@ -16,6 +17,7 @@ import {
   takeLoad,
 } from '#node/seams/load-seam.ts';
 import { pipeToParent } from '#process/child.ts';
+import { exitNow } from '#process/exit.ts';
 import { Seam } from '#process/seam.ts';
 
 /** Stands back behind everything that answers requests (nice value). */
@@ -27,7 +29,7 @@ const seam = new Seam(pipeToParent(), {
   frameBytesMax,
   onClose: () => {
     upload?.clear();
-    process.exit(0);
+    exitNow(0);
   },
 });
 

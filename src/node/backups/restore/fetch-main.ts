@@ -1,6 +1,7 @@
 // The main program of the process that fetches a backup and hands out its bytes: what came from
 // somewhere else is opened here first. It ends when the node lets go of it, or is gone, and leaves
 // nothing on the disk.
+
 import { setPriority } from 'node:os';
 import { basename } from 'node:path';
 import { backupPath, removeBackupFile } from '#db/backup/backup-copy.ts';
@@ -17,6 +18,7 @@ import {
   readFetched,
 } from '#node/seams/scheduled-backup-seam.ts';
 import { pipeToParent } from '#process/child.ts';
+import { exitNow } from '#process/exit.ts';
 import { Seam } from '#process/seam.ts';
 import { openStore } from '#store/open-store.ts';
 
@@ -32,7 +34,7 @@ const seam = new Seam(pipeToParent(), {
     givenUp.abort();
     void work.then(() => {
       upload?.clear();
-      process.exit(0);
+      exitNow(0);
     });
   },
 });

@@ -1,11 +1,13 @@
 // The main program of the process that takes one scheduled backup. It ends when the node lets go of
 // it, or is gone: an upload is aborted then, and nothing is left on the disk.
+
 import { setPriority } from 'node:os';
 import { frameBytesMax } from '#limits.ts';
 import { failureOf } from '#node/backups/failure.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import { scheduledProgress, takeScheduled } from '#node/seams/scheduled-backup-seam.ts';
 import { pipeToParent } from '#process/child.ts';
+import { exitNow } from '#process/exit.ts';
 import { Seam } from '#process/seam.ts';
 import { openStore } from '#store/open-store.ts';
 import { takeBackup } from './take-backup.ts';
@@ -20,7 +22,7 @@ const seam = new Seam(pipeToParent(), {
   frameBytesMax,
   onClose: () => {
     givenUp.abort();
-    void work.then(() => process.exit(0));
+    void work.then(() => exitNow(0));
   },
 });
 

@@ -8,6 +8,7 @@ import type { Outcome } from '#command/outcome.ts';
 import { encodeOutcome } from '#command/outcome-codec.ts';
 import type { Proposal } from '#command/proposal.ts';
 import { decodeProposal } from '#command/proposal-codec.ts';
+import { invariant } from '#invariant.ts';
 import {
   applyInBatch,
   applySolo,
@@ -31,8 +32,8 @@ import { Ledger } from './ledger.ts';
 import { MachineError, machineFault, statementErrorFrom } from './machine-errors.ts';
 import { type OutcomeMark, outcomeMarkStride } from './outcome-chain.ts';
 import { configurationKey, type Position, type PositionStore } from './position.ts';
+import { rehearse } from './rehearse.ts';
 import type { ResultBounds } from './result-text.ts';
-import { rehearseUnits } from './run-command.ts';
 import { PieceRunner } from './run-piece.ts';
 import { schemaNeedsSolo } from './schema-tokens.ts';
 import { type Trial, type TrialResult, tryTransaction } from './try-transaction.ts';
@@ -159,23 +160,35 @@ export class Applier {
     }
   }
 
-  /** Runs a command and undoes it; see Writer. */
-  rehearse(data: Uint8Array): string {
-    const { runner, functions } = this.#context;
-    const work = commandWork(decodeProposal(data), runner.texts);
-    const { transactions } = this.#ledger;
-    functions.startEntry(work.functionsOf.timeMs, work.functionsOf.seed);
-    runner.startCommand();
+  /** Runs commands and undoes them; see Writer. */
+  rehearse(commands: readonly Uint8Array[], onBegin: () => void): string {
+    const { runner } = this.#context;
+    let touched = false;
     try {
-      return transactions.under(work.command, () => rehearseUnits(runner, transactions, work));
+      return rehearse(this.#context, {
+        commands,
+        asNext: (data) => this.#asNext(data),
+        schemaSolo: this.#schemaSolo,
+        onBegin: (work) => {
+          touched ||= work.touchesSchema;
+          onBegin();
+        },
+      });
     } catch (thrown) {
       if (!(thrown instanceof MachineError)) throw thrown;
       return `${thrown.message} (${thrown.code})`;
     } finally {
-      transactions.rollback();
+      this.#ledger.returnToCommitted();
       runner.undone();
-      if (work.touchesSchema || runner.stale) this.#readSchemaAnew();
+      if (touched || runner.stale) this.#readSchemaAnew();
     }
+  }
+
+  #asNext(data: Uint8Array): CommandEntry {
+    const { index, term } = this.position;
+    const command = this.#commandOf({ index: index + 1, term, kind: 'command', data, render: 0 });
+    invariant(command?.kind === 'command', 'only statements are rehearsed');
+    return command;
   }
 
   /** Runs an interactive transaction and undoes it; see Writer. */

@@ -15,6 +15,7 @@ import {
   searchesStored,
 } from './function-weights.ts';
 import { folded, quoted } from './names.ts';
+import { mayUseUpCounter } from './rowid-space.ts';
 import type { Piece } from './statement-text.ts';
 import { type LengthOf, ValueLengths } from './value-lengths.ts';
 
@@ -292,6 +293,13 @@ const holdsFor = (
   return later.steps > stepsSmallMax ? 'once' : 'awhile';
 };
 
+/** Rows that other requests may add between a verdict and its entry, and turns that must not follow. */
+const [racedRows, racedSteps] = [1_000_000, 1_000_000_000];
+
+/** Loops within loops over tables that are small now: told as so many turns that it is tried out. */
+const stepsWhenRaced = (code: readonly Instruction[], steps: number): number =>
+  boundOf(code, (root) => (root === 1 ? 1 : racedRows)).steps > racedSteps ? racedSteps : steps;
+
 /** What is longer than this is told as this: numbers without end do not reach the front. */
 const growthTold = 2 ** 20;
 
@@ -352,6 +360,7 @@ export const costOf = (
     made > amplifiedBytesMax ||
     Math.max(joined, rowsWritten * written, ofOthers.walks) > repeatedBytesMax ||
     known.showsPaths === true ||
+    mayUseUpCounter(code) ||
     ((piece.access === 'read' || piece.returning) && mostShown(code) > shownMax) ||
     // An infinite number of searches is large for the shortest constant, and without any.
     searched * Math.max(1, constant) ** 2 > searchedPairsMax;
@@ -363,6 +372,7 @@ export const costOf = (
   const again = Math.max(1, ofStored.walks / storedWalksPerStatement) * ofStored.meetings;
   const statements = Math.floor(Math.min(growthTold, again));
   const scans = [...counted.keys()].filter((root) => root > 0).map((root) => folded(nameAt(root)));
-  const sizes = { copies, steps, searches: searched, bytes, growth, statements };
+  const told = holds === 'once' ? stepsWhenRaced(code, steps) : steps;
+  const sizes = { copies, steps: told, searches: searched, bytes, growth, statements };
   return { cost: 'small', ...sizes, holds, scans };
 };

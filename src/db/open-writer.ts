@@ -226,9 +226,9 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
     engine: () => open.fingerprint(),
     apply,
     commit,
-    rehearse: (data) => {
+    rehearse: (commands, onBegin = () => undefined) => {
       commit();
-      return open.applier.rehearse(data);
+      return open.applier.rehearse(commands, onBegin);
     },
     maintained: () => ({
       lastMs: maintainedIn(open.store),

@@ -6,6 +6,7 @@
 // where full-text and R-tree tables take their rowids from.
 
 import { type Engine, noBindings, type SqlError, type SqlValue } from './engine.ts';
+import type { Instruction } from './explain.ts';
 import { folded, quoted, rowidNames } from './names.ts';
 import { hasRowids, type SchemaObject, tablesOf } from './schema-objects.ts';
 import { keywordOf, tokensOf } from './tokenizer.ts';
@@ -136,4 +137,20 @@ export const guardRowids = (engine: Engine): void => {
     if (present.get(name) !== `CREATE ${text}`) changes.push(`CREATE TEMP ${text}`);
   }
   if (changes.length > 0) engine.executeUndefended(changes.join(';\n'));
+};
+
+/**
+ * Whether a statement chooses a rowid of an AUTOINCREMENT table that a trigger of it inserts into.
+ * The guards see the counter only as the last statement left it, so such a one is tried out.
+ */
+export const mayUseUpCounter = (code: readonly Instruction[]): boolean => {
+  const triggersFrom = code.findIndex(({ address }, at) => at > 0 && address === 0);
+  if (triggersFrom < 0) return false;
+  const [chosen, inTriggers] = [new Set<number>(), new Set<number>()];
+  for (const [at, { opcode, p1 }] of code.entries()) {
+    if (opcode !== 'MemMax') continue;
+    if (code[at - 1]?.opcode !== 'NewRowid') chosen.add(p1);
+    if (at > triggersFrom) inTriggers.add(p1);
+  }
+  return [...chosen].some((counter) => inTriggers.has(counter));
 };

@@ -2,10 +2,9 @@
 // chain what each did. Which transaction that is, and what happens when it ends, is the applier's.
 
 import type { CommandWork, Unit } from './apply-work.ts';
-import { OutcomeChain } from './outcome-chain.ts';
+import type { OutcomeChain } from './outcome-chain.ts';
 import { errorText } from './result-text.ts';
 import type { PieceOutcome, PieceRunner } from './run-piece.ts';
-import type { Transactions } from './transactions.ts';
 
 /** What a stretch of a command's units did. */
 export interface CommandResult {
@@ -88,30 +87,4 @@ export const runUnits = (
     if (work.command.transaction) break;
   }
   return { texts, next: at, failed, schemaChanged };
-};
-
-const undoneMidway = 'a ROLLBACK of the statements before, without transaction';
-
-/**
- * Runs all units, in a transaction that the caller undoes; why that shows nothing, or ''.
- *
- * @throws MachineError
- */
-export const rehearseUnits = (
-  runner: PieceRunner,
-  transactions: Transactions,
-  work: CommandWork,
-): string => {
-  const chain = new OutcomeChain();
-  let [next, anyDone] = [0, false];
-  while (next < work.units.length) {
-    // ON CONFLICT ROLLBACK ends the transaction: here with all before, applied with one statement.
-    if (!transactions.open && anyDone) return undoneMidway;
-    if (!transactions.open) transactions.begin();
-    const done = runUnits(runner, chain, work, { from: next, until: next + 1, render: 0 });
-    if (done.failed && work.command.transaction) break;
-    anyDone = transactions.open || anyDone;
-    ({ next } = done);
-  }
-  return '';
 };

@@ -83,11 +83,12 @@ export interface Writer {
   /** Commits a transaction that has stayed open, if there is one. @throws as `apply` */
   commit(): void;
   /**
-   * Runs a command (`data` of an entry) as `apply` would, between batches, and undoes all of it:
-   * whoever calls kills this process when it takes too long. Gives the error of the machine that it
-   * met, which would stop every writer, or why it could not go on; '' for neither.
+   * Runs commands (`data` of entries) as `apply` would next, and undoes all of it: whoever calls
+   * kills this process when one takes too long. The first is begun and perhaps more, in order, each
+   * with `onBegin`. Of the last that was, it gives the error of the machine that it met, which
+   * would stop every writer, or why it could not go on; '' for neither.
    */
-  rehearse(data: Uint8Array): string;
+  rehearse(commands: readonly Uint8Array[], onBegin?: () => void): string;
   /** What became of maintenance. */
   maintained(): Maintained;
   /**

@@ -95,17 +95,6 @@ export const joinParts = (
   const groups: GroupCommits = new GroupCommits(() => disk.closed(false) === undefined);
   const lacksAnswered = (): boolean => groups.isReplaying || catchUp.isBehind;
   const writer = () => (lacksAnswered() ? undefined : hooks.writer());
-  const rehearsals = new Rehearsals({
-    writer,
-    open: () => raft.softState.role === 'leader' && hooks.closed(false) === undefined,
-    afterwards: () => driver.schedule(),
-    seed,
-    wallMs: () => effects.clock.wallMs(),
-    now: () => effects.clock.monotonicMs(),
-    penalties,
-    suspects: (proposal) => slowUsers.suspects(proposal),
-    log: options.log,
-  });
   const paced = new PacedWrites({
     leads: () => raft.softState.role === 'leader',
     afterwards: () => driver.schedule(),
@@ -145,6 +134,17 @@ export const joinParts = (
     wallMs: () => effects.clock.wallMs(),
     now: () => effects.clock.monotonicMs(),
     penalties,
+    log: options.log,
+  });
+  const rehearsals = new Rehearsals({
+    writer,
+    open: () => raft.softState.role === 'leader' && hooks.closed(false) === undefined,
+    proposals,
+    standStill: (use) => transactions.standStill(use),
+    seed,
+    now: () => effects.clock.monotonicMs(),
+    penalties,
+    suspects: (proposal) => slowUsers.suspects(proposal),
     log: options.log,
   });
   const monotonicMs = (): number => effects.clock.monotonicMs();

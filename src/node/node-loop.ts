@@ -13,10 +13,10 @@ import type { Message } from '#raft/message.ts';
 import { type NodeId, nodeId } from '#raft/node-id.ts';
 import type { SoftState } from '#raft/ready.ts';
 import type {
-  CallAnswer,
   ImageAnnouncement,
   IncomingImage,
   RefusedFor,
+  TransportOptions,
 } from '#transport/transport.ts';
 import type { AuditLog } from './audit-log.ts';
 import { addressText } from './config.ts';
@@ -362,12 +362,7 @@ export class NodeLoop {
   }
 
   /** A peer asks something. */
-  onCall(
-    from: NodeName,
-    method: number,
-    payload: Buffer,
-    reply: (answer: CallAnswer) => void,
-  ): void {
+  onCall(...[from, method, payload, reply]: Parameters<TransportOptions['onCall']>): void {
     if (this.#parts.agreement.answer(from, method, payload, reply)) return;
     if (this.#parts.vitals.answer(method, reply)) return;
     if (this.#parts.own.answer(from, method, payload, reply)) return;

@@ -5,6 +5,7 @@
 import { requestIdOf } from '#command/command-codec.ts';
 import { lastingBytes } from '#command/lasting-bytes.ts';
 import { encodeOutcome } from '#command/outcome-codec.ts';
+import type { Proposal } from '#command/proposal.ts';
 import { encodeProposal } from '#command/proposal-codec.ts';
 import type { BackendRefusal, ProposeReply, ReadIndexReply } from '#http/backend.ts';
 import { unreachable } from '#invariant.ts';
@@ -41,6 +42,9 @@ interface Pending {
   readonly applied: (index: LogIndex, outcome: Uint8Array | undefined) => void;
   readonly lost: (refusal: BackendRefusal) => void;
 }
+
+/** What the leader adds to a command: the meaning of 'now' and of random() in it. */
+export type Stamp = Omit<Proposal, 'command'>;
 
 interface Waiting {
   readonly proposal: FrontProposal;
@@ -136,6 +140,13 @@ export class Proposals {
     const closed = this.#context.closed(proposal.frees);
     if (closed === undefined) this.#propose({ proposal, done });
     else done(closed);
+  }
+
+  /** The same with the stamp that it was tried out under; whether it is in the log now. */
+  submitTried(proposal: FrontProposal, stamp: Stamp, done: (reply: ProposeReply) => void): boolean {
+    const closed = this.#context.closed(proposal.frees);
+    if (closed !== undefined) done(closed);
+    return closed === undefined && this.#propose({ proposal, done }, stamp);
   }
 
   /** The time of the log now: an entry proposed next would have it, or a later one. */
@@ -281,23 +292,24 @@ export class Proposals {
     }
   }
 
-  #propose({ proposal, done }: Waiting): void {
+  #propose({ proposal, done }: Waiting, stamp?: Stamp): boolean {
     const schemaIndex = this.#context.schemaIndex();
     if (proposal.schemaIndex < schemaIndex) {
       // The writer would refuse it; say so without a log entry.
       const outcome = encodeOutcome({ kind: 'schema-changed', schemaIndex });
       done({ kind: 'outcome', index: 0, outcome });
-      return;
+      return false;
     }
-    const timeMs = this.logTimeMs;
+    const timeMs = stamp?.timeMs ?? this.logTimeMs;
+    const seed = stamp?.seed ?? this.#context.seed();
     const { command } = proposal;
-    const data = encodeProposal({ timeMs, seed: this.#context.seed(), command }, this.#allocate);
+    const data = encodeProposal({ timeMs, seed, command }, this.#allocate);
     const proposed = this.#context.raft.propose(data);
     if (proposed.kind === 'refused') {
       done(backendRefusalOf(proposed.refusal));
-      return;
+      return false;
     }
-    this.#lastTimeMs = timeMs;
+    this.observeTime(timeMs);
     if (proposal.changesSchema) this.#schemaBarrier = proposed.index;
     this.#pending.set(proposed.index, {
       term: proposed.term,
@@ -306,6 +318,7 @@ export class Proposals {
       applied: (index, outcome) => done(outcomeReply(index, outcome)),
       lost: done,
     });
+    return true;
   }
 }
 

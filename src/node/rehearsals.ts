@@ -2,12 +2,16 @@
 // between batches and undoes them. One that passes its deadline is answered by killing the writer
 // (it starts again within a tenth of a second or so); nothing was proposed. A committed entry would
 // stop every node instead, and again after every restart.
+//
+// A trial is worth something only if the entry does the very same. So the database stands still
+// from before the trial until its writes are in the log, with the time and the seed that they were
+// tried under. That costs a round of replication, which all that wait share.
 import { decodeCommand, requestIdOf } from '#command/command-codec.ts';
 import { encodeProposal } from '#command/proposal-codec.ts';
-import type { BackendRefusal } from '#http/backend.ts';
+import type { BackendRefusal, ProposeReply } from '#http/backend.ts';
 import type { Logger } from './logger.ts';
 import type { Penalties } from './penalties.ts';
-import { refused } from './proposals.ts';
+import { type Proposals, refused, type Stamp } from './proposals.ts';
 import { runDeadline } from './run-deadline.ts';
 import type { FrontProposal } from './seams/front-seam.ts';
 
@@ -21,6 +25,9 @@ const waitingMax = 64;
 /** Small writes of slow users, behind those: most are quick, and none is refused lightly. */
 const suspectsMax = 1024;
 
+/** Bytes of commands that go to the writer together, unless the first has more. */
+const togetherBytesMax = 1024 * 1024;
+
 /** The writer rests three times as long as it rehearsed: at most a quarter of its time. */
 const restFactor = 3;
 /** It does not rest for less: quick ones follow each other. */
@@ -28,9 +35,9 @@ const restMsMin = 5;
 
 /** A writer, as far as rehearsals need it. */
 export interface RehearsingWriter {
-  /** `started` when the writer begins, `done` once: false when it died before the end. */
+  /** `started` for each that it begins, `done` once: false when it died before the end. */
   rehearse(
-    data: Uint8Array,
+    commands: readonly Uint8Array[],
     started: () => void,
     done: (ended: boolean, trouble?: string) => void,
   ): void;
@@ -45,11 +52,11 @@ export interface RehearsalsContext {
   readonly writer: () => RehearsingWriter | undefined;
   /** This node leads and takes proposals; otherwise there is nothing to try out. */
   readonly open: () => boolean;
-  /** Called after a verdict: what was proposed is to be sent. */
-  readonly afterwards: () => void;
+  readonly proposals: Pick<Proposals, 'submit' | 'submitTried' | 'logTimeMs'>;
+  /** See `OpenTransactions.standStill`. */
+  readonly standStill: (use: (stands: boolean, release: () => void) => void) => void;
   readonly seed: () => Uint8Array;
-  /** Milliseconds since 1970, and monotonic milliseconds. */
-  readonly wallMs: () => number;
+  /** Monotonic milliseconds. */
   readonly now: () => number;
   readonly penalties: Penalties;
   /** Whether a small write may take long all the same. */
@@ -61,21 +68,23 @@ interface Waiting {
   readonly user: string;
   readonly proposal: FrontProposal;
   readonly deadlineMs: number;
-  /** Called once. */
-  readonly done: (refusal: BackendRefusal | undefined) => void;
+  readonly reply: (reply: ProposeReply) => void;
+}
+
+interface Tried {
+  readonly write: Waiting;
+  readonly stamp: Stamp;
 }
 
 const tooExpensive = (message: string): BackendRefusal =>
   refused('statement_too_expensive', message);
 
-/** Tries writes out, one at a time. */
+/** Tries writes out, and proposes those that pass. */
 export class Rehearsals {
   readonly #context: RehearsalsContext;
+  /** Those that are being tried out as well. Who takes one from here answers it. */
   readonly #waiting: Waiting[] = [];
   #running = false;
-  /** The one that is tried out; undefined while the writer rests. */
-  #current: Waiting | undefined;
-  #timer: NodeJS.Timeout | undefined;
   /** For how long the writer has still to rest. */
   #owedMs = 0;
   /** How many writes passed, and how many were killed. */
@@ -92,43 +101,27 @@ export class Rehearsals {
   }
 
   /** Proposes at once what needs no trial; else after it, or answers with the refusal. */
-  admit(
-    proposal: FrontProposal,
-    reply: (refusal: BackendRefusal) => void,
-    propose: () => void,
-  ): void {
+  submit(proposal: FrontProposal, reply: Waiting['reply']): void {
     // Who does not lead refuses the proposal itself.
-    if (!this.tries(proposal) || !this.#context.open()) {
-      propose();
-      return;
-    }
-    this.#enqueue(proposal, (refusal) => {
-      if (refusal === undefined) propose();
-      else reply(refusal);
-      this.#context.afterwards();
-    });
+    if (this.tries(proposal) && this.#context.open()) this.#enqueue(proposal, reply);
+    else this.#context.proposals.submit(proposal, reply);
   }
 
-  #enqueue(proposal: FrontProposal, done: (refusal: BackendRefusal | undefined) => void): void {
+  #enqueue(proposal: FrontProposal, reply: Waiting['reply']): void {
     const { user, statements } = decodeCommand(proposal.command);
     const deadlineMs = Math.ceil(deadlineMsFirst + statements.length * deadlineMsEach);
     const penalty = this.#penaltyOf(user);
     if (penalty !== undefined) {
-      done(penalty);
+      reply(penalty);
       return;
     }
     const alike = this.#waiting.filter((one) => one.proposal.rehearse === proposal.rehearse);
     if (alike.length >= (proposal.rehearse ? waitingMax : suspectsMax)) {
-      done(refused('queue_full', 'too many long writes wait to be tried out; try again'));
+      reply(refused('queue_full', 'too many long writes wait to be tried out; try again'));
       return;
     }
-    let open = true;
-    const once: Waiting['done'] = (refusal) => {
-      if (open) done(refusal);
-      open = false;
-    };
     const at = proposal.rehearse ? alike.length : this.#waiting.length;
-    this.#waiting.splice(at, 0, { user, proposal, deadlineMs, done: once });
+    this.#waiting.splice(at, 0, { user, proposal, deadlineMs, reply });
     this.#next();
   }
 
@@ -140,8 +133,7 @@ export class Rehearsals {
 
   /** The requests of all that is tried out, or waits for it. */
   requestIds(): ReadonlySet<string> {
-    const all = this.#current === undefined ? this.#waiting : [this.#current, ...this.#waiting];
-    return new Set(all.map(({ proposal }) => requestIdOf(proposal.command)));
+    return new Set(this.#waiting.map(({ proposal }) => requestIdOf(proposal.command)));
   }
 
   /**
@@ -149,73 +141,108 @@ export class Rehearsals {
    * writer is at ends by its own deadline, and is not proposed.
    */
   kill(id: string, why: BackendRefusal): boolean {
-    const all = this.#current === undefined ? this.#waiting : [this.#current, ...this.#waiting];
-    const ended = all.filter(({ proposal }) => id !== '' && requestIdOf(proposal.command) === id);
-    for (const waiting of ended) {
-      const at = this.#waiting.indexOf(waiting);
-      if (at >= 0) this.#waiting.splice(at, 1);
-      waiting.done(why);
-    }
+    const ended = this.#waiting.filter(
+      ({ proposal }) => id !== '' && requestIdOf(proposal.command) === id,
+    );
+    for (const write of ended) if (this.#take(write)) write.reply(why);
     return ended.length > 0;
   }
 
-  /** Refuses what waits: the node stops, or does not lead any more. */
+  /** Refuses all, whatever comes of a trial that is under way. */
   close(why: BackendRefusal): void {
-    for (const { done } of this.#waiting.splice(0)) done(why);
+    for (const { reply } of this.#waiting.splice(0)) reply(why);
   }
 
-  /** The next that is to be tried out still. */
-  #take(): Waiting | undefined {
-    for (let next = this.#waiting.shift(); next !== undefined; next = this.#waiting.shift()) {
+  /** False: it was answered meanwhile. */
+  #take(write: Waiting): boolean {
+    const at = this.#waiting.indexOf(write);
+    if (at >= 0) this.#waiting.splice(at, 1);
+    return at >= 0;
+  }
+
+  /** The next that are to be tried out still. */
+  #choose(): readonly Tried[] {
+    const { proposals, seed } = this.#context;
+    const timeMs = proposals.logTimeMs;
+    const chosen: Tried[] = [];
+    let bytes = 0;
+    for (const write of [...this.#waiting]) {
       // What was sent along with one that was killed meanwhile must not kill the next writer.
-      const penalty = this.#penaltyOf(next.user);
-      if (penalty === undefined && this.tries(next.proposal)) return next;
-      next.done(penalty);
+      const penalty = this.#penaltyOf(write.user);
+      if (penalty !== undefined || !this.tries(write.proposal)) {
+        this.#take(write);
+        if (penalty === undefined) proposals.submit(write.proposal, write.reply);
+        else write.reply(penalty);
+        continue;
+      }
+      bytes += write.proposal.command.length;
+      if (chosen.length >= (bytes > togetherBytesMax ? 1 : waitingMax)) break;
+      chosen.push({ write, stamp: { timeMs, seed: seed() } });
     }
-    return undefined;
+    return chosen;
   }
 
   #next(): void {
-    if (this.#running) return;
-    const next = this.#take();
-    if (next === undefined) return;
-    const writer = this.#context.writer();
-    if (writer === undefined) {
-      next.done(refused('not_ready', 'the writer is starting; try again'));
-      return;
-    }
+    if (this.#running || this.#waiting.length === 0) return;
     this.#running = true;
-    this.#current = next;
-    this.#try(writer, next);
+    this.#context.standStill((stands, release) => {
+      const over = (ranMs: number): void => {
+        release();
+        this.#rest(ranMs);
+      };
+      const writer = this.#context.writer();
+      if (writer === undefined)
+        this.close(refused('not_ready', 'the writer is starting; try again'));
+      if (!stands) this.close(refused('not_ready', 'the database lags behind the log; try again'));
+      const chosen = this.#choose();
+      if (writer === undefined || chosen.length === 0) over(0);
+      else this.#try(writer, chosen, over);
+    });
   }
 
-  #try(writer: RehearsingWriter, { user, proposal, deadlineMs, done }: Waiting): void {
-    const { seed, wallMs, now } = this.#context;
-    const data = encodeProposal({ timeMs: wallMs(), seed: seed(), command: proposal.command });
-    let startedMs = now();
-    let overdue = false;
+  #try(writer: RehearsingWriter, chosen: readonly Tried[], over: (ranMs: number) => void): void {
+    const { now } = this.#context;
+    let [sinceMs, begun] = [now(), 0];
+    let overdueMs: number | undefined;
     let inTime: (() => void) | undefined;
-    writer.rehearse(
-      data,
-      () => {
-        startedMs = now();
-        const run = { ms: deadlineMs, now, processorMs: () => writer.processorMs() };
-        inTime = runDeadline(run, () => {
-          overdue = true;
-          this.#punish(user);
-          writer.abandon();
-        });
-      },
-      (ended, trouble = '') => {
-        inTime?.();
-        const ranMs = now() - startedMs;
-        if (overdue) this.killed += 1;
-        else this.passed += 1;
-        this.#current = undefined;
-        done(verdictOf(ended, overdue ? deadlineMs : undefined) ?? troubleOf(trouble));
-        this.#rest(ranMs);
-      },
+    const started = (): void => {
+      const write = chosen[begun]?.write;
+      if (write === undefined || overdueMs !== undefined) return;
+      if (begun === 0) sinceMs = now();
+      begun += 1;
+      inTime?.();
+      const run = { ms: write.deadlineMs, now, processorMs: () => writer.processorMs() };
+      inTime = runDeadline(run, () => {
+        overdueMs = run.ms;
+        this.killed += 1;
+        this.#punish(write.user);
+        writer.abandon();
+      });
+    };
+    const commands = chosen.map(({ write, stamp }) =>
+      encodeProposal({ ...stamp, command: write.proposal.command }),
     );
+    writer.rehearse(commands, started, (ended, trouble = '') => {
+      inTime?.();
+      const ranMs = now() - sinceMs;
+      const refusal = verdictOf(ended && begun > 0, overdueMs) ?? troubleOf(trouble);
+      const tried = chosen.slice(0, Math.max(1, begun));
+      if (refusal !== undefined) {
+        const last = tried.pop()?.write;
+        if (last !== undefined && this.#take(last)) last.reply(refusal);
+      }
+      this.#propose(tried);
+      over(ranMs);
+    });
+  }
+
+  /** Those behind one that does not get into the log have seen its rows: they are tried anew. */
+  #propose(passed: readonly Tried[]): void {
+    for (const { write, stamp } of passed) {
+      if (!this.#take(write)) return;
+      this.passed += 1;
+      if (!this.#context.proposals.submitTried(write.proposal, stamp, write.reply)) return;
+    }
   }
 
   #punish(user: string): void {
@@ -230,8 +257,7 @@ export class Rehearsals {
       this.#goOn();
       return;
     }
-    this.#timer = setTimeout(() => this.#goOn(), this.#owedMs);
-    this.#timer.unref();
+    setTimeout(() => this.#goOn(), this.#owedMs).unref();
     this.#owedMs = 0;
   }
 

@@ -61,7 +61,7 @@ export interface ServeFrontContext {
 }
 
 const takeProposal = (
-  { proposals, rehearsals, paced }: ServeFrontContext,
+  { rehearsals, paced }: ServeFrontContext,
   proposal: FrontProposal,
   reply: (reply: ProposeReply) => void,
 ): void => {
@@ -70,11 +70,9 @@ const takeProposal = (
   const entered = paced.enter(write, (over) => {
     // Behind what others have sent it may have to be tried out: nobody waits for that.
     if (rehearsals.tries(proposal)) over();
-    rehearsals.admit(proposal, reply, () => {
-      proposals.submit(proposal, (answer) => {
-        over();
-        reply(answer);
-      });
+    rehearsals.submit(proposal, (answer) => {
+      over();
+      reply(answer);
     });
   });
   if (!entered) reply(refused('queue_full', 'too many writes wait for others; try again'));

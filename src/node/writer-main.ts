@@ -26,7 +26,7 @@ import {
   groupCommitted,
   reapFolder,
   rehearsalStarted,
-  rehearseCommand,
+  rehearseCommands,
   removeLeftovers,
   startedFrom,
   startWriter,
@@ -215,14 +215,16 @@ seam.serve(reapFolder, (_request, reply) => {
   });
 });
 
-seam.serve(rehearseCommand, (data, reply) => {
+seam.serve(rehearseCommands, (commands, reply) => {
   guarded(() => {
     // What was answered before must not wait behind a write that may never end.
     writer?.commit();
-    seam.notify(rehearsalStarted, undefined);
-    seam.flush();
     guardFromNowOn();
-    reply(writer?.rehearse(data) ?? '');
+    const onBegin = (): void => {
+      seam.notify(rehearsalStarted, undefined);
+      seam.flush();
+    };
+    reply(writer?.rehearse(commands, onBegin) ?? '');
   });
 });
 

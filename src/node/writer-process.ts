@@ -21,7 +21,7 @@ import {
   groupCommitted,
   reapFolder,
   rehearsalStarted,
-  rehearseCommand,
+  rehearseCommands,
   removeLeftovers,
   startWriter,
   stopWriter,
@@ -114,14 +114,14 @@ export class WriterProcess implements GroupingWriter {
     this.#seam.hear(groupCommitted, listener);
   }
 
-  /** Runs a command between batches and undoes it; one at a time. */
+  /** Runs commands between batches and undoes them; one call at a time. */
   rehearse(
-    data: Uint8Array,
+    commands: readonly Uint8Array[],
     started: () => void,
     done: (ended: boolean, trouble?: string) => void,
   ): void {
     this.#seam.hear(rehearsalStarted, started);
-    this.#seam.call(rehearseCommand, data, (answer) =>
+    this.#seam.call(rehearseCommands, commands, (answer) =>
       answer.kind === 'reply' ? done(true, answer.reply) : done(false),
     );
   }

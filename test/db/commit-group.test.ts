@@ -32,7 +32,7 @@ const opened = (t: TestContext, options: Partial<WriterOptions> = {}) => {
 
 const ends: Readonly<Record<string, (writer: Writer) => unknown>> = {
   commit: (writer) => writer.commit(),
-  'a rehearsal': (writer) => writer.rehearse(insert(4).data),
+  'a rehearsal': (writer) => writer.rehearse([insert(4).data]),
   'a trial': (writer) => writer.tryTransaction({ data: insert(4).data, steps: [] }),
   'the durable index': (writer) => writer.durableIndex(),
   reap: (writer) => writer.reap(),

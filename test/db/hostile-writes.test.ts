@@ -1,6 +1,8 @@
 // Writes that passed the guard and then stopped all writers, or made replicas differ.
+
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { stepsSmallMax } from '#limits.ts';
 import {
   commandEntry,
   entryTimeMs,
@@ -128,8 +130,8 @@ test('a trial says when a ROLLBACK has taken from it what would stay', (t) => {
   const { writer } = opened(t);
   executed(writer, ['CREATE TABLE r(a NOT NULL ON CONFLICT ROLLBACK)']);
   const texts = ['CREATE TABLE x(a)', 'INSERT INTO r VALUES (NULL)', 'DROP TABLE f'];
-  assert.match(writer.rehearse(commandEntry(3, texts).data), /ROLLBACK/);
-  assert.equal(writer.rehearse(commandEntry(3, texts.slice(1)).data), '');
+  assert.match(writer.rehearse([commandEntry(3, texts).data]), /ROLLBACK/);
+  assert.equal(writer.rehearse([commandEntry(3, texts.slice(1)).data]), '');
 });
 
 test('a text that is too long to be kept has the columns of the moment', (t) => {
@@ -138,4 +140,15 @@ test('a text that is too long to be kept has the columns of the moment', (t) => 
     executed(opened(t).writer, [insert, 'ALTER TABLE t ADD b', insert]),
     /"columns":\["a","b"\]/,
   );
+});
+
+test('loops within loops are tried out however small their tables are now', (t) => {
+  const { reader } = opened(t);
+  const isTried = (text: string): boolean => {
+    const judged = verdict(reader, text);
+    return judged.kind === 'allowed' && judged.steps > stepsSmallMax;
+  };
+  assert.ok(isTried('INSERT INTO t SELECT count(*) FROM t x, t y WHERE x.a < y.a'));
+  assert.ok(isTried('CREATE TABLE u AS SELECT x.a FROM t x, t y'));
+  assert.ok(!isTried('UPDATE t SET a = (SELECT max(a) FROM t)'));
 });

@@ -403,7 +403,7 @@ test('a rehearsal runs a command and leaves no trace of it, whatever it does', (
   ];
   for (const statements of commands) {
     for (const transaction of [true, false]) {
-      writer.rehearse(commandEntry(2, statements, { transaction, schemaIndex: 1 }).data);
+      writer.rehearse([commandEntry(2, statements, { transaction, schemaIndex: 1 }).data]);
       assert.deepEqual(writer.state, before);
     }
   }

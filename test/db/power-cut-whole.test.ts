@@ -137,7 +137,7 @@ test('a cut of power at any sync of log and database loses nothing that was ackn
     const chain = chainNow(other);
     cut(chain);
     if (batch % batchesPerCheckpoint === 0) {
-      writer.rehearse(large);
+      writer.rehearse([large]);
       const before = filesOf(folder);
       writer.maintain();
       checkpoints += 1;

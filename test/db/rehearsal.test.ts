@@ -1,7 +1,15 @@
 // Rehearsals: a command is run and all of it is undone.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { commandEntry, execute, executed, temporaryFolder, writerIn } from './support.ts';
+import {
+  type CommandOptions,
+  commandEntry,
+  effects,
+  execute,
+  executed,
+  temporaryFolder,
+  writerIn,
+} from './support.ts';
 
 test('nothing of a rehearsal stays when a statement of it ends the transaction', (t) => {
   const writer = writerIn(t, temporaryFolder(t));
@@ -11,9 +19,41 @@ test('nothing of a rehearsal stays when a statement of it ends the transaction',
   const before = writer.state;
   for (const transaction of [false, true]) {
     const statements = ['INSERT INTO r VALUES(1)', 'INSERT INTO plain VALUES(1)'];
-    writer.rehearse(commandEntry(4, statements, { schemaIndex: 2, transaction }).data);
+    writer.rehearse([commandEntry(4, statements, { schemaIndex: 2, transaction }).data]);
     const rows = executed(writer, ['SELECT count(*) FROM plain'], { render: 17 });
     assert.match(rows, /\[\[0\]\]/);
   }
   assert.equal(writer.state.appliedIndex, before.appliedIndex + 2);
+});
+
+/** More than SQLite asks memory for, where `when` holds; it says so at once. */
+const tooMuchWhen = (when: string): string =>
+  `SELECT concat_ws(hex(zeroblob(iif(${when}, 2000000, 1)))${', 1'.repeat(900)})`;
+
+const standing = { ...effects.clock, monotonicMs: () => 1 };
+
+test('each command of a rehearsal finds what its entry would', (t) => {
+  const writer = writerIn(t, temporaryFolder(t), { clock: standing });
+  execute(writer, ['CREATE TABLE t(a UNIQUE)']);
+  const of = (texts: readonly string[], options: CommandOptions = {}) =>
+    commandEntry(2, texts, { schemaIndex: 1, ...options }).data;
+  const insert = 'INSERT INTO t VALUES (1)';
+  const rowsAre = (count: number) => of([tooMuchWhen(`(SELECT count(*) FROM t) = ${count}`)]);
+  const keyed = of(['INSERT INTO t VALUES (NULL)'], { key: 'k' });
+  const noRowid = tooMuchWhen('last_insert_rowid() = 0');
+  for (const commands of [
+    [of([insert]), rowsAre(1)],
+    [of([insert, insert], { transaction: true }), rowsAre(0)],
+    [keyed, keyed, rowsAre(1)],
+    [of([insert]), of([noRowid])],
+    [of(['CREATE TABLE u(a)', insert, noRowid])],
+  ]) {
+    assert.match(writer.rehearse(commands), /SQLITE_NOMEM/);
+  }
+  assert.equal(writer.rehearse([rowsAre(1)]), '');
+  const begun = t.mock.fn();
+  const solo = of(['CREATE TABLE u(a)']);
+  writer.rehearse([of([insert]), solo], begun);
+  writer.rehearse([solo, of([insert])], begun);
+  assert.equal(begun.mock.callCount(), 2);
 });

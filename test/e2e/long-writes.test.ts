@@ -74,3 +74,33 @@ test('whoever has written a value that is slow to work on has the next bulk on i
   await cluster.execute(0, ['INSERT INTO t (n) VALUES (1)']);
   assert.equal(await tried(), 1);
 });
+
+test('a write that stops the writer by chance, or by the rows of another, never reaches the log', async (t) => {
+  const cluster = await Cluster.start(1);
+  t.after(() => cluster.remove());
+  await cluster.execute(0, [
+    'CREATE TABLE n (id INTEGER PRIMARY KEY AUTOINCREMENT, u NOT NULL)',
+    'CREATE TABLE t (a); CREATE TABLE filled (a)',
+    // One time in four SQLite says that the disk is full.
+    `CREATE TRIGGER draws AFTER INSERT ON t BEGIN
+      INSERT OR IGNORE INTO n VALUES (iif(random() > 0, 9223372036854775807, 1), NULL);
+      INSERT INTO n (u) VALUES (1); END`,
+  ]);
+  const send = async (text: string): Promise<string> =>
+    (await cluster.ask(0, '/db/execute', { body: json([text]) })).text;
+  const answers: string[] = [];
+  for (let round = 0; round < 10; round += 1) {
+    const sent = Array.from({ length: 10 }, () => send('INSERT INTO t VALUES (1)'));
+    answers.push(...(await Promise.all(sent)));
+  }
+  for (const text of answers) assert.match(text, /rows_affected|exhausted|too_expensive/);
+  assert.ok(answers.some((text) => text.includes('SQLITE_FULL')));
+  // The second is judged while the table is empty.
+  const raced = await Promise.all([
+    send(`INSERT INTO filled SELECT value FROM json_each('[${'1,'.repeat(3000)}1]')`),
+    send('DELETE FROM t WHERE (SELECT sum(a.a + b.a + c.a) < 0 FROM filled a, filled b, filled c)'),
+  ]);
+  for (const text of raced) assert.match(text, /"results"|too_expensive/);
+  const done = answers.filter((text) => text.includes('rows_affected')).length;
+  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM t', 'strong'), [[done]]);
+});

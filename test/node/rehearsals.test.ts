@@ -1,155 +1,147 @@
-// A write that is ended while it is tried out, or waits for that, is refused and not proposed.
+// Which writes are tried out together, and that only what was tried gets into the log.
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { randomBytes } from 'node:crypto';
+import { type TestContext, test } from 'node:test';
 import { encodeCommand, requestIdOf } from '#command/command-codec.ts';
-import { decodeProposal } from '#command/proposal-codec.ts';
-import type { BackendRefusal } from '#http/backend.ts';
+import { decodeProposal, encodeProposal } from '#command/proposal-codec.ts';
 import { createLogger } from '#node/logger.ts';
 import { Penalties } from '#node/penalties.ts';
 import { refused } from '#node/proposals.ts';
 import { Rehearsals, type RehearsingWriter } from '#node/rehearsals.ts';
 
-const proposalOf = (requestId: string, rehearse = true) => ({
-  command: encodeCommand({
-    texts: ['DELETE FROM t'],
-    statements: [{ text: 0, positional: [], named: [] }],
-    transaction: false,
-    schemaIndex: 1,
-    changesSchema: false,
-    user: 'ada',
-    requestId,
-  }),
-  render: 1,
-  schemaIndex: 1,
-  changesSchema: false,
-  rehearse,
-  frees: false,
-});
-
-test('of the writes that are tried out exactly the one that is ended is refused, running or waiting', () => {
-  const ends: ((ended: boolean) => void)[] = [];
+/** A leader whose log and writer do what the test says. A user is the first letter of an id. */
+const leader = (t: TestContext) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const said: string[] = [];
+  const state = { isSlow: false, hasWriter: true, holds: false, noRoomFor: '' };
+  let stand: ((stands: boolean) => void) | undefined;
+  let call: Parameters<RehearsingWriter['rehearse']> | undefined;
   const writer: RehearsingWriter = {
-    rehearse: (_data, started, done) => {
-      started();
-      ends.push(done);
+    rehearse: (...given) => {
+      call = given;
     },
     processorMs: () => undefined,
-    abandon: () => assert.fail('nothing passed its deadline'),
+    abandon: () => call?.[2](false),
   };
   const rehearsals = new Rehearsals({
-    writer: () => writer,
+    writer: () => (state.hasWriter ? writer : undefined),
     open: () => true,
-    afterwards: () => {},
-    seed: () => new Uint8Array(16),
-    wallMs: () => 0,
+    proposals: {
+      logTimeMs: 7,
+      submit: ({ command }) => void said.push(`${requestIdOf(command)} untried`),
+      submitTried: ({ command }, stamp) => {
+        const data = Buffer.from(encodeProposal({ ...stamp, command }));
+        assert.ok(state.holds && call?.[0].some((tried) => data.equals(tried)));
+        said.push(`${requestIdOf(command)} proposed`);
+        return requestIdOf(command) !== state.noRoomFor;
+      },
+    },
+    standStill: (use) => {
+      state.holds = true;
+      stand = (stands) =>
+        use(stands, () => {
+          state.holds = false;
+        });
+    },
+    seed: () => randomBytes(16),
     now: () => 0,
     penalties: new Penalties(() => 0),
-    suspects: () => false,
-    log: createLogger('error', 'json', { node: 'test', part: 'node' }),
+    suspects: () => state.isSlow,
+    log: createLogger('fatal', 'json', { node: 'test', part: 'node' }),
   });
-  const said: string[] = [];
-  for (const id of ['r1', 'r2', 'r3']) {
-    rehearsals.admit(
-      proposalOf(id),
-      ({ code, applied }) => said.push(`${id} ${code} ${applied}`),
-      () => said.push(`${id} proposed`),
-    );
-  }
-  assert.deepEqual([...rehearsals.requestIds()], ['r1', 'r2', 'r3']);
+  const send = (ids: readonly string[], rehearse = true): void => {
+    const how = { schemaIndex: 1, changesSchema: false };
+    for (const requestId of ids) {
+      const empty = { texts: [], statements: [], transaction: false };
+      const command = encodeCommand({ ...empty, ...how, user: requestId.slice(0, 1), requestId });
+      rehearsals.submit({ command, ...how, render: 1, rehearse, frees: false }, (reply) => {
+        said.push(`${requestId} ${reply.kind === 'refused' ? reply.code : ''}`);
+      });
+    }
+  };
+  /** The database stands, and the writer begins so many; all that it was given. */
+  const begin = (count: number, stands = true): readonly string[] => {
+    stand?.(stands);
+    for (let at = 0; at < count; at += 1) call?.[1]();
+    return call?.[0].map((data) => requestIdOf(decodeProposal(data).command)) ?? [];
+  };
+  return { rehearsals, said, state, send, begin, end: (trouble = '') => call?.[2](true, trouble) };
+};
+
+test('a write that is ended is refused, and those that have seen its rows are tried anew', (t) => {
+  const { rehearsals, said, state, send, begin, end } = leader(t);
+  send(['a1', 'a2', 'a3', 'a4']);
   const why = refused('killed', 'ended');
-  assert.equal(rehearsals.kill('r', why), false);
-  assert.equal(rehearsals.kill('', why), false);
-  assert.equal(rehearsals.kill('r2', why), true);
-  assert.equal(rehearsals.kill('r1', why), true);
-  assert.deepEqual(said, ['r2 killed no', 'r1 killed no']);
-  // The writer comes to its end all the same: nothing is proposed of it.
-  ends[0]?.(true);
-  assert.deepEqual(said, ['r2 killed no', 'r1 killed no']);
-  assert.deepEqual([...rehearsals.requestIds()], ['r3']);
-  ends[1]?.(true);
-  assert.equal(said.at(-1), 'r3 proposed');
-});
-
-test('of a user whose write was killed none is tried that came along with it', (t) => {
-  t.mock.timers.enable({ apis: ['setTimeout'] });
-  let [tried, killed] = [0, 0];
-  let end: (ended: boolean) => void = () => undefined;
-  const rehearsals = new Rehearsals({
-    writer: () => ({
-      rehearse: (_data, started, done) => {
-        tried += 1;
-        end = done;
-        started();
-      },
-      processorMs: () => undefined,
-      abandon: () => {
-        killed += 1;
-        end(false);
-      },
-    }),
-    open: () => true,
-    afterwards: () => {},
-    seed: () => new Uint8Array(16),
-    wallMs: () => 0,
-    now: () => 0,
-    penalties: new Penalties(() => 0),
-    suspects: () => false,
-    log: createLogger('fatal', 'json', { node: 'test', part: 'node' }),
-  });
-  const said: string[] = [];
-  for (const id of ['r1', 'r2', 'r3']) {
-    rehearsals.admit(
-      proposalOf(id),
-      ({ code }) => said.push(`${id} ${code}`),
-      () => said.push(`${id} proposed`),
-    );
-  }
-  t.mock.timers.tick(501);
-  t.mock.timers.tick(2000);
   assert.deepEqual(
-    said,
-    ['r1', 'r2', 'r3'].map((id) => `${id} statement_too_expensive`),
+    ['a', '', 'a4'].map((id) => rehearsals.kill(id, why)),
+    [false, false, true],
   );
-  assert.deepEqual([tried, killed], [1, 1]);
+  assert.deepEqual(begin(3), ['a1', 'a2', 'a3']);
+  rehearsals.kill('a2', why);
+  end();
+  assert.deepEqual([...rehearsals.requestIds()], ['a3']);
+  assert.deepEqual(begin(1), ['a3']);
+  end();
+  assert.deepEqual(said, ['a4 killed', 'a2 killed', 'a1 proposed', 'a3 proposed']);
+  assert.equal(state.holds, false);
 });
 
-test('small writes of a slow user are tried out behind large ones, and more of them may wait', () => {
-  const tried: string[] = [];
-  const ends: (() => void)[] = [];
-  let isSlow = true;
-  const rehearsals = new Rehearsals({
-    writer: () => ({
-      rehearse: (data, started, done) => {
-        tried.push(requestIdOf(decodeProposal(data).command));
-        started();
-        ends.push(() => done(true));
-      },
-      processorMs: () => undefined,
-      abandon: () => assert.fail('nothing passed its deadline'),
-    }),
-    open: () => true,
-    afterwards: () => {},
-    seed: () => new Uint8Array(16),
-    wallMs: () => 0,
-    now: () => 0,
-    penalties: new Penalties(() => 0),
-    suspects: () => isSlow,
-    log: createLogger('fatal', 'json', { node: 'test', part: 'node' }),
+test('what was not begun, or stands behind one that the log does not take, is tried anew', (t) => {
+  const { said, state, send, begin, end } = leader(t);
+  send(['a1', 'a2', 'a3', 'a4']);
+  begin(2);
+  end('out of memory');
+  assert.deepEqual(said, ['a2 statement_too_expensive', 'a1 proposed']);
+  state.noRoomFor = 'a3';
+  assert.deepEqual(begin(2), ['a3', 'a4']);
+  end();
+  assert.deepEqual(begin(1), ['a4']);
+});
+
+test('a write that takes too long costs its user what came along with it, and others nothing', (t) => {
+  const { said, send, begin } = leader(t);
+  send(['a1', 'e1', 'e2', 'a2']);
+  begin(2);
+  t.mock.timers.tick(501);
+  assert.deepEqual(begin(1), ['a2']);
+  assert.deepEqual(said, [
+    'e1 statement_too_expensive',
+    'a1 proposed',
+    'e2 statement_too_expensive',
+  ]);
+});
+
+test('nothing is proposed of a trial during which this node was deposed', (t) => {
+  const { rehearsals, said, state, send, begin, end } = leader(t);
+  send(['a1']);
+  begin(1);
+  rehearsals.close(refused('not_leader', 'deposed'));
+  end();
+  assert.deepEqual([said, state.holds], [['a1 not_leader'], false]);
+});
+
+for (const hasWriter of [false, true]) {
+  test(`all are answered when ${hasWriter ? 'the log is not applied' : 'no writer runs'}`, (t) => {
+    const { said, state, send, begin } = leader(t);
+    state.hasWriter = hasWriter;
+    send(['a1', 'a2']);
+    begin(0, !hasWriter);
+    assert.deepEqual([said, state.holds], [['a1 not_ready', 'a2 not_ready'], false]);
   });
-  let proposed = 0;
-  const admit = (id: string, rehearse: boolean): void => {
-    const refuse = ({ code }: BackendRefusal): void => assert.fail(code);
-    rehearsals.admit(proposalOf(id, rehearse), refuse, () => {
-      proposed += 1;
-    });
-  };
-  for (let at = 0; at < 100; at += 1) admit(`small ${at}`, false);
-  admit('large', true);
-  for (let at = 0; at < 3; at += 1) ends[at]?.();
-  assert.deepEqual(tried, ['small 0', 'large', 'small 1', 'small 2']);
+}
+
+test('small writes of a slow user are tried out behind large ones, and more of them may wait', (t) => {
+  const { said, state, send, begin, end } = leader(t);
+  state.isSlow = true;
+  send(
+    Array.from({ length: 100 }, (_, at) => `s${at}`),
+    false,
+  );
+  send(['large']);
+  assert.deepEqual(begin(2).slice(0, 2), ['large', 's0']);
+  end();
   // Who is not suspected any more waits for no trial.
-  isSlow = false;
-  ends[3]?.();
-  assert.equal(proposed, 101);
-  assert.equal(tried.length, 4);
+  state.isSlow = false;
+  begin(0);
+  assert.equal(said.filter((word) => word.endsWith('untried')).length, 99);
 });

@@ -320,3 +320,15 @@ test('no transaction is opened while a member in reach cannot read its commit', 
   assert.equal(said(reply), 'not_ready no');
   assert.match(reply.kind === 'refused' ? reply.message : '', /n3 is of a version without/);
 });
+
+test('while the database stands still for a rehearsal no transaction commits', async (t) => {
+  const leader = new Leader(t);
+  const id = await leader.openOne();
+  await leader.run(id, 'INSERT INTO t VALUES (1)');
+  const releases: (() => void)[] = [];
+  leader.open.standStill((_stands, release) => releases.push(release));
+  const committed = leader.commit(id);
+  assert.deepEqual([leader.held, leader.proposed.length], [true, 0]);
+  releases[0]?.();
+  assert.deepEqual([said(await committed), leader.held], ['committed', false]);
+});

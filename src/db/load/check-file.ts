@@ -9,7 +9,6 @@ import { checkHeader } from '#db/image/check-header.ts';
 import { checkSchema } from '#db/image/check-schema.ts';
 import { damagedPages } from '#db/image/find-damage.ts';
 import { isMachineError, MachineError } from '#db/machine-errors.ts';
-import { rowidEnd } from '#db/rowid-space.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { exhaustedTable } from './exhausted-table.ts';
 import { fullIndex } from './full-index.ts';
@@ -72,14 +71,14 @@ const checkContent = (engine: Engine): void => {
 const sequenceSql = 'CREATE TABLE sqlite_sequence(name,seq)';
 
 const wrongCountersText = `SELECT 1 FROM sqlite_sequence
-  WHERE typeof(name) <> 'text' OR typeof(seq) <> 'integer' OR seq >= ${rowidEnd} LIMIT 1`;
+  WHERE typeof(name) <> 'text' OR typeof(seq) <> 'integer' LIMIT 1`;
 
-/** At the end of a counter, or at one that is none, an INSERT would look like a broken disk. */
+/** At a counter that is none an INSERT would look like a broken disk; one at its end is guarded. */
 const checkCounters = (engine: Engine): void => {
   const sql = engine.value("SELECT sql FROM sqlite_schema WHERE name = 'sqlite_sequence'");
   if (sql === undefined) return;
   if (sql !== sequenceSql) throw refuseFile('its sqlite_sequence is not the one SQLite makes');
   if (engine.prepare(wrongCountersText).all(noBindings, false).length > 0) {
-    throw refuseFile('a counter in its sqlite_sequence is used up or no number');
+    throw refuseFile('a counter in its sqlite_sequence is no number');
   }
 };

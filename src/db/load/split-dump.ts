@@ -1,7 +1,6 @@
 // Takes SQL text that is to be loaded apart: into stretches that stand or fall together, as the
 // BEGIN and COMMIT in it say, each with its statements. What a dump says about the connection or
 // the statistics is left out; counters of AUTOINCREMENT are set by statements of our own making.
-import { rowidEnd } from '#db/rowid-space.ts';
 import { type Piece, takeSentApart } from '#db/statement-text.ts';
 import { keywordOf, nameOf, type Token } from '#db/tokenizer.ts';
 
@@ -70,7 +69,7 @@ const counterTexts = (piece: Piece): readonly string[] | undefined => {
     keywordOf(piece.text, values) === 'VALUES' &&
     literal !== undefined &&
     /^\d{1,19}$/.test(digits) &&
-    BigInt(digits) < rowidEnd;
+    BigInt(digits) < 2n ** 63n;
   if (!fits) return undefined;
   return [
     `DELETE FROM sqlite_sequence WHERE name = ${literal}`,

@@ -5,7 +5,6 @@ import type { AppliedBatch, CommittedEntry, Reaped, Writer } from '#db/writer.ts
 import type { Sample } from '#http/metrics/exposition.ts';
 import { invariant } from '#invariant.ts';
 import {
-  bytesCodec,
   emptyCodec,
   jsonCodec,
   type Method,
@@ -197,14 +196,28 @@ export const durableIndexOf: Method<undefined, { readonly index: number }> = {
   reply: jsonCodec(),
 };
 
-/** Runs a command (`data` of an entry) between batches and undoes it. */
-export const rehearseCommand: Method<Uint8Array, string> = {
+/** Runs commands (`data` of entries) between batches and undoes them; see `Writer.rehearse`. */
+export const rehearseCommands: Method<readonly Uint8Array[], string> = {
   kind: 6,
-  request: bytesCodec,
+  request: {
+    encode: (commands) => {
+      for (const data of commands) scratch.bytesField(1, data);
+      return scratch.lend();
+    },
+    decode: (bytes) => {
+      const input = new WireReader(bytes);
+      const commands: Uint8Array[] = [];
+      while (!input.done) {
+        field(input, 1, wireType.bytes);
+        commands.push(input.bytes());
+      }
+      return commands;
+    },
+  },
   reply: jsonCodec(),
 };
 
-/** A rehearsal begins now: from here on its deadline counts. */
+/** The next command of a rehearsal begins now: from here on its deadline counts. */
 export const rehearsalStarted: SeamEvent<undefined> = { kind: 7, value: emptyCodec };
 
 const trialCodec: SeamCodec<Trial> = {

@@ -89,10 +89,10 @@ export class Commits {
    * Proposals wait until `release`. `still` is called once: when all that is in the log is applied,
    * so that the database stays as it is; or with why that takes too long. One call at a time.
    */
-  hold(still: (refusal: BackendRefusal | undefined) => void): void {
+  hold(still: (refusal: BackendRefusal | undefined) => void, waitMs = transactionHoldMs): void {
     this.#holds += 1;
     this.#context.proposals.hold();
-    this.#whenDrained(still);
+    this.#whenDrained(still, waitMs);
   }
 
   /** Ends one hold; the last lets proposals go on. */
@@ -172,9 +172,9 @@ export class Commits {
   }
 
   /** `go` is called once: when all that is in the log is applied, or with why it gives up. */
-  #whenDrained(go: (refusal: BackendRefusal | undefined) => void): void {
+  #whenDrained(go: (refusal: BackendRefusal | undefined) => void, waitMs: number): void {
     const { lastIndex, appliedIndex } = this.#context;
-    const timer = setTimeout(() => this.#holding?.go(heldTooLong), transactionHoldMs);
+    const timer = setTimeout(() => this.#holding?.go(heldTooLong), waitMs);
     this.#holding = {
       through: lastIndex(),
       go: (refusal) => {

@@ -120,6 +120,21 @@ export class OpenTransactions {
     }
   }
 
+  /**
+   * For rehearsals, one at a time. `stands`: all of the log is applied, and neither a write nor a
+   * commit is proposed until `release`, which is to be called in either case.
+   */
+  standStill(use: (stands: boolean, release: () => void) => void): void {
+    this.#turns.takeFirst((over) => {
+      const release = (): void => {
+        this.#commits.release();
+        over(0);
+      };
+      if (this.#context.leadsIn() === undefined) use(false, () => over(0));
+      else this.#commits.hold((refusal) => use(refusal === undefined, release), transactionTurnMs);
+    });
+  }
+
   /** Entries were applied here. */
   applied(): void {
     this.#commits.applied();

@@ -17,6 +17,7 @@ export interface Turn {
 export class WriterTurns {
   readonly #now: () => number;
   readonly #waiting: Turn[] = [];
+  #first: Turn | undefined;
   #busy = false;
   #reserved = false;
   #timer: NodeJS.Timeout | undefined;
@@ -38,6 +39,13 @@ export class WriterTurns {
     return true;
   }
 
+  /** Before all but the exclusive transaction, for who keeps to a share of its own. */
+  takeFirst(run: Turn['run']): void {
+    this.#first = { run, exclusive: false };
+    this.#waiting.unshift(this.#first);
+    this.#next();
+  }
+
   /** From now on, or not any longer, only the exclusive transaction gets turns. */
   reserve(reserved: boolean): void {
     this.#reserved = reserved;
@@ -56,7 +64,12 @@ export class WriterTurns {
       this.#run(this.#waiting.findIndex(({ exclusive }) => exclusive));
       return;
     }
-    if (this.#timer !== undefined || this.#waiting.length === 0) return;
+    if (this.#waiting.length === 0) return;
+    if (this.#waiting[0] === this.#first) {
+      this.#run(0);
+      return;
+    }
+    if (this.#timer !== undefined) return;
     this.#credit();
     if (this.#creditMs <= 0) {
       const waitMs = Math.ceil(-this.#creditMs / share) + 1;

@@ -72,7 +72,7 @@ export const applyStops = (
     if (stop.through > from) onBatch(writer.apply(entries.slice(from, stop.through), mayGroup));
     const rehearsed = entries[stop.rehearse - 1];
     if (rehearsed !== undefined) {
-      writer.rehearse(rehearsed.data);
+      writer.rehearse([rehearsed.data, rehearsed.data]);
       writer.tryTransaction(trialOf(rehearsed));
     }
     if (stop.restart) return stop;

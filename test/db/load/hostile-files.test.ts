@@ -119,10 +119,6 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
     'CREATE TABLE t(rowid, _rowid_, oid)',
     /rowids of its table t/,
   ],
-  'a counter that is used up': [
-    'CREATE TABLE t(a INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO t VALUES (1); UPDATE sqlite_sequence SET seq = 9223372036854775807',
-    /counter/,
-  ],
   'a counter that is no number': [
     "CREATE TABLE t(a INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO t VALUES (1); UPDATE sqlite_sequence SET seq = 'x'",
     /counter/,

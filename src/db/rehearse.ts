@@ -1,0 +1,71 @@
+// Runs commands as the next entries would be applied, one behind the other, in a transaction that
+// the caller undoes. Whatever a statement could tell the two apart by lets a write be quick here and
+// endless there: so this is the code of batches, wherever a command can be in one.
+import { applyInBatch, type CommandContext, type CommandEntry } from './apply-command.ts';
+import type { CommandWork } from './apply-work.ts';
+import { applyRepeated, findKept } from './keep-outcome.ts';
+import { OutcomeChain } from './outcome-chain.ts';
+import { runUnits } from './run-command.ts';
+
+/** No further command is begun behind so long: everybody's writes wait meanwhile. */
+const togetherMsMax = 20;
+
+/** What is rehearsed. */
+export interface Rehearsal {
+  /** `data` of entries. */
+  readonly commands: readonly Uint8Array[];
+  /** Decodes one as the entry behind the ledger's position. */
+  readonly asNext: (data: Uint8Array) => CommandEntry;
+  /** The schema lets no command be in a batch. */
+  readonly schemaSolo: boolean;
+  readonly onBegin: (work: CommandWork) => void;
+}
+
+const undoneMidway = 'a ROLLBACK of the statements before, without transaction';
+
+/** What would have transactions of its own, in one; why that shows nothing, or ''. */
+const rehearseSolo = ({ ledger, runner, functions }: CommandContext, work: CommandWork): string => {
+  const { transactions, store, position } = ledger;
+  const { transaction } = work.command;
+  const chain = new OutcomeChain();
+  functions.startEntry(work.functionsOf.timeMs, work.functionsOf.seed);
+  runner.startCommand();
+  let [next, anyDone] = [0, false];
+  while (next < work.units.length) {
+    // ON CONFLICT ROLLBACK ends the transaction: here with all before, applied with one statement.
+    if (!transactions.open && anyDone) return undoneMidway;
+    if (!transactions.open) transactions.begin();
+    // As each of its transactions would begin: that sets last_insert_rowid() and changes().
+    if (next === 0 || !transaction) store.writeIndex(position.index, position.term);
+    const done = runUnits(runner, chain, work, { from: next, until: next + 1, render: 0 });
+    if (done.failed && transaction) break;
+    anyDone = transactions.open || anyDone;
+    ({ next } = done);
+  }
+  return '';
+};
+
+/**
+ * The first command, and as many behind it as can share its transaction and its time. Says why the
+ * last that was begun shows nothing, or ''.
+ *
+ * @throws MachineError
+ */
+export const rehearse = (context: CommandContext, rehearsal: Rehearsal): string => {
+  const { ledger, runner, nowMs } = context;
+  const untilMs = nowMs() + togetherMsMax;
+  for (const data of rehearsal.commands) {
+    const command = rehearsal.asNext(data);
+    const { work } = command;
+    const kept = findKept(ledger, command);
+    const isSolo = kept === undefined && (work.solo || rehearsal.schemaSolo);
+    if (isSolo && ledger.begun) break;
+    rehearsal.onBegin(work);
+    if (isSolo) return ledger.transactions.under(work.command, () => rehearseSolo(context, work));
+    if (!ledger.begun) ledger.begin();
+    if (kept === undefined) applyInBatch(context, command);
+    else applyRepeated(ledger, command, kept);
+    if (runner.stale || nowMs() >= untilMs) break;
+  }
+  return '';
+};

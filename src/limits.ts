@@ -8,6 +8,12 @@ const mib = 1024 * kib;
  * Largest frame between processes of one node and between nodes: an 8 MiB batch and its envelope.
  */
 export const frameBytesMax = 16 * mib;
+/** A command, a forwarded request or its answer: with any envelope it fits into such a frame. */
+export const carriedBytesMax = 15 * mib;
+/** Outcomes of one batch together, short ones aside; beyond it they are told as lost. */
+export const batchOutcomesBytesMax = 32 * mib;
+/** Largest frame to and from writer, readers and fronts: it holds whole results. */
+export const resultFrameBytesMax = 96 * mib;
 
 /** Largest frame before the other side is known to be a node of this cluster: a hello is small. */
 export const helloBytesMax = 4 * kib;

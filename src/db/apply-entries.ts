@@ -4,8 +4,6 @@
 import { decodeConfiguration, encodeConfiguration } from '#command/configuration-codec.ts';
 import { isLoadStep } from '#command/load-step-codec.ts';
 import { isMaintenance } from '#command/maintenance-codec.ts';
-import type { Outcome } from '#command/outcome.ts';
-import { encodeOutcome } from '#command/outcome-codec.ts';
 import type { Proposal } from '#command/proposal.ts';
 import { decodeProposal } from '#command/proposal-codec.ts';
 import { invariant } from '#invariant.ts';
@@ -22,6 +20,7 @@ import {
   type MaintenanceEntry,
 } from './apply-maintenance.ts';
 import { commandWork } from './apply-work.ts';
+import { BatchOutcomes } from './batch-outcomes.ts';
 import { requireSettings } from './cluster-settings.ts';
 import { CommitGroup } from './commit-group.ts';
 import type { DeterministicFunctions } from './deterministic-functions.ts';
@@ -71,7 +70,7 @@ export class Applier {
   #replacedAt: Position | undefined;
   #schemaSolo: boolean;
   #vacuumsSkipped = 0;
-  #outcomes: { readonly index: number; readonly outcome: Uint8Array }[] = [];
+  #outcomes = new BatchOutcomes();
   #marks: OutcomeMark[] = [];
 
   constructor(options: ApplierOptions) {
@@ -110,7 +109,7 @@ export class Applier {
    *   `config_invalid`: the cluster has other settings than this database was opened with
    */
   apply(entries: readonly CommittedEntry[], mayGroup: boolean): AppliedBatch {
-    this.#outcomes = [];
+    this.#outcomes = new BatchOutcomes();
     this.#marks = [];
     this.#times.begin();
     const sinceMs = this.#times.lastMs;
@@ -129,7 +128,7 @@ export class Applier {
       schemaIndex,
       outcomeChain: chain,
       marks: this.#marks,
-      outcomes: this.#outcomes,
+      outcomes: this.#outcomes.all,
       replaced: this.replaced,
       grouped: this.#group.isOpen,
       slow: this.#times.slow,
@@ -255,15 +254,15 @@ export class Applier {
         this.#applyLoad(command.load);
         if (alone) this.#commitBatch();
       } else if (command !== undefined && kept !== undefined) {
-        this.#finish(entry, applyRepeated(this.#ledger, command, kept));
+        this.#outcomes.add(entry, applyRepeated(this.#ledger, command, kept));
         if (alone) this.#commitBatch();
       } else if (command !== undefined && (command.work.solo || this.#schemaSolo)) {
         this.#commitBatch();
-        this.#finish(entry, applySolo(this.#context, command));
+        this.#outcomes.add(entry, applySolo(this.#context, command));
       } else {
         if (!this.#ledger.begun) this.#ledger.begin();
         if (command === undefined) this.#applyOther(entry);
-        else this.#finish(entry, applyInBatch(this.#context, command));
+        else this.#outcomes.add(entry, applyInBatch(this.#context, command));
         if (alone || this.#context.runner.stale) this.#commitBatch();
         if (this.#context.runner.stale) this.#readSchemaAnew();
       }
@@ -305,7 +304,7 @@ export class Applier {
   #applyLoad(load: LoadEntry): void {
     const applied = this.#loads.apply(load, () => this.#commitBatch());
     if (applied.kind === 'replaced') this.#replacedAt = applied.position;
-    this.#finish(load.entry, applied.outcome);
+    this.#outcomes.add(load.entry, applied.outcome);
     if (applied.kind !== 'command') return;
     const { runner, readSchemaAnew } = this.#context;
     if (applied.touchesSchema || runner.stale) readSchemaAnew();
@@ -318,7 +317,7 @@ export class Applier {
     );
     if (skipped) this.#vacuumsSkipped += 1;
     this.#replacedAt = replacedAt;
-    this.#finish(command.entry, outcome);
+    this.#outcomes.add(command.entry, outcome);
     if (touchesSchema || this.#context.runner.stale) this.#readSchemaAnew();
   }
 
@@ -355,11 +354,6 @@ export class Applier {
     if (this.#group.end()) this.#onCommitted(this.position.index);
   }
 
-  #finish(entry: CommittedEntry, outcome: Outcome | undefined): void {
-    if (entry.render === 0 || outcome === undefined) return;
-    this.#outcomes.push({ index: entry.index, outcome: encodeOutcome(outcome) });
-  }
-
   /**
    * As a writer that starts does: in which order objects were made, and the statistics of an
    * ANALYZE that was undone, live on in memory and would show in plans and in what triggers do
@@ -377,7 +371,7 @@ export class Applier {
 
   #returnToCommitted(): void {
     this.#ledger.returnToCommitted();
-    this.#outcomes = this.#outcomes.filter(({ index }) => index <= this.position.index);
+    this.#outcomes.returnTo(this.position.index);
     this.#marks = this.#marks.filter(({ index }) => index <= this.position.index);
   }
 }

@@ -3,30 +3,13 @@
 
 // Go escapes what would be markup in a page, and the two line ends that JavaScript once refused.
 const special = /[\p{Cc}"\\<>&\u2028\u2029]/u;
-const specials = /[\p{Cc}"\\<>&\u2028\u2029]/gu;
-
-const shortEscapes: Readonly<Record<string, string>> = {
-  '"': '\\"',
-  '\\': '\\\\',
-  '\b': '\\b',
-  '\f': '\\f',
-  '\n': '\\n',
-  '\r': '\\r',
-  '\t': '\\t',
-};
-
-// The class of control characters also holds 7f to 9f, which JSON leaves as they are.
-const escaped = (character: string): string =>
-  character >= '\u007f' && character <= '\u009f'
-    ? character
-    : (shortEscapes[character] ?? unicodeEscape(character));
 
 const unicodeEscape = (character: string): string =>
   `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
 
 /** A string with its quotes. */
 export const jsonString = (text: string): string =>
-  special.test(text) ? `"${text.replace(specials, escaped)}"` : `"${text}"`;
+  special.test(text) ? escapeMarkup(JSON.stringify(text.toWellFormed())) : `"${text}"`;
 
 /** A REAL: shortest form that reads back equal; JSON has no infinities, they become null. */
 export const jsonReal = (value: number): string => {
@@ -76,45 +59,48 @@ export const textFromBytes = (bytes: Uint8Array): string => {
   const text = textOf(bytes);
   // The decoder joins the bytes of a cut-off sequence into one replacement; Go does not.
   if (!text.includes('\ufffd')) return text;
-  return charactersOf(bytes)
-    .map((character) => character ?? '\ufffd')
-    .join('');
+  return validRunsOf(bytes).join('\ufffd');
 };
 
 /** Bytes as the JSON string of their text; what is not UTF-8 becomes an escape, as in Go. */
 export const jsonText = (bytes: Uint8Array): string => {
   const text = textOf(bytes);
   if (!text.includes('\ufffd')) return jsonString(text);
-  const parts = charactersOf(bytes).map((character) =>
-    character === undefined ? '\\ufffd' : jsonString(character).slice(1, -1),
-  );
-  return `"${parts.join('')}"`;
+  const parts = validRunsOf(bytes).map((run) => jsonString(run).slice(1, -1));
+  return `"${parts.join('\\ufffd')}"`;
 };
 
 const sequenceLength = (first: number): number =>
   first < 0x80 ? 1 : first < 0xc2 ? 0 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : first < 0xf5 ? 4 : 0;
 
-const strict = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
-
-const decoded = (bytes: Uint8Array): string | undefined => {
-  try {
-    return strict.decode(bytes);
-  } catch {
-    return undefined;
+/** Bytes of the character that begins there; 0: none does. Table 3-7 of the Unicode Standard. */
+const characterLength = (bytes: Uint8Array, at: number): number => {
+  const first = bytes[at] ?? 0;
+  const length = sequenceLength(first);
+  for (let more = 1; more < length; more += 1) {
+    if (((bytes[at + more] ?? 0) & 0xc0) !== 0x80) return 0;
   }
+  const second = bytes[at + 1] ?? 0;
+  const isOverlong = (first === 0xe0 && second < 0xa0) || (first === 0xf0 && second < 0x90);
+  const isNoScalar = (first === 0xed && second > 0x9f) || (first === 0xf4 && second > 0x8f);
+  return isOverlong || isNoScalar ? 0 : length;
 };
 
-/** Undefined for each byte that is no part of one. */
-const charactersOf = (bytes: Uint8Array): readonly (string | undefined)[] => {
-  const characters: (string | undefined)[] = [];
+/** The texts between the bytes that are no part of a character. */
+const validRunsOf = (bytes: Uint8Array): readonly string[] => {
+  const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  const runs: string[] = [];
+  let from = 0;
   for (let at = 0; at < bytes.length; ) {
-    const length = sequenceLength(bytes[at] ?? 0);
-    const whole = length > 0 && at + length <= bytes.length;
-    const text = whole ? decoded(bytes.subarray(at, at + length)) : undefined;
-    characters.push(text);
-    at += text === undefined ? 1 : length;
+    const length = characterLength(bytes, at);
+    if (length === 0) {
+      runs.push(buffer.toString('utf8', from, at));
+      from = at + 1;
+    }
+    at += length || 1;
   }
-  return characters;
+  runs.push(buffer.toString('utf8', from));
+  return runs;
 };
 
 /** Bytes as base64 with padding, or as an array of numbers. */

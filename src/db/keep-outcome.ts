@@ -84,6 +84,7 @@ export const keepOutcome = (
       error: kept.error,
       results: kept.json === undefined ? undefined : Buffer.from(kept.json).toString('utf8'),
       undone: transaction && failed,
+      failed,
     },
   );
 };

@@ -34,6 +34,8 @@ export interface KeptOutcome {
 export interface Done extends KeptOutcome {
   /** A statement failed, and all of it was undone. */
   readonly undone: boolean;
+  /** A statement failed, whatever became of the others. */
+  readonly failed: boolean;
 }
 
 /** A request that was carried out before. */
@@ -137,13 +139,15 @@ export class KeptOutcomes {
 }
 
 /** What of it is kept in so many bytes. */
-const shortened = ({ error, results, undone }: Done, bytesMax: number): KeptOutcome => {
+const shortened = ({ error, results, undone, failed }: Done, bytesMax: number): KeptOutcome => {
   const fits = (text: string): boolean => Buffer.byteLength(text) <= bytesMax;
   if (results !== undefined && fits(results) && fits(error)) return { error, results };
   // Whoever asks again must not hear that something was applied.
   if (undone || error !== '') return { error: failedBefore, results: '' };
-  return { error: '', results: undefined };
+  return failed ? { error: partlyFailed, results: '' } : { error: '', results: undefined };
 };
+
+const partlyFailed = 'a statement failed when the request was sent first; any others stand';
 
 const failedBefore = 'the request failed when it was sent first; nothing was applied';
 

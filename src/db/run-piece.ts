@@ -122,7 +122,7 @@ export class PieceRunner {
     const { cached, at } = unit;
     const piece = cached.pieces[at];
     const refusal = cached.refusal ?? piece?.refusal;
-    if (refusal !== undefined) return failed(render, 'REFUSED', refusal.reason);
+    if (refusal !== undefined) return this.#failed(render, 'REFUSED', refusal.reason);
     // A comment, or nothing but semicolons.
     if (piece === undefined) {
       const asRead = (render & renderBits.rows) !== 0;
@@ -137,11 +137,12 @@ export class PieceRunner {
       if (this.#functions.clockReads() !== clockReads) cached.prepared[at] = undefined;
     } catch (thrown) {
       const { code, message } = statementErrorFrom(thrown);
-      return failed(render, code, message);
+      return this.#failed(render, code, message);
     }
-    if (piece.access === 'unknown') return failed(render, 'REFUSED', 'unknown kind of statement');
+    if (piece.access === 'unknown')
+      return this.#failed(render, 'REFUSED', 'unknown kind of statement');
     const bound = bindParameters(piece, unit.statement, unit.taken);
-    if (bound.kind === 'error') return failed(render, 'PARAMETERS', bound.message);
+    if (bound.kind === 'error') return this.#failed(render, 'PARAMETERS', bound.message);
     this.#functions.startStatement(unit.number);
     if (piece.access === 'write' && this.#virtual) {
       return this.#runWithin(piece, prepared, bound.bindings, render);
@@ -189,7 +190,7 @@ export class PieceRunner {
     // Left to the next statement or the COMMIT it would be nobody's error.
     const error = this.#transactions.statement.flush();
     this.#transactions.statement.end(error === undefined && outcome.code !== rowidsExhausted);
-    return error === undefined ? outcome : failed(render, error.code, error.message);
+    return error === undefined ? outcome : this.#failed(render, error.code, error.message);
   }
 
   #schemaTouched({ verb }: Piece): void {
@@ -209,7 +210,7 @@ export class PieceRunner {
         : this.#runForRows(piece, prepared, bindings, render);
     } catch (thrown) {
       const { code, message } = rowidErrorFrom(statementErrorFrom(thrown));
-      return failed(render, code, message, piece.access === 'read');
+      return this.#failed(render, code, message, piece.access === 'read');
     }
   }
 
@@ -270,6 +271,13 @@ export class PieceRunner {
     return text;
   }
 
+  #failed(render: number, code: string, message: string, asRead = false): PieceOutcome {
+    const length = this.#bytesLeft > 0 ? messageCharactersMax : messageCharactersMin;
+    const text = render === 0 ? '' : errorText(render, shortened(message, length), asRead);
+    this.#bytesLeft = Math.max(0, this.#bytesLeft - Buffer.byteLength(text));
+    return { code, ...noEffect, text };
+  }
+
   #effect(piece: Piece): Effect {
     const [changes, id] = this.#counters.all(noBindings, true)[0] ?? [];
     const rowsAffected = Number(changes);
@@ -308,13 +316,8 @@ const addRow = (rows: RowsText, row: readonly SqlValue[]): ResultError | undefin
 /** A message may hold a name or a value of any length, for each of 10,000 statements. */
 const messageCharactersMax = 1000;
 
-const shortened = (message: string): string =>
-  message.length > messageCharactersMax
-    ? `${message.slice(0, messageCharactersMax).toWellFormed()}...`
-    : message;
+/** Of each, once the results of a command have used up their bytes. */
+const messageCharactersMin = 60;
 
-const failed = (render: number, code: string, message: string, asRead = false): PieceOutcome => ({
-  code,
-  ...noEffect,
-  text: render === 0 ? '' : errorText(render, shortened(message), asRead),
-});
+const shortened = (message: string, length: number): string =>
+  message.length > length ? `${message.slice(0, length).toWellFormed()}...` : message;

@@ -1,5 +1,6 @@
 // The front's view of its node: implements the interface that `http` declares, over the seam to the
 // node and the pool of readers.
+import type { ForwardRequest } from '#command/forward.ts';
 import { decodeForwardReply, encodeForwardRequest } from '#command/forward-codec.ts';
 import type { Verdict } from '#command/verdict.ts';
 import { CodedError } from '#errors.ts';
@@ -12,10 +13,12 @@ import type {
   ReadIndexReply,
   TransactionReply,
 } from '#http/backend.ts';
+import { carriedBytesMax } from '#limits.ts';
 import type { Answer, Seam } from '#process/seam.ts';
 import { openBackup } from './backups/open-backup.ts';
 import { Deadlines } from './deadlines.ts';
 import { openLoad } from './loads/open-load.ts';
+import { refused } from './proposals.ts';
 import type { ReaderPool } from './reader-pool.ts';
 import {
   beginWork,
@@ -141,12 +144,20 @@ export class FrontBackend implements Backend {
   }
 
   propose: Backend['propose'] = (proposal, done) => {
+    if (proposal.command.length > carriedBytesMax) {
+      done(tooLarge);
+      return;
+    }
     this.#within<ProposeReply>(proposal.deadlineMs, late('unknown'), done, (answered) => {
       this.#seam.call(propose, proposal, (answer) => answered(replyOf(answer)));
     });
   };
 
   transact: Backend['transact'] = ({ deadlineMs, ...step }, done) => {
+    if (step.kind === 'run' && step.command.length > carriedBytesMax) {
+      done(tooLarge);
+      return;
+    }
     // Only a commit can have changed anything by then.
     const applied = step.kind === 'commit' ? 'unknown' : 'no';
     this.#within<TransactionReply>(deadlineMs, late(applied), done, (answered) => {
@@ -217,7 +228,11 @@ export class FrontBackend implements Backend {
 
   forward: Backend['forward'] = (request, done) => {
     const { timeoutMs } = request;
-    const encoded = encodeForwardRequest(request);
+    const encoded = forwardable(request);
+    if ('kind' in encoded) {
+      done(encoded);
+      return;
+    }
     this.#within<ForwardedReply>(timeoutMs, late('unknown'), done, (answered) => {
       this.#seam.call(forward, { deadlineMs: timeoutMs, request: encoded }, (answer) => {
         const reply = replyOf(answer);
@@ -334,3 +349,19 @@ const forwardedFrom = (bytes: Buffer): ForwardedReply => {
 
 const replyOf = <Reply>(answer: Answer<Reply>): Reply | BackendRefusal =>
   answer.kind === 'reply' ? answer.reply : gone;
+
+const tooLarge = refused(
+  'body_too_large',
+  `The request makes more than ${carriedBytesMax} bytes; split it`,
+);
+
+const forwardable = (request: ForwardRequest): Uint8Array | BackendRefusal => {
+  try {
+    const encoded = encodeForwardRequest(request);
+    return encoded.length > carriedBytesMax ? tooLarge : encoded;
+  } catch (error) {
+    // A text with a lone surrogate, or a bound that only the codec knows.
+    if (error instanceof CodedError) return refused(error.code, error.message);
+    throw error;
+  }
+};

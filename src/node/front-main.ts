@@ -13,7 +13,7 @@ import { clusterIdFrom } from '#identity/cluster-id.ts';
 import { systemClock } from '#io/clock.ts';
 import { keepCodeCache } from '#io/code-cache.ts';
 import { readTextFile } from '#io/text-files.ts';
-import { consoleFileBytesMax, frameBytesMax } from '#limits.ts';
+import { consoleFileBytesMax, resultFrameBytesMax } from '#limits.ts';
 import { handleFromParent, pipeToParent } from '#process/child.ts';
 import { exitNow } from '#process/exit.ts';
 import { Seam } from '#process/seam.ts';
@@ -216,7 +216,7 @@ let nodeEnds: readonly CertificateEnd[] = [];
 let denied: readonly DeniedRecord[] = [];
 
 const seam = new Seam(pipeToParent(), {
-  frameBytesMax,
+  frameBytesMax: resultFrameBytesMax,
   // Node, log and writer spend as much on a batch as on thirty of its writes.
   gathers: availableParallelism() <= crowdedCoresMax,
   onClose: () => exitNow(0),

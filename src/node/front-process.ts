@@ -4,7 +4,7 @@ import type { DeniedRecord } from '#command/member.ts';
 import { CodedError } from '#errors.ts';
 import type { UsersReply } from '#http/backend.ts';
 import type { CertificateEnd } from '#http/certificate-ends.ts';
-import { frameBytesMax } from '#limits.ts';
+import { resultFrameBytesMax } from '#limits.ts';
 import { Seam } from '#process/seam.ts';
 import { spawnFront } from './early-children.ts';
 import type { ListeningHandle } from './listening-handle.ts';
@@ -66,7 +66,7 @@ export const startFrontProcess = async (
 ): Promise<FrontProcess> => {
   let running = false;
   const seam = new Seam(child.stream, {
-    frameBytesMax,
+    frameBytesMax: resultFrameBytesMax,
     onBatchEnd: events.onBatchEnd,
     onClose: () => {
       if (!running) return;

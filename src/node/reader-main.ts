@@ -8,7 +8,7 @@ import { splitDump } from '#db/load/split-dump.ts';
 import { openReader } from '#db/open-reader.ts';
 import type { Reader } from '#db/reader.ts';
 import { keepCodeCache } from '#io/code-cache.ts';
-import { frameBytesMax } from '#limits.ts';
+import { resultFrameBytesMax } from '#limits.ts';
 import { pipeToParent } from '#process/child.ts';
 import { exitNow } from '#process/exit.ts';
 import { Seam } from '#process/seam.ts';
@@ -46,7 +46,7 @@ const together = (work: () => void): void => {
 };
 
 const seam: Seam = new Seam(pipeToParent(), {
-  frameBytesMax,
+  frameBytesMax: resultFrameBytesMax,
   onBatchEnd: () => turns.begin(),
   onClose: () => exitNow(0),
 });

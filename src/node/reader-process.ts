@@ -1,6 +1,6 @@
 // One reader as a child process, with limits from the shell that starts it.
 import { fileURLToPath } from 'node:url';
-import { frameBytesMax } from '#limits.ts';
+import { resultFrameBytesMax } from '#limits.ts';
 import { type Child, spawnChild } from '#process/child.ts';
 import { Seam } from '#process/seam.ts';
 import { type ReaderStart, startReader } from './seams/reader-seam.ts';
@@ -67,7 +67,10 @@ export const startReaderProcess = (
   const timer = setTimeout(() => {
     end(() => events.onFailed('it did not start in time'));
   }, startDeadlineMs);
-  const seam = new Seam(child.stream, { frameBytesMax, onClose: () => end(events.onEnded) });
+  const seam = new Seam(child.stream, {
+    frameBytesMax: resultFrameBytesMax,
+    onClose: () => end(events.onEnded),
+  });
   seam.call(startReader, start, (answer) => {
     if (answer.kind === 'gone') return;
     clearTimeout(timer);

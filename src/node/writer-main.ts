@@ -7,7 +7,7 @@ import type { Writer } from '#db/writer.ts';
 import { CodedError } from '#errors.ts';
 import { keepCodeCache } from '#io/code-cache.ts';
 import { meansNoRoom, systemErrorText } from '#io/file-system.ts';
-import { frameBytesMax, groupCommitEveryMs } from '#limits.ts';
+import { groupCommitEveryMs, resultFrameBytesMax } from '#limits.ts';
 import { pipeToParent } from '#process/child.ts';
 import { exitNow } from '#process/exit.ts';
 import { Seam } from '#process/seam.ts';
@@ -70,7 +70,7 @@ const onCommitted = (index: number): void => {
 };
 
 const seam = new Seam(pipeToParent(), {
-  frameBytesMax,
+  frameBytesMax: resultFrameBytesMax,
   // Without a COMMIT the write-ahead log has not grown.
   onBatchEnd: () => (hasCommitted ? maintain() : seam.flush()),
   onClose: () => {

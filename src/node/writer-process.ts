@@ -6,7 +6,7 @@ import { CodedError, type ErrorCode } from '#errors.ts';
 import type { Sample } from '#http/metrics/exposition.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { processorMsOf } from '#io/proc-text.ts';
-import { frameBytesMax } from '#limits.ts';
+import { resultFrameBytesMax } from '#limits.ts';
 import type { Child } from '#process/child.ts';
 import { Seam } from '#process/seam.ts';
 import { spawnWriter } from './early-children.ts';
@@ -73,7 +73,7 @@ export class WriterProcess implements GroupingWriter {
     let writer: WriterProcess | undefined;
     let failure: CodedError | undefined;
     const seam = new Seam(child.stream, {
-      frameBytesMax,
+      frameBytesMax: resultFrameBytesMax,
       onClose: () => {
         if (writer !== undefined && !writer.#stopping) events.onLost(failure);
       },

@@ -6,6 +6,7 @@ import { stepsSmallMax } from '#limits.ts';
 import {
   commandEntry,
   entryTimeMs,
+  execute,
   executed,
   readerIn,
   temporaryFolder,
@@ -151,4 +152,26 @@ test('loops within loops are tried out however small their tables are now', (t) 
   assert.ok(isTried('INSERT INTO t SELECT count(*) FROM t x, t y WHERE x.a < y.a'));
   assert.ok(isTried('CREATE TABLE u AS SELECT x.a FROM t x, t y'));
   assert.ok(!isTried('UPDATE t SET a = (SELECT max(a) FROM t)'));
+});
+
+test('the outcomes of a batch are bounded together, but not at the cost of short ones', (t) => {
+  const entries = [6e6, 6e6, 6e6, 1].map((bytes, at) =>
+    commandEntry(2 + at, [`INSERT INTO t VALUES (1) RETURNING hex(zeroblob(${bytes}))`], {
+      schemaIndex: 1,
+    }),
+  );
+  assert.deepEqual(
+    opened(t)
+      .writer.apply(entries)
+      .outcomes.map(({ index }) => index),
+    [2, 3, 5],
+  );
+});
+
+test('who repeats a write that failed with a long error does not hear that it was applied', (t) => {
+  const { writer } = opened(t);
+  const send = () => execute(writer, [`INSERT INTO ${'n'.repeat(200)} VALUES (1)`], { key: 'k' });
+  send();
+  const again = send();
+  assert.ok(again.kind === 'repeated' && !again.lost && again.error.includes('failed'));
 });

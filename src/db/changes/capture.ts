@@ -7,7 +7,7 @@
 import { invariant } from '#invariant.ts';
 import type { OpenFile } from '#io/file-system.ts';
 import { entryEventBytesMax } from './bounds.ts';
-import { bytesOf, type ChangeEvent, type GapReason, gapEvent } from './change-event.ts';
+import { bytesOf, type ChangeEvent, type GapReason, gapEvent, isGap } from './change-event.ts';
 import type { ChangeStore, EntryEvents, StoredPosition } from './change-store.ts';
 import { CommitReader } from './commit-changes.ts';
 import { PageVersions } from './page-versions.ts';
@@ -53,7 +53,7 @@ export class Capture {
     this.#index = stored.index;
     this.#statementsDone = stored.statementsDone;
     const { partial } = options.store;
-    this.#partial = partial.some(({ table }) => table === '') ? undefined : [...partial];
+    this.#partial = partial.some(isGap) ? undefined : [...partial];
     if (this.#skipTo(stored)) {
       this.#reader = new CommitReader(this.#versions);
       this.follow();
@@ -199,8 +199,10 @@ export class Capture {
 
   /** What could not be stored before, as a gap, at the first entry that can. */
   #withLost(): readonly EntryEvents[] {
-    const [first, ...rest] = this.#entries;
-    if (this.#lostFrom === 0 || first === undefined) return this.#entries;
+    if (this.#lostFrom === 0) return this.#entries;
+    // The position is not stored without it: behind a restart nobody would know.
+    const last = { index: this.#index, timeMs: this.#reader.position.timeMs };
+    const [first = last, ...rest] = this.#entries;
     const events = [gapEvent(this.#lostFrom, 'failed')];
     invariant(this.#lostFrom <= first.index, 'what is lost lies before what comes');
     return [{ ...first, events }, ...rest];

@@ -39,6 +39,9 @@ export const gapEvent = (from: number, reason: GapReason): ChangeEvent => ({
   images: '',
 });
 
+/** By what it says: '' is a name that a table can have. */
+export const isGap = ({ head }: ChangeEvent): boolean => head.startsWith('"op":"GAP"');
+
 const valueText = (value: SqlValue): string => {
   if (value === null) return 'null';
   if (typeof value === 'bigint') return String(value);
@@ -52,13 +55,18 @@ type Row = ReadonlyMap<string, SqlValue>;
 const rowText = (row: Row): string =>
   `{${[...row].map(([name, value]) => `${jsonString(name)}:${valueText(value)}`).join(',')}}`;
 
-/** A change of the table's definition rewrites rows; what both know decides. */
-const differ = (before: Row, after: Row): boolean => {
-  for (const [name, value] of before) {
-    const now = after.get(name);
-    if (now !== undefined && valueText(now) !== valueText(value)) return true;
-  }
-  return false;
+/**
+ * A change of the table's definition rewrites rows. A column of a new name was the one in its place,
+ * if that name is gone; else it was added, and held its default.
+ */
+const differ = (before: Row, after: Row, { columns = [] }: TableShape): boolean => {
+  const names = [...before.keys()];
+  const stored = columns.filter(({ at }) => at !== undefined);
+  return stored.some(({ name, fallback }, at) => {
+    const inPlace = names[at] ?? name;
+    const was = before.get(before.has(name) || after.has(inPlace) ? name : inPlace);
+    return valueText(was === undefined ? fallback : was) !== valueText(after.get(name) ?? null);
+  });
 };
 
 /** The event of a changed row; undefined when only the table's definition changed. */
@@ -69,7 +77,8 @@ export const rowEvent = (
 ): ChangeEvent | undefined => {
   const old = before === undefined ? undefined : rowFrom(was, rowid, before);
   const now = after === undefined ? undefined : rowFrom(is, rowid, after);
-  if (was !== is && old !== undefined && now !== undefined && !differ(old, now)) return undefined;
+  if (was !== is && old !== undefined && now !== undefined && !differ(old, now, is))
+    return undefined;
   const op = old === undefined ? 'INSERT' : now === undefined ? 'DELETE' : 'UPDATE';
   const parts = [`"op":"${op}","table":${jsonString(is.name)}`];
   if (rowid !== undefined && now !== undefined) parts.push(`"new_row_id":${rowid}`);

@@ -44,10 +44,6 @@ const positionIn = (reader: PageReader, { metaRoot }: Shapes): CommitPosition =>
 const byName = (a: TableShape, b: TableShape): number =>
   a.name < b.name ? -1 : a.name > b.name ? 1 : 0;
 
-const sameColumns = (a: TableShape, b: TableShape): boolean =>
-  JSON.stringify(a.columns?.map(({ name }) => name)) ===
-  JSON.stringify(b.columns?.map(({ name }) => name));
-
 /** Collects events within the bound. */
 class Events {
   readonly #events: ChangeEvent[] = [];
@@ -61,10 +57,17 @@ class Events {
     return this.full ? undefined : this.#events;
   }
 
-  add(event: ChangeEvent | undefined): void {
-    if (event === undefined) return;
-    this.#bytes += bytesOf(event);
-    if (!this.full) this.#events.push(event);
+  add(rows: Iterable<RowChange>, was: TableShape, is: TableShape): void {
+    for (const row of rows) {
+      // A row of hundreds of megabytes is not written out to learn that it is too long.
+      const bytes = Math.max(row.before?.length ?? 0, row.after?.length ?? 0);
+      if (bytes > entryEventBytesMax) this.#bytes += bytes;
+      if (this.full) return;
+      const event = rowEvent(row, was, is);
+      if (event === undefined) continue;
+      this.#bytes += bytesOf(event);
+      this.#events.push(event);
+    }
   }
 }
 
@@ -101,14 +104,14 @@ export class CommitReader {
       ? shapesOf(versions.after, this.#shapes)
       : this.#shapes;
     const events = new Events();
-    const complete = this.#readRows(written, next, events);
+    const known = this.#readRows(written, next, events);
     const changed = next !== this.#shapes;
-    if (changed) this.#readNewTables(next, events);
+    if (changed && known !== undefined) this.#readNewTables(next, known, events);
     this.#shapes = next;
     const position = positionIn(versions.after, next);
     if (changed) this.#build(versions.after);
     versions.pass();
-    return { position, events: complete ? events.all : undefined };
+    return { position, events: known === undefined ? undefined : events.all };
   }
 
   #schemaChanged(written: WrittenPages): boolean {
@@ -117,59 +120,50 @@ export class CommitReader {
     return before.page(1).readUInt32BE(cookieAt) !== after.page(1).readUInt32BE(cookieAt);
   }
 
-  /** The table that this one became: the same, or renamed. */
-  #successor(table: TableShape, next: Shapes): TableShape | undefined {
-    const same = next.tables.get(table.name);
-    if (same !== undefined) return same.root === table.root ? same : undefined;
-    return [...next.tables.values()].find(
-      (other) =>
-        other.root === table.root &&
-        !this.#shapes.tables.has(other.name) &&
-        sameColumns(table, other),
-    );
-  }
-
-  #readRows(written: WrittenPages, next: Shapes, events: Events): boolean {
-    const tables = [...this.#shapes.tables.values()];
-    const unchanged = next === this.#shapes;
-    // By name, whatever the order of pages was.
-    const byRoot = new Map(
-      tables
-        .toSorted(byName)
-        .map((table) => [
-          table.root,
-          [table, unchanged ? table : this.#successor(table, next)] as const,
-        ]),
-    );
-    const persists = (root: number): boolean => byRoot.get(root)?.[1] !== undefined;
+  /** Changes of the tables that were there; what those have become. Undefined: too many rows. */
+  #readRows(
+    written: WrittenPages,
+    next: Shapes,
+    events: Events,
+  ): ReadonlySet<TableShape> | undefined {
+    const before = byRoot(this.#shapes);
+    const after = next === this.#shapes ? before : byRoot(next);
+    const persists = (root: number): boolean =>
+      before.get(root)?.keyValues === after.get(root)?.keyValues;
     const changes = changedRows(this.#versions, this.#map, written, persists);
-    if (changes === undefined) return false;
-    for (const [root, [was, is]] of byRoot) {
-      if (is === undefined) continue;
-      const rows = changes.get(root) ?? [];
-      for (const row of isKeyed(was) ? pairedByKey(rows, was, is) : rows) {
-        events.add(rowEvent(row, was, is));
-        if (events.full) break;
-      }
+    if (changes === undefined) return undefined;
+    const known = new Set<TableShape>();
+    for (const [root, was] of before) {
+      const is = after.get(root);
+      if (is === undefined || !persists(root)) continue;
+      const changed = changes.get(root) ?? [];
+      const rows = isKeyed(was) ? pairedByKey(changed, was, is) : changed;
+      // With other rows under another name it may be a new table in the pages of a dropped one,
+      // whose rows are not for its readers: it is told as new.
+      if (was.name === is.name) events.add(rows, was, is);
+      else if (rows[Symbol.iterator]().next().done !== true) continue;
+      known.add(is);
     }
-    return true;
+    return known;
   }
 
   /** All rows of tables that came: of CREATE TABLE AS, and what the same request stored. */
-  #readNewTables(next: Shapes, events: Events): void {
-    const known = new Set(
-      [...this.#shapes.tables.values()].map((table) => this.#successor(table, next)),
-    );
-    for (const table of [...next.tables.values()].toSorted(byName)) {
-      if (known.has(table)) continue;
+  #readNewTables(next: Shapes, known: ReadonlySet<TableShape>, events: Events): void {
+    for (const table of byRoot(next).values()) {
+      if (known.has(table) || events.full) continue;
       const rows = rowsOf(this.#versions.after, table.root);
-      for (const row of isKeyed(table) ? pairedByKey(boundedRows(rows), table, table) : rows) {
-        events.add(rowEvent(row, table, table));
-        if (events.full) return;
-      }
+      events.add(
+        isKeyed(table) ? pairedByKey(boundedRows(rows), table, table) : rows,
+        table,
+        table,
+      );
     }
   }
 }
+
+/** In the order of their names, whatever that of pages is. */
+const byRoot = ({ tables }: Shapes): ReadonlyMap<number, TableShape> =>
+  new Map([...tables.values()].sort(byName).map((table) => [table.root, table]));
 
 const isKeyed = ({ keyValues }: TableShape): boolean => keyValues > 0;
 

@@ -45,7 +45,8 @@ const nameOf = (key: readonly SqlValue[]): string =>
 
 /** The values that tell a row from all others; all of them where the columns are not known. */
 const keyOf = ({ keyValues, columns }: TableShape, payload: Buffer): readonly SqlValue[] => {
-  const values = valuesOf(payload);
+  // Byte by byte: keys that are no UTF-8 differ as well.
+  const values = valuesOf(payload, (bytes) => bytes.toString('latin1'));
   if (columns === undefined) return values;
   return values.slice(0, keyValues).map((value, at) => {
     const { real = false } = columns.find((column) => column.at === at) ?? {};

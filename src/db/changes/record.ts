@@ -3,6 +3,8 @@ import type { SqlValue } from '#db/engine.ts';
 import { textFromBytes } from '#db/json-text.ts';
 import { varintAt } from './tree-page.ts';
 
+type TextOf = (bytes: Buffer) => string;
+
 const integerBytes = [0, 1, 2, 3, 4, 6, 8];
 
 const integerAt = (bytes: Buffer, at: number, length: number): bigint => {
@@ -11,7 +13,12 @@ const integerAt = (bytes: Buffer, at: number, length: number): bigint => {
 };
 
 /** The value of a serial type, and how many bytes it took. */
-const valueAt = (bytes: Buffer, at: number, type: number): readonly [SqlValue, number] => {
+const valueAt = (
+  bytes: Buffer,
+  at: number,
+  type: number,
+  textOf: TextOf,
+): readonly [SqlValue, number] => {
   if (type === 0) return [null, 0];
   if (type === 8 || type === 9) return [BigInt(type - 8), 0];
   if (type === 7) return [bytes.readDoubleBE(at), 8];
@@ -19,17 +26,17 @@ const valueAt = (bytes: Buffer, at: number, type: number): readonly [SqlValue, n
   if (length !== undefined) return [integerAt(bytes, at, length), length];
   const size = Math.floor((type - 12) / 2);
   const content = bytes.subarray(at, at + size);
-  return [type % 2 === 0 ? content : textFromBytes(content), size];
+  return [type % 2 === 0 ? content : textOf(content), size];
 };
 
 /** The values that a record holds: integers as bigint, reals as number. */
-export const valuesOf = (payload: Buffer): readonly SqlValue[] => {
+export const valuesOf = (payload: Buffer, textOf: TextOf = textFromBytes): readonly SqlValue[] => {
   const [headerBytes, first] = varintAt(payload, 0);
   const values: SqlValue[] = [];
   let content = Number(headerBytes);
   for (let at = first; at < Number(headerBytes); ) {
     const [type, end] = varintAt(payload, at);
-    const [value, length] = valueAt(payload, content, Number(type));
+    const [value, length] = valueAt(payload, content, Number(type), textOf);
     values.push(value);
     content += length;
     at = end;

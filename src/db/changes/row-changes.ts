@@ -108,7 +108,7 @@ class Walk {
 
   #keepBefore(root: number, cells: readonly Cell[]): void {
     if (cells.length === 0) return;
-    this.#keep(root, 'before', cells);
+    if (this.#persists(root)) this.#keep(root, 'before', cells);
     this.#unhung.push(cells);
   }
 

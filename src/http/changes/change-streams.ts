@@ -136,7 +136,8 @@ export class ChangeStreams {
   /** What this user may see of an entry, and wants to. */
   #shown(principal: Principal, wanted: ReadonlySet<string>, entry: EntryChanges): string {
     const events = entry.events.flatMap(({ table, head, images }) => {
-      if (table !== '') {
+      // Not by its table: '' is a name that one can have.
+      if (!head.startsWith('"op":"GAP"')) {
         if (wanted.size > 0 && !wanted.has(table.toLowerCase())) return [];
         const reached = { access: 'read', reads: [table], writes: [] } as const;
         if (principal.tables?.lackedBy(reached) !== undefined) return [];

@@ -1,5 +1,6 @@
 // The leader's side of forwarding: another node vouches for the user's name and nothing else. What
 // that user may do is decided here, by this node's own auth file.
+
 import type { Auth } from '#auth/open-auth.ts';
 import type { Permission } from '#auth/permission.ts';
 import type { ForwardReply, ForwardRequest } from '#command/forward.ts';
@@ -11,6 +12,7 @@ import {
   codedAnswerFrom,
   codedBody,
 } from '#http/coded-answer.ts';
+import { carriedBytesMax } from '#limits.ts';
 import { type DataReply, saidWithKey } from './data-request.ts';
 import type { DataService } from './data-service.ts';
 
@@ -100,6 +102,8 @@ const lacking = (kind: ForwardRequest['kind']): CodedAnswer =>
     'no',
   );
 
+const tooLarge = `A result of more than ${carriedBytesMax} bytes is shown by the leader only`;
+
 const forwardReply = (
   reply: DataReply,
   about: { readonly requestId: string; readonly changes: boolean; readonly microseconds: number },
@@ -109,6 +113,10 @@ const forwardReply = (
   switch (reply.kind) {
     case 'results': {
       const { json, error, raftIndex, warning } = reply;
+      if (json.length > carriedBytesMax) {
+        const applied = changes && raftIndex > 0 ? 'yes' : undefined;
+        return errorReply(codedAnswer('result_too_large', tooLarge, applied), requestId);
+      }
       const said = { json, error, raftIndex, warning };
       return encodeForwardReply({ status: 200, ...said, servedBy, microseconds });
     }

@@ -28,6 +28,7 @@ const ofOneStatement: ReadonlySet<string> = new Set<ErrorCode>([
   'statement_too_expensive',
   'permission_denied',
   'bad_request',
+  'body_too_large',
 ]);
 
 /** Whether to try again: nothing was applied, and the reason may pass. */

@@ -60,7 +60,7 @@ const push = (
     user: principal?.name ?? '',
     heavy: principal?.may('heavy') === true,
     tables: principal?.tables,
-    whole: parameters.transaction && isOfSeveral(statements),
+    whole: parameters.transaction && mayStopMidway(statements),
     requestId,
     clientAddress,
     bytes,
@@ -81,9 +81,9 @@ const push = (
   });
 };
 
-/** One statement is whole by itself; some clients ask for a transaction with every write. */
-const isOfSeveral = ({ texts, statements }: Statements): boolean =>
-  statements.length > 1 || /;\s*\S/.test(texts[0] ?? '');
+/** One statement is whole by itself, but for OR FAIL; some clients always ask for a transaction. */
+const mayStopMidway = ({ texts, statements }: Statements): boolean =>
+  statements.length > 1 || /;\s*\S|\bfail\b/i.test(texts[0] ?? '');
 
 const refuse = (exchange: Exchange, answer: CodedAnswer): void => {
   exchange.error(appliedSaid(answer, true));

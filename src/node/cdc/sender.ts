@@ -1,5 +1,6 @@
 // Posts captured changes, in order, until the receiver has taken each: at least once. What the
 // receiver has taken is remembered elsewhere, so that whoever goes on begins behind it.
+import { isGap } from '#db/changes/change-event.ts';
 import type { ChangesFound, ReadEntry, ReadEvent } from '#db/changes/read-changes.ts';
 import { jsonString } from '#db/json-text.ts';
 import type { SenderState } from '#node/seams/sender-seam.ts';
@@ -57,7 +58,7 @@ export class Sender {
     const wanted = entries
       .map((entry) => ({
         ...entry,
-        events: entry.events.filter(({ table }) => table === '' || this.#filter.test(table)),
+        events: entry.events.filter((event) => isGap(event) || this.#filter.test(event.table)),
       }))
       .filter(({ events }) => events.length > 0);
     const { highWater } = this.#state;

@@ -165,3 +165,29 @@ test('a large table WITHOUT ROWID tells of each row once, those in inner pages a
   executed(writer, ['DELETE FROM w WHERE k % 2 = 0 AND length(a) > 9000']);
   assert.match(counted()[2] ?? '', /^DELETE (?:[5-9]\d|1\d\d)$/);
 });
+
+test('of a migration in one transaction no change is left out, and no row is told under another name', (t) => {
+  for (const [migration, told] of [
+    ['ALTER TABLE t ADD b; UPDATE t SET b = 42', /^UPDATE.*"b":42/],
+    ['ALTER TABLE t RENAME a TO b; UPDATE t SET b = NULL', /^UPDATE.*"b":null/],
+    ['DROP TABLE t; CREATE TABLE t(x); INSERT INTO t VALUES (7)', /"after":{"x":7}/],
+    ['DROP TABLE t; CREATE TABLE open(a)', /^$/],
+    ['DROP TABLE t; CREATE TABLE open(a); INSERT INTO open VALUES (1)', /^INSERT(?!.*secret)/],
+    ['ALTER TABLE t RENAME TO u; ALTER TABLE u ADD b', /^$/],
+    ['ALTER TABLE t RENAME TO old; CREATE TABLE t(a)', /^$/],
+    ['ALTER TABLE t ADD b DEFAULT 3; UPDATE t SET a = a', /^$/],
+  ] as const) {
+    const folder = temporaryFolder(t);
+    const writer = writerIn(t, folder, { changes: capturing });
+    executed(writer, ["CREATE TABLE t(a); INSERT INTO t VALUES ('secret')"]);
+    executed(writer, [migration], { transaction: true });
+    assert.match(eventsOf(folder, 2).join().replace('{"op":"', ''), told, migration);
+  }
+});
+
+test('keys that are no UTF-8 are told apart; a row that is too long to write out is a gap', (t) => {
+  const keyed = ['CREATE TABLE k(a TEXT PRIMARY KEY) WITHOUT ROWID'];
+  assert.equal(run(t, keyed, ["INSERT INTO k VALUES (x'fe' || ''), (x'ff' || '')"]).length, 2);
+  const long = run(t, [], ['CREATE TABLE l AS SELECT CAST(zeroblob(100000000) AS TEXT) AS a']);
+  assert.match(long.join(), /"GAP".*too_large/);
+});

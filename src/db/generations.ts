@@ -22,6 +22,10 @@ export const imageGeneration = (index: number, term: number): string => `i${inde
 /** Where images are received and checked. */
 export const incomingFolder = (dataFolder: string): string => join(dataFolder, 'incoming');
 
+/** While this empty file is there the generation of an image is no leftover: it may be adopted. */
+export const claimPath = (dataFolder: string, generation: string): string =>
+  join(incomingFolder(dataFolder), `${generation}.claim`);
+
 /** Where images are made. */
 export const imagesFolder = (dataFolder: string): string => join(dataFolder, 'images');
 
@@ -99,7 +103,7 @@ export const makeCurrent = (dataFolder: string, generation: string, effects: Fil
 };
 
 /**
- * Removes every generation but the current one, and what else lies beside them; `temporary`: also
+ * Removes what is beside the current generation and a claimed one; `temporary`: also claims and
  * what images left that were being made or received, and backups that were being made. Gives the
  * number of generations and other things removed beside them.
  */
@@ -118,7 +122,10 @@ export const removeLeftovers = (
   }
   const folder = generationsFolder(dataFolder);
   const current = readCurrent(folder, files);
-  const others = files.list(folder).filter((name) => name !== 'CURRENT' && name !== current);
+  const others = files
+    .list(folder)
+    .filter((name) => name !== 'CURRENT' && name !== current)
+    .filter((name) => files.status(claimPath(dataFolder, name)) === undefined);
   for (const name of others) removeAll(join(folder, name), files);
   if (others.length > 0) files.syncFolder(folder);
   return others.length;

@@ -23,14 +23,16 @@ export interface QuarantineMark {
 const pathOf = (dataFolder: string, files: FileSystem): string =>
   join(dirname(currentDatabaseFiles(dataFolder, files).database), fileName);
 
-/** Marks the current generation; durable when this returns. */
+/** Marks the current generation, or the one in `folder`; durable when this returns. */
 export const writeQuarantine = (
   dataFolder: string,
   mark: QuarantineMark,
   effects: FileEffects,
+  folder?: string,
 ): void => {
   const content = Buffer.from(`${JSON.stringify({ version: formatVersion, ...mark })}\n`);
-  writeFileAtomically({ path: pathOf(dataFolder, effects.files), content }, effects);
+  const path = folder === undefined ? pathOf(dataFolder, effects.files) : join(folder, fileName);
+  writeFileAtomically({ path, content }, effects);
 };
 
 /**

@@ -7,9 +7,9 @@ import { basename, dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
-import { type FileSystem, meansNoRoom } from '#io/file-system.ts';
+import { meansNoRoom } from '#io/file-system.ts';
 import { compactCopy } from './backup/compact-copy.ts';
-import { type DatabasePaths, fileBytes, makeFolder } from './database-files.ts';
+import { type DatabasePaths, type FileEffects, fileBytes, makeFolder } from './database-files.ts';
 import { type Engine, noBindings, openEngine, type SqlValue, sqlErrorFrom } from './engine.ts';
 import {
   addGeneration,
@@ -21,6 +21,7 @@ import {
 import { requireRoom } from './image/require-room.ts';
 import { maintainedKey } from './maintained.ts';
 import { type Position, PositionStore } from './position.ts';
+import { readQuarantine, writeQuarantine } from './quarantine-mark.ts';
 
 /**
  * The entry whose VACUUM made the generation of a database file; undefined: it was made otherwise.
@@ -34,9 +35,8 @@ export const vacuumedAt = (databasePath: string): number | undefined => {
 const asideBy = 2 ** 40;
 
 /** What it is made of. */
-export interface VacuumOptions {
+export interface VacuumOptions extends FileEffects {
   readonly dataFolder: string;
-  readonly files: FileSystem;
   /** The files in use; nothing of them is uncommitted. */
   readonly paths: DatabasePaths;
   /** Behind the entry. */
@@ -66,7 +66,8 @@ const isLackOfRoom = (thrown: unknown): boolean => {
   return meansNoRoom(thrown);
 };
 
-const makeGeneration = ({ dataFolder, files, paths, position }: VacuumOptions): string => {
+const makeGeneration = (options: VacuumOptions): string => {
+  const { dataFolder, files, paths, position } = options;
   const generation = `v${position.index}t${position.term}`;
   const folder = join(loadingFolder(dataFolder), generation);
   emptyFolder(loadingFolder(dataFolder), files);
@@ -77,6 +78,9 @@ const makeGeneration = ({ dataFolder, files, paths, position }: VacuumOptions): 
   const file = files.open(path, 'write');
   file.syncData();
   file.close();
+  // What is wrong is copied as well.
+  const mark = readQuarantine(dataFolder, files);
+  if (mark !== undefined) writeQuarantine(dataFolder, mark, options, folder);
   files.syncFolder(folder);
   addGeneration(dataFolder, folder, generation, files);
   return generation;

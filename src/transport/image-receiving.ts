@@ -22,6 +22,8 @@ export class ImageReceiving implements ImageFrames, IncomingImage {
   #taker: ImageTaker | undefined;
   #arrived = 0;
   #acknowledged = 0;
+  /** Whoever takes the image may be ready only when the connection has ended. */
+  #closedFor: string | undefined;
 
   constructor(
     connection: PeerConnection,
@@ -48,12 +50,14 @@ export class ImageReceiving implements ImageFrames, IncomingImage {
   }
 
   onClosed(reason: string): void {
+    this.#closedFor = reason;
     this.#taker?.onClosed(reason);
   }
 
   accept(taker: ImageTaker): void {
     this.#taker = taker;
-    this.#tell(false);
+    if (this.#closedFor === undefined) this.#tell(false);
+    else taker.onClosed(this.#closedFor);
   }
 
   acknowledge(bytes: number): void {

@@ -43,6 +43,7 @@ const sound: Readonly<Record<string, readonly string[]>> = {
     'CREATE VIRTUAL TABLE t_rowid USING fts5(b, c=t)',
     'INSERT INTO t SELECT value FROM json_each(1)',
   ],
+  'a check that SQLite does not trust': ['CREATE TABLE m(a CHECK (a IS NULL OR bm25(a)))'],
   'an index of itself': [index('a, content=f')],
   'an index of a random view': [
     'CREATE VIEW v AS SELECT 1 AS rowid, random() AS a',
@@ -228,4 +229,16 @@ test('what honest applications send stays allowed', (t) => {
     const found = verdict(replicas.reader, text);
     assert.ok(found.kind === 'allowed' && found.cost === 'small' && !found.onlyInQueries, text);
   }
+});
+
+test('a counter that was used up spoils no backup and no dump', async (t) => {
+  const replicas = made(t, 'CREATE TABLE n(id INTEGER PRIMARY KEY AUTOINCREMENT, u NOT NULL)');
+  replicas.send(
+    times(
+      60,
+      () => 'INSERT OR IGNORE INTO n VALUES (iif(random() > 0, 0x7fffffffffffffff, 1), NULL)',
+    ),
+  );
+  assert.match(replicas.send(['INSERT INTO n(u) VALUES (1)']), /exhausted/);
+  await replicas.check();
 });

@@ -1,5 +1,6 @@
 // VACUUM and ANALYZE as entries of the log: what the database holds stays the same, rowids
 // included, every replica records the same whatever became of its file, and a crash leaves either.
+
 import assert from 'node:assert/strict';
 import { cpSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,6 +11,7 @@ import { currentDatabaseFiles } from '#db/database-files.ts';
 import { openEngine } from '#db/engine.ts';
 import { loadingFolder } from '#db/generations.ts';
 import { openReader } from '#db/open-reader.ts';
+import { readQuarantine, writeQuarantine } from '#db/quarantine-mark.ts';
 import type { Writer } from '#db/writer.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { writerWithEverything } from './backup/support.ts';
@@ -271,4 +273,12 @@ test('a vacuum keeps the counters when the last AUTOINCREMENT table is gone', (t
   const { digest } = hashOf(folder);
   assert.equal(writer.apply([entryOf(writer, 'vacuum')]).replaced, true);
   assert.equal(hashOf(folder).digest, digest);
+});
+
+test('a vacuum takes a quarantine along', (t) => {
+  const { folder, writer } = withHoles(t);
+  const mark = { reason: 'it differs', index: 3, sinceMs: 1 };
+  writeQuarantine(folder, mark, effects);
+  assert.equal(writer.apply([entryOf(writer, 'vacuum')]).replaced, true);
+  assert.deepEqual(readQuarantine(folder, effects.files), mark);
 });

@@ -346,3 +346,14 @@ test('progress says how much is on the disk, and only that', async (t) => {
   await until('progress', () => of().length === 2);
   assert.deepEqual(read(of()[1]?.payload ?? Buffer.alloc(0)), { received: 600, taken: false });
 });
+
+test('who accepts an image whose connection has ended meanwhile is told so', async (t) => {
+  const receiver = await openReceiver(t, false);
+  const { giveUp } = send(await openSender(t, receiver), Buffer.alloc(10));
+  await until('it is offered', () => receiver.incoming !== undefined);
+  giveUp();
+  await until('it has ended', () => receiver.closed.length === 1);
+  const onClosed = t.mock.fn();
+  receiver.incoming?.accept({ onChunk: () => undefined, onClosed });
+  assert.equal(onClosed.mock.callCount(), 1);
+});

@@ -1,6 +1,7 @@
 // Takes an image in: bytes as they arrive, then the digest, then the database in it, checked. Runs
 // in a process of its own, because nothing a peer sent is believed. Until the very end everything
 // lies in the folder for incoming images and counts for nothing.
+
 import { createHash } from 'node:crypto';
 import { dirname, join } from 'node:path';
 import { Readable } from 'node:stream';
@@ -8,6 +9,7 @@ import { pipeline } from 'node:stream/promises';
 import { constants, createZstdDecompress } from 'node:zlib';
 import {
   addGeneration,
+  claimPath,
   clearFolder,
   databaseName,
   emptyFolder,
@@ -86,6 +88,7 @@ export class ImageIntake {
     try {
       if (this.#bytes !== offer.bytes) throw refuseImage('it is shorter than announced');
       if (this.#hash.digest('hex') !== digest) throw refuseImage('its digest is another one');
+      files.create(claimPath(dataFolder, generation)).close();
       files.createFolder(dirname(database));
       await this.#decompress(database);
       const checked = checkImage(database, { index, term, cluster }, files);
@@ -102,9 +105,10 @@ export class ImageIntake {
   discard(): void {
     const { dataFolder, offer, files } = this.#options;
     removeGeneration(dataFolder, imageGeneration(offer.index, offer.term), files);
+    this.clear();
   }
 
-  /** Removes what came in, unless it is a generation already. */
+  /** Removes what came in, unless it is a generation already; that is not claimed any more. */
   clear(): void {
     clearFolder(incomingFolder(this.#options.dataFolder), this.#options.files);
   }

@@ -2,10 +2,17 @@
 // gets this program's own tables with the position behind the load, and is made durable. It is not
 // in use yet. Every step may be cut off: what is left over counts for nothing and is removed at the
 // next start.
+
 import { join } from 'node:path';
 import { makeFolder } from '#db/database-files.ts';
 import { type Engine, noBindings, openEngine } from '#db/engine.ts';
-import { addGeneration, databaseName, emptyFolder, loadingFolder } from '#db/generations.ts';
+import {
+  addGeneration,
+  clearFolder,
+  databaseName,
+  emptyFolder,
+  loadingFolder,
+} from '#db/generations.ts';
 import { type Position, PositionStore } from '#db/position.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
@@ -33,6 +40,15 @@ export interface BuildOptions {
  * @throws MachineError, and what the file system says
  */
 export const buildGeneration = (options: BuildOptions): string | undefined => {
+  try {
+    return build(options);
+  } finally {
+    // On a disk that it has filled the log needs the room.
+    clearFolder(loadingFolder(options.dataFolder), options.files);
+  }
+};
+
+const build = (options: BuildOptions): string | undefined => {
   const { dataFolder, files, position } = options;
   const generation = loadGeneration(position);
   const folder = join(loadingFolder(dataFolder), generation);
@@ -44,7 +60,6 @@ export const buildGeneration = (options: BuildOptions): string | undefined => {
     checkFile(path, files);
   } catch (thrown) {
     if (!(thrown instanceof CodedError) || thrown.code !== 'bad_request') throw thrown;
-    emptyFolder(loadingFolder(dataFolder), files);
     return thrown.message;
   }
   addOwnTables(path, options);

@@ -86,6 +86,8 @@ const rewrite = (from: string, to: string): void => {
       const found = damagedPages(engine);
       if (found !== undefined) throw refuseFile(`it is damaged: ${found}`);
       engine.execute(`PRAGMA page_size = ${pageBytes}; PRAGMA auto_vacuum = NONE`);
+      // The guard has seen the schema; the copy makes its tables anew, checks and all.
+      engine.execute('PRAGMA trusted_schema = ON');
       compactCopy(engine, to);
     } finally {
       engine.close();

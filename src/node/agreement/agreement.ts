@@ -152,7 +152,8 @@ export class Agreement {
   }
 
   /** Entries were applied. */
-  applied({ appliedIndex, outcomeChain, marks }: AppliedBatch): void {
+  applied({ appliedIndex, outcomeChain, marks, replaced }: AppliedBatch): void {
+    if (replaced) this.quarantine.moved();
     const { own } = this.#comparison;
     for (const { index, chain } of marks) own.add({ index, chain: hex(chain) });
     own.add({ index: appliedIndex, chain: hex(outcomeChain) });

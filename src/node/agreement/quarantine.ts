@@ -40,6 +40,8 @@ export class Quarantine {
   #mark: QuarantineMark | undefined;
   /** The mark is not on the disk yet. */
   #isOwed = false;
+  /** An image is about to take the place of the database. */
+  #isImaged = false;
   /** The last write was refused. */
   #isRefused = false;
   #remembered: Remembered;
@@ -81,11 +83,23 @@ export class Quarantine {
 
   /** An image takes the place of the database that differs. */
   imageTaken(): void {
+    this.#isImaged = true;
     if (this.#mark !== undefined) this.#remember({ imagedMs: this.#options.wallMs() });
   }
 
-  /** Another database is in use. */
+  /** A vacuum or a load may have made another generation: the mark goes along. */
+  moved(): void {
+    this.#isOwed = this.#mark !== undefined;
+    this.keep();
+  }
+
+  /** Another generation may be in use. Only that of an image ends a quarantine. */
   replaced(): void {
+    if (!this.#isImaged) {
+      this.moved();
+      return;
+    }
+    this.#isImaged = false;
     const { folder, files } = this.#options;
     this.#mark = readQuarantine(folder, files);
     this.#isOwed = false;

@@ -141,6 +141,8 @@ export class ImageReceiver {
     if (finished.kind === 'failed') {
       this.#options.log.error({ from, reason: finished.reason }, 'an image was not taken');
       intake.release();
+      // A check that was under way may still make a generation of it.
+      void intake.ended.then(() => this.#options.keeper.removeLeftovers(false));
       incoming.refuse(finished.reason);
       return;
     }

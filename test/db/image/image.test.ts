@@ -331,3 +331,16 @@ test('a database of another cluster is not opened', (t) => {
   copyFileSync(from?.database ?? '', to?.database ?? '');
   assert.throws(() => writerIn(t, other, { cluster: 'f'.repeat(32) }), /another cluster/);
 });
+
+test('nothing tidies an image away between its check and the decision on it', async (t) => {
+  const [origin, dataFolder] = [temporaryFolder(t), temporaryFolder(t)];
+  filledWriter(t, origin, []);
+  const image = await imageOf(t, origin);
+  const writer = writerIn(t, dataFolder);
+  const intake = ImageIntake.open({ dataFolder, offer: image.offer, cluster, files: systemFiles });
+  intake.write(bytesOf(image));
+  await intake.finish();
+  assert.equal(writer.reap().generations, 0);
+  intake.clear();
+  assert.equal(writer.reap().generations, 1);
+});

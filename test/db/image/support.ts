@@ -82,7 +82,9 @@ export const take = async (
 ): Promise<TakenImage> => {
   const intake = ImageIntake.open({ dataFolder, offer, cluster, files });
   for (let at = 0; at < bytes.length; at += 10_007) intake.write(bytes.subarray(at, at + 10_007));
-  return intake.finish();
+  const taken = await intake.finish();
+  intake.clear();
+  return taken;
 };
 
 /** The reason why taking it is refused. */

@@ -54,6 +54,7 @@ test('a quarantine survives a restart, and ends with the generation that it is a
   mkdirSync(join(folder, 'db', 'i9t1'));
   writeFileSync(join(folder, 'db', 'i9t1', 'state.sqlite'), '');
   writeFileSync(join(folder, 'db', 'CURRENT'), 'i9t1\n');
+  again.imageTaken();
   again.replaced();
   assert.equal(again.mark, undefined);
   assert.deepEqual(alarms.standing, []);
@@ -73,7 +74,8 @@ test('on a disk without room a quarantine holds, and is written down when there 
   quarantine.checked();
   assert.ok(quarantine.checkedMs > 0);
   quarantine.begin('its content differs', 7);
-  quarantine.keep();
+  // A writer that starts again ends nothing.
+  quarantine.replaced();
   assert.equal(quarantine.mark?.index, 7);
   assert.equal(start().mark, undefined);
   isFull = false;

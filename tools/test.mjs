@@ -40,13 +40,13 @@ if (!fromSources) await bundlePrograms(programs);
 const codeCache = join(fromSources ? root : programs, 'build', 'code-cache');
 const env = { ...process.env, NODE_COMPILE_CACHE: codeCache };
 
-// Three files at once keep two cores busy: many wait for elections, disks and timeouts.
+// Four files at once keep two cores busy: many wait for elections, disks and timeouts.
 const child = spawn(
   process.execPath,
   [
     '--disable-warning=ExperimentalWarning',
     '--test',
-    '--test-concurrency=3',
+    '--test-concurrency=4',
     '--test-reporter=spec',
     ...options,
     ...files,

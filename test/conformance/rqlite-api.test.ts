@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { hashPassword } from '#auth/hash-password.ts';
 import type { LocalBackend } from '../http/local-backend.ts';
-import { type Answer, openTestFront, type TestFront } from '../http/test-front.ts';
+import { type Answer, openTestFront, type TestFront, testPassword } from '../http/test-front.ts';
 import { type VolatileRules, withoutVolatile } from './volatile-values.ts';
 
 interface Step {
@@ -113,13 +113,19 @@ const authFileOf = (users: readonly RecordedUser[]): string =>
     ),
   );
 
+/** Where no users were recorded: a hash to compare was half of what such a scenario cost. */
+const withoutHashes = {
+  plaintextPasswords: true,
+  authFile: JSON.stringify([{ username: 'admin', password: testPassword, perms: ['all'] }]),
+};
+
 const openFront = (context: TestContext, { configuration }: Scenario): Promise<TestFront> => {
   const { flags = [], authFile } = configurations[configuration] ?? {};
   const origin = flags[flags.indexOf('-http-allow-origin') + 1];
   return openTestFront(context, {
     foreignKeys: flags.includes('-fk'),
     anonymousPermissions: ['query', 'status', 'all'],
-    ...(authFile === undefined ? {} : { authFile: authFileOf(authFile) }),
+    ...(authFile === undefined ? withoutHashes : { authFile: authFileOf(authFile) }),
     front:
       flags.includes('-http-allow-origin') && origin !== undefined
         ? { allowOrigins: [origin] }

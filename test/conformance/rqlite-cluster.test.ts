@@ -1,10 +1,12 @@
 // Answers that real rqlite nodes gave, against real nodes: what followers forward, where they
 // redirect to, how leadership is handed over, what a node without a leader says, users across
 // nodes, a read replica. Status, place and body count.
+
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
 import type { Answer, AskOptions } from '../e2e/ask.ts';
 import { eventually, patienceMs } from '../e2e/cluster.ts';
 import { type RecordedServer, startRecorded, usersOf } from './recorded-servers.ts';
@@ -190,6 +192,7 @@ const differenceIn = async (
     const toWaitMs = (step.eventuallyMs ?? 0) * (isMeant ? 1 : 10);
     const isLate = !isMeant && isOnlyLate(answer);
     if (performance.now() - since >= (isLate ? patienceMs : toWaitMs)) return difference;
+    await setTimeout(100);
   }
 };
 

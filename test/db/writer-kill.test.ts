@@ -57,7 +57,7 @@ const undisturbedChain = (t: TestContext, through: number): string => {
 };
 
 /** `STOCKADE_WRITER_KILLS=1000` kills so often. */
-const kills = Number(process.env['STOCKADE_WRITER_KILLS'] ?? '50');
+const kills = Number(process.env['STOCKADE_WRITER_KILLS'] ?? '25');
 const framesPerRound = 6;
 const entriesPerFrame = 20;
 

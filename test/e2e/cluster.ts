@@ -116,9 +116,12 @@ export const eventually = async <T>(
 ): Promise<T> => {
   const until = performance.now() + patienceMs;
   while (performance.now() < until) {
+    const since = performance.now();
     const value = await condition();
     if (value !== undefined && value !== false) return value;
-    await new Promise((resolve) => setTimeout(resolve, 20));
+    // Asking must not take the processor from what is waited for.
+    const pauseMs = Math.min(200, 20 + 2 * (performance.now() - since));
+    await new Promise((resolve) => setTimeout(resolve, pauseMs));
   }
   throw new Error(`waited in vain: ${what}`);
 };

@@ -105,6 +105,7 @@ export interface TestFrontOptions {
   readonly anonymousPermissions?: readonly Permission[];
   /** The audit log cannot be written, as long as it says so. */
   readonly auditFails?: () => boolean;
+  readonly plaintextPasswords?: boolean;
   readonly authNowMs?: () => number;
   /** The time of day by which tokens expire. */
   readonly authWallMs?: () => number;
@@ -119,7 +120,7 @@ export const openTestFront = async (
   let authFile = options.authFile ?? JSON.stringify(testUsers);
   const auth = openAuth({
     readText: () => authFile,
-    plaintextPasswords: false,
+    plaintextPasswords: options.plaintextPasswords ?? false,
     anonymousPermissions: ['ready', ...(options.anonymousPermissions ?? [])],
     wallMs: options.authWallMs ?? (() => Date.now()),
     nowMs: options.authNowMs ?? (() => performance.now()),

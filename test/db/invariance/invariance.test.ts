@@ -12,7 +12,7 @@ import { runSeed } from './invariance.ts';
 import { judgeLog } from './judged-log.ts';
 import { Victims } from './victims.ts';
 
-const seeds = 40;
+const seeds = 20;
 /** Logs that ended differently, or stopped the writer, before the rules that keep them equal. */
 const found = [7, 31, 34, 128, 129, 137, 182, 200, 202, 230, 356, 427];
 

@@ -293,10 +293,14 @@ const holdsFor = (
   return later.steps > stepsSmallMax ? 'once' : 'awhile';
 };
 
-/** Rows that other requests may add between a verdict and its entry, and turns that must not follow. */
+/**
+ * Rows that other requests may add between a verdict and its entry, and turns that must not follow.
+ */
 const [racedRows, racedSteps] = [1_000_000, 1_000_000_000];
 
-/** Loops within loops over tables that are small now: told as so many turns that it is tried out. */
+/**
+ * Loops within loops over tables that are small now: told as so many turns that it is tried out.
+ */
 const stepsWhenRaced = (code: readonly Instruction[], steps: number): number =>
   boundOf(code, (root) => (root === 1 ? 1 : racedRows)).steps > racedSteps ? racedSteps : steps;
 

@@ -1,6 +1,6 @@
 // Runs commands as the next entries would be applied, one behind the other, in a transaction that
-// the caller undoes. Whatever a statement could tell the two apart by lets a write be quick here and
-// endless there: so this is the code of batches, wherever a command can be in one.
+// the caller undoes. Whatever a statement could tell the two apart by lets a write be quick here
+// and endless there: so this is the code of batches, wherever a command can be in one.
 import { applyInBatch, type CommandContext, type CommandEntry } from './apply-command.ts';
 import type { CommandWork } from './apply-work.ts';
 import { applyRepeated, findKept } from './keep-outcome.ts';
@@ -22,6 +22,7 @@ export interface Rehearsal {
 }
 
 const undoneMidway = 'a ROLLBACK of the statements before, without transaction';
+const settingStays = 'a failure that may have set a full-text index, without transaction';
 
 /** What would have transactions of its own, in one; why that shows nothing, or ''. */
 const rehearseSolo = ({ ledger, runner, functions }: CommandContext, work: CommandWork): string => {
@@ -31,7 +32,7 @@ const rehearseSolo = ({ ledger, runner, functions }: CommandContext, work: Comma
   functions.startEntry(work.functionsOf.timeMs, work.functionsOf.seed);
   runner.startCommand();
   let [next, anyDone] = [0, false];
-  while (next < work.units.length) {
+  for (let unit = work.units[0]; unit !== undefined; unit = work.units[next]) {
     // ON CONFLICT ROLLBACK ends the transaction: here with all before, applied with one statement.
     if (!transactions.open && anyDone) return undoneMidway;
     if (!transactions.open) transactions.begin();
@@ -39,6 +40,9 @@ const rehearseSolo = ({ ledger, runner, functions }: CommandContext, work: Comma
     if (next === 0 || !transaction) store.writeIndex(position.index, position.term);
     const done = runUnits(runner, chain, work, { from: next, until: next + 1, render: 0 });
     if (done.failed && transaction) break;
+    // Its entry would read the schema anew now, which cannot be done within a transaction.
+    if (done.failed && done.next < work.units.length && runner.maySetIndex(unit))
+      return settingStays;
     anyDone = transactions.open || anyDone;
     ({ next } = done);
   }

@@ -98,6 +98,12 @@ export class PieceRunner {
     this.#stale = this.#virtual;
   }
 
+  /** Whether it could change a setting of a full-text index: those go through the column `rank`. */
+  maySetIndex({ cached, at }: Unit): boolean {
+    if (!this.#virtual) return false;
+    return /rank/i.test(cached.pieces[at]?.text ?? '') || this.#engine.value(ranksInTriggers) === 1;
+  }
+
   /** After a change of the schema, or one that was undone. */
   forgetSchema(): void {
     this.#stale = false;
@@ -300,6 +306,8 @@ const noEffect: Effect = { rowsAffected: 0, lastInsertId: 0n };
 
 const virtualTables =
   "SELECT EXISTS (SELECT 1 FROM sqlite_schema WHERE type = 'table' AND rootpage = 0)";
+
+const ranksInTriggers = "SELECT 1 FROM sqlite_schema WHERE type = 'trigger' AND sql LIKE '%rank%'";
 
 const inserts = (piece: Piece): boolean => piece.verb === 'INSERT' || piece.verb === 'REPLACE';
 

@@ -24,6 +24,7 @@ import { identifyUser } from '#tls/user-identity.ts';
 import { keptFor } from './auth-file-keeper.ts';
 import { CertificateCountdown, countdownEveryMs } from './certificate-countdown.ts';
 import { collectLessOften, collectYoung } from './collector.ts';
+import { fewLines } from './few-lines.ts';
 import { FrontBackend } from './front-backend.ts';
 import { createLogger, type Logger } from './logger.ts';
 import { MaterialWatch, materialLookEveryMs } from './material-watch.ts';
@@ -137,7 +138,7 @@ const openFront = async (start: FrontStart, seam: Seam, log: Logger): Promise<Op
         });
       },
     },
-    onDenied: (denial) => log.warn({ ...denial }, 'denied'),
+    onDenied: fewLines(nowMs, (denial) => log.warn({ ...denial }, 'denied')),
     onFault: (requestId, error) => log.error({ requestId, err: error }, 'a fault of this program'),
   });
   let connections = 0;

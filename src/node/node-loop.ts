@@ -318,7 +318,7 @@ export class NodeLoop {
     // An empty database belongs to nobody yet: the first entry says who the members are.
     if (own.isRestoring || groups.isReplaying || catchUp.isBehind) return;
     if (this.#ready || feed.appliedIndex < Math.max(1, this.#readyIndex)) return;
-    if (consensus.raft.softState.leader === undefined) return;
+    if (consensus.raft.softState.leader === undefined || this.#writer === undefined) return;
     this.#ready = true;
     this.#onServing();
   }

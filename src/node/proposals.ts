@@ -81,6 +81,14 @@ export const backendRefusalOf = (refusal: Refusal): BackendRefusal => {
   }
 };
 
+const notKnown: BackendRefusal = {
+  ...refused(
+    'leadership_lost',
+    'another leader took over; whether the write was applied is not known',
+  ),
+  applied: 'unknown',
+};
+
 /** All proposals of this node. */
 export class Proposals {
   /** Entries stay in memory for followers. */
@@ -169,7 +177,7 @@ export class Proposals {
       done(backendRefusalOf(proposed.refusal));
       return;
     }
-    this.#pending.set(proposed.index, {
+    this.#await(proposed.index, {
       term: proposed.term,
       render: 0,
       storedTurns: 0,
@@ -218,7 +226,8 @@ export class Proposals {
       pending.lost({
         kind: 'refused',
         code: 'result_lost',
-        message: 'the write was applied, but its result was lost in a restart of the writer',
+        message:
+          'the write was applied, but its result, errors included, was lost in a restart of the writer',
         applied: 'yes',
       });
     }
@@ -233,12 +242,7 @@ export class Proposals {
     for (const [at, pending] of this.#pending.entries()) {
       if (at > index) continue;
       this.#pending.delete(at);
-      pending.lost({
-        kind: 'refused',
-        code: 'leadership_lost',
-        message: 'another leader took over; whether the write was applied is not known',
-        applied: 'unknown',
-      });
+      pending.lost(notKnown);
     }
   }
 
@@ -262,6 +266,13 @@ export class Proposals {
       waiting.done(why);
     }
     return ended.length > 0;
+  }
+
+  /** What an earlier term of this node had there was cut off here, and may live on elsewhere. */
+  #await(index: LogIndex, pending: Pending): void {
+    const displaced = this.#pending.get(index);
+    this.#pending.set(index, pending);
+    displaced?.lost(notKnown);
   }
 
   get #mustWait(): boolean {
@@ -311,7 +322,7 @@ export class Proposals {
     }
     this.observeTime(timeMs);
     if (proposal.changesSchema) this.#schemaBarrier = proposed.index;
-    this.#pending.set(proposed.index, {
+    this.#await(proposed.index, {
       term: proposed.term,
       render: proposal.render,
       storedTurns: proposal.stored?.turns ?? 0,

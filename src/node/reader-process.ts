@@ -44,6 +44,7 @@ export const spawnReader = (): Child =>
     title: 'stockade-reader',
     takesHandle: false,
     shellLimits: limits,
+    inGroup: true,
   });
 
 const runs = ({ process }: Child): boolean =>

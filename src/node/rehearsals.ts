@@ -21,15 +21,18 @@ const deadlineMsFirst = 500;
 const deadlineMsEach = 0.1;
 
 /** Writes waiting to be tried out: each may take half a second. */
-const waitingMax = 64;
+const waitingMax = 256;
 /** Small writes of slow users, behind those: most are quick, and none is refused lightly. */
 const suspectsMax = 1024;
 
-/** Bytes of commands that go to the writer together, unless the first has more. */
+/** Commands that go to the writer together; their bytes, unless the first has more. */
+const togetherMax = 64;
 const togetherBytesMax = 1024 * 1024;
 
 /** The writer rests three times as long as it rehearsed: at most a quarter of its time. */
 const restFactor = 3;
+/** And as long as others were held back before, up to this: half of the time theirs flow. */
+const heldMsMax = 100;
 /** It does not rest for less: quick ones follow each other. */
 const restMsMin = 5;
 
@@ -176,7 +179,7 @@ export class Rehearsals {
         continue;
       }
       bytes += write.proposal.command.length;
-      if (chosen.length >= (bytes > togetherBytesMax ? 1 : waitingMax)) break;
+      if (chosen.length >= (bytes > togetherBytesMax ? 1 : togetherMax)) break;
       chosen.push({ write, stamp: { timeMs, seed: seed() } });
     }
     return chosen;
@@ -185,7 +188,9 @@ export class Rehearsals {
   #next(): void {
     if (this.#running || this.#waiting.length === 0) return;
     this.#running = true;
+    const sinceMs = this.#context.now();
     this.#context.standStill((stands, release) => {
+      this.#owedMs += Math.min(heldMsMax, this.#context.now() - sinceMs);
       const over = (ranMs: number): void => {
         release();
         this.#rest(ranMs);

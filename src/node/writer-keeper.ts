@@ -43,6 +43,8 @@ export class WriterKeeper {
   #pauseMs = pauseMsMin;
   #timer: NodeJS.Timeout | undefined;
   #stopped = false;
+  /** What the last writer was started on. */
+  #generation = '';
   #samples: readonly Sample[] = [];
   /** Why the last writer ended or could not be started, and when the present one was begun. */
   #fault = '';
@@ -202,6 +204,7 @@ export class WriterKeeper {
     };
     const writer = await WriterProcess.start(start, this.#log, { onLost }, child);
     this.#writer = writer;
+    this.#generation = writer.started.generation;
     return writer;
   }
 
@@ -222,11 +225,14 @@ export class WriterKeeper {
   /** The writer, or undefined when there is none or nobody wants it any more. */
   async #restart(): Promise<WriterProcess | undefined> {
     try {
+      const before = this.#generation;
       const writer = await this.#spawn(undefined);
       if (this.#stopped || this.#retired) {
         this.#writer = undefined;
         await writer.kill();
       } else {
+        // The last one may have died behind a load or a vacuum, before it could say so.
+        if (this.#generation !== before) this.loaded();
         this.#events?.onReady(writer);
       }
       return writer;

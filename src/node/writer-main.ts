@@ -1,6 +1,7 @@
 // The main program of the writer process: opens the database, applies what the node sends, exits
 // when the pipe closes. It is reachable from a request only through the log.
 
+import { generationsFolder, readCurrent } from '#db/database-files.ts';
 import { openWriter, type WriterOptions } from '#db/open-writer.ts';
 import { writeBackRetryMs } from '#db/write-ahead-log.ts';
 import type { Writer } from '#db/writer.ts';
@@ -146,7 +147,7 @@ seam.serve(startWriter, (start, reply) => {
       ...systemEffects,
     });
     writer = opened;
-    reply(startedFrom(opened));
+    reply(startedFrom(opened, readCurrent(generationsFolder(start.folder), systemEffects.files)));
   } catch (error) {
     const coded = error instanceof CodedError ? error : undefined;
     reply({

@@ -30,6 +30,8 @@ export interface ChildOptions {
   readonly takesHandle: boolean;
   /** Limits of the shell that starts it, such as `ulimit -c 0`; empty for none. */
   readonly shellLimits: string;
+  /** It stays in the process group of this child of a node, and is killed when that ends. */
+  readonly inGroup?: boolean;
   readonly environment?: Readonly<Record<string, string>>;
 }
 
@@ -48,6 +50,15 @@ export interface Child {
 const pipeDescriptor = 3;
 
 const isSocket = (value: unknown): value is Socket => value instanceof Socket;
+
+/** What a killed child has started may be stuck in SQLite, and would not see its pipe close. */
+const killGroup = (leader: number): void => {
+  try {
+    process.kill(-leader, 'SIGKILL');
+  } catch {
+    // Nobody is left in it.
+  }
+};
 
 /** Starts a child; it exits by itself when the pipe closes. */
 export const spawnChild = (options: ChildOptions): Child => {
@@ -69,21 +80,24 @@ export const spawnChild = (options: ChildOptions): Child => {
       : ['ignore', 'inherit', 'inherit', 'pipe'],
     env: { TZ: 'UTC', LC_ALL: 'C', ...codeCacheEnvironment, ...options.environment },
     // A terminal's Ctrl-C goes to the whole group; only the node decides when children stop.
-    detached: true,
+    detached: options.inGroup !== true,
   });
   const ended = new Promise<{ code: number | null; signal: string | null }>((resolve) => {
     child.once('exit', (code, signal) => resolve({ code, signal }));
     child.once('error', () => resolve({ code: 1, signal: null }));
   });
-  const stream = child.stdio[pipeDescriptor];
+  const { pid } = child;
+  if (pid !== undefined && options.inGroup !== true) child.once('exit', () => killGroup(pid));
+  // Without descriptors or processes to spare there is none: for its owner it has ended at once.
+  const stream = pid === undefined ? new Socket().destroy() : child.stdio[pipeDescriptor];
   invariant(isSocket(stream), 'the fourth descriptor of a child is a socket');
   return {
-    pid: child.pid ?? 0,
+    pid: pid ?? 0,
     stream,
     process: child,
     ended,
     kill: () => {
-      child.kill('SIGKILL');
+      if (pid !== undefined) child.kill('SIGKILL');
     },
   };
 };

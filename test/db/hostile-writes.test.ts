@@ -175,3 +175,14 @@ test('who repeats a write that failed with a long error does not hear that it wa
   const again = send();
   assert.ok(again.kind === 'repeated' && !again.lost && again.error.includes('failed'));
 });
+
+test('a trial says when a setting that was undone lives on in it', (t) => {
+  const { writer } = opened(t);
+  const tried = (failing: string): string =>
+    writer.rehearse([commandEntry(2, ['CREATE TABLE x(a)', failing, 'SELECT 1']).data]);
+  assert.match(
+    tried("INSERT INTO f(f, rank) VALUES ('rank', 'bm25(9.0)'), ('no', 1)"),
+    /full-text/,
+  );
+  assert.equal(tried("INSERT INTO f VALUES (json('x'))"), '');
+});

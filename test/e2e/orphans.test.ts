@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { Cluster, eventually } from './cluster.ts';
-import { familyOf } from './family.ts';
+import { familyOf, titleIs } from './family.ts';
 
 const endless =
   'WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
@@ -17,20 +17,24 @@ const runs = (pid: number): boolean => {
   }
 };
 
-test('a reader that is busy for ever ends with its node', {
-  skip: process.platform !== 'linux',
-}, async (t) => {
-  const cluster = await Cluster.start(1);
-  t.after(() => cluster.remove());
-  const node = cluster.file.nodes[0]?.pid ?? 0;
-  const path = `/db/query?db_timeout=100s&timeout=100s&q=${encodeURIComponent(endless)}`;
-  const read = cluster.ask(0, path, { timeoutMs: 100_000 }).catch(() => undefined);
-  await eventually('the read is under way', async () =>
-    /"state":"reading"/.test((await cluster.ask(0, '/queries')).text),
-  );
-  const family = familyOf(node);
-  assert.ok(family.length >= 4, 'node, front, writer, reader');
-  process.kill(node, 'SIGKILL');
-  await read;
-  await eventually('none of them is left', () => Promise.resolve(!family.some(runs)));
-});
+for (const killed of ['node', 'front']) {
+  test(`a reader that is busy for ever ends with its ${killed}`, {
+    skip: process.platform !== 'linux',
+  }, async (t) => {
+    const cluster = await Cluster.start(1);
+    t.after(() => cluster.remove());
+    const node = cluster.file.nodes[0]?.pid ?? 0;
+    const path = `/db/query?db_timeout=100s&timeout=100s&q=${encodeURIComponent(endless)}`;
+    const read = cluster.ask(0, path, { timeoutMs: 100_000 }).catch(() => undefined);
+    await eventually('the read is under way', async () =>
+      /"state":"reading"/.test((await cluster.ask(0, '/queries')).text),
+    );
+    const victims =
+      killed === 'node' ? [node] : familyOf(node).filter((pid) => titleIs(pid, 'stockade-front'));
+    const family = victims.flatMap(familyOf);
+    assert.ok(family.some((pid) => titleIs(pid, 'stockade-reader')));
+    for (const pid of victims) process.kill(pid, 'SIGKILL');
+    await read;
+    await eventually('none of them is left', () => Promise.resolve(!family.some(runs)));
+  });
+}

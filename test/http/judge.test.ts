@@ -311,7 +311,7 @@ test('queries that go into the log cost what they cost now, and together', async
   const judge = new Judge(backend, false, () => {});
   const costOf = async (...texts: readonly string[]) =>
     (await judged(judge, requestOf(...texts))).cost;
-  const join = 'SELECT count(*) FROM n AS a, n AS b, n AS c';
+  const join = `SELECT count(*) FROM n, (VALUES (1)${', (1)'.repeat(99)})`;
   await write('CREATE TABLE n(a)');
   assert.equal(await costOf(join), 'small');
   await write(`INSERT INTO n VALUES (1)${', (1)'.repeat(999)}`);

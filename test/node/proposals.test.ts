@@ -330,3 +330,15 @@ test('who loses the office holds nothing back any longer', () => {
   apply();
   assert.equal(replies[1]?.kind, 'outcome');
 });
+
+test('a write whose index this node hands out again in a later term is answered', (t) => {
+  const { proposals, raft } = bench();
+  const replies: ProposeReply[] = [];
+  proposals.submit(proposal(), (reply) => replies.push(reply));
+  t.mock.method(raft, 'propose', () => ({ index: raft.lastIndex, term: term(9) }));
+  proposals.submit(proposal(), () => undefined);
+  assert.deepEqual(
+    replies.map((reply) => reply.kind === 'refused' && reply.applied),
+    ['unknown'],
+  );
+});

@@ -1,5 +1,7 @@
 // Children of a node: a bare environment, no debugger by signal, gone with the pipe.
+
 import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -79,4 +81,22 @@ test('a child ends when its pipe closes', async (t) => {
   await firstChunk(child.stream);
   child.stream.destroy();
   assert.deepEqual(await child.ended, { code: 0, signal: null });
+});
+
+test('without a descriptor to spare a child has ended, and nothing is thrown', () => {
+  const program = `import { openSync } from 'node:fs';
+    import { spawnChild } from '${import.meta.resolve('#process/child.ts')}';
+    try { for (;;) openSync('/dev/null'); } catch {}
+    const child = spawnChild({ file: '', execArguments: [], title: '', shellLimits: '' });
+    child.kill();
+    await new Promise((resolve) => child.stream.on('close', resolve));
+    await child.ended;`;
+  const words = [process.execPath, '--input-type=module', '-e', program];
+  const { status, stderr } = spawnSync('/bin/sh', [
+    '-c',
+    'ulimit -n 64; exec "$@"',
+    'sh',
+    ...words,
+  ]);
+  assert.equal(status, 0, String(stderr));
 });

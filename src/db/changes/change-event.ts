@@ -56,8 +56,8 @@ const rowText = (row: Row): string =>
   `{${[...row].map(([name, value]) => `${jsonString(name)}:${valueText(value)}`).join(',')}}`;
 
 /**
- * A change of the table's definition rewrites rows. A column of a new name was the one in its place,
- * if that name is gone; else it was added, and held its default.
+ * A change of the table's definition rewrites rows. A column of a new name was the one in its
+ * place, if that name is gone; else it was added, and held its default.
  */
 const differ = (before: Row, after: Row, { columns = [] }: TableShape): boolean => {
   const names = [...before.keys()];

@@ -51,7 +51,7 @@ export class TextLoader {
     let reply = resultsReply(noStatement, 0);
     for (const [at, segment] of split.segments.entries()) {
       reply = await this.#segment(request, segment, schemaAttemptsMax);
-      if (reply.kind !== 'results') return behindOthers(reply, at);
+      if (reply.kind !== 'results') return amongOthers(reply, at, split.segments.length);
       const json = decisiveResult(reply.json);
       reply = { ...reply, json };
       if (reply.error !== '' || isError(json)) return reply;
@@ -126,8 +126,12 @@ export class TextLoader {
       const data = command.subarray(at, at + loadPieceBytesMax);
       const piece: LoadStep = { ...common, kind: 'piece', bytes: at, data };
       const taken = await proposeStep(this.#backend, piece, { schemaIndex: anySchema });
-      // Nothing has had an effect yet.
-      if (taken.kind === 'error') return refused({ ...taken.answer, applied: 'no' });
+      // Whether such a piece was taken shows at the next one, or by the digest.
+      if (taken.kind === 'error' && taken.answer.code !== 'result_lost') {
+        void proposeStep(this.#backend, { ...common, kind: 'abandon' }, { schemaIndex: anySchema });
+        // Nothing has had an effect yet.
+        return refused({ ...taken.answer, applied: 'no' });
+      }
       if (taken.kind === 'results' && taken.error !== '') {
         return refused(codedAnswer('queue_full', taken.error, 'no'));
       }
@@ -142,9 +146,10 @@ const tooLongToTry =
   'the text holds a write that may run long and is too long to be tried out; have a user with the permission heavy load it';
 
 /** What was done before by the same text stays done: nobody may send it again unasked. */
-const behindOthers = (reply: DataReply, segmentsDone: number): DataReply => {
-  if (segmentsDone === 0 || reply.kind !== 'error') return reply;
+const amongOthers = (reply: DataReply, segmentsDone: number, segments: number): DataReply => {
+  if (segments === 1 || reply.kind !== 'error') return reply;
   const { answer } = reply;
-  const message = `${answer.message} (the ${segmentsDone} parts of the text before this one are applied)`;
+  if (segmentsDone === 0 && answer.applied === 'no') return reply;
+  const message = `${answer.message} (the ${segmentsDone} parts of the text before this one are applied, none behind it)`;
   return refused({ ...answer, message, applied: 'unknown' });
 };

@@ -33,6 +33,8 @@ export interface WriterStart {
 export type WriterStarted =
   | {
       readonly kind: 'open';
+      /** The name of the generation in use. */
+      readonly generation: string;
       readonly appliedIndex: number;
       readonly appliedTerm: number;
       readonly schemaIndex: number;
@@ -343,8 +345,12 @@ export const writerSamples: Method<undefined, readonly Sample[]> = {
 };
 
 /** The state a started writer reports, as the node keeps it. */
-export const startedFrom = ({ state }: Pick<Writer, 'state'>): WriterStarted => ({
+export const startedFrom = (
+  { state }: Pick<Writer, 'state'>,
+  generation: string,
+): WriterStarted => ({
   kind: 'open',
+  generation,
   appliedIndex: state.appliedIndex,
   appliedTerm: state.appliedTerm,
   schemaIndex: state.schemaIndex,

@@ -154,7 +154,9 @@ export class Commits {
       interactive: { id, fence: 0, timeMs: 0, seed: Buffer.alloc(16) },
     });
     this.#context.proposals.submit(proposalOf(command, anySchema), (reply) => {
-      if (reply.kind === 'refused') done(reply);
+      // What became of the question says nothing of the transaction.
+      if (reply.kind === 'refused')
+        done(reply.applied === 'yes' ? { ...reply, applied: 'unknown' } : reply);
       else done(this.#lookedUp(id, decodeOutcome(reply.outcome)));
     });
     this.#context.afterwards();

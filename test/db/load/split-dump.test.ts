@@ -84,9 +84,9 @@ test('a text that ends within a transaction, or whose transactions do not fit, i
   }
 });
 
-test('only a plain counter below the end is set without being judged', () => {
+test('only a plain counter of 63 bits is set without being judged', () => {
   for (const text of [
-    "INSERT INTO sqlite_sequence VALUES('t', 9223372036854775807)",
+    "INSERT INTO sqlite_sequence VALUES('t', 9223372036854775808)",
     "INSERT INTO sqlite_sequence VALUES('t', -1)",
     "INSERT INTO sqlite_sequence SELECT 't', 1",
     "INSERT INTO sqlite_sequence VALUES('t', 1), ('u', 2)",

@@ -20,6 +20,12 @@ const deadlineMsFirst = 500;
 /** Many short statements are no reason to refuse them on a slow machine: so much more for each. */
 const deadlineMsEach = 0.1;
 
+/**
+ * Longer than any round of a writer that works. One that hangs, in its disk for instance, is noticed
+ * only by entries that wait for it: so behind this others' writes go on, and the round is void.
+ */
+const roundMsMax = 5000;
+
 /** Writes waiting to be tried out: each may take half a second. */
 const waitingMax = 256;
 /** Small writes of slow users, behind those: most are quick, and none is refused lightly. */
@@ -191,22 +197,25 @@ export class Rehearsals {
     const sinceMs = this.#context.now();
     this.#context.standStill((stands, release) => {
       this.#owedMs += Math.min(heldMsMax, this.#context.now() - sinceMs);
-      const over = (ranMs: number): void => {
-        release();
-        this.#rest(ranMs);
-      };
       const writer = this.#context.writer();
       if (writer === undefined)
         this.close(refused('not_ready', 'the writer is starting; try again'));
       if (!stands) this.close(refused('not_ready', 'the database lags behind the log; try again'));
       const chosen = this.#choose();
-      if (writer === undefined || chosen.length === 0) over(0);
-      else this.#try(writer, chosen, over);
+      if (writer === undefined || chosen.length === 0) {
+        release();
+        this.#rest(0);
+      } else this.#try(writer, chosen, release);
     });
   }
 
-  #try(writer: RehearsingWriter, chosen: readonly Tried[], over: (ranMs: number) => void): void {
+  #try(writer: RehearsingWriter, chosen: readonly Tried[], release: () => void): void {
     const { now } = this.#context;
+    let stands = true;
+    const patience = setTimeout(() => {
+      stands = false;
+      release();
+    }, roundMsMax).unref();
     let [sinceMs, begun] = [now(), 0];
     let overdueMs: number | undefined;
     let inTime: (() => void) | undefined;
@@ -229,15 +238,19 @@ export class Rehearsals {
     );
     writer.rehearse(commands, started, (ended, trouble = '') => {
       inTime?.();
-      const ranMs = now() - sinceMs;
+      clearTimeout(patience);
+      const ranMs = Math.min(now() - sinceMs, roundMsMax);
       const refusal = verdictOf(ended && begun > 0, overdueMs) ?? troubleOf(trouble);
       const tried = chosen.slice(0, Math.max(1, begun));
       if (refusal !== undefined) {
         const last = tried.pop()?.write;
         if (last !== undefined && this.#take(last)) last.reply(refusal);
       }
-      this.#propose(tried);
-      over(ranMs);
+      if (stands) {
+        this.#propose(tried);
+        release();
+      }
+      this.#rest(ranMs);
     });
   }
 

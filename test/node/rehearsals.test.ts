@@ -61,7 +61,9 @@ const leader = (t: TestContext) => {
   };
   /** The database stands, and the writer begins so many; all that it was given. */
   const begin = (count: number, stands = true): readonly string[] => {
-    stand?.(stands);
+    const use = stand;
+    stand = undefined;
+    use?.(stands);
     for (let at = 0; at < count; at += 1) call?.[1]();
     return call?.[0].map((data) => requestIdOf(decodeProposal(data).command)) ?? [];
   };
@@ -118,6 +120,20 @@ test('nothing is proposed of a trial during which this node was deposed', (t) =>
   rehearsals.close(refused('not_leader', 'deposed'));
   end();
   assert.deepEqual([said, state.holds], [['a1 not_leader'], false]);
+});
+
+test('a writer that hangs holds nobody back for long, and what it tries late is tried anew', (t) => {
+  const { said, state, send, begin, end } = leader(t);
+  send(['a1']);
+  begin(0);
+  t.mock.timers.tick(5000);
+  assert.equal(state.holds, false);
+  begin(1);
+  end();
+  assert.deepEqual([said, state.holds], [[], true]);
+  begin(1);
+  end();
+  assert.deepEqual([said, state.holds], [['a1 proposed'], false]);
 });
 
 for (const hasWriter of [false, true]) {

@@ -138,10 +138,10 @@ export class CommitReader {
       if (is === undefined || !persists(root)) continue;
       const changed = changes.get(root) ?? [];
       const rows = isKeyed(was) ? pairedByKey(changed, was, is) : changed;
-      // With other rows under another name it may be a new table in the pages of a dropped one,
-      // whose rows are not for its readers: it is told as new.
+      // With other rows or columns under another name it may be a new table in the pages of a
+      // dropped one, whose rows are not for its readers: it is told as new.
       if (was.name === is.name) events.add(rows, was, is);
-      else if (rows[Symbol.iterator]().next().done !== true) continue;
+      else if (!keepsColumns(was, is) || rows[Symbol.iterator]().next().done !== true) continue;
       known.add(is);
     }
     return known;
@@ -164,6 +164,10 @@ export class CommitReader {
 /** In the order of their names, whatever that of pages is. */
 const byRoot = ({ tables }: Shapes): ReadonlyMap<number, TableShape> =>
   new Map([...tables.values()].sort(byName).map((table) => [table.root, table]));
+
+/** Others may have been added behind them. */
+const keepsColumns = (was: TableShape, is: TableShape): boolean =>
+  (was.columns ?? []).every(({ name }, at) => is.columns?.[at]?.name === name);
 
 const isKeyed = ({ keyValues }: TableShape): boolean => keyValues > 0;
 

@@ -173,6 +173,7 @@ test('of a migration in one transaction no change is left out, and no row is tol
     ['DROP TABLE t; CREATE TABLE t(x); INSERT INTO t VALUES (7)', /"after":{"x":7}/],
     ['DROP TABLE t; CREATE TABLE open(a)', /^$/],
     ['DROP TABLE t; CREATE TABLE open(a); INSERT INTO open VALUES (1)', /^INSERT(?!.*secret)/],
+    ["DROP TABLE t; CREATE TABLE u(b); INSERT INTO u VALUES ('secret')", /^INSERT.*"b":/],
     ['ALTER TABLE t RENAME TO u; ALTER TABLE u ADD b', /^$/],
     ['ALTER TABLE t RENAME TO old; CREATE TABLE t(a)', /^$/],
     ['ALTER TABLE t ADD b DEFAULT 3; UPDATE t SET a = a', /^$/],

@@ -156,6 +156,11 @@ export const transactionResultBytesMax = mib;
 export const transactionFailuresMax = 10;
 /** How long a commit may hold up proposals before it gives way; it may be sent again. */
 export const transactionHoldMs = 1000;
+/**
+ * A writer that hangs, in its disk for instance, is noticed only by entries that wait for it: so
+ * long may a trial that it does not answer keep them from the log.
+ */
+export const writerSilenceMs = 5000;
 /** Runs and commits that wait for a turn at a leader; and how long, less than a front waits. */
 export const transactionTurnsMax = 256;
 export const transactionTurnMs = 10_000;

@@ -9,6 +9,7 @@
 import { decodeCommand, requestIdOf } from '#command/command-codec.ts';
 import { encodeProposal } from '#command/proposal-codec.ts';
 import type { BackendRefusal, ProposeReply } from '#http/backend.ts';
+import { writerSilenceMs } from '#limits.ts';
 import type { Logger } from './logger.ts';
 import type { Penalties } from './penalties.ts';
 import { type Proposals, refused, type Stamp } from './proposals.ts';
@@ -19,12 +20,6 @@ import type { FrontProposal } from './seams/front-seam.ts';
 const deadlineMsFirst = 500;
 /** Many short statements are no reason to refuse them on a slow machine: so much more for each. */
 const deadlineMsEach = 0.1;
-
-/**
- * Longer than any round of a writer that works. One that hangs, in its disk for instance, is noticed
- * only by entries that wait for it: so behind this others' writes go on, and the round is void.
- */
-const roundMsMax = 5000;
 
 /** Writes waiting to be tried out: each may take half a second. */
 const waitingMax = 256;
@@ -215,7 +210,7 @@ export class Rehearsals {
     const patience = setTimeout(() => {
       stands = false;
       release();
-    }, roundMsMax).unref();
+    }, writerSilenceMs).unref();
     let [sinceMs, begun] = [now(), 0];
     let overdueMs: number | undefined;
     let inTime: (() => void) | undefined;
@@ -239,7 +234,7 @@ export class Rehearsals {
     writer.rehearse(commands, started, (ended, trouble = '') => {
       inTime?.();
       clearTimeout(patience);
-      const ranMs = Math.min(now() - sinceMs, roundMsMax);
+      const ranMs = Math.min(now() - sinceMs, writerSilenceMs);
       const refusal = verdictOf(ended && begun > 0, overdueMs) ?? troubleOf(trouble);
       const tried = chosen.slice(0, Math.max(1, begun));
       if (refusal !== undefined) {

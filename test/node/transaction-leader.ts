@@ -25,7 +25,7 @@ export class Leader {
   runs = 0;
   abandoned = 0;
   /** What the writer does with a run. */
-  onRun: 'answers' | 'dies' | 'hangs' = 'answers';
+  onRun: 'answers' | 'dies' | 'hangs' | 'never begins' = 'answers';
   /** Milliseconds that a run takes. */
   runMs = 0;
   /** Called before a run is answered. */
@@ -79,7 +79,7 @@ export class Leader {
     return {
       tryTransaction: (trial, started, done) => {
         this.runs += 1;
-        started();
+        if (this.onRun !== 'never begins') started();
         this.#hanging = () => done(undefined);
         if (this.onRun === 'dies') done(undefined);
         if (this.onRun !== 'answers') return;

@@ -14,6 +14,7 @@ import {
   transactionTotalMs,
   transactionTurnMs,
   transactionWriterMs,
+  writerSilenceMs,
 } from '#limits.ts';
 import { executed } from '../db/support.ts';
 import { Leader, said } from './transaction-leader.ts';
@@ -206,6 +207,25 @@ test('a commit that is killed lets the others go on, and its transaction is over
   t.mock.timers.tick(transactionRunMs);
   assert.equal(said(await committing), 'statement_too_expensive no');
   assert.deepEqual([leader.held, leader.proposed.length, leader.open.size], [false, 0, 0]);
+});
+
+test('a writer that hangs before it begins with a commit holds proposals back for a while only', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const leader = new Leader(t);
+  const id = await leader.openOne();
+  await leader.run(id, insert);
+  executed(leader.writer, [elsewhere]);
+  leader.onRun = 'never begins';
+  const committing = leader.commit(id);
+  t.mock.timers.tick(writerSilenceMs);
+  assert.deepEqual([leader.held, leader.proposed.length, leader.abandoned], [false, 0, 0]);
+  assert.equal(said(await committing), 'not_ready no');
+  // Its late word is no second end of that commit.
+  leader.abandonAll();
+  leader.onRun = 'answers';
+  leader.nowMs += writerSilenceMs;
+  assert.equal(said(await leader.commit(id)), 'committed');
+  assert.equal(leader.held, false);
 });
 
 test('bytes of steps that wait for the writer count as those that were run', async (t) => {

@@ -39,7 +39,10 @@ export const heldTooLong = refused(
 );
 
 /** Nothing of a transaction is lost with the writer. */
-export const writerGone = refused('not_ready', 'the writer is starting; send the step again');
+export const writerGone = refused(
+  'not_ready',
+  'the writer is starting or busy; send the step again',
+);
 
 /** An error of this machine. */
 export const troubled = (reason: string): BackendRefusal =>

@@ -2,7 +2,7 @@
 // answered by killing the writer, which starts again within a tenth of a second or so: nothing else
 // stops a statement, and what is committed meanwhile waits in the log.
 import type { Trial, TrialResult } from '#db/try-transaction.ts';
-import { transactionRunMs } from '#limits.ts';
+import { transactionRunMs, writerSilenceMs } from '#limits.ts';
 import { runDeadline } from '#node/run-deadline.ts';
 
 /** A writer, as far as trials need it. */
@@ -24,7 +24,7 @@ export type TrialEnd = { readonly ms: number } & (
   | { readonly kind: 'result'; readonly result: TrialResult }
   /** It was killed. */
   | { readonly kind: 'overdue' }
-  /** There is no writer, or it died for another reason: nothing is known of the statements. */
+  /** There is no writer, it did not begin, or died for another reason: nothing is known. */
   | { readonly kind: 'gone' }
 );
 
@@ -42,9 +42,15 @@ export const runTrial = (
   let startedMs = now();
   let overdue = false;
   let inTime: (() => void) | undefined;
+  let isAwaited = true;
+  const silence = setTimeout(() => {
+    isAwaited = false;
+    done({ kind: 'gone', ms: 0 });
+  }, writerSilenceMs).unref();
   writer.tryTransaction(
     trial,
     () => {
+      clearTimeout(silence);
       startedMs = now();
       const run = { ms: transactionRunMs, now, processorMs: () => writer.processorMs() };
       inTime = runDeadline(run, () => {
@@ -53,7 +59,9 @@ export const runTrial = (
       });
     },
     (result) => {
+      clearTimeout(silence);
       inTime?.();
+      if (!isAwaited) return;
       const ms = now() - startedMs;
       if (result !== undefined) done({ kind: 'result', result, ms });
       else done({ kind: overdue ? 'overdue' : 'gone', ms });

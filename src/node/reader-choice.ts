@@ -17,6 +17,12 @@ const batchMs = 1;
 export const isSlow = ({ flights, aheadMs, headSince }: PooledReader, now: number): boolean =>
   flights.length > 0 && (aheadMs > aheadMsMax || now - headSince > aheadMsMax);
 
+/** The reader that is at one job for the longest time; undefined when all are idle. */
+export const longestBusy = (readers: ReadonlySet<PooledReader>): PooledReader | undefined =>
+  [...readers]
+    .filter(({ flights }) => flights.length > 0)
+    .sort((left, right) => left.headSince - right.headSince)[0];
+
 const isHeldBy = ({ flights }: PooledReader, user: string): boolean =>
   flights.some(({ job, moved }) => job.user === user && !moved && !job.over);
 

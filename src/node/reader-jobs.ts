@@ -1,6 +1,6 @@
 // What a pool of readers keeps of its work: requests, and which reader is at which.
 import type { BackendRefusal } from '#http/backend.ts';
-import type { Seam } from '#process/seam.ts';
+import type { Method, Seam } from '#process/seam.ts';
 import type { ReaderProcess } from './reader-process.ts';
 
 /** Whose work it is: a user's, for one of its requests. */
@@ -19,8 +19,13 @@ export interface Report {
   readonly microseconds?: number;
 }
 
-/** Of a job whose answer says nothing of either. */
-export const untold = (): Report => ({ intact: true });
+/** What a reader is asked. */
+export interface ReaderCall<Request, Reply> {
+  readonly method: Method<Request, Reply>;
+  readonly request: Request;
+  /** Left out where the answer says nothing of the reader. */
+  readonly reportOf?: (reply: Reply) => Report;
+}
 
 /** One request. */
 export interface Job extends Asker {
@@ -31,11 +36,47 @@ export interface Job extends Asker {
   readonly runMs: number;
   /** From when its deadline counts. */
   since: number;
+  /** How long it has waited for the sake of the write-ahead log. */
+  heldMs: number;
   readonly send: (seam: Seam, answered: (report: Report) => void) => void;
   readonly fail: (refusal: BackendRefusal) => void;
   /** Set when it was answered or refused; later answers are dropped. */
   over: boolean;
 }
+
+/** A job whose deadline counts from `since`; `done` is called once, however often it is sent. */
+export const jobOf = <Request, Reply>(
+  { user, requestId, texts = [] }: Asker,
+  { deadlineMs, runMs }: Pick<Job, 'deadlineMs' | 'runMs'>,
+  since: number,
+  { method, request, reportOf }: ReaderCall<Request, Reply>,
+  done: (reply: Reply | BackendRefusal) => void,
+): Job => {
+  const finish = (reply: Reply | BackendRefusal): void => {
+    if (job.over) return;
+    job.over = true;
+    done(reply);
+  };
+  const job: Job = {
+    user,
+    requestId,
+    texts,
+    deadlineMs,
+    runMs,
+    since,
+    heldMs: 0,
+    over: false,
+    fail: finish,
+    send: (seam, answered) => {
+      seam.call(method, request, (answer) => {
+        if (answer.kind === 'gone') return;
+        answered(reportOf?.(answer.reply) ?? { intact: true });
+        finish(answer.reply);
+      });
+    },
+  };
+  return job;
+};
 
 /** A job under way to one reader. */
 export interface Flight {

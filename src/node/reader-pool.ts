@@ -12,22 +12,21 @@ import type { SplitDump } from '#db/load/split-dump.ts';
 import type { JudgeReply, JudgeRequest } from '#db/reader.ts';
 import type { BackendRefusal } from '#http/backend.ts';
 import type { Child } from '#process/child.ts';
-import type { Method } from '#process/seam.ts';
 import { HeldReads } from './held-reads.ts';
 import type { Logger } from './logger.ts';
-import { isSlow, readerFor, slowMs } from './reader-choice.ts';
+import { isSlow, longestBusy, readerFor, slowMs } from './reader-choice.ts';
 import {
   type Asker,
   failOverdue,
   type Job,
+  jobOf,
   judgeRunMsFor,
   makeRoom,
   type PooledReader,
   pooled,
-  type Report,
+  type ReaderCall,
   refusal,
   tooManyWait,
-  untold,
   unwantedMs,
   waitingMax,
 } from './reader-jobs.ts';
@@ -92,7 +91,7 @@ export class ReaderPool {
     done: (reply: JudgeReply | BackendRefusal) => void,
   ): void {
     const bounds = { deadlineMs, runMs: judgeRunMsFor(request.texts) };
-    this.#submit(asker, bounds, judgeTexts, request, untold, done);
+    this.#submit(asker, bounds, { method: judgeTexts, request }, done);
   }
 
   /** Takes SQL text apart; `done` is called once. */
@@ -102,7 +101,8 @@ export class ReaderPool {
     deadlineMs: number,
     done: (reply: SplitDump | BackendRefusal) => void,
   ): void {
-    this.#submit(asker, { deadlineMs, runMs: deadlineMs }, splitText, text, untold, done);
+    const bounds = { deadlineMs, runMs: deadlineMs };
+    this.#submit(asker, bounds, { method: splitText, request: text }, done);
   }
 
   /** Reads captured changes, null when there are none; `done` is called once. */
@@ -115,7 +115,7 @@ export class ReaderPool {
     const bounds = { deadlineMs, runMs: deadlineMs };
     const found = (reply: ChangesFound | null | BackendRefusal): void =>
       done(reply !== null && 'kind' in reply ? reply : { found: reply });
-    this.#submit(asker, bounds, readChanges, wanted, untold, found);
+    this.#submit(asker, bounds, { method: readChanges, request: wanted }, found);
   }
 
   /** Runs a read; `done` is called once. */
@@ -126,7 +126,7 @@ export class ReaderPool {
     done: (reply: ReaderRows | BackendRefusal) => void,
   ): void {
     const bounds = { deadlineMs, runMs: deadlineMs };
-    this.#submit(asker, bounds, runRead, request, (rows) => rows, done);
+    this.#submit(asker, bounds, { method: runRead, request, reportOf: (rows) => rows }, done);
   }
 
   /** The database was replaced: every reader is replaced, what was under way runs again. */
@@ -141,6 +141,12 @@ export class ReaderPool {
     return [...this.#readers].some((reader) => isSlow(reader, now));
   }
 
+  /** For how long the read runs that began first; 0 without one. */
+  oldestMs(): number {
+    const now = this.#options.now();
+    return now - (longestBusy(this.#readers)?.headSince ?? now);
+  }
+
   /** Which reads are not begun from now on. */
   hold(holding: Holding): void {
     this.#held.holding = holding;
@@ -153,12 +159,13 @@ export class ReaderPool {
    * write-ahead log from beginning anew. False when there is none.
    */
   endOldest(ranMs: number): boolean {
-    const busy = [...this.#readers].filter(({ flights }) => flights.length > 0);
-    const oldest = busy.sort((left, right) => left.headSince - right.headSince)[0];
-    if (oldest === undefined || this.#options.now() - oldest.headSince < ranMs) return false;
+    const oldest = longestBusy(this.#readers);
+    const job = oldest?.flights[0]?.job;
+    if (oldest === undefined || job === undefined || this.oldestMs() < ranMs) return false;
+    this.#held.ran(job, this.oldestMs());
     this.killed += 1;
     const why = 'the read was ended: it held up the write-ahead log, which had grown too large';
-    oldest.flights[0]?.job.fail(refusal('timeout', why));
+    job.fail(refusal('timeout', why));
     this.#options.log.warn({ pid: oldest.process.pid }, 'a read held up the log; killed');
     this.#replace(oldest);
     return true;
@@ -200,41 +207,19 @@ export class ReaderPool {
   }
 
   #submit<Request, Reply>(
-    { user, requestId, texts = [] }: Asker,
+    asker: Asker,
     bounds: Pick<Job, 'deadlineMs' | 'runMs'>,
-    method: Method<Request, Reply>,
-    request: Request,
-    reportOf: (reply: Reply) => Report,
+    call: ReaderCall<Request, Reply>,
     done: (reply: Reply | BackendRefusal) => void,
   ): void {
+    const { user } = asker;
     const isFull = this.#waiting >= waitingMax;
     if (this.#closed || (isFull && !makeRoom(this.#queues, user))) {
       done(tooManyWait);
       return;
     }
     if (isFull) this.#waiting -= 1;
-    const finish = (reply: Reply | BackendRefusal): void => {
-      if (job.over) return;
-      job.over = true;
-      done(reply);
-    };
-    const job: Job = {
-      user,
-      requestId,
-      texts,
-      deadlineMs: bounds.deadlineMs,
-      runMs: bounds.runMs,
-      since: this.#options.now(),
-      over: false,
-      fail: finish,
-      send: (seam, answered) => {
-        seam.call(method, request, (answer) => {
-          if (answer.kind === 'gone') return;
-          answered(reportOf(answer.reply));
-          finish(answer.reply);
-        });
-      },
-    };
+    const job = jobOf(asker, bounds, this.#options.now(), call, done);
     const reader = this.#waiting === 0 ? this.#readerFor(user, job.since) : undefined;
     if (reader !== undefined) {
       this.#send(reader, job, job.since);

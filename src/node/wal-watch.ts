@@ -28,8 +28,8 @@ const restPerGap = 4;
 /** So much means that single reads hold it up for long. */
 const walBytesMax = 256 * mib;
 
-/** Reads that have just begun are not what holds it up. */
-const readMsMin = 1000;
+/** A read that takes so long outlasts a gap; only such a one is ended. */
+export const longReadMs = gapMsMax;
 
 /** Behind a read that was ended the writer has so long before the next one is. */
 const endEveryMs = 500;
@@ -41,13 +41,16 @@ const lookEveryMs = 50;
 export const walBytesIn = (dataFolder: string, files: FileSystem): number =>
   fileBytes(currentDatabaseFiles(dataFolder, files).writeAheadLog, files);
 
-/** Which reads wait: those whose texts were slow of late, or all of users whose reads were. */
-export type Holding = 'none' | 'slow-texts' | 'slow-users';
+/** Which reads wait: those whose texts were long or slow of late, or all of slow users. */
+export type Holding = 'none' | 'long-texts' | 'slow-texts' | 'slow-users';
 
 /** The readers of a front. */
 export interface WatchedReaders {
   /** Whether a read runs that is slow, or will be. */
   hasSlow(): boolean;
+  /** For how long the read runs that began first; 0 without one. */
+  oldestMs(): number;
+  /** Lets go of all that wait, unless they have to again. */
   hold(holding: Holding): void;
   endOldest(ranMs: number): unknown;
 }
@@ -58,6 +61,8 @@ export class WalWatch {
   readonly #readers: WatchedReaders;
   readonly #nowMs: () => number;
   #gap: { readonly sinceMs: number; busyMs: number } | undefined;
+  /** A long read has to end before a gap can help. */
+  #isPinned = false;
   /** Of `gapEveryBytes`, when the last gap began. */
   #step = 0;
   #restsUntilMs = 0;
@@ -78,13 +83,24 @@ export class WalWatch {
   /** Looks now; at the file only while slow reads run or wait. */
   look(): void {
     const hasSlow = this.#readers.hasSlow();
-    if (!hasSlow && this.#gap === undefined) return;
+    if (!hasSlow && this.#gap === undefined && !this.#isPinned) return;
     const [bytes, now] = [this.#size(), this.#nowMs()];
     const step = Math.floor(bytes / gapEveryBytes);
     if (bytes > walBytesMax && now >= this.#endsFromMs) {
       this.#endsFromMs = now + endEveryMs;
-      this.#readers.endOldest(readMsMin);
+      this.#readers.endOldest(longReadMs);
     }
+    const wasPinned = this.#isPinned;
+    this.#isPinned = step > 0 && this.#readers.oldestMs() >= longReadMs;
+    if (this.#isPinned) {
+      // A gap follows as soon as it is over; until then only what would take its place waits.
+      [this.#gap, this.#step, this.#restsUntilMs] = [undefined, 0, 0];
+      this.#readers.hold(bytes > walBytesMax ? 'slow-users' : 'long-texts');
+    } else if (wasPinned && step === 0) this.#readers.hold('none');
+    else this.#leaveGaps(step, hasSlow, now);
+  }
+
+  #leaveGaps(step: number, hasSlow: boolean, now: number): void {
     this.#step = Math.min(this.#step, step);
     if (step === 0) this.#restsUntilMs = 0;
     if (this.#gap !== undefined) {

@@ -5,14 +5,17 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { openWriter } from '#db/open-writer.ts';
+import { HeldReads } from '#node/held-reads.ts';
 import { systemEffects } from '#node/node-effects.ts';
+import { jobOf } from '#node/reader-jobs.ts';
+import { splitText } from '#node/seams/reader-seam.ts';
 import { WalWatch, walBytesIn } from '#node/wal-watch.ts';
 
 const mib = 2 ** 20;
 
 /** A watch, and what it has told its readers. */
 const watched = () => {
-  const state = { slow: true, holding: 'none', ended: 0 };
+  const state = { slow: true, oldestMs: 0, holding: 'none', ended: 0 };
   let bytes: number | Error = 0;
   let nowMs = 0;
   const size = (): number => {
@@ -21,6 +24,7 @@ const watched = () => {
   };
   const readers = {
     hasSlow: () => state.slow,
+    oldestMs: () => state.oldestMs,
     hold: (holding: string) => {
       state.holding = holding;
     },
@@ -63,13 +67,49 @@ test('slow reads wait from 16 MiB on until the log has begun anew, again and aga
   }
 });
 
-test('behind a read that goes on others wait a second, then not for four', () => {
+test('behind a gap that does not help others wait a second, then not for four', () => {
   const { look } = watched();
   assert.equal(look(50, 16 * mib), true);
   assert.equal(look(999, 20 * mib), true);
   assert.equal(look(1, 20 * mib), false);
   assert.equal(look(3999, 100 * mib), false);
   assert.equal(look(1, 100 * mib), true);
+});
+
+test('while a long read holds the log only long ones wait, and a gap follows when it is over', () => {
+  const { state, look } = watched();
+  const holdings = [
+    [15, 5000],
+    [16, 5000],
+    [40, 9000],
+    [40, 10],
+    [4, 10],
+    [257, 1000],
+    [4, 1000],
+  ].map(([size = 0, oldestMs = 0]) => {
+    state.oldestMs = oldestMs;
+    look(50, size * mib);
+    return state.holding;
+  });
+  const waiting = ['long-texts', 'long-texts', 'slow-texts'];
+  assert.deepEqual(holdings, ['none', ...waiting, 'none', 'slow-users', 'none']);
+});
+
+test('a long read waits as long as it takes itself, ten seconds at most, and a slow one not at all', () => {
+  for (const [ranMs, expectedMs] of [
+    [999, 0],
+    [6000, 6000],
+    [25_000, 10_000],
+  ] as const) {
+    const held = new HeldReads();
+    const asker = { user: 'ada', requestId: '', texts: ['report'] };
+    const call = { method: splitText, request: '' };
+    const job = jobOf(asker, { deadlineMs: 1, runMs: 1 }, 0, call, () => undefined);
+    held.ran(job, ranMs);
+    held.holding = 'long-texts';
+    for (let now = 0; held.keeps(job, 0, now); now += 50) held.release(now + 50);
+    assert.deepEqual([job.heldMs, job.since], [expectedMs, expectedMs]);
+  }
 });
 
 test('from 128 MiB on reads wait by their users, not only by their texts', () => {

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { test } from 'node:test';
+import { groupCommitEveryMs } from '#limits.ts';
 import { Cluster, eventually } from './cluster.ts';
 
 const straceProgram = '/usr/bin/strace';
@@ -39,12 +40,15 @@ test('a small write of one client costs one fdatasync and less than 8 KiB', asyn
   t.after(() => cluster.remove());
   const pid = cluster.file.nodes[0]?.pid ?? 0;
   const pids = [pid, ...childrenOf(pid).filter((child) => child > 0)];
-  const insert = async (count: number): Promise<void> => {
+  /** How many groups had to end because of the time that it took: few, but on a starved machine. */
+  const insert = async (count: number): Promise<number> => {
+    const sinceMs = performance.now();
     for (let row = 0; row < count; row++) {
       await cluster.execute(0, [
         ['INSERT INTO t(v) VALUES(?)', 'sixty bytes, more or less, as a small row has them here'],
       ]);
     }
+    return Math.min(count, Math.ceil((performance.now() - sinceMs) / groupCommitEveryMs));
   };
   await cluster.execute(0, ['CREATE TABLE t(id INTEGER PRIMARY KEY, v TEXT)']);
   // The log's first spare and the reserve are made in the background after the start.
@@ -58,11 +62,12 @@ test('a small write of one client costs one fdatasync and less than 8 KiB', asyn
     // Who writes may have stood still.
     return quiet >= 10;
   });
-  await insert(writes);
+  const groups = await insert(writes);
   const bytesPerWrite = (writtenBytes(pids) - before) / writes;
   t.diagnostic(`${Math.round(bytesPerWrite)} bytes a write`);
   // The log's page; two of the database for each group of writes.
-  assert.ok(bytesPerWrite < 8192, `${bytesPerWrite} bytes a write`);
+  const pagesMax = Math.max(2, 1.25 + (2.5 * groups) / writes);
+  assert.ok(bytesPerWrite < pagesMax * 4096, `${bytesPerWrite} bytes a write`);
 
   if (spawnSync(straceProgram, ['-V']).status !== 0)
     return t.diagnostic('no strace: syncs not counted');
@@ -87,7 +92,7 @@ test('a small write of one client costs one fdatasync and less than 8 KiB', asyn
     ),
   );
   if (attached === 'refused') return t.diagnostic(`strace may not attach here: ${said}`);
-  await insert(writes);
+  const tracedGroups = await insert(writes);
   // Its summary is the last that it says: here when the stream has ended.
   const ended = new Promise((resolve) => strace.once('close', resolve));
   strace.kill('SIGINT');
@@ -97,5 +102,6 @@ test('a small write of one client costs one fdatasync and less than 8 KiB', asyn
   assert.equal((counts.get('fdatasync') ?? 0) + (counts.get('fsync') ?? 0), writes);
   assert.equal(counts.get('pwritev'), writes, 'one append to the log each');
   // A frame of the write-ahead log is two calls, header and page.
-  assert.ok((counts.get('pwrite64') ?? 0) <= writes * 2, JSON.stringify([...counts]));
+  const framesMax = Math.max(writes, 2.5 * tracedGroups);
+  assert.ok((counts.get('pwrite64') ?? 0) <= framesMax * 2, JSON.stringify([...counts]));
 });

@@ -67,7 +67,10 @@ export class FrontAudit {
     const { requestId, address } = exchange;
     // Whoever has to wait tries other names; the address is what is the same.
     const who = code === 'too_many_attempts' ? '' : user;
-    this.#repeats.add(`${code} ${who} ${sourceOf(address)}`, {
+    // A refused query must not hide a refused backup. By route: paths are without number.
+    const { message, route } = exchange;
+    const what = code === 'permission_denied' ? `${message.method} ${route?.path}` : '';
+    this.#repeats.add(`${code} ${what} ${who} ${sourceOf(address)}`, {
       event: 'denied',
       requestId,
       ...(user === '' ? {} : { user }),

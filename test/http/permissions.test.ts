@@ -173,8 +173,10 @@ test('AZ-03 who may only query neither copies, loads nor administers, and each a
     denials.map(({ method, path, user }) => `${user} ${method} ${path}`),
     attempts.map(([method, path]) => `only-query ${method} ${path}`),
   );
-  // Repeats of one kind become one line with a number.
-  assert.ok(audited.some(({ user }) => user === 'only-query'));
+  assert.deepEqual(
+    audited.filter(({ event }) => event === 'denied').map(({ action }) => action),
+    attempts.map(([method, path]) => `${method} ${path}`),
+  );
   assert.equal(backend.calls.propose, 0);
 });
 

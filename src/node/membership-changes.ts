@@ -14,6 +14,7 @@ import type { Members } from './members.ts';
 import {
   asVoter,
   type Deniable,
+  requireHeardOf,
   withDenied,
   withGrants,
   withMember,
@@ -205,6 +206,8 @@ export class MembershipChanges {
     if (name === this.#context.self) {
       throw ownNode(name, 'removes');
     }
+    // A typing error is refused before this node takes over the leadership for nothing.
+    requireHeardOf(this.#context.members.latest.record, name);
     await this.change((record) => {
       const next = withoutMember(record, name);
       const problem = removalProblem(this.votersSeen, name);

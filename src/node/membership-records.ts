@@ -140,6 +140,17 @@ const unknownMember = (record: ClusterRecord, name: string): CodedError =>
     hint: `The members are ${record.members.map((other) => other.name).join(', ')}.`,
   });
 
+/**
+ * For a record that may be behind the leader's: a name that was granted or removed may be a
+ * member's by now.
+ *
+ * @throws CodedError `not_found` when the name stands nowhere in it
+ */
+export const requireHeardOf = (record: ClusterRecord, name: string): void => {
+  const named = [...record.members, ...record.grants, ...record.tombstones];
+  if (!named.some((one) => one.name === name)) throw unknownMember(record, name);
+};
+
 /** Lets a member vote. @throws CodedError `not_found` when there is no such member */
 export const asVoter = (record: ClusterRecord, name: string): ClusterRecord => {
   const member = memberOf(record, name);

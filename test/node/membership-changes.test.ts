@@ -187,3 +187,11 @@ test('a change whose entry another leader replaced is made again, when this node
   await removal;
   assert.deepEqual(raft.membership.voters, ['n1', 'n2']);
 });
+
+test('a follower that is to remove a name that nobody ever had asks for no leadership', async (context) => {
+  const { changes, adopt } = leader(context);
+  adopt(9, record);
+  const removal = changes.remove('n9');
+  assert.equal(changes.busy, false, 'a change begins with taking the office');
+  await assert.rejects(removal, /there is no member n9/);
+});

@@ -141,6 +141,7 @@ export class QueryRunner {
       if (ready.prepared.encoded === 'untried') this.#tryEncoding(ready, rows, ms);
       return rows.finish(render, ms / 1000);
     } catch (thrown) {
+      if (thrown instanceof ResultError) ready.prepared.wasTooLarge = true;
       return errorText(render, messageFrom(thrown), true);
     }
   }
@@ -224,9 +225,9 @@ export class QueryRunner {
   }
 
   #read({ prepared, bindings }: Ready, rows: RowsText, exact: boolean): RowsText {
-    const { statement } = prepared;
+    const { statement, fewRows, wasTooLarge } = prepared;
     // All at once is faster by half, but it is one block of memory: only where few rows can come.
-    if (prepared.fewRows) rows.addAll(statement.all(bindings, exact));
+    if (fewRows && !wasTooLarge) rows.addAll(statement.all(bindings, exact));
     else for (const row of statement.iterate(bindings, exact)) rows.add(row);
     return rows;
   }

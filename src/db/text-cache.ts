@@ -14,6 +14,8 @@ export interface PreparedPiece {
   /** How often a reader has run it, and whether it then returned few rows at most. */
   runs: number;
   fewRows: boolean;
+  /** A result of it could not be given: few rows may be large ones. */
+  wasTooLarge: boolean;
   /** Its form of encoded-query.ts, once a reader has found that worth trying. */
   encoded: EngineStatement | 'untried' | 'unfit';
 }
@@ -100,7 +102,14 @@ export class TextCache {
     this.#preparations += 1;
     const statement = this.#engine.prepare(this.#textOf(piece));
     const shape = statement.returnsRows ? shapeOf(statement.columns()) : undefined;
-    const made: PreparedPiece = { statement, shape, runs: 0, fewRows: false, encoded: 'untried' };
+    const made: PreparedPiece = {
+      statement,
+      shape,
+      runs: 0,
+      fewRows: false,
+      wasTooLarge: false,
+      encoded: 'untried',
+    };
     text.prepared[at] = made;
     return made;
   }

@@ -61,8 +61,8 @@ export const silentMax = 5000;
 export const closedPerTurn = 32;
 
 /**
- * Requests of one connection taken up in one turn of the loop; more at once is no client that waits
- * for answers.
+ * Requests of one connection taken up in one turn of the loop, or waiting behind one that is under
+ * way; more at once is no client that waits for answers.
  */
 export const pipelinedPerTurnMax = 64;
 

@@ -13,6 +13,7 @@ import { connectionCheckMs, loadBodyBytesPerSecondMin, loadBodyGraceMs } from '.
 import type { Gate } from './gate.ts';
 import { refuseSlow } from './https-server.ts';
 import type { FrontCounters } from './metrics/front-counters.ts';
+import { PipelinedTurns } from './pipelined-turns.ts';
 import type { PlainAnswer } from './plain/plain-answer.ts';
 import type { PlainRequest } from './plain/plain-connections.ts';
 import { parametersDefault, parametersFrom } from './query-parameters.ts';
@@ -78,6 +79,7 @@ export class Intake {
    * would drive this code out of the processor's caches.
    */
   readonly #plain = new TurnQueue();
+  readonly #turns = new PipelinedTurns();
   #requests = 0;
 
   constructor(options: IntakeOptions) {
@@ -137,14 +139,16 @@ export class Intake {
 
   #read(exchange: Exchange, route: Route, message: IncomingMessage): void {
     if (route.kind === 'streamed') {
-      this.#bodies.watch(message, loadPace);
-      message.once('close', () => this.#bodies.done(message));
-      this.#settle(exchange, route.handle(exchange, this.#options.services, message));
+      this.#turns.take(exchange, route, () => {
+        this.#bodies.watch(message, loadPace);
+        message.once('close', () => this.#bodies.done(message));
+        this.#settle(exchange, route.handle(exchange, this.#options.services, message));
+      });
       return;
     }
     if (isBodyless(message.method)) {
       message.resume();
-      this.#handle(exchange, route, noBody);
+      this.#turns.take(exchange, route, () => this.#handle(exchange, route, noBody));
       return;
     }
     this.#bodies.watch(message, ordinaryPace);
@@ -155,7 +159,7 @@ export class Intake {
         return;
       }
       this.#options.gate.release(exchange, body?.length);
-      this.#handle(exchange, route, body ?? noBody);
+      this.#turns.take(exchange, route, () => this.#handle(exchange, route, body ?? noBody));
     });
   }
 

@@ -1,8 +1,7 @@
 // Makes programs to be shipped: each of the project's programs, with all of its own sources, as one
-// file of JavaScript in the place of its source (and one for each part that it loads only when
-// needed). A process that reads one large file starts with two thirds of the CPU of one that reads
-// two hundred. The packages that it depends on stay outside, so that whoever installs it can
-// replace one that has a hole.
+// script, and load-program.cjs in the place of its source. A process that reads one large file
+// starts with half the CPU of one that reads two hundred. The packages that it depends on stay
+// outside, so that whoever installs it can replace one that has a hole.
 import {
   existsSync,
   mkdirSync,
@@ -18,8 +17,10 @@ import { root } from './find-node.mjs';
 /** `main.ts`, `writer-main.ts`, `log-thread.ts`; not `start-log-thread.ts`. */
 const isProgram = (path) => /(^|\/)(?!start-)([a-z-]+-)?(main|thread)\.ts$/.test(path);
 
+const folders = ['src', 'certs-tool'];
+
 /** Paths of all programs, from the project's root. */
-const programs = ['src', 'certs-tool'].flatMap((folder) =>
+const programs = folders.flatMap((folder) =>
   readdirSync(join(root, folder), { recursive: true })
     .map((name) => join(folder, name))
     .filter(isProgram),
@@ -38,7 +39,8 @@ const keepPlaces = (program) => ({
     onLoad({ filter: /\.ts$/, namespace: 'file' }, ({ path }) => {
       const own = relative(dirname(join(root, program)), path).replace(/\.ts$/, '.js');
       const contents = readFileSync(path, 'utf8')
-        .replaceAll('import.meta.url', `new URL(${JSON.stringify(own)}, import.meta.url)`)
+        .replaceAll('import.meta.url', `new URL(${JSON.stringify(own)}, programUrl)`)
+        .replaceAll('import.meta.dirname', 'programFolder')
         .replaceAll(/\.ts(['`])/g, '.js$1');
       return { contents, loader: 'ts' };
     });
@@ -73,27 +75,43 @@ const write = ({ path, contents }) => {
   renameSync(unfinished, path);
 };
 
+const loader = readFileSync(join(root, 'tools', 'load-program.cjs'), 'utf8');
+
+/** A bundle is one function, which the loader calls. */
+const opening = `(function (require, programFile) {
+'use strict';
+const programUrl = require('node:url').pathToFileURL(programFile);
+const programFolder = require('node:path').dirname(programFile);`;
+
 const bundle = async (program, target) => {
+  const path = join(target, program.replace(/\.ts$/, '.js'));
   const { outputFiles } = await build({
     entryPoints: [join(root, program)],
-    outdir: join(target, dirname(program)),
-    chunkNames: '[name]-[hash]',
+    outfile: path.replace(/\.js$/, '.bundle.js'),
     bundle: true,
-    splitting: true,
     packages: 'external',
     platform: 'node',
     target: 'node24',
-    format: 'esm',
+    format: 'cjs',
+    banner: { js: opening },
+    footer: { js: '})' },
     logLevel: 'warning',
     write: false,
     plugins: [keepPlaces(program), leanBuiltins],
   });
   for (const file of outputFiles) write(file);
+  const toRoot = JSON.stringify(relative(dirname(path), target));
+  write({ path, contents: Buffer.from(loader.replace("'ROOT'", toRoot)) });
 };
 
 /** Writes all programs below `target`, and what they need beside them. */
 export const bundlePrograms = async (target) => {
   await Promise.all(programs.map((program) => bundle(program, target)));
+  const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+  // Whatever folders lie around them: Node's loader of modules costs each process a tenth more.
+  const manifest = Buffer.from(`${JSON.stringify({ version, type: 'commonjs' })}\n`);
+  for (const name of folders)
+    write({ path: join(target, name, 'package.json'), contents: manifest });
   for (const name of readdirSync(join(root, pages))) {
     if (name === 'tsconfig.json') continue;
     const contents = readFileSync(join(root, pages, name));

@@ -11,5 +11,8 @@ if (Number.parseInt(process.versions.node, 10) < oldestNodeMajor) {
   process.exit(exitCodes.configuration);
 }
 useCodeCache();
-const { runProgram } = await import('./program.ts');
-process.exitCode = await runProgram(process.argv.slice(2));
+// Unless it comes to its end and says otherwise.
+process.exitCode = exitCodes.failed;
+void import('./program.ts').then(async ({ runProgram }) => {
+  process.exitCode = await runProgram(process.argv.slice(2));
+});

@@ -21,7 +21,17 @@ export const useCodeCache = (): void => {
 /** How long after a start everything that a start needs has been compiled. */
 const compiledMs = 3000;
 
-/** Writes it down once: a process that ends by SIGKILL would not. */
+/** Under this name tools/load-program.cjs waits to be told that; sources run without it. */
+const keepBundled = Symbol.for('stockade.keepCode');
+
+/** Writes it down now: a process that ends by SIGKILL would not. */
+const writeCodeCache = (): void => {
+  flushCompileCache();
+  const keep: unknown = Reflect.get(globalThis, keepBundled);
+  if (typeof keep === 'function') keep();
+};
+
+/** Writes it down once, when this start is over. */
 export const keepCodeCache = (): void => {
-  setTimeout(flushCompileCache, compiledMs).unref();
+  setTimeout(writeCodeCache, compiledMs).unref();
 };

@@ -12,6 +12,8 @@ export const startThread = (
   program: URL,
   options: Pick<WorkerOptions, 'name' | 'workerData'>,
 ): Worker => {
+  // A bundle brings its compiled code along.
+  if (program.pathname.endsWith('.js')) return new Worker(program, { ...options, env: {} });
   const cache = JSON.stringify(codeCacheEnvironment.NODE_COMPILE_CACHE);
   const text = `const { enableCompileCache, flushCompileCache } = require('node:module');
 enableCompileCache(${cache});

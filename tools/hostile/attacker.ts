@@ -33,7 +33,10 @@ const tally = new Tally();
 const { port, connections } = orders;
 const credentials = `Basic ${Buffer.from(`${orders.user}:${password}`).toString('base64')}`;
 const target = { port, connections, credentials, ca: readFileSync(orders.ca) };
-await attack.run(target, tally, stop.signal);
+const running = attack.run(target, tally, stop.signal);
+// What it sends is made by now, which is no part of the attack.
+process.stdout.write('\n');
+await running;
 tally.closeAll();
 const report = {
   connections: tally.opened,

@@ -1,10 +1,12 @@
 // Attacks a cluster of `stockade up` in every way of attacks.ts, one after the other, while a known
 // user asks one query after the other: how its waiting changes, what the nodes' memory does,
-// whether anybody is elected. Before each attack the same is measured without one, in the same run.
+// whether anybody is elected. Before each attack the same is measured without one, in the same run;
+// with `--rounds` both take turns, so that a machine's moods fall on both.
 //
 //   node tools/run.mjs tools/hostile/main.ts --cluster DIR --seconds 10 --connections 10000
 
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
 import { Agent, request } from 'node:https';
 import { join } from 'node:path';
@@ -16,6 +18,7 @@ const { values } = parseArgs({
   options: {
     cluster: { type: 'string', default: './stockade-data' },
     seconds: { type: 'string', default: '10' },
+    rounds: { type: 'string', default: '1' },
     connections: { type: 'string', default: '10000' },
     // Ids, with commas between.
     only: { type: 'string', default: '' },
@@ -107,23 +110,33 @@ const residentMib = (): number => {
 const percentile = (sorted: readonly number[], part: number): number =>
   Number((sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * part))] ?? 0).toFixed(1));
 
+/** What the honest user met. */
+interface Worked {
+  readonly times: number[];
+  refused: number;
+  residentMib: number;
+}
+
+const nothingYet = (): Worked => ({ times: [], refused: 0, residentMib: 0 });
+
 /** The honest user works for a while. */
-const work = async (url: string, ms: number) => {
+const work = async (url: string, ms: number, worked = nothingYet()): Promise<void> => {
   const untilMs = performance.now() + ms;
-  const times: number[] = [];
-  let refused = 0;
-  let resident = 0;
   while (performance.now() < untilMs) {
     const answer = await ask(url, '/db/query?q=SELECT+1');
-    times.push(answer.ms);
-    if (answer.status !== 200) refused += 1;
-    if (times.length % 10 === 1) resident = Math.max(resident, residentMib());
+    worked.times.push(answer.ms);
+    if (answer.status !== 200) worked.refused += 1;
+    if (worked.times.length % 10 === 1) {
+      worked.residentMib = Math.max(worked.residentMib, residentMib());
+    }
     await new Promise((resolve) => setTimeout(resolve, 5));
   }
-  times.sort((left, right) => left - right);
-  const p50 = percentile(times, 0.5);
-  const p99 = percentile(times, 0.99);
-  return { requests: times.length, refused, p50, p99, residentMib: resident };
+};
+
+const figuresOf = ({ times, ...rest }: Worked) => {
+  const sorted = times.toSorted((left, right) => left - right);
+  const [p50, p99] = [percentile(sorted, 0.5), percentile(sorted, 0.99)];
+  return { requests: times.length, p50, p99, ...rest };
 };
 
 const [first] = file.nodes;
@@ -142,7 +155,7 @@ interface Attacked {
 }
 
 /** Starts an attack; it ends when the result is asked for. */
-const startAttack = (name: string): (() => Promise<Attacked>) => {
+const startAttack = async (name: string): Promise<() => Promise<Attacked>> => {
   const own = values.user === '';
   const user = own ? file.admin.user : values.user;
   const passwordFile = own ? file.admin.passwordFile : values['password-file'];
@@ -157,6 +170,7 @@ const startAttack = (name: string): (() => Promise<Attacked>) => {
     text += chunk.toString();
   });
   const ended = new Promise<void>((resolve) => child.once('close', () => resolve()));
+  await Promise.race([once(child.stdout, 'data'), ended]);
   return async () => {
     child.stdin.end();
     await ended;
@@ -171,12 +185,19 @@ const rows = [];
 for (const attack of attacks.filter(
   ({ id }) => values.only === '' || values.only.split(',').includes(id),
 )) {
-  const idle = await work(leader.url, seconds * 1000);
-  const end = startAttack(attack.name);
-  // The attacker has to start first.
-  await new Promise((resolve) => setTimeout(resolve, 1000));
-  const busy = await work(leader.url, seconds * 1000);
-  const row = { attack: `${attack.id} ${attack.name}`, ...(await end()), idle, busy };
+  const [without, under] = [nothingYet(), nothingYet()];
+  let attacked: Attacked | undefined;
+  for (let round = 0; round < Number(values.rounds); round += 1) {
+    await work(leader.url, seconds * 1000, without);
+    const end = await startAttack(attack.name);
+    await work(leader.url, seconds * 1000, under);
+    attacked = await end();
+    // To close thousands of connections is not the work of an idle server.
+    await work(leader.url, Math.min(1000, seconds * 1000));
+  }
+  const [idle, busy] = [figuresOf(without), figuresOf(under)];
+  const ratio = Number((busy.p99 / idle.p99).toFixed(2));
+  const row = { attack: `${attack.id} ${attack.name}`, ...attacked, idle, busy, ratio };
   rows.push(row);
   process.stderr.write(`${JSON.stringify(row)}\n`);
 }

@@ -228,6 +228,8 @@ export class MembershipChanges {
    *   answer, is far behind, or the cluster would not survive its failure
    */
   async promote(name: string): Promise<void> {
+    // A typing error is refused before this node takes over the leadership for nothing.
+    requireHeardOf(this.#context.members.latest.record, name);
     await this.change((record) => {
       const next = asVoter(record, name);
       if (this.isVoter(name)) {

@@ -195,3 +195,11 @@ test('a follower that is to remove a name that nobody ever had asks for no leade
   assert.equal(changes.busy, false, 'a change begins with taking the office');
   await assert.rejects(removal, /there is no member n9/);
 });
+
+test('a follower that is to promote a name that nobody ever had asks for no leadership', async (context) => {
+  const { changes, adopt } = leader(context);
+  adopt(9, record);
+  const promotion = changes.promote('n9');
+  assert.equal(changes.busy, false, 'a change begins with taking the office');
+  await assert.rejects(promotion, /there is no member n9/);
+});

@@ -233,7 +233,9 @@ export class FrontBackend implements Backend {
       done(encoded);
       return;
     }
-    this.#within<ForwardedReply>(timeoutMs, late('unknown'), done, (answered) => {
+    // Whether a `request` only reads is the leader's to judge.
+    const applied = request.kind === 'query' ? 'no' : 'unknown';
+    this.#within<ForwardedReply>(timeoutMs, late(applied), done, (answered) => {
       this.#seam.call(forward, { deadlineMs: timeoutMs, request: encoded }, (answer) => {
         const reply = replyOf(answer);
         if (reply.kind === 'refused') answered(reply);

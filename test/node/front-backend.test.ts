@@ -1,7 +1,9 @@
 // What a front knows of its node: how old that is counts.
 import assert from 'node:assert/strict';
-import { PassThrough } from 'node:stream';
-import { test } from 'node:test';
+import { Duplex } from 'node:stream';
+import { type TestContext, test } from 'node:test';
+import type { ForwardKind } from '#command/forward.ts';
+import type { ForwardedReply } from '#http/backend.ts';
 import { FrontBackend } from '#node/front-backend.ts';
 import { createLogger } from '#node/logger.ts';
 import { ReaderPool } from '#node/reader-pool.ts';
@@ -22,10 +24,9 @@ const push = {
   generation: 0,
 } as const;
 
-test('a node that says nothing any more hears its leader ever longer ago', (context) => {
-  let now = 1000;
-  const nowMs = (): number => now;
-  const stream = new PassThrough();
+/** A front whose node answers nothing. */
+const unanswered = (context: TestContext, nowMs: () => number): FrontBackend => {
+  const stream = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
   const seam = new Seam(stream, { frameBytesMax: 1024, onClose: () => undefined });
   const readers = new ReaderPool({
     folder: '/nowhere',
@@ -38,12 +39,17 @@ test('a node that says nothing any more hears its leader ever longer ago', (cont
     readers.close();
     stream.destroy();
   });
-  const backend = new FrontBackend(
+  return new FrontBackend(
     { name: 'n1', dataFolder: '/nowhere', capturesChanges: false },
     seam,
     readers,
     nowMs,
   );
+};
+
+test('a node that says nothing any more hears its leader ever longer ago', (context) => {
+  let now = 1000;
+  const backend = unanswered(context, () => now);
   assert.ok(backend.leaderSilentMs() > 1e9, 'nothing was said yet');
   backend.update(push);
   assert.equal(backend.leaderSilentMs(), 7);
@@ -52,4 +58,24 @@ test('a node that says nothing any more hears its leader ever longer ago', (cont
   backend.update({ ...push, role: 'leader', leaderContactMs: 0 });
   now += 5000;
   assert.equal(backend.leaderSilentMs(), 0);
+});
+
+test('a forwarded read whose time is over leaves no doubt of what was applied; a write does', async (context) => {
+  const backend = unanswered(context, () => performance.now());
+  // Deadlines keep no process alive.
+  const alive = setInterval(() => undefined, 1000);
+  context.after(() => clearInterval(alive));
+  const request = {
+    ...{ user: 'admin', requestId: 'r', clientAddress: '127.0.0.1', render: 0 },
+    ...{ transaction: false, texts: [], statements: [], idempotencyKey: '', transactionId: '' },
+    ...{ timeoutMs: 1, linearizableTimeoutMs: 0, dbTimeoutMs: 0, withoutHeavy: false },
+  } as const;
+  const forward = (kind: ForwardKind): Promise<ForwardedReply> =>
+    new Promise((resolve) => backend.forward({ ...request, kind, level: 'weak' }, resolve));
+  const over = { kind: 'refused', code: 'timeout', message: 'the time for this request is over' };
+  assert.deepEqual(await forward('query'), { ...over, applied: 'no' });
+  const message = `${over.message}; whether it is applied is not known`;
+  for (const kind of ['execute', 'request'] as const) {
+    assert.deepEqual(await forward(kind), { ...over, message, applied: 'unknown' });
+  }
 });

@@ -58,12 +58,14 @@ const notOfOtherSites = 'Pages of other sites may neither change nor ask for any
 
 /** A body of a type, character set or encoding that the route does not read. */
 export const mediaFault = (exchange: Exchange, route: Route): CodedAnswer | undefined => {
-  if (route.media.length === 0) return undefined;
   const { headers } = exchange.message;
   const encoding = headers['content-encoding'];
-  if (encoding !== undefined && encoding !== 'identity') {
-    return unsupportedMedia(route, 'Compressed bodies are not read');
+  const isEncoded = encoding !== undefined && encoding !== 'identity';
+  if (isEncoded && route.about.takesFile) {
+    return codedAnswer('unsupported_media_type', unpackFirst, untouched(route));
   }
+  if (route.media.length === 0) return undefined;
+  if (isEncoded) return unsupportedMedia(route, 'Compressed bodies are not read');
   const type = headers['content-type'];
   if (type === undefined || type === '' || type === 'application/json') return undefined;
   const [media = '', ...rest] = type.toLowerCase().split(';');
@@ -72,6 +74,8 @@ export const mediaFault = (exchange: Exchange, route: Route): CodedAnswer | unde
     ? undefined
     : unsupportedMedia(route, 'The Content-Type is not one this route reads');
 };
+
+const unpackFirst = 'Compressed bodies are not read; unpack it and send no Content-Encoding';
 
 const isForeignCharset = (parameter: string): boolean =>
   parameter.startsWith('charset=') && !/^charset="?(?:utf-8|us-ascii)"?$/.test(parameter);

@@ -90,6 +90,7 @@ export const writeErrors = [
 /** Codes that the gate and the intake answer for a route, whatever it does. */
 export const gateErrorsOf = (route: Route): readonly ErrorCode[] => {
   const reads = route.kind !== 'streamed' && !route.methods.every(isBodyless);
+  const mindsMedia = route.about.takesFile === true || (reads && route.media.length > 0);
   return [
     'bad_request',
     'unauthenticated',
@@ -98,7 +99,7 @@ export const gateErrorsOf = (route: Route): readonly ErrorCode[] => {
     ...(route.permissions.length > 0 || route.changes ? (['permission_denied'] as const) : []),
     ...(route.changes ? (['audit_failed'] as const) : []),
     ...(reads ? (['body_too_large', 'queue_full'] as const) : []),
-    ...(reads && route.media.length > 0 ? (['unsupported_media_type'] as const) : []),
+    ...(mindsMedia ? (['unsupported_media_type'] as const) : []),
   ];
 };
 

@@ -107,7 +107,13 @@ const gateRequests = (
   queue_full: (route, method) =>
     full.send(method, route.path, { user, headers: { 'Content-Length': '41943040' } }),
   unsupported_media_type: (route, method) =>
-    front.send(method, route.path, { user, body: '[]', headers: { 'Content-Type': 'text/html' } }),
+    front.send(method, route.path, {
+      user,
+      body: '[]',
+      headers: route.about.takesFile
+        ? { 'Content-Encoding': 'gzip' }
+        : { 'Content-Type': 'text/html' },
+    }),
 });
 
 /** What names a transaction that was never opened. */

@@ -16,5 +16,7 @@ declare module 'rqlite-js' {
     constructor(hosts: string | readonly string[], options: object);
     execute(sql: unknown, options?: object): Promise<DataResults>;
     query(sql: unknown, options?: object): Promise<DataResults>;
+    fetch(options: { stream: true; [more: string]: unknown }): Promise<NodeJS.ReadableStream>;
+    fetch(options: object): Promise<{ readonly body: unknown }>;
   }
 }

@@ -1,18 +1,74 @@
-// rqlite-client (npm), unchanged, against a running cluster: the arguments are URLs with user and
-// password. It knows no parameters and no transactions.
+// rqlite-client (npm), unchanged, against a running cluster: the argument is the URL of a follower
+// with user and password. What the client cannot do is checked too, for docs/RQLITE.md says so.
 const assert = require('node:assert/strict');
-const { Client } = require('rqlite-client');
+const { Client, QueryError } = require('rqlite-client');
 
-const run = async () => {
-  const client = new Client(process.argv.slice(2));
-  await client.exec('DROP TABLE IF EXISTS js_two');
-  await client.exec('CREATE TABLE js_two (id INTEGER PRIMARY KEY, name TEXT UNIQUE)');
-  const wrote = await client.exec("INSERT INTO js_two(name) VALUES('ada')");
+const url = process.argv[2];
+const client = new Client(url);
+const names = async () =>
+  (await client.query('SELECT name FROM js_two ORDER BY id')).map(({ name }) => name);
+const inserts = (...values) => values.map((name) => `INSERT INTO js_two(name) VALUES('${name}')`);
+
+const crud = async () => {
+  await client.exec(
+    'CREATE TABLE js_two (id INTEGER PRIMARY KEY, name TEXT UNIQUE, n INTEGER, b BLOB)',
+  );
+  const wrote = await client.exec("INSERT INTO js_two(name) VALUES('eve')");
   assert.deepEqual([wrote.last_insert_id, wrote.rows_affected], [1, 1]);
-  assert.deepEqual(await client.query('SELECT id, name FROM js_two'), [{ id: 1, name: 'ada' }]);
+  assert.equal((await client.exec("UPDATE js_two SET name = 'žofie'")).rows_affected, 1);
+  assert.deepEqual(await client.query('SELECT id, name FROM js_two'), [{ id: 1, name: 'žofie' }]);
+  assert.equal((await client.exec('DELETE FROM js_two')).rows_affected, 1);
+  assert.deepEqual(await names(), []);
+};
+
+// Its types know texts only, but `exec` sends what it is given. `query` has no such way.
+const parameters = async () => {
+  await client.exec(['INSERT INTO js_two(name) VALUES(?)', "it's"]);
+  await client.exec(['INSERT INTO js_two(name) VALUES(:name)', { name: 'ada' }]);
+  assert.deepEqual(await names(), ["it's", 'ada']);
+};
+
+const transactions = async () => {
+  const whole = `${url}/db/execute?transaction`;
+  await client.batch(inserts('bob', 'cy'), true, whole);
+  assert.ok((await client.batch(inserts('undone', 'ada'), true, whole))[1] instanceof QueryError);
+  assert.deepEqual(await names(), ["it's", 'ada', 'bob', 'cy']);
+  // By itself it asks with `atomic`, which rqlite ignores as well.
+  await client.batch(inserts('stays', 'ada'), true);
+  assert.equal((await names()).at(-1), 'stays');
+};
+
+const errors = async () => {
   await assert.rejects(client.exec("INSERT INTO js_two(name) VALUES('ada')"), /UNIQUE constraint/);
   await assert.rejects(client.query('SELECT * FROM nothing_here'), /no such table/);
-  assert.ok((await client.status()).store.raft);
+  const stranger = new Client(`https://admin:wrong@${new URL(url).host}`);
+  await assert.rejects(stranger.query('SELECT 1'), /^Error: 401/);
+};
+
+const blobs = async () => {
+  await client.exec("UPDATE js_two SET b = x'00ff27' WHERE id = 1");
+  const [{ b }] = await client.query('SELECT b FROM js_two WHERE id = 1');
+  assert.deepEqual([...Buffer.from(b, 'base64')], [0, 255, 39]);
+};
+
+// Its JSON has doubles only.
+const integers = async () => {
+  for (const n of [-(2n ** 63n), 2n ** 63n - 1n]) {
+    await client.exec(`UPDATE js_two SET n = ${n} WHERE id = 1`);
+    const read = await client.query('SELECT n, CAST(n AS TEXT) AS exact FROM js_two WHERE id = 1');
+    assert.deepEqual(read, [{ n: Number(n), exact: String(n) }]);
+  }
+};
+
+// Its password stands in the URL, and so is not in the one that it is sent to.
+const redirects = () =>
+  assert.rejects(client.exec('DELETE FROM js_two', `${url}/db/execute?redirect`), /^Error: 401/);
+
+const run = async () => {
+  assert.equal((await client.status()).store.raft.state, 'Follower');
+  for (const check of [crud, parameters, transactions, errors, blobs, integers, redirects]) {
+    await check();
+  }
 };
 
 run().then(

@@ -1,29 +1,58 @@
-"""pyrqlite, unchanged, against a running cluster: argv has host, port, user and password."""
+"""pyrqlite, unchanged, against a follower: argv has host, port, user and password."""
 
 import sys
 
 import pyrqlite.dbapi2 as dbapi
 
 host, port, user, password = sys.argv[1:5]
-connection = dbapi.connect(scheme="https", host=host, port=int(port), user=user, password=password)
-with connection.cursor() as cursor:
-    cursor.execute("DROP TABLE IF EXISTS py_one")
-    cursor.execute("CREATE TABLE py_one (id INTEGER PRIMARY KEY, name TEXT UNIQUE, data BLOB)")
-    cursor.execute("INSERT INTO py_one(name) VALUES(?)", ("ada",))
-    assert cursor.lastrowid == 1, cursor.lastrowid
-    cursor.executemany("INSERT INTO py_one(name) VALUES(?)", seq_of_parameters=(("bob",), ("žofie",)))
-    cursor.execute("INSERT INTO py_one(id, name, data) VALUES(?, ?, ?)", (2**63 - 2 - 2**33, "big", b"\x00\xff"))
-    cursor.execute("SELECT id, name, data FROM py_one ORDER BY id")
-    rows = [tuple(row.values()) if hasattr(row, "values") else tuple(row) for row in cursor.fetchall()]
-    assert [row[:2] for row in rows[:3]] == [(1, "ada"), (2, "bob"), (3, "žofie")], rows
-    assert rows[3] == (2**63 - 2 - 2**33, "big", b"\x00\xff"), rows[3]
+
+
+def connect(secret):
+    return dbapi.connect(scheme="https", host=host, port=int(port), user=user, password=secret)
+
+
+def rows(sql, parameters=None):
+    return [tuple(row) for row in cursor.execute(sql, parameters).fetchall()]
+
+
+def fails(asked, sql, reason):
     try:
-        cursor.execute("INSERT INTO py_one(name) VALUES('ada')")
-        raise SystemExit("a broken constraint was no error")
+        asked.execute(sql)
     except dbapi.Error as error:
-        assert "UNIQUE constraint failed" in str(error), error
-    cursor.execute("UPDATE py_one SET name = ? WHERE id = ?", ("eve", 1))
-    assert cursor.rowcount == 1
-    cursor.execute("DELETE FROM py_one WHERE name = 'eve'")
-    assert cursor.rowcount == 1
+        assert reason in str(error), error
+    else:
+        raise SystemExit(f"no error: {sql}")
+
+
+cursor = connect(password).cursor()
+
+# CRUD and parameters, which this client writes into the text itself.
+cursor.execute("CREATE TABLE py_one (id INTEGER PRIMARY KEY, name TEXT UNIQUE, n INTEGER, data BLOB)")
+assert cursor.execute("INSERT INTO py_one(name) VALUES(?)", ("eve",)).lastrowid == 1
+assert cursor.execute("INSERT INTO py_one(name) VALUES(:name)", {"name": "it's"}).lastrowid == 2
+assert cursor.execute("UPDATE py_one SET name = ? WHERE id = ?", ("ada", 1)).rowcount == 1
+assert rows("SELECT id, name FROM py_one WHERE id > ? ORDER BY id", (0,)) == [(1, "ada"), (2, "it's")]
+assert cursor.execute("DELETE FROM py_one WHERE id = ?", (2,)).rowcount == 1
+
+# `executemany` is its only transaction: commit() and rollback() do nothing. It logs the error of a
+# row and raises none.
+cursor.executemany("INSERT INTO py_one(name) VALUES(?)", [("bob",), ("žofie",)])
+cursor.executemany("INSERT INTO py_one(name) VALUES(?)", [("undone",), ("ada",)])
+assert rows("SELECT name FROM py_one ORDER BY id") == [("ada",), ("bob",), ("žofie",)]
+
+every_byte = bytes(range(256))
+cursor.execute("UPDATE py_one SET data = ? WHERE id = 1", (every_byte,))
+assert rows("SELECT typeof(data), data FROM py_one WHERE id = 1") == [("blob", every_byte)]
+
+for n in (-(2**63), 2**63 - 1):
+    cursor.execute("UPDATE py_one SET n = ? WHERE id = 1", (n,))
+    assert rows("SELECT typeof(n), n FROM py_one WHERE id = 1") == [("integer", n)]
+large_id = 2**63 - 2 - 2**33
+assert cursor.execute("INSERT INTO py_one(id) VALUES(?)", (large_id,)).lastrowid == large_id
+
+fails(cursor, "INSERT INTO py_one(name) VALUES('ada')", "UNIQUE constraint failed")
+fails(cursor, "SELECT * FROM nowhere", "no such table: nowhere")
+fails(connect("wrong").cursor(), "SELECT 1", "401")
+
+assert cursor.connection.port == int(port), "it was sent to another node"
 print("pyrqlite: ok")

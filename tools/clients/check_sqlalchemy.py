@@ -1,4 +1,4 @@
-"""sqlalchemy-rqlite, unchanged, against a running cluster: argv has host, port, user and password."""
+"""sqlalchemy-rqlite, unchanged, against a follower: argv has host, port, user and password."""
 
 import sys
 
@@ -10,7 +10,7 @@ host, port, user, password = sys.argv[1:5]
 url = URL.create("rqlite+pyrqlite", username=user, password=password, host=host, port=int(port))
 engine = create_engine(url, connect_args={"scheme": "https"})
 
-largest = 2**63 - 2 - 2**33
+least, largest = -(2**63), 2**63 - 1
 metadata = MetaData()
 people = Table(
     "alchemy_people",
@@ -38,6 +38,8 @@ with engine.connect() as connection:
     one = connection.execute(select(people.c.name).where(people.c.large == largest)).scalar()
     assert one == "ada", one
     assert connection.execute(update(people).where(people.c.id == 2).values(name="eve")).rowcount == 1
+    connection.execute(update(people).where(people.c.id == 2).values(large=least))
+    assert connection.execute(select(people.c.large).where(people.c.id == 2)).scalar() == least
     assert connection.execute(delete(people).where(people.c.name == "it's")).rowcount == 1
     try:
         connection.execute(insert(people).values(name="ada"))
@@ -56,6 +58,10 @@ with engine.connect() as connection:
     connection.execute(insert(people), [{"name": "new"}, {"name": "ada"}])
     names = connection.execute(select(people.c.name).order_by(people.c.id)).scalars().all()
     assert names == ["ada", "eve", "žofie"], names
+    # That is its only transaction: a rollback sends nothing, and so undoes nothing.
+    connection.execute(insert(people).values(name="stays"))
+    connection.rollback()
+    assert connection.execute(select(func.count()).select_from(people)).scalar() == 4
 
 wrong = URL.create("rqlite+pyrqlite", username=user, password="wrong", host=host, port=int(port))
 try:

@@ -1,12 +1,16 @@
 // Runs published clients of rqlite, unchanged, against a cluster of three on loopback: HTTPS, Basic
 // credentials, the CA that `stockade up` made. They come from their registries into a temporary
-// folder, so this needs a network; python3, go and npm that are absent are skipped and said.
+// folder, so this needs a network; python3, go and npm that are absent are skipped and said. Each
+// is given a follower only, and has failed if that node was not one from its start to its end.
 //
-//   node tools/clients/run.mjs
+//   node tools/clients/run.mjs [FIRST-PORT]
 import { spawn, spawnSync } from 'node:child_process';
-import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { once } from 'node:events';
+import { cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { get } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { json } from 'node:stream/consumers';
 import { findNode, root } from '../find-node.mjs';
 
 const here = import.meta.dirname;
@@ -40,90 +44,116 @@ await new Promise((resolve, reject) => {
 });
 const cluster = JSON.parse(readFileSync(join(folder, 'cluster/cluster.json'), 'utf8'));
 const password = readFileSync(cluster.admin.passwordFile, 'utf8').trim();
-const nodes = cluster.nodes.map(({ url }) => url.replace('https://', ''));
-const urls = nodes.map((node) => `https://admin:${encodeURIComponent(password)}@${node}`);
-const [host, port] = nodes[1].split(':');
-const env = {
-  ...process.env,
-  SSL_CERT_FILE: cluster.ca,
-  NODE_EXTRA_CA_CERTS: cluster.ca,
-};
-// What installs trusts the registries, not this cluster.
-const installing = { cwd: folder, stdio: ['ignore', 'ignore', 'inherit'] };
+const env = { ...process.env, SSL_CERT_FILE: cluster.ca, NODE_EXTRA_CA_CERTS: cluster.ca };
 const outcomes = {};
 
 const has = (command) => spawnSync(command, ['version'], { stdio: 'ignore' }).error === undefined;
 
-const attempt = (name, steps) => {
-  for (const [command, words, options] of steps) {
-    const { status } = spawnSync(command, words, options ?? installing);
-    if (status !== 0) {
-      outcomes[name] = `failed: ${command} ${words.join(' ')}`;
-      return;
-    }
-  }
-  outcomes[name] = `ok (${versions[name]})`;
+/** What a node says of its role and term. */
+const raftOf = async (url) => {
+  const options = { ca: readFileSync(cluster.ca), auth: `admin:${password}`, agent: false };
+  const [answer] = await once(get(`${url}/status`, options), 'response');
+  return (await json(answer)).store.raft;
 };
 
-const checking = { cwd: folder, env, stdio: 'inherit' };
-if (has('python3')) {
-  const python = join(folder, 'venv/bin/python');
-  spawnSync('python3', ['-m', 'venv', join(folder, 'venv')], installing);
-  attempt('pyrqlite', [
-    [python, ['-m', 'pip', 'install', '-q', `pyrqlite==${versions.pyrqlite}`]],
-    [python, [join(here, 'check_pyrqlite.py'), host, port, 'admin', password], checking],
-  ]);
-  // pyrqlite's pin alone: the dialect takes whatever SQLAlchemy it works with.
-  attempt('sqlalchemy-rqlite', [
-    [
-      python,
-      [
-        '-m',
-        'pip',
-        'install',
-        '-q',
-        `sqlalchemy-rqlite==${versions['sqlalchemy-rqlite']}`,
-        'sqlalchemy==2.1.9',
-      ],
-    ],
-    [python, [join(here, 'check_sqlalchemy.py'), host, port, 'admin', password], checking],
-  ]);
-} else outcomes.python = 'skipped: no python3 here';
-if (has('go')) {
-  const go = join(folder, 'go');
-  cpSync(join(here, 'gorqlite'), go, { recursive: true });
-  attempt('gorqlite', [
-    ['go', ['mod', 'init', 'check'], { ...installing, cwd: go, stdio: 'ignore' }],
-    [
-      'go',
-      ['get', `github.com/rqlite/gorqlite@${versions.gorqlite}`],
-      { ...installing, cwd: go, stdio: 'ignore' },
-    ],
-    ['go', ['build', '-o', 'check', '.'], { ...installing, cwd: go }],
-    [join(go, 'check'), [urls[1]], checking],
-  ]);
-} else outcomes.go = 'skipped: no go here';
-if (has('npm')) {
-  cpSync(join(here, 'check-rqlite-client.cjs'), join(folder, 'check.cjs'));
-  attempt('rqlite-client', [
-    [
-      'npm',
-      [
-        'install',
-        '--ignore-scripts',
-        '--no-audit',
-        '--no-fund',
-        `rqlite-client@${versions['rqlite-client']}`,
-      ],
-    ],
-    [process.execPath, ['check.cjs', ...urls], checking],
-  ]);
-} else outcomes.npm = 'skipped: no npm here';
+/** A node that follows now, with user and password in its URL. */
+const findFollower = async () => {
+  for (const { url } of cluster.nodes) {
+    const { state, term } = await raftOf(url);
+    if (state !== 'Follower') continue;
+    return { url: Object.assign(new URL(url), { username: 'admin', password }), term };
+  }
+  throw new Error('no node is a follower');
+};
 
-const ended = new Promise((resolve) => up.once('exit', resolve));
-up.kill('SIGINT');
-await ended;
-if (existsSync(folder)) rmSync(folder, { recursive: true });
+/** Installs a client, and runs the command that `check` makes of a follower's URL. */
+const attempt = async (name, installs, check) => {
+  for (const [command, ...words] of installs) {
+    // What installs trusts the registries, not this cluster.
+    const { status, stderr } = spawnSync(command, words, { cwd: folder, encoding: 'utf8' });
+    if (status === 0) continue;
+    outcomes[name] = `failed: ${command} ${words.join(' ')}\n${stderr}`;
+    return;
+  }
+  const { url, term } = await findFollower();
+  const [command, ...words] = check(url);
+  const { status } = spawnSync(command, words, { cwd: folder, env, stdio: 'inherit' });
+  // Whoever leads has begun a term of its own.
+  if ((await raftOf(url.origin)).term !== term) outcomes[name] = 'failed: an election came between';
+  else outcomes[name] = status === 0 ? `ok (${versions[name]})` : 'failed: see above';
+};
+
+const checkPython = async () => {
+  const python = join(folder, 'venv/bin/python');
+  const pip = [python, '-m', 'pip', 'install', '-q'];
+  const script = (name) => (url) => [
+    python,
+    join(here, name),
+    url.hostname,
+    url.port,
+    'admin',
+    password,
+  ];
+  await attempt(
+    'pyrqlite',
+    [
+      ['python3', '-m', 'venv', 'venv'],
+      [...pip, `pyrqlite==${versions.pyrqlite}`],
+    ],
+    script('check_pyrqlite.py'),
+  );
+  await attempt(
+    'sqlalchemy-rqlite',
+    [[...pip, `sqlalchemy-rqlite==${versions['sqlalchemy-rqlite']}`, 'sqlalchemy==2.1.9']],
+    script('check_sqlalchemy.py'),
+  );
+};
+
+const checkGo = () => {
+  cpSync(join(here, 'gorqlite'), join(folder, 'go'), { recursive: true });
+  const go = ['go', '-C', 'go'];
+  return attempt(
+    'gorqlite',
+    [
+      [...go, 'mod', 'init', 'check'],
+      [...go, 'get', `github.com/rqlite/gorqlite@${versions.gorqlite}`],
+      [...go, 'build', '-o', 'check', '.'],
+    ],
+    (url) => [join(folder, 'go/check'), url.href],
+  );
+};
+
+const checkJavaScript = () => {
+  cpSync(join(here, 'check-rqlite-client.cjs'), join(folder, 'check.cjs'));
+  const install = [
+    'npm',
+    'install',
+    '--prefix',
+    '.',
+    '--ignore-scripts',
+    '--no-audit',
+    '--no-fund',
+  ];
+  return attempt(
+    'rqlite-client',
+    [[...install, `rqlite-client@${versions['rqlite-client']}`]],
+    // It puts a slash behind the URL itself.
+    (url) => [process.execPath, 'check.cjs', url.href.replace(/\/$/, '')],
+  );
+};
+
+const ended = once(up, 'exit');
+try {
+  const checks = { python3: checkPython, go: checkGo, npm: checkJavaScript };
+  for (const [program, check] of Object.entries(checks)) {
+    if (has(program)) await check();
+    else outcomes[program] = `skipped: no ${program} here`;
+  }
+} finally {
+  up.kill('SIGINT');
+  await ended;
+  rmSync(folder, { recursive: true, force: true });
+}
 for (const [name, outcome] of Object.entries(outcomes))
   process.stdout.write(`${name}: ${outcome}\n`);
 process.exitCode = Object.values(outcomes).some((one) => one.startsWith('failed')) ? 1 : 0;

@@ -76,6 +76,12 @@ export const resultBytesInFlightMax = 32 * mib;
 export const loadFileBytesMax = 1024 * mib;
 /** SQL text that is loaded: it is judged as a whole. */
 export const loadTextBytesMax = 8 * mib;
+/**
+ * One statement of a dump that the command line makes a database file of: a row with a BLOB of
+ * nearly 32 MiB. It is in memory several times over, and so is each of its tokens.
+ */
+export const dumpStatementBytesMax = 64 * mib;
+export const dumpStatementTokensMax = 1_000_000;
 /** One file of the web console, which a front keeps in memory; the largest has 10 KiB. */
 export const consoleFileBytesMax = 256 * 1024;
 

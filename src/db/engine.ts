@@ -56,7 +56,7 @@ export interface Engine {
   readonly inTransaction: boolean;
   /** @throws SqlError's source, see {@link sqlErrorFrom} */
   prepare(text: string): EngineStatement;
-  /** Runs statements of our own making; never text of a user. */
+  /** Runs statements of our own making; of a user's only the rows that `dumpStepFrom` passed. */
   execute(text: string): void;
   /** The same without SQLite's defences against users: it lets nobody touch shadow tables. */
   executeUndefended(text: string): void;

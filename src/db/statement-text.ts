@@ -46,14 +46,21 @@ const startsTrigger = (text: string, tokens: readonly Token[], from: number): bo
   );
 };
 
+/** Whether token `at` is a semicolon that ends the statement starting at token `from`. */
+export const endsStatement = (
+  text: string,
+  tokens: readonly Token[],
+  from: number,
+  at: number,
+): boolean =>
+  tokens[at]?.kind === 'semicolon' &&
+  (!startsTrigger(text, tokens, from) ||
+    (keywordOf(text, tokens[at - 1]) === 'END' && tokens[at - 2]?.kind === 'semicolon'));
+
 /** Index of the semicolon that ends the statement starting at `from`, or the number of tokens. */
 const statementEnd = (text: string, tokens: readonly Token[], from: number): number => {
-  const trigger = startsTrigger(text, tokens, from);
   for (let at = from; at < tokens.length; at++) {
-    if (tokens[at]?.kind !== 'semicolon') continue;
-    const closesBody =
-      keywordOf(text, tokens[at - 1]) === 'END' && tokens[at - 2]?.kind === 'semicolon';
-    if (!trigger || closesBody) return at;
+    if (endsStatement(text, tokens, from, at)) return at;
   }
   return tokens.length;
 };

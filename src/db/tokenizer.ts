@@ -155,6 +155,12 @@ const tokenAt = (text: string, start: number): Token => {
   return isNameCode(code) ? wordToken(text, start) : otherToken(text, start);
 };
 
+/** The first token at or behind the offset `from`, which is within no token and no comment. */
+export const tokenFrom = (text: string, from: number): Token | undefined => {
+  const at = skipBlank(text, from);
+  return at < text.length ? tokenAt(text, at) : undefined;
+};
+
 /** All tokens of `text`, without white space and comments. */
 export const tokensOf = (text: string): readonly Token[] => {
   const tokens: Token[] = [];

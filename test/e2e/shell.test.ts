@@ -221,7 +221,7 @@ test('a backup is a database that opens, private, and in place only when it is w
   const text = join(folder, 'dump.sql.gz');
   writeFileSync(text, gzipSync(dumped.stdout));
   const unpacked = await shell([], `.restore ${text}\n`);
-  assert.match(unpacked.stderr, /is no database\n {2}If it is SQL text, unpack it with gunzip/);
+  assert.match(unpacked.stderr, /not loaded in whole: table greeting already exists/);
   const careful = await stockade(['restore', file, '--server', cluster.folder]);
   assert.equal(careful.code, 5);
   assert.match(careful.stderr, /stockade backup before-restore\.sqlite\), then give --force/);
@@ -305,4 +305,28 @@ test('at a terminal: prompt, completion, continued lines, Ctrl-C, history, Ctrl-
   assert.equal(statSync(history).mode & 0o777, 0o600);
   assert.match(readFileSync(history, 'utf8'), /VALUES\('typed'\);\n$/);
   assert.ok(!existsSync(home));
+});
+
+// The last one: it replaces the database.
+test('a dump with a row that is too long for a text replaces the database, by restore only and only whole', async () => {
+  const row = `INSERT INTO big VALUES(9007199254740993,X'${'AB'.repeat(600_000)}');`;
+  const start = `BEGIN;\nCREATE TABLE big(id INTEGER PRIMARY KEY, b);\n${row}\n`;
+  const [cut, whole] = [join(folder, 'cut.sql'), join(folder, 'large.sql.gz')];
+  writeFileSync(cut, start);
+  writeFileSync(whole, gzipSync(`${start}COMMIT;\n`));
+  const asText = await cluster.ask(0, '/db/load', { body: `${start}COMMIT;` });
+  assert.equal(asText.status, 400);
+  assert.match(asText.text, /stockade restore FILE --force/);
+  const to = ['--force', '--server', cluster.folder];
+  const refused = await stockade(['import', '--database', cut, ...to]);
+  assert.equal(refused.code, 1);
+  assert.match(refused.stderr, /line 3 of the dump: .*cut off/);
+  const asked = await shell([], `.restore ${whole}\n.tables\n`);
+  assert.match(asked.stderr, /stockade restore \S+large\.sql\.gz --force/);
+  assert.match(asked.stdout, /greeting/);
+  const restored = await stockade(['restore', whole, ...to]);
+  assert.equal(restored.code, 0, restored.stderr);
+  assert.match(restored.stderr, /which replaces the whole database\n/);
+  const found = await shell(['--mode', 'csv'], 'SELECT id, length(b) AS n FROM big;\n.tables\n');
+  assert.equal(found.stdout, 'id,n\r\n9007199254740993,600000\r\nbig\n');
 });

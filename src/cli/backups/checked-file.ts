@@ -1,11 +1,9 @@
 // A backup on this machine, uncompressed and checked, in a folder of its own that is gone
 // afterwards.
-import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
-import { CodedError } from '#errors.ts';
+import { resolve } from 'node:path';
+import { withTemporaryFile } from '#cli/temporary-file.ts';
 import { openStream } from '#io/file-streams.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { cryptoRandom } from '#io/random.ts';
 import {
   contentInPlace,
   type FetchedContent,
@@ -28,27 +26,6 @@ export const isGzipFile = (path: string): boolean => {
   }
 };
 
-/** A dump as SQL may be compressed too; only a database is unpacked here. */
-const orText = (file: string, error: unknown): unknown =>
-  isGzipFile(file) && error instanceof CodedError && error.message.includes('is not a database')
-    ? new CodedError('backup_invalid', `what is compressed in ${file} is no database`, {
-        hint: 'If it is SQL text, unpack it with gunzip and load what comes out.',
-        cause: error,
-      })
-    : error;
-
-const inFolder = async <Value>(work: (path: string) => Promise<Value>): Promise<Value> => {
-  const name = `stockade-restore-${Buffer.from(cryptoRandom.bytes(8)).toString('hex')}`;
-  const folder = join(tmpdir(), name);
-  systemFiles.createFolder(folder);
-  try {
-    return await work(join(folder, 'backup.sqlite'));
-  } finally {
-    for (const left of systemFiles.list(folder)) systemFiles.remove(join(folder, left));
-    systemFiles.removeFolder(folder);
-  }
-};
-
 /**
  * Works with a copy of a database file, uncompressed and sound. @throws CodedError `backup_invalid`
  */
@@ -56,13 +33,9 @@ export const withUncompressed = <Value>(
   file: string,
   work: (path: string, content: FetchedContent) => Promise<Value>,
 ): Promise<Value> =>
-  inFolder(async (path) => {
+  withTemporaryFile(async (path) => {
     const { stream } = await openStream(resolve(file));
-    const content = await fetchChunks(stream, undefined, path, systemFiles).catch(
-      (error: unknown) => {
-        throw orText(file, error);
-      },
-    );
+    const content = await fetchChunks(stream, undefined, path, systemFiles);
     return work(path, content);
   });
 
@@ -78,7 +51,7 @@ export const withFetched = <Value>(
   wanted: string | undefined,
   work: (path: string, name: string) => Promise<Value>,
 ): Promise<Value> =>
-  inFolder(async (path) => {
+  withTemporaryFile(async (path) => {
     const { name } = await fetchBackup(store, wanted, path, systemFiles);
     return work(path, name);
   });

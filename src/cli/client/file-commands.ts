@@ -12,8 +12,9 @@ import type { Command, CommandInput } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import type { ApiClient } from './api-client.ts';
+import { withLoadSource } from './load-source.ts';
 import { placeOptions } from './server-place.ts';
-import { loadFile, saveBackup } from './transfer.ts';
+import { loadBuilt, loadChunks, loadFile, saveBackup } from './transfer.ts';
 import { withClient } from './with-client.ts';
 
 const say = (text: string): void => {
@@ -79,7 +80,7 @@ export const dumpCommand: Command = {
 };
 
 /**
- * Loads a SQLite file or SQL text and says so under the name `name`.
+ * Loads a SQLite file that was checked here and says so under the name `name`.
  *
  * @throws CodedError as `loadFile`
  */
@@ -88,16 +89,33 @@ export const loadAs = async (client: ApiClient, path: string, name: string): Pro
   say(`${name} is loaded\n`);
 };
 
-/** As `loadFile`; a file that is compressed is unpacked and checked here first. */
+/**
+ * Loads a SQLite file or SQL text, compressed or not. A compressed database file is checked here
+ * first. A dump that the server does not take as text replaces the database, if `force` allows it.
+ *
+ * @throws CodedError `already_exists` without `force`; as `loadBuilt`
+ */
 export const loadUnpacked = (
   client: ApiClient,
   file: string,
   tell: (text: string) => void,
+  { force }: { readonly force: boolean },
 ): Promise<void> => {
   requireContent(file);
-  return isGzipFile(file)
-    ? withUncompressed(file, (path) => loadFile(client, path, tell))
-    : loadFile(client, file, tell);
+  return withLoadSource(file, ({ kind, chunks }) => {
+    if (kind === 'database' && isGzipFile(file)) {
+      return withUncompressed(file, (path) => loadFile(client, path, tell));
+    }
+    if (kind !== 'large-dump') return loadChunks(client, chunks, tell);
+    const what = `${file === '-' ? 'the dump' : file} is too large to be run as SQL text`;
+    if (!force) {
+      throw new CodedError('already_exists', `${what}; it can only replace the whole database`, {
+        hint: `When that is what you want: stockade restore ${file} --force`,
+      });
+    }
+    tell(`${what}: a database file is built of it here, which replaces the whole database\n`);
+    return loadBuilt(client, chunks, tell);
+  });
 };
 
 /** A file without a byte would be loaded: as SQL text without a statement. */
@@ -123,7 +141,7 @@ const restore = async (input: CommandInput, client: ApiClient): Promise<void> =>
     return;
   }
   const file = fileOf(input, restoreExample);
-  await loadUnpacked(client, file, say);
+  await loadUnpacked(client, file, say, { force: true });
   say(`${file} is loaded\n`);
 };
 
@@ -131,7 +149,7 @@ const restoreExample = 'stockade restore before-upgrade.sqlite --force';
 /** Loads a SQLite file, SQL text, or a backup out of a store. */
 export const restoreCommand: Command = {
   name: 'restore',
-  summary: 'load a SQLite file (it replaces all that is there) or SQL text into a running cluster',
+  summary: 'load a SQLite file or a large dump (they replace all that is there), or SQL text',
   usage: 'stockade restore FILE|--store FILE [--name NAME] --force [--server PLACE] [OPTIONS]',
   example: restoreExample,
   takesSettings: false,
@@ -156,9 +174,13 @@ export const restoreCommand: Command = {
   run: (input) => {
     if (!input.given('store')) fileOf(input, restoreExample);
     if (!input.on('force')) {
-      throw new CodedError('already_exists', 'a restore replaces what is in the database', {
-        hint: 'Save that first, under a name of its own (stockade backup before-restore.sqlite), then give --force.',
-      });
+      throw new CodedError(
+        'already_exists',
+        'a restore of a database file or of a large dump replaces what is in the database',
+        {
+          hint: 'Save that first, under a name of its own (stockade backup before-restore.sqlite), then give --force.',
+        },
+      );
     }
     return withClient(input, (client) => restore(input, client));
   },

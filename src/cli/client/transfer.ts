@@ -1,11 +1,14 @@
 // Backups of a server to files, and files to a server: progress for what takes longer than a
 // second, one sentence at the end.
 import { resolve } from 'node:path';
-import type { Readable } from 'node:stream';
+import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
+import { withTemporaryFile } from '#cli/temporary-file.ts';
 import { CodedError } from '#errors.ts';
 import { openStream, saveStream } from '#io/file-streams.ts';
-import { systemErrorCode } from '#io/file-system.ts';
+import { systemErrorCode, systemFiles } from '#io/file-system.ts';
+import { cryptoRandom } from '#io/random.ts';
+import { buildFromDump } from '#node/loads/build-from-dump.ts';
 import type { ApiClient } from './api-client.ts';
 
 /** Progress is told this often. */
@@ -42,7 +45,8 @@ class Progress {
   }
 }
 
-const fileError = (path: string, error: unknown): unknown =>
+/** An error of the operating system about `path` as a coded one; any other as it is. */
+export const fileError = (path: string, error: unknown): unknown =>
   systemErrorCode(error) === undefined || error instanceof CodedError
     ? error
     : new CodedError('storage_failed', `${path}: ${(error as Error).message}`, {
@@ -77,27 +81,24 @@ export const saveBackup = async (
   say(`${bytesText(progress.bytes)} saved to ${target}\n`);
 };
 
-/** Sends a database file or SQL text to `path` of the API; the server's answer. */
-const sendFile = async (
+/** Sends a database file or SQL text to be loaded; the server's answer. */
+const send = async (
   client: ApiClient,
-  path: string,
-  file: string,
+  chunks: AsyncIterable<Buffer>,
   say: (text: string) => void,
 ): Promise<string> => {
-  const source: { stream: Readable; bytes: number } =
-    file === '-'
-      ? { stream: process.stdin, bytes: 0 }
-      : await openStream(resolve(file)).catch((error: unknown) => {
-          throw fileError(resolve(file), error);
-        });
+  const body = Readable.from(chunks, { objectMode: false });
   const progress = new Progress('sent', say);
-  source.stream.on('data', (chunk: Buffer) => progress.count(chunk.length));
+  body.on('data', (chunk: Buffer) => progress.count(chunk.length));
   try {
     const type = 'application/octet-stream';
-    return await client.ask({ method: 'POST', path, body: source.stream, type });
+    return await client.ask({ method: 'POST', path: '/db/load', body, type });
+  } catch (error) {
+    // What could not be read here is not the fault of the server.
+    throw body.errored instanceof CodedError ? body.errored : error;
   } finally {
     progress.end();
-    source.stream.destroy();
+    body.destroy();
   }
 };
 
@@ -120,15 +121,46 @@ const failureIn = (answer: string): string | undefined => {
  *
  * @throws CodedError what the server says, `bad_request` when a part was not loaded
  */
-export const loadFile = async (
+export const loadChunks = async (
   client: ApiClient,
-  file: string,
+  chunks: AsyncIterable<Buffer>,
   say: (text: string) => void,
 ): Promise<void> => {
-  const failure = failureIn(await sendFile(client, '/db/load', file, say));
+  const failure = failureIn(await send(client, chunks, say));
   if (failure === undefined) return;
   throw new CodedError(
     'bad_request',
     `not loaded in whole: ${failure.slice(0, saidCharactersMax)}`,
   );
 };
+
+/** As `loadChunks`, for a file that this program has made. */
+export const loadFile = async (
+  client: ApiClient,
+  path: string,
+  say: (text: string) => void,
+): Promise<void> => loadChunks(client, (await openStream(path)).stream, say);
+
+const seedBytes = 16;
+
+/**
+ * Makes a database file of a dump and loads that, in the place of all that is there.
+ *
+ * @throws CodedError as `buildFromDump`, and nothing was sent; or as `loadChunks`
+ */
+export const loadBuilt = (
+  client: ApiClient,
+  dump: AsyncIterable<Buffer>,
+  say: (text: string) => void,
+): Promise<void> =>
+  withTemporaryFile(async (path) => {
+    systemFiles.create(path).close();
+    const order = { path, timeMs: Date.now(), seed: cryptoRandom.bytes(seedBytes) };
+    const progress = new Progress('read', say);
+    try {
+      await buildFromDump(dump, order, progress.count);
+    } finally {
+      progress.end();
+    }
+    await loadFile(client, path, say);
+  });

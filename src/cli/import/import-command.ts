@@ -3,7 +3,8 @@
 // by itself or together; what changes something says so.
 import { resolve } from 'node:path';
 import { withUncompressed } from '#cli/backups/checked-file.ts';
-import { loadAs } from '#cli/client/file-commands.ts';
+import { loadAs, loadUnpacked } from '#cli/client/file-commands.ts';
+import { withLoadSource } from '#cli/client/load-source.ts';
 import { placeOptions } from '#cli/client/server-place.ts';
 import { withClient } from '#cli/client/with-client.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
@@ -19,21 +20,8 @@ import { flagsTable, settingsText, switches, translatedFlag } from './translate-
 const example =
   'stockade import --service /etc/systemd/system/rqlite.service --auth /etc/rqlite/auth.json';
 
-const sqliteStart = Buffer.from('SQLite format 3\0');
-
 const say = (text: string): void => {
   process.stderr.write(text);
-};
-
-const isDatabase = (path: string): boolean => {
-  const file = systemFiles.open(path, 'read');
-  try {
-    const start = Buffer.alloc(sqliteStart.length);
-    file.read(start, 0);
-    return start.equals(sqliteStart) || start.readUInt16BE(0) === 0x1f8b;
-  } finally {
-    file.close();
-  }
 };
 
 const sayFlags = (words: readonly string[], json: boolean): void => {
@@ -59,17 +47,24 @@ const importDatabase = async (input: CommandInput): Promise<void> => {
     throw new CodedError('usage', `there is no file ${file}`, { hint: `For example: ${example}` });
   }
   if (!input.on('force')) {
-    throw new CodedError('already_exists', 'an import replaces what is in the database', {
-      hint: 'Give --force when that is what you want.',
-    });
+    throw new CodedError(
+      'already_exists',
+      'an import of a database file or of a large dump replaces what is in the database',
+      {
+        hint: 'Give --force when that is what you want.',
+      },
+    );
   }
   await withClient(input, async (client) => {
-    if (isDatabase(file)) {
+    if (await withLoadSource(file, ({ kind }) => Promise.resolve(kind === 'database'))) {
       await withUncompressed(file, (path, { rows, digest }) => {
         say(`${file} is a sound database: ${rows} rows, content ${digest}\n`);
         return loadAs(client, path, file);
       });
-    } else await loadAs(client, file, file);
+      return;
+    }
+    await loadUnpacked(client, file, say, { force: true });
+    say(`${file} is loaded\n`);
   });
 };
 
@@ -109,7 +104,7 @@ export const importCommand: Command = {
     text('auth', 'FILE', "rqlite's auth file: its users get into --file, passwords hashed"),
     ...fileOptions,
     on('replace', 'replace users of the same name'),
-    text('database', 'FILE', 'a backup of rqlite: an SQLite file, gzipped or not, or SQL'),
+    text('database', 'FILE', 'a backup of rqlite: an SQLite file or SQL, gzipped or not'),
     on('force', 'yes: what is in the database now may be replaced'),
     on('json', 'flags for programs'),
     ...placeOptions,

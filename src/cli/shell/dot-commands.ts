@@ -91,7 +91,7 @@ const exit = (session: Session): Promise<void> => {
 
 const restore = async (session: Session, words: readonly string[]): Promise<void> => {
   const file = one(words, '.restore', 'FILE');
-  await loadUnpacked(session.client, file, (said) => session.say(said));
+  await loadUnpacked(session.client, file, (said) => session.say(said), { force: false });
   session.say(`loaded ${file}\n`);
 };
 

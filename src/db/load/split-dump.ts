@@ -30,7 +30,7 @@ const word = (piece: Piece, at: number): string => keywordOf(piece.text, piece.t
 const name = (piece: Piece, at: number): string => nameOf(piece.text, piece.tokens[at]);
 
 /** Nothing but a change of a setting: no statement of a command. */
-const isSetting = (piece: Piece): boolean =>
+export const isSetting = (piece: Piece): boolean =>
   piece.verb === 'PRAGMA' && ['foreign_keys', 'defer_foreign_keys'].includes(name(piece, 1));
 
 /** What `PRAGMA foreign_keys = ...` says; undefined for other statements. */
@@ -44,7 +44,8 @@ const foreignKeysFrom = (piece: Piece): boolean | undefined => {
 const targetOf = (piece: Piece): string =>
   piece.verb === 'INSERT' || piece.verb === 'DELETE' ? name(piece, 2) : '';
 
-const isStatistics = (piece: Piece): boolean => {
+/** What a dump says of ANALYZE: it is passed over. */
+export const isStatistics = (piece: Piece): boolean => {
   const target = piece.verb === 'ANALYZE' ? name(piece, 1) : targetOf(piece);
   return piece.verb === 'ANALYZE'
     ? target === 'sqlite_schema' || target === 'sqlite_master'
@@ -55,7 +56,7 @@ const stringOf = (piece: Piece, token: Token | undefined): string | undefined =>
   token?.kind === 'string' ? piece.text.slice(token.start, token.end) : undefined;
 
 /** `INSERT INTO sqlite_sequence VALUES('table', number)`, as two statements that do just that. */
-const counterTexts = (piece: Piece): readonly string[] | undefined => {
+export const counterTexts = (piece: Piece): readonly string[] | undefined => {
   if (targetOf(piece) !== 'sqlite_sequence') return undefined;
   // Emptying it would reset the tables that are there already.
   if (piece.verb === 'DELETE') return piece.tokens.length === 3 ? [] : undefined;

@@ -8,6 +8,7 @@ import { type LoadStep, loadIdBytes, loadPieceBytesMax } from '#command/load-ste
 import type { Backend, LoadSegment, SplitReply } from '#http/backend.ts';
 import { type CodedAnswer, codedAnswer, codedAnswerFrom } from '#http/coded-answer.ts';
 import { loadStepDeadlineMs, schemaAttemptsMax } from '#http/front-limits.ts';
+import { statementBytesMax } from '#limits.ts';
 import type { DataReply, DataRequest } from './data-request.ts';
 import { resultsReply } from './data-request.ts';
 import { decisiveResult, isError } from './decisive-result.ts';
@@ -47,6 +48,9 @@ export class TextLoader {
     if (split.kind === 'refused') return refused(codedAnswer(split.code, split.message, 'no'));
     if (split.kind === 'unfit') {
       return refused(codedAnswer('statement_refused', `${split.reason}; ${split.hint}`, 'no'));
+    }
+    if (split.segments.some(({ texts }) => texts.some(isTooLong))) {
+      return refused(codedAnswer('bad_request', tooLong, 'no'));
     }
     let reply = resultsReply(noStatement, 0);
     for (const [at, segment] of split.segments.entries()) {
@@ -141,6 +145,11 @@ export class TextLoader {
     return proposeStep(this.#backend, end, { schemaIndex, changesSchema, render });
   }
 }
+
+const isTooLong = (text: string): boolean => Buffer.byteLength(text) > statementBytesMax;
+
+/** The way out is in the message: a hint does not travel from the leader to another node. */
+const tooLong = `a statement is longer than ${statementBytesMax} bytes; stockade restore FILE --force takes such a dump, and replaces the whole database with it`;
 
 const tooLongToTry =
   'the text holds a write that may run long and is too long to be tried out; have a user with the permission heavy load it';

@@ -32,7 +32,7 @@ const isFile = (start: Buffer): boolean =>
 
 const tooLarge = (): CodedError =>
   new CodedError('body_too_large', `SQL text to load may have ${loadTextBytesMax} bytes`, {
-    hint: 'Make a database file of it with sqlite3 and load that.',
+    hint: 'stockade restore FILE --force takes a larger dump; it replaces the whole database.',
     applied: 'no',
   });
 

@@ -45,7 +45,7 @@ async function* counted(
 }
 
 /** Compressed or not, the first bytes say. */
-async function* uncompressed(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+export async function* uncompressed(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   const iterator = chunks[Symbol.asyncIterator]();
   const first = await iterator.next();
   if (first.done === true) return;

@@ -4,7 +4,8 @@
 import type { Socket } from 'node:net';
 import { sourceOf } from '#auth/attempt-limiter.ts';
 
-const placeOf = ({ remoteAddress, remotePort }: Socket): string =>
+/** What names a connection for its TCP socket and its TLS socket alike. */
+export const placeOf = ({ remoteAddress, remotePort }: Socket): string =>
   `${remoteAddress ?? ''} ${remotePort ?? 0}`;
 
 /** Counts by address. */

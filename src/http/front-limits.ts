@@ -52,6 +52,17 @@ export const lullWaitMsMax = 5;
 /** None waits for a lull that is this late already: under load, as many are made as ever. */
 export const handshakeLateMs = 250;
 
+/** Connections of one source that may end without an answer of use before its next ones wait. */
+export const fruitlessMax = 32;
+/** One of them is forgotten in this time: checks of health that only shake hands never add up. */
+export const fruitlessForgottenMs = 1000;
+/** Between two handshakes of such a source: it takes a hundredth of the loop. */
+export const pacedEveryMs = 500;
+/** Others count as being served for so long behind an answer. */
+export const othersServedMs = 2000;
+/** Sources that are remembered; beyond it all are forgotten. */
+export const fruitlessSourcesMax = 10_000;
+
 /**
  * Connections on which nothing was said yet: half of all, so that whoever speaks finds a place. For
  * one more the oldest is closed.

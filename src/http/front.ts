@@ -17,6 +17,7 @@ import { type ReadConsoleFile, readConsoleFiles } from './console-files.ts';
 import { DataService, type ReadLimits } from './data/data-service.ts';
 import { serveForwarded } from './data/serve-forwarded.ts';
 import { idleConnectionMs } from './front-limits.ts';
+import { FruitlessSources } from './fruitless-sources.ts';
 import { Gate } from './gate.ts';
 import { boundAddress, createServer, type ListenTarget, listen, stop } from './https-server.ts';
 import { Intake } from './intake.ts';
@@ -126,6 +127,7 @@ export const createFront = async (options: FrontOptions): Promise<Front> => {
   const addresses = new AddressLimit(
     options.unprovedPerAddressMax ?? connectionsUnprovedPerAddressMax,
   );
+  const fruitless = new FruitlessSources(nowMs, () => counters.refused('limit'));
   const connections = new ConnectionLogins((socket) => addresses.proved(socket));
   const certificates =
     options.certificates === undefined
@@ -157,6 +159,7 @@ export const createFront = async (options: FrontOptions): Promise<Front> => {
       gate.release(exchange);
       counters.answered(exchange);
       audit.answered(exchange);
+      fruitless.answered(exchange);
     },
     onFault,
   );
@@ -179,7 +182,7 @@ export const createFront = async (options: FrontOptions): Promise<Front> => {
   const https = createServer(
     options.tls,
     options.reads.deadlineMs,
-    addresses,
+    { addresses, fruitless },
     (reason) => counters.refused(reason),
     nowMs,
   );
@@ -223,6 +226,7 @@ export const createFront = async (options: FrontOptions): Promise<Front> => {
       ...counters.samples(),
       ...ownSamples(data, queue, running, backend),
       ...changes.samples(),
+      { name: 'stockade_http_sources_paced', labels: {}, value: fruitless.paced },
     ],
     close: async (graceMs) => {
       writer.lastAnswers();

@@ -20,6 +20,7 @@ import {
   loadBodyMsMax,
   socketIdleMsMin,
 } from './front-limits.ts';
+import type { FruitlessSources } from './fruitless-sources.ts';
 import { HandshakeTurns } from './handshake-turns.ts';
 import { Lulls } from './lulls.ts';
 import type { RefusedFor } from './metrics/front-counters.ts';
@@ -38,10 +39,16 @@ export interface HttpsServer {
   readonly plain: PlainConnections;
 }
 
+/** What is known of where connections come from. */
+interface Sources {
+  readonly addresses: AddressLimit;
+  readonly fruitless: FruitlessSources;
+}
+
 /**
  * A server that does not listen yet; requests are whoever's adds the listener.
  *
- * @param addresses counts the connections of each address
+ * @param sources count the connections of each address, and pace those that lead to nothing
  * @param waitMsMax how long an honest request may wait for its answer without a byte moving
  * @param onRefused told of connections that do not come to a request
  * @param nowMs a monotonic clock
@@ -49,7 +56,7 @@ export interface HttpsServer {
 export const createServer = (
   tls: ServerOptions,
   waitMsMax: number,
-  addresses: AddressLimit,
+  { addresses, fruitless }: Sources,
   onRefused: (reason: RefusedFor) => void,
   nowMs: () => number,
 ): HttpsServer => {
@@ -90,8 +97,10 @@ export const createServer = (
         refuse(Object.assign(new Error('no TLS'), { code: noTls }), socket);
         return;
       }
-      turns.arrived(socket, () => {
-        for (const begin of beginTls) begin.call(server, socket);
+      fruitless.arrived(socket, () => {
+        turns.arrived(socket, () => {
+          for (const begin of beginTls) begin.call(server, socket);
+        });
       });
     });
   });

@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { test } from 'node:test';
 import { connect, type TLSSocket } from 'node:tls';
 import { AddressLimit } from '#http/address-limit.ts';
+import { FruitlessSources } from '#http/fruitless-sources.ts';
 import { createServer, listen } from '#http/https-server.ts';
 import { UnsentAnswers } from '#http/unsent-answers.ts';
 import { headersTimeoutMs } from '#limits.ts';
@@ -92,7 +93,13 @@ test('DOS-03 headers that come byte by byte are cut off when their time is over,
   const { server } = createServer(
     tls,
     1000,
-    new AddressLimit(10),
+    {
+      addresses: new AddressLimit(10),
+      fruitless: new FruitlessSources(
+        () => 0,
+        () => undefined,
+      ),
+    },
     (why) => refused.push(why),
     () => performance.now(),
   );

@@ -19,7 +19,10 @@ const usersFromStep = 8;
 /** A read waits no longer than this for those before it. */
 const gapMsMax = 1000;
 
-/** When the last slow read is over the writer has so long; it tries every 50 ms. */
+/**
+ * When the last slow read is over the writer has so long for each `gapEveryBytes` that it has to
+ * write back; it tries every 50 ms.
+ */
 const gapOpenMs = 150;
 
 /** Behind a gap that did not help none is left for so many times as long as it was. */
@@ -105,9 +108,10 @@ export class WalWatch {
     if (step === 0) this.#restsUntilMs = 0;
     if (this.#gap !== undefined) {
       if (hasSlow) this.#gap.busyMs = now;
-      const isOver = now - this.#gap.sinceMs >= gapMsMax || now - this.#gap.busyMs >= gapOpenMs;
+      const { sinceMs, busyMs } = this.#gap;
+      const isOver = now - sinceMs >= gapMsMax || now - busyMs >= step * gapOpenMs;
       if (step > 0 && !isOver) return;
-      if (step > 0) this.#restsUntilMs = now + (now - this.#gap.sinceMs) * restPerGap;
+      if (step > 0) this.#restsUntilMs = now + (now - sinceMs) * restPerGap;
       this.#gap = undefined;
       this.#readers.hold('none');
     } else if (step > this.#step && now >= this.#restsUntilMs) {

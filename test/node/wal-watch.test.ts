@@ -125,7 +125,7 @@ test('a large file to which nothing is written holds up reads once, and not for 
   const { state, look } = watched();
   assert.equal(look(50, 40 * mib), true);
   state.slow = false;
-  assert.equal(look(100, 40 * mib), true);
+  assert.equal(look(250, 40 * mib), true);
   assert.equal(look(50, 40 * mib), false);
   state.slow = true;
   assert.equal(look(60_000, 40 * mib), false);

@@ -215,7 +215,6 @@ try {
   const file = makeDatabase();
   print(`${rows} rows, ${(statSync(file).size / 1e6).toFixed(0)} MB`);
   await load(cluster, file);
-  await fillLog(cluster);
   const config = cluster.file.nodes[0]?.config ?? '';
   if (values.image) {
     const quiet = writesUntil(cluster, new Promise((resolve) => setTimeout(resolve, 5000)));
@@ -226,6 +225,12 @@ try {
   }
   const programs = [values.program, values.vs].filter((program) => program !== '');
   const all: Restarted[][] = programs.map(() => []);
+  for (const program of programs) {
+    // Not counted: a program keeps its compiled code when it has run for three seconds.
+    ({ pid } = await restart(cluster, config, pid, program));
+    await new Promise((resolve) => setTimeout(resolve, 4500));
+  }
+  await fillLog(cluster);
   for (let round = 0; round < rounds; round += 1) {
     for (const [at, program] of programs.entries()) {
       const restarted = await restart(cluster, config, pid, program);

@@ -11,20 +11,18 @@ const slowRunsMin = 2;
 /** A long read waits as long as it takes itself, but no longer than this. */
 const heldMsMax = 10_000;
 
-/** A text whose last run was slow. */
-interface SlowText {
-  /** How often in a row it was. */
-  readonly runs: number;
-  /** How long the last one took. */
-  readonly ms: number;
-}
+/** Which of a request's texts took long nobody knows, and one user's values are not another's. */
+const nameOf = ({ user, texts }: Job): string => [user, ...texts].join('\0');
 
 /** See the head of this file. */
 export class HeldReads {
-  readonly #slow = new Map<string, SlowText>();
+  /** How often in a row each text was slow. */
+  readonly #slowRuns = new Map<string, number>();
+  /** How long requests took whose last run was long, by `nameOf`. */
+  readonly #longMs = new Map<string, number>();
   /** With when each began to wait. */
   readonly #held = new Map<Job, number>();
-  holding: Holding = 'none';
+  #holding: Holding = 'none';
 
   /** Those that wait. */
   get jobs(): Iterable<Job> {
@@ -32,37 +30,53 @@ export class HeldReads {
   }
 
   /** A job took so long. */
-  ran({ texts }: Job, ms: number): void {
-    for (const text of texts) {
-      if (ms <= aheadMsMax || text.length > textCharactersMax) this.#slow.delete(text);
-      else this.#slow.set(text, { runs: (this.#slow.get(text)?.runs ?? 0) + 1, ms });
+  ran(job: Job, ms: number): void {
+    for (const text of job.texts) {
+      if (ms <= aheadMsMax || text.length > textCharactersMax) this.#slowRuns.delete(text);
+      else this.#slowRuns.set(text, (this.#slowRuns.get(text) ?? 0) + 1);
     }
-    if (this.#slow.size > textsMax) this.#slow.clear();
+    if (this.#slowRuns.size > textsMax) this.#slowRuns.clear();
+    if (job.texts.length === 0 || (ms < longReadMs && this.#longMs.size === 0)) return;
+    const name = nameOf(job);
+    if (ms < longReadMs || name.length > textCharactersMax) this.#longMs.delete(name);
+    else this.#longMs.set(name, ms);
+    if (this.#longMs.size > textsMax) this.#longMs.clear();
   }
 
   /** Keeps a job if it has to wait; reads of its user take `expectedMs` of late. */
   keeps(job: Job, expectedMs: number, now: number): boolean {
-    const { holding } = this;
+    const holding = this.#holding;
     if (holding === 'none' || this.#held.size >= waitingMax) return false;
     const ofSlowUser = holding === 'slow-users' && expectedMs > aheadMsMax;
-    const waits = (text: string): boolean => {
-      const { runs, ms } = this.#slow.get(text) ?? { runs: 0, ms: 0 };
-      if (holding !== 'long-texts') return ofSlowUser || runs >= slowRunsMin || ms >= longReadMs;
-      return ms >= longReadMs && job.heldMs < Math.min(ms, heldMsMax);
-    };
-    if (!job.texts.some(waits)) return false;
-    this.#held.set(job, now);
-    return true;
+    const isSlow = (text: string): boolean =>
+      ofSlowUser || (this.#slowRuns.get(text) ?? 0) >= slowRunsMin;
+    const waits =
+      holding === 'long-texts'
+        ? job.heldMs < this.#patienceMs(job)
+        : this.#patienceMs(job) > 0 || job.texts.some(isSlow);
+    if (waits) this.#held.set(job, now);
+    return waits;
   }
 
-  /** Gives all of them back, in order; what they have waited counts against no deadline. */
-  release(now: number): readonly Job[] {
-    const jobs = [...this.jobs];
-    for (const [job, sinceMs] of this.#held) {
+  /**
+   * Which jobs wait from now on. Gives back, in order, all when that changes, else the long ones
+   * that have waited enough; what they have waited counts against no deadline.
+   */
+  hold(holding: Holding, now: number): readonly Job[] {
+    const isSame = holding === this.#holding;
+    this.#holding = holding;
+    const isDue = ([job, sinceMs]: readonly [Job, number]): boolean =>
+      !isSame || (holding === 'long-texts' && job.heldMs + now - sinceMs >= this.#patienceMs(job));
+    return [...this.#held].filter(isDue).map(([job, sinceMs]) => {
+      this.#held.delete(job);
       job.since += now - sinceMs;
       job.heldMs += now - sinceMs;
-    }
-    this.#held.clear();
-    return jobs;
+      return job;
+    });
+  }
+
+  /** 0 for one that was not long. */
+  #patienceMs(job: Job): number {
+    return Math.min(this.#longMs.get(nameOf(job)) ?? 0, heldMsMax);
   }
 }

@@ -149,8 +149,7 @@ export class ReaderPool {
 
   /** Which reads are not begun from now on. */
   hold(holding: Holding): void {
-    this.#held.holding = holding;
-    for (const job of this.#held.release(this.#options.now())) this.#enqueue(job);
+    for (const job of this.#held.hold(holding, this.#options.now())) this.#enqueue(job);
     this.#dispatch();
   }
 
@@ -372,7 +371,7 @@ export class ReaderPool {
   }
 
   #failWaiting(why: BackendRefusal): void {
-    const jobs = [...this.#queues.values(), this.#held.release(this.#options.now())].flat();
+    const jobs = [...this.#queues.values(), this.#held.hold('none', this.#options.now())].flat();
     this.#queues.clear();
     this.#waiting = 0;
     for (const job of jobs) job.fail(why);

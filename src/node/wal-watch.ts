@@ -53,7 +53,7 @@ export interface WatchedReaders {
   hasSlow(): boolean;
   /** For how long the read runs that began first; 0 without one. */
   oldestMs(): number;
-  /** Lets go of all that wait, unless they have to again. */
+  /** Said again, it lets go of long reads that have waited enough. */
   hold(holding: Holding): void;
   endOldest(ranMs: number): unknown;
 }

@@ -102,12 +102,18 @@ test('a long read waits as long as it takes itself, ten seconds at most, and a s
     [25_000, 10_000],
   ] as const) {
     const held = new HeldReads();
-    const asker = { user: 'ada', requestId: '', texts: ['report'] };
+    const asker = { user: 'ada', requestId: '', texts: ['report', 'lookup'] };
     const call = { method: splitText, request: '' };
     const job = jobOf(asker, { deadlineMs: 1, runMs: 1 }, 0, call, () => undefined);
     held.ran(job, ranMs);
-    held.holding = 'long-texts';
-    for (let now = 0; held.keeps(job, 0, now); now += 50) held.release(now + 50);
+    held.hold('long-texts', 0);
+    for (const other of [{ user: 'bob' }, { texts: ['lookup'] }]) {
+      assert.equal(held.keeps({ ...job, ...other }, 0, 0), false, 'only the very same waits');
+    }
+    if (held.keeps(job, 0, 0)) {
+      for (let now = 50; now < 60_000; now += 50) held.hold('long-texts', now);
+    }
+    assert.equal(held.keeps(job, 0, 60_000), false);
     assert.deepEqual([job.heldMs, job.since], [expectedMs, expectedMs]);
   }
 });

@@ -60,6 +60,8 @@ export const fruitlessForgottenMs = 1000;
 export const pacedEveryMs = 500;
 /** Others count as being served for so long behind an answer. */
 export const othersServedMs = 2000;
+/** An address at which a user was served is not paced for so long. */
+export const servedRememberedMs = 10 * 60_000;
 /** Sources that are remembered; beyond it all are forgotten. */
 export const fruitlessSourcesMax = 10_000;
 
@@ -76,6 +78,8 @@ export const closedPerTurn = 32;
  * way; more at once is no client that waits for answers.
  */
 export const pipelinedPerTurnMax = 64;
+/** How long one of them waits, twice the time of a write: what the gate said of it grows old. */
+export const pipelinedWaitMsMax = 60_000;
 
 /**
  * Chunks of a body beyond so many have so many bytes each on average: clients that write line by

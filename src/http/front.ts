@@ -23,6 +23,7 @@ import { boundAddress, createServer, type ListenTarget, listen, stop } from './h
 import { Intake } from './intake.ts';
 import type { Sample } from './metrics/exposition.ts';
 import { FrontCounters } from './metrics/front-counters.ts';
+import { PipelinedTurns } from './pipelined-turns.ts';
 import { type QueueFailure, type QueueSettings, WriteQueue } from './queue/write-queue.ts';
 import { RoutedRequests } from './routed-requests.ts';
 import { type KillVerdict, RunningRequests, type SlowRequest } from './running/running-requests.ts';
@@ -202,7 +203,8 @@ export const createFront = async (options: FrontOptions): Promise<Front> => {
     onFault,
     boundAddress: () => boundAddress(server),
   };
-  const intake = new Intake({ gate, writer, services, counters, requestIdPrefix, onFault });
+  const turns = new PipelinedTurns();
+  const intake = new Intake({ gate, turns, writer, services, counters, requestIdPrefix, onFault });
   const routed = new RoutedRequests(server, bodyBytesMax, intake);
   plain.serveWith((request, answer, body) => intake.plain(request, answer, body));
   return {
@@ -216,6 +218,8 @@ export const createFront = async (options: FrontOptions): Promise<Front> => {
       serveForwarded({ auth, data, nowMs, peerAddress: options.peerAddress }, bytes, done);
     },
     cutOff: (reload) => {
+      // First: the end of a stream is the turn of what waits behind it.
+      turns.cut(reload.changed);
       changes.endOf(reload.changed);
       return connections.cut(reload);
     },

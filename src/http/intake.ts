@@ -13,7 +13,7 @@ import { connectionCheckMs, loadBodyBytesPerSecondMin, loadBodyGraceMs } from '.
 import type { Gate } from './gate.ts';
 import { refuseSlow } from './https-server.ts';
 import type { FrontCounters } from './metrics/front-counters.ts';
-import { PipelinedTurns } from './pipelined-turns.ts';
+import type { PipelinedTurns } from './pipelined-turns.ts';
 import type { PlainAnswer } from './plain/plain-answer.ts';
 import type { PlainRequest } from './plain/plain-connections.ts';
 import { parametersDefault, parametersFrom } from './query-parameters.ts';
@@ -38,6 +38,7 @@ declare module 'fastify' {
 /** What the intake works with. */
 export interface IntakeOptions {
   readonly gate: Gate;
+  readonly turns: PipelinedTurns;
   readonly writer: AnswerWriter;
   readonly services: Services;
   readonly counters: FrontCounters;
@@ -79,7 +80,6 @@ export class Intake {
    * would drive this code out of the processor's caches.
    */
   readonly #plain = new TurnQueue();
-  readonly #turns = new PipelinedTurns();
   #requests = 0;
 
   constructor(options: IntakeOptions) {
@@ -139,7 +139,7 @@ export class Intake {
 
   #read(exchange: Exchange, route: Route, message: IncomingMessage): void {
     if (route.kind === 'streamed') {
-      this.#turns.take(exchange, route, () => {
+      this.#options.turns.take(exchange, route, () => {
         this.#bodies.watch(message, loadPace);
         message.once('close', () => this.#bodies.done(message));
         this.#settle(exchange, route.handle(exchange, this.#options.services, message));
@@ -148,7 +148,7 @@ export class Intake {
     }
     if (isBodyless(message.method)) {
       message.resume();
-      this.#turns.take(exchange, route, () => this.#handle(exchange, route, noBody));
+      this.#options.turns.take(exchange, route, () => this.#handle(exchange, route, noBody));
       return;
     }
     this.#bodies.watch(message, ordinaryPace);
@@ -159,7 +159,9 @@ export class Intake {
         return;
       }
       this.#options.gate.release(exchange, body?.length);
-      this.#turns.take(exchange, route, () => this.#handle(exchange, route, body ?? noBody));
+      this.#options.turns.take(exchange, route, () =>
+        this.#handle(exchange, route, body ?? noBody),
+      );
     });
   }
 

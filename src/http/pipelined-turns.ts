@@ -5,18 +5,25 @@ import { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { codedAnswer } from './coded-answer.ts';
 import type { Exchange } from './exchange.ts';
-import { pipelinedPerTurnMax } from './front-limits.ts';
+import { pipelinedPerTurnMax, pipelinedWaitMsMax } from './front-limits.ts';
 import { untouched } from './request-form.ts';
 import type { Route } from './route.ts';
 
 /** See the head of this file. */
 export class PipelinedTurns {
-  /** By connection: what ends each request that waits. */
-  readonly #waiting = new WeakMap<Socket, Set<() => void>>();
+  /** By connection: each request that waits, with what ends it. */
+  readonly #waiting = new Map<Socket, Map<Exchange, () => void>>();
+
+  /** The rights of these users are others now: what the gate let pass for them must not begin. */
+  cut(users: readonly string[]): void {
+    for (const [socket, waiting] of this.#waiting) {
+      if ([...waiting.keys()].some(({ userName }) => users.includes(userName))) socket.destroy();
+    }
+  }
 
   /**
    * Calls `serve` when all answers before this one are sent. When the connection ends first the
-   * exchange is ended instead; with one too many that wait the connection is cut.
+   * exchange is ended instead; with one too many that wait, or for too long, it is cut.
    */
   take(exchange: Exchange, route: Route, serve: () => void): void {
     const { response, message } = exchange;
@@ -30,23 +37,30 @@ export class PipelinedTurns {
       drop();
       return;
     }
-    const waiting = this.#waitingOn(message.socket).add(drop);
+    const overdue = setTimeout(() => message.socket.destroy(), pipelinedWaitMsMax).unref();
+    const waiting = this.#waitingOn(message.socket).set(exchange, () => {
+      clearTimeout(overdue);
+      drop();
+    });
     response.once('socket', () => {
+      clearTimeout(overdue);
       // Not from within Node's change of answers.
       queueMicrotask(() => {
-        if (waiting.delete(drop)) serve();
+        if (exchange.hasExpired?.() === true) message.socket.destroy();
+        if (!message.socket.destroyed && waiting.delete(exchange)) serve();
       });
     });
     if (waiting.size > pipelinedPerTurnMax) message.socket.destroy();
   }
 
-  #waitingOn(socket: Socket): Set<() => void> {
+  #waitingOn(socket: Socket): Map<Exchange, () => void> {
     const known = this.#waiting.get(socket);
     if (known !== undefined) return known;
-    const waiting = new Set<() => void>();
+    const waiting = new Map<Exchange, () => void>();
     this.#waiting.set(socket, waiting);
     socket.once('close', () => {
-      for (const drop of waiting) drop();
+      this.#waiting.delete(socket);
+      for (const drop of waiting.values()) drop();
       waiting.clear();
     });
     return waiting;

@@ -3,10 +3,10 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { connect } from 'node:tls';
 import { eventually } from '../e2e/cluster.ts';
-import { basic, openTestFront, type TestFront, testPassword } from './test-front.ts';
+import { basic, openTestFront, type TestFront, testPassword, testUsers } from './test-front.ts';
 
-const headOf = (line: string): string =>
-  `${line} HTTP/1.1\r\nHost: a\r\nAuthorization: ${basic('admin', testPassword)}\r\n`;
+const headOf = (line: string, user = 'admin'): string =>
+  `${line} HTTP/1.1\r\nHost: a\r\nAuthorization: ${basic(user, testPassword)}\r\n`;
 
 const requestOf = (sql: string, more = ''): string => {
   const body = JSON.stringify([sql]);
@@ -18,6 +18,11 @@ const connected = ({ port, certificate }: TestFront) =>
 
 const run = (front: TestFront, sql: string) =>
   front.send('POST', '/db/request', { user: 'admin', body: JSON.stringify([sql]) });
+
+const inFlight = async ({ front }: TestFront, count: number): Promise<boolean> =>
+  front
+    .samples()
+    .some(({ name, value }) => name === 'stockade_http_requests_in_flight' && value === count);
 
 test('a pipelined write whose text is known overtakes none that has to be judged first', async (t) => {
   const front = await openTestFront(t);
@@ -33,17 +38,38 @@ test('a pipelined write whose text is known overtakes none that has to be judged
 test('pipelined requests that still wait when their connection ends are not run, and hold nothing', async (t) => {
   const front = await openTestFront(t, { captures: true });
   await run(front, 'CREATE TABLE t(a)');
-  const inFlight = async (count: number): Promise<boolean> =>
-    front.front
-      .samples()
-      .some(({ name, value }) => name === 'stockade_http_requests_in_flight' && value === count);
   const socket = connected(front);
   t.after(() => socket.destroy());
   // A stream of changes has no end.
   socket.resume().write(`${headOf('GET /db/changes')}\r\n${requestOf('INSERT INTO t VALUES(1)')}`);
-  await eventually('both requests', () => inFlight(2));
+  await eventually('both requests', () => inFlight(front, 2));
   socket.destroy();
-  await eventually('no request', () => inFlight(0));
+  await eventually('no request', () => inFlight(front, 0));
   assert.match((await run(front, 'SELECT count(*) FROM t')).text, /\[\[0\]\]/);
   assert.deepEqual(front.faults, []);
+});
+
+test('a request that waits behind a stream is not run with rights that were taken away meanwhile', async (t) => {
+  const front = await openTestFront(t, { captures: true });
+  await run(front, 'CREATE TABLE t(a)');
+  const allow = (perms: readonly string[]): void => {
+    front.writeAuthFile(
+      JSON.stringify([...testUsers, { ...testUsers[0], username: 'eve', perms }]),
+    );
+    front.front.cutOff(front.auth.reload());
+  };
+  allow(['changes', 'execute']);
+  const socket = connected(front).on('error', () => undefined);
+  t.after(() => socket.destroy());
+  const body = '["INSERT INTO t VALUES(1)"]';
+  const write = `${headOf('POST /db/execute', 'eve')}Content-Length: ${body.length}\r\n\r\n${body}`;
+  let said = '';
+  socket.on('data', (bytes: Buffer) => {
+    said += bytes.toString();
+  });
+  socket.write(`${headOf('GET /db/changes', 'eve')}\r\n${write}`);
+  await eventually('the stream', async () => said !== '' && (await inFlight(front, 2)));
+  allow(['query']);
+  await eventually('no request', () => inFlight(front, 0));
+  assert.match((await run(front, 'SELECT count(*) FROM t')).text, /\[\[0\]\]/);
 });

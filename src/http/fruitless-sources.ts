@@ -1,7 +1,7 @@
 // Addresses whose connections lead to nothing, one after the other: garbage, bombs, handshakes that
-// are left. Each costs the loop milliseconds before it can be refused, so while somebody at another
-// address is served theirs begin at a pace. Where all come from one proxy there is nobody to spare,
-// and nobody waits.
+// are left. Each costs the loop milliseconds before it can be refused, so while users are served
+// elsewhere theirs begin at a pace. Never those of an address at which a user was served of late:
+// it may be a proxy, whose clients must not wait behind one that floods.
 import type { Socket } from 'node:net';
 import { sourceOf } from '#auth/attempt-limiter.ts';
 import { handshakeTimeoutMs } from '#limits.ts';
@@ -12,6 +12,7 @@ import {
   fruitlessSourcesMax,
   othersServedMs,
   pacedEveryMs,
+  servedRememberedMs,
 } from './front-limits.ts';
 
 /** What is known of a request that was answered. */
@@ -39,11 +40,12 @@ export class FruitlessSources {
   readonly #onDropped: () => void;
   /** By source: when all its fruitless connections will be forgotten. */
   readonly #clearMs = new Map<string, number>();
-  /** Connections that were begun and have had no fruit, by `placeOf`; and those that have. */
+  /** Connections that were begun and have had no fruit, by `placeOf`. */
   readonly #barren = new Set<string>();
-  readonly #fruitful = new WeakSet<Socket>();
+  /** When a user was served last: by source, and as that was noted for each connection. */
+  readonly #servedAtMs = new Map<string, number>();
+  readonly #notedMs = new WeakMap<Socket, number>();
   readonly #waiting = new Map<string, Waiting[]>();
-  #servedAddress = '';
   #servedMs = Number.NEGATIVE_INFINITY;
 
   /**
@@ -79,27 +81,28 @@ export class FruitlessSources {
   answered(answered: Answered): void {
     if (!isFruit(answered)) return;
     const { message, address, principal } = answered;
-    const now = this.#nowMs();
-    if (principal !== undefined) {
-      this.#servedAddress = address;
-      this.#servedMs = now;
-    }
-    if (this.#fruitful.has(message.socket)) return;
-    this.#fruitful.add(message.socket);
-    this.#barren.delete(placeOf(message.socket));
+    const notedMs = this.#notedMs.get(message.socket);
+    if (notedMs === undefined) this.#barren.delete(placeOf(message.socket));
     if (principal === undefined) return;
-    // Whoever shares an address with a broken client is not held for long.
-    const source = sourceOf(address);
-    const clearMs = this.#clearMs.get(source);
-    if (clearMs !== undefined) this.#clearMs.set(source, (now + clearMs) / 2);
+    const now = this.#nowMs();
+    this.#servedMs = now;
+    // Not for each request: the address has to be parsed.
+    if (notedMs !== undefined && now - notedMs < othersServedMs) return;
+    this.#notedMs.set(message.socket, now);
+    if (this.#servedAtMs.size >= fruitlessSourcesMax) this.#servedAtMs.clear();
+    this.#servedAtMs.set(sourceOf(address), now);
+  }
+
+  /** Closes those that wait. */
+  closeAll(): void {
+    for (const line of this.#waiting.values()) for (const { socket } of line) socket.destroy();
   }
 
   #isPaced(source: string): boolean {
     const now = this.#nowMs();
-    const isFruitless =
-      (this.#clearMs.get(source) ?? 0) - now > fruitlessMax * fruitlessForgottenMs;
-    const isServing = now - this.#servedMs < othersServedMs;
-    return isFruitless && isServing && sourceOf(this.#servedAddress) !== source;
+    if ((this.#clearMs.get(source) ?? 0) - now <= fruitlessMax * fruitlessForgottenMs) return false;
+    const servedThereMs = this.#servedAtMs.get(source) ?? Number.NEGATIVE_INFINITY;
+    return now - this.#servedMs < othersServedMs && now - servedThereMs > servedRememberedMs;
   }
 
   #letWait(source: string, line: Waiting[]): void {
@@ -121,7 +124,7 @@ export class FruitlessSources {
     return false;
   }
 
-  /** Only what was begun can count: those that waited in vain must not keep their source waiting. */
+  /** Only what was begun counts: those that waited in vain must not keep their source waiting. */
   #begin(source: string, { socket, begin }: Waiting): void {
     const place = placeOf(socket);
     this.#barren.add(place);

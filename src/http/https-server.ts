@@ -36,6 +36,7 @@ export type ListenTarget =
 export interface HttpsServer {
   readonly server: Server;
   readonly silent: SilentConnections;
+  readonly fruitless: FruitlessSources;
   readonly plain: PlainConnections;
 }
 
@@ -135,7 +136,7 @@ export const createServer = (
   });
   // CONNECT and Upgrade have no handler, so Node closes such connections.
   server.on('clientError', refuse);
-  return { server, silent, plain };
+  return { server, silent, fruitless, plain };
 };
 
 const requestLine = /^[A-Z]{3,7} \//;
@@ -165,7 +166,7 @@ export const listen = (server: Server, target: ListenTarget): Promise<number> =>
  * connection ends (whoever writes answers says so); what is left after `graceMs` is cut.
  */
 export const stop = (
-  { server, silent, plain }: HttpsServer,
+  { server, silent, fruitless, plain }: HttpsServer,
   idleMs: number,
   graceMs: number,
 ): Promise<void> =>
@@ -176,6 +177,7 @@ export const stop = (
     }
     const closeIdle = (): void => {
       silent.closeAll();
+      fruitless.closeAll();
       plain.closeIdle();
       server.closeIdleConnections();
     };

@@ -7,6 +7,7 @@ import {
   fruitlessMax,
   othersServedMs,
   pacedEveryMs,
+  servedRememberedMs,
 } from '#http/front-limits.ts';
 import { FruitlessSources } from '#http/fruitless-sources.ts';
 import { handshakeTimeoutMs } from '#limits.ts';
@@ -96,6 +97,19 @@ test('a pool behind the address of a broken client is let in when the first of i
   assert.equal(seen.begun, 1000);
   pass(2 * pacedEveryMs);
   assert.deepEqual(seen, { begun: 1500, dropped: 0 });
+});
+
+test('clients of one proxy among several do not wait behind a flood through it', (t) => {
+  const { seen, connect, pass } = front(t);
+  for (let round = 1; round <= 100; round++) {
+    connect(flooder, 1, 200, ada);
+    connect(flooder, 20, 400);
+    assert.equal(seen.begun, 21 * round);
+    pass(1000);
+  }
+  pass(servedRememberedMs);
+  connect(flooder, 100, 400);
+  assert.equal(seen.begun, 2100 + fruitlessMax + 1);
 });
 
 test('what a source has done is forgotten with time, however much it was', (t) => {

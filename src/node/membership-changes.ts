@@ -206,8 +206,7 @@ export class MembershipChanges {
     if (name === this.#context.self) {
       throw ownNode(name, 'removes');
     }
-    // A typing error is refused before this node takes over the leadership for nothing.
-    requireHeardOf(this.#context.members.latest.record, name);
+    this.#requireHeardOf(name);
     await this.change((record) => {
       const next = withoutMember(record, name);
       const problem = removalProblem(this.votersSeen, name);
@@ -221,6 +220,15 @@ export class MembershipChanges {
   }
 
   /**
+   * A typing error is refused before this node takes over the leadership for nothing. Without a
+   * leader it cannot know the members of the day, and says that there is none.
+   */
+  #requireHeardOf(name: string): void {
+    const { raft, members } = this.#context;
+    if (raft.softState.leader !== undefined) requireHeardOf(members.latest.record, name);
+  }
+
+  /**
    * Makes a learner a voter: a read replica, or one whose turn has not come; resolves when that is
    * committed.
    *
@@ -228,8 +236,7 @@ export class MembershipChanges {
    *   answer, is far behind, or the cluster would not survive its failure
    */
   async promote(name: string): Promise<void> {
-    // A typing error is refused before this node takes over the leadership for nothing.
-    requireHeardOf(this.#context.members.latest.record, name);
+    this.#requireHeardOf(name);
     await this.change((record) => {
       const next = asVoter(record, name);
       if (this.isVoter(name)) {

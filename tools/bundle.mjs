@@ -1,6 +1,6 @@
 // Makes programs to be shipped: each of the project's programs, with all of its own sources, as one
 // script, and load-program.cjs in the place of its source. A process that reads one large file
-// starts with half the CPU of one that reads two hundred. The packages that it depends on stay
+// starts with less CPU than one that reads two hundred. The packages that it depends on stay
 // outside, so that whoever installs it can replace one that has a hole.
 import {
   existsSync,
@@ -108,7 +108,7 @@ const bundle = async (program, target) => {
 export const bundlePrograms = async (target) => {
   await Promise.all(programs.map((program) => bundle(program, target)));
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
-  // Whatever folders lie around them: Node's loader of modules costs each process a tenth more.
+  // Whatever folders lie around them: as scripts they spare each process Node's loader of modules.
   const manifest = Buffer.from(`${JSON.stringify({ version, type: 'commonjs' })}\n`);
   for (const name of folders)
     write({ path: join(target, name, 'package.json'), contents: manifest });

@@ -1,7 +1,7 @@
 // Runs the bundle that lies beside this file, with its compiled code from the last time; bundle.mjs
 // puts a copy in the place of each program. Node's own cache has only what is compiled before the
-// first line runs, and a start compiled a thousand functions anew; this one is made when a start is
-// over, and has them all.
+// first line runs, and a start compiled each function that it calls anew; this one is made when a
+// start is over, and has them all.
 //
 // Whoever writes compiled code runs it in the next process, so it lies where src/io/code-cache.ts
 // says, beside the program. V8 checks neither its bytes nor those of its source: checksums do.

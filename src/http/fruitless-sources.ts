@@ -14,6 +14,7 @@ import {
   pacedEveryMs,
   servedRememberedMs,
 } from './front-limits.ts';
+import type { Waiting } from './handshake-turns.ts';
 
 /** What is known of a request that was answered. */
 export interface Answered {
@@ -22,12 +23,6 @@ export interface Answered {
   readonly status: number;
   /** Undefined: nobody has proved a name. */
   readonly principal: object | undefined;
-}
-
-interface Waiting {
-  readonly socket: Socket;
-  readonly sinceMs: number;
-  readonly begin: () => void;
 }
 
 /** Errors of the server, and of its load for those whom it knows, are no client's fault. */

@@ -8,7 +8,8 @@ import { handshakeTimeoutMs } from '#limits.ts';
 import { handshakeLateMs, handshakesPerTurn } from './front-limits.ts';
 import type { Lulls } from './lulls.ts';
 
-interface Waiting {
+/** A connection whose handshake has not begun. */
+export interface Waiting {
   readonly socket: Socket;
   readonly sinceMs: number;
   readonly begin: () => void;

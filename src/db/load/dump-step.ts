@@ -3,9 +3,9 @@
 // SQLite. No PRAGMA of a dump is run, not even those that are allowed to stand in it.
 import { selectedText } from '#db/schema-rules.ts';
 import { type Piece, takeSentApart } from '#db/statement-text.ts';
-import { keywordOf, nameOf, type TokenKind } from '#db/tokenizer.ts';
+import { keywordOf, type TokenKind } from '#db/tokenizer.ts';
 import { dumpStatementTokensMax } from '#limits.ts';
-import { counterTexts, isSetting, isStatistics } from './split-dump.ts';
+import { counterTexts, isSetting, isStatistics, name, word } from './split-dump.ts';
 
 /** A virtual table as the schema has it. */
 export interface VirtualRow {
@@ -29,8 +29,6 @@ export type DumpStep =
 const refused = (reason: string): DumpStep => ({ kind: 'refused', reason });
 const foreign = (what: string): DumpStep => refused(`no dump holds ${what}`);
 
-const word = ({ text, tokens }: Piece, at: number): string => keywordOf(text, tokens[at]);
-const name = ({ text, tokens }: Piece, at: number): string => nameOf(text, tokens[at]);
 const raw = ({ text, tokens }: Piece, at: number): string =>
   text.slice(tokens[at]?.start ?? 0, tokens[at]?.end ?? 0);
 

@@ -26,8 +26,10 @@ const segmentsMax = 1000;
 /** Bytes of a stretch without a transaction: each becomes one entry of the log. */
 const loosePartCharacters = 64 * 1024;
 
-const word = (piece: Piece, at: number): string => keywordOf(piece.text, piece.tokens[at]);
-const name = (piece: Piece, at: number): string => nameOf(piece.text, piece.tokens[at]);
+/** Token `at` as a keyword; see `keywordOf`. */
+export const word = (piece: Piece, at: number): string => keywordOf(piece.text, piece.tokens[at]);
+/** Token `at` as a name; see `nameOf`. */
+export const name = (piece: Piece, at: number): string => nameOf(piece.text, piece.tokens[at]);
 
 /** Nothing but a change of a setting: no statement of a command. */
 export const isSetting = (piece: Piece): boolean =>

@@ -4,6 +4,7 @@
 
 import { AddedRows } from '#command/added-rows.ts';
 import type { Allowed, Verdict } from '#command/verdict.ts';
+import { judgeAlikeOnce } from './constant-rows.ts';
 import { withStrings } from './double-quoted.ts';
 import { commandedIndexes } from './index-commands.ts';
 import { joined, nothing, withOwnGrowth } from './joined-verdicts.ts';
@@ -150,8 +151,9 @@ export class Guard {
     const { heavy = false, doubleQuotedStrings = false } = request;
     const enforcing = request.withoutForeignKeys === true ? undefined : this.#enforcing;
     const setting = { heavy, alone, doubleQuotedStrings, enforcing };
+    const judge = (text: StatementText): Verdict => this.#judgeOrRefuse(text, setting);
     return this.#trying(
-      () => texts.map((text) => this.#judgeOrRefuse(text, setting)),
+      () => judgeAlikeOnce(texts, judge, (piece) => (enforcing ?? this.#twin).explain(piece)),
       () => false,
     );
   }

@@ -34,7 +34,7 @@ import { isMachineError, machineFault } from './machine-errors.ts';
 import { maintainedIn } from './maintained.ts';
 import { clusterKey, makeTables, PositionStore } from './position.ts';
 import { storedConfiguration } from './stored-configuration.ts';
-import { busyTimeoutMs, WriteAheadLog } from './write-ahead-log.ts';
+import { busyTimeoutMs, WriteAheadLog, type WriteBackAside } from './write-ahead-log.ts';
 import type { AppliedBatch, CommittedEntry, Writer } from './writer.ts';
 
 /** How to open a writer. */
@@ -54,6 +54,8 @@ export interface WriterOptions {
   readonly changes?: CaptureSettings;
   /** Hears how far the file has come when a transaction that had stayed open was committed. */
   readonly onCommitted?: (index: number) => void;
+  /** Who writes back much of the log while writes go on; without one they wait for it. */
+  readonly aside?: (paths: DatabasePaths) => WriteBackAside;
   /** Rows and bytes of one request's results (defaults: limits.ts). */
   readonly rowsMax?: number;
   readonly bytesMax?: number;
@@ -153,10 +155,11 @@ const openOn = (
       capture?.follow();
       capture?.secure();
       functions.close();
-      writeAheadLog.secureLeft();
+      writeAheadLog.settle();
       engine.close();
       // Behind the engine: closing a file of the database drops the locks that SQLite has on it.
       capture?.close();
+      writeAheadLog.close();
     },
   };
 };
@@ -164,14 +167,16 @@ const openOn = (
 const openCurrent = (options: WriterOptions): OpenGeneration => {
   const paths = currentDatabaseFiles(options.dataFolder, options.files);
   const engine = openEngine(paths.database, { readonly: false, busyTimeoutMs });
-  const writeAheadLog = new WriteAheadLog(engine, paths.writeAheadLog, options.files, () =>
-    options.clock.monotonicMs(),
-  );
+  const nowMs = (): number => options.clock.monotonicMs();
+  // Capture reads what pages were before a commit: nothing may write them over ahead of it.
+  const aside = options.changes === undefined ? options.aside?.(paths) : undefined;
+  const writeAheadLog = new WriteAheadLog(engine, paths.writeAheadLog, options.files, nowMs, aside);
   try {
     return openOn(engine, writeAheadLog, paths, options);
   } catch (thrown) {
     writeAheadLog.secureLeft();
     engine.close();
+    writeAheadLog.close();
     throw thrown;
   }
 };

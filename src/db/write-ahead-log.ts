@@ -2,9 +2,10 @@
 // only if the file shrinks again: SQLite begins anew at its start after a checkpoint, but keeps its
 // length. Without that every batch behind the first one would end in a checkpoint of its own,
 // with three syncs.
-import type { FileSystem } from '#io/file-system.ts';
+import type { FileSystem, OpenFile } from '#io/file-system.ts';
 import { fileBytes, syncFile } from './database-files.ts';
-import { type Engine, noBindings } from './engine.ts';
+import { type Engine, noBindings, type SqlError } from './engine.ts';
+import { machineFault } from './machine-errors.ts';
 
 const mib = 1024 * 1024;
 
@@ -12,7 +13,7 @@ const mib = 1024 * 1024;
  * A log larger than this is written back between batches, and writes wait for that: the pause grows
  * with it (docs/PERFORMANCE.md).
  */
-const checkpointBytes = 4 * mib;
+const checkpointBytes = mib;
 
 /**
  * To this the file is cut when it begins anew (setting journal_size_limit): nearly all of it stays,
@@ -26,6 +27,25 @@ const readersWaitMs = 5;
 /** It waits again when the log has grown by this; what can be done without is tried that often. */
 const retryBytes = 4 * mib;
 export const writeBackRetryMs = 50;
+
+/** More than this to write back is done aside first, where that can be: 8 ms a MiB. */
+const ownBytesMax = 2 * mib;
+
+/** Rounds aside that have gained ground, behind which writes wait: they may be quicker than it. */
+const roundsAsideMax = 3;
+
+/** Writes the log back beside the writer, a round at a time (write-back-round.ts). */
+export interface WriteBackAside {
+  /** None is running. */
+  begin(): void;
+  isRunning(): boolean;
+  /** Of a round that is over, once. */
+  failure(): SqlError | undefined;
+  /** Waits for the round that is running: before the writer's connection is closed. */
+  settle(): void;
+  /** Behind that. */
+  close(): void;
+}
 
 /** How long to wait for a lock: nobody but a reader that closes ever holds one against a writer. */
 export const busyTimeoutMs = 5000;
@@ -50,6 +70,13 @@ export const secureLeftLog = (path: string, files: FileSystem): void => {
   }
 };
 
+interface Checkpoint {
+  readonly isHeldUp: boolean;
+  /** Of the log, and those of them that are in the database file afterwards. */
+  readonly pages: number;
+  readonly written: number;
+}
+
 /** Decides by the size of the file, between batches. */
 export class WriteAheadLog {
   readonly #engine: Engine;
@@ -62,9 +89,22 @@ export class WriteAheadLog {
   /** When a checkpoint that readers held up is tried again. */
   #againMs = 0;
   readonly #nowMs: () => number;
+  readonly #aside: WriteBackAside | undefined;
+  /** Pages that were written back when the last round aside began; undefined: it was looked at. */
+  #writtenBefore: number | undefined;
+  #roundsAside = 0;
+  /** Open since before the first round: one opened later is not told of a sync that failed there. */
+  #file: OpenFile | undefined;
 
   /** @param nowMs a monotonic clock */
-  constructor(engine: Engine, path: string, files: FileSystem, nowMs: () => number) {
+  constructor(
+    engine: Engine,
+    path: string,
+    files: FileSystem,
+    nowMs: () => number,
+    aside?: WriteBackAside,
+  ) {
+    this.#aside = aside;
     this.#nowMs = nowMs;
     this.#engine = engine;
     this.#path = path;
@@ -73,8 +113,10 @@ export class WriteAheadLog {
 
   /** Makes all that was committed durable. */
   sync(): void {
+    this.#requireNoFailure();
     if (this.#isLeft) this.secureLeft();
-    else syncFile(this.#path, this.#files);
+    else if (this.#file === undefined) syncFile(this.#path, this.#files);
+    else this.#file.syncData();
   }
 
   /**
@@ -89,7 +131,8 @@ export class WriteAheadLog {
 
   /** Writes the log back as far as readers let it; whether there was anything to write. */
   writeBack(): boolean {
-    this.secureLeft();
+    this.settle();
+    this.#requireNoFailure();
     const before = this.#checkpoint('NOOP');
     return this.#checkpoint('PASSIVE').written > before.written;
   }
@@ -99,21 +142,61 @@ export class WriteAheadLog {
    * is, `beginAnew` has to commit something: only that begins the next log and cuts the file.
    */
   maintain(before: () => void, beginAnew: () => void): boolean {
+    if (this.#aside?.isRunning() === true) return false;
+    this.#requireNoFailure();
     const bytes = fileBytes(this.#path, this.#files);
     if (bytes < checkpointBytes) {
-      this.#nextBytes = checkpointBytes;
+      [this.#nextBytes, this.#writtenBefore, this.#roundsAside] = [checkpointBytes, undefined, 0];
       return false;
     }
     const hasGrown = bytes >= this.#nextBytes;
     if (!hasGrown && this.#nowMs() < this.#againMs) return false;
     before();
     this.secureLeft();
+    if (bytes > ownBytesMax && this.#goesAside(bytes)) return false;
+    this.#roundsAside = 0;
     if (hasGrown) this.#nextBytes = bytes + retryBytes;
     if (this.#restart(hasGrown ? readersWaitMs : 0)) {
       beginAnew();
       this.#nextBytes = checkpointBytes;
     }
     this.#againMs = this.#nowMs() + writeBackRetryMs;
+    return true;
+  }
+
+  /** Before the engine is closed, which writes back what is left. */
+  settle(): void {
+    this.#aside?.settle();
+    this.secureLeft();
+  }
+
+  /** Behind the engine. */
+  close(): void {
+    this.#aside?.close();
+    this.#file?.close();
+  }
+
+  /** Nothing is built on a sync that has failed, whoever asked for it. */
+  #requireNoFailure(): void {
+    const failure = this.#writtenBefore === undefined ? undefined : this.#aside?.failure();
+    if (failure === undefined) return;
+    throw machineFault('the write-ahead log cannot be written back', failure);
+  }
+
+  /** Begins a round aside if there is much to do; whether it did. */
+  #goesAside(bytes: number): boolean {
+    if (this.#aside === undefined) return false;
+    const { pages, written } = this.#checkpoint('NOOP');
+    const hasGained = written > (this.#writtenBefore ?? written);
+    this.#writtenBefore = undefined;
+    if (hasGained) this.#roundsAside += 1;
+    const isLittle = (pages - written) * bytes <= pages * ownBytesMax;
+    if (isLittle || this.#roundsAside >= roundsAsideMax) return false;
+    this.#writtenBefore = written;
+    this.#nextBytes = bytes + retryBytes;
+    this.#againMs = this.#nowMs() + writeBackRetryMs;
+    this.#file ??= this.#files.open(this.#path, 'write');
+    this.#aside.begin();
     return true;
   }
 
@@ -127,10 +210,9 @@ export class WriteAheadLog {
     }
   }
 
-  /** `written`: pages of the log that are in the database file afterwards. */
-  #checkpoint(mode: 'NOOP' | 'PASSIVE' | 'RESTART'): { isHeldUp: boolean; written: number } {
+  #checkpoint(mode: 'NOOP' | 'PASSIVE' | 'RESTART'): Checkpoint {
     const statement = this.#engine.prepare(`PRAGMA wal_checkpoint(${mode})`);
-    const [[busy, , written] = []] = statement.all(noBindings, false);
-    return { isHeldUp: busy !== 0, written: Number(written ?? 0) };
+    const [[busy, pages, written] = []] = statement.all(noBindings, false);
+    return { isHeldUp: busy !== 0, pages: Number(pages ?? 0), written: Number(written ?? 0) };
   }
 }

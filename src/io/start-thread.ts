@@ -10,7 +10,7 @@ import { codeCacheEnvironment } from './code-cache.ts';
  */
 export const startThread = (
   program: URL,
-  options: Pick<WorkerOptions, 'name' | 'workerData'>,
+  options: Pick<WorkerOptions, 'name' | 'workerData' | 'transferList'>,
 ): Worker => {
   // A bundle brings its compiled code along.
   if (program.pathname.endsWith('.js')) return new Worker(program, { ...options, env: {} });

@@ -39,6 +39,7 @@ import {
   writerFailed,
   writerSamples,
 } from './seams/writer-seam.ts';
+import { writeBackAside } from './write-back-aside.ts';
 
 /** The guard against orphans (a thread) is started so long after the database is open. */
 const guardAfterMs = 1000;
@@ -142,6 +143,7 @@ seam.serve(startWriter, (start, reply) => {
       cluster: start.cluster,
       foreignKeys: start.foreignKeys,
       onCommitted,
+      aside: writeBackAside,
       ...changesOf(start),
       ...(start.generation === undefined ? {} : { generation: start.generation }),
       ...systemEffects,

@@ -57,7 +57,7 @@ test('a WAL that a reader held up is written back when that is gone, without ano
   assert.equal(writer.maintain(), true);
   nowMs += 50;
   assert.equal(writer.maintain(), false, 'it is done');
-  assert.ok(statSync(`${databaseIn(folder)}-wal`).size < 4 * 1024 * 1024);
+  assert.ok(statSync(`${databaseIn(folder)}-wal`).size < 1024 * 1024);
 });
 
 test('batches that are each larger than a WAL may be leave none that grows', (t) => {
@@ -68,7 +68,7 @@ test('batches that are each larger than a WAL may be leave none that grows', (t)
     executed(writer, ['INSERT INTO t VALUES(zeroblob(4400000))']);
     const { state } = writer;
     assert.equal(writer.maintain(), true);
-    assert.ok(statSync(`${databaseIn(folder)}-wal`).size < 4 * 1024 * 1024);
+    assert.ok(statSync(`${databaseIn(folder)}-wal`).size < 1024 * 1024);
     assert.deepEqual(writer.state, state);
   }
 });

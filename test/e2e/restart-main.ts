@@ -72,7 +72,7 @@ const load = (cluster: Cluster, file: string): Promise<void> =>
     createReadStream(file).pipe(asked);
   });
 
-/** Some 16 MiB of writes, the last of which are still in SQLite's write-ahead log. */
+/** Some 10 MiB of writes, the last of which are still in SQLite's write-ahead log. */
 const fillLog = async (cluster: Cluster): Promise<void> => {
   const rowsOfBulk = Array.from({ length: 100 }, () => [
     'INSERT INTO big(a, text) VALUES(?, ?)',
@@ -217,6 +217,8 @@ try {
   await load(cluster, file);
   const config = cluster.file.nodes[0]?.config ?? '';
   if (values.image) {
+    // Behind a load the first statement waits for a new reader, which is no pause of writes.
+    await cluster.execute(0, [['INSERT INTO big(a) VALUES(?)', 1]]);
     const quiet = writesUntil(cluster, new Promise((resolve) => setTimeout(resolve, 5000)));
     print(`nothing else: ${await quiet}`);
     // An image is made as a backup is: copied in one read transaction, then sent from the copy.

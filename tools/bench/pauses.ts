@@ -22,6 +22,9 @@ exit codes: 0 measured, 1 failed, 2 wrong usage
 const sampleMs = 20;
 const bulkRows = 100;
 
+/** So many of the writes that took longer than this are told, with their time. */
+const [pausesTold, pauseMs] = [20, 50];
+
 const readOf = (rows: number): string =>
   'SELECT count(*) FROM bench_numbers a, bench_numbers b, bench_numbers c ' +
   `WHERE a.n < ${rows} AND b.n < ${rows} AND c.n < ${rows} AND a.n + b.n + c.n = 7`;
@@ -64,7 +67,9 @@ const measure = async (file: string, { seconds, writers, readers, readRows }: Lo
       Array.from({ length: 300 }, (_, n) => ['INSERT OR IGNORE INTO bench_numbers VALUES(?)', n]),
     ),
   );
-  const until = performance.now() + seconds * 1000;
+  const since = performance.now();
+  const until = since + seconds * 1000;
+  const pauses: string[] = [];
   const times: number[] = [];
   let walMax = 0;
   let reads = 0;
@@ -77,7 +82,9 @@ const measure = async (file: string, { seconds, writers, readers, readRows }: Lo
     while (performance.now() < until) {
       const from = performance.now();
       await execute(bulk);
-      times.push(performance.now() - from);
+      const ms = performance.now() - from;
+      times.push(ms);
+      if (ms > pauseMs) pauses.push(`${ms.toFixed(0)} at ${((from - since) / 1000).toFixed(1)} s`);
     }
   };
   const read = async (): Promise<void> => {
@@ -102,6 +109,9 @@ const measure = async (file: string, { seconds, writers, readers, readRows }: Lo
     `${seconds} s, ${writers} writers, ${readers} readers: ${times.length * bulkRows} rows, ` +
       `a write p50 ${at(0.5)}, p99 ${at(0.99)}, p99.9 ${at(0.999)}, max ${at(1)} ms; ` +
       `${reads} reads, ${readsEnded} ended; write-ahead log at most ${(walMax / 2 ** 20).toFixed(0)} MiB\n`,
+  );
+  process.stdout.write(
+    `${pauses.length} over ${pauseMs} ms: ${pauses.slice(0, pausesTold).join(', ')}\n`,
   );
 };
 

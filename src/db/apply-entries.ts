@@ -24,6 +24,7 @@ import { BatchOutcomes } from './batch-outcomes.ts';
 import { requireSettings } from './cluster-settings.ts';
 import { CommitGroup } from './commit-group.ts';
 import type { DeterministicFunctions } from './deterministic-functions.ts';
+import { deferredKeysProbe } from './deferred-keys.ts';
 import type { Engine } from './engine.ts';
 import { EntryTimes } from './entry-times.ts';
 import { applyRepeated, findKept, mayBeRepeated, type Repetition } from './keep-outcome.ts';
@@ -67,6 +68,7 @@ export class Applier {
   readonly #times: EntryTimes;
   readonly #group = new CommitGroup();
   readonly #onCommitted: (index: number) => void;
+  readonly #breaksDeferredKey: () => boolean;
   #replacedAt: Position | undefined;
   #schemaSolo: boolean;
   #vacuumsSkipped = 0;
@@ -76,6 +78,7 @@ export class Applier {
   constructor(options: ApplierOptions) {
     const { engine, store, functions, epoch, bounds, effects, nowMs } = options;
     this.#engine = engine;
+    this.#breaksDeferredKey = deferredKeysProbe(engine);
     this.#oneByOne = options.oneByOne;
     this.#onCommitted = options.onCommitted;
     this.#ledger = new Ledger(engine, store, epoch);
@@ -168,6 +171,7 @@ export class Applier {
         commands,
         asNext: (data) => this.#asNext(data),
         schemaSolo: this.#schemaSolo,
+        breaksDeferredKey: this.#breaksDeferredKey,
         onBegin: (work) => {
           touched ||= work.touchesSchema;
           onBegin();

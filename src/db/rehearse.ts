@@ -18,14 +18,21 @@ export interface Rehearsal {
   readonly asNext: (data: Uint8Array) => CommandEntry;
   /** The schema lets no command be in a batch. */
   readonly schemaSolo: boolean;
+  /** Whether a COMMIT would fail now. */
+  readonly breaksDeferredKey: () => boolean;
   readonly onBegin: (work: CommandWork) => void;
 }
 
 const undoneMidway = 'a ROLLBACK of the statements before, without transaction';
+const undoneAtCommit = 'a deferred foreign key that fails midway, without transaction';
 const settingStays = 'a failure that may have set a full-text index, without transaction';
 
 /** What would have transactions of its own, in one; why that shows nothing, or ''. */
-const rehearseSolo = ({ ledger, runner, functions }: CommandContext, work: CommandWork): string => {
+const rehearseSolo = (
+  { ledger, runner, functions }: CommandContext,
+  work: CommandWork,
+  { breaksDeferredKey }: Rehearsal,
+): string => {
   const { transactions, store, position } = ledger;
   const { transaction } = work.command;
   const chain = new OutcomeChain();
@@ -35,6 +42,8 @@ const rehearseSolo = ({ ledger, runner, functions }: CommandContext, work: Comma
   for (let unit = work.units[0]; unit !== undefined; unit = work.units[next]) {
     // ON CONFLICT ROLLBACK ends the transaction: here with all before, applied with one statement.
     if (!transactions.open && anyDone) return undoneMidway;
+    // Its entry would undo the statement before this one, whose rows are still here.
+    if (anyDone && !transaction && breaksDeferredKey()) return undoneAtCommit;
     if (!transactions.open) transactions.begin();
     // As each of its transactions would begin: that sets last_insert_rowid() and changes().
     if (next === 0 || !transaction) store.writeIndex(position.index, position.term);
@@ -65,7 +74,8 @@ export const rehearse = (context: CommandContext, rehearsal: Rehearsal): string 
     const isSolo = kept === undefined && (work.solo || rehearsal.schemaSolo);
     if (isSolo && ledger.begun) break;
     rehearsal.onBegin(work);
-    if (isSolo) return ledger.transactions.under(work.command, () => rehearseSolo(context, work));
+    if (isSolo)
+      return ledger.transactions.under(work.command, () => rehearseSolo(context, work, rehearsal));
     if (!ledger.begun) ledger.begin();
     if (kept === undefined) applyInBatch(context, command);
     else applyRepeated(ledger, command, kept);

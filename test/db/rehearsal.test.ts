@@ -57,3 +57,24 @@ test('each command of a rehearsal finds what its entry would', (t) => {
   writer.rehearse([solo, of([insert])], begun);
   assert.equal(begun.mock.callCount(), 2);
 });
+
+test('a statement that a deferred key would undo hides nothing from those behind it', (t) => {
+  const writer = writerIn(t, temporaryFolder(t), { foreignKeys: true });
+  execute(writer, ['CREATE TABLE p(id INTEGER PRIMARY KEY)']);
+  execute(writer, ['CREATE TABLE c(p REFERENCES p DEFERRABLE INITIALLY DEFERRED)']);
+  execute(writer, ['INSERT INTO p VALUES (1), (2)', 'INSERT INTO c VALUES (1)']);
+  const tried = (texts: readonly string[], options: CommandOptions = {}) =>
+    writer.rehearse([commandEntry(4, texts, { schemaIndex: 2, ...options }).data]);
+  const [breaks, mends] = ['DELETE FROM p WHERE id = 1', 'INSERT INTO p VALUES (1)'];
+  const poison = tooMuchWhen('EXISTS (SELECT 1 FROM p WHERE id = 1)');
+  assert.match(tried([breaks, poison]), /deferred foreign key/);
+  assert.match(tried([`${breaks}; ${poison}`]), /deferred foreign key/);
+  assert.equal(tried([breaks, mends], { transaction: true }), '');
+  assert.equal(tried([breaks, mends], { withoutForeignKeys: true }), '');
+  const harmless = ['DELETE FROM p WHERE id = 2', 'INSERT INTO c VALUES (1)'];
+  assert.equal(tried([...harmless, tooMuchWhen('last_insert_rowid() <> 0'), breaks]), '');
+  // Behind a change of the schema all of it is read anew, the probe's tables too.
+  assert.equal(tried(['ALTER TABLE c RENAME TO d', ...harmless.slice(0, 1)]), '');
+  assert.match(tried([breaks, poison]), /deferred foreign key/);
+  assert.match(executed(writer, ['SELECT count(*) FROM p'], { render: 17 }), /\[\[2\]\]/);
+});

@@ -52,6 +52,8 @@ const valuesForm = (text: string, tokens: readonly Token[]): string | undefined 
 /** Equal for rows that differ in nothing but their constants; undefined for all else. */
 const formOf = ({ text, tokens, refusal }: Piece): string | undefined => {
   if (refusal !== undefined || text.length > charactersMax) return undefined;
+  // Behind this word the guard takes strings for names of tables, wherever it stands.
+  if (/from/i.test(text)) return undefined;
   const open = tokens.findLastIndex(({ kind }) => kind === 'open');
   const head = tokens.slice(0, open + 1).map((token) => wordOf(text, token));
   if (tokens.at(-1)?.kind !== 'close' || !headForm.test(head.join(' '))) return undefined;

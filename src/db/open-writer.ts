@@ -34,6 +34,7 @@ import { isMachineError, machineFault } from './machine-errors.ts';
 import { maintainedIn } from './maintained.ts';
 import { clusterKey, makeTables, PositionStore } from './position.ts';
 import { storedConfiguration } from './stored-configuration.ts';
+import { forgetHalfCheckpoint } from './wal-index.ts';
 import { busyTimeoutMs, WriteAheadLog, type WriteBackAside } from './write-ahead-log.ts';
 import type { AppliedBatch, CommittedEntry, Writer } from './writer.ts';
 
@@ -166,6 +167,7 @@ const openOn = (
 
 const openCurrent = (options: WriterOptions): OpenGeneration => {
   const paths = currentDatabaseFiles(options.dataFolder, options.files);
+  forgetHalfCheckpoint(paths.database, options.files);
   const engine = openEngine(paths.database, { readonly: false, busyTimeoutMs });
   const nowMs = (): number => options.clock.monotonicMs();
   // Capture reads what pages were before a commit: nothing may write them over ahead of it.

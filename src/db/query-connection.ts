@@ -1,5 +1,6 @@
 // A read-only connection for statements of users: its attach slots filled, its settings checked.
 // Each layer stops the main attacks by itself, also when the guard in front of it fails.
+
 import type { Random } from '#io/random.ts';
 import { recordedSettings } from './cluster-settings.ts';
 import {
@@ -13,6 +14,7 @@ import { type Engine, type EngineStatement, noBindings, openEngine } from './eng
 import { PositionStore } from './position.ts';
 import type { Piece } from './statement-text.ts';
 import { makeVisibleSchema, withVisibleSchema } from './visible-schema.ts';
+import { busyTimeoutMs } from './write-ahead-log.ts';
 
 /** The connection, and what is needed to keep it as it is. */
 export interface QueryConnection {
@@ -108,7 +110,8 @@ const prepareConnection = (engine: Engine, random: Random): QueryConnection => {
 
 /** Opens it. @throws CodedError `storage_failed` when a setting does not take */
 export const openQueryConnection = (path: string, random: Random): QueryConnection => {
-  const engine = openEngine(path, { readonly: true, busyTimeoutMs: 0 });
+  // A new writer may be building the index of the write-ahead log (wal-index.ts).
+  const engine = openEngine(path, { readonly: true, busyTimeoutMs });
   try {
     return prepareConnection(engine, random);
   } catch (thrown) {

@@ -47,7 +47,7 @@ export interface WriteBackAside {
   close(): void;
 }
 
-/** How long to wait for a lock: nobody but a reader that closes ever holds one against a writer. */
+/** How long to wait for a lock: only a connection that closes, or recovers the log, holds one. */
 export const busyTimeoutMs = 5000;
 
 /**
@@ -93,7 +93,7 @@ export class WriteAheadLog {
   /** Pages that were written back when the last round aside began; undefined: it was looked at. */
   #writtenBefore: number | undefined;
   #roundsAside = 0;
-  /** Open since before the first round: one opened later is not told of a sync that failed there. */
+  /** Open since before the first round: one opened later is not told of a failed sync there. */
   #file: OpenFile | undefined;
 
   /** @param nowMs a monotonic clock */
@@ -153,10 +153,12 @@ export class WriteAheadLog {
     if (!hasGrown && this.#nowMs() < this.#againMs) return false;
     before();
     this.secureLeft();
+    // What a round aside has left is worth the wait as well.
+    const waits = hasGrown || this.#writtenBefore !== undefined;
     if (bytes > ownBytesMax && this.#goesAside(bytes)) return false;
     this.#roundsAside = 0;
     if (hasGrown) this.#nextBytes = bytes + retryBytes;
-    if (this.#restart(hasGrown ? readersWaitMs : 0)) {
+    if (this.#restart(waits ? readersWaitMs : 0)) {
       beginAnew();
       this.#nextBytes = checkpointBytes;
     }

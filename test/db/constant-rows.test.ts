@@ -23,6 +23,7 @@ const targets = ['plain', 'keyed', 'child', 'clustered', 'made', 'fired', 'ft', 
 const constants = [
   ...['1', '-1', '2000000000', '9223372036854775807', '1.5e300', '0x10', '0x11111111111111111'],
   ...['NULL', "x'00ff'", "x'01'", "''''", "'a'", "'é'", "'😀'", "'merge'", "'rebuild'", "'from'"],
+  ...["'sqlite_sequence'", "'fifteen letters'", "'form'"],
   ...["'a || b'", "'_stockade_'", "-'a'", '"a"', 'random()', '?', '1 2'],
 ];
 
@@ -40,6 +41,15 @@ test('among rows of its form each has the verdict that it has alone', (t) => {
     }),
     { numRuns: 40 },
   );
+});
+
+test('a row whose strings the guard takes for names passes nothing on', (t) => {
+  const folder = temporaryFolder(t);
+  execute(writerIn(t, folder), schema);
+  const reader = readerIn(t, folder);
+  const plain = "INSERT INTO keyed VALUES('form', 'fifteen letters')";
+  const texts = ["INSERT INTO keyed VALUES('from', 'sqlite_sequence')", ...Array(9).fill(plain)];
+  assert.deepEqual(reader.judge({ texts }).verdicts[1], verdict(reader, plain));
 });
 
 test('a row behind a new trigger is judged with it', (t) => {

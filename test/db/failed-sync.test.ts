@@ -2,12 +2,14 @@
 // write in memory as if it had been written, so the next sync succeeds and proves nothing. What is
 // on the disk then is reckoned page by page, and a power cut leaves exactly that.
 import assert from 'node:assert/strict';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
+import Database from 'better-sqlite3';
 import { currentDatabaseFiles } from '#db/database-files.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
 import { assertEachOnce, countedEntries, lookInto } from './counted-log.ts';
 import { filesOf, folderWith } from './power-cut-files.ts';
-import { temporaryFolder, writerIn } from './support.ts';
+import { executed, temporaryFolder, writerIn } from './support.ts';
 
 const pageBytes = 4096;
 
@@ -86,4 +88,24 @@ test('what a writer reports as durable is so, although a sync of the writer befo
   const content = lookInto(left);
   assertEachOnce(content, found);
   content.close();
+});
+
+test('pages of a checkpoint that was half done are written back again by the next writer', (t) => {
+  const folder = temporaryFolder(t);
+  const first = writerIn(t, folder);
+  const { database } = currentDatabaseFiles(folder, systemFiles);
+  executed(first, ['CREATE TABLE t(a)', 'INSERT INTO t VALUES(randomblob(1500000))']);
+  // It ends the checkpoint early, and keeps the index of the log alive beyond the writer.
+  const reader = new Database(database, { readonly: true });
+  t.after(() => reader.close());
+  reader.exec('BEGIN; SELECT count(*) FROM t');
+  executed(first, ['INSERT INTO t VALUES(1)']);
+  first.maintain();
+  reader.exec('ROLLBACK');
+  first.close();
+  // What a sync that failed leaves of them, once the kernel has let go of its copies.
+  assert.ok(statSync(database).size > 1_000_000);
+  writeFileSync(database, readFileSync(database).fill(0, 200 * pageBytes, 210 * pageBytes));
+  assert.equal(writerIn(t, folder).maintain(), true);
+  assert.equal(reader.pragma('integrity_check(1)', { simple: true }), 'ok');
 });

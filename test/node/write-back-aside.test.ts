@@ -129,3 +129,16 @@ test('rounds leave the writer its locks, and a writer that closes waits for one'
   assert.equal(statSync(paths.writeAheadLog, { throwIfNoEntry: false }), undefined);
   assert.ok(statSync(paths.database).size > 16 * mib);
 });
+
+test('behind a round the writer waits for quick reads, as it does without one', (t) => {
+  const { paths, writer, maintain, seen } = opened(t);
+  const reader = new Database(paths.database, { readonly: true });
+  t.after(() => reader.close());
+  executed(writer, [large]);
+  reader.exec('BEGIN; SELECT count(*) FROM t');
+  maintain();
+  seen.settle();
+  const exec = t.mock.method(Database.prototype, 'exec');
+  assert.equal(maintain(), true);
+  assert.equal(exec.mock.calls[0]?.arguments[0], 'PRAGMA busy_timeout = 5');
+});

@@ -73,7 +73,7 @@ export const codeOf = (text: string): string => {
     const character = text[code.length] ?? '';
     const literal =
       matchAt(comment, text, code.length) ||
-      (startsRegex(code) ? matchAt(regexLiteral, text, code.length) : '');
+      (character === '/' && startsRegex(code) ? matchAt(regexLiteral, text, code.length) : '');
     const string = matchAt(plainString, text, code.length);
     const depth = templates.at(-1);
     if (literal !== '') code += blank(literal);

@@ -21,9 +21,14 @@ import type { CodedError } from '#errors.ts';
 export type Refuse = (why: string) => CodedError;
 
 /** SQLite's and this program's own. */
-const isOwn = ({ type, table }: StoredObject): boolean =>
-  (type === 'table' && /^sqlite_(?:sequence|stat[134])$/i.test(table)) ||
-  ((type === 'table' || type === 'index') && isInternalName(folded(table)));
+const isOwn = (object: StoredObject): boolean => {
+  const { type, table } = object;
+  if (isVirtual(object)) return false;
+  return (
+    (type === 'table' && /^sqlite_(?:sequence|stat[134])$/.test(table)) ||
+    ((type === 'table' || type === 'index') && isInternalName(folded(table)))
+  );
+};
 
 /** What the modules of virtual tables never write into the tables that they keep for themselves. */
 const notInShadows = new Set(['AS', 'GENERATED', 'CHECK', 'DEFAULT', 'REFERENCES', 'COLLATE']);

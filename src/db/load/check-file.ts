@@ -10,6 +10,7 @@ import { checkSchema } from '#db/image/check-schema.ts';
 import { damagedPages } from '#db/image/find-damage.ts';
 import { isMachineError, MachineError } from '#db/machine-errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
+import { checkRows } from './check-rows.ts';
 import { exhaustedTable } from './exhausted-table.ts';
 import { fullIndex } from './full-index.ts';
 import { refuseFile } from './refuse-file.ts';
@@ -41,6 +42,7 @@ export const checkFile = (path: string, files: FileSystem): void => {
       checkVersion(engine);
       applySettings(engine, readerSettings);
       checkSchema(engine, refuseFile);
+      checkRows(engine);
       checkContent(engine);
     } finally {
       engine.close();

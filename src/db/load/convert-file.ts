@@ -14,6 +14,7 @@ import { quoted } from '#db/names.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { loadFileBytesMax } from '#limits.ts';
 import { checkFile, refusingFile } from './check-file.ts';
+import { checkRows } from './check-rows.ts';
 import { pageBytes } from './load-bounds.ts';
 import { refuseFile } from './refuse-file.ts';
 
@@ -83,6 +84,7 @@ const rewrite = (from: string, to: string): void => {
       const encoding = String(engine.value('PRAGMA encoding'));
       if (encoding !== 'UTF-8') throw refuseFile(`its texts are ${encoding}, not UTF-8`);
       checkSchema(engine, refuseFile);
+      checkRows(engine);
       const found = damagedPages(engine);
       if (found !== undefined) throw refuseFile(`it is damaged: ${found}`);
       engine.execute(`PRAGMA page_size = ${pageBytes}; PRAGMA auto_vacuum = NONE`);

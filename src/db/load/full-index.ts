@@ -8,10 +8,34 @@ import { tablesOf } from '#db/schema-objects.ts';
 /** Half of what SQLite allows; an index that merges its segments has some dozens. */
 const segmentsMax = 1000;
 
+/** The row of `_data` that says which segments there are, and its mark of the second format. */
+const [structureId, secondFormat] = [10, 0xff_00_00_01];
+
+/** A cookie, perhaps that mark, and two numbers of seven bits a byte: levels, and segments. */
+const segmentsIn = (structure: Buffer): number => {
+  let at = structure.length >= 8 && structure.readUInt32BE(4) === secondFormat ? 8 : 4;
+  const next = (): number => {
+    for (let value = 0; ; at += 1) {
+      const byte = structure[at] ?? 0;
+      value = value * 128 + (byte & 0x7f);
+      if (byte >= 0x80) continue;
+      at += 1;
+      return value;
+    }
+  };
+  // SQLite cuts a number that is too long; one that is so cannot be trusted with the next.
+  const levels = next();
+  return at > 10 ? Number.POSITIVE_INFINITY : Math.max(levels, next());
+};
+
 const isFull = (engine: Engine, index: string): boolean => {
   const table = (suffix: string): string => quoted(`${index}_${suffix}`);
-  const text = `SELECT (SELECT count(DISTINCT segid) FROM ${table('idx')}) > ${segmentsMax}
-    OR EXISTS (SELECT 1 FROM ${table('config')} WHERE lower(k) = 'crisismerge'
+  const structure = engine.value(
+    `SELECT substr(CAST(block AS BLOB), 1, 32) FROM ${table('data')} WHERE id = ${structureId}`,
+  );
+  if (structure instanceof Uint8Array && segmentsIn(Buffer.from(structure)) > segmentsMax)
+    return true;
+  const text = `SELECT EXISTS (SELECT 1 FROM ${table('config')} WHERE lower(k) = 'crisismerge'
       AND CAST(v AS INTEGER) NOT BETWEEN 0 AND ${crisisMergeMax}
       OR lower(k) = 'pgsz' AND CAST(v AS INTEGER) NOT BETWEEN 0 AND ${indexPageBytesMax})`;
   return engine.value(text) === 1;

@@ -97,6 +97,47 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
     },
     /f_content/,
   ],
+  'a trigger without a text, under the name of an index': [
+    crafted(
+      'CREATE TABLE t(a UNIQUE)',
+      "INSERT INTO sqlite_schema SELECT 'trigger', name, 'x', rootpage, NULL FROM sqlite_schema WHERE type = 'index'",
+    ),
+    /no statement has made sqlite_autoindex_t_1/,
+  ],
+  'two views of one name': [
+    crafted(
+      'CREATE VIEW v AS SELECT 1',
+      insertInto('view', 'V', 'V', 'CREATE VIEW IF NOT EXISTS V AS SELECT 2'),
+    ),
+    /no statement has made v/i,
+  ],
+  'a virtual table under the name of the counters': [
+    crafted(
+      'CREATE TABLE t(a)',
+      insertInto(
+        'table',
+        'SQLITE_SEQUENCE',
+        'SQLITE_SEQUENCE',
+        'CREATE VIRTUAL TABLE SQLITE_SEQUENCE USING dbstat',
+      ),
+    ),
+    /SQLITE_SEQUENCE/,
+  ],
+  'a shadow table without rowids': [
+    `CREATE VIRTUAL TABLE f USING fts5(a); DROP TABLE f_docsize;
+      CREATE TABLE f_docsize(id INTEGER PRIMARY KEY, sz BLOB) WITHOUT ROWID`,
+    /f_docsize is not as/,
+  ],
+  'a shadow table whose key is not its rowid': [
+    `CREATE VIRTUAL TABLE f USING fts5(a); DROP TABLE f_docsize;
+      CREATE TABLE f_docsize(id INTEGER PRIMARY KEY DESC, sz BLOB)`,
+    /f_docsize is not as/,
+  ],
+  'a shadow table with a counter': [
+    `CREATE VIRTUAL TABLE f USING fts5(a); DROP TABLE f_content;
+      CREATE TABLE f_content(id INTEGER PRIMARY KEY AUTOINCREMENT, c0)`,
+    /f_content is not as/,
+  ],
   'a statement behind the statement': [
     crafted(
       'CREATE TABLE t(a)',
@@ -136,6 +177,8 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
       const insert = database.prepare("INSERT INTO f VALUES ('a')");
       for (let count = 0; count < 1001; count += 1) insert.run();
       database.exec("INSERT INTO f(f, rank) VALUES ('crisismerge', 16)");
+      // The index does not count them there.
+      database.exec('DELETE FROM f_idx');
     },
     /index f is out of segments/,
   ],
@@ -276,4 +319,20 @@ test("LOAD-06 statistics and tables under this program's prefix stay behind, wit
     'i',
     't',
   ]);
+});
+
+test('shadow tables as older versions of SQLite and other tools write them are taken', (t) => {
+  const path = fileOf(
+    t,
+    crafted(
+      `CREATE VIRTUAL TABLE r USING rtree(id, a, b, +c); CREATE VIRTUAL TABLE g USING geopoly(a);
+        CREATE VIRTUAL TABLE f USING fts5(a, content='', contentless_delete=1);
+        INSERT INTO f(rowid, a) VALUES (1, 'x'); ALTER TABLE g RENAME TO "conflict ("`,
+      `UPDATE sqlite_schema SET sql = 'CREATE TABLE r_node(nodeno INTEGER PRIMARY KEY, data BLOB)'
+          WHERE name = 'r_node';
+        UPDATE sqlite_schema SET sql = 'CREATE TABLE "f_data" ("id" INTEGER, "block" BLOB, PRIMARY KEY("id"))'
+          WHERE name = 'f_data'`,
+    ),
+  );
+  assert.equal(refusalOf(t, path), 'taken');
 });

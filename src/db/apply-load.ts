@@ -15,7 +15,7 @@ import { type Engine, sqlErrorFrom } from './engine.ts';
 import { makeCurrent } from './generations.ts';
 import { buildGeneration, loadGeneration } from './load/build-generation.ts';
 import { type LoadEnd, LoadStore } from './load/load-store.ts';
-import { MachineError } from './machine-errors.ts';
+import { MachineError, machineFault } from './machine-errors.ts';
 import type { Position, PositionStore } from './position.ts';
 import type { CommittedEntry } from './writer.ts';
 
@@ -144,7 +144,7 @@ export class LoadApplier {
       this.#loads.clear();
       return this.#record(load, problem);
     }
-    makeCurrent(effects.dataFolder, loadGeneration(position), effects);
+    takeIntoUse(loadGeneration(position), effects);
     return { kind: 'replaced', outcome: said(''), position };
   }
 }
@@ -172,5 +172,20 @@ export const asMachine = <Value>(work: () => Value): Value => {
     if (!(thrown instanceof Error) || !('code' in thrown) || !('syscall' in thrown)) throw thrown;
     const code = meansNoRoom(thrown) ? 'SQLITE_FULL' : 'SQLITE_IOERR';
     throw new MachineError({ code, message: thrown.message });
+  }
+};
+
+/**
+ * Makes a generation the current one. When that fails nobody knows which is: this writer must not
+ * try the entry again on the file that it has open.
+ *
+ * @throws CodedError `storage_failed`, `disk_full`
+ */
+export const takeIntoUse = (generation: string, effects: LoadEffects): void => {
+  try {
+    asMachine(() => makeCurrent(effects.dataFolder, generation, effects));
+  } catch (thrown) {
+    if (!(thrown instanceof MachineError)) throw thrown;
+    throw machineFault('a new database file cannot be taken into use', thrown);
   }
 };

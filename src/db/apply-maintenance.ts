@@ -5,10 +5,9 @@ import { maintenanceFrom } from '#command/maintenance-codec.ts';
 import type { Outcome } from '#command/outcome.ts';
 import type { Proposal } from '#command/proposal.ts';
 import { applyWhole, type CommandContext } from './apply-command.ts';
-import { asMachine, type LoadEffects } from './apply-load.ts';
+import { asMachine, type LoadEffects, takeIntoUse } from './apply-load.ts';
 import { commandWork } from './apply-work.ts';
 import { currentDatabaseFiles } from './database-files.ts';
-import { makeCurrent } from './generations.ts';
 import { maintainedKey } from './maintained.ts';
 import type { Position } from './position.ts';
 import { vacuumGeneration } from './vacuum-generation.ts';
@@ -87,7 +86,7 @@ const vacuum = (context: MaintenanceContext, maintenance: MaintenanceEntry): Mai
     });
     return { ...applied, skipped: true };
   }
-  makeCurrent(effects.dataFolder, generation, effects);
+  takeIntoUse(generation, effects);
   return { outcome: done, replacedAt: position, touchesSchema: false, skipped: false };
 };
 

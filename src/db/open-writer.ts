@@ -20,6 +20,7 @@ import { type DataLock, takeDataLock } from './data-lock.ts';
 import {
   currentDatabaseFiles,
   type DatabasePaths,
+  generationsFolder,
   prepareDatabaseFiles,
   prepareLockFile,
 } from './database-files.ts';
@@ -34,8 +35,13 @@ import { isMachineError, machineFault } from './machine-errors.ts';
 import { maintainedIn } from './maintained.ts';
 import { clusterKey, makeTables, PositionStore } from './position.ts';
 import { storedConfiguration } from './stored-configuration.ts';
-import { forgetHalfCheckpoint } from './wal-index.ts';
-import { busyTimeoutMs, WriteAheadLog, type WriteBackAside } from './write-ahead-log.ts';
+import { forgetWalIndex } from './wal-index.ts';
+import {
+  busyTimeoutMs,
+  secureLeftLog,
+  WriteAheadLog,
+  type WriteBackAside,
+} from './write-ahead-log.ts';
 import type { AppliedBatch, CommittedEntry, Writer } from './writer.ts';
 
 /** How to open a writer. */
@@ -167,7 +173,10 @@ const openOn = (
 
 const openCurrent = (options: WriterOptions): OpenGeneration => {
   const paths = currentDatabaseFiles(options.dataFolder, options.files);
-  forgetHalfCheckpoint(paths.database, options.files);
+  // Whatever a writer before this one has left may be in memory only, the name in CURRENT too.
+  options.files.syncFolder(generationsFolder(options.dataFolder));
+  secureLeftLog(paths.writeAheadLog, options.files);
+  forgetWalIndex(paths.database, options.files);
   const engine = openEngine(paths.database, { readonly: false, busyTimeoutMs });
   const nowMs = (): number => options.clock.monotonicMs();
   // Capture reads what pages were before a commit: nothing may write them over ahead of it.
@@ -176,7 +185,6 @@ const openCurrent = (options: WriterOptions): OpenGeneration => {
   try {
     return openOn(engine, writeAheadLog, paths, options);
   } catch (thrown) {
-    writeAheadLog.secureLeft();
     engine.close();
     writeAheadLog.close();
     throw thrown;

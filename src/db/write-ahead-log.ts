@@ -82,8 +82,6 @@ export class WriteAheadLog {
   readonly #engine: Engine;
   readonly #path: string;
   readonly #files: FileSystem;
-  /** What an earlier writer has left may be in memory only. */
-  #isLeft = true;
   /** The size below which nothing is done. */
   #nextBytes = checkpointBytes;
   /** When a checkpoint that readers held up is tried again. */
@@ -114,19 +112,8 @@ export class WriteAheadLog {
   /** Makes all that was committed durable. */
   sync(): void {
     this.#requireNoFailure();
-    if (this.#isLeft) this.secureLeft();
-    else if (this.#file === undefined) syncFile(this.#path, this.#files);
+    if (this.#file === undefined) syncFile(this.#path, this.#files);
     else this.#file.syncData();
-  }
-
-  /**
-   * Goes before whatever relies on the log: a report, a write-back, and the engine's own when it is
-   * closed. Not before the database is open: a start would wait for it.
-   */
-  secureLeft(): void {
-    if (!this.#isLeft) return;
-    secureLeftLog(this.#path, this.#files);
-    this.#isLeft = false;
   }
 
   /** Writes the log back as far as readers let it; whether there was anything to write. */
@@ -152,7 +139,6 @@ export class WriteAheadLog {
     const hasGrown = bytes >= this.#nextBytes;
     if (!hasGrown && this.#nowMs() < this.#againMs) return false;
     before();
-    this.secureLeft();
     // What a round aside has left is worth the wait as well.
     const waits = hasGrown || this.#writtenBefore !== undefined;
     if (bytes > ownBytesMax && this.#goesAside(bytes)) return false;
@@ -169,7 +155,6 @@ export class WriteAheadLog {
   /** Before the engine is closed, which writes back what is left. */
   settle(): void {
     this.#aside?.settle();
-    this.secureLeft();
   }
 
   /** Behind the engine. */

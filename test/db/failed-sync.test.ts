@@ -109,3 +109,19 @@ test('pages of a checkpoint that was half done are written back again by the nex
   assert.equal(writerIn(t, folder).maintain(), true);
   assert.equal(reader.pragma('integrity_check(1)', { simple: true }), 'ok');
 });
+
+test('a page of the log that the kernel has let go of is not built on by the next writer', (t) => {
+  const folder = temporaryFolder(t);
+  const first = writerIn(t, folder);
+  const { database, writeAheadLog } = currentDatabaseFiles(folder, systemFiles);
+  executed(first, ['CREATE TABLE t(a)']);
+  const reader = new Database(database, { readonly: true });
+  t.after(() => reader.close());
+  reader.exec('SELECT count(*) FROM t');
+  const lostAt = statSync(writeAheadLog).size + 5 * pageBytes;
+  executed(first, ['INSERT INTO t VALUES(randomblob(100000))']);
+  first.close();
+  writeFileSync(writeAheadLog, readFileSync(writeAheadLog).fill(0, lostAt, lostAt + pageBytes));
+  assert.equal(writerIn(t, folder).durableIndex(), 1, 'the rest comes from the Raft log again');
+  assert.equal(reader.pragma('integrity_check(1)', { simple: true }), 'ok');
+});

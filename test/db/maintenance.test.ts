@@ -282,3 +282,30 @@ test('a vacuum takes a quarantine along', (t) => {
   assert.equal(writer.apply([entryOf(writer, 'vacuum')]).replaced, true);
   assert.deepEqual(readQuarantine(folder, effects.files), mark);
 });
+
+test('a writer that does not know whether its new file is in use writes to none', (t) => {
+  const folder = temporaryFolder(t);
+  const [events, real] = [[] as string[], effects.files];
+  let isFailing = false;
+  const files: FileSystem = {
+    ...real,
+    syncFolder: (path) => {
+      if (isFailing && currentDatabaseFiles(folder, real).database.includes('v2t1')) {
+        isFailing = false;
+        throw Object.assign(new Error('EIO: fsync'), { code: 'EIO', syscall: 'fsync' });
+      }
+      events.push(path);
+      real.syncFolder(path);
+    },
+    // A second try would find no room for its copy, and go on in the old file.
+    space: (path) => ({ ...real.space(path), ...(isFailing ? {} : { freeBytes: 0 }) }),
+  };
+  const writer = writerIn(t, folder, { files });
+  executed(writer, ['CREATE TABLE t(a)']);
+  isFailing = true;
+  assert.throws(() => writer.apply([entryOf(writer, 'vacuum')]), { code: 'storage_failed' });
+  writer.close();
+  events.length = 0;
+  assert.equal(writerIn(t, folder, { files }).state.appliedIndex, 2);
+  assert.ok(events.includes(join(folder, 'db')), 'the next one makes its name durable');
+});

@@ -7,11 +7,15 @@ import { hasRowids, type SchemaObject, tablesOf } from '#db/schema-objects.ts';
 import { keywordOf, tokensOf } from '#db/tokenizer.ts';
 import { refuseFile } from './refuse-file.ts';
 
-/** Only the index of a constraint has no text. Triggers have names of their own. */
+/**
+ * Only the index of a constraint has no text. Triggers have names of their own. A name ends at a
+ * NUL as SQLite reads it, but not as it drops it.
+ */
 const oddRowText = `SELECT CAST(name AS TEXT) FROM main.sqlite_schema
   GROUP BY type = 'trigger', lower(name) HAVING count(*) > 1
     OR type NOT IN ('table', 'index', 'view', 'trigger')
     OR typeof(type) || typeof(name) || typeof(tbl_name) <> 'texttexttext'
+    OR instr(CAST(name || tbl_name AS BLOB), x'00') > 0
     OR typeof(sql) <> 'text' AND NOT (sql IS NULL AND type = 'index')`;
 
 /** Columns, keys and indexes. Declared types differ between versions of SQLite, and tools. */

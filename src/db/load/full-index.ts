@@ -11,21 +11,17 @@ const segmentsMax = 1000;
 /** The row of `_data` that says which segments there are, and its mark of the second format. */
 const [structureId, secondFormat] = [10, 0xff_00_00_01];
 
-/** A cookie, perhaps that mark, and two numbers of seven bits a byte: levels, and segments. */
+/**
+ * A cookie, perhaps that mark, and two numbers of seven bits a byte: levels, and segments. Neither
+ * needs more than two bytes.
+ */
 const segmentsIn = (structure: Buffer): number => {
-  let at = structure.length >= 8 && structure.readUInt32BE(4) === secondFormat ? 8 : 4;
-  const next = (): number => {
-    for (let value = 0; ; at += 1) {
-      const byte = structure[at] ?? 0;
-      value = value * 128 + (byte & 0x7f);
-      if (byte >= 0x80) continue;
-      at += 1;
-      return value;
-    }
-  };
-  // SQLite cuts a number that is too long; one that is so cannot be trusted with the next.
-  const levels = next();
-  return at > 10 ? Number.POSITIVE_INFINITY : Math.max(levels, next());
+  const levelsAt = structure.length >= 8 && structure.readUInt32BE(4) === secondFormat ? 8 : 4;
+  const goesOn = (at: number): boolean => (structure[at] ?? 0) >= 0x80;
+  const at = levelsAt + (goesOn(levelsAt) ? 2 : 1);
+  if (goesOn(at - 1) || (goesOn(at) && goesOn(at + 1))) return Number.POSITIVE_INFINITY;
+  const [first = 0, second = 0] = structure.subarray(at);
+  return goesOn(at) ? (first & 0x7f) * 128 + second : first;
 };
 
 const isFull = (engine: Engine, index: string): boolean => {

@@ -104,6 +104,13 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
     ),
     /no statement has made sqlite_autoindex_t_1/,
   ],
+  'a trigger with a NUL in its names': [
+    crafted(
+      'CREATE TABLE t(a); CREATE TRIGGER g AFTER INSERT ON t BEGIN SELECT 1; END',
+      "UPDATE sqlite_schema SET tbl_name = 't' || char(0) || 'x' WHERE name = 'g'",
+    ),
+    /no statement has made g/,
+  ],
   'two views of one name': [
     crafted(
       'CREATE VIEW v AS SELECT 1',
@@ -335,4 +342,11 @@ test('shadow tables as older versions of SQLite and other tools write them are t
     ),
   );
   assert.equal(refusalOf(t, path), 'taken');
+});
+
+test('a full-text index of many empty levels, as older versions leave it, is taken', (t) => {
+  // 1,158 levels without a segment, behind the cookie; then the count of writes.
+  const structure = `x'0000000089060000${'0000'.repeat(1158)}'`;
+  const make = `CREATE VIRTUAL TABLE f USING fts5(a); UPDATE f_data SET block = ${structure} WHERE id = 10`;
+  assert.equal(refusalOf(t, fileOf(t, make)), 'taken');
 });

@@ -69,7 +69,7 @@ export interface Engine {
   /**
    * Copies the database page by page into a new file, as the transaction sees it that is open here.
    * Others may write meanwhile. Must be in a transaction; nobody else uses the connection until the
-   * copy is done; `onStep` is called behind each four MiB or so. The file is not durable.
+   * copy is done; `onStep` is called behind each MiB or so. The file is not durable.
    */
   copyTo(path: string, onStep: () => void): Promise<void>;
   close(): void;
@@ -134,8 +134,8 @@ export const sqlErrorFrom = (thrown: unknown): SqlError | undefined => {
 
 const ofBinding = /^(?:Too (?:many|few) parameter values|Missing named parameter)/;
 
-/** Between two steps of a copy the process hears what it is told: 4 MiB at a time take some ms. */
-const pagesPerStep = 1024;
+/** A step of a copy is synced, and a sync of the Raft log may wait for that: 4 ms a MiB. */
+const pagesPerStep = 256;
 
 type Prepared = Database.Statement<unknown[], unknown>;
 

@@ -217,8 +217,9 @@ try {
   await load(cluster, file);
   const config = cluster.file.nodes[0]?.config ?? '';
   if (values.image) {
-    // Behind a load the first statement waits for a new reader, which is no pause of writes.
-    await cluster.execute(0, [['INSERT INTO big(a) VALUES(?)', 1]]);
+    // A new reader starts, and the file system lets go of three times the database.
+    const settled = new Promise((resolve) => setTimeout(resolve, 10_000));
+    print(`behind the load: ${await writesUntil(cluster, settled)}`);
     const quiet = writesUntil(cluster, new Promise((resolve) => setTimeout(resolve, 5000)));
     print(`nothing else: ${await quiet}`);
     // An image is made as a backup is: copied in one read transaction, then sent from the copy.

@@ -212,19 +212,21 @@ export class Rehearsals {
       release();
     }, writerSilenceMs).unref();
     let [sinceMs, begun] = [now(), 0];
-    let overdueMs: number | undefined;
+    let isOverdue = false;
     let inTime: (() => void) | undefined;
     const started = (): void => {
       const write = chosen[begun]?.write;
-      if (write === undefined || overdueMs !== undefined) return;
+      if (write === undefined || isOverdue) return;
       if (begun === 0) sinceMs = now();
       begun += 1;
       inTime?.();
       const run = { ms: write.deadlineMs, now, processorMs: () => writer.processorMs() };
       inTime = runDeadline(run, () => {
-        overdueMs = run.ms;
+        isOverdue = true;
         this.killed += 1;
         this.#punish(write.user);
+        // Not when the writer is gone: that takes as long as it has memory to give back.
+        if (this.#take(write)) write.reply(overdue(run.ms));
         writer.abandon();
       });
     };
@@ -235,7 +237,7 @@ export class Rehearsals {
       inTime?.();
       clearTimeout(patience);
       const ranMs = Math.min(now() - sinceMs, writerSilenceMs);
-      const refusal = verdictOf(ended && begun > 0, overdueMs) ?? troubleOf(trouble);
+      const refusal = ended && begun > 0 && !isOverdue ? troubleOf(trouble) : restarted();
       const tried = chosen.slice(0, Math.max(1, begun));
       if (refusal !== undefined) {
         const last = tried.pop()?.write;
@@ -280,16 +282,13 @@ export class Rehearsals {
   }
 }
 
-/** `overdueMs`: the deadline that it has passed. */
-const verdictOf = (ended: boolean, overdueMs: number | undefined): BackendRefusal | undefined => {
-  if (overdueMs !== undefined) {
-    return tooExpensive(
-      `the write ran longer than ${overdueMs} ms when it was tried out; nothing was applied. ` +
-        'Split it, or ask for the permission heavy',
-    );
-  }
-  return ended ? undefined : refused('not_ready', 'the writer was restarted; try again');
-};
+const overdue = (deadlineMs: number): BackendRefusal =>
+  tooExpensive(
+    `the write ran longer than ${deadlineMs} ms when it was tried out; nothing was applied. ` +
+      'Split it, or ask for the permission heavy',
+  );
+
+const restarted = (): BackendRefusal => refused('not_ready', 'the writer was restarted; try again');
 
 /** What the writer takes for an error of its machine may be the write's own, on every node. */
 const troubleOf = (trouble: string): BackendRefusal | undefined =>

@@ -1,6 +1,9 @@
 // Keeps one writer running: starts it again when it dies, with a growing pause, and tells the node
 // where the database stands each time. Nothing is lost in between: entries wait in the log. Changes
 // the generation of the database when an image is adopted.
+//
+// One that the node has killed, because a trial ran too long, is replaced without a pause: or users
+// could make it grow, and all writes would wait for seconds.
 import type { Reaped } from '#db/writer.ts';
 import { CodedError } from '#errors.ts';
 import type { Sample } from '#http/metrics/exposition.ts';
@@ -191,9 +194,16 @@ export class WriterKeeper {
     const since = performance.now();
     this.#sinceMs = since;
     const start = { ...this.#start, generation };
-    const onLost = (failure: CodedError | undefined): void => {
+    const onLost = (failure: CodedError | undefined, abandoned?: Promise<unknown>): void => {
       this.#writer = undefined;
       this.restarts += 1;
+      if (abandoned !== undefined && failure === undefined) {
+        this.#events?.onLost();
+        this.#starting = abandoned.then(() =>
+          this.#stopped || this.#retired ? undefined : this.#restart(),
+        );
+        return;
+      }
       if (performance.now() - since > healthyMs) this.#pauseMs = pauseMsMin;
       this.#log.error(
         { reason: failure?.message ?? '', pauseMs: this.#pauseMs },

@@ -39,8 +39,12 @@ export type OpenWriter = Extract<WriterStarted, { readonly kind: 'open' }>;
 
 /** What the node hears of its writer. */
 export interface WriterProcessEvents {
-  /** The writer ended without being asked to; with what it said before, if it did. */
-  readonly onLost: (failure: CodedError | undefined) => void;
+  /**
+   * The writer ended without being asked to stop; with what it said before, if it did.
+   *
+   * @param abandoned where `abandon` has ended it: resolves when it is gone, its locks with it
+   */
+  readonly onLost: (failure: CodedError | undefined, abandoned?: Promise<unknown>) => void;
 }
 
 /** One writer process. */
@@ -50,6 +54,7 @@ export class WriterProcess implements GroupingWriter {
   readonly #child: Child;
   readonly #seam: Seam;
   #stopping: boolean;
+  #isAbandoned = false;
 
   private constructor(child: Child, seam: Seam, started: OpenWriter) {
     this.#child = child;
@@ -75,7 +80,8 @@ export class WriterProcess implements GroupingWriter {
     const seam = new Seam(child.stream, {
       frameBytesMax: resultFrameBytesMax,
       onClose: () => {
-        if (writer !== undefined && !writer.#stopping) events.onLost(failure);
+        if (writer === undefined || writer.#stopping) return;
+        events.onLost(failure, writer.#isAbandoned ? child.ended : undefined);
       },
     });
     seam.hear(writerFailed, ({ code, message, hint }) => {
@@ -150,6 +156,7 @@ export class WriterProcess implements GroupingWriter {
 
   /** SIGKILL; `onLost` is called, so that another one is started. */
   abandon(): void {
+    this.#isAbandoned = true;
     this.#child.kill();
   }
 

@@ -1,5 +1,6 @@
 // Poison: writes that would stop every node, sent to a real server. Each is refused before the log,
 // and meanwhile another user's writes go on. `STOCKADE_POISON_ROUNDS=N` goes through all N times.
+// The times that it prints are each of one row alone: the writer has had its rest behind the last.
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
@@ -27,6 +28,9 @@ const rounds = Number(process.env['STOCKADE_POISON_ROUNDS'] ?? '1');
 
 const endless = 'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c)';
 
+/** Loops within loops are always tried out. */
+const harmless = JSON.stringify(['DELETE FROM sink WHERE n IN (SELECT a.n FROM sink a, sink b)']);
+
 const nestedViews = Array.from({ length: 14 }, (_, at) =>
   at === 0
     ? 'CREATE VIEW v0 AS SELECT a.n FROM numbers a, numbers b'
@@ -38,6 +42,12 @@ const unionViews = Array.from({ length: 15 }, (_, at) =>
     ? 'CREATE VIEW w0 AS SELECT n FROM numbers'
     : `CREATE VIEW w${at} AS SELECT n FROM w${at - 1} UNION SELECT n + 1 FROM w${at - 1}`,
 );
+
+const fans = Array.from({ length: 6 }, (_, at) => [
+  `CREATE TABLE fan${at} (n)`,
+  `CREATE TRIGGER fans${at} AFTER INSERT ON fan${at} BEGIN
+    INSERT INTO ${at === 5 ? 'sink' : `fan${at + 1}`} SELECT n FROM numbers WHERE n < 40; END`,
+]);
 
 /** Requests that never end or take for ever. */
 const poison: readonly (readonly [row: string, ...statements: readonly string[]])[] = [
@@ -61,6 +71,15 @@ const poison: readonly (readonly [row: string, ...statements: readonly string[]]
   ],
   ['a recursion behind a view', 'INSERT INTO sink SELECT x FROM forever'],
   ['a recursion behind a trigger', 'INSERT INTO trap VALUES (1)'],
+  ['a trigger that inserts forty, each of which does so again', 'INSERT INTO fan0 VALUES (1)'],
+  ['an index over a large table', 'CREATE INDEX i ON big (n)'],
+  ['a large table dropped', 'DROP TABLE big'],
+  ['a full-text index made anew', "INSERT INTO words (words) VALUES ('rebuild')"],
+  [
+    'a hundred million rows beside a write',
+    'SELECT a.n FROM numbers a, numbers b, numbers c WHERE c.n < 100',
+    'INSERT INTO sink VALUES (1)',
+  ],
   [
     'a cross join of four',
     'INSERT INTO sink SELECT a.n FROM numbers a, numbers b, numbers c, numbers d WHERE a.n + b.n + c.n + d.n = -1',
@@ -139,7 +158,14 @@ test('PILL-01..08 no write that stops nodes reaches the log, and others’ write
     'CREATE VIEW blobs AS SELECT hex(zeroblob(900000)) AS blob',
     `CREATE VIEW forever AS ${endless} SELECT x FROM c`,
     `CREATE TRIGGER springs AFTER INSERT ON trap BEGIN INSERT INTO sink SELECT x FROM forever; END`,
+    ...fans.toReversed().flat(),
+    'CREATE TABLE big (n)',
+    'CREATE VIEW texts AS SELECT a.rowid * 1000 + b.n AS id, b.n FROM big a, numbers b',
+    "CREATE VIRTUAL TABLE words USING fts5(n, content='texts', content_rowid='id')",
   ]);
+  for (let part = 0; part < 10; part += 1) {
+    await cluster.execute(0, ['INSERT INTO big SELECT n FROM many']);
+  }
 
   await addUsers(cluster, rounds * poison.length);
 
@@ -159,14 +185,12 @@ test('PILL-01..08 no write that stops nodes reaches the log, and others’ write
       const user = { name: `eve${round * poison.length + at}`, password };
       // The password is checked once; how long that takes is no part of this.
       await cluster.ask(0, '/whoami', { user });
+      await eventually('a write that has to be tried out passes', async () => {
+        return (await cluster.ask(0, '/db/execute', { body: harmless, user })).status === 200;
+      });
       const body = JSON.stringify(statements);
-      let since = performance.now();
-      let answer = await cluster.ask(0, '/db/request', { body, user });
-      // The writer that the row before has cost is being replaced.
-      while (answer.text.includes('"code":"not_ready"')) {
-        since = performance.now();
-        answer = await cluster.ask(0, '/db/request', { body, user });
-      }
+      const since = performance.now();
+      const answer = await cluster.ask(0, '/db/request', { body, user });
       const tookMs = performance.now() - since;
       worstMs = Math.max(worstMs, tookMs);
       times.push(`${Math.round(tookMs)} ${row}`);
@@ -186,6 +210,6 @@ test('PILL-01..08 no write that stops nodes reaches the log, and others’ write
   const p99 = waits[Math.floor(waits.length * 0.99)] ?? 0;
   t.diagnostic(`refused within ms: ${times.join(', ')}`);
   t.diagnostic(
-    `worst ${Math.round(worstMs)} ms; ${waits.length} other writes, p99 ${Math.round(p99)} ms`,
+    `worst ${Math.round(worstMs)} ms; ${waits.length} other writes, p99 ${Math.round(p99)} ms, the longest ${Math.round(waits.at(-1) ?? 0)} ms`,
   );
 });

@@ -29,3 +29,20 @@ test('a writer that starts on another generation counts as an adoption, and no o
   }
   assert.deepEqual(seen, [0, 1, 1]);
 });
+
+test('a writer that was killed on purpose is replaced without a pause, each time', async (t) => {
+  const start = { folder: temporaryFolder(t), cluster: 'c', foreignKeys: false, changeBytes: 0 };
+  const log = createLogger('fatal', 'json', { node: 'n', part: 'test' });
+  const { keeper } = await WriterKeeper.open(start, log);
+  // No pause ever ends.
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  await new Promise<void>((resolve) => {
+    keeper.attach({
+      onReady: (writer) => (keeper.restarts < 3 ? writer.abandon() : resolve()),
+      onLost: () => undefined,
+      onFatal: assert.fail,
+    });
+  });
+  t.mock.timers.reset();
+  await keeper.stop(0);
+});

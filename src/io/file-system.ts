@@ -1,5 +1,5 @@
 // Files and folders, as an argument, synchronous: who uses them has a thread or a process of their
-// own, or works before the server serves. The only home of node:fs in the sources.
+// own, or works before the server serves. Beside this folder nobody uses node:fs.
 //
 // Nothing here follows a symbolic link in the last part of a path, and modes do not depend on the
 // umask. Errors are those of Node with their `code`; `systemErrorCode` reads it.
@@ -11,6 +11,7 @@ import {
   fdatasyncSync,
   fstatSync,
   fsyncSync,
+  ftruncateSync,
   linkSync,
   lstatSync,
   mkdirSync,
@@ -59,6 +60,8 @@ export interface OpenFile {
   write(parts: readonly Uint8Array[], position: number): void;
   /** Writes zeros, page by page: see `zeroPages`. After an error any prefix may be written. */
   writeZeros(bytes: number, position: number): void;
+  /** Makes it so long. */
+  truncate(bytes: number): void;
   /** What was written is durable when this returns (fdatasync: content and size). */
   syncData(): void;
   close(): void;
@@ -177,6 +180,7 @@ const openFileOf = (descriptor: number): OpenFile => ({
   read: (into, position) => readAll(descriptor, into, position),
   write: (parts, position) => writeAll(descriptor, parts, position),
   writeZeros: (bytes, position) => zeroPages(descriptor, bytes, position),
+  truncate: (bytes) => ftruncateSync(descriptor, bytes),
   syncData: () => fdatasyncSync(descriptor),
   close: () => closeSync(descriptor),
 });

@@ -2,31 +2,31 @@
 // process to the first row that it serves and to the first write it takes, with the CPU time that
 // all its processes had used by then. Prints lines for docs/PERFORMANCE.md.
 //
-//   node tools/run.mjs test/e2e/restart-main.ts [--rows N] [--rounds N] [--image] [--password]
+//   node tools/run.mjs test/e2e/restart-main.ts [--rows N] [--rounds N] [--backup] [--password]
 //     [--program FILE] [--vs FILE]
 //
-// `--password`: the one who asks has a password and not a certificate. `--image`: then also the
-// longest write while a copy of the database is made and sent. `--program`: another main program,
+// `--password`: the one who asks has a password and not a certificate. `--backup`: then also the
+// longest write while a backup is made and sent. `--program`: another main program,
 // as that of the package (`npm run package`): build/package/src/cli/main.js. `--vs`: a second one,
 // in turns with the first on the same data; then medians.
 import { spawn } from 'node:child_process';
-import { createReadStream, mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { request } from 'node:https';
 import { connect } from 'node:net';
 import { loadavg, tmpdir } from 'node:os';
 import { resolve as absolute, dirname, join } from 'node:path';
-import { DatabaseSync } from 'node:sqlite';
 import { parseArgs } from 'node:util';
 import { percentile } from '../../tools/bench/figures.ts';
 import { cpuMicrosecondsOf } from '../../tools/bench/process-tree.ts';
 import { stockadeProgram } from '../programs.ts';
 import { Cluster, eventually } from './cluster.ts';
+import { load, makeDatabase, writesUntil } from './large-database.ts';
 
 const { values } = parseArgs({
   options: {
     rows: { type: 'string', default: '4000000' },
     rounds: { type: 'string', default: '5' },
-    image: { type: 'boolean', default: false },
+    backup: { type: 'boolean', default: false },
     password: { type: 'boolean', default: false },
     program: { type: 'string', default: stockadeProgram },
     vs: { type: 'string', default: '' },
@@ -42,35 +42,6 @@ const codeCacheOf = (program: string): string =>
   absolute(dirname(program), '..', '..', 'build', 'code-cache');
 
 const folder = mkdtempSync(join(tmpdir(), 'stockade-restart-'));
-
-/** A database file with so many rows of some 75 bytes. */
-const makeDatabase = (): string => {
-  const file = join(folder, 'large.sqlite');
-  const database = new DatabaseSync(file);
-  database.exec(`CREATE TABLE big(id INTEGER PRIMARY KEY, a INTEGER, text TEXT);
-    INSERT INTO big(a, text) WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c LIMIT ${rows})
-      SELECT x * 7919 % 1000003, printf('%060d', x) FROM c`);
-  database.close();
-  return file;
-};
-
-/** Sends a file to be loaded. */
-const load = (cluster: Cluster, file: string): Promise<void> =>
-  new Promise((resolve, reject) => {
-    const url = new URL('/db/load', cluster.file.nodes[0]?.url);
-    const ca = readFileSync(cluster.file.ca);
-    const headers = { 'content-type': 'application/octet-stream' };
-    const auth = `admin:${cluster.password}`;
-    const asked = request(url, { method: 'POST', ca, headers, auth }, (answer) => {
-      answer.resume();
-      answer.on('end', () => {
-        if (answer.statusCode === 200) resolve();
-        else reject(new Error(`not loaded: ${answer.statusCode}`));
-      });
-    });
-    asked.on('error', reject);
-    createReadStream(file).pipe(asked);
-  });
 
 /** Some 10 MiB of writes, the last of which are still in SQLite's write-ahead log. */
 const fillLog = async (cluster: Cluster): Promise<void> => {
@@ -192,39 +163,21 @@ const listens = (port: number): Promise<boolean> =>
     socket.on('error', () => resolve(false));
   });
 
-/** Writes one after the other until `over`; how long each took. */
-const writesUntil = async (cluster: Cluster, over: Promise<unknown>): Promise<string> => {
-  let open = true;
-  void over.finally(() => {
-    open = false;
-  });
-  const times: number[] = [];
-  while (open) {
-    const since = performance.now();
-    await cluster.execute(0, [['INSERT INTO big(a) VALUES(?)', 1]]);
-    times.push(performance.now() - since);
-  }
-  const sorted = Float64Array.from(times).sort();
-  const at = (share: number): string => percentile(sorted, share).toFixed(1);
-  return `${times.length} writes, p50 ${at(0.5)}, p99 ${at(0.99)}, max ${at(1)} ms; load ${loadavg()[0]?.toFixed(1)}`;
-};
-
 const cluster = await Cluster.start(1, ['--no-restart'], folder);
 let pid = cluster.file.nodes[0]?.pid ?? 0;
 try {
-  const file = makeDatabase();
+  const file = makeDatabase(folder, rows);
   print(`${rows} rows, ${(statSync(file).size / 1e6).toFixed(0)} MB`);
-  await load(cluster, file);
+  await load(cluster, 0, file);
   const config = cluster.file.nodes[0]?.config ?? '';
-  if (values.image) {
+  if (values.backup) {
     // A new reader starts, and the file system lets go of three times the database.
     const settled = new Promise((resolve) => setTimeout(resolve, 10_000));
-    print(`behind the load: ${await writesUntil(cluster, settled)}`);
-    const quiet = writesUntil(cluster, new Promise((resolve) => setTimeout(resolve, 5000)));
+    print(`behind the load: ${await writesUntil(cluster, 0, settled)}`);
+    const quiet = writesUntil(cluster, 0, new Promise((resolve) => setTimeout(resolve, 5000)));
     print(`nothing else: ${await quiet}`);
-    // An image is made as a backup is: copied in one read transaction, then sent from the copy.
     const backup = fetchBackup(cluster);
-    print(`while a copy is made and sent: ${await writesUntil(cluster, backup)}`);
+    print(`while a backup is made and sent: ${await writesUntil(cluster, 0, backup)}`);
   }
   const programs = [values.program, values.vs].filter((program) => program !== '');
   const all: Restarted[][] = programs.map(() => []);

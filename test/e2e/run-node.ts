@@ -6,7 +6,7 @@ import { eventually } from './cluster.ts';
 
 /** Starts the node of a configuration; it ends with the test. */
 export const startNode = (
-  t: TestContext,
+  t: Pick<TestContext, 'after'>,
   config: string,
   stderr: 'ignore' | 'pipe' = 'ignore',
 ): ChildProcess => {

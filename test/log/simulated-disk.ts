@@ -207,6 +207,9 @@ export class SimulatedDisk implements FileSystem {
       },
       write: (parts, position) => write(Buffer.concat(parts), position),
       writeZeros: (bytes, position) => write(Buffer.alloc(bytes), position),
+      truncate: () => {
+        throw systemError('ENOSYS');
+      },
       syncData: () => {
         this.#operation();
         this.dataSyncs += 1;

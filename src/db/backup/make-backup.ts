@@ -3,6 +3,7 @@
 
 import { type Engine, noBindings } from '#db/engine.ts';
 import type { OpenFile } from '#io/file-system.ts';
+import { dropFile } from '#io/large-file.ts';
 import { type BackupSource, backupPath, openBackupCopy, removeBackupFile } from './backup-copy.ts';
 import { compactCopy } from './compact-copy.ts';
 
@@ -50,13 +51,13 @@ export const makeBackup = async (
     } finally {
       engine.close();
     }
-    file = files.open(compact, 'read');
+    file = files.open(compact, 'write');
   } finally {
     for (const path of new Set([copy, compact])) removeBackupFile(path, files);
   }
   return {
     bytes: file.status().bytes,
     read: (into, position) => file.read(into, position),
-    close: () => file.close(),
+    close: () => dropFile(file),
   };
 };

@@ -10,7 +10,8 @@ import { openEngine } from '#db/engine.ts';
 import { emptyFolder, imagesFolder } from '#db/generations.ts';
 import { PositionStore } from '#db/position.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
-import { compressionLevel, pieceBytes, syncEveryBytes } from './bounds.ts';
+import { dropFile, syncedAsWritten } from '#io/large-file.ts';
+import { compressionLevel, pieceBytes } from './bounds.ts';
 import { copyDatabase } from './copy-database.ts';
 import type { ImageOffer } from './image-offer.ts';
 import { piecesOf } from './pieces.ts';
@@ -48,10 +49,10 @@ export const makeImage = async (options: MakeImageOptions): Promise<MadeImage> =
   const readMs = nowMs() - since;
   const { index, term } = settleCopy(copy);
   const path = join(folder, 'image.zst');
-  const image = files.create(path);
+  const image = syncedAsWritten(files.create(path));
   // Without a name it cannot be left behind.
   files.remove(path);
-  const source = files.open(copy, 'read');
+  const source = files.open(copy, 'write');
   try {
     const rawBytes = source.status().bytes;
     const { bytes, digest } = await compress(source, rawBytes, image);
@@ -60,11 +61,11 @@ export const makeImage = async (options: MakeImageOptions): Promise<MadeImage> =
       offer,
       readMs,
       read: (into, position) => image.read(into, position),
-      close: () => image.close(),
+      close: () => dropFile(image),
     };
   } finally {
-    source.close();
     files.remove(copy);
+    dropFile(source);
   }
 };
 
@@ -86,7 +87,6 @@ const compress = async (
 ): Promise<{ readonly bytes: number; readonly digest: string }> => {
   const hash = createHash('sha256');
   let bytes = 0;
-  let synced = 0;
   await pipeline(
     Readable.from(piecesOf(source, rawBytes, pieceBytes), { objectMode: false }),
     createZstdCompress({ params: { [constants.ZSTD_c_compressionLevel]: compressionLevel } }),
@@ -95,10 +95,6 @@ const compress = async (
         into.write([piece], bytes);
         hash.update(piece);
         bytes += piece.length;
-        if (bytes - synced < syncEveryBytes) continue;
-        // A little at a time: see copy-database.ts.
-        into.syncData();
-        synced = bytes;
       }
     },
   );

@@ -19,6 +19,7 @@ import {
 } from '#db/generations.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
+import { dropFile, syncedAsWritten } from '#io/large-file.ts';
 import { pieceBytes, windowLogMax } from './bounds.ts';
 import { type CheckedImage, checkImage } from './check-image.ts';
 import type { ImageOffer } from './image-offer.ts';
@@ -59,7 +60,7 @@ export class ImageIntake {
     emptyFolder(folder, files);
     requireRoom(folder, offer.bytes + offer.rawBytes, files);
     const path = join(folder, 'image.zst');
-    const file = files.create(path);
+    const file = syncedAsWritten(files.create(path));
     // Without a name it cannot be left behind.
     files.remove(path);
     return new ImageIntake(options, file);
@@ -116,7 +117,7 @@ export class ImageIntake {
   /** Writes the database, durable. */
   async #decompress(path: string): Promise<void> {
     const { offer, files } = this.#options;
-    const database = files.create(path);
+    const database = syncedAsWritten(files.create(path));
     let bytes = 0;
     try {
       await pipeline(
@@ -138,7 +139,7 @@ export class ImageIntake {
       database.syncData();
     } finally {
       database.close();
-      this.#file.close();
+      dropFile(this.#file);
     }
   }
 }

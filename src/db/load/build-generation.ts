@@ -16,6 +16,7 @@ import {
 import { type Position, PositionStore } from '#db/position.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
+import { syncedAsWritten } from '#io/large-file.ts';
 import { checkFile } from './check-file.ts';
 import { type LoadEnd, LoadStore } from './load-store.ts';
 
@@ -72,7 +73,7 @@ const build = (options: BuildOptions): string | undefined => {
 };
 
 const writePieces = (path: string, pieces: Iterable<Uint8Array>, files: FileSystem): void => {
-  const file = files.create(path);
+  const file = syncedAsWritten(files.create(path));
   try {
     let at = 0;
     for (const piece of pieces) {

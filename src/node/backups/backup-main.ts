@@ -1,10 +1,10 @@
 // The main program of the process that makes one backup and hands out its bytes. It ends when the
 // node lets go of it, or is gone, and leaves nothing on the disk.
 
-import { setPriority } from 'node:os';
 import { gzipChunks } from '#db/backup/gzip-chunks.ts';
 import { makeBackup } from '#db/backup/make-backup.ts';
 import { makeDump } from '#db/backup/make-dump.ts';
+import { standBack } from '#io/stand-back.ts';
 import { frameBytesMax } from '#limits.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import { type BackupRequest, beginBackup, nextChunk } from '#node/seams/backup-seam.ts';
@@ -12,9 +12,6 @@ import { pipeToParent } from '#process/child.ts';
 import { exitNow } from '#process/exit.ts';
 import { Seam } from '#process/seam.ts';
 import { failureOf } from './failure.ts';
-
-/** Stands back behind everything that answers requests (nice value). */
-const processNiceness = 10;
 
 /** Bytes of a file in one chunk. */
 const chunkBytes = 1024 * 1024;
@@ -51,7 +48,7 @@ const seam = new Seam(pipeToParent(), {
   },
 });
 
-setPriority(processNiceness);
+standBack();
 
 const fileChunks = async (request: BackupRequest): Promise<Chunks> => {
   const source = { dataFolder: request.folder, ...systemEffects };

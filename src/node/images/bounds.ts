@@ -17,6 +17,3 @@ export const retryMaxMs = 60_000;
 
 /** A process that was let go of cleans up after itself; by then it is killed. */
 export const cleanUpMs = 60_000;
-
-/** The processes of images stand back behind everything that answers requests (nice value). */
-export const processNiceness = 10;

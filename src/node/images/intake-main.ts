@@ -2,15 +2,14 @@
 // and opened here and nowhere else. It ends when the node lets go of it, or is gone; what is not a
 // generation by then is removed.
 
-import { setPriority } from 'node:os';
 import { ImageIntake } from '#db/image/take-image.ts';
+import { standBack } from '#io/stand-back.ts';
 import { frameBytesMax } from '#limits.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import { discardIntake, finishIntake, startIntake, takeBytes } from '#node/seams/image-seam.ts';
 import { pipeToParent } from '#process/child.ts';
 import { exitNow } from '#process/exit.ts';
 import { Seam } from '#process/seam.ts';
-import { processNiceness } from './bounds.ts';
 import { reasonOf } from './reason-of.ts';
 
 let intake: ImageIntake | undefined;
@@ -23,7 +22,7 @@ const seam = new Seam(pipeToParent(), {
   },
 });
 
-setPriority(processNiceness);
+standBack();
 
 /** Runs a step; why it did not work, or nothing. */
 const tried = (step: () => void): { readonly reason: string } => {

@@ -1,16 +1,15 @@
 // The main program of the process that makes one image and hands out its bytes. It ends when the
 // node lets go of it, or is gone, and leaves nothing on the disk.
 
-import { setPriority } from 'node:os';
 import { clearFolder, imagesFolder } from '#db/generations.ts';
 import { type MadeImage, makeImage } from '#db/image/make-image.ts';
+import { standBack } from '#io/stand-back.ts';
 import { frameBytesMax } from '#limits.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import { makeImageOf, readImage } from '#node/seams/image-seam.ts';
 import { pipeToParent } from '#process/child.ts';
 import { exitNow } from '#process/exit.ts';
 import { Seam } from '#process/seam.ts';
-import { processNiceness } from './bounds.ts';
 import { reasonOf } from './reason-of.ts';
 
 let folder: string | undefined;
@@ -19,12 +18,13 @@ let image: MadeImage | undefined;
 const seam = new Seam(pipeToParent(), {
   frameBytesMax,
   onClose: () => {
+    image?.close();
     if (folder !== undefined) clearFolder(imagesFolder(folder), systemEffects.files);
     exitNow(0);
   },
 });
 
-setPriority(processNiceness);
+standBack();
 
 seam.serve(makeImageOf, (request, reply) => {
   folder = request.folder;

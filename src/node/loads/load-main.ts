@@ -2,10 +2,10 @@
 // opened and converted here and nowhere else. It ends when the front lets go of it, or is gone, and
 // leaves nothing on the disk.
 
-import { setPriority } from 'node:os';
 import { Upload } from '#db/load/upload.ts';
 import { MachineError } from '#db/machine-errors.ts';
 import { CodedError } from '#errors.ts';
+import { standBack } from '#io/stand-back.ts';
 import { frameBytesMax } from '#limits.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import type { BackupFailed } from '#node/seams/backup-seam.ts';
@@ -20,9 +20,6 @@ import { pipeToParent } from '#process/child.ts';
 import { exitNow } from '#process/exit.ts';
 import { Seam } from '#process/seam.ts';
 
-/** Stands back behind everything that answers requests (nice value). */
-const processNiceness = 10;
-
 let upload: Upload | undefined;
 
 const seam = new Seam(pipeToParent(), {
@@ -33,7 +30,7 @@ const seam = new Seam(pipeToParent(), {
   },
 });
 
-setPriority(processNiceness);
+standBack();
 
 const codeOf = (error: unknown): string => {
   if (error instanceof CodedError) return error.code;

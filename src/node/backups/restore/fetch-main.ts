@@ -2,11 +2,11 @@
 // somewhere else is opened here first. It ends when the node lets go of it, or is gone, and leaves
 // nothing on the disk.
 
-import { setPriority } from 'node:os';
 import { basename } from 'node:path';
 import { backupPath, removeBackupFile } from '#db/backup/backup-copy.ts';
 import { Upload } from '#db/load/upload.ts';
 import { openStream } from '#io/file-streams.ts';
+import { standBack } from '#io/stand-back.ts';
 import { frameBytesMax } from '#limits.ts';
 import { failureOf } from '#node/backups/failure.ts';
 import { fetchBackup, fetchChunks } from '#node/backups/fetch-backup.ts';
@@ -22,7 +22,6 @@ import { exitNow } from '#process/exit.ts';
 import { Seam } from '#process/seam.ts';
 import { openStore } from '#store/open-store.ts';
 
-const processNiceness = 10;
 const { files } = systemEffects;
 const givenUp = new AbortController();
 let upload: Upload | undefined;
@@ -39,7 +38,7 @@ const seam = new Seam(pipeToParent(), {
   },
 });
 
-setPriority(processNiceness);
+standBack();
 
 const contentFrom = async (
   origin: BackupOrigin,

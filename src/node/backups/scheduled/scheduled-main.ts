@@ -1,7 +1,7 @@
 // The main program of the process that takes one scheduled backup. It ends when the node lets go of
 // it, or is gone: an upload is aborted then, and nothing is left on the disk.
 
-import { setPriority } from 'node:os';
+import { standBack } from '#io/stand-back.ts';
 import { frameBytesMax } from '#limits.ts';
 import { failureOf } from '#node/backups/failure.ts';
 import { systemEffects } from '#node/node-effects.ts';
@@ -11,9 +11,6 @@ import { exitNow } from '#process/exit.ts';
 import { Seam } from '#process/seam.ts';
 import { openStore } from '#store/open-store.ts';
 import { takeBackup } from './take-backup.ts';
-
-/** Stands back behind everything that answers requests (nice value). */
-const processNiceness = 10;
 
 const givenUp = new AbortController();
 let work: Promise<void> = Promise.resolve();
@@ -26,7 +23,7 @@ const seam = new Seam(pipeToParent(), {
   },
 });
 
-setPriority(processNiceness);
+standBack();
 
 seam.serve(takeScheduled, ({ task, store: settings }, reply) => {
   const store = openStore(settings, systemEffects.files, givenUp.signal);

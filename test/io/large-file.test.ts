@@ -1,0 +1,33 @@
+// Large files reach the disk, and leave it, a little at a time.
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { systemFiles } from '#io/file-system.ts';
+import { dropFile, syncedAsWritten } from '#io/large-file.ts';
+import { temporaryFolder } from '../db/support.ts';
+
+const mib = 2 ** 20;
+
+test('a large file is synced with each MiB, and given back in steps', (t) => {
+  const file = systemFiles.create(join(temporaryFolder(t), 'large'));
+  const [syncs, cuts] = [t.mock.method(file, 'syncData'), t.mock.method(file, 'truncate')];
+  const large = syncedAsWritten(file);
+  for (let at = 0; at < 10 * mib; at += mib / 2) large.write([Buffer.alloc(mib / 2)], at);
+  assert.equal(syncs.mock.callCount(), 10);
+  dropFile(large);
+  assert.deepEqual(
+    cuts.mock.calls.map((call) => call.arguments[0]),
+    [6 * mib, 2 * mib],
+  );
+  assert.throws(() => file.status(), { code: 'EBADF' });
+});
+
+test('one that cannot be cut is closed all the same', (t) => {
+  const path = join(temporaryFolder(t), 'large');
+  const made = systemFiles.create(path);
+  made.truncate(10 * mib);
+  made.close();
+  const file = systemFiles.open(path, 'read');
+  dropFile(file);
+  assert.throws(() => file.status(), { code: 'EBADF' });
+});

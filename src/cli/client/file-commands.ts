@@ -107,7 +107,7 @@ export const loadUnpacked = (
       return withUncompressed(file, (path) => loadFile(client, path, tell));
     }
     if (kind !== 'large-dump') return loadChunks(client, chunks, tell);
-    const what = `${file === '-' ? 'the dump' : file} is too large to be run as SQL text`;
+    const what = `${file === '-' ? 'the dump' : file} cannot be run as SQL text (it is too large, or has a virtual table as sqlite3 writes it)`;
     if (!force) {
       throw new CodedError('already_exists', `${what}; it can only replace the whole database`, {
         hint: `When that is what you want: stockade restore ${file} --force`,

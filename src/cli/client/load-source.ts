@@ -12,7 +12,7 @@ import { fileError } from './transfer.ts';
 
 /** What is to be loaded. */
 export interface LoadSource {
-  /** `text`: SQL that the server takes as it is; `large-dump`: SQL beyond its bounds. */
+  /** `text`: SQL that the server takes as it is; `large-dump`: SQL that it does not. */
   readonly kind: 'database' | 'text' | 'large-dump';
   /** All of it, uncompressed. @throws CodedError `backup_invalid`, `storage_failed` */
   readonly chunks: AsyncIterable<Buffer>;

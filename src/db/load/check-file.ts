@@ -50,7 +50,13 @@ export const checkFile = (path: string, files: FileSystem): void => {
   });
 };
 
+/** Converting has dropped them. The guard judges none, and this node's own would not fit beside. */
+const ownNameText = `SELECT name FROM sqlite_schema
+  WHERE '_stockade_' IN (substr(lower(name), 1, 10), substr(lower(tbl_name), 1, 10))`;
+
 const checkContent = (engine: Engine): void => {
+  const own = engine.value(ownNameText);
+  if (own !== undefined) throw refuseFile(`the name ${String(own)} is not for users`);
   const encoding = String(engine.value('PRAGMA encoding'));
   if (encoding !== 'UTF-8') throw refuseFile(`its texts are ${encoding}, not UTF-8`);
   // The schema is judged by now; indexes and generated columns compute as they will later.
@@ -63,7 +69,7 @@ const checkContent = (engine: Engine): void => {
     if (table !== undefined) throw refuseFile(`the rowids of its table ${table} are used up`);
     const index = fullIndex(engine);
     if (index !== undefined)
-      throw refuseFile(`its full-text index ${index} is out of segments, or its pgsz too large`);
+      throw refuseFile(`its full-text index ${index} is out of segments, or has odd settings`);
     checkCounters(engine);
   } finally {
     functions.close();

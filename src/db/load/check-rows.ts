@@ -1,6 +1,7 @@
 // What the guard cannot see of a file's schema, because no statement could have made it: rows of
 // sqlite_schema that make nothing, and tables of virtual tables that those would have made
 // otherwise. SQLite opens such a file, and fails later in a way that stops every node.
+import { isUtf8 } from 'node:buffer';
 import { type Engine, noBindings, openEngine } from '#db/engine.ts';
 import { folded } from '#db/names.ts';
 import { hasRowids, type SchemaObject, tablesOf } from '#db/schema-objects.ts';
@@ -17,6 +18,17 @@ const oddRowText = `SELECT CAST(name AS TEXT) FROM main.sqlite_schema
     OR typeof(type) || typeof(name) || typeof(tbl_name) <> 'texttexttext'
     OR instr(CAST(name || tbl_name AS BLOB), x'00') > 0
     OR typeof(sql) <> 'text' AND NOT (sql IS NULL AND type = 'index')`;
+
+/** As bytes: a text that is no UTF-8 would be judged, dropped and hashed under another name. */
+const bytesText = `SELECT CAST(name AS TEXT),
+  CAST(concat_ws(' ', name, tbl_name, sql) AS BLOB) FROM main.sqlite_schema`;
+
+const checkEncoding = (engine: Engine): void => {
+  for (const [name, bytes] of engine.prepare(bytesText).all(noBindings, false)) {
+    if (bytes instanceof Uint8Array && isUtf8(bytes)) continue;
+    throw refuseFile(`the definition of ${String(name)} in its schema is not UTF-8`);
+  }
+};
 
 /** Columns, keys and indexes. Declared types differ between versions of SQLite, and tools. */
 const shapeText = `SELECT
@@ -61,5 +73,6 @@ const checkShadows = (engine: Engine): void => {
 export const checkRows = (engine: Engine): void => {
   const odd = engine.value(oddRowText);
   if (odd !== undefined) throw refuseFile(`no statement has made ${String(odd)} in its schema`);
+  checkEncoding(engine);
   checkShadows(engine);
 };

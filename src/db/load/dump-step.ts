@@ -5,7 +5,17 @@ import { selectedText } from '#db/schema-rules.ts';
 import { type Piece, takeSentApart } from '#db/statement-text.ts';
 import { keywordOf, type TokenKind } from '#db/tokenizer.ts';
 import { dumpStatementTokensMax } from '#limits.ts';
-import { counterTexts, isSetting, isStatistics, name, word } from './split-dump.ts';
+import {
+  counterTexts,
+  isSetting,
+  isStatistics,
+  makesCounters,
+  name,
+  runsOn,
+  tableAt,
+  word,
+  writesSchema,
+} from './split-dump.ts';
 
 /** A virtual table as the schema has it. */
 export interface VirtualRow {
@@ -38,10 +48,6 @@ const unquoted = (written: string): string => {
   return `'"\``.includes(quote) ? written.slice(1, -1).replaceAll(quote + quote, quote) : written;
 };
 
-/** Where the name stands behind the word TABLE, which is token `at`. */
-const tableAt = (piece: Piece, at: number): number =>
-  word(piece, at + 1) === 'IF' && word(piece, at + 2) === 'NOT' ? at + 4 : at + 1;
-
 const createStep = (piece: Piece): DumpStep => {
   const { text } = piece;
   const what = word(piece, 1);
@@ -52,14 +58,14 @@ const createStep = (piece: Piece): DumpStep => {
   }
   if (what !== 'TABLE') return { kind: 'create', text, table: '' };
   if (selectedText(piece) !== undefined) return foreign('CREATE TABLE AS');
-  const table = name(piece, tableAt(piece, 1));
-  return table === 'sqlite_sequence' ? { kind: 'nothing' } : { kind: 'create', text, table };
+  if (makesCounters(piece)) return { kind: 'nothing' };
+  return { kind: 'create', text, table: name(piece, tableAt(piece, 1)) };
 };
 
 const schemaRowForm = /^\(type,name,tbl_name,rootpage,sql\)VALUES\('table',/;
 const schemaRowTokens = 26;
 
-/** sqlite3 writes a virtual table straight into the schema; only its CREATE is taken from that. */
+/** Only the CREATE of the virtual table is taken from it. */
 const schemaRowStep = (piece: Piece): DumpStep => {
   const other = foreign('a change of the schema table that is no virtual table');
   if (piece.tokens.length !== schemaRowTokens) return other;
@@ -91,7 +97,7 @@ const columnKinds = new Set<TokenKind>(['word', 'name', 'string', 'comma']);
 const insertStep = (piece: Piece): DumpStep => {
   const { text, tokens } = piece;
   const table = name(piece, 2);
-  if (table === 'sqlite_schema' || table === 'sqlite_master') return schemaRowStep(piece);
+  if (writesSchema(piece)) return schemaRowStep(piece);
   const other = foreign('an INSERT of other than plain values');
   const close = tokens[3]?.kind === 'open' ? tokens.findIndex(({ kind }) => kind === 'close') : 2;
   const columns = tokens.slice(4, close);
@@ -112,11 +118,11 @@ const insertStep = (piece: Piece): DumpStep => {
 const stepOf = (piece: Piece): DumpStep => {
   const first = word(piece, 0);
   if (piece.explained || first === 'WITH') return foreign(first);
+  if (runsOn(piece)) return refused(`a semicolon is missing behind ${first}`);
   if (first === 'BEGIN') return { kind: 'begin' };
   if (first === 'COMMIT' || first === 'END') return { kind: 'commit' };
   if (first === 'ROLLBACK') return refused('it is rolled back: whoever wrote it met an error');
-  const opensSchema = first === 'PRAGMA' && name(piece, 1) === 'writable_schema';
-  if (opensSchema || isSetting(piece) || isStatistics(piece)) return { kind: 'nothing' };
+  if (isSetting(piece) || isStatistics(piece)) return { kind: 'nothing' };
   const texts = counterTexts(piece);
   if (texts !== undefined) return { kind: 'counter', texts };
   const inserts = first === 'INSERT' && word(piece, 1) === 'INTO' && name(piece, 2) !== '';

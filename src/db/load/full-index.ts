@@ -31,8 +31,9 @@ const isFull = (engine: Engine, index: string): boolean => {
   );
   if (structure instanceof Uint8Array && segmentsIn(Buffer.from(structure)) > segmentsMax)
     return true;
-  const text = `SELECT EXISTS (SELECT 1 FROM ${table('config')} WHERE lower(k) = 'crisismerge'
-      AND CAST(v AS INTEGER) NOT BETWEEN 0 AND ${crisisMergeMax}
+  // The index reads a key up to its first NUL: that may be any.
+  const text = `SELECT EXISTS (SELECT 1 FROM ${table('config')} WHERE instr(CAST(k AS BLOB), x'00')
+      OR lower(k) = 'crisismerge' AND CAST(v AS INTEGER) NOT BETWEEN 0 AND ${crisisMergeMax}
       OR lower(k) = 'pgsz' AND CAST(v AS INTEGER) NOT BETWEEN 0 AND ${indexPageBytesMax})`;
   return engine.value(text) === 1;
 };

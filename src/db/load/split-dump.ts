@@ -33,7 +33,38 @@ export const name = (piece: Piece, at: number): string => nameOf(piece.text, pie
 
 /** Nothing but a change of a setting: no statement of a command. */
 export const isSetting = (piece: Piece): boolean =>
-  piece.verb === 'PRAGMA' && ['foreign_keys', 'defer_foreign_keys'].includes(name(piece, 1));
+  piece.verb === 'PRAGMA' &&
+  ['foreign_keys', 'defer_foreign_keys', 'writable_schema'].includes(name(piece, 1));
+
+/** Where the name stands behind the word TABLE, which is token `at`. */
+export const tableAt = (piece: Piece, at: number): number =>
+  word(piece, at + 1) === 'IF' && word(piece, at + 2) === 'NOT' ? at + 4 : at + 1;
+
+/** sqlite3 writes that for a database whose last AUTOINCREMENT table may be gone. */
+export const makesCounters = (piece: Piece): boolean =>
+  word(piece, 0) === 'CREATE' &&
+  word(piece, 1) === 'TABLE' &&
+  name(piece, tableAt(piece, 1)) === 'sqlite_sequence';
+
+const transactionVerbs = new Set(['BEGIN', 'COMMIT', 'END', 'ROLLBACK']);
+
+/** How many tokens a statement may have that SQLite never sees; undefined for all others. */
+const tokensMaxOf = (piece: Piece): number | undefined => {
+  if (isSetting(piece)) return piece.tokens[2]?.kind === 'open' ? 5 : 4;
+  if (makesCounters(piece)) return piece.tokens.findIndex(({ kind }) => kind === 'close') + 1;
+  if (piece.verb === 'ANALYZE' && isStatistics(piece)) return 2;
+  if (!transactionVerbs.has(piece.verb)) return undefined;
+  const at = /^(?:DEFERRED|IMMEDIATE|EXCLUSIVE)$/.test(word(piece, 1)) ? 2 : 1;
+  return word(piece, at) === 'TRANSACTION' ? at + 2 : at;
+};
+
+/** Behind such a statement a semicolon is missing: the next one would be lost with it. */
+export const runsOn = (piece: Piece): boolean =>
+  piece.tokens.length > (tokensMaxOf(piece) ?? piece.tokens.length);
+
+/** sqlite3 writes a virtual table straight into the schema. */
+export const writesSchema = (piece: Piece): boolean =>
+  piece.verb === 'INSERT' && ['sqlite_schema', 'sqlite_master'].includes(name(piece, 2));
 
 /** What `PRAGMA foreign_keys = ...` says; undefined for other statements. */
 const foreignKeysFrom = (piece: Piece): boolean | undefined => {
@@ -121,7 +152,7 @@ class Splitter {
 
   #statement(piece: Piece): void {
     if (!this.open) this.#foreignKeys = foreignKeysFrom(piece) ?? this.#foreignKeys;
-    if (isSetting(piece) || isStatistics(piece)) return;
+    if (isSetting(piece) || isStatistics(piece) || makesCounters(piece)) return;
     const counters = counterTexts(piece);
     for (const text of counters ?? [piece.text]) {
       if (counters !== undefined) this.#own.push(this.#texts.length);
@@ -143,16 +174,24 @@ class Splitter {
   }
 }
 
+const builtElsewhere =
+  'stockade restore FILE --force takes a dump of sqlite3 with virtual tables, and replaces the whole database with it';
+
 const unfit = (reason: string, hint: string): SplitDump => ({ kind: 'unfit', reason, hint });
 
 /** Takes a dump apart. */
 export const splitDump = (text: string): SplitDump => {
   const { pieces, refusal } = takeSentApart(text);
   if (refusal !== undefined) return { kind: 'unfit', ...refusal };
+  if (text.trimEnd().endsWith('ROLLBACK; -- due to errors')) {
+    return unfit('sqlite3 met an error as it wrote this dump', 'make it again, or use .recover');
+  }
   const splitter = new Splitter();
   for (const piece of pieces) {
     const fault = splitter.add(piece);
     if (fault !== undefined) return unfit(fault, 'a dump holds whole transactions');
+    if (runsOn(piece)) return unfit(`${piece.verb} is not ended`, 'a semicolon is missing');
+    if (writesSchema(piece)) return unfit('it writes into the schema table', builtElsewhere);
     if (splitter.segments.length > segmentsMax) {
       return unfit('it has too many transactions', `at most ${segmentsMax}, or one around all`);
     }

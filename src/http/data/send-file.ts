@@ -34,6 +34,9 @@ const passing: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'internal',
 ]);
 
+const overtaken =
+  'the answer to the last step was lost, and another load came between; look at the database';
+
 const codeIn = (json: Uint8Array): ErrorCode => {
   const found = /"code":"([a-z_]+)"/.exec(Buffer.from(json).toString('utf8'))?.[1];
   return (found ?? 'internal') as ErrorCode;
@@ -62,9 +65,13 @@ class Sending {
   /** Resolves when the step was taken. @throws CodedError when it was not, or not in time */
   async step(step: LoadStep): Promise<void> {
     const until = this.#options.nowMs() + loadRetryMsMax;
-    for (;;) {
+    for (let isAgain = false; ; isAgain = true) {
       const { failure, final } = await this.#once(step);
       if (failure === undefined) return;
+      // Replicas remember the last load only: this one may have been the one before.
+      if (isAgain && final && step.kind === 'database' && failure.code === 'queue_full') {
+        throw new CodedError('result_lost', overtaken, { applied: 'unknown' });
+      }
       const over = final || !passing.has(failure.code) || this.#options.nowMs() >= until;
       if (over) throw failure;
       await new Promise((resolve) => setTimeout(resolve, loadRetryMs));

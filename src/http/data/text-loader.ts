@@ -126,13 +126,15 @@ export class TextLoader {
   ): Promise<DataReply> {
     if (rehearse) return refused(codedAnswer('statement_too_expensive', tooLongToTry, 'no'));
     const common = { load: randomBytes(loadIdBytes), user, requestId };
+    const abandon = (): Promise<DataReply> =>
+      proposeStep(this.#backend, { ...common, kind: 'abandon' }, { schemaIndex: anySchema });
     for (let at = 0; at < command.length; at += loadPieceBytesMax) {
       const data = command.subarray(at, at + loadPieceBytesMax);
       const piece: LoadStep = { ...common, kind: 'piece', bytes: at, data };
       const taken = await proposeStep(this.#backend, piece, { schemaIndex: anySchema });
       // Whether such a piece was taken shows at the next one, or by the digest.
       if (taken.kind === 'error' && taken.answer.code !== 'result_lost') {
-        void proposeStep(this.#backend, { ...common, kind: 'abandon' }, { schemaIndex: anySchema });
+        void abandon();
         // Nothing has had an effect yet.
         return refused({ ...taken.answer, applied: 'no' });
       }
@@ -142,7 +144,10 @@ export class TextLoader {
     }
     const digest = createHash('sha256').update(command).digest();
     const end: LoadStep = { ...common, kind: 'command', bytes: command.length, digest };
-    return proposeStep(this.#backend, end, { schemaIndex, changesSchema, render });
+    const reply = await proposeStep(this.#backend, end, { schemaIndex, changesSchema, render });
+    // Its pieces would keep out the next load, its own next attempt too.
+    if (reply.kind === 'error' && reply.answer.applied === 'no') await abandon();
+    return reply;
   }
 }
 

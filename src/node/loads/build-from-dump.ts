@@ -3,6 +3,8 @@
 import { isUtf8 } from 'node:buffer';
 import { once } from 'node:events';
 import { DumpReader } from '#db/load/dump-reader.ts';
+import { writesSchema } from '#db/load/split-dump.ts';
+import { takeSentApart } from '#db/statement-text.ts';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { startThread } from '#io/start-thread.ts';
 import { loadTextBytesMax, statementBytesMax } from '#limits.ts';
@@ -25,18 +27,27 @@ export type DumpAnswer =
       readonly hint: string;
     };
 
-/** Whether a text that is or begins with these bytes is beyond the bounds of `POST /db/load`. */
-export const isBeyondTextLoad = (bytes: Uint8Array): boolean => {
+/** How sqlite3 begins a virtual table. */
+const schemaRow = /INSERT INTO sqlite_(?:schema|master)\b/;
+const isSchemaRow = (text: string): boolean =>
+  schemaRow.test(text) && takeSentApart(text).pieces.some(writesSchema);
+
+/**
+ * Whether a text that is or begins with these bytes is beyond what `POST /db/load` takes: by its
+ * size, or because it brings the shadow tables of a virtual table.
+ */
+export const isBeyondTextLoad = (bytes: Buffer): boolean => {
   if (bytes.length > loadTextBytesMax) return true;
-  if (bytes.length <= statementBytesMax) return false;
+  const isShort = bytes.length <= statementBytesMax;
+  if (isShort && !schemaRow.test(bytes.toString('latin1'))) return false;
   const reader = new DumpReader();
   try {
     return [...reader.take(bytes), ...reader.end()].some(
-      ({ text }) => Buffer.byteLength(text) > statementBytesMax,
+      ({ text }) => Buffer.byteLength(text) > statementBytesMax || isSchemaRow(text),
     );
   } catch (error) {
     // A statement of too many tokens, or no text at all: of that the server says what it may be.
-    if (error instanceof CodedError) return isUtf8(bytes);
+    if (error instanceof CodedError) return !isShort && isUtf8(bytes);
     throw error;
   }
 };

@@ -13,6 +13,7 @@ import { DumpBuilder } from '#db/load/dump-builder.ts';
 import { objectsOf } from '#db/schema-objects.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { dumpStatementBytesMax, dumpStatementTokensMax } from '#limits.ts';
+import { isBeyondTextLoad } from '#node/loads/build-from-dump.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'stockade-dump-'));
 after(() => rmSync(root, { recursive: true }));
@@ -208,4 +209,13 @@ test('a BLOB that no request could carry is taken; a statement beyond the bounds
   const long = dump(`'${'x'.repeat(dumpStatementBytesMax)}'`);
   assert.throws(() => built(long, long.length - 20), refusal(2, /does not end within/));
   assert.throws(() => built(dump(','.repeat(dumpStatementTokensMax))), refusal(2, /tokens/));
+});
+
+test('a small dump of sqlite3 with a virtual table is for the command line to build', () => {
+  const row = `INSERT INTO sqlite_schema(type,name,tbl_name,rootpage,sql)VALUES('table','f','f',0,'CREATE VIRTUAL TABLE f USING fts5(a)')`;
+  const texts = [`BEGIN;\n${row};\nCOMMIT;`, "SELECT 'INSERT INTO sqlite_schema'"];
+  assert.deepEqual(
+    texts.map((text) => isBeyondTextLoad(Buffer.from(text))),
+    [true, false],
+  );
 });

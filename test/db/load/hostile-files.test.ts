@@ -175,6 +175,25 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
     "CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f(f, rank) VALUES ('CrisisMerge', '1999')",
     /index f is out of segments/,
   ],
+  'the same setting under a key that goes on behind a NUL': [
+    "CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f_config VALUES ('crisismerge' || char(0), 1999)",
+    /index f .* odd settings/,
+  ],
+  'a name that is no UTF-8': [
+    crafted(
+      'CREATE TABLE t(aQ)',
+      "UPDATE sqlite_schema SET sql = replace(sql, 'Q', CAST(x'ff' AS TEXT))",
+    ),
+    /definition of t .* not UTF-8/,
+  ],
+  'a table under our prefix that no DROP can name, with an index under a name of ours': [
+    crafted(
+      'CREATE TABLE _stockade_Q(a PRIMARY KEY, b) WITHOUT ROWID; CREATE INDEX _stockade_meta ON _stockade_Q(b)',
+      `UPDATE sqlite_schema SET (name, tbl_name, sql) = (SELECT replace(name, 'Q', odd),
+        replace(tbl_name, 'Q', odd), replace(sql, 'Q', odd) FROM (SELECT CAST(x'ff' AS TEXT) odd))`,
+    ),
+    /not UTF-8/,
+  ],
   'a full-text index of too many segments': [
     (database) => {
       database.exec(
@@ -349,4 +368,10 @@ test('a full-text index of many empty levels, as older versions leave it, is tak
   const structure = `x'0000000089060000${'0000'.repeat(1158)}'`;
   const make = `CREATE VIRTUAL TABLE f USING fts5(a); UPDATE f_data SET block = ${structure} WHERE id = 10`;
   assert.equal(refusalOf(t, fileOf(t, make)), 'taken');
+});
+
+test('a file that was not converted, with a table under our prefix, is refused in the log', (t) => {
+  const bytes = readFileSync(fileOf(t, 'CREATE TABLE _stockade_meta(a)'));
+  const writer = writerIn(t, temporaryFolder(t));
+  assert.match(applySteps(writer, stepsOf(bytes, 'database')), /_stockade_meta is not for users/);
 });

@@ -22,8 +22,11 @@ test('a dump as sqlite3 writes it is one transaction without its settings', () =
     CREATE TRIGGER r AFTER INSERT ON t BEGIN SELECT 1; SELECT 2; END;
     ANALYZE sqlite_schema;
     INSERT INTO sqlite_stat1 VALUES('t',NULL,'1');
+    PRAGMA writable_schema=ON;
+    CREATE TABLE IF NOT EXISTS sqlite_sequence(name,seq);
     DELETE FROM sqlite_sequence;
     INSERT INTO sqlite_sequence VALUES('t',7);
+    PRAGMA writable_schema=OFF;
     COMMIT;`;
   assert.deepEqual(segments(text), [
     [
@@ -79,6 +82,12 @@ test('a text that ends within a transaction, or whose transactions do not fit, i
     ['BEGIN; COMMIT;'.repeat(1) + 'BEGIN; SELECT 1; COMMIT;'.repeat(1001), /too many/],
     ['SELECT 1 /* not closed', /comment is not closed/],
     ['SELECT \0', /NUL/],
+    ['BEGIN TRANSACTION\nINSERT INTO t VALUES(1); COMMIT', /BEGIN is not ended/],
+    ['BEGIN; COMMIT\nINSERT INTO t VALUES(1)', /COMMIT is not ended/],
+    ['PRAGMA foreign_keys=OFF\nINSERT INTO t VALUES(1)', /PRAGMA is not ended/],
+    ['ANALYZE sqlite_schema\nINSERT INTO t VALUES(1)', /ANALYZE is not ended/],
+    ['BEGIN; CREATE TABLE t(a);\nROLLBACK; -- due to errors\n', /sqlite3 met an error/],
+    ["BEGIN; INSERT INTO sqlite_schema VALUES('table'); COMMIT", /schema table/],
   ] as const) {
     assert.match(reasonOf(splitDump(text)), reason, text.slice(0, 40));
   }

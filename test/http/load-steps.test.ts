@@ -1,0 +1,45 @@
+// The last step of a load that comes in pieces: when it is refused, and when its answer is lost.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { decodeLoadStep, isLoadStep } from '#command/load-step-codec.ts';
+import { codedAnswer } from '#http/coded-answer.ts';
+import { type DataReply, resultsReply } from '#http/data/data-request.ts';
+import { sendFile } from '#http/data/send-file.ts';
+import { openTestFront } from './test-front.ts';
+
+test('a text whose last step is refused leaves nothing that keeps the next load out', async (t) => {
+  const front = await openTestFront(t);
+  const { backend } = front;
+  const propose = backend.propose.bind(backend);
+  let refusals = 1;
+  t.mock.method(backend, 'propose', (...[proposal, done]: Parameters<typeof propose>) => {
+    const { command } = proposal;
+    if (isLoadStep(command) && decodeLoadStep(command).kind === 'command' && refusals-- > 0) {
+      done({ kind: 'refused', code: 'queue_full', message: 'not now', applied: 'no' });
+    } else propose(proposal, done);
+  });
+  const body = `BEGIN; CREATE TABLE t(a); INSERT INTO t VALUES('${'x'.repeat(600_000)}'); COMMIT`;
+  const load = () => front.send('POST', '/db/load', { user: 'admin', body });
+  assert.match((await load()).text, /not now/);
+  const again = await load();
+  assert.equal(again.status, 200, again.text);
+});
+
+test('a file whose last answer was lost, and that replicas have forgotten, may be loaded', async () => {
+  const replies: DataReply[] = [
+    resultsReply(Buffer.alloc(0), 1),
+    { kind: 'error', answer: codedAnswer('leadership_lost', 'lost', 'unknown') },
+    resultsReply(Buffer.alloc(0), 9, 'another load took its place; load it again'),
+  ];
+  const sending = sendFile(
+    { run: (_request, done) => done(replies.shift() ?? assert.fail()), nowMs: () => 0 },
+    { user: 'ada', requestId: 'r', clientAddress: '' },
+    {
+      id: Buffer.alloc(16),
+      bytes: 1,
+      digest: Buffer.alloc(32),
+      read: () => Promise.resolve(Buffer.alloc(1)),
+    },
+  );
+  await assert.rejects(sending, { code: 'result_lost', details: { applied: 'unknown' } });
+});

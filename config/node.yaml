@@ -20,6 +20,7 @@ http:
   # Client certificates as an identity beside passwords.
   clientCa: /etc/stockade/tls/client-ca.crt
   # allowOrigins: ''
+  # allowHosts: ''
 
 peer:
   # What the other nodes connect to: mutual TLS, always.

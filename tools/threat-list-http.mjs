@@ -7,7 +7,11 @@ export const httpThreats = [
   t('SMUG-16', 'two Host headers', '400, equal or not'),
   t('SMUG-17', 'a target that names a host', '400'),
   t('SMUG-18', 'no Host, HTTP/2 bytes, CONNECT, TRACE, upgrades', 'nothing is served'),
-  t('HOST-01..04', 'a foreign Host; forwarded headers', '400 where a list is set; never believed'),
+  t(
+    'HOST-01..04',
+    'a foreign Host; forwarded headers',
+    '400 unless it is of the certificate or listed; never believed',
+  ),
   t('CORS-01..04', "other sites' pages", 'no permission is told, nothing is changed'),
   t('CORS-05..06', 'origins that are allowed, and their likes', 'exactly those, without cookies'),
   t('CORS-07', "the console's page, and other pages that ask for data", 'it may; they get 403'),
@@ -52,7 +56,7 @@ export const httpThreats = [
   t(
     'AUD-01..07',
     'deeds without a trace',
-    'one line each, chained; refused when it cannot be written',
+    'logins, denials and administration a line each, chained, refused when it cannot be written; writes in the Raft log',
   ),
   t('CFG-01', 'an open node by accident', 'no start'),
   t('CFG-02', 'an unknown setting', 'no start; the nearest name is told'),

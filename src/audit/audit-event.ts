@@ -17,10 +17,12 @@ export interface AuditEvent {
     | 'start'
     | 'stop'
     | 'lost';
+  /** When it happened, ISO 8601; left out: when it is written. */
+  readonly time?: string;
   readonly requestId?: string;
   /** As claimed where it was not proved. */
   readonly user?: string;
-  /** What proved the user: `password`, `token ID`, `certificate`, `socket`. */
+  /** What proved the user: `password`, `token ID`, `certificate SERIAL`, `socket`. */
   readonly by?: string;
   /** The client's address. */
   readonly address?: string;

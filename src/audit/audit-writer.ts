@@ -5,7 +5,7 @@ import { dirname } from 'node:path';
 import type { Clock } from '#io/clock.ts';
 import { type FileSystem, type OpenFile, systemErrorCode } from '#io/file-system.ts';
 import type { AuditEvent } from './audit-event.ts';
-import { olderFiles, olderName } from './audit-files.ts';
+import { firstOf, olderFiles, olderName, rotationRemark } from './audit-files.ts';
 import { type ChainHead, emptyHead, nextLine, readLine } from './chain.ts';
 
 /** How an audit log is written. */
@@ -33,6 +33,8 @@ export class AuditWriter {
   #head: ChainHead = emptyHead;
   /** What the next line has to say of the file besides. */
   #remark = '';
+  /** How often somebody else was found to have removed or changed the file. */
+  disturbances = 0;
 
   constructor(options: AuditWriterOptions) {
     this.#options = options;
@@ -84,9 +86,12 @@ export class AuditWriter {
     const { path, files } = this.#options;
     const status = files.status(path);
     const longEnough = (status?.bytes ?? -1) >= this.#bytes;
-    if (status?.kind === 'file' && longEnough && this.#file.status().bytes === status.bytes) return;
+    const { bytes, inode } = this.#file.status();
+    if (status?.kind === 'file' && longEnough && bytes === status.bytes && inode === status.inode)
+      return;
     this.close();
     this.#remark = status === undefined ? 'the file was removed' : 'the file was changed';
+    this.disturbances += 1;
     if (status !== undefined) files.rename(path, `${path}.changed-${this.#head.sequence}`);
   }
 
@@ -101,6 +106,7 @@ export class AuditWriter {
       // Not ours to mend: it is kept for whoever looks into it, and said in the next line.
       files.rename(path, `${path}.changed-${this.#head.sequence}`);
       this.#remark = 'the last line of the file was changed';
+      this.disturbances += 1;
       this.#head = this.#newestOlder() ?? this.#head;
       return this.#create();
     }
@@ -144,10 +150,10 @@ export class AuditWriter {
     files.rename(path, olderName(path, this.#first));
     this.#file = this.#create();
     const older = olderFiles(path, files);
-    for (const tooOld of older.slice(0, Math.max(0, older.length - (filesMax - 1)))) {
-      files.remove(tooOld);
-      this.#remark = `the oldest file is removed`;
-    }
+    const tooOld = older.slice(0, Math.max(0, older.length - (filesMax - 1)));
+    for (const file of tooOld) files.remove(file);
+    const oldest = older[tooOld.length];
+    if (tooOld.length > 0 && oldest !== undefined) this.#remark = rotationRemark(firstOf(oldest));
   }
 }
 

@@ -3,13 +3,16 @@
 // a line that was seen elsewhere (the node's own log names one every hour) to prove that it is
 // still there.
 import type { FileSystem } from '#io/file-system.ts';
+import { rotatedBefore } from './audit-files.ts';
 import { type ChainHead, emptyHead, noHash, readLine } from './chain.ts';
 
 /** What a check found. */
 export interface AuditReport {
   readonly lines: number;
-  /** Number of the first line there is; older ones were rotated away. */
+  /** Number of the first line there is. */
   readonly first: number;
+  /** Lines before it are missing of which no line says that the node has removed them. */
+  readonly isBeginningCut: boolean;
   readonly head: ChainHead;
   /** Where and what is wrong; undefined: nothing is. */
   readonly fault:
@@ -56,10 +59,10 @@ export const verifyAudit = (
   expected?: ChainHead,
 ): AuditReport => {
   let head: ChainHead = emptyHead;
-  let [lines, first, tornBytes] = [0, 0, 0];
+  let [lines, first, tornBytes, keptFrom] = [0, 0, 0, 1];
   let seen = expected === undefined;
   const faulty = (file: string, line: number, reason: string): AuditReport => ({
-    ...{ lines, first, head, tornBytes },
+    ...{ lines, first, head, tornBytes, isBeginningCut: false },
     fault: { file, line, reason },
   });
   for (const path of paths) {
@@ -79,6 +82,7 @@ export const verifyAudit = (
       }
       head = read.head;
       lines += 1;
+      keptFrom = Math.max(keptFrom, rotatedBefore(next.value));
       if (expected?.sequence !== sequence) continue;
       if (hash !== expected.hash)
         return faulty(path, line, `line ${sequence} is not the expected one`);
@@ -90,5 +94,5 @@ export const verifyAudit = (
     const last = paths.at(-1) ?? '';
     return faulty(last, lines + 1, `line ${expected.sequence} is missing: the end was cut off`);
   }
-  return { lines, first, head, fault: undefined, tornBytes };
+  return { lines, first, head, fault: undefined, tornBytes, isBeginningCut: first > keptFrom };
 };

@@ -11,6 +11,8 @@ export interface AuthReload {
   readonly revoked: readonly string[];
   /** Users whose password is another one, or gone. */
   readonly newPasswords: readonly string[];
+  /** Permissions that users have got, as `name+permission`. */
+  readonly granted: readonly string[];
 }
 
 type Users = ReadonlyMap<string, FileUser>;
@@ -36,6 +38,10 @@ export const authReloadOf = (before: Users, after: Users): AuthReload => {
     newPasswords: kept
       .filter(({ user, old }) => !sameCredential(old.credential, user.credential))
       .map(({ user }) => user.name),
+    granted: [...after.values()].flatMap(({ name, permissions }) => {
+      const had = new Set(before.get(name)?.permissions);
+      return [...permissions].filter((one) => !had.has(one)).map((one) => `${name}+${one}`);
+    }),
   };
 };
 

@@ -22,6 +22,9 @@ const secretBytes = 32;
 const tokenPattern = /^stk_([0-9a-f]{16})_[A-Za-z0-9_-]{43}$/;
 const headerPattern = /^bearer +(\S+) *$/i;
 
+/** A text for a log: of what begins as a token only the id is left. */
+export const withoutTokens = (text: string): string => text.replace(/(stk_[0-9a-f]{16})_.*/s, '$1');
+
 /** Whether a text can be the id of a token. */
 export const isTokenId = (text: string): boolean => /^[0-9a-f]{16}$/.test(text);
 

@@ -8,6 +8,8 @@ export interface Login {
   readonly by: 'password' | 'token' | 'certificate' | 'nothing';
   /** Empty unless it was a token. */
   readonly tokenId: string;
+  /** Of a certificate. */
+  readonly serial?: string;
   /** Of a token: whether its time is over by now. */
   readonly hasExpired?: () => boolean;
 }

@@ -1,6 +1,6 @@
 // `stockade audit verify`: whether an audit log is as it was written. Works without a node.
 import { join, resolve } from 'node:path';
-import { auditFiles, changedFiles } from '#audit/audit-files.ts';
+import { auditFiles, changedFiles, firstOf } from '#audit/audit-files.ts';
 import type { ChainHead } from '#audit/chain.ts';
 import { verifyAudit } from '#audit/verify-audit.ts';
 import { CodedError } from '#errors.ts';
@@ -50,6 +50,17 @@ const verify = async (input: CommandInput): Promise<number> => {
     throw new CodedError('audit_damaged', `the node found changed: ${changed.join(', ')}`, {
       hint: 'The lines in them are no part of the chain any longer; see docs/formats/audit-log.md.',
     });
+  }
+  // One older file by itself begins where its name says.
+  if ((report.isBeginningCut && first !== firstOf(path)) || report.lines === 0) {
+    const missing = report.lines === 0 ? 'all lines' : `lines before ${first}`;
+    throw new CodedError(
+      'audit_damaged',
+      `${missing} are missing, and not by the node's rotation`,
+      {
+        hint: 'Those that are there are as they were written; see docs/formats/audit-log.md.',
+      },
+    );
   }
   const torn = tornBytes === 0 ? '' : `; ${tornBytes} bytes of writes that were cut off`;
   if (!input.on('json')) {

@@ -1,6 +1,7 @@
 // What a front tells the audit log: who was turned away, who was recognised, what was administered.
 // Data itself is not here: every write is in the Raft log with its user and its request.
 
+import type { Socket } from 'node:net';
 import type { AuditEvent } from '#audit/audit-event.ts';
 import { Repeats } from '#audit/repeats.ts';
 import { sourceOf } from '#auth/attempt-limiter.ts';
@@ -45,7 +46,18 @@ const isAdministration = ({ permissions, changes }: Route): boolean =>
 const actionOf = ({ message, shownPath }: Exchange): string =>
   `${message.method ?? ''} ${shownPath}`;
 
-const byOf = ({ by, tokenId }: Login): string => (tokenId === '' ? by : `${by} ${tokenId}`);
+const byOf = ({ by, tokenId, serial = '' }: Login): string => `${by} ${tokenId}${serial}`.trim();
+
+/** A body may name anything. */
+const subjectCharactersMax = 100;
+
+const loginOf = ({ requestId, address }: Exchange, login: Login): AuditEvent => ({
+  event: 'login',
+  requestId,
+  user: login.principal.name,
+  by: byOf(login),
+  address,
+});
 
 /** The audit of one front. */
 export class FrontAudit {
@@ -53,6 +65,8 @@ export class FrontAudit {
   readonly #repeats: Repeats;
   readonly #timer: NodeJS.Timeout;
   readonly #administered = new WeakSet<Exchange>();
+  /** Connections with a login whose line could not be kept so far. */
+  readonly #unrecorded = new WeakSet<Socket>();
   #failing = false;
 
   constructor(options: AuditOptions) {
@@ -64,7 +78,7 @@ export class FrontAudit {
 
   /** Somebody was turned away; `user` as claimed. */
   denied(exchange: Exchange, code: ErrorCode, user: string): void {
-    const { requestId, address } = exchange;
+    const { requestId, address, login } = exchange;
     // Whoever has to wait tries other names; the address is what is the same.
     const who = code === 'too_many_attempts' ? '' : user;
     // A refused query must not hide a refused backup. By route: paths are without number.
@@ -74,6 +88,7 @@ export class FrontAudit {
       event: 'denied',
       requestId,
       ...(user === '' ? {} : { user }),
+      ...(login === undefined ? {} : { by: byOf(login) }),
       address,
       action: actionOf(exchange),
       code,
@@ -96,19 +111,21 @@ export class FrontAudit {
       if (durable || !this.#options.refuse) pass();
       else refuse(codedAnswer('audit_failed', notKept, untouched(route)));
     };
+    const { socket } = exchange.message;
+    const isBarred = this.#failing && this.#options.refuse;
+    if (isBarred && isNewLogin) this.#unrecorded.add(socket);
+    // While nothing can be kept nobody new changes anything: this line shows whether it can.
+    if (isBarred && route.changes && this.#unrecorded.has(socket)) {
+      this.#record(loginOf(exchange, login), (durable) => {
+        if (durable) this.#unrecorded.delete(socket);
+        if (durable) this.admit(exchange, route, login, false, pass, refuse);
+        else settled(false);
+      });
+      return;
+    }
     if (isNewLogin) {
-      const { requestId, address } = exchange;
-      const user = login.principal.name;
-      const event: AuditEvent = { event: 'login', requestId, user, by: byOf(login), address };
-      // While nothing can be kept nobody new changes anything: this line shows whether it can.
-      if (this.#failing && this.#options.refuse && route.changes) {
-        this.#record(event, (durable) => {
-          if (durable) this.admit(exchange, route, login, false, pass, refuse);
-          else settled(false);
-        });
-        return;
-      }
-      this.#repeats.add(`login ${user} ${event.by ?? ''} ${address}`, event);
+      const event = loginOf(exchange, login);
+      this.#repeats.add(`login ${event.user} ${event.by} ${event.address}`, event);
     }
     if (!isAdministration(route)) {
       pass();
@@ -125,7 +142,10 @@ export class FrontAudit {
       const code = refusalCode === undefined ? {} : { code: refusalCode };
       const user = principal?.name ?? '';
       const action = actionOf(exchange);
-      this.#record({ event: 'administered', requestId, user, action, status, ...code }, () => {});
+      const { subject } = exchange;
+      const about = subject === '' ? {} : { detail: subject.slice(0, subjectCharactersMax) };
+      const event = { requestId, user, action, status, ...code, ...about };
+      this.#record({ event: 'administered', ...event }, () => {});
     } else if (status === 403 && !exchange.turnedAway) {
       // The rules of the user, or the leader's file, said no.
       this.denied(exchange, refusalCode ?? 'permission_denied', principal?.name ?? '');

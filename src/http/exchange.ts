@@ -2,6 +2,7 @@
 // the one way to answer. An exchange is answered once; a second answer does nothing.
 import type { IncomingHttpHeaders, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
+import type { Login } from '#auth/login.ts';
 import type { Principal } from '#auth/principal.ts';
 import type { ErrorCode } from '#errors.ts';
 import type { AnswerWriter } from './answer-writer.ts';
@@ -45,8 +46,10 @@ export class Exchange {
   readonly allowedOrigin: string;
   /** Undefined on a route that answers those without credentials too. */
   principal: Principal | undefined;
-  /** Of the token that proved it. */
-  hasExpired: (() => boolean) | undefined;
+  /** What proved it. */
+  login: Login | undefined;
+  /** Whom it administers, where its body says so; for the audit log. */
+  subject = '';
   /** The gate turned it away. */
   turnedAway = false;
   /** Bytes of this request counted against the front's budget. */

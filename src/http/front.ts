@@ -25,6 +25,7 @@ import type { Sample } from './metrics/exposition.ts';
 import { FrontCounters } from './metrics/front-counters.ts';
 import { PipelinedTurns } from './pipelined-turns.ts';
 import { type QueueFailure, type QueueSettings, WriteQueue } from './queue/write-queue.ts';
+import type { KnownHosts } from './request-form.ts';
 import { RoutedRequests } from './routed-requests.ts';
 import { type KillVerdict, RunningRequests, type SlowRequest } from './running/running-requests.ts';
 import { securityHeaders } from './security-headers.ts';
@@ -47,8 +48,8 @@ export interface FrontOptions {
   readonly advertisedAddress: string;
   /** host:port of this node's peer port. */
   readonly peerAddress: string;
-  /** Names and addresses that a Host header may hold, lower case, without port; undefined: any. */
-  readonly hosts: readonly string[] | undefined;
+  /** What a Host header may hold; undefined: anything. */
+  readonly hosts: KnownHosts | undefined;
   /** Starts every request id; random, so that ids of two processes differ. */
   readonly requestIdPrefix: string;
   /** A monotonic clock, milliseconds. */
@@ -80,7 +81,7 @@ export interface FrontOptions {
   /** Told of requests for data that were slow; for the log. */
   readonly onSlow?: (slow: SlowRequest) => void;
   /** Told of queued writes that were not done, or not as they were meant; for the log. */
-  readonly onQueueFailure: (failure: QueueFailure) => void;
+  readonly onQueueFailure: (failure: QueueFailure & Sender) => void;
   /** Told of faults of our own; for the log. */
   readonly onFault: (requestId: string, error: unknown) => void;
 }
@@ -95,6 +96,8 @@ export interface Denial {
   readonly user: string;
   readonly code: ErrorCode;
 }
+
+type Sender = Pick<Denial, 'requestId' | 'address' | 'user'>;
 
 /** An open front. */
 export interface Front {
@@ -145,7 +148,7 @@ export const createFront = async (options: FrontOptions): Promise<Front> => {
     bodyBytesMax,
     certificates,
     alwaysUnauthorized: options.alwaysUnauthorized ?? false,
-    hosts: options.hosts === undefined ? undefined : new Set(options.hosts),
+    hosts: options.hosts,
     onDenied: (exchange, code, user) => {
       const { requestId, address, shownPath: path, message } = exchange;
       options.onDenied({ requestId, address, method: message.method ?? '', path, user, code });
@@ -177,7 +180,9 @@ export const createFront = async (options: FrontOptions): Promise<Front> => {
     firstSequence: options.firstSequence,
     nowMs,
     run: (request, done) => data.run(request, done),
-    onFailure: options.onQueueFailure,
+    onFailure: (failure, { user, requestId, clientAddress: address }) => {
+      options.onQueueFailure({ ...failure, user, requestId, address });
+    },
   });
   const changes = new ChangeStreams(backend);
   const https = createServer(
@@ -201,6 +206,7 @@ export const createFront = async (options: FrontOptions): Promise<Front> => {
     wallMs: options.certificates?.wallMs ?? Date.now,
     nowMs,
     onFault,
+    deniedLate: (exchange) => audit.denied(exchange, 'permission_denied', exchange.userName),
     boundAddress: () => boundAddress(server),
   };
   const turns = new PipelinedTurns();
@@ -220,6 +226,7 @@ export const createFront = async (options: FrontOptions): Promise<Front> => {
     cutOff: (reload) => {
       // First: the end of a stream is the turn of what waits behind it.
       turns.cut(reload.changed);
+      intake.cut(reload.changed);
       changes.endOf(reload.changed);
       return connections.cut(reload);
     },

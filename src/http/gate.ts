@@ -2,6 +2,7 @@
 // default; the order is: is it well formed, who sent it, may that user do this, is the rest in
 // order.
 
+import { withoutTokens } from '#auth/bearer-token.ts';
 import type { Login } from '#auth/login.ts';
 import type { Auth, AuthDecision } from '#auth/open-auth.ts';
 import type { ErrorCode } from '#errors.ts';
@@ -11,15 +12,21 @@ import type { ClientCertificates } from './client-certificates.ts';
 import { type CodedAnswer, codedAnswer } from './coded-answer.ts';
 import type { ConnectionLogins } from './connection-logins.ts';
 import type { Exchange } from './exchange.ts';
-import { crossSiteFault, formFault, mediaFault, untouched } from './request-form.ts';
+import {
+  crossSiteFault,
+  formFault,
+  type KnownHosts,
+  mediaFault,
+  untouched,
+} from './request-form.ts';
 import { isBodyless, type Route } from './route.ts';
 import { SharedRoom } from './shared-room.ts';
 
 /** What the gate decides by. */
 export interface GateOptions {
   readonly auth: Auth;
-  /** Names and addresses clients may use in `Host`; undefined: any. Lower case, without port. */
-  readonly hosts: ReadonlySet<string> | undefined;
+  /** What clients may have in `Host`; undefined: anything. */
+  readonly hosts: KnownHosts | undefined;
   /** Largest body, bytes. */
   readonly bodyBytesMax: number;
   /** Client certificates as identity beside Basic; undefined: they say nothing. */
@@ -110,7 +117,7 @@ export class Gate {
   #byCertificate(
     exchange: Exchange,
     route: Route,
-    shown: { readonly name: string },
+    shown: { readonly name: string; readonly serial: string },
     parameterFault: string | undefined,
     pass: () => void,
   ): void {
@@ -119,7 +126,7 @@ export class Gate {
       this.#turnAway(exchange, 'unauthenticated', shown.name, unauthenticated(route));
       return;
     }
-    const login: Login = { principal, by: 'certificate', tokenId: '' };
+    const login: Login = { principal, by: 'certificate', tokenId: '', serial: shown.serial };
     this.#known(exchange, route, login, parameterFault, pass);
   }
 
@@ -128,7 +135,8 @@ export class Gate {
     route: Route,
     decision: Exclude<AuthDecision, { kind: 'proved' }>,
   ): void {
-    const { user } = decision;
+    // Some send a token as the name.
+    const user = withoutTokens(decision.user);
     if (decision.kind === 'rejected') {
       this.#turnAway(exchange, 'unauthenticated', user, unauthenticated(route));
       return;
@@ -159,7 +167,7 @@ export class Gate {
   ): void {
     const { principal } = login;
     exchange.principal = principal;
-    exchange.hasExpired = login.hasExpired;
+    exchange.login = login;
     const isNew = this.#options.connections.note(exchange.message.socket, login);
     if (principal.mayAll(route.permissions)) {
       const admitted = (): void => this.#rest(exchange, route, parameterFault, pass);

@@ -1,4 +1,5 @@
 // The HTTPS server with every limit said out loud: Node and fastify leave some of them off.
+import { randomUUID } from 'node:crypto';
 import { createServer as createHttpsServer, type Server, type ServerOptions } from 'node:https';
 import { type AddressInfo, Server as NetServer, type Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
@@ -72,7 +73,8 @@ export const createServer = (
     connectionsCheckingInterval: connectionCheckMs,
     maxHeaderSize: headerBytesMax,
     insecureHTTPParser: false,
-    requireHostHeader: true,
+    // The gate does, with an answer that says so.
+    requireHostHeader: false,
     joinDuplicateHeaders: false,
   });
   server.maxHeadersCount = headersMax;
@@ -136,6 +138,9 @@ export const createServer = (
   });
   // CONNECT and Upgrade have no handler, so Node closes such connections.
   server.on('clientError', refuse);
+  server.on('checkExpectation', ({ socket }) => {
+    refuse(Object.assign(new Error('expects'), { code: expects }), socket);
+  });
   return { server, silent, fruitless, plain };
 };
 
@@ -223,8 +228,9 @@ export const refuseCrumbs = (socket: Socket): void => {
 
 const crumbs = 'crumbs';
 const noTls = 'no TLS';
+const expects = 'expects';
 
-/** What could not be parsed as HTTP is told so, without a request id, and disconnected. */
+/** What could not be parsed as HTTP is told so, and disconnected. */
 const refuse = (error: NodeJS.ErrnoException, socket: Socket): void => {
   // It is told so already, and more of what cannot be read has come.
   if (socket.writableEnded) return;
@@ -238,9 +244,10 @@ const refuse = (error: NodeJS.ErrnoException, socket: Socket): void => {
   socket.removeAllListeners('data');
   socket.on('data', () => socket.pause());
   const [line, message] = refusals.get(error.code ?? '') ?? refusedAsUnreadable;
-  const body = JSON.stringify({ error: message, code: 'bad_request' });
+  const requestId = randomUUID();
+  const body = JSON.stringify({ error: message, code: 'bad_request', requestId });
   socket.end(
-    `HTTP/1.1 ${line}\r\nContent-Type: application/json; charset=utf-8\r\nContent-Length: ${body.length}\r\nConnection: close\r\n\r\n${body}`,
+    `HTTP/1.1 ${line}\r\nContent-Type: application/json; charset=utf-8\r\nContent-Length: ${body.length}\r\nX-Request-Id: ${requestId}\r\nConnection: close\r\n\r\n${body}`,
     () => socket.destroy(),
   );
 };
@@ -250,9 +257,10 @@ const refusedAsUnreadable = ['400 Bad Request', 'This is not a request that can 
 const refusals: ReadonlyMap<string, readonly [string, string]> = new Map([
   [
     'HPE_HEADER_OVERFLOW',
-    ['431 Request Header Fields Too Large', 'The headers are larger than 16 KiB'],
+    ['431 Request Header Fields Too Large', 'The headers are more than 100, or larger than 16 KiB'],
   ],
   [noTls, ['400 Bad Request', 'This port speaks HTTPS only: ask with https://']],
+  [expects, ['417 Expectation Failed', 'Nothing but 100-continue can be expected']],
   [crumbs, ['400 Bad Request', 'The body comes in chunks of a few bytes: send larger ones']],
   ['ERR_HTTP_REQUEST_TIMEOUT', ['408 Request Timeout', 'The request took too long to arrive']],
 ]);

@@ -113,6 +113,11 @@ export class Intake {
     });
   }
 
+  /** Ends requests of these users whose bodies still arrive: they were let in by former rights. */
+  cut(users: readonly string[]): void {
+    this.#bodies.cut(users);
+  }
+
   /** Takes a request for data that is there whole; false: it is another one, not touched. */
   plain(request: PlainRequest, answer: PlainAnswer, body: Buffer): boolean {
     const { url, method } = request;
@@ -140,7 +145,7 @@ export class Intake {
   #read(exchange: Exchange, route: Route, message: IncomingMessage): void {
     if (route.kind === 'streamed') {
       this.#options.turns.take(exchange, route, () => {
-        this.#bodies.watch(message, loadPace);
+        this.#bodies.watch(message, loadPace, exchange.userName);
         message.once('close', () => this.#bodies.done(message));
         this.#settle(exchange, route.handle(exchange, this.#options.services, message));
       });
@@ -151,7 +156,7 @@ export class Intake {
       this.#options.turns.take(exchange, route, () => this.#handle(exchange, route, noBody));
       return;
     }
-    this.#bodies.watch(message, ordinaryPace);
+    this.#bodies.watch(message, ordinaryPace, exchange.userName);
     readBody(message, this.#options.gate.bodyBytesMax, (error, body) => {
       this.#bodies.done(message);
       if (error !== null) {

@@ -46,7 +46,7 @@ export class PipelinedTurns {
       clearTimeout(overdue);
       // Not from within Node's change of answers.
       queueMicrotask(() => {
-        if (exchange.hasExpired?.() === true) message.socket.destroy();
+        if (exchange.login?.hasExpired?.() === true) message.socket.destroy();
         if (!message.socket.destroyed && waiting.delete(exchange)) serve();
       });
     });

@@ -11,12 +11,15 @@ export const untouched = (route: Route | undefined): 'no' | undefined =>
 const isNamed = (name: string, usual: string): boolean =>
   name.length === usual.length && (name === usual || name.toLowerCase() === usual.toLowerCase());
 
+/** Whether a name is this server's: in lower case, without port or brackets. */
+export type KnownHosts = (host: string) => boolean;
+
 /** RFC 9112 3.2: one Host, and a target that does not name another. */
 export const formFault = (
   exchange: Exchange,
-  hosts: ReadonlySet<string> | undefined,
+  hosts: KnownHosts | undefined,
 ): CodedAnswer | undefined => {
-  const { rawHeaders, headers, url } = exchange.message;
+  const { rawHeaders, headers, url, socket } = exchange.message;
   let hostHeaders = 0;
   let authorizationHeaders = 0;
   for (let at = 0; at < rawHeaders.length; at += 2) {
@@ -32,11 +35,18 @@ export const formFault = (
     return codedAnswer('bad_request', 'The request target must be a path');
   }
   if (hosts === undefined) return undefined;
-  const host = (headers.host ?? '').toLowerCase().replace(/:\d+$/, '');
-  return hosts.has(host)
+  const [, address, name] = hostForm.exec(headers.host ?? '') ?? [];
+  const host = (address ?? name ?? '').toLowerCase();
+  // Probes and scrapers ask for the address that they have connected to.
+  return hosts(host) || socket.localAddress?.replace(/^::ffff:/, '') === host
     ? undefined
-    : codedAnswer('bad_request', 'This server does not answer to the name in the Host header');
+    : codedAnswer('bad_request', otherHost);
 };
+
+const hostForm = /^(?:\[([^\]]+)\]|([^:]*[^:.])\.?)(?::\d*)?$/;
+
+const otherHost =
+  'This server does not answer to the name in the Host header: it is neither in its certificate nor in http.allowHosts';
 
 /**
  * Pages of other sites send what their visitors did not ask for; programs send neither header. They

@@ -77,6 +77,7 @@ export const fileLoadErrors = [
   'disk_full',
   'storage_failed',
   'leadership_lost',
+  'result_lost',
 ] as const satisfies readonly ErrorCode[];
 
 /** What else becomes of writes. */

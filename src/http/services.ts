@@ -5,6 +5,7 @@ import type { ChangeStreams } from './changes/change-streams.ts';
 import type { ConsoleFiles } from './console-files.ts';
 import type { DataService } from './data/data-service.ts';
 import type { OnFault } from './data/guarded.ts';
+import type { Exchange } from './exchange.ts';
 import type { WriteQueue } from './queue/write-queue.ts';
 
 /** The front's parts that routes may use. */
@@ -21,6 +22,8 @@ export interface Services {
   readonly allowOrigins: ReadonlySet<string>;
   /** Told of faults of our own; for the log. */
   readonly onFault: OnFault;
+  /** What was answered as taken is forbidden after all; for the audit log. */
+  readonly deniedLate: (exchange: Exchange) => void;
   readonly version: string;
   readonly consoleFiles: ConsoleFiles;
   /** When this node's certificates end, and the wall clock (milliseconds since 1970) for it. */

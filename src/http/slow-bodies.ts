@@ -13,6 +13,7 @@ export interface BodyPace {
 
 interface Watched {
   readonly pace: BodyPace;
+  readonly user: string;
   readonly sinceMs: number;
   /** What the connection had brought by then. */
   readonly before: number;
@@ -42,13 +43,21 @@ export class SlowBodies {
   }
 
   /** From now on; the message is not of interest any more when it is complete, or closed. */
-  watch(message: IncomingMessage, pace: BodyPace): void {
+  watch(message: IncomingMessage, pace: BodyPace, user = ''): void {
     this.#watched.set(message, {
       pace,
+      user,
       sinceMs: this.#nowMs(),
       before: message.socket.bytesRead,
     });
     this.#timer ??= setInterval(this.#lookLater, this.#lookMs).unref();
+  }
+
+  /** Closes the connections on which bodies of these users still arrive. */
+  cut(users: readonly string[]): void {
+    for (const [message, { user }] of this.#watched) {
+      if (!message.complete && users.includes(user)) message.socket.destroy();
+    }
   }
 
   /** Its body is there, or nobody reads it any more. */

@@ -40,6 +40,8 @@ export interface FileStatus {
   readonly mode: number;
   /** User id of the owner. */
   readonly owner: number;
+  /** Tells a file from another one that has taken its name; not every file system has one. */
+  readonly inode?: number;
 }
 
 /** Room on the file system that holds a path. */
@@ -128,6 +130,7 @@ const statusFrom = (stats: Stats): FileStatus => ({
   bytes: stats.size,
   mode: stats.mode & 0o7777,
   owner: stats.uid,
+  inode: stats.ino,
 });
 
 const writeAll = (descriptor: number, parts: readonly Uint8Array[], position: number): void => {

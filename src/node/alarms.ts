@@ -14,6 +14,8 @@ export const alarmNames = [
   'clock_differs',
   'backup_failed',
   'cdc_failed',
+  'audit_failed',
+  'audit_changed',
 ] as const;
 
 /** One of them. */

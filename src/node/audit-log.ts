@@ -4,6 +4,7 @@ import type { Worker } from 'node:worker_threads';
 import type { AuditEvent } from '#audit/audit-event.ts';
 import { type ChainHead, emptyHead } from '#audit/chain.ts';
 import { startThread } from '#io/start-thread.ts';
+import type { Alarms } from './alarms.ts';
 import type { Logger } from './logger.ts';
 
 /** What the thread is started with. */
@@ -27,6 +28,8 @@ export interface AuditWritten {
   readonly head: ChainHead;
   /** Events that could not be kept, since the start. */
   readonly lost: number;
+  /** How often somebody else was found to have removed or changed the file. */
+  readonly disturbances: number;
 }
 
 /** How the audit log stands. */
@@ -48,6 +51,9 @@ const headEveryMs = 3_600_000;
 /** Batches that are not answered yet; more of them and the thread is stuck. */
 const batchesMax = 20_000;
 
+const changedByOthers =
+  'somebody has removed or changed the audit log; run stockade audit verify, and see docs/DISASTERS.md';
+
 interface Waiting {
   readonly batch: number;
   readonly done: (durable: boolean) => void;
@@ -67,6 +73,8 @@ export class AuditLog {
   #fault = '';
   #head: ChainHead | undefined;
   #lost = 0;
+  #disturbances = 0;
+  #alarms: Pick<Alarms, 'raise' | 'clear'> | undefined;
 
   constructor(start: AuditThreadStart, log: Logger) {
     this.#start = start;
@@ -87,6 +95,11 @@ export class AuditLog {
     worker.on('exit', () => this.#ended());
     for (const batch of this.#early) worker.postMessage(batch);
     this.#early = [];
+  }
+
+  /** From now on what goes wrong is an alarm, too. */
+  alarmBy(alarms: Pick<Alarms, 'raise' | 'clear'>): void {
+    this.#alarms = alarms;
   }
 
   /** How it stands now. */
@@ -120,12 +133,15 @@ export class AuditLog {
     await this.#worker?.terminate();
   }
 
-  #written({ upTo, fault, head, lost }: AuditWritten): void {
+  #written({ upTo, fault, head, lost, disturbances }: AuditWritten): void {
+    if (disturbances > this.#disturbances) this.#alarms?.raise('audit_changed', changedByOthers);
+    this.#disturbances = disturbances;
     this.#head = head;
     this.#lost = lost;
     if (fault !== '') this.#failed(fault);
     else if (this.#fault !== '') {
       this.#fault = '';
+      this.#alarms?.clear('audit_failed');
       this.#log.warn(head, 'the audit log is written again');
     }
     const answered = this.#waiting.filter(({ batch }) => batch <= upTo);
@@ -143,6 +159,7 @@ export class AuditLog {
   #failed(fault: string): void {
     if (fault !== this.#fault) this.#log.error({ fault }, 'THE AUDIT LOG CANNOT BE WRITTEN');
     this.#fault = fault;
+    this.#alarms?.raise('audit_failed', `the audit log cannot be written: ${fault}`);
   }
 
   #logHead(): void {

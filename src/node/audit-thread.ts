@@ -21,8 +21,9 @@ let lostInAll = 0;
 let timer: NodeJS.Timeout | undefined;
 let planned = false;
 
-const tell = (written: Omit<AuditWritten, 'upTo' | 'lost'>): void => {
-  parentPort?.postMessage({ upTo: newest, lost: lostInAll, ...written } satisfies AuditWritten);
+const tell = (written: Omit<AuditWritten, 'upTo' | 'lost' | 'disturbances'>): void => {
+  const counts = { upTo: newest, lost: lostInAll, disturbances: writer.disturbances };
+  parentPort?.postMessage({ ...counts, ...written } satisfies AuditWritten);
 };
 
 const write = (): void => {
@@ -49,7 +50,9 @@ const write = (): void => {
 
 parentPort?.on('message', ({ batch, events }: AuditBatch) => {
   newest = batch;
-  waiting.push(...events);
+  // They may have to wait for the disk.
+  const time = new Date(systemClock.wallMs()).toISOString();
+  waiting.push(...events.map((event) => ({ ...event, time })));
   if (planned) return;
   planned = true;
   setImmediate(write);

@@ -1,5 +1,6 @@
 // A node's configuration: flag beats environment beats file beats default. Unknown keys are errors
 // that name the nearest key.
+import { isIPv6 } from 'node:net';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
 import { isPermission, type Permission, permissionNames } from '#auth/permission.ts';
 import { CodedError } from '#errors.ts';
@@ -42,6 +43,7 @@ export interface NodeConfig {
     readonly clientCa: string | undefined;
     readonly bodyBytesMax: number;
     readonly allowOrigins: readonly string[];
+    readonly allowHosts: readonly string[];
   };
   readonly peer: {
     readonly listen: Address;
@@ -144,6 +146,7 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
       clientCa: optional('http.clientCa'),
       bodyBytesMax: whole('http.limits.bodyBytes'),
       allowOrigins: originsFrom('http.allowOrigins', text('http.allowOrigins')),
+      allowHosts: hostsFrom('http.allowHosts', text('http.allowHosts')),
     },
     peer: {
       listen: own.peer,
@@ -327,6 +330,13 @@ const originsFrom = (key: string, text: string): readonly string[] => {
   }
   return origins;
 };
+
+const hostsFrom = (key: string, text: string): readonly string[] =>
+  (text === '' ? [] : text.split(',')).map((written) => {
+    const host = written.trim().toLowerCase();
+    if (/^[\w-]+(?:\.[\w-]+)*$/.test(host) || isIPv6(host)) return host;
+    throw invalid(`${key} holds ${JSON.stringify(host)}`, 'Use names or addresses, without ports.');
+  });
 
 /** Never the administration, and never on a network: only this machine may come without a name. */
 const anonymousFrom = (text: string, listen: Address): readonly Permission[] => {

@@ -26,6 +26,7 @@ import { CertificateCountdown, countdownEveryMs } from './certificate-countdown.
 import { collectLessOften, collectYoung } from './collector.ts';
 import { fewLines } from './few-lines.ts';
 import { FrontBackend } from './front-backend.ts';
+import { knownHosts } from './known-hosts.ts';
 import { createLogger, type Logger } from './logger.ts';
 import { MaterialWatch, materialLookEveryMs } from './material-watch.ts';
 import { systemEffects } from './node-effects.ts';
@@ -106,7 +107,7 @@ const openFront = async (start: FrontStart, seam: Seam, log: Logger): Promise<Op
     readConsoleFile: (path) => readTextFile(path, consoleFileBytesMax),
     advertisedAddress: start.advertise,
     peerAddress: start.peerAdvertise,
-    hosts: undefined,
+    hosts: knownHosts(start.allowHosts, () => material.current().certificate),
     requestIdPrefix: randomBytes(6).toString('hex'),
     nowMs,
     reads: {

@@ -129,9 +129,9 @@ export class NodeLoop {
   }
 
   /** From now on fronts are told how the node stands. */
-  attachFronts(fronts: Fronts, audit: Pick<AuditLog, 'state'>): void {
-    this.#fronts = fronts;
-    this.#audit = audit;
+  attachFronts(fronts: Fronts, audit: AuditLog): void {
+    [this.#fronts, this.#audit] = [fronts, audit];
+    audit.alarmBy(this.#parts.agreement.alarms);
     fronts.push(this.view());
     this.#timers.push(setInterval(() => fronts.push(this.view()), viewEveryMs));
   }

@@ -81,5 +81,5 @@ const reloadEvent = (action: string, reply: UsersReply): AuditEvent => {
     const more = names.length > namesMax ? ` and ${names.length - namesMax} more` : '';
     return names.length === 0 ? [] : [`${what}: ${names.slice(0, namesMax).join(', ')}${more}`];
   });
-  return { event: 'users', action, detail: parts.join('; ') };
+  return { event: 'users', action, ...(parts.length === 0 ? {} : { detail: parts.join('; ') }) };
 };

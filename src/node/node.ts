@@ -340,6 +340,7 @@ const frontStartOf = (config: NodeConfig, cluster: string): Omit<FrontStart, 'au
   anonymousPermissions: [...anonymousPermissionsDefault, ...config.insecure.anonymous],
   bodyBytesMax: config.http.bodyBytesMax,
   allowOrigins: config.http.allowOrigins,
+  allowHosts: [config.http.advertise.host.toLowerCase(), ...config.http.allowHosts],
   alwaysUnauthorized: config.compat.statusCodes,
   queue: config.queue,
   readers: config.db.readers,

@@ -46,6 +46,14 @@ const path = (key: string, meaning: string, standard?: string): Setting => ({
   meaning,
 });
 
+/** Empty unless it is set. */
+const text = (key: string, meaning: string): Setting => ({
+  key,
+  kind: 'text',
+  standard: '',
+  meaning,
+});
+
 const flag = (key: string, standard: boolean, meaning: string): Setting => ({
   key,
   kind: 'flag',
@@ -127,12 +135,14 @@ export const settings: readonly Setting[] = [
     1024 * 1024 * 1024,
     'Largest request body.',
   ),
-  {
-    key: 'http.allowOrigins',
-    kind: 'text',
-    standard: '',
-    meaning: 'Origins whose pages may use the API, as browsers write them, with commas between.',
-  },
+  text(
+    'http.allowOrigins',
+    'Origins whose pages may use the API, as browsers write them, with commas between.',
+  ),
+  text(
+    'http.allowHosts',
+    'Names that a proxy may send as Host, with commas between; those of the certificate need not be here.',
+  ),
   {
     key: 'peer.listen',
     kind: 'address',
@@ -162,13 +172,10 @@ export const settings: readonly Setting[] = [
     meaning:
       'The join address that tokens carry; empty: host of peer.advertise, port of join.listen.',
   },
-  {
-    key: 'cluster.join',
-    kind: 'text',
-    standard: '',
-    meaning:
-      'Peer addresses of other nodes (host:port, with commas between), to form a cluster with and to find again who moved.',
-  },
+  text(
+    'cluster.join',
+    'Peer addresses of other nodes (host:port, with commas between), to form a cluster with and to find again who moved.',
+  ),
   whole(
     'cluster.bootstrapExpect',
     0,
@@ -183,12 +190,10 @@ export const settings: readonly Setting[] = [
     choices: ['off', 'dns', 'dns-srv', 'consul', 'etcd'],
     meaning: 'Where addresses of other nodes come from, in place of `cluster.join`.',
   },
-  {
-    key: 'cluster.discovery.name',
-    kind: 'text',
-    standard: '',
-    meaning: 'The DNS name to ask for; in Consul and etcd the prefix of keys (`stockade`).',
-  },
+  text(
+    'cluster.discovery.name',
+    'The DNS name to ask for; in Consul and etcd the prefix of keys (`stockade`).',
+  ),
   path(
     'cluster.discovery.config',
     'JSON file (mode 0600) with the particulars: docs/FORMING.md.',
@@ -324,12 +329,7 @@ export const settings: readonly Setting[] = [
     'File that says in which store the backup is that a new cluster begins with.',
     '',
   ),
-  {
-    key: 'restore.auto.name',
-    kind: 'text',
-    standard: '',
-    meaning: 'Which backup of that store; empty: the newest.',
-  },
+  text('restore.auto.name', 'Which backup of that store; empty: the newest.'),
   path(
     'restore.auto.file',
     'A database file, as it is or gzipped, that a new cluster begins with.',
@@ -380,13 +380,10 @@ export const settings: readonly Setting[] = [
     false,
     'Let cdc.endpoint be http:// on this machine (loopback), for tries.',
   ),
-  {
-    key: 'insecure.anonymous',
-    kind: 'text',
-    standard: '',
-    meaning:
-      'Permissions, with commas between, that the user `*` may hold besides `ready`; on loopback only.',
-  },
+  text(
+    'insecure.anonymous',
+    'Permissions, with commas between, that the user `*` may hold besides `ready`; on loopback only.',
+  ),
 ];
 
 /** `http.clientCa` is `STOCKADE_HTTP_CLIENT_CA` in the environment. */

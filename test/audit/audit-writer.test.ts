@@ -2,9 +2,11 @@
 import assert from 'node:assert/strict';
 import {
   appendFileSync,
+  copyFileSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
+  renameSync,
   rmSync,
   statSync,
   truncateSync,
@@ -55,7 +57,14 @@ test('AUD-01 a line says what, who and when, and the chain is whole', (context) 
   assert.equal(fields['seq'], 2);
   assert.match(String(fields['time']), /^\d{4}-\d\d-\d\dT.*Z$/);
   assert.equal(statSync(path).mode & 0o777, 0o600);
-  assert.deepEqual(verify(), { lines: 5, first: 1, head, fault: undefined, tornBytes: 0 });
+  assert.deepEqual(verify(), {
+    lines: 5,
+    first: 1,
+    head,
+    fault: undefined,
+    tornBytes: 0,
+    isBeginningCut: false,
+  });
 });
 
 test('AUD-06 a line that is changed, taken out, put in or swapped shows, and where', (context) => {
@@ -107,6 +116,7 @@ test('a log that is opened again goes on where it ended', (context) => {
     head: writer.head,
     fault: undefined,
     tornBytes: 0,
+    isBeginningCut: false,
   });
 });
 
@@ -129,6 +139,7 @@ test('AUD-05 a file that is removed, cut or changed under the server does not st
   writer.append([event('g')]);
   assert.match(lines()[0] ?? '', /"seq":7.*"detail":"the file was removed"/);
   assert.equal(verify().first, 7, 'that lines are missing is plain from the number of the first');
+  assert.ok(verify().isBeginningCut);
   truncateSync(path, 10);
   writer.append([event('h')]);
   assert.match(lines()[0] ?? '', /"seq":8.*"detail":"the file was changed"/);
@@ -150,7 +161,11 @@ test('files are left at their size, the chain goes on in the next, the oldest is
   const { fault, first, head } = verify();
   assert.equal(fault, undefined);
   assert.ok(first > 1 && head.sequence === 100);
-  const older = auditFiles(path, systemFiles)[0] ?? '';
+  const [older = '', ...newer] = auditFiles(path, systemFiles);
+  assert.deepEqual(
+    [verify().isBeginningCut, verifyAudit(newer, systemFiles).isBeginningCut],
+    [false, true],
+  );
   writeFileSync(older, readFileSync(older, 'utf8').replace('user-', 'xser-'));
   assert.equal(verify().fault?.file, older);
 });
@@ -164,4 +179,14 @@ test('AUD-07 names with line ends, quotes and escapes stay within their line', (
   const second = JSON.parse(lines()[1] ?? '') as { user: string };
   assert.equal(second.user, 'a","hash":"');
   assert.equal(lines().join('').includes('\u001b'), false);
+});
+
+test('AUD-05 no line goes into a file in whose place a copy has been put', (context) => {
+  const { path, open, lines } = opened(context);
+  const writer = open();
+  writer.append([event('a')]);
+  copyFileSync(path, `${path}.copy`);
+  renameSync(`${path}.copy`, path);
+  writer.append([event('b')]);
+  assert.match(lines().at(-1) ?? '', /"user":"b".*the file was changed/);
 });

@@ -202,6 +202,7 @@ test('a reload says which users came, went and changed', async (context) => {
     changed: ['root'],
     revoked: [],
     newPasswords: [],
+    granted: ['root+admin', 'bob+query'],
   });
 });
 

@@ -150,3 +150,9 @@ test('AUD-01 how the audit log stands is in /status and /metrics, and its lines 
   assert.equal(audit['state'], 'kept');
   assert.match(String(audit['hash']), /^[0-9a-f]{64}$/);
 });
+
+test('HOST-01 a real node does not answer to an address that is not its own', async () => {
+  const answer = await cluster.ask(0, '/whoami', { headers: { host: '192.0.2.1:4001' } });
+  assert.equal(answer.status, 400);
+  assert.match(answer.text, /http\.allowHosts/);
+});

@@ -179,7 +179,9 @@ test('SMUG-18 nothing is served without a Host, over HTTP/2 bytes, by CONNECT, T
 });
 
 test('HOST-01..04 only names of the list are answered to; forwarded headers say nothing', async (context) => {
-  const front = await openTestFront(context, { front: { hosts: ['127.0.0.1', 'db.example.com'] } });
+  const front = await openTestFront(context, {
+    front: { hosts: (host) => host === 'db.example.com' },
+  });
   const asked = async (host: string, more: Record<string, string> = {}): Promise<number> =>
     (await front.send('GET', '/whoami', { user: 'admin', headers: { Host: host, ...more } }))
       .status;
@@ -395,4 +397,18 @@ test('a fault of our own is a 500 that says nothing, and is reported', async (co
   assert.equal(write.status, 500);
   assert.equal((jsonOf(write) as { applied: string }).applied, 'unknown');
   assert.equal(front.faults.length, 2);
+});
+
+test('what never comes to a route is answered with a code and a request id, too', async (context) => {
+  const front = await opened(context);
+  for (const [bytes, status] of [
+    ['garbage\r\n\r\n', 400],
+    ['GET /readyz HTTP/1.1\r\n\r\n', 400],
+    ['GET /readyz HTTP/1.1\r\nHost: a\r\nExpect: more\r\n\r\n', 417],
+    [`GET /readyz HTTP/1.1\r\nHost: a\r\nX: ${'x'.repeat(20_000)}\r\n\r\n`, 431],
+  ] as const) {
+    const text = await exchange(front, bytes);
+    assert.equal(statusOf(text), status);
+    assert.match(text, /X-Request-Id: (\S+)\r\n.*"code":"bad_request".*"requestId":"\1"/is);
+  }
 });

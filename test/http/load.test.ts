@@ -148,7 +148,7 @@ test('SQL-01 the guard judges each statement of a text, also in one too long for
   const padding = `INSERT INTO t VALUES('${'x'.repeat(1000)}');`.repeat(400);
   for (const bad of [
     "ATTACH '/tmp/x' AS y;",
-    "PRAGMA writable_schema=ON; UPDATE sqlite_schema SET sql = '';",
+    "PRAGMA writable_schema=ON; INSERT INTO sqlite_schema(name) VALUES('x');",
     'SELECT * FROM _stockade_meta;',
     "SELECT load_extension('x');",
     'VACUUM;',

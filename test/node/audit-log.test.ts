@@ -1,13 +1,14 @@
 // The audit log of a node: its thread on a real disk, what it says when that disk fails, and that
 // nothing is lost when it works again.
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, readFileSync, rmdirSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, rmdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { auditFiles } from '#audit/audit-files.ts';
 import { verifyAudit } from '#audit/verify-audit.ts';
 import { systemFiles } from '#io/file-system.ts';
+import { Alarms } from '#node/alarms.ts';
 import { AuditLog } from '#node/audit-log.ts';
 import { createLogger } from '#node/logger.ts';
 
@@ -24,7 +25,7 @@ const opened = (context: TestContext) => {
     return audit;
   };
   const lines = (): readonly string[] => readFileSync(path, 'utf8').split('\n').slice(0, -1);
-  return { path, prepared, open, lines };
+  return { path, prepared, open, lines, log };
 };
 
 const recorded = (audit: AuditLog, user: string): Promise<boolean> =>
@@ -84,4 +85,23 @@ test('AUD-04 while the file cannot be written nobody is told that it was; later 
   assert.deepEqual(users.slice(0, 2), ['first', 'second']);
   await audit.close({ event: 'stop' });
   assert.equal(verifyAudit(auditFiles(path, systemFiles), systemFiles).fault, undefined);
+});
+
+test('a log that fails is an alarm, as is one that was removed; what waited keeps its time', async (context) => {
+  const { path, open, lines, log } = opened(context);
+  const alarms = new Alarms(log, () => 0);
+  const standing = (): readonly string[] => alarms.standing.map(({ name }) => name);
+  const audit = open();
+  audit.alarmBy(alarms);
+  await recorded(audit, 'first');
+  rmSync(dirname(path), { recursive: true });
+  writeFileSync(dirname(path), '');
+  assert.equal(await recorded(audit, 'waits'), false);
+  const failedMs = Date.now();
+  assert.ok(standing().includes('audit_failed'));
+  rmSync(dirname(path));
+  assert.equal(await recorded(audit, 'later'), true);
+  assert.deepEqual(standing(), ['audit_changed']);
+  assert.ok(Date.parse((JSON.parse(lines()[0] ?? '') as { time: string }).time) <= failedMs);
+  await audit.close({ event: 'stop' });
 });

@@ -13,7 +13,7 @@ import { readPrivateText } from '#node/node-files.ts';
 
 const taken: UsersReply = {
   kind: 'reloaded',
-  reload: { added: [], removed: [], changed: [], revoked: [], newPasswords: [] },
+  reload: { added: [], removed: [], changed: [], revoked: [], newPasswords: [], granted: [] },
   cutOff: 0,
 };
 

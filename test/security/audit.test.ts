@@ -1,6 +1,7 @@
 // What of requests is in the audit log, and what happens while it cannot be written.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { eventually } from '../e2e/cluster.ts';
 import {
   openTestFront,
   type TestFront,
@@ -23,7 +24,7 @@ test('AUD-01 denials, logins and administration have a line each, with request, 
       [event, user, by, action, code, status].join(' '),
   );
   assert.deepEqual(shown, [
-    'denied only-query - POST /db/execute permission_denied 0',
+    'denied only-query password POST /db/execute permission_denied 0',
     'denied - - GET /status unauthenticated 0',
     'login admin password - - 0',
     'administration admin password POST /leader - 0',
@@ -84,9 +85,13 @@ test('AUD-05 under `refuse` nothing is administered that cannot be kept; reads a
   // Whoever comes new changes nothing while nobody could say that it was there.
   const fresh = { user: 'reader-writer', body: '["INSERT INTO t VALUES (1)"]' };
   assert.equal((await send('POST', '/db/execute', fresh)).status, 503);
+  // Nor by asking again, or behind a read.
+  assert.equal((await send('GET', '/whoami', { user: fresh.user })).status, 200);
+  assert.equal((await send('POST', '/db/execute', fresh)).status, 503);
   fails = false;
   assert.equal((await send('POST', '/leader', { user: 'admin' })).status, 200);
   assert.equal(backend.stepDowns.length, 1);
+  assert.equal((await send('POST', '/db/execute', fresh)).status, 200);
 });
 
 test('AUD-05 under `alarm` everything goes on', async (context) => {
@@ -138,4 +143,35 @@ test('LEAK-06 no line holds a password, a token, a statement or a parameter', as
   await send('GET', '/status', { headers: { Authorization: 'Bearer stk_not_a_token' } });
   const text = JSON.stringify(audited);
   assert.doesNotMatch(text, /password of the tests|a wrong password|secretive|the parameter|stk_/);
+});
+
+test('LEAK-06 of a token that is sent as a name only the id is kept', async (context) => {
+  const { send, audited, denials } = await opened(context);
+  const id = `stk_${'0a'.repeat(8)}`;
+  await send('GET', '/whoami', { user: `${id}_${'s'.repeat(43)}`, password: '' });
+  assert.deepEqual([audited[0]?.user, denials[0]?.user], [id, id]);
+});
+
+test('AUD-01 a removal says of whom', async (context) => {
+  const { send, audited } = await opened(context);
+  await send('DELETE', '/remove', { user: 'admin', body: '{"id":"n7"}' });
+  assert.equal(audited.find(({ event }) => event === 'administered')?.detail, 'n7');
+});
+
+test('AUD-03 a queued write that is forbidden behind its answer has a line', async (context) => {
+  const [admin] = testUsers;
+  const clerk = { ...admin, username: 'clerk', perms: ['execute'], tables: { write: ['orders'] } };
+  const { send, audited } = await openTestFront(context, {
+    authFile: JSON.stringify([admin, clerk]),
+  });
+  await send('POST', '/db/execute', { user: 'admin', body: '["CREATE TABLE t(a)"]' });
+  const taken = await send('POST', '/db/execute?queue', {
+    user: 'clerk',
+    body: '["DELETE FROM t"]',
+  });
+  assert.equal(taken.status, 200);
+  const { user, requestId } = await eventually('it is denied', () =>
+    Promise.resolve(audited.find(({ event }) => event === 'denied')),
+  );
+  assert.deepEqual([user, requestId], ['clerk', taken.headers['x-request-id']]);
 });

@@ -1,6 +1,7 @@
 // What a reload of the auth file takes away is gone at once, also on connections that are open and
 // for answers that are on their way; and a reload is taken as a whole or not at all.
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { type TestContext, test } from 'node:test';
 import { connect, type TLSSocket } from 'node:tls';
 import { newToken } from '#auth/bearer-token.ts';
@@ -119,3 +120,18 @@ test('a token that expires while its connection is open proves nothing from then
   wallMs += 1;
   assert.equal((await send('GET', '/whoami', { headers })).status, 401);
 });
+
+for (const path of ['/db/execute', '/db/load']) {
+  test(`AZ-04 a body for ${path} that still arrives when rights are taken away is cut`, async (context) => {
+    const front = await opened(context, {
+      authFile: fileOf({ ...ada, perms: ['execute', 'load'] }),
+    });
+    const authorization = basic('ada', testPassword);
+    const { socket, closed } = await connected(context, front, authorization);
+    const head = `POST ${path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: ${authorization}`;
+    socket.write(`${head}\r\nExpect: 100-continue\r\nContent-Length: 100\r\n\r\n[`);
+    await once(socket, 'data');
+    await cutBy(front, fileOf(ada));
+    await closed;
+  });
+}

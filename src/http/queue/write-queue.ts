@@ -53,7 +53,7 @@ export interface WriteQueueOptions extends QueueSettings {
   readonly nowMs: () => number;
   readonly run: (request: DataRequest, done: DataDone) => void;
   /** For the log. */
-  readonly onFailure: (failure: QueueFailure) => void;
+  readonly onFailure: (failure: QueueFailure, write: QueuedWrite) => void;
 }
 
 /** What became of a wish to queue something. */
@@ -276,7 +276,7 @@ export class WriteQueue {
       const failure = { sequence, ...fault };
       this.failuresTotal += 1;
       this.#failures = [...this.#failures, failure].slice(-queueFailuresKept);
-      this.#options.onFailure(failure);
+      this.#options.onFailure(failure, write);
     }
     write.done(fault);
   }

@@ -19,7 +19,13 @@ export const authReload: OrdinaryRoute = {
   },
   handle: async (exchange, { backend }) => {
     const reply = await backend.reloadUsers();
-    if (reply.kind === 'kept') throw new CodedError(reply.code, reply.message, { applied: 'no' });
+    if (reply.kind === 'kept') {
+      // A file that is missing, or open to others, is as unfit as one that cannot be read.
+      const code = ['not_ready', 'internal'].includes(reply.code)
+        ? reply.code
+        : 'auth_file_invalid';
+      throw new CodedError(code, reply.message, { applied: 'no' });
+    }
     const { added, removed, changed, revoked } = reply.reload;
     const { cutOff } = reply;
     return jsonAnswer(

@@ -29,12 +29,12 @@ export const dbChanges: OrdinaryRoute = {
     ],
   },
   handle: async (exchange, { changes }) => {
-    const { principal, hasExpired, requestId, parameters } = exchange;
+    const { principal, login, requestId, parameters } = exchange;
     if (principal === undefined) throw new CodedError('unauthenticated', 'nobody asks');
     const after = afterOf(exchange);
     const body = await changes.open({
       principal,
-      hasExpired,
+      hasExpired: login?.hasExpired,
       requestId,
       after,
       tables: parameters.tables,

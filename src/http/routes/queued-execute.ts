@@ -66,6 +66,9 @@ const push = (
     bytes,
     done: (fault: QueueFault | undefined) => {
       clearTimeout(timer);
+      if (fault?.code === 'permission_denied' && (!wait || exchange.status !== 0)) {
+        services.deniedLate(exchange);
+      }
       // Answered long ago without `wait`: a second answer does nothing.
       answerEnd(exchange, sequence, fault, services);
     },

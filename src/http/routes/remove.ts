@@ -30,6 +30,7 @@ export const remove: OrdinaryRoute = {
     if (name === undefined) {
       throw new CodedError('bad_request', 'The body must name a node: {"id": "name"}');
     }
+    exchange.subject = name;
     const { view } = services.backend;
     if (exchange.parameters.redirect && view.role !== 'leader') {
       if (view.leader === undefined) throw new CodedError('no_leader', 'leader not found');

@@ -24,6 +24,7 @@ export const stepDown: OrdinaryRoute = {
   },
   handle: async (exchange, services, body) => {
     const to = nodeIdFrom(body) ?? '';
+    exchange.subject = to;
     const { view } = services.backend;
     const { redirect, wait, timeoutMs } = exchange.parameters;
     if (view.role !== 'leader') {

@@ -41,6 +41,7 @@ export interface FrontStart extends UsersStart {
   readonly clientCa: string | undefined;
   readonly bodyBytesMax: number;
   readonly allowOrigins: readonly string[];
+  readonly allowHosts: readonly string[];
   /** `compat.statusCodes`. */
   readonly alwaysUnauthorized: boolean;
   readonly queue: QueueSettings;

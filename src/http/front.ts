@@ -4,7 +4,11 @@ import type { Server, ServerOptions } from 'node:https';
 import type { AuthReload } from '#auth/auth-reload.ts';
 import type { Auth } from '#auth/open-auth.ts';
 import type { ErrorCode } from '#errors.ts';
-import { bodyBytesMax as bodyBytesMaxDefault, connectionsUnprovedPerAddressMax } from '#limits.ts';
+import {
+  bodyBytesMax as bodyBytesMaxDefault,
+  connectionsMax,
+  connectionsUnprovedPerAddressMax,
+} from '#limits.ts';
 import { AddressLimit } from './address-limit.ts';
 import { AnswerWriter } from './answer-writer.ts';
 import { type AuditOptions, FrontAudit } from './audit.ts';
@@ -60,6 +64,8 @@ export interface FrontOptions {
   readonly firstSequence: bigint;
   /** Connections of one address on which nobody has proved a name. */
   readonly unprovedPerAddressMax?: number;
+  /** Connections in all. */
+  readonly connectionsMax?: number;
   /** Largest request body, bytes. */
   readonly bodyBytesMax?: number;
   /** Client certificates as identity beside Basic; without it they say nothing. */
@@ -130,6 +136,7 @@ export const createFront = async (options: FrontOptions): Promise<Front> => {
   const counters = new FrontCounters(nowMs);
   const addresses = new AddressLimit(
     options.unprovedPerAddressMax ?? connectionsUnprovedPerAddressMax,
+    options.connectionsMax ?? connectionsMax,
   );
   const fruitless = new FruitlessSources(nowMs, () => counters.refused('limit'));
   const connections = new ConnectionLogins((socket) => addresses.proved(socket));

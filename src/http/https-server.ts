@@ -4,7 +4,6 @@ import { createServer as createHttpsServer, type Server, type ServerOptions } fr
 import { type AddressInfo, Server as NetServer, type Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import {
-  connectionsMax,
   handshakeGraceMs,
   handshakeTimeoutMs,
   headerBytesMax,
@@ -50,7 +49,7 @@ interface Sources {
 /**
  * A server that does not listen yet; requests are whoever's adds the listener.
  *
- * @param sources count the connections of each address, and pace those that lead to nothing
+ * @param sources count the connections, in all and of each address, and pace those that lead to nothing
  * @param waitMsMax how long an honest request may wait for its answer without a byte moving
  * @param onRefused told of connections that do not come to a request
  * @param nowMs a monotonic clock
@@ -79,7 +78,6 @@ export const createServer = (
   });
   server.maxHeadersCount = headersMax;
   server.maxRequestsPerSocket = requestsPerSocketMax;
-  server.maxConnections = connectionsMax;
   const answerMsMax = Math.max(socketIdleMsMin, waitMsMax + idleReserveMs);
   server.timeout = answerMsMax;
   // Before anything of TLS is done for it.
@@ -124,7 +122,6 @@ export const createServer = (
       abortCheaply(socket);
     });
   });
-  server.on('drop', () => onRefused('limit'));
   // Node would have it answered, but without a handshake nobody can be told anything.
   server.removeAllListeners('tlsClientError');
   server.on('tlsClientError', (error: NodeJS.ErrnoException, socket) => {

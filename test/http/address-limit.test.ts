@@ -50,3 +50,16 @@ test('DOS-05 beyond its share an address gets no connection until it proves a na
   }
   assert.equal((await open(t, front)).destroyed, true);
 });
+
+test('DOS-05 when all places are taken the oldest nobody gives way, and never a user', async (t) => {
+  const front = await openTestFront(t, { front: { connectionsMax: 3, nowMs: () => 0 } });
+  const [user, older, newer] = [await open(t, front), await open(t, front), await open(t, front)];
+  assert.equal(await ask(user, proof), 'HTTP/1.1 200');
+  assert.equal(await ask(older, ''), 'HTTP/1.1 401');
+  const closed = new Promise((resolve) => older.once('close', resolve));
+  assert.equal(await ask(await open(t, front), proof), 'HTTP/1.1 200');
+  await closed;
+  assert.equal(await ask(newer, proof), 'HTTP/1.1 200');
+  assert.equal((await open(t, front)).destroyed, true);
+  assert.equal(await ask(user, proof), 'HTTP/1.1 200');
+});

@@ -194,6 +194,17 @@ const silent =
       open(target, tally, plain, () => undefined);
     });
 
+/** Asks just often enough not to be closed for its silence. */
+const kept: Attack['run'] = (target, tally, stop) =>
+  keep(target.connections, 300, tally, stop, () => {
+    open(target, tally, false, ({ socket, write }) => {
+      const ask = (): void => write(`${head('GET', '/readyz', '')}\r\n`);
+      const timer = setInterval(ask, 8000);
+      socket.once('close', () => clearInterval(timer));
+      ask();
+    });
+  });
+
 const resets: Attack['run'] = (target, tally, stop) =>
   keep(64, 300, tally, stop, () => {
     open(target, tally, true, ({ socket, write }) => {
@@ -251,6 +262,7 @@ export const attacks: readonly Attack[] = [
       ' ',
     ),
   },
+  { id: 'DOS-05', name: 'connections that are kept open', run: kept },
   { id: 'DOS-06', name: 'resets', run: resets },
   {
     id: 'DOS-08',

@@ -23,6 +23,8 @@ export interface CommandContext {
   readonly nowMs: () => number;
   /** Between two transactions, behind one that may have changed the schema or tried to. */
   readonly readSchemaAnew: () => void;
+  /** Whether what is left of this entry was found to make a value that SQLite cannot hold. */
+  readonly isTooLarge: (index: number) => boolean;
 }
 
 /** An entry that is a command, decoded, and when work on it began. */
@@ -89,11 +91,21 @@ const isOffItsFence = ({ entry, work }: CommandEntry): boolean => {
   );
 };
 
+const tooLarge =
+  'a statement would make a value of 2 GiB or more; nothing of the request was applied';
+const tooLargeMidway =
+  'a statement would make a value of 2 GiB or more; those before it were run, none behind it';
+
 const nothingDone = { schemaChanged: false, failed: false };
 
 /** Runs a command that fits fence and schema, or records that it does not. */
 const runOrRefuse = (context: CommandContext, command: CommandEntry): CommandEnd => {
   const { ledger } = context;
+  if (context.isTooLarge(command.entry.index)) {
+    ledger.chain.record('TOO_LARGE', 0, 0n);
+    const message = ledger.position.statementsDone > 0 ? tooLargeMidway : tooLarge;
+    return { outcome: resultsOf(context, command, [], message), ...nothingDone, failed: true };
+  }
   if (isOffItsFence(command)) {
     ledger.chain.record('CONFLICT', 0, 0n);
     return { outcome: { kind: 'conflict' }, ...nothingDone };
@@ -131,6 +143,7 @@ export const applyInBatch = (context: CommandContext, command: CommandEntry): Ou
 /** In transactions of its own; undefined when a restart has lost the first results. */
 export const applySolo = (context: CommandContext, command: CommandEntry): Outcome | undefined => {
   const { work } = command;
+  if (context.isTooLarge(command.entry.index)) return applyWhole(context, command);
   if (context.ledger.position.statementsDone > 0) {
     applyUnitByUnit(context, command);
     return undefined;

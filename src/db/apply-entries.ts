@@ -29,7 +29,12 @@ import type { Engine } from './engine.ts';
 import { EntryTimes } from './entry-times.ts';
 import { applyRepeated, findKept, mayBeRepeated, type Repetition } from './keep-outcome.ts';
 import { Ledger } from './ledger.ts';
-import { MachineError, machineFault, statementErrorFrom } from './machine-errors.ts';
+import {
+  isValueTooLarge,
+  MachineError,
+  machineFault,
+  statementErrorFrom,
+} from './machine-errors.ts';
 import { type OutcomeMark, outcomeMarkStride } from './outcome-chain.ts';
 import { configurationKey, type Position, type PositionStore } from './position.ts';
 import { rehearse } from './rehearse.ts';
@@ -72,6 +77,8 @@ export class Applier {
   #replacedAt: Position | undefined;
   #schemaSolo: boolean;
   #vacuumsSkipped = 0;
+  /** The last entry that was found to make a value too large for SQLite. */
+  #tooLarge = 0;
   #outcomes = new BatchOutcomes();
   #marks: OutcomeMark[] = [];
 
@@ -85,7 +92,8 @@ export class Applier {
     const { transactions } = this.#ledger;
     const runner = new PieceRunner({ engine, transactions, functions, bounds, nowMs });
     const readSchemaAnew = (): void => this.#readSchemaAnew();
-    this.#context = { ledger: this.#ledger, runner, functions, nowMs, readSchemaAnew };
+    const isTooLarge = (index: number): boolean => index === this.#tooLarge;
+    this.#context = { ledger: this.#ledger, runner, functions, nowMs, readSchemaAnew, isTooLarge };
     this.#loads = new LoadApplier({ command: this.#context, engine, store, effects });
     this.#maintenance = { command: this.#context, effects };
     this.#times = new EntryTimes(nowMs, options.processorMs);
@@ -231,12 +239,18 @@ export class Applier {
 
   /** After an error of the machine: once more, a transaction each, so that the culprit is alone. */
   #applyOneByOne(entries: readonly CommittedEntry[]): void {
-    try {
-      this.#returnToCommitted();
-      this.#readSchemaAnew();
-      this.#applyAll(this.#notYetApplied(entries), true);
-    } catch (thrown) {
-      throw this.#lost(thrown);
+    for (;;) {
+      try {
+        this.#returnToCommitted();
+        this.#readSchemaAnew();
+        this.#applyAll(this.#notYetApplied(entries), true);
+        return;
+      } catch (thrown) {
+        const index = this.position.index + 1;
+        const isOfEntry = isValueTooLarge(thrown, this.#maintenance.effects.files);
+        if (!isOfEntry || index === this.#tooLarge) throw this.#lost(thrown);
+        this.#tooLarge = index;
+      }
     }
   }
 
@@ -297,9 +311,7 @@ export class Applier {
     return { kind: 'command', entry, work, render, startedMs };
   }
 
-  /**
-   * A leader writes no time before that of the entry before; should one do so, time stands still.
-   */
+  /** A leader writes no time before that of the last entry; should one, time stands still. */
   #inTime(proposal: Proposal): Proposal {
     const { timeMs } = this.#ledger.position;
     return proposal.timeMs < timeMs ? { ...proposal, timeMs } : proposal;

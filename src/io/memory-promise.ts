@@ -1,0 +1,17 @@
+// Whether this process is given all memory that it asks for. Linux does that unless it was told
+// otherwise, and ends a process that uses too much of it: then `malloc` does not fail.
+import type { FileSystem } from './file-system.ts';
+import { procText } from './proc-text.ts';
+
+/** Whether no single request for up to so many bytes is refused; false where nobody knows. */
+export const grantsMemory = (bytes: number, files: FileSystem): boolean => {
+  const limits = procText('/proc/self/limits', files);
+  const isFree = (what: string): boolean =>
+    new RegExp(`^Max ${what} +unlimited `, 'm').test(limits);
+  if (!isFree('address space') || !isFree('data size')) return false;
+  const mode = procText('/proc/sys/vm/overcommit_memory', files).trim();
+  if (mode !== '0') return mode === '1';
+  // It refuses what is more than the machine has at all.
+  const sizes = procText('/proc/meminfo', files).matchAll(/^(?:Mem|Swap)Total: +(\d+) kB/gm);
+  return [...sizes].reduce((sum, [, kib]) => sum + Number(kib) * 1024, 0) > bytes;
+};

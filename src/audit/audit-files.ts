@@ -12,13 +12,6 @@ export const olderName = (path: string, first: number): string =>
 /** The line that an older file begins with, by its name. */
 export const firstOf = (path: string): number => Number(path.slice(-digits));
 
-/** What the next line says when files were removed for their age. */
-export const rotationRemark = (first: number): string => `lines before ${first} are rotated away`;
-
-/** The number in such a remark, which ends the `detail` of a line; 0: the line has none. */
-export const rotatedBefore = (line: string): number =>
-  Number(/lines before (\d+) are rotated away","prev":/.exec(line)?.[1] ?? 0);
-
 /** Paths of the older files, oldest first. */
 export const olderFiles = (path: string, files: FileSystem): readonly string[] => {
   const folder = dirname(path);

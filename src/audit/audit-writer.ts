@@ -5,7 +5,7 @@ import { dirname } from 'node:path';
 import type { Clock } from '#io/clock.ts';
 import { type FileSystem, type OpenFile, systemErrorCode } from '#io/file-system.ts';
 import type { AuditEvent } from './audit-event.ts';
-import { firstOf, olderFiles, olderName, rotationRemark } from './audit-files.ts';
+import { firstOf, olderFiles, olderName } from './audit-files.ts';
 import { type ChainHead, emptyHead, nextLine, readLine } from './chain.ts';
 
 /** How an audit log is written. */
@@ -52,11 +52,14 @@ export class AuditWriter {
     if (this.#bytes >= this.#options.fileBytes) this.#rotate();
     const time = new Date(this.#options.clock.wallMs()).toISOString();
     const origin = { node: this.#options.node, time };
+    // With the first line of a file, and not before that is durable.
+    const aged = this.#bytes === 0 ? this.#beyondTheirAge() : { tooOld: [], keptFrom: 1 };
+    const first = aged.tooOld.length === 0 ? origin : { ...origin, keptFrom: aged.keptFrom };
     let head = this.#head;
     const texts: string[] = [];
     for (const [at, event] of events.entries()) {
       const marked = at === 0 ? this.#remarked(event) : event;
-      const line = nextLine(head, marked, origin);
+      const line = nextLine(head, marked, at === 0 ? first : origin);
       ({ head } = line);
       texts.push(line.text);
     }
@@ -67,6 +70,11 @@ export class AuditWriter {
     this.#bytes += content.length;
     this.#head = head;
     this.#remark = '';
+    try {
+      for (const file of aged.tooOld) this.#options.files.remove(file);
+    } catch {
+      // The batch counts; the next file tries again.
+    }
   }
 
   close(): void {
@@ -110,13 +118,16 @@ export class AuditWriter {
       this.#head = this.#newestOlder() ?? this.#head;
       return this.#create();
     }
-    this.#head = end.head;
+    // Without a whole line the node stopped as it began this file.
+    this.#head = end.bytes === 0 ? (this.#newestOlder() ?? emptyHead) : end.head;
     this.#bytes = end.bytes;
-    this.#first = firstLineOf(file) ?? end.head.sequence;
+    this.#first = firstLineOf(file) ?? this.#head.sequence + 1;
     if (end.bytes === status.bytes) return file;
-    // Half a line behind the last whole one: the machine stopped while it was written. It stays.
+    // Half a line behind the last whole one: the machine stopped while it was written. It
+    // stays, unless it is all: that file would have the name of the next.
     file.close();
-    files.rename(path, olderName(path, this.#first));
+    if (end.bytes === 0) files.remove(path);
+    else files.rename(path, olderName(path, this.#first));
     this.#remark = 'the last write before was cut off';
     return this.#create();
   }
@@ -145,15 +156,19 @@ export class AuditWriter {
   }
 
   #rotate(): void {
-    const { path, files, filesMax } = this.#options;
+    const { path, files } = this.#options;
     this.close();
     files.rename(path, olderName(path, this.#first));
     this.#file = this.#create();
+  }
+
+  /** Files beyond their number, and what the line has to say that lets them go. */
+  #beyondTheirAge(): { readonly tooOld: readonly string[]; readonly keptFrom: number } {
+    const { path, files, filesMax } = this.#options;
     const older = olderFiles(path, files);
     const tooOld = older.slice(0, Math.max(0, older.length - (filesMax - 1)));
-    for (const file of tooOld) files.remove(file);
     const oldest = older[tooOld.length];
-    if (tooOld.length > 0 && oldest !== undefined) this.#remark = rotationRemark(firstOf(oldest));
+    return { tooOld, keptFrom: oldest === undefined ? this.#first : firstOf(oldest) };
   }
 }
 

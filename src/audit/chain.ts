@@ -25,7 +25,7 @@ const hashMark = ',"hash":"';
 export const nextLine = (
   head: ChainHead,
   event: AuditEvent,
-  origin: { readonly node: string; readonly time: string },
+  origin: { readonly node: string; readonly time: string; readonly keptFrom?: number },
 ): { readonly text: string; readonly head: ChainHead } => {
   const sequence = head.sequence + 1;
   const fields = { v: auditVersion, seq: sequence, ...origin, ...event, prev: head.hash };
@@ -36,7 +36,12 @@ export const nextLine = (
 
 /** A line that was read: its place in the chain, or what is wrong with it. */
 export type ReadLine =
-  | { readonly kind: 'line'; readonly head: ChainHead; readonly previous: string }
+  | {
+      readonly kind: 'line';
+      readonly head: ChainHead;
+      readonly previous: string;
+      readonly keptFrom: number;
+    }
   | { readonly kind: 'fault'; readonly reason: string };
 
 const fault = (reason: string): ReadLine => ({ kind: 'fault', reason });
@@ -50,8 +55,13 @@ export const readLine = (text: string): ReadLine => {
   if (hash('sha256', body) !== own || !text.endsWith('"}')) return fault('it was changed');
   const fields: unknown = JSON.parse(`${body}}`);
   if (typeof fields !== 'object' || fields === null) return fault('it is no object');
-  const { v, seq, prev } = fields as { v?: unknown; seq?: unknown; prev?: unknown };
+  const { v, seq, prev, keptFrom } = fields as Readonly<Record<string, unknown>>;
   if (v !== auditVersion) return fault(`it is of version ${String(v)}`);
   if (typeof seq !== 'number' || typeof prev !== 'string') return fault('it has no place');
-  return { kind: 'line', head: { sequence: seq, hash: own }, previous: prev };
+  return {
+    kind: 'line',
+    head: { sequence: seq, hash: own },
+    previous: prev,
+    keptFrom: typeof keptFrom === 'number' ? keptFrom : 1,
+  };
 };

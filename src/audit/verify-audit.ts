@@ -3,7 +3,6 @@
 // a line that was seen elsewhere (the node's own log names one every hour) to prove that it is
 // still there.
 import type { FileSystem } from '#io/file-system.ts';
-import { rotatedBefore } from './audit-files.ts';
 import { type ChainHead, emptyHead, noHash, readLine } from './chain.ts';
 
 /** What a check found. */
@@ -82,7 +81,7 @@ export const verifyAudit = (
       }
       head = read.head;
       lines += 1;
-      keptFrom = Math.max(keptFrom, rotatedBefore(next.value));
+      keptFrom = Math.max(keptFrom, read.keptFrom);
       if (expected?.sequence !== sequence) continue;
       if (hash !== expected.hash)
         return faulty(path, line, `line ${sequence} is not the expected one`);

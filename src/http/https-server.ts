@@ -49,7 +49,7 @@ interface Sources {
 /**
  * A server that does not listen yet; requests are whoever's adds the listener.
  *
- * @param sources count the connections, in all and of each address, and pace those that lead to nothing
+ * @param sources count connections, in all and by address, and pace those that lead to nothing
  * @param waitMsMax how long an honest request may wait for its answer without a byte moving
  * @param onRefused told of connections that do not come to a request
  * @param nowMs a monotonic clock

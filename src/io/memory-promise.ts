@@ -11,7 +11,9 @@ export const grantsMemory = (bytes: number, files: FileSystem): boolean => {
   if (!isFree('address space') || !isFree('data size')) return false;
   const mode = procText('/proc/sys/vm/overcommit_memory', files).trim();
   if (mode !== '0') return mode === '1';
-  // It refuses what is more than the machine has at all.
+  // Since 5.2 it refuses what is more than the machine has at all; before, what was not free.
+  const [major = 0, minor = 0] = procText('/proc/sys/kernel/osrelease', files).split('.', 2);
+  if (!(Number(major) * 1000 + Number(minor) >= 5002)) return false;
   const sizes = procText('/proc/meminfo', files).matchAll(/^(?:Mem|Swap)Total: +(\d+) kB/gm);
   return [...sizes].reduce((sum, [, kib]) => sum + Number(kib) * 1024, 0) > bytes;
 };

@@ -16,7 +16,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import type { AuditEvent } from '#audit/audit-event.ts';
-import { auditFiles, changedFiles } from '#audit/audit-files.ts';
+import { auditFiles, changedFiles, olderName } from '#audit/audit-files.ts';
 import { AuditWriter } from '#audit/audit-writer.ts';
 import { verifyAudit } from '#audit/verify-audit.ts';
 import { systemClock } from '#io/clock.ts';
@@ -190,3 +190,14 @@ test('AUD-05 no line goes into a file in whose place a copy has been put', (cont
   writer.append([event('b')]);
   assert.match(lines().at(-1) ?? '', /"user":"b".*the file was changed/);
 });
+
+for (const left of ['', '{"v":1,"se']) {
+  test(`a node that stopped with ${left.length} bytes in a new file goes on with its chain`, (context) => {
+    const { path, open, verify } = written(context);
+    renameSync(path, olderName(path, 1));
+    writeFileSync(path, left);
+    open().append([event('f')]);
+    const { fault, first, head, isBeginningCut } = verify();
+    assert.deepEqual([fault, first, head.sequence, isBeginningCut], [undefined, 1, 6, false]);
+  });
+}

@@ -6,14 +6,21 @@ import type { WriterOptions } from '#db/open-writer.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
 import { grantsMemory } from '#io/memory-promise.ts';
 import { fileWith } from './load/support.ts';
-import { commandEntry, executed, temporaryFolder, writerIn } from './support.ts';
+import { commandEntry, executed, readerIn, temporaryFolder, verdict, writerIn } from './support.ts';
 
 const free = 'Max data size   unlimited  unlimited\nMax address space   unlimited  unlimited\n';
 
 /** A machine of which /proc says this. */
-const machine = (t: TestContext, mode: number, gib: number, limits = free): FileSystem => {
+const machine = (
+  t: TestContext,
+  mode: number,
+  gib: number,
+  limits = free,
+  kernel = '6.1.0-1',
+): FileSystem => {
   const told = new Map([
     ['/proc/self/limits', limits],
+    ['/proc/sys/kernel/osrelease', kernel],
     ['/proc/sys/vm/overcommit_memory', `${mode}\n`],
     ['/proc/meminfo', `MemTotal:  ${gib * 2 ** 19} kB\nSwapTotal:  ${gib * 2 ** 19} kB\n`],
   ]);
@@ -37,7 +44,7 @@ const opened = (t: TestContext, options: Partial<WriterOptions>) => {
   return writer;
 };
 
-test('memory is never refused unless limits, strict accounting or a small machine do', (t) => {
+test('memory is never refused unless limits, strict accounting, an old kernel or a small machine do', (t) => {
   const machines = [
     machine(t, 0, 4),
     machine(t, 1, 1),
@@ -46,10 +53,11 @@ test('memory is never refused unless limits, strict accounting or a small machin
     machine(t, 1, 4, free.replace('space   unlimited', 'space   4000000000')),
     machine(t, 1, 4, free.replace('size   unlimited', 'size   4000000000')),
     machine(t, 1, 4, ''),
+    machine(t, 0, 4, free, '4.18.0-553.el8'),
   ];
   assert.deepEqual(
     machines.map((files) => grantsMemory(2 ** 31, files)),
-    [true, true, false, false, false, false, false],
+    [true, true, false, false, false, false, false, false],
   );
 });
 
@@ -78,4 +86,11 @@ test('PILL-01 a value of 2 GiB fails its request, alike in a batch and alone', (
 test('where memory can be refused it is an error of the machine', (t) => {
   const writer = opened(t, { files: machine(t, 2, 64) });
   assert.throws(() => executed(writer, [poison]), { code: 'storage_failed' });
+});
+
+test('such a write counts as several, so it is in no group that it would take along', (t) => {
+  const folder = temporaryFolder(t);
+  executed(writerIn(t, folder), ['CREATE TABLE t(a); CREATE TABLE long(a)']);
+  const judged = verdict(readerIn(t, folder), poison);
+  assert.ok(judged.kind === 'allowed' && judged.cost === 'small' && judged.touches > 1);
 });

@@ -4,6 +4,9 @@
 set -eu
 folder=/data/node
 host="$POD_NAME.stockade-peers.$POD_NAMESPACE.svc.cluster.local"
+# The Service for clients; its names are in no certificate.
+service="stockade.$POD_NAMESPACE"
+export STOCKADE_HTTP_ALLOW_HOSTS="${STOCKADE_HTTP_ALLOW_HOSTS:-stockade,$service,$service.svc,$service.svc.cluster.local}"
 
 if [ -e "$folder/node.yaml" ]; then
   exec stockade run --config "$folder/node.yaml"

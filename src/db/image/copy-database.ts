@@ -3,11 +3,9 @@
 import { dirname } from 'node:path';
 import { currentDatabaseFiles } from '#db/database-files.ts';
 import { type Engine, openEngine } from '#db/engine.ts';
+import { busyTimeoutMs } from '#db/write-ahead-log.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { requireRoom } from './require-room.ts';
-
-/** How long opening may wait for a lock; only a writer that closes holds one. */
-const busyTimeoutMs = 5000;
 
 /**
  * Copies what is committed now to `path`, where nothing is yet; `times`: how much room must be

@@ -30,7 +30,8 @@ const cluster = await Cluster.startSteady(['--no-restart']);
 const endings: (() => unknown)[] = [];
 try {
   const leader = (await cluster.leading()).at;
-  const away = cluster.file.nodes[(leader + 1) % 3];
+  const follower = (leader + 1) % 3;
+  const away = cluster.file.nodes[follower];
   assert.ok(away !== undefined);
   await endedPid(away.pid, 'SIGKILL');
   const file = makeDatabase(join(cluster.folder, '..'), Number(values.rows));
@@ -44,6 +45,11 @@ try {
     assert.equal(trimmed.status, 200, trimmed.text);
     const [before, sinceMs] = [generation(), performance.now()];
     const node = startNode({ after: (end: () => unknown) => void endings.push(end) }, away.config);
+    // That would be the work of another machine.
+    const started = eventually('it answers', () =>
+      cluster.ask(follower, '/readyz', { user: undefined }).catch(() => undefined),
+    );
+    print(`while the follower starts: ${await writesUntil(cluster, leader, started)}`);
     const adopted = eventually('it is adopted', () => Promise.resolve(generation() !== before));
     const writes = await writesUntil(cluster, leader, adopted);
     assert.match(generation(), /^i/, 'it came by an image');

@@ -196,7 +196,7 @@ const silent =
 
 /** Asks just often enough not to be closed for its silence. */
 const kept: Attack['run'] = (target, tally, stop) =>
-  keep(target.connections, 300, tally, stop, () => {
+  keep(target.connections, 120, tally, stop, () => {
     open(target, tally, false, ({ socket, write }) => {
       const ask = (): void => write(`${head('GET', '/readyz', '')}\r\n`);
       const timer = setInterval(ask, 8000);

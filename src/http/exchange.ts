@@ -45,8 +45,6 @@ export class Exchange {
   /** The Origin that sent this, when its pages may use this API; otherwise empty. */
   readonly allowedOrigin: string;
   /** Undefined on a route that answers those without credentials too. */
-  principal: Principal | undefined;
-  /** What proved it. */
   login: Login | undefined;
   /** Whom it administers, where its body says so; for the audit log. */
   subject = '';
@@ -97,6 +95,11 @@ export class Exchange {
   /** For logs: anybody may send a long one. */
   get shownPath(): string {
     return this.path.slice(0, shownPathCharactersMax);
+  }
+
+  /** The user of its login. */
+  get principal(): Principal | undefined {
+    return this.login?.principal;
   }
 
   /** Whose request this is; empty: nobody's. */

@@ -166,7 +166,6 @@ export class Gate {
     pass: () => void,
   ): void {
     const { principal } = login;
-    exchange.principal = principal;
     exchange.login = login;
     const isNew = this.#options.connections.note(exchange.message.socket, login);
     if (principal.mayAll(route.permissions)) {

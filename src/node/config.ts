@@ -320,7 +320,7 @@ const addressFrom = (key: string, text: string): Address => {
 
 /** Exactly as browsers send them: a slash at the end or a capital would never match. */
 const originsFrom = (key: string, text: string): readonly string[] => {
-  const origins = text === '' ? [] : text.split(',').map((origin) => origin.trim());
+  const origins = listFrom(text);
   for (const origin of origins) {
     if (URL.canParse(origin) && new URL(origin).origin === origin) continue;
     throw invalid(
@@ -331,9 +331,13 @@ const originsFrom = (key: string, text: string): readonly string[] => {
   return origins;
 };
 
+/** Words with commas between. */
+const listFrom = (text: string): readonly string[] =>
+  text === '' ? [] : text.split(',').map((word) => word.trim());
+
 const hostsFrom = (key: string, text: string): readonly string[] =>
-  (text === '' ? [] : text.split(',')).map((written) => {
-    const host = written.trim().toLowerCase();
+  listFrom(text).map((written) => {
+    const host = written.toLowerCase();
     if (/^[\w-]+(?:\.[\w-]+)*$/.test(host) || isIPv6(host)) return host;
     throw invalid(`${key} holds ${JSON.stringify(host)}`, 'Use names or addresses, without ports.');
   });
@@ -341,7 +345,7 @@ const hostsFrom = (key: string, text: string): readonly string[] =>
 /** Never the administration, and never on a network: only this machine may come without a name. */
 const anonymousFrom = (text: string, listen: Address): readonly Permission[] => {
   const key = 'insecure.anonymous';
-  const names = text === '' ? [] : text.split(',').map((name) => name.trim());
+  const names = listFrom(text);
   if (names.length > 0 && !isLoopback(listen.host)) {
     throw invalid(`${key} is set, but http.listen is not on loopback`, 'Use 127.0.0.1 or [::1].');
   }

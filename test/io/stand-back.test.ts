@@ -20,7 +20,8 @@ const seenBy = async (detached: boolean): Promise<unknown> => {
 };
 
 // Linux lets others than root do this once in a tenth of a second, all of them together.
-const skip = !existsSync('/proc/self/autogroup') || process.getuid?.() !== 0;
+const mayRun = existsSync('/proc/self/autogroup') && process.getuid?.() === 0;
+const skip = mayRun ? false : 'needs autogroups of Linux, and root';
 
 test('all threads stand back, and the session if it is its own', { skip }, async () => {
   assert.deepEqual(await seenBy(true), [true, true]);

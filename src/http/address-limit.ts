@@ -1,7 +1,10 @@
-// How many connections one address (of IPv6 one /64) may hold on which nobody has proved to be
-// somebody: a flood from one machine takes no place from others. Whoever has proved a name is bound
-// by other limits only, so that many users behind one proxy are not taken for one. When all places
-// are taken the oldest connection without a proof gives way: twenty machines could keep them else.
+// Who holds the connections of a front. One address (of IPv6 one /64) may hold only so many on
+// which nobody has proved to be somebody: a flood from one machine takes no place from others. When
+// all places are taken the oldest of those gives way: twenty machines could keep them else.
+//
+// A proof makes a place safe, so that many users behind one proxy are not taken for one; but not
+// the last eighth of them, or one user could keep all others out. Beyond that a user gets a safe
+// place only from one who has more, and what is not safe counts as if nothing was proved on it.
 import type { Socket } from 'node:net';
 import { sourceOf } from '#auth/attempt-limiter.ts';
 
@@ -9,72 +12,104 @@ import { sourceOf } from '#auth/attempt-limiter.ts';
 export const placeOf = ({ remoteAddress, remotePort }: Socket): string =>
   `${remoteAddress ?? ''} ${remotePort ?? 0}`;
 
-interface Unproved {
+interface Held {
   readonly socket: Socket;
   readonly address: string;
+  readonly place: string;
+  /** Whose safe place it is. */
+  user: string | undefined;
 }
 
-/** Counts by address. */
+/** See above. */
 export class AddressLimit {
   readonly #max: number;
   readonly #allMax: number;
+  readonly #onDisplaced: () => void;
+  /** Of those that are not safe, by address. */
   readonly #counts = new Map<string, number>();
   /** Oldest first, by address and port: TCP and TLS have a socket each for one connection. */
-  readonly #unproved = new Map<string, Unproved>();
-  readonly #all = new Set<Socket>();
+  readonly #unsafe = new Map<string, Held>();
+  /** By user, oldest first. */
+  readonly #safe = new Map<string, Set<Held>>();
+  #safeCount = 0;
 
   /**
    * @param max connections of one address without a proof
    * @param allMax connections in all
+   * @param onDisplaced told of each that was closed for another
    */
-  constructor(max: number, allMax: number) {
+  constructor(max: number, allMax: number, onDisplaced: () => void) {
     this.#max = max;
     this.#allMax = allMax;
+    this.#onDisplaced = onDisplaced;
   }
 
   /** A connection has come; false: it is one too many and is to be closed. */
   arrived(socket: Socket): boolean {
     const address = sourceOf(socket.remoteAddress ?? '');
     if ((this.#counts.get(address) ?? 0) >= this.#max) return false;
-    if (this.#all.size >= this.#allMax && !this.#makeRoom()) return false;
-    const place = placeOf(socket);
-    // The same port may be connected to another address of this machine: one of them counts.
-    this.#close(place);
-    this.#counts.set(address, (this.#counts.get(address) ?? 0) + 1);
-    this.#unproved.set(place, { socket, address });
-    this.#all.add(socket);
-    socket.once('close', () => {
-      this.#all.delete(socket);
-      if (this.#unproved.get(place)?.socket === socket) this.#release(place);
-    });
+    if (this.#safeCount + this.#unsafe.size >= this.#allMax) {
+      const [oldest] = this.#unsafe.values();
+      if (oldest === undefined) return false;
+      this.#displace(oldest);
+    }
+    const held: Held = { socket, address, place: placeOf(socket), user: undefined };
+    this.#putUnsafe(held);
+    socket.once('close', () => this.#take(held));
     return true;
   }
 
-  /** Somebody proved to be somebody on this connection. */
-  proved(socket: Socket): void {
-    this.#release(placeOf(socket));
+  /** This user was the first to prove a name on this connection. */
+  proved(socket: Socket, user: string): void {
+    const held = this.#unsafe.get(placeOf(socket));
+    if (held === undefined) return;
+    const own = this.#safe.get(user) ?? new Set();
+    const isFull = this.#safeCount >= this.#allMax - Math.floor(this.#allMax / 8);
+    if (isFull && !this.#takeFromWhoHasMore(own.size + 1)) return;
+    this.#take(held);
+    held.user = user;
+    this.#safe.set(user, own.add(held));
+    this.#safeCount += 1;
   }
 
-  #makeRoom(): boolean {
-    const [oldest] = this.#unproved.keys();
-    if (oldest !== undefined) this.#close(oldest);
-    return oldest !== undefined;
+  #takeFromWhoHasMore(than: number): boolean {
+    let most = new Set<Held>();
+    for (const places of this.#safe.values()) if (places.size > most.size) most = places;
+    const [oldest] = most;
+    if (oldest === undefined || most.size <= than) return false;
+    this.#take(oldest);
+    this.#putUnsafe(oldest);
+    return true;
   }
 
-  #close(place: string): void {
-    const { socket } = this.#unproved.get(place) ?? {};
-    if (socket === undefined) return;
-    this.#release(place);
-    this.#all.delete(socket);
-    socket.destroy();
+  #putUnsafe(held: Held): void {
+    // The same port may be connected to another address of this machine: one of them counts.
+    const twin = this.#unsafe.get(held.place);
+    if (twin !== undefined) this.#displace(twin);
+    this.#counts.set(held.address, (this.#counts.get(held.address) ?? 0) + 1);
+    this.#unsafe.set(held.place, held);
   }
 
-  #release(place: string): void {
-    const { address } = this.#unproved.get(place) ?? {};
-    if (address === undefined) return;
-    this.#unproved.delete(place);
-    const left = (this.#counts.get(address) ?? 1) - 1;
-    if (left <= 0) this.#counts.delete(address);
-    else this.#counts.set(address, left);
+  #displace(held: Held): void {
+    this.#take(held);
+    held.socket.destroy();
+    this.#onDisplaced();
+  }
+
+  /** Out of whatever counts it; nothing happens when nothing does. */
+  #take(held: Held): void {
+    const { user, address, place } = held;
+    if (user !== undefined) {
+      const own = this.#safe.get(user);
+      own?.delete(held);
+      if (own?.size === 0) this.#safe.delete(user);
+      held.user = undefined;
+      this.#safeCount -= 1;
+    } else if (this.#unsafe.get(place) === held) {
+      this.#unsafe.delete(place);
+      const left = (this.#counts.get(address) ?? 1) - 1;
+      if (left <= 0) this.#counts.delete(address);
+      else this.#counts.set(address, left);
+    }
   }
 }

@@ -31,6 +31,7 @@ export const schemas: Json = {
     code: { ...string, description: 'Never changes its meaning; see docs/ERRORS.md.' },
     requestId: string,
     applied: { enum: ['no', 'yes', 'unknown'], description: 'What became of the data.' },
+    sequence_number: { ...integer, description: 'Of a write that is still in the queue.' },
   }),
   Request: {
     type: 'array',

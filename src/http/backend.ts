@@ -338,7 +338,7 @@ export interface Backend {
   /** Removes databases that this node has no use for any more, and writes back its WAL. */
   reap(): Promise<ReapReply>;
   /** Reads the auth file anew, for all fronts of this node. */
-  reloadUsers(): Promise<UsersReply>;
+  reloadUsers(requestId: string): Promise<UsersReply>;
   /**
    * Makes a backup of what this node's database holds now.
    *

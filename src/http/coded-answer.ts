@@ -12,6 +12,8 @@ export interface CodedAnswer {
   /** Said whenever the request could have changed data. */
   readonly applied: Applied | undefined;
   readonly retryAfterSeconds: number | undefined;
+  /** Of a write that is still in the queue. */
+  readonly sequence?: bigint;
 }
 
 /** The HTTP status of a code. */
@@ -142,12 +144,10 @@ export const appliedSaid = (answer: CodedAnswer, changes: boolean): CodedAnswer 
 /**
  * The JSON body: what happened, the code, how to find it in the log, and what became of the data.
  */
-export const codedBody = (answer: CodedAnswer, requestId: string): Buffer =>
-  Buffer.from(
-    JSON.stringify({
-      error: answer.message,
-      code: answer.code,
-      requestId,
-      ...(answer.applied === undefined ? {} : { applied: answer.applied }),
-    }),
+export const codedBody = (answer: CodedAnswer, requestId: string): Buffer => {
+  const { message: error, code, applied, sequence } = answer;
+  const json = JSON.stringify({ error, code, requestId, applied });
+  return Buffer.from(
+    sequence === undefined ? json : `${json.slice(0, -1)},"sequence_number":${sequence}}`,
   );
+};

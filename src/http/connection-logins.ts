@@ -9,11 +9,11 @@ const loginsPerConnectionMax = 256;
 
 /** The connections that somebody has proved to be somebody on. */
 export class ConnectionLogins {
-  readonly #onFirst: (socket: Socket) => void;
+  readonly #onFirst: (socket: Socket, user: string) => void;
   readonly #logins = new Map<Socket, Login[]>();
 
   /** @param onFirst called at the first proof on a connection */
-  constructor(onFirst: (socket: Socket) => void = () => undefined) {
+  constructor(onFirst: (socket: Socket, user: string) => void) {
     this.#onFirst = onFirst;
   }
 
@@ -23,7 +23,7 @@ export class ConnectionLogins {
     if (known === undefined) {
       this.#logins.set(socket, [login]);
       socket.once('close', () => this.#logins.delete(socket));
-      this.#onFirst(socket);
+      this.#onFirst(socket, login.principal.name);
       return true;
     }
     if (known.some((other) => isSame(other, login))) return false;

@@ -137,9 +137,10 @@ export const createFront = async (options: FrontOptions): Promise<Front> => {
   const addresses = new AddressLimit(
     options.unprovedPerAddressMax ?? connectionsUnprovedPerAddressMax,
     options.connectionsMax ?? connectionsMax,
+    () => counters.refused('displaced'),
   );
   const fruitless = new FruitlessSources(nowMs, () => counters.refused('limit'));
-  const connections = new ConnectionLogins((socket) => addresses.proved(socket));
+  const connections = new ConnectionLogins((socket, user) => addresses.proved(socket, user));
   const certificates =
     options.certificates === undefined
       ? undefined

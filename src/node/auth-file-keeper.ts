@@ -17,7 +17,7 @@ export interface AuthFileKeeperOptions {
   /** Gives the text to all fronts, or to none. */
   readonly apply: (text: string) => Promise<UsersReply>;
   /** Told of every reload; for the audit. */
-  readonly onReloaded: (why: string, reply: UsersReply) => void;
+  readonly onReloaded: (why: string, reply: UsersReply, requestId: string | undefined) => void;
   readonly log: Logger;
 }
 
@@ -51,8 +51,8 @@ export class AuthFileKeeper {
   }
 
   /** Reads the file now. One after the other: the last wish sees the last text. */
-  reload(why: string): Promise<UsersReply> {
-    const result = this.#last.then(() => this.#reloadNow(why));
+  reload(why: string, requestId?: string): Promise<UsersReply> {
+    const result = this.#last.then(() => this.#reloadNow(why, requestId));
     this.#last = result;
     return result;
   }
@@ -76,21 +76,24 @@ export class AuthFileKeeper {
     }
   }
 
-  async #reloadNow(why: string): Promise<UsersReply> {
+  async #reloadNow(why: string, requestId: string | undefined): Promise<UsersReply> {
     const { path, log } = this.#options;
     const result = await this.#apply();
     if (result.kind === 'reloaded') {
       const { added, removed, changed, revoked } = result.reload;
       const { cutOff } = result;
-      log.info({ why, added, removed, changed, revoked, cutOff }, 'the auth file was reloaded');
+      log.info(
+        { why, requestId, added, removed, changed, revoked, cutOff },
+        'the auth file was reloaded',
+      );
     } else {
       const { message } = result;
       log.error(
-        { why, path, message },
+        { why, requestId, path, message },
         'THE AUTH FILE IS REFUSED: the users of the last good one stay in force',
       );
     }
-    this.#options.onReloaded(why, result);
+    this.#options.onReloaded(why, result, requestId);
     return result;
   }
 

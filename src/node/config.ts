@@ -1,10 +1,12 @@
 // A node's configuration: flag beats environment beats file beats default. Unknown keys are errors
 // that name the nearest key.
+
 import { isIPv6 } from 'node:net';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
 import { isPermission, type Permission, permissionNames } from '#auth/permission.ts';
 import { CodedError } from '#errors.ts';
 import type { QueueSettings } from '#http/queue/write-queue.ts';
+import { isLoopbackAddress } from '#identity/loopback.ts';
 import { unreachable } from '#invariant.ts';
 import { parseYaml } from '#io/yaml-text.ts';
 import {
@@ -346,7 +348,7 @@ const hostsFrom = (key: string, text: string): readonly string[] =>
 const anonymousFrom = (text: string, listen: Address): readonly Permission[] => {
   const key = 'insecure.anonymous';
   const names = listFrom(text);
-  if (names.length > 0 && !isLoopback(listen.host)) {
+  if (names.length > 0 && !isLoopbackAddress(listen.host)) {
     throw invalid(`${key} is set, but http.listen is not on loopback`, 'Use 127.0.0.1 or [::1].');
   }
   return names.map((name) => {
@@ -355,8 +357,6 @@ const anonymousFrom = (text: string, listen: Address): readonly Permission[] => 
     throw invalid(`${key} holds ${JSON.stringify(name)}`, `Use ${open.join(', ')}.`);
   });
 };
-
-const isLoopback = (host: string): boolean => host === '::1' || /^127\.\d+\.\d+\.\d+$/.test(host);
 
 /** `host:port`, with brackets around an IPv6 address. */
 export const addressText = ({ host, port }: Address): string =>

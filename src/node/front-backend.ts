@@ -273,7 +273,8 @@ export class FrontBackend implements Backend {
   removeMember: Backend['removeMember'] = (name) => this.#seam.ask(removeMember, { name });
 
   reap: Backend['reap'] = () => this.#seam.ask(reapDisk, undefined);
-  reloadUsers: Backend['reloadUsers'] = () => this.#seam.ask(reloadAuthFile, undefined);
+  reloadUsers: Backend['reloadUsers'] = (requestId) =>
+    this.#seam.ask(reloadAuthFile, { requestId });
 
   numbers: Backend['numbers'] = () => this.#seam.ask(nodeNumbers, undefined);
 

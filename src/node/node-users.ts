@@ -40,8 +40,10 @@ export const openNodeUsers = ({ config, effects, log, audit }: NodeUsersOptions)
     path: config.auth.file,
     read: () => readPrivateText(config.auth.file, effects.files),
     apply: (text) => fronts?.replaceUsers(text) ?? Promise.resolve(notYet),
-    onReloaded: (why, reply) => {
-      audit.record([reloadEvent(why, reply)]);
+    onReloaded: (why, reply, requestId) => {
+      audit.record([
+        { ...reloadEvent(why, reply), ...(requestId === undefined ? {} : { requestId }) },
+      ]);
       if (reply.kind === 'reloaded') changed([...reply.reload.removed, ...reply.reload.changed]);
     },
     log,
@@ -49,7 +51,9 @@ export const openNodeUsers = ({ config, effects, log, audit }: NodeUsersOptions)
   return {
     text: () => keeper.text,
     serve: (seam) => {
-      seam.serve(reloadAuthFile, (_request, reply) => void keeper.reload('API').then(reply));
+      seam.serve(reloadAuthFile, ({ requestId }, reply) => {
+        void keeper.reload('API', requestId).then(reply);
+      });
       seam.serve(recordAudit, (event, reply) => {
         audit.record([event], (durable) => reply({ durable }));
       });

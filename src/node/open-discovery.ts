@@ -1,5 +1,6 @@
 // From settings to a source of addresses. The file of particulars holds passwords, so it must be
 // private; a store is asked over TLS, in the clear on loopback only.
+
 import { dirname, resolve } from 'node:path';
 import { consulDiscovery } from '#cluster/discovery/consul-discovery.ts';
 import { type Discovery, listedPlaces } from '#cluster/discovery/discovery.ts';
@@ -7,6 +8,7 @@ import { dnsDiscovery, dnsSrvDiscovery } from '#cluster/discovery/dns-discovery.
 import { etcdDiscovery } from '#cluster/discovery/etcd-discovery.ts';
 import type { StoreAccess } from '#cluster/discovery/json-request.ts';
 import { CodedError } from '#errors.ts';
+import { isLoopback } from '#identity/loopback.ts';
 import { unreachable } from '#invariant.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { DiscoveryConfig } from './cluster-config.ts';
@@ -120,9 +122,6 @@ const fieldsOf = (path: string, text: string): Readonly<Record<string, unknown>>
 
 const wrong = (path: string, why: string, hint: string): CodedError =>
   new CodedError('config_invalid', `${path}: ${why}`, { hint });
-
-const isLoopback = (host: string): boolean =>
-  host === 'localhost' || host === '[::1]' || /^127\.\d+\.\d+\.\d+$/.test(host);
 
 const accessOf = (given: Particulars, files: FileSystem): StoreAccess => {
   const { path } = given;

@@ -1,8 +1,10 @@
 // The file that says where backups are: JSON, because it may hold the key of a store, and private
 // for the same reason. Unknown keys are refused; the network is spoken to in the clear on loopback
 // only, and only when the file says so.
+
 import { dirname, isAbsolute, resolve } from 'node:path';
 import { CodedError } from '#errors.ts';
+import { isLoopback } from '#identity/loopback.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { readPrivateFile } from '#io/private-path.ts';
 import { storeFileBytesMax } from './bounds.ts';
@@ -21,9 +23,6 @@ const s3Keys = [
   ...['type', 'endpoint', 'region', 'bucket', 'prefix', 'pathStyle', 'ca', 'insecure'],
   ...['accessKeyId', 'secretAccessKey', 'sessionToken'],
 ];
-
-const isLoopback = (host: string): boolean =>
-  host === 'localhost' || host === '[::1]' || /^127\.\d+\.\d+\.\d+$/.test(host);
 
 /** One file's fields, read with reasons. */
 class Fields {

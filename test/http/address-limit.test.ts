@@ -63,3 +63,21 @@ test('DOS-05 when all places are taken the oldest nobody gives way, and never a 
   assert.equal((await open(t, front)).destroyed, true);
   assert.equal(await ask(user, proof), 'HTTP/1.1 200');
 });
+
+test('DOS-05 a user who holds all connections keeps nobody out, and takes no place back', async (t) => {
+  const front = await openTestFront(t, { front: { connectionsMax: 8, nowMs: () => 0 } });
+  const openAs = async (headers: string): Promise<TLSSocket> => {
+    const socket = await open(t, front);
+    assert.equal(await ask(socket, headers), 'HTTP/1.1 200');
+    return socket;
+  };
+  const held: TLSSocket[] = [];
+  for (let count = 0; count < 8; count += 1) held.push(await openAs(proof));
+  const otherProof = `Authorization: ${basic('nothing', testPassword)}\r\n`;
+  const others = [await openAs(otherProof), await openAs(otherProof)];
+  for (let count = 0; count < 8; count += 1) held.push(await openAs(proof));
+  for (const other of others) assert.equal(await ask(other, otherProof), 'HTTP/1.1 200');
+  assert.equal(held.filter(({ destroyed }) => !destroyed).length, 6);
+  const displaced = front.front.samples().find(({ labels }) => labels['reason'] === 'displaced');
+  assert.equal(displaced?.value, 10);
+});

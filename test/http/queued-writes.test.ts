@@ -134,6 +134,7 @@ test('a wait that is over is 408 with rqlite’s words, and the write stays in t
   assert.equal(answer.status, 408);
   const { error, applied } = jsonOf(answer) as Record<string, string>;
   assert.deepEqual([error, applied], ['queue wait timeout', 'unknown']);
+  assert.match(answer.text, /,"sequence_number":\d{19}}$/);
   backend.refusal = undefined;
   await queue('[]', '&wait');
   assert.equal(await rows(), values('1'));

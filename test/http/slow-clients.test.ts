@@ -94,7 +94,7 @@ test('DOS-03 headers that come byte by byte are cut off when their time is over,
     tls,
     1000,
     {
-      addresses: new AddressLimit(10, 100),
+      addresses: new AddressLimit(10, 100, () => undefined),
       fruitless: new FruitlessSources(
         () => 0,
         () => undefined,

@@ -94,7 +94,7 @@ export const families: Readonly<Record<string, Family>> = {
     'Until the first certificate of a file ends; negative behind its end.',
   ),
   stockade_connections_refused_total: counter(
-    'Connections and, on the API port, requests that were refused: in the handshake, for their certificate, or because there were too many.',
+    'Connections and, on the API port, requests that were refused: in the handshake, for their certificate, or because there were too many; `displaced`: closed to make room for another.',
   ),
 
   stockade_backup_runs_total: counter(

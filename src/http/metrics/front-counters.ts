@@ -4,8 +4,11 @@ import type { Exchange } from '#http/exchange.ts';
 import type { Sample } from './exposition.ts';
 import { Histogram } from './histogram.ts';
 
-/** Why a connection was refused: broken TLS, a certificate that proves nothing, or too many. */
-export type RefusedFor = 'handshake' | 'certificate' | 'limit';
+/**
+ * Why a connection was refused: broken TLS, a certificate that proves nothing, too many; or it was
+ * closed to make room for another.
+ */
+export type RefusedFor = 'handshake' | 'certificate' | 'limit' | 'displaced';
 
 /** Of one route. */
 interface RouteCounts {

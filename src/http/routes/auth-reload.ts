@@ -18,7 +18,7 @@ export const authReload: OrdinaryRoute = {
     errors: ['auth_file_invalid'],
   },
   handle: async (exchange, { backend }) => {
-    const reply = await backend.reloadUsers();
+    const reply = await backend.reloadUsers(exchange.requestId);
     if (reply.kind === 'kept') {
       // A file that is missing, or open to others, is as unfit as one that cannot be read.
       const code = ['not_ready', 'internal'].includes(reply.code)

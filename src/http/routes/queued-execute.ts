@@ -79,7 +79,7 @@ const push = (
       return;
     }
     ({ sequence } = queued);
-    if (wait) timer = setTimeout(() => refuse(exchange, waitTimeout), timeoutMs);
+    if (wait) timer = setTimeout(() => refuse(exchange, { ...waitTimeout, sequence }), timeoutMs);
     else answerQueued(exchange, sequence, '', services);
   });
 };
@@ -92,7 +92,7 @@ const refuse = (exchange: Exchange, answer: CodedAnswer): void => {
   exchange.error(appliedSaid(answer, true));
 };
 
-/** 408 as rqlite; the write stays in the queue. */
+/** 408 as rqlite; the write stays in the queue, and its number says when it is done. */
 const waitTimeout: CodedAnswer = {
   ...codedAnswer('timeout', 'queue wait timeout', 'unknown'),
   status: 408,

@@ -1,5 +1,7 @@
 // Where captured changes are posted, and how: settings under `cdc.`, checked together.
+
 import { CodedError } from '#errors.ts';
+import { isLoopback } from '#identity/loopback.ts';
 import type { Setting } from '#node/settings.ts';
 
 /** A webhook. Paths, not what the files hold: keys are read by the process that posts. */
@@ -96,9 +98,6 @@ export const webhookSettings: readonly Setting[] = [
 
 const invalid = (message: string, hint: string): CodedError =>
   new CodedError('config_invalid', message, { hint });
-
-const isLoopback = (host: string): boolean =>
-  host === 'localhost' || host === '[::1]' || /^127\.\d+\.\d+\.\d+$/.test(host);
 
 const endpointFrom = (text: string, insecure: boolean): string => {
   const url = URL.canParse(text) ? new URL(text) : undefined;

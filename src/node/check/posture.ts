@@ -1,7 +1,9 @@
 // The security posture of a configuration as a table: what each door asks of whom, and what was
 // loosened. Says what is; it changes and refuses nothing.
+
 import { isIP } from 'node:net';
 import { anonymousName, type FileUser } from '#auth/file-user.ts';
+import { isLoopback } from '#identity/loopback.ts';
 import { type Address, addressText, type NodeConfig } from '#node/config.ts';
 
 /** One row. */
@@ -12,10 +14,8 @@ export interface PostureRow {
   readonly detail: string;
 }
 
-const loopback = /^(?:127\.|::1$|localhost$)/;
-
 const reach = (address: Address): string => {
-  if (loopback.test(address.host)) return `${addressText(address)}, this machine only`;
+  if (isLoopback(address.host)) return `${addressText(address)}, this machine only`;
   const everywhere = isIP(address.host) !== 0 && /^(?:0\.0\.0\.0|::)$/.test(address.host);
   return `${addressText(address)}, ${everywhere ? 'every network of this machine' : 'a network'}`;
 };

@@ -3,7 +3,7 @@
 import type { AuditEvent } from '#audit/audit-event.ts';
 import type { Permission } from '#auth/permission.ts';
 import type { UsersReply } from '#http/backend.ts';
-import { emptyCodec, jsonCodec, type Method } from '#process/seam.ts';
+import { jsonCodec, type Method } from '#process/seam.ts';
 
 /** What a front needs to know users by. */
 export interface UsersStart {
@@ -32,8 +32,8 @@ export const recordAudit: Method<AuditEvent, { readonly durable: boolean }> = {
 };
 
 /** Front to node: read the auth file anew, for all fronts. */
-export const reloadAuthFile: Method<undefined, UsersReply> = {
+export const reloadAuthFile: Method<{ readonly requestId: string }, UsersReply> = {
   kind: 41,
-  request: emptyCodec,
+  request: jsonCodec(),
   reply: jsonCodec(),
 };

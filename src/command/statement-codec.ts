@@ -3,7 +3,7 @@
 // command that was replicated and cannot be read would stop every node.
 import { CodedError } from '#errors.ts';
 import { parametersMax, statementBytesMax, statementsMax } from '#limits.ts';
-import { tooMany } from './bounded-list.ts';
+import { pushBounded, tooMany } from './bounded-list.ts';
 import type { Statement } from './command.ts';
 import type { Value } from './value.ts';
 import { brokenMessage, tagOf, type WireReader, type WireWriter, wireType } from './wire.ts';
@@ -141,10 +141,13 @@ const readNamed = (reader: WireReader): readonly [string, Value] => {
   return [name, value];
 };
 
+const push = <Item>(list: Item[], item: Item): void =>
+  pushBounded(list, item, parametersMax, 'parameters of a statement');
+
 /** Writers of protobuf may pack numbers, and readers must take both forms. */
 const readPacked = (reader: WireReader, into: number[]): void => {
   const outer = reader.enter();
-  while (!reader.done) into.push(reader.varint());
+  while (!reader.done) push(into, reader.varint());
   reader.leave(outer);
 };
 
@@ -157,10 +160,10 @@ export const readStatement = (reader: WireReader): Statement => {
   const outer = reader.enter();
   while (!reader.done) {
     const tag = reader.tag();
-    if (tag === tagOf(2, bytes)) positional.push(readValue(reader));
+    if (tag === tagOf(2, bytes)) push(positional, readValue(reader));
     else if (tag === tagOf(1, varint)) text = reader.varint();
-    else if (tag === tagOf(3, bytes)) named.push(readNamed(reader));
-    else if (tag === tagOf(4, varint)) places.push(reader.varint());
+    else if (tag === tagOf(3, bytes)) push(named, readNamed(reader));
+    else if (tag === tagOf(4, varint)) push(places, reader.varint());
     else if (tag === tagOf(4, bytes)) readPacked(reader, places);
     else reader.skip(tag, 4);
   }

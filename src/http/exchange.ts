@@ -15,6 +15,8 @@ import type { OrdinaryAnswer, Route } from './route.ts';
 export interface RequestHead {
   readonly method?: string | undefined;
   readonly url?: string | undefined;
+  /** Left out: 1.1. */
+  readonly httpVersion?: string;
   readonly headers: IncomingHttpHeaders;
   /** Names as they were sent and values, in turn. */
   readonly rawHeaders: readonly string[];

@@ -13,15 +13,17 @@ export interface BackupSource {
   readonly dataFolder: string;
   readonly files: FileSystem;
   readonly random: Random;
+  /** What the names of its files begin with, so that they are found when its process is killed. */
+  readonly prefix?: string;
 }
 
 const nameBytes = 12;
 
 /** A path for a file of one backup; nothing is there yet. */
-export const backupPath = ({ dataFolder, files, random }: BackupSource): string => {
+export const backupPath = ({ dataFolder, files, random, prefix = '' }: BackupSource): string => {
   const folder = backupsFolder(dataFolder);
   makeFolder(folder, files);
-  return join(folder, `${Buffer.from(random.bytes(nameBytes)).toString('hex')}.sqlite`);
+  return join(folder, `${prefix}${Buffer.from(random.bytes(nameBytes)).toString('hex')}.sqlite`);
 };
 
 /** Removes a file of a backup and what SQLite may have left beside it. */

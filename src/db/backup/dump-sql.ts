@@ -2,7 +2,8 @@
 // row, then indexes, views and triggers in the order of their creation. Unlike rqlite's it loads
 // again when there are virtual tables: these are filled themselves, their shadow tables are not
 // named.
-import { type Engine, noBindings } from '#db/engine.ts';
+import { isUtf8 } from 'node:buffer';
+import { type Engine, noBindings, type SqlValue } from '#db/engine.ts';
 import { unlessFailing } from '#db/machine-errors.ts';
 import { folded, quoted } from '#db/names.ts';
 import {
@@ -15,7 +16,7 @@ import {
 import { isInternalName } from '#db/statement-class.ts';
 import { tokensOf } from '#db/tokenizer.ts';
 import { CodedError } from '#errors.ts';
-import { literalOf } from './sql-literal.ts';
+import { literalOf, textOfBytes } from './sql-literal.ts';
 
 type Table = SchemaObject & TableKind;
 
@@ -45,22 +46,53 @@ const requireFit = (engine: Engine, { name, virtual }: Table): void => {
   }
 };
 
-function* rowsOf(engine: Engine, select: string, insert: string): Generator<string> {
-  for (const row of engine.prepare(select).iterate(noBindings, true)) {
-    yield `${insert} VALUES(`;
-    for (const [at, value] of row.entries()) {
-      if (at > 0) yield ',';
-      yield* literalOf(value);
+/** Columns, quoted, and what stands behind FROM. */
+interface Selected {
+  readonly columns: readonly string[];
+  readonly from: string;
+}
+
+const mayBeReplaced = (value: SqlValue): value is string =>
+  typeof value === 'string' && value.includes('\ufffd');
+
+/**
+ * Bytes that are no UTF-8 are read as U+FFFD, so two keys may become one. From the first row with
+ * that character on, the same rows are read as bytes beside.
+ */
+function* rowsOf(engine: Engine, { columns, from }: Selected, insert: string): Generator<string> {
+  const select = (list: readonly string[], offset: number) =>
+    engine
+      .prepare(`SELECT ${list.join(', ')} FROM ${from} LIMIT -1 OFFSET ${offset}`)
+      .iterate(noBindings, true);
+  const asBytes = columns.map((column) => `CAST(${column} AS BLOB)`);
+  let stored: Iterator<readonly SqlValue[]> | undefined;
+  let count = 0;
+  try {
+    for (const row of select(columns, 0)) {
+      if (stored === undefined && row.some(mayBeReplaced))
+        stored = select(asBytes, count)[Symbol.iterator]();
+      const next = stored?.next();
+      const bytes = next?.done === false ? next.value : [];
+      count += 1;
+      yield `${insert} VALUES(`;
+      for (const [at, value] of row.entries()) {
+        if (at > 0) yield ',';
+        const raw = bytes[at];
+        const isBroken = mayBeReplaced(value) && raw instanceof Uint8Array && !isUtf8(raw);
+        yield* isBroken ? textOfBytes(raw) : literalOf(value);
+      }
+      yield ');\n';
     }
-    yield ');\n';
+  } finally {
+    stored?.return?.();
   }
 }
 
 function* plainRows(engine: Engine, table: string, condition = ''): Generator<string> {
   const columns = columnsOf(engine, table).stored.map(quoted);
   if (columns.length === 0) return;
-  const select = `SELECT ${columns.join(', ')} FROM ${quoted(table)}${condition}`;
-  yield* rowsOf(engine, select, `INSERT INTO ${quoted(table)}`);
+  const from = `${quoted(table)}${condition}`;
+  yield* rowsOf(engine, { columns, from }, `INSERT INTO ${quoted(table)}`);
 }
 
 /** `ordinary`: the ordinary tables of the dump, in lower case. */
@@ -73,8 +105,8 @@ function* virtualRows(
   const table = quoted(name);
   if (virtual.module === 'fts5') {
     // Settings of a full-text index are set by inserting them.
-    const select = `SELECT k, v FROM ${quoted(`${name}_config`)} WHERE k <> 'version' ORDER BY k`;
-    yield* rowsOf(engine, select, `INSERT INTO ${table}(${table}, rank)`);
+    const from = `${quoted(`${name}_config`)} WHERE k <> 'version' ORDER BY k`;
+    yield* rowsOf(engine, { columns: ['k', 'v'], from }, `INSERT INTO ${table}(${table}, rank)`);
   }
   const { stored, rowid } = columnsOf(engine, name);
   if (virtual.content !== undefined) {
@@ -85,9 +117,9 @@ function* virtualRows(
   }
   // The first column of an R-tree is its rowid.
   const key = rowid === undefined || virtual.module.startsWith('rtree') ? [] : [rowid];
-  const columns = [...key, ...stored.map(quoted)].join(', ');
-  const select = `SELECT ${columns} FROM ${table} ORDER BY 1`;
-  yield* rowsOf(engine, select, `INSERT INTO ${table}(${columns})`);
+  const columns = [...key, ...stored.map(quoted)];
+  const from = `${table} ORDER BY ${columns[0]}`;
+  yield* rowsOf(engine, { columns, from }, `INSERT INTO ${table}(${columns.join(', ')})`);
 }
 
 /** As `rebuild`, which fails where a virtual table is read. */
@@ -95,6 +127,15 @@ const refillOf = (engine: Engine, { name }: Table): string => {
   const columns = ['rowid', ...columnsOf(engine, name).stored.map(quoted)].join(', ');
   return `INSERT INTO ${quoted(name)}(${columns}) SELECT ${columns} FROM ${quoted(name)};\n`;
 };
+
+/** Of some tables only: the counters of others, where it is loaded, stay as they are. */
+function* countersOf(engine: Engine, tables: readonly Table[]): Generator<string> {
+  for (const { name } of tables) {
+    const where = ` WHERE name = ${[...literalOf(name)].join('')}`;
+    const rows = [...plainRows(engine, 'sqlite_sequence', where)];
+    if (rows.length > 0) yield* [`DELETE FROM "sqlite_sequence"${where};\n`, ...rows];
+  }
+}
 
 /** SQLite's own tables, which are there only once others are. */
 function* ownRows(engine: Engine, tables: readonly Table[]): Generator<string> {
@@ -136,6 +177,7 @@ export function* dumpSql(engine: Engine, only: readonly string[]): Generator<str
   const ordinary = new Set(shown.flatMap(({ name, virtual }) => (virtual ? [] : [folded(name)])));
   for (const table of shown) yield* virtualRows(engine, table, ordinary);
   if (wanted.size === 0) yield* ownRows(engine, all);
+  else if (all.some(({ name }) => name === 'sqlite_sequence')) yield* countersOf(engine, shown);
   const views = new Set(
     schema.filter(({ type }) => type === 'view').map(({ name }) => folded(name)),
   );

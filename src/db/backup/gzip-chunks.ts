@@ -21,6 +21,8 @@ export const gzipChunks = (next: () => Buffer | undefined): GzipChunks => {
   const source = Readable.from(untilEnd(next), { objectMode: false });
   const gzip = createGzip({ level: constants.Z_BEST_SPEED, chunkSize: gzipChunkBytes });
   source.on('error', (error) => gzip.destroy(error));
+  // The iterator listens from its first `next` on, and says then what has happened before.
+  gzip.on('error', () => undefined);
   const pieces: AsyncIterator<Buffer> = source.pipe(gzip)[Symbol.asyncIterator]();
   return {
     next: async () => {

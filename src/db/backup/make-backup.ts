@@ -1,5 +1,6 @@
 // A backup as an SQLite file that any SQLite opens: what users stored, without this program's own
-// tables, not even in free pages. Runs in a process of its own.
+// tables. Rows that were deleted before, of either, may stand in free pages unless it is vacuumed.
+// Runs in a process of its own.
 
 import { type Engine, noBindings } from '#db/engine.ts';
 import type { OpenFile } from '#io/file-system.ts';

@@ -35,8 +35,13 @@ const chunked = (pieces: Iterator<string>): Buffer | undefined => {
 const dumpOf = (engine: Engine, path: string, only: readonly string[], files: FileSystem) => {
   const pieces = dumpSql(engine, only);
   let closed = false;
-  return {
-    next: () => chunked(pieces),
+  let first: Buffer | undefined;
+  const dump: SqlDump = {
+    next: () => {
+      const chunk = first ?? chunked(pieces);
+      first = undefined;
+      return chunk;
+    },
     close: () => {
       if (closed) return;
       closed = true;
@@ -45,12 +50,21 @@ const dumpOf = (engine: Engine, path: string, only: readonly string[], files: Fi
       removeBackupFile(path, files);
     },
   };
+  try {
+    // What cannot be dumped says so now, while its client can still be told.
+    first = chunked(pieces);
+  } catch (thrown) {
+    dump.close();
+    throw thrown;
+  }
+  return dump;
 };
 
 /**
  * Begins a dump of what is committed now; `only`: names of tables, none for all.
  *
- * @throws CodedError `disk_full`, `data_folder_foreign`; else errors of SQLite and of the disk
+ * @throws CodedError `bad_request`, `disk_full`, `data_folder_foreign`; else errors of SQLite and
+ *   of the disk
  */
 export const makeDump = async (source: BackupSource, only: readonly string[]): Promise<SqlDump> => {
   const path = backupPath(source);

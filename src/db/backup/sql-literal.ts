@@ -43,6 +43,13 @@ function* textLiteral(value: string): Generator<string> {
   yield "'";
 }
 
+/** The pieces of a text that no literal can hold. */
+export function* textOfBytes(bytes: Uint8Array): Generator<string> {
+  yield 'CAST(';
+  yield* hexLiteral(bytes);
+  yield ' AS TEXT)';
+}
+
 /** The pieces of a value's literal. */
 export function* literalOf(value: SqlValue): Generator<string> {
   if (value === null) yield 'NULL';
@@ -50,10 +57,6 @@ export function* literalOf(value: SqlValue): Generator<string> {
   else if (typeof value === 'number') yield realLiteral(value);
   else if (value instanceof Uint8Array) yield* hexLiteral(value);
   else if (!value.includes('\0')) yield* textLiteral(value);
-  else {
-    // A text of SQL ends at a NUL.
-    yield 'CAST(';
-    yield* hexLiteral(Buffer.from(value));
-    yield ' AS TEXT)';
-  }
+  // A text of SQL ends at a NUL.
+  else yield* textOfBytes(Buffer.from(value));
 }

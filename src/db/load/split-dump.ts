@@ -88,11 +88,22 @@ export const isStatistics = (piece: Piece): boolean => {
 const stringOf = (piece: Piece, token: Token | undefined): string | undefined =>
   token?.kind === 'string' ? piece.text.slice(token.start, token.end) : undefined;
 
+/** Of all tables, or `WHERE name = 'table'`. */
+const withoutCounters = (piece: Piece): readonly string[] | undefined => {
+  const { text, tokens } = piece;
+  // Emptying it would reset the tables that are there already.
+  if (tokens.length === 3) return [];
+  const literal = tokens.length === 7 ? stringOf(piece, tokens[6]) : undefined;
+  const condition = text.slice(tokens[3]?.start, tokens[6]?.start);
+  return literal !== undefined && condition === 'WHERE name = '
+    ? [`DELETE FROM sqlite_sequence WHERE name = ${literal}`]
+    : undefined;
+};
+
 /** `INSERT INTO sqlite_sequence VALUES('table', number)`, as two statements that do just that. */
 export const counterTexts = (piece: Piece): readonly string[] | undefined => {
   if (targetOf(piece) !== 'sqlite_sequence') return undefined;
-  // Emptying it would reset the tables that are there already.
-  if (piece.verb === 'DELETE') return piece.tokens.length === 3 ? [] : undefined;
+  if (piece.verb === 'DELETE') return withoutCounters(piece);
   const [, , , values, open, table, comma, number, close] = piece.tokens;
   const form = [open?.kind, comma?.kind, close?.kind].join(' ') === 'open comma close';
   const literal = stringOf(piece, table);

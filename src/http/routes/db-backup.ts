@@ -36,6 +36,9 @@ export const dbBackup: OrdinaryRoute = {
   handle: async (exchange, services) => {
     const { parameters } = exchange;
     const backup = backupFrom(parameters);
+    if (exchange.message.httpVersion === '1.0' && (backup.format === 'sql' || backup.compress)) {
+      throw new CodedError('bad_request', withoutEnd);
+    }
     const contentType = backup.format === 'sql' ? 'application/sql' : 'application/octet-stream';
     if (!parameters.noLeader) {
       await requireLeader(services, parameters.timeoutMs, undefined);
@@ -55,6 +58,9 @@ export const dbBackup: OrdinaryRoute = {
     };
   },
 };
+
+const withoutEnd =
+  'Over HTTP/1.0 a part of this backup would look like the whole; ask with HTTP/1.1 (nginx: proxy_http_version 1.1)';
 
 const backupFrom = ({ format, vacuum, tables, compress }: Parameters): BackendBackup => {
   if (format !== 'file' && vacuum) {

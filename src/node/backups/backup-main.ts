@@ -7,7 +7,7 @@ import { makeDump } from '#db/backup/make-dump.ts';
 import { standBack } from '#io/stand-back.ts';
 import { frameBytesMax } from '#limits.ts';
 import { systemEffects } from '#node/node-effects.ts';
-import { type BackupRequest, beginBackup, nextChunk } from '#node/seams/backup-seam.ts';
+import { type BackupOrder, beginBackup, nextChunk } from '#node/seams/backup-seam.ts';
 import { pipeToParent } from '#process/child.ts';
 import { exitNow } from '#process/exit.ts';
 import { Seam } from '#process/seam.ts';
@@ -50,9 +50,14 @@ const seam = new Seam(pipeToParent(), {
 
 standBack();
 
-const fileChunks = async (request: BackupRequest): Promise<Chunks> => {
-  const source = { dataFolder: request.folder, ...systemEffects };
-  const backup = await makeBackup(source, request.vacuum);
+const sourceOf = ({ folder, prefix }: BackupOrder) => ({
+  dataFolder: folder,
+  prefix,
+  ...systemEffects,
+});
+
+const fileChunks = async (request: BackupOrder): Promise<Chunks> => {
+  const backup = await makeBackup(sourceOf(request), request.vacuum);
   let position = 0;
   return {
     bytes: backup.bytes,
@@ -84,14 +89,14 @@ const compressed = (made: Chunks): Taken => {
   };
 };
 
-const open = async (request: BackupRequest): Promise<Taken> => {
+const open = async (request: BackupOrder): Promise<Taken> => {
   const made = await uncompressed(request);
   return request.compress ? compressed(made) : asTheyAre(made);
 };
 
-const uncompressed = async (request: BackupRequest): Promise<Chunks> => {
+const uncompressed = async (request: BackupOrder): Promise<Chunks> => {
   if (request.format === 'file') return fileChunks(request);
-  const dump = await makeDump({ dataFolder: request.folder, ...systemEffects }, request.tables);
+  const dump = await makeDump(sourceOf(request), request.tables);
   return { bytes: undefined, next: () => dump.next(), close: () => dump.close() };
 };
 

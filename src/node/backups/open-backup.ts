@@ -1,10 +1,13 @@
 // A backup seen from whoever sends it on: chunks that are made as they are taken, by a process of
 // their own. Whatever goes wrong on the way is an error of the iteration, never a shorter backup.
 
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { backupsFolder } from '#db/generations.ts';
 import { CodedError } from '#errors.ts';
 import { frameBytesMax } from '#limits.ts';
 import { letGo } from '#node/let-go.ts';
+import { systemEffects } from '#node/node-effects.ts';
 import { type BackupRequest, beginBackup, nextChunk } from '#node/seams/backup-seam.ts';
 import { spawnChild } from '#process/child.ts';
 import { Seam } from '#process/seam.ts';
@@ -48,6 +51,19 @@ async function* chunksFrom(seam: Seam, release: () => void): AsyncIterableIterat
   }
 }
 
+/** A process that was killed has left a copy of the database. */
+const removeLeftovers = (dataFolder: string, prefix: string): void => {
+  const { files } = systemEffects;
+  const folder = backupsFolder(dataFolder);
+  try {
+    for (const name of files.list(folder)) {
+      if (name.startsWith(prefix)) files.remove(join(folder, name));
+    }
+  } catch {
+    // There is no such folder, or the disk fails: the next start empties it.
+  }
+};
+
 /**
  * Makes a backup in a process of its own.
  *
@@ -63,13 +79,15 @@ export const openBackup = async (request: BackupRequest): Promise<Backup> => {
   });
   const seam = new Seam(child.stream, { frameBytesMax, onClose: () => undefined });
   const release = letGo(child, seam, cleanUpMs);
+  const prefix = `${child.pid}-`;
+  const ended = child.ended.then(() => removeLeftovers(request.folder, prefix));
   try {
-    const begun = await seam.ask(beginBackup, request).catch((error: unknown) => {
+    const begun = await seam.ask(beginBackup, { ...request, prefix }).catch((error: unknown) => {
       throw gone(error);
     });
     if (begun.kind === 'failed') throw errorOf(begun);
     const { bytes } = begun;
-    return { bytes, chunks: chunksFrom(seam, release), release, ended: child.ended };
+    return { bytes, chunks: chunksFrom(seam, release), release, ended };
   } catch (error) {
     release();
     throw error;

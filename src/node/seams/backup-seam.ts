@@ -16,6 +16,12 @@ export interface BackupRequest {
   readonly compress: boolean;
 }
 
+/** A request as its process gets it. */
+export interface BackupOrder extends BackupRequest {
+  /** Of the names of its files. */
+  readonly prefix: string;
+}
+
 /** Why there is no backup, or no more of it. */
 export interface BackupFailed {
   readonly kind: 'failed';
@@ -60,7 +66,7 @@ const chunkCodec: SeamCodec<BackupChunk> = {
 };
 
 /** Begins; the only request of its kind. */
-export const beginBackup: Method<BackupRequest, BackupBegun> = {
+export const beginBackup: Method<BackupOrder, BackupBegun> = {
   kind: 1,
   request: jsonCodec(),
   reply: jsonCodec(),

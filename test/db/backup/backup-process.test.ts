@@ -81,19 +81,30 @@ test('what cannot be made is an error with its code: no database, an index that 
   );
   const folder = temporaryFolder(t);
   execute(writerIn(t, folder), ["CREATE VIRTUAL TABLE f USING fts5(x, content='')"]);
-  const dump = await openBackup({
-    folder,
-    format: 'sql',
-    vacuum: false,
-    tables: [],
-    compress: false,
-  });
-  await assert.rejects(
-    dump.chunks.next(),
-    (error) => error instanceof CodedError && error.code === 'bad_request',
+  for (const compress of [false, true]) {
+    await assert.rejects(
+      openBackup({ folder, format: 'sql', vacuum: false, tables: [], compress }),
+      (error) => error instanceof CodedError && error.code === 'bad_request',
+    );
+    assert.deepEqual(backupsIn(folder), []);
+  }
+});
+
+test('the copy of a process that is killed is removed, and no other', async (t) => {
+  const folder = temporaryFolder(t);
+  writerWithEverything(t, folder);
+  const request = { folder, format: 'sql', vacuum: false, tables: [], compress: false } as const;
+  const killed = await openBackup(request);
+  const [name = ''] = backupsIn(folder);
+  const other = await openBackup(request);
+  process.kill(Number.parseInt(name, 10), 'SIGKILL');
+  await killed.ended;
+  assert.deepEqual(
+    backupsIn(folder).map((left) => left === name),
+    [false],
   );
-  await dump.ended;
-  assert.deepEqual(backupsIn(folder), []);
+  other.release();
+  await other.ended;
 });
 
 test('half a million rows come as SQL in small chunks', async (t) => {

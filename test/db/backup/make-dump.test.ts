@@ -98,12 +98,37 @@ test('a full-text index that keeps no text is an error before the first byte, no
   const writer = writerIn(t, folder);
   executed(writer, ['CREATE TABLE t(a)', "CREATE VIRTUAL TABLE f USING fts5(x, content='')"]);
   execute(writer, ["INSERT INTO f(rowid, x) VALUES(1, 'gone')"]);
-  const dump = await makeDump({ dataFolder: folder, ...effects }, []);
-  assert.throws(
-    () => dump.next(),
+  await assert.rejects(
+    makeDump({ dataFolder: folder, ...effects }, []),
     (error) => error instanceof CodedError && /f keeps no text/.test(error.message),
   );
-  dump.close();
   assert.deepEqual(readdirSync(join(folder, 'backups')), []);
   assert.match(await dumped(folder, ['t']), /CREATE TABLE t/);
+});
+
+test('texts that are no UTF-8 keep their bytes, and keys that differ in them stay two', async (t) => {
+  const folder = temporaryFolder(t);
+  const rows =
+    "('first', 1), (CAST(x'ff' AS TEXT), x'ff'), ('\ufffd', 2.5), (CAST(x'fe' AS TEXT), 'b')";
+  const tables = ['a', 'w', 'f'];
+  const writer = writerIn(t, folder);
+  executed(writer, [
+    'CREATE TABLE a(x TEXT UNIQUE ON CONFLICT REPLACE, y)',
+    'CREATE TABLE w(x TEXT PRIMARY KEY, y) WITHOUT ROWID',
+    'CREATE VIRTUAL TABLE f USING fts5(x, y)',
+  ]);
+  executed(
+    writer,
+    tables.map((table) => `INSERT INTO ${table} VALUES ${rows}`),
+  );
+  const copy = loaded(t, await dumped(folder));
+  for (const table of tables) {
+    const select = `SELECT hex(x) || ' ' || typeof(x) || ' ' || quote(y) FROM ${table} ORDER BY 1`;
+    assert.deepEqual(copy.prepare(select).pluck().all(), [
+      '6669727374 text 1',
+      'EFBFBD text 2.5',
+      "FE text 'b'",
+      "FF text X'FF'",
+    ]);
+  }
 });

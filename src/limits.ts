@@ -205,3 +205,6 @@ export const unreadBatchesMax = 8;
 
 /** How long reads wait for a database file that lacks answered writes, milliseconds. */
 export const visibleWaitMs = 5000;
+
+/** How long a new leader's weak reads wait until what it inherited is applied, milliseconds. */
+export const takingOfficeMs = 3000;

@@ -20,8 +20,12 @@ export interface NodeView {
   readonly commitIndex: number;
   readonly appliedIndex: number;
   readonly schemaIndex: number;
-  /** Milliseconds since the leader was last heard, when this was said; 0 on the leader. */
+  /** Milliseconds since a leader was last heard, when this was said; 0 on one that runs. */
   readonly leaderContactMs: number;
+  /** So many milliseconds before this was said, nothing was committed that is not applied here. */
+  readonly dataAgeMs: number;
+  /** What a leader that has just taken office applies before its weak reads; otherwise 0. */
+  readonly inheritedIndex: number;
   /** The database is open and everything committed before the start is applied. */
   readonly ready: boolean;
   /** The data here is not that of the others: nobody reads it. */
@@ -306,8 +310,10 @@ export type ReportReply = { readonly kind: 'report'; readonly report: string } |
 /** The node behind a front. `done` is called exactly once, never before the call returned. */
 export interface Backend {
   readonly view: NodeView;
-  /** Milliseconds since the leader was last heard, now; 0 on the leader. */
-  leaderSilentMs(): number;
+  /** Milliseconds since the view was said: a node that says nothing makes all in it older. */
+  viewAgeMs(): number;
+  /** `raft.electionMs`. */
+  readonly electionMs: number;
   propose(proposal: BackendProposal, done: (reply: ProposeReply) => void): void;
   /** A step of an interactive transaction, at the leader. */
   transact(step: BackendTransaction, done: (reply: TransactionReply) => void): void;

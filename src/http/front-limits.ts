@@ -9,6 +9,9 @@ export const queryKeysMax = 64;
  * done: an election takes about a second, a hand-over that fails and is begun anew two.
  */
 export const leaderWaitMs = 3000;
+/** Not ready is who had no word of its leader for so many election time-outs, and so long. */
+export const contactElections = 4;
+export const contactMsMin = 5000;
 /** Between two tries of a request that was refused because leadership changes hands. */
 export const leaderAgainMs = 40;
 /**
@@ -131,7 +134,7 @@ export const queueBatchBytesMax = 1024 * 1024;
 export const queueFullWaitMs = 1000;
 /** Requests that wait for room at once; their bodies count among the requests in work. */
 export const queueWaitersMax = 1024;
-/** A batch is tried again this often while no leader takes it, and so long at most. */
+/** A batch is tried again this often; so long at most, unless all it lacks is a leader. */
 export const queueRetryMs = 250;
 export const queueRetryMsMax = 30_000;
 /** What is still being written when the grace of a stop is over has so much longer. */

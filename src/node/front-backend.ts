@@ -33,7 +33,7 @@ import {
   takeSnapshot,
   type WorkKind,
 } from './seams/front-admin-seam.ts';
-import { forward, propose, readIndex, type ViewPush } from './seams/front-seam.ts';
+import { type FrontStart, forward, propose, readIndex, type ViewPush } from './seams/front-seam.ts';
 import { killQuery, listQueries } from './seams/queries-seam.ts';
 import { beginReads, endReads } from './seams/reads-seam.ts';
 import { transact } from './seams/transaction-seam.ts';
@@ -72,6 +72,7 @@ interface IndexWaiter {
 /** A backend over the pipe to the node. */
 export class FrontBackend implements Backend {
   view: NodeView;
+  readonly electionMs: number;
   readonly #seam: Seam;
   readonly #readers: ReaderPool;
   readonly #gate: ReadGate;
@@ -89,11 +90,13 @@ export class FrontBackend implements Backend {
       name,
       dataFolder,
       capturesChanges,
-    }: { readonly name: string; readonly dataFolder: string; readonly capturesChanges: boolean },
+      electionMs,
+    }: Pick<FrontStart, 'name' | 'dataFolder' | 'capturesChanges' | 'electionMs'>,
     seam: Seam,
     readers: ReaderPool,
     nowMs: () => number,
   ) {
+    this.electionMs = electionMs;
     this.#folder = dataFolder;
     this.#captures = capturesChanges;
     this.#seam = seam;
@@ -116,6 +119,8 @@ export class FrontBackend implements Backend {
       appliedIndex: 0,
       schemaIndex: 0,
       leaderContactMs: Number.MAX_SAFE_INTEGER,
+      dataAgeMs: Number.MAX_SAFE_INTEGER,
+      inheritedIndex: 0,
       ready: false,
       quarantined: false,
     };
@@ -137,10 +142,8 @@ export class FrontBackend implements Backend {
     for (const { done } of reached) done(true);
   }
 
-  /** A node that says nothing any more makes its view older, never its data fresher. */
-  leaderSilentMs(): number {
-    const { role, leaderContactMs } = this.view;
-    return role === 'leader' ? 0 : leaderContactMs + this.#nowMs() - this.#saidMs;
+  viewAgeMs(): number {
+    return this.#nowMs() - this.#saidMs;
   }
 
   propose: Backend['propose'] = (proposal, done) => {

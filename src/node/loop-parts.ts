@@ -33,6 +33,7 @@ import { OlderMembers } from './transactions/older-members.ts';
 import { OpenTransactions } from './transactions/open-transactions.ts';
 import { CatchUp } from './visibility/catch-up.ts';
 import { GroupCommits } from './visibility/group-commits.ts';
+import { LeaderContact } from './visibility/leader-contact.ts';
 import type { WriterProcess } from './writer-process.ts';
 
 /** The joined parts, once all are open. */
@@ -41,6 +42,7 @@ export interface LoopParts extends Opened {
   readonly feed: ApplyFeed;
   readonly groups: GroupCommits;
   readonly catchUp: CatchUp;
+  readonly contact: LeaderContact;
   readonly proposals: Proposals;
   readonly rounds: ReadRounds;
   readonly rehearsals: Rehearsals;
@@ -190,7 +192,15 @@ export const joinParts = (
     onFailed: onFatal,
   });
   const rounds: ReadRounds = new ReadRounds(raft, () => driver.drain());
-  const driver: ConsensusDriver = new ConsensusDriver(raft, log, agreement, {
+  const contact = new LeaderContact({
+    raft,
+    nowMs: () => effects.clock.monotonicMs(),
+    electionMs: config.raft.electionMs,
+  });
+  const peers: Pick<Agreement, 'send'> = {
+    send: (messages) => agreement.send(contact.withCommit(messages)),
+  };
+  const driver: ConsensusDriver = new ConsensusDriver(raft, log, peers, {
     onCommit: (index) => {
       numbers.committed(index);
       feed.committed(index);
@@ -303,7 +313,7 @@ export const joinParts = (
     ...opened,
     ...{ agreement, disk, driver, feed, images, numbers, own, paced, proposals, rehearsals },
     transactions,
-    ...{ catchUp, groups, rounds, trimmer, vitals },
+    ...{ catchUp, contact, groups, rounds, trimmer, vitals },
   };
 };
 

@@ -48,9 +48,7 @@ const sweepEveryMs = 60_000;
 
 /** One node's loop. */
 export class NodeLoop {
-  /**
-   * Resolves when everything that was committed before the start is applied and a leader is known.
-   */
+  /** Resolves when all that was committed before the start is applied and a leader is known. */
   readonly serving: Promise<void>;
   readonly #options: NodeLoopOptions;
   readonly #parts: LoopParts;
@@ -104,12 +102,12 @@ export class NodeLoop {
 
   /** How the node stands now. */
   view(): ViewPush {
-    const { consensus, members, transport, feed, agreement, disk, removal, own } = this.#parts;
+    const { consensus, members, contact, feed, agreement, disk, removal, own } = this.#parts;
     return viewOf({
       raft: consensus.raft,
       self: this.#options.identity.name,
       members,
-      transport,
+      contact,
       appliedIndex: feed.appliedIndex,
       schemaIndex: this.#schemaIndex,
       ready:
@@ -281,6 +279,7 @@ export class NodeLoop {
     if (this.#parts.removal.leftBehind) return;
     this.#parts.agreement.heard(messages);
     this.#parts.driver.step(messages);
+    this.#parts.contact.heard(messages);
   }
 
   #appended(entries: readonly Entry[]): void {

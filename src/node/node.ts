@@ -330,6 +330,7 @@ const frontStartOf = (config: NodeConfig, cluster: string): Omit<FrontStart, 'au
   cluster,
   dataFolder: config.node.data,
   capturesChanges: config.cdc !== undefined,
+  electionMs: config.raft.electionMs,
   advertise: addressText(config.http.advertise),
   peerAdvertise: addressText(config.peer.advertise),
   certificate: config.http.certificate,

@@ -118,8 +118,8 @@ export const probeMembers = async (
 ): Promise<readonly ClusterNode[]> => {
   const voting = votingNames(context.raft.membership);
   const wanted = context.members.all.filter(({ name }) => replicas || voting.has(name));
-  return Promise.all(
-    wanted.map(async ({ name, apiUrl, peerAddress }): Promise<ClusterNode> => {
+  const probed = await Promise.all(
+    wanted.map(async ({ name, apiUrl, peerAddress }) => {
       const since = context.now();
       const answer = await describeNode(context, name, timeoutMs);
       return {
@@ -127,7 +127,6 @@ export const probeMembers = async (
         apiUrl,
         peerAddress,
         voter: voting.has(name),
-        leader: context.raft.softState.leader === name,
         version: answer.description?.version ?? '',
         reachable: answer.description !== undefined,
         seconds: (context.now() - since) / 1000,
@@ -135,6 +134,9 @@ export const probeMembers = async (
       };
     }),
   );
+  // Behind the last answer: another may lead by then.
+  const { leader } = context.raft.softState;
+  return probed.map((node) => ({ ...node, leader: node.name === leader }));
 };
 
 interface Described {

@@ -1,10 +1,9 @@
 // How the node stands, as its fronts are told.
 import type { LeaderView } from '#http/backend.ts';
-import { isNodeName } from '#identity/node-name.ts';
 import type { Raft } from '#raft/raft.ts';
-import type { Transport } from '#transport/transport.ts';
 import type { Members } from './members.ts';
 import type { ViewPush } from './seams/front-seam.ts';
+import type { LeaderContact } from './visibility/leader-contact.ts';
 import { votingNames } from './voting-names.ts';
 
 /** What a view is made of. */
@@ -12,7 +11,7 @@ export interface ViewSources {
   readonly raft: Raft;
   readonly self: string;
   readonly members: Members;
-  readonly transport: Transport;
+  readonly contact: LeaderContact;
   readonly appliedIndex: number;
   readonly schemaIndex: number;
   readonly ready: boolean;
@@ -37,21 +36,20 @@ const leaderView = (name: string, members: Members): LeaderView | undefined => {
 
 /** The view at this moment. */
 export const viewOf = (sources: ViewSources): ViewPush => {
-  const { raft, self, members, transport } = sources;
+  const { raft, self, members, contact, appliedIndex } = sources;
   const { role, term, leader } = raft.softState;
-  const silentMs =
-    leader === undefined || !isNodeName(leader)
-      ? Number.MAX_SAFE_INTEGER
-      : transport.silentMs(leader);
+  const { leaderContactMs, dataAgeMs, inheritedIndex } = contact.ages(appliedIndex);
   return {
     role: roles[role],
     voter: votingNames(raft.membership).has(self),
     term,
     leader: leader === undefined ? undefined : leaderView(leader, members),
     commitIndex: raft.commitIndex,
-    appliedIndex: sources.appliedIndex,
+    appliedIndex,
     schemaIndex: sources.schemaIndex,
-    leaderContactMs: role === 'leader' ? 0 : silentMs,
+    leaderContactMs,
+    dataAgeMs,
+    inheritedIndex,
     ready: sources.ready,
     quarantined: sources.quarantined,
     catchingUp: sources.catchingUp,

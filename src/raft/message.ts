@@ -60,6 +60,8 @@ export interface Heartbeat extends Envelope {
   readonly kind: 'heartbeat';
   readonly commitIndex: LogIndex;
   readonly readContext: number;
+  /** The sender's own, whatever the receiver has. Of the drivers: the core never looks at it. */
+  readonly leaderCommitIndex?: LogIndex;
 }
 
 /**

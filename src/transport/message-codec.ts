@@ -95,6 +95,7 @@ export const encodeMessage = (message: Message): Buffer => {
     case 'heartbeat':
       number(4, message.commitIndex);
       number(5, message.readContext);
+      number(6, message.leaderCommitIndex ?? 0);
       break;
     case 'heartbeat-reply':
       number(4, message.readContext);
@@ -128,7 +129,7 @@ const appendTypes = types([4, 5, 6], { 7: 'repeated' });
 const appendReplyTypes = types([4, 5, 6, 7, 8, 9]);
 const voteRequestTypes = types([4, 5, 6, 7]);
 const voteReplyTypes = types([4, 5]);
-const heartbeatTypes = types([4, 5]);
+const heartbeatTypes = types([4, 5, 6]);
 const heartbeatReplyTypes = types([4], { 5: 'bytes' });
 const snapshotTypes = types([4, 5], { 6: 'bytes' });
 const timeoutNowTypes = types([]);
@@ -282,11 +283,13 @@ const decodeSnapshot = (payload: Buffer): Snapshot => {
 
 const decodeHeartbeat = (payload: Buffer): Message => {
   const fields = new WireFields(payload, heartbeatTypes, 1);
+  const leaderCommitIndex = indexOf(fields, 6);
   return {
     kind: 'heartbeat',
     ...envelopeInOffice(fields),
     commitIndex: indexOf(fields, 4),
     readContext: fields.varint(5),
+    ...(leaderCommitIndex === 0 ? {} : { leaderCommitIndex }),
   };
 };
 

@@ -7,7 +7,7 @@ import { Cluster, eventually, unanswered } from './cluster.ts';
 
 const rounds = 3;
 
-test('a paused leader wakes up deposed: no stale linearizable read, no false acknowledgement', async (t) => {
+test('a paused leader wakes up deposed: no stale read, no false acknowledgement, no queued write lost', async (t) => {
   const cluster = await Cluster.start(3);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE log (id TEXT)', 'INSERT INTO log VALUES (0)']);
@@ -22,6 +22,10 @@ test('a paused leader wakes up deposed: no stale linearizable read, no false ack
       const read = cluster.ask(at, '/db/query?level=linearizable&q=SELECT%20max(id)%20FROM%20log');
       const body = JSON.stringify([['INSERT INTO log VALUES (?)', `to-the-old-leader-${round}`]]);
       const write = cluster.ask(at, '/db/execute', { body });
+      const queued = await cluster.ask(other, '/db/execute?queue&noleader', {
+        body: JSON.stringify([['INSERT INTO log VALUES (?)', `queued-${round}`]]),
+      });
+      assert.equal(queued.status, 200, queued.text);
       await eventually('another node leads', async () => {
         const leader = await cluster.leader(other);
         return leader !== undefined && leader !== at;
@@ -31,13 +35,21 @@ test('a paused leader wakes up deposed: no stale linearizable read, no false ack
         const answer = await cluster.ask(other, '/db/execute', { body: insert });
         return answer.status === 200 && !answer.text.includes('"error"');
       });
+      const weak = cluster.ask(at, '/db/query?q=SELECT%20max(id)%20FROM%20log');
+      const fresh = await cluster.ask(at, '/db/query?level=none&freshness=100ms&q=SELECT%201');
+      assert.match(fresh.text, /stale read|not_ready/);
       process.kill(pid, 'SIGCONT');
 
       // z... sorts last: whoever answers without it answers from the past.
       const seen = await read;
-      if (seen.text.includes('"values"'))
-        assert.match(seen.text, new RegExp(`"values":\\[\\["z${round}"\\]\\]`));
-      else assert.match(seen.text, unanswered);
+      for (const { text } of [seen, await weak]) {
+        const newest = new RegExp(`"values":\\[\\["z${round}"\\]\\]`);
+        assert.match(text, text.includes('"values"') ? newest : unanswered);
+      }
+      const flushed = await cluster.ask(other, '/db/execute?queue&wait&noleader', { body: '[]' });
+      assert.equal(flushed.status, 200, flushed.text);
+      const count = `SELECT count(*) FROM log WHERE id = 'queued-${round}'`;
+      assert.deepEqual(await cluster.query(other, count, 'linearizable'), [[1]]);
 
       const told = await write;
       const rows = await cluster.query(

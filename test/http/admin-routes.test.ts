@@ -90,6 +90,18 @@ test('/readyz has rqlite’s lines for those who may know, and one word for stra
   const rounds = backend.calls.readIndex;
   assert.equal((await send('GET', '/readyz?sync')).text, 'ready');
   assert.equal(backend.calls.readIndex, rounds);
+  backend.assumed = {};
+  backend.refusal = { kind: 'refused', code: 'unreachable', message: 'not ok', applied: 'no' };
+  const unasked = await send('GET', '/readyz?sync', { user: 'only-ready' });
+  assert.deepEqual(
+    [unasked.status, unasked.text.split('\n').at(-1)],
+    [503, '[+]sync failed (not ok)'],
+  );
+  backend.unheardMs = 5001;
+  assert.match(
+    (await ready()).join(),
+    /^503,\[\+]node ok\n\[\+]leader not contactable: .*,not ready$/,
+  );
 });
 
 test('/whoami tells a user its name and permissions', async (context) => {

@@ -5,6 +5,7 @@ import { readdirSync, writeFileSync } from 'node:fs';
 import { request as httpsRequest, type RequestOptions } from 'node:https';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { connect } from 'node:tls';
 import { gunzipSync } from 'node:zlib';
 import Database from 'better-sqlite3';
 import { CodedError } from '#errors.ts';
@@ -242,4 +243,49 @@ test('a client that goes away leaves no file behind', async (context) => {
   await eventually('nothing is left', async () => {
     return readdirSync(join(front.backend.folder, 'backups')).length === 0;
   });
+});
+
+test('a dump of some tables keeps their counters, and leaves those of others where it is loaded', async (context) => {
+  const [from, to] = [await openTestFront(context), await openTestFront(context)];
+  const counted = (name: string, id: number): string =>
+    JSON.stringify([
+      `CREATE TABLE ${name}(id INTEGER PRIMARY KEY AUTOINCREMENT)`,
+      `INSERT INTO ${name} VALUES (1), (${id})`,
+      `DELETE FROM ${name} WHERE id > 1`,
+    ]);
+  const user = 'admin';
+  await from.send('POST', '/db/execute', { user, body: counted('a', 100) });
+  await from.send('POST', '/db/execute', { user, body: counted('b', 50) });
+  await to.send('POST', '/db/execute', { user, body: counted('b', 7) });
+  const { bytes } = await fetched(from, '/db/backup?fmt=sql&tables=a');
+  assert.doesNotMatch((await to.send('POST', '/db/load', { user, body: bytes })).text, /error/);
+  const counters = await to.send('GET', '/db/query?q=SELECT+*+FROM+sqlite_sequence+ORDER+BY+1', {
+    user,
+  });
+  assert.match(counters.text, /"values":\[\["a",100\],\["b",7\]\]/);
+  const elsewhere = new Database(':memory:').exec(bytes.toString());
+  context.after(() => elsewhere.close());
+  assert.deepEqual(elsewhere.prepare('SELECT * FROM sqlite_sequence').raw().all(), [['a', 100]]);
+});
+
+test('over HTTP/1.0, which marks no end, only a backup of known length is sent', async (context) => {
+  const { port, certificate } = await openTestFront(context);
+  const statusOf = async (query: string): Promise<string> => {
+    const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
+    const proof = basic('only-backup', testPassword);
+    socket.write(`GET /db/backup${query} HTTP/1.0\r\nHost: a\r\nAuthorization: ${proof}\r\n\r\n`);
+    return Buffer.concat(await socket.toArray()).toString('latin1', 9, 12);
+  };
+  assert.deepEqual(
+    [await statusOf('?fmt=sql'), await statusOf('?compress'), await statusOf('')],
+    ['400', '400', '200'],
+  );
+});
+
+test('a load under an Idempotency-Key is refused: it would be done again', async (context) => {
+  const { send, backend } = await openTestFront(context);
+  const sent = { user: 'admin', body: 'CREATE TABLE t(a);', headers: { 'Idempotency-Key': 'k' } };
+  const { status, text } = await send('POST', '/db/load', sent);
+  assert.deepEqual([status, backend.calls.propose], [400, 0]);
+  assert.match(text, /Idempotency-Key.*"applied":"no"/);
 });

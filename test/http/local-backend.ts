@@ -54,6 +54,11 @@ export class LocalBackend implements Backend {
   #applied: { readonly appliedIndex: number; readonly schemaIndex: number };
   /** Overrides of the view. */
   assumed: LocalView = {};
+  /** The age of the view. */
+  unheardMs = 0;
+  readonly electionMs = 600;
+  /** Taken instead of the outcomes of writes that are applied, one each. */
+  readonly lostOutcomes: BackendRefusal[] = [];
   /** Taken instead of doing what was asked, as long as it is set. */
   refusal: BackendRefusal | undefined;
   /** Taken instead of a write, as long as it is set. */
@@ -118,6 +123,8 @@ export class LocalBackend implements Backend {
       appliedIndex,
       schemaIndex,
       leaderContactMs: 0,
+      dataAgeMs: 0,
+      inheritedIndex: 0,
       ready: true,
       quarantined: false,
       ...this.assumed,
@@ -130,8 +137,8 @@ export class LocalBackend implements Backend {
     this.#writer.close();
   }
 
-  leaderSilentMs(): number {
-    return this.view.leaderContactMs;
+  viewAgeMs(): number {
+    return this.unheardMs;
   }
 
   propose: Backend['propose'] = ({ command, render }, done) => {
@@ -150,7 +157,9 @@ export class LocalBackend implements Backend {
       const common = { transaction: false, changesSchema: true, user: 'other', requestId: '' };
       this.#append(encodeCommand({ texts, statements, schemaIndex, ...common }), 1, () => {});
     }
-    this.#transactions.submit({ ...ordinary, command, render }, done);
+    this.#transactions.submit({ ...ordinary, command, render }, (reply) =>
+      done(this.lostOutcomes.shift() ?? reply),
+    );
   };
 
   transact: Backend['transact'] = (step, done) => {

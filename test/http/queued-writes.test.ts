@@ -215,18 +215,64 @@ test('a write with transaction is done as a whole or not at all, whatever goes b
   );
 });
 
-test('a refusal that leaves it open whether the write was applied is never tried again', async (context) => {
-  const { send, backend, failed } = await queueFront(context);
+const lost: BackendRefusal = { ...refusal('leadership_lost'), applied: 'unknown' };
+
+test('a batch whose leader was lost is sent again, and applied once', async (context) => {
+  const { queue, backend, failed, rows } = await queueFront(context);
+  backend.lostOutcomes.push(lost, lost);
+  assert.doesNotMatch(await queue('["INSERT INTO t SELECT count(*) FROM t"]', '&wait'), /error/);
+  assert.deepEqual([await rows(), backend.lostOutcomes, failed], [values('0'), [], []]);
   const before = backend.calls.propose;
-  backend.refuseProposals = { ...refusal('leadership_lost'), applied: 'unknown' };
-  const answer = await send('POST', '/db/execute?queue&wait', {
-    user,
-    body: '["INSERT INTO t VALUES(1)"]',
+  backend.refuseProposals = lost;
+  const written = queue('["INSERT INTO t VALUES(7)"]', '&wait');
+  await eventually('it is tried again', async () => backend.calls.propose > before + 1);
+  backend.refuseProposals = undefined;
+  assert.doesNotMatch(await written, /error/);
+  assert.equal(await rows(), values('0,7'));
+});
+
+test('a batch that may have been applied is neither taken apart nor said to be not applied', async (context) => {
+  const { queue, backend, failed, rows } = await queueFront(context, {
+    timeoutMs: 60_000,
+    batch: 2,
   });
-  assert.equal(answer.status, 503);
-  assert.equal((jsonOf(answer) as { applied: string }).applied, 'unknown');
-  assert.equal(backend.calls.propose, before + 1);
-  assert.equal(failed[0]?.code, 'leadership_lost');
+  backend.lostOutcomes.push(lost, refusal('permission_denied'));
+  await queue('["INSERT INTO t SELECT count(*) FROM t"]');
+  await queue('["INSERT INTO t SELECT count(*) FROM t"]', '&wait');
+  assert.deepEqual(
+    failed.map(({ applied }) => applied),
+    ['unknown', 'unknown'],
+  );
+  assert.equal(await rows(), values('0,1'));
+});
+
+test('a batch waits for a leader however long, and gives up in doubt after half a minute', async (context) => {
+  let laterMs = 0;
+  const { queue, backend, failed, rows } = await queueFront(
+    context,
+    {},
+    () => performance.now() + laterMs,
+  );
+  const tryLong = async (): Promise<void> => {
+    const before = backend.calls.propose;
+    await eventually('it is tried', async () => {
+      laterMs += 4000;
+      return backend.calls.propose > before + 3 && laterMs > 100_000;
+    });
+  };
+  backend.refuseProposals = refusal('no_leader');
+  await queue('["INSERT INTO t VALUES(1)"]');
+  await tryLong();
+  backend.refuseProposals = undefined;
+  await eventually('it is written', async () => (await rows()) === values('1'));
+  assert.equal(failed.length, 0);
+  backend.refuseProposals = lost;
+  await queue('["INSERT INTO t VALUES(2)"]');
+  const given = await eventually('it is given up', async () => {
+    laterMs += 4000;
+    return failed[0];
+  });
+  assert.deepEqual([given.code, given.applied], ['leadership_lost', 'unknown']);
 });
 
 test('a queued write without a leader is 503, with noleader it is taken', async (context) => {

@@ -4,6 +4,7 @@ import { Duplex } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import type { ForwardKind } from '#command/forward.ts';
 import type { ForwardedReply } from '#http/backend.ts';
+import { leaderSilentMs } from '#http/leader-silence.ts';
 import { FrontBackend } from '#node/front-backend.ts';
 import { createLogger } from '#node/logger.ts';
 import { ReaderPool } from '#node/reader-pool.ts';
@@ -18,6 +19,8 @@ const push = {
   appliedIndex: 5,
   schemaIndex: 1,
   leaderContactMs: 7,
+  dataAgeMs: 7,
+  inheritedIndex: 0,
   ready: true,
   quarantined: false,
   catchingUp: false,
@@ -40,7 +43,7 @@ const unanswered = (context: TestContext, nowMs: () => number): FrontBackend => 
     stream.destroy();
   });
   return new FrontBackend(
-    { name: 'n1', dataFolder: '/nowhere', capturesChanges: false },
+    { name: 'n1', dataFolder: '/nowhere', capturesChanges: false, electionMs: 600 },
     seam,
     readers,
     nowMs,
@@ -50,14 +53,16 @@ const unanswered = (context: TestContext, nowMs: () => number): FrontBackend => 
 test('a node that says nothing any more hears its leader ever longer ago', (context) => {
   let now = 1000;
   const backend = unanswered(context, () => now);
-  assert.ok(backend.leaderSilentMs() > 1e9, 'nothing was said yet');
+  assert.ok(leaderSilentMs(backend) > 1e9, 'nothing was said yet');
   backend.update(push);
-  assert.equal(backend.leaderSilentMs(), 7);
+  assert.equal(leaderSilentMs(backend), 7);
   now += 5000;
-  assert.equal(backend.leaderSilentMs(), 5007);
+  assert.equal(leaderSilentMs(backend), 5007);
   backend.update({ ...push, role: 'leader', leaderContactMs: 0 });
-  now += 5000;
-  assert.equal(backend.leaderSilentMs(), 0);
+  now += 600;
+  assert.equal(leaderSilentMs(backend), 0);
+  now += 1;
+  assert.equal(leaderSilentMs(backend), 601, 'another may lead by now');
 });
 
 test('a forwarded read whose time is over leaves no doubt of what was applied; a write does', async (context) => {

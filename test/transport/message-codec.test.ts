@@ -84,6 +84,13 @@ const samples: readonly Message[] = [
   { kind: 'vote-reply', ...envelope, preVote: true, granted: true },
   { kind: 'vote-reply', ...envelope, term: term(0), preVote: false, granted: false },
   { kind: 'heartbeat', ...envelope, commitIndex: logIndex(8), readContext: 77 },
+  {
+    kind: 'heartbeat',
+    ...envelope,
+    commitIndex: logIndex(8),
+    readContext: 0,
+    leaderCommitIndex: logIndex(9),
+  },
   { kind: 'heartbeat-reply', ...envelope, readContext: 77 },
   { kind: 'heartbeat-reply', ...envelope, readContext: 0, note: Buffer.from('a note') },
   {

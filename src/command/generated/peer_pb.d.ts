@@ -519,6 +519,14 @@ export declare type Heartbeat = Message<"stockade.peer.v1.Heartbeat"> & {
    * @generated from field: uint64 read_context = 5;
    */
   readContext: bigint;
+
+  /**
+   * The sender's, also where the receiver's log ends before it: says how old a replica's data is,
+   * and commits nothing. 0: not said.
+   *
+   * @generated from field: uint64 leader_commit_index = 6;
+   */
+  leaderCommitIndex: bigint;
 };
 
 /**

@@ -24,6 +24,13 @@ export interface ReadLimits {
   readonly deadlineMs: number;
 }
 
+/** The times of one request on its way to the leader. */
+interface Tries {
+  readonly sinceMs: number;
+  /** When it first found none: a leader that falls silent takes seconds to be given up. */
+  lookingSinceMs: number | undefined;
+}
+
 const nothing = new Uint8Array(0);
 const keptChanging =
   'The schema changed each time between judging the statements and reading; send the request again';
@@ -87,11 +94,11 @@ export class DataService {
     const done = this.#running.begin(request, answered);
     const level = request.level === 'auto' ? this.#autoLevel() : request.level;
     if (leaderOnly) {
-      this.#atLeader(request, this.#nowMs(), done);
+      this.#atLeader(request, this.#firstTry(), done);
       return;
     }
     if (request.kind !== 'execute' && level === 'none') this.#readHere(request, done);
-    else this.#atLeader(request, this.#nowMs(), done);
+    else this.#atLeader(request, this.#firstTry(), done);
   }
 
   /** How often verdicts were known. */
@@ -131,7 +138,7 @@ export class DataService {
           asAllowed(request, judgement),
           this.#asJudged(request, judgement, done, attempts, again),
         );
-      } else this.#atLeader(request, this.#nowMs(), done);
+      } else this.#atLeader(request, this.#firstTry(), done);
     };
     this.#judge(request, guarded(this.#onFault, request, done, judged));
   }
@@ -164,11 +171,14 @@ export class DataService {
     };
   }
 
-  /** `sinceMs`: when it was tried for the first time. */
-  #atLeader(request: DataRequest, sinceMs: number, done: DataDone): void {
+  #firstTry(): Tries {
+    return { sinceMs: this.#nowMs(), lookingSinceMs: undefined };
+  }
+
+  #atLeader(request: DataRequest, tries: Tries, done: DataDone): void {
     const { view } = this.#backend;
     if (view.role === 'leader') {
-      this.#asLeader(request, done, this.#again(request, sinceMs, done));
+      this.#asLeader(request, done, this.#again(request, tries, done));
       return;
     }
     if (request.forwarded) {
@@ -177,27 +187,30 @@ export class DataService {
     }
     if (view.leader !== undefined) {
       if (request.redirect) done({ kind: 'redirect', apiUrl: view.leader.apiUrl });
-      else this.#forward(request, sinceMs, this.#again(request, sinceMs, done));
+      else this.#forward(request, tries, this.#again(request, tries, done));
       return;
     }
     const waited = (found: boolean): void => {
-      if (found) this.#atLeader(request, sinceMs, done);
+      if (found) this.#atLeader(request, tries, done);
       else done({ kind: 'error', answer: codedAnswer('no_leader', 'leader not found', 'no') });
     };
-    const leftMs = this.#leftMs(request, sinceMs);
+    const leftMs = this.#leftMs(request, tries);
     this.#leaderWait.wait(leftMs, guarded(this.#onFault, request, done, waited));
   }
 
   /** How long the request may still look for a leader. */
-  #leftMs({ timeoutMs }: DataRequest, sinceMs: number): number {
-    return Math.max(0, sinceMs + Math.min(timeoutMs, leaderWaitMs) - this.#nowMs());
+  #leftMs({ timeoutMs }: DataRequest, tries: Tries): number {
+    const nowMs = this.#nowMs();
+    tries.lookingSinceMs ??= nowMs;
+    const untilMs = Math.min(tries.sinceMs + timeoutMs, tries.lookingSinceMs + leaderWaitMs);
+    return Math.max(0, untilMs - nowMs);
   }
 
   /**
    * Takes a reply; while leadership changes hands and nothing was done, the request is sent again.
    * One that another node sent is answered: that node knows where to go next.
    */
-  #again(request: DataRequest, sinceMs: number, done: DataDone): DataDone {
+  #again(request: DataRequest, tries: Tries, done: DataDone): DataDone {
     if (request.forwarded) return done;
     return (reply) => {
       if (!nothingDone(reply, request.kind === 'query')) {
@@ -206,10 +219,10 @@ export class DataService {
       }
       this.#running.enter(request, 'waiting');
       const waited = (found: boolean): void => {
-        if (found) this.#atLeader(request, sinceMs, done);
+        if (found) this.#atLeader(request, tries, done);
         else done(reply);
       };
-      const leftMs = this.#leftMs(request, sinceMs);
+      const leftMs = this.#leftMs(request, tries);
       this.#leaderWait.waitAgain(leftMs, guarded(this.#onFault, request, done, waited));
     };
   }
@@ -254,12 +267,12 @@ export class DataService {
     this.#judge(request, guarded(this.#onFault, request, done, judged));
   }
 
-  #forward(request: DataRequest, sinceMs: number, done: DataDone): void {
+  #forward(request: DataRequest, tries: Tries, done: DataDone): void {
     if (!this.#running.enter(request, 'forwarded')) return;
     const { kind, user, requestId, clientAddress, render, transaction, texts, statements } =
       request;
     const level = request.level === 'auto' ? this.#autoLevel() : request.level;
-    const timeoutMs = Math.max(1, Math.ceil(request.timeoutMs - (this.#nowMs() - sinceMs)));
+    const timeoutMs = Math.max(1, Math.ceil(request.timeoutMs - (this.#nowMs() - tries.sinceMs)));
     const forwarded = { kind, user, requestId, clientAddress, level, render, transaction, texts };
     const bounds = {
       timeoutMs,

@@ -4,7 +4,9 @@ import { encodeCommand } from '#command/command-codec.ts';
 import { renderBits } from '#command/outcome.ts';
 import type { Backend, BackendRefusal, ReadIndexReply, ReadReply } from '#http/backend.ts';
 import { codedAnswer, codedAnswerFrom } from '#http/coded-answer.ts';
+import { leaderSilentMs } from '#http/leader-silence.ts';
 import type { RunningRequests } from '#http/running/running-requests.ts';
+import { takingOfficeMs } from '#limits.ts';
 import type { DataReply, DataRequest } from './data-request.ts';
 import { failedReply, resultsReply } from './data-request.ts';
 import type { ReadLimits } from './data-service.ts';
@@ -45,20 +47,28 @@ export class ReadRunner {
       case 'none':
       case 'weak':
       case 'auto':
-        this.#read(request, 0, done);
+        this.#weak(request, done);
     }
   }
 
-  /**
-   * Of an entry that is committed but not applied here this node does not know when it was
-   * appended, so `strict` takes every such entry for too old: it refuses more than rqlite does,
-   * never less.
-   */
-  #tooOld(request: DataRequest): boolean {
-    const { view } = this.#backend;
-    if (view.role === 'leader' || request.freshnessMs === 0) return false;
-    if (this.#backend.leaderSilentMs() > request.freshnessMs) return true;
-    return request.freshnessStrict && view.appliedIndex < view.commitIndex;
+  #weak(request: DataRequest, done: JudgedDone): void {
+    const backend = this.#backend;
+    const { appliedIndex, inheritedIndex } = backend.view;
+    if (leaderSilentMs(backend) > 0) this.#confirmed(request, 'linearizable', done);
+    else if (appliedIndex >= inheritedIndex) this.#read(request, 0, done);
+    else if (this.#running.enter(request, 'waiting')) {
+      // Behind a write that never ends no node has more, and reads go on.
+      const waited = guarded(this.#onFault, request, done, () => this.#read(request, 0, done));
+      backend.whenApplied(inheritedIndex, takingOfficeMs, waited);
+    }
+  }
+
+  #tooOld({ freshnessMs, freshnessStrict }: DataRequest): boolean {
+    if (freshnessMs === 0) return false;
+    const backend = this.#backend;
+    if (leaderSilentMs(backend) > freshnessMs) return true;
+    const { role, dataAgeMs } = backend.view;
+    return freshnessStrict && role !== 'leader' && dataAgeMs + backend.viewAgeMs() > freshnessMs;
   }
 
   #confirmed(request: DataRequest, level: 'strong' | 'linearizable', done: JudgedDone): void {

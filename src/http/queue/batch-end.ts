@@ -8,13 +8,20 @@ import type { QueueFault } from './queued-write.ts';
 export type BatchEnd =
   /** `faults`: number of a statement to its error, for those that failed. */
   | { readonly kind: 'written'; readonly faults: ReadonlyMap<number, string> }
-  | { readonly kind: 'failed'; readonly fault: QueueFault };
+  /** `undone`: so the database has said, of whichever try it carried out. */
+  | { readonly kind: 'failed'; readonly fault: QueueFault; readonly undone?: true };
 
-/** Refusals that may be gone a little later. */
-const passing: ReadonlySet<string> = new Set<ErrorCode>([
+/** Refusals that hold for every batch until there is a leader again. */
+const leaderless: ReadonlySet<string> = new Set<ErrorCode>([
   'no_leader',
   'not_leader',
+  'leadership_lost',
   'unreachable',
+]);
+
+/** Others that may be gone a little later. */
+const passing: ReadonlySet<string> = new Set<ErrorCode>([
+  'timeout',
   'queue_full',
   'not_ready',
   'schema_changed',
@@ -31,9 +38,21 @@ const ofOneStatement: ReadonlySet<string> = new Set<ErrorCode>([
   'body_too_large',
 ]);
 
-/** Whether to try again: nothing was applied, and the reason may pass. */
+/** Whether it is worth to try again; under its key a batch is applied once. */
 export const isPassing = ({ code, applied }: QueueFault): boolean =>
-  applied === 'no' && passing.has(code);
+  applied !== 'yes' && (passing.has(code) || leaderless.has(code));
+
+/** Whether to give up would help no batch behind this one. */
+export const isLeaderless = ({ code }: QueueFault): boolean => leaderless.has(code);
+
+/**
+ * The end of a batch of which an earlier try may have been applied: a refusal speaks of the last
+ * one only, and of a failure too little may have been kept.
+ */
+export const inDoubt = (end: BatchEnd): BatchEnd =>
+  end.kind === 'failed' && end.fault.applied === 'no' && end.undone !== true
+    ? failed(end.fault.code, end.fault.message, 'unknown')
+    : end;
 
 /** Whether the batch's writes should be tried one by one. */
 export const isOfOneStatement = ({ code, applied }: QueueFault): boolean =>
@@ -49,7 +68,9 @@ export const batchEndFrom = (reply: DataReply, transaction: boolean): BatchEnd =
       const faults = faultsIn(reply.json);
       const first = [...faults.values()].find((fault) => !ofShownRows.test(fault));
       if (reply.error !== '') return failed('statement_failed', reply.error, 'no');
-      if (transaction && first !== undefined) return failed('statement_failed', first, 'no');
+      if (transaction && first !== undefined) {
+        return { ...failed('statement_failed', first, 'no'), undone: true };
+      }
       return { kind: 'written', faults };
     }
     case 'error': {
@@ -63,7 +84,11 @@ export const batchEndFrom = (reply: DataReply, transaction: boolean): BatchEnd =
   }
 };
 
-const failed = (code: QueueFault['code'], message: string, applied: Applied): BatchEnd => ({
+const failed = (
+  code: QueueFault['code'],
+  message: string,
+  applied: Applied,
+): Extract<BatchEnd, { kind: 'failed' }> => ({
   kind: 'failed',
   fault: { code, message, applied },
 });

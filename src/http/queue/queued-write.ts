@@ -91,7 +91,8 @@ export const requestFrom = (batch: readonly NumberedWrite[], transaction: boolea
     clientAddress: first?.clientAddress ?? '',
     texts: [...table.keys()],
     statements,
-    idempotencyKey: '',
+    // So that it can be sent again when its leader was lost.
+    idempotencyKey: `queue-${batch[0]?.sequence ?? 0}-${batch.length}-${first?.requestId ?? ''}`,
     heavy: first?.heavy ?? false,
     tables: first?.tables,
     transaction,

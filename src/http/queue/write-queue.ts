@@ -12,7 +12,14 @@ import {
   queueRetryMsMax,
   queueWaitersMax,
 } from '#http/front-limits.ts';
-import { type BatchEnd, batchEndFrom, isOfOneStatement, isPassing } from './batch-end.ts';
+import {
+  type BatchEnd,
+  batchEndFrom,
+  inDoubt,
+  isLeaderless,
+  isOfOneStatement,
+  isPassing,
+} from './batch-end.ts';
 import {
   batchLength,
   type NumberedWrite,
@@ -67,6 +74,15 @@ interface Waiter {
   readonly answer: (queued: Queued) => void;
   readonly untilMs: number;
 }
+
+/** What the tries of one batch have met. */
+interface Tries {
+  /** One of them may have been applied. */
+  inDoubt: boolean;
+  untilMs: number | undefined;
+}
+
+const firstTry = (): Tries => ({ inDoubt: false, untilMs: undefined });
 
 /** See above. */
 export class WriteQueue {
@@ -201,7 +217,7 @@ export class WriteQueue {
     const batch = this.#waiting.splice(0, length);
     if (batch.length === 0) return;
     this.#running = batch.length;
-    this.#write(batch, this.#options.nowMs() + queueRetryMsMax, () => {
+    this.#write(batch, firstTry(), () => {
       this.#letIn();
       if (this.size === 0) this.#onEmpty();
       // What came meanwhile has waited long enough.
@@ -210,27 +226,40 @@ export class WriteQueue {
   }
 
   /** Writes a batch; `over` is called when each of its writes has ended. */
-  #write(batch: readonly NumberedWrite[], untilMs: number, over: () => void): void {
+  #write(batch: readonly NumberedWrite[], tries: Tries, over: () => void): void {
     const transaction = this.settings.transaction || batch[0]?.write.whole === true;
     let open = true;
     this.#run(requestFrom(batch, transaction), (reply) => {
       // A fault while the first reply was worked off brings another one.
       if (!open) return;
       open = false;
-      const end = batchEndFrom(reply, transaction);
-      const mayWait = !this.#late && this.#options.nowMs() < untilMs;
-      if (end.kind === 'failed' && isPassing(end.fault) && mayWait) {
-        this.#tryLater(batch, untilMs, over);
+      const said = batchEndFrom(reply, transaction);
+      const end = tries.inDoubt ? inDoubt(said) : said;
+      if (end.kind === 'failed' && this.#mayTryAgain(end.fault, tries)) {
+        this.#tryLater(batch, tries, over);
         return;
       }
       if (end.kind === 'failed' && isOfOneStatement(end.fault) && batch.length > 1) {
-        this.#oneByOne(batch, untilMs, over);
+        this.#oneByOne(batch, over);
         return;
       }
       this.#running -= batch.length;
       this.#endAll(batch, end);
       over();
     });
+  }
+
+  #mayTryAgain(fault: QueueFault, tries: Tries): boolean {
+    if (this.#late || !isPassing(fault)) return false;
+    const nowMs = this.#options.nowMs();
+    if (fault.applied === 'unknown' && !tries.inDoubt) {
+      // Not for ever from now on: its key is not remembered for ever.
+      tries.inDoubt = true;
+      tries.untilMs = undefined;
+    }
+    if (!tries.inDoubt && isLeaderless(fault)) return true;
+    tries.untilMs ??= nowMs + queueRetryMsMax;
+    return nowMs < tries.untilMs;
   }
 
   /** A refusal that is known comes at once: a thousand of them would be one within the other. */
@@ -243,21 +272,21 @@ export class WriteQueue {
     isAtOnce = false;
   }
 
-  #tryLater(batch: readonly NumberedWrite[], untilMs: number, over: () => void): void {
+  #tryLater(batch: readonly NumberedWrite[], tries: Tries, over: () => void): void {
     const again = (): void => {
       clearTimeout(timer);
       this.#lastTry = undefined;
-      this.#write(batch, untilMs, over);
+      this.#write(batch, tries, over);
     };
     const timer = setTimeout(again, queueRetryMs);
     this.#lastTry = again;
   }
 
   /** One statement can stop its whole batch: the others of the batch need not suffer from it. */
-  #oneByOne(batch: readonly NumberedWrite[], untilMs: number, over: () => void): void {
+  #oneByOne(batch: readonly NumberedWrite[], over: () => void): void {
     const [first, ...rest] = batch;
     if (first === undefined) over();
-    else this.#write([first], untilMs, () => this.#oneByOne(rest, untilMs, over));
+    else this.#write([first], firstTry(), () => this.#oneByOne(rest, over));
   }
 
   #endAll(batch: readonly NumberedWrite[], end: BatchEnd): void {

@@ -13,6 +13,7 @@ import type { OrdinaryAnswer, StreamedRoute } from '#http/route.ts';
 import { fileLoadErrors } from '#http/route-about.ts';
 import type { Services } from '#http/services.ts';
 import { redirectTo, requireLeader } from './at-leader.ts';
+import { keyOf } from './data-route.ts';
 import { readLoadBody } from './load-body.ts';
 
 /** The route. */
@@ -33,6 +34,7 @@ export const dbLoad: StreamedRoute = {
   },
   handle: async (exchange, services, message) => {
     const { parameters } = exchange;
+    if (keyOf(exchange) !== '') throw new CodedError('bad_request', noKey, { applied: 'no' });
     await requireLeader(services, parameters.timeoutMs, 'no');
     const { role, leader } = services.backend.view;
     if (role !== 'leader' && leader !== undefined && parameters.redirect) {
@@ -44,6 +46,9 @@ export const dbLoad: StreamedRoute = {
     return resultsAnswer(exchange, services, { json: Buffer.alloc(0), error: '', servedBy });
   },
 };
+
+const noKey =
+  'A load is not remembered and would be done again; send it without an Idempotency-Key';
 
 /** Checks and sends a file; gives the leader's address, empty when that is this node. */
 export const loadFile = async (

@@ -1,6 +1,8 @@
 // GET /metrics: the numbers of this node and of all its fronts, for Prometheus.
+
 import type { NodeNumbers, NodeView } from '#http/backend.ts';
 import { samplesOfEnds } from '#http/certificate-ends.ts';
+import { leaderSilentMs } from '#http/leader-silence.ts';
 import { exposition, expositionType, type Sample, summed } from '#http/metrics/exposition.ts';
 import { families } from '#http/metrics/families.ts';
 import type { OrdinaryRoute } from '#http/route.ts';
@@ -25,7 +27,7 @@ export const metrics: OrdinaryRoute = {
     const samples = [
       { name: 'stockade_build_info', labels: { version }, value: 1 },
       ...summed(numbers.fronts),
-      ...samplesOfView(backend.view, backend.leaderSilentMs()),
+      ...samplesOfView(backend.view, leaderSilentMs(backend)),
       ...samplesOfNode(numbers),
       ...numbers.samples,
       ...samplesOfEnds(certificateEnds(), wallMs()),

@@ -2,6 +2,8 @@
 // credentials (load balancers) get the status and one word.
 import { readyLines } from '#http/certificate-ends.ts';
 import type { Exchange } from '#http/exchange.ts';
+import { contactElections, contactMsMin } from '#http/front-limits.ts';
+import { leaderSilentMs } from '#http/leader-silence.ts';
 import type { OrdinaryAnswer, OrdinaryRoute } from '#http/route.ts';
 import type { Services } from '#http/services.ts';
 
@@ -35,12 +37,15 @@ const answer = (ready: boolean, body: string): OrdinaryAnswer => ({
 });
 
 const linesOf = async (exchange: Exchange, services: Services): Promise<readonly string[]> => {
-  const { view } = services.backend;
+  const { view, electionMs } = services.backend;
   const { noLeader, sync, timeoutMs } = exchange.parameters;
   const lines = ['[+]node ok', ...readyLines(services.certificateEnds(), services.wallMs())];
   if (noLeader) return lines;
   if (view.leader === undefined && view.role !== 'leader') {
     return [...lines, '[+]leader does not exist'];
+  }
+  if (leaderSilentMs(services.backend) > Math.max(contactMsMin, contactElections * electionMs)) {
+    return [...lines, '[+]leader not contactable: it is silent, or the process of this node is'];
   }
   lines.push('[+]leader ok');
   if (!view.ready) return [...lines, '[+]store not ready'];
@@ -59,9 +64,11 @@ const syncFault = (services: Services, timeoutMs: number): Promise<string | unde
   new Promise((resolve) => {
     const { backend } = services;
     backend.readIndex('linearizable', timeoutMs, (reply) => {
-      // A follower that cannot ask waits for the commit index that it has heard of.
-      const index = reply.kind === 'index' ? reply.index : backend.view.commitIndex;
-      backend.whenApplied(index, timeoutMs, (applied) => {
+      if (reply.kind === 'refused') {
+        resolve(reply.code === 'timeout' ? 'timeout' : `failed (${reply.message})`);
+        return;
+      }
+      backend.whenApplied(reply.index, timeoutMs, (applied) => {
         resolve(applied ? undefined : 'timeout');
       });
     });

@@ -34,6 +34,7 @@ export interface FrontStart extends UsersStart {
   readonly dataFolder: string;
   /** `cdc.enabled`. */
   readonly capturesChanges: boolean;
+  readonly electionMs: number;
   readonly advertise: string;
   readonly peerAdvertise: string;
   readonly certificate: string;
@@ -246,6 +247,8 @@ export interface ViewPush extends Omit<NodeView, 'name' | 'leader'> {
   readonly generation: number;
 }
 
+const wholeMs = (ms: number): number => Math.min(Math.ceil(ms), 0xffff_ffff);
+
 const viewCodec: SeamCodec<ViewPush> = {
   encode: (view) => {
     const out = scratch;
@@ -259,26 +262,26 @@ const viewCodec: SeamCodec<ViewPush> = {
     out.varintField(4, view.commitIndex);
     out.varintField(5, view.appliedIndex);
     out.varintField(6, view.schemaIndex);
-    out.varintField(7, Math.min(Math.ceil(view.leaderContactMs), 0xffff_ffff));
+    out.varintField(7, wholeMs(view.leaderContactMs));
     if (view.leader !== undefined) {
       out.stringField(8, view.leader.name);
       out.stringField(9, view.leader.apiUrl);
       out.stringField(10, view.leader.peerAddress);
     }
     out.varintField(11, view.generation);
+    out.varintField(12, wholeMs(view.dataAgeMs));
+    out.varintField(13, view.inheritedIndex);
     return out.lend();
   },
   decode: (bytes) => {
     const input = new WireReader(bytes);
-    const numbers = [0, 0, 0, 0, 0, 0, 0, 0];
+    const numbers = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
     const texts = ['', '', ''];
-    let generation = 0;
     while (!input.done) {
       const tag = input.tag();
       const at = Math.floor(tag / 8);
-      if (tag % 8 === wireType.varint && at <= 7) numbers[at] = input.varint();
+      if (tag % 8 === wireType.varint && at <= 13) numbers[at] = input.varint();
       else if (tag % 8 === wireType.bytes && at <= 10) texts[at - 8] = input.string();
-      else if (tag % 8 === wireType.varint && at === 11) generation = input.varint();
       else input.skip(tag);
     }
     const [, role = 0, flags = 0, term = 0, commitIndex = 0, appliedIndex = 0] = numbers;
@@ -295,7 +298,9 @@ const viewCodec: SeamCodec<ViewPush> = {
       schemaIndex: numbers[6] ?? 0,
       leaderContactMs: numbers[7] ?? 0,
       leader: name === '' ? undefined : { name, apiUrl, peerAddress },
-      generation,
+      generation: numbers[11] ?? 0,
+      dataAgeMs: numbers[12] ?? 0,
+      inheritedIndex: numbers[13] ?? 0,
     };
   },
 };

@@ -4,7 +4,7 @@
 //
 // A proof makes a place safe, so that many users behind one proxy are not taken for one; but not
 // the last eighth of them, or one user could keep all others out. Beyond that a user gets a safe
-// place only from one who has more, and what is not safe counts as if nothing was proved on it.
+// place only from one who has more, and what is not safe gives way like one without a proof.
 import type { Socket } from 'node:net';
 import { sourceOf } from '#auth/attempt-limiter.ts';
 
@@ -16,6 +16,8 @@ interface Held {
   readonly socket: Socket;
   readonly address: string;
   readonly place: string;
+  /** It counts for its address: nobody has proved a name on it. */
+  counts: boolean;
   /** Whose safe place it is. */
   user: string | undefined;
 }
@@ -25,7 +27,7 @@ export class AddressLimit {
   readonly #max: number;
   readonly #allMax: number;
   readonly #onDisplaced: () => void;
-  /** Of those that are not safe, by address. */
+  /** Of those without a proof, by address. */
   readonly #counts = new Map<string, number>();
   /** Oldest first, by address and port: TCP and TLS have a socket each for one connection. */
   readonly #unsafe = new Map<string, Held>();
@@ -53,7 +55,8 @@ export class AddressLimit {
       if (oldest === undefined) return false;
       this.#displace(oldest);
     }
-    const held: Held = { socket, address, place: placeOf(socket), user: undefined };
+    const held: Held = { socket, address, place: placeOf(socket), counts: true, user: undefined };
+    this.#counts.set(address, (this.#counts.get(address) ?? 0) + 1);
     this.#putUnsafe(held);
     socket.once('close', () => this.#take(held));
     return true;
@@ -63,6 +66,7 @@ export class AddressLimit {
   proved(socket: Socket, user: string): void {
     const held = this.#unsafe.get(placeOf(socket));
     if (held === undefined) return;
+    this.#uncount(held);
     const own = this.#safe.get(user) ?? new Set();
     const isFull = this.#safeCount >= this.#allMax - Math.floor(this.#allMax / 8);
     if (isFull && !this.#takeFromWhoHasMore(own.size + 1)) return;
@@ -86,7 +90,6 @@ export class AddressLimit {
     // The same port may be connected to another address of this machine: one of them counts.
     const twin = this.#unsafe.get(held.place);
     if (twin !== undefined) this.#displace(twin);
-    this.#counts.set(held.address, (this.#counts.get(held.address) ?? 0) + 1);
     this.#unsafe.set(held.place, held);
   }
 
@@ -98,18 +101,22 @@ export class AddressLimit {
 
   /** Out of whatever counts it; nothing happens when nothing does. */
   #take(held: Held): void {
-    const { user, address, place } = held;
+    const { user, place } = held;
+    this.#uncount(held);
     if (user !== undefined) {
       const own = this.#safe.get(user);
       own?.delete(held);
       if (own?.size === 0) this.#safe.delete(user);
       held.user = undefined;
       this.#safeCount -= 1;
-    } else if (this.#unsafe.get(place) === held) {
-      this.#unsafe.delete(place);
-      const left = (this.#counts.get(address) ?? 1) - 1;
-      if (left <= 0) this.#counts.delete(address);
-      else this.#counts.set(address, left);
-    }
+    } else if (this.#unsafe.get(place) === held) this.#unsafe.delete(place);
+  }
+
+  #uncount(held: Held): void {
+    if (!held.counts) return;
+    held.counts = false;
+    const left = (this.#counts.get(held.address) ?? 1) - 1;
+    if (left <= 0) this.#counts.delete(held.address);
+    else this.#counts.set(held.address, left);
   }
 }

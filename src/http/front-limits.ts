@@ -137,6 +137,8 @@ export const queueWaitersMax = 1024;
 /** A batch is tried again this often; so long at most, unless all it lacks is a leader. */
 export const queueRetryMs = 250;
 export const queueRetryMsMax = 30_000;
+/** From a try that may have been applied to the last: its key is not remembered for ever. */
+export const queueDoubtMsMax = 45_000;
 /** What is still being written when the grace of a stop is over has so much longer. */
 export const queueLastTryMs = 500;
 /** How long the leader has for one batch. */

@@ -20,3 +20,6 @@ export const systemClock: Clock = {
     return (user + system) / 1000;
   },
 };
+
+/** Milliseconds with fractions, never going back, and the same in all processes of this machine. */
+export const machineMs = (): number => Number(process.hrtime.bigint()) / 1e6;

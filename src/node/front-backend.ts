@@ -126,14 +126,14 @@ export class FrontBackend implements Backend {
     };
   }
 
-  /** The node says how it stands. */
-  update(push: ViewPush): void {
-    const { generation, catchingUp, ...view } = push;
+  /** The node says how it stands; `machineNowMs` is of the clock of `push.atMs`. */
+  update(push: ViewPush, machineNowMs: number): void {
+    const { generation, catchingUp, atMs, ...view } = push;
     // First the readers: who is told below that an entry is applied reads it in the new database.
     if (generation !== this.#generation) this.#readers.renew();
     this.#generation = generation;
     this.view = { name: this.view.name, ...view };
-    this.#saidMs = this.#nowMs();
+    this.#saidMs = this.#nowMs() - (machineNowMs - atMs);
     this.#gate.update(push.appliedIndex, catchingUp);
     if (this.#indexWaiters.length === 0) return;
     const reached = this.#indexWaiters.filter(({ index }) => index <= push.appliedIndex);

@@ -10,7 +10,7 @@ import type { UsersReply } from '#http/backend.ts';
 import type { CertificateEnd } from '#http/certificate-ends.ts';
 import { createFront, type Front } from '#http/front.ts';
 import { clusterIdFrom } from '#identity/cluster-id.ts';
-import { systemClock } from '#io/clock.ts';
+import { machineMs, systemClock } from '#io/clock.ts';
 import { keepCodeCache } from '#io/code-cache.ts';
 import { readTextFile } from '#io/text-files.ts';
 import { consoleFileBytesMax, resultFrameBytesMax } from '#limits.ts';
@@ -97,7 +97,7 @@ const openFront = async (start: FrontStart, seam: Seam, log: Logger): Promise<Op
   readers.warm(firstReader);
   new WalWatch(() => walBytesIn(start.dataFolder, systemEffects.files), readers, nowMs).start();
   const backend = new FrontBackend(start, seam, readers, nowMs);
-  seam.hear(pushView, (view) => backend.update(view));
+  seam.hear(pushView, (view) => backend.update(view, machineMs()));
   const ends = (): readonly CertificateEnd[] => endsOfHttps(material.current());
   const front = await createFront({
     tls: httpsServerOptions(material.current()),

@@ -1,10 +1,12 @@
 // The parts of a node's loop, made and joined: who tells whom what. Nothing runs yet; what an event
 // means for the whole node is the loop's own business (node-loop.ts), reached through the hooks.
+
 import { interactiveFormat, maintenanceFormat } from '#command/format.ts';
 import { databaseSizes } from '#db/database-files.ts';
 import type { TakenImage } from '#db/image/take-image.ts';
 import type { AppliedBatch } from '#db/writer.ts';
 import type { BackendRefusal } from '#http/backend.ts';
+import { machineMs } from '#io/clock.ts';
 import type { Entry } from '#raft/entry.ts';
 import { logIndex } from '#raft/log-index.ts';
 import type { SoftState } from '#raft/ready.ts';
@@ -194,7 +196,7 @@ export const joinParts = (
   const rounds: ReadRounds = new ReadRounds(raft, () => driver.drain());
   const contact = new LeaderContact({
     raft,
-    nowMs: () => effects.clock.monotonicMs(),
+    nowMs: machineMs,
     electionMs: config.raft.electionMs,
   });
   const peers: Pick<Agreement, 'send'> = {

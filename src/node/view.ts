@@ -38,8 +38,9 @@ const leaderView = (name: string, members: Members): LeaderView | undefined => {
 export const viewOf = (sources: ViewSources): ViewPush => {
   const { raft, self, members, contact, appliedIndex } = sources;
   const { role, term, leader } = raft.softState;
-  const { leaderContactMs, dataAgeMs, inheritedIndex } = contact.ages(appliedIndex);
+  const { atMs, leaderContactMs, dataAgeMs, inheritedIndex } = contact.ages(appliedIndex);
   return {
+    atMs,
     role: roles[role],
     voter: votingNames(raft.membership).has(self),
     term,

@@ -65,7 +65,9 @@ test('DOS-05 when all places are taken the oldest nobody gives way, and never a 
 });
 
 test('DOS-05 a user who holds all connections keeps nobody out, and takes no place back', async (t) => {
-  const front = await openTestFront(t, { front: { connectionsMax: 8, nowMs: () => 0 } });
+  const front = await openTestFront(t, {
+    front: { connectionsMax: 8, unprovedPerAddressMax: 1, nowMs: () => 0 },
+  });
   const openAs = async (headers: string): Promise<TLSSocket> => {
     const socket = await open(t, front);
     assert.equal(await ask(socket, headers), 'HTTP/1.1 200');

@@ -246,7 +246,26 @@ test('a batch that may have been applied is neither taken apart nor said to be n
   assert.equal(await rows(), values('0,1'));
 });
 
-test('a batch waits for a leader however long, and gives up in doubt after half a minute', async (context) => {
+test('a refused write takes no other with it when their leader was lost before it had them', async (context) => {
+  const { queue, backend, failed, rows } = await queueFront(context, {
+    timeoutMs: 60_000,
+    batch: 2,
+  });
+  backend.assumed = { role: 'follower', leader: { name: 'n2', apiUrl: '', peerAddress: '' } };
+  backend.forward = (_request, done) => {
+    backend.assumed = {};
+    done(lost);
+  };
+  await queue('["ATTACH \'x\' AS y"]');
+  assert.doesNotMatch(await queue('["INSERT INTO t VALUES(1)"]', '&wait'), /error/);
+  assert.deepEqual(
+    failed.map(({ code, applied }) => [code, applied]),
+    [['statement_refused', 'no']],
+  );
+  assert.equal(await rows(), values('1'));
+});
+
+test('a batch waits for a leader however long, and is not sent for ever in doubt', async (context) => {
   let laterMs = 0;
   const { queue, backend, failed, rows } = await queueFront(
     context,

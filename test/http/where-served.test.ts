@@ -253,6 +253,8 @@ test('data older than freshness allows is refused at level none, except at the l
   assert.equal(await asked('freshness=1s&freshness_strict'), stale);
   assert.equal(await asked('freshness=2s&freshness_strict'), oneResult);
   backend.assumed = { dataAgeMs: 1500 };
+  assert.equal(await asked('freshness=1s&freshness_strict'), stale, 'its writer is behind');
+  backend.assumed = { dataAgeMs: 50 };
   backend.unheardMs = 500;
   assert.equal(await asked('freshness=10ms&freshness_strict'), oneResult);
   backend.unheardMs = 700;

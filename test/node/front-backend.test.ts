@@ -11,6 +11,7 @@ import { ReaderPool } from '#node/reader-pool.ts';
 import { Seam } from '#process/seam.ts';
 
 const push = {
+  atMs: 50,
   role: 'follower',
   voter: true,
   term: 1,
@@ -54,15 +55,17 @@ test('a node that says nothing any more hears its leader ever longer ago', (cont
   let now = 1000;
   const backend = unanswered(context, () => now);
   assert.ok(leaderSilentMs(backend) > 1e9, 'nothing was said yet');
-  backend.update(push);
+  backend.update(push, 50);
   assert.equal(leaderSilentMs(backend), 7);
   now += 5000;
   assert.equal(leaderSilentMs(backend), 5007);
-  backend.update({ ...push, role: 'leader', leaderContactMs: 0 });
+  backend.update({ ...push, role: 'leader', leaderContactMs: 0 }, 50);
   now += 600;
   assert.equal(leaderSilentMs(backend), 0);
   now += 1;
   assert.equal(leaderSilentMs(backend), 601, 'another may lead by now');
+  backend.update({ ...push, role: 'leader', leaderContactMs: 0 }, 9050);
+  assert.equal(leaderSilentMs(backend), 9000, 'it has lain in the pipe');
 });
 
 test('a forwarded read whose time is over leaves no doubt of what was applied; a write does', async (context) => {

@@ -47,7 +47,12 @@ test('without a leader the data ages from the last word of one; others do not co
   run(1000, 5);
   contact.heard([beat(5, n3), { ...beat(5), term: term(1) }]);
   raft.softState = { role: 'pre-candidate', term: term(2), leader: undefined };
-  assert.deepEqual(run(5000, 5), { leaderContactMs: 6000, dataAgeMs: 6000, inheritedIndex: 0 });
+  assert.deepEqual(run(5000, 5), {
+    atMs: 6000,
+    leaderContactMs: 6000,
+    dataAgeMs: 6000,
+    inheritedIndex: 0,
+  });
 });
 
 test('a node that hears heartbeats while its log is far behind has old data', () => {
@@ -57,7 +62,12 @@ test('a node that hears heartbeats while its log is far behind has old data', ()
     run(100, 5);
     contact.heard([beat(committed)]);
   }
-  assert.deepEqual(contact.ages(5), { leaderContactMs: 0, dataAgeMs: 3000, inheritedIndex: 0 });
+  assert.deepEqual(contact.ages(5), {
+    atMs: 3000,
+    leaderContactMs: 0,
+    dataAgeMs: 3000,
+    inheritedIndex: 0,
+  });
   assert.equal(contact.ages(129).dataAgeMs, 0);
 });
 
@@ -102,4 +112,12 @@ test('a new leader names what it has inherited for three seconds, and tells its 
   assert.equal(run(2900, 5).inheritedIndex, 8);
   assert.equal(run(100, 5).inheritedIndex, 0);
   assert.deepEqual(contact.withCommit([beat(0)]), [beat(5)]);
+});
+
+test('a leader that is too old to tell its commit index is heard, and makes no data fresh', () => {
+  const { contact } = follower();
+  const { leaderCommitIndex: _, ...old } = beat(5);
+  contact.heard([old]);
+  const { leaderContactMs, dataAgeMs } = contact.ages(5);
+  assert.deepEqual([leaderContactMs, dataAgeMs], [0, Number.MAX_SAFE_INTEGER]);
 });

@@ -64,7 +64,8 @@ function* rowsOf(engine: Engine, { columns, from }: Selected, insert: string): G
     engine
       .prepare(`SELECT ${list.join(', ')} FROM ${from} LIMIT -1 OFFSET ${offset}`)
       .iterate(noBindings, true);
-  const asBytes = columns.map((column) => `CAST(${column} AS BLOB)`);
+  // No index holds a subquery, so both are read by one plan, in one order.
+  const asBytes = columns.map((column) => `CAST((SELECT ${column}) AS BLOB)`);
   let stored: Iterator<readonly SqlValue[]> | undefined;
   let count = 0;
   try {

@@ -68,7 +68,9 @@ export class ReadRunner {
     const backend = this.#backend;
     if (leaderSilentMs(backend) > freshnessMs) return true;
     const { role, dataAgeMs } = backend.view;
-    return freshnessStrict && role !== 'leader' && dataAgeMs + backend.viewAgeMs() > freshnessMs;
+    // As in rqlite no bound is too small for a leader, unless its writer is far behind.
+    const boundMs = role === 'leader' ? Math.max(freshnessMs, backend.electionMs) : freshnessMs;
+    return freshnessStrict && dataAgeMs + backend.viewAgeMs() > boundMs;
   }
 
   #confirmed(request: DataRequest, level: 'strong' | 'linearizable', done: JudgedDone): void {

@@ -47,7 +47,7 @@ export const isLeaderless = ({ code }: QueueFault): boolean => leaderless.has(co
 
 /**
  * The end of a batch of which an earlier try may have been applied: a refusal speaks of the last
- * one only, and of a failure too little may have been kept.
+ * one only.
  */
 export const inDoubt = (end: BatchEnd): BatchEnd =>
   end.kind === 'failed' && end.fault.applied === 'no' && end.undone !== true
@@ -61,13 +61,20 @@ export const isOfOneStatement = ({ code, applied }: QueueFault): boolean =>
 /** Rows that cannot be shown: their statement has succeeded, and its transaction goes on. */
 const ofShownRows = /^(?:result too large|Time\.MarshalText): /;
 
+const allUndone = /; nothing (?:of the request )?was applied$/;
+
 /** Reads a reply. In a transaction one fault means that nothing was applied. */
 export const batchEndFrom = (reply: DataReply, transaction: boolean): BatchEnd => {
   switch (reply.kind) {
     case 'results': {
       const faults = faultsIn(reply.json);
       const first = [...faults.values()].find((fault) => !ofShownRows.test(fault));
-      if (reply.error !== '') return failed('statement_failed', reply.error, 'no');
+      if (reply.error !== '') {
+        // Without an entry it was refused at once; an entry may have ended midway.
+        if (reply.raftIndex === 0) return failed('statement_failed', reply.error, 'no');
+        if (!allUndone.test(reply.error)) return failed('statement_failed', reply.error, 'unknown');
+        return { ...failed('statement_failed', reply.error, 'no'), undone: true };
+      }
       if (transaction && first !== undefined) {
         return { ...failed('statement_failed', first, 'no'), undone: true };
       }

@@ -107,3 +107,13 @@ export const requestFrom = (batch: readonly NumberedWrite[], transaction: boolea
     forwarded: false,
   };
 };
+
+/**
+ * Changes nothing, under the key of a batch. If it is carried out, that batch has not been and
+ * never will be.
+ */
+export const probeOf = (batch: DataRequest): DataRequest => ({
+  ...batch,
+  texts: ['SELECT 1'],
+  statements: [{ text: 0, positional: [], named: [] }],
+});

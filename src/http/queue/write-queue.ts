@@ -9,24 +9,18 @@ import {
   queueFullWaitMs,
   queueLastTryMs,
   queueRetryMs,
-  queueRetryMsMax,
   queueWaitersMax,
 } from '#http/front-limits.ts';
-import {
-  type BatchEnd,
-  batchEndFrom,
-  inDoubt,
-  isLeaderless,
-  isOfOneStatement,
-  isPassing,
-} from './batch-end.ts';
+import { type BatchEnd, batchEndFrom, isOfOneStatement } from './batch-end.ts';
 import {
   batchLength,
   type NumberedWrite,
+  probeOf,
   type QueuedWrite,
   type QueueFault,
   requestFrom,
 } from './queued-write.ts';
+import { Tries } from './tries.ts';
 
 /** The settings `queue.*`. */
 export interface QueueSettings {
@@ -74,15 +68,6 @@ interface Waiter {
   readonly answer: (queued: Queued) => void;
   readonly untilMs: number;
 }
-
-/** What the tries of one batch have met. */
-interface Tries {
-  /** One of them may have been applied. */
-  inDoubt: boolean;
-  untilMs: number | undefined;
-}
-
-const firstTry = (): Tries => ({ inDoubt: false, untilMs: undefined });
 
 /** See above. */
 export class WriteQueue {
@@ -217,7 +202,7 @@ export class WriteQueue {
     const batch = this.#waiting.splice(0, length);
     if (batch.length === 0) return;
     this.#running = batch.length;
-    this.#write(batch, firstTry(), () => {
+    this.#write(batch, new Tries(), () => {
       this.#letIn();
       if (this.size === 0) this.#onEmpty();
       // What came meanwhile has waited long enough.
@@ -228,38 +213,24 @@ export class WriteQueue {
   /** Writes a batch; `over` is called when each of its writes has ended. */
   #write(batch: readonly NumberedWrite[], tries: Tries, over: () => void): void {
     const transaction = this.settings.transaction || batch[0]?.write.whole === true;
+    const request = requestFrom(batch, transaction);
+    const sentMs = this.#options.nowMs();
     let open = true;
-    this.#run(requestFrom(batch, transaction), (reply) => {
+    this.#run(tries.probes ? probeOf(request) : request, (reply) => {
       // A fault while the first reply was worked off brings another one.
       if (!open) return;
       open = false;
       const said = batchEndFrom(reply, transaction);
-      const end = tries.inDoubt ? inDoubt(said) : said;
-      if (end.kind === 'failed' && this.#mayTryAgain(end.fault, tries)) {
-        this.#tryLater(batch, tries, over);
-        return;
-      }
-      if (end.kind === 'failed' && isOfOneStatement(end.fault) && batch.length > 1) {
+      const end = this.#late ? tries.last(said) : tries.met(said, sentMs, this.#options.nowMs());
+      if (end === undefined) this.#tryLater(batch, tries, over);
+      else if (end.kind === 'failed' && isOfOneStatement(end.fault) && batch.length > 1) {
         this.#oneByOne(batch, over);
-        return;
+      } else {
+        this.#running -= batch.length;
+        this.#endAll(batch, end);
+        over();
       }
-      this.#running -= batch.length;
-      this.#endAll(batch, end);
-      over();
     });
-  }
-
-  #mayTryAgain(fault: QueueFault, tries: Tries): boolean {
-    if (this.#late || !isPassing(fault)) return false;
-    const nowMs = this.#options.nowMs();
-    if (fault.applied === 'unknown' && !tries.inDoubt) {
-      // Not for ever from now on: its key is not remembered for ever.
-      tries.inDoubt = true;
-      tries.untilMs = undefined;
-    }
-    if (!tries.inDoubt && isLeaderless(fault)) return true;
-    tries.untilMs ??= nowMs + queueRetryMsMax;
-    return nowMs < tries.untilMs;
   }
 
   /** A refusal that is known comes at once: a thousand of them would be one within the other. */
@@ -286,7 +257,7 @@ export class WriteQueue {
   #oneByOne(batch: readonly NumberedWrite[], over: () => void): void {
     const [first, ...rest] = batch;
     if (first === undefined) over();
-    else this.#write([first], firstTry(), () => this.#oneByOne(rest, over));
+    else this.#write([first], new Tries(), () => this.#oneByOne(rest, over));
   }
 
   #endAll(batch: readonly NumberedWrite[], end: BatchEnd): void {

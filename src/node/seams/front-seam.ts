@@ -241,6 +241,8 @@ const roles: readonly NodeView['role'][] = ['follower', 'candidate', 'leader'];
 /** The part of the view that changes with every batch. */
 export interface ViewPush extends Omit<NodeView, 'name' | 'leader'> {
   readonly leader: LeaderView | undefined;
+  /** When it was true, by `machineMs`: it may have lain in the pipe through a pause. */
+  readonly atMs: number;
   /** Reads wait; see visibility/catch-up.ts. */
   readonly catchingUp: boolean;
   /** Grows when the database was replaced: readers of the old one are of no use then. */
@@ -271,16 +273,17 @@ const viewCodec: SeamCodec<ViewPush> = {
     out.varintField(11, view.generation);
     out.varintField(12, wholeMs(view.dataAgeMs));
     out.varintField(13, view.inheritedIndex);
+    out.varintField(14, Math.floor(view.atMs));
     return out.lend();
   },
   decode: (bytes) => {
     const input = new WireReader(bytes);
-    const numbers = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+    const numbers = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
     const texts = ['', '', ''];
     while (!input.done) {
       const tag = input.tag();
       const at = Math.floor(tag / 8);
-      if (tag % 8 === wireType.varint && at <= 13) numbers[at] = input.varint();
+      if (tag % 8 === wireType.varint && at <= 14) numbers[at] = input.varint();
       else if (tag % 8 === wireType.bytes && at <= 10) texts[at - 8] = input.string();
       else input.skip(tag);
     }
@@ -301,6 +304,7 @@ const viewCodec: SeamCodec<ViewPush> = {
       generation: numbers[11] ?? 0,
       dataAgeMs: numbers[12] ?? 0,
       inheritedIndex: numbers[13] ?? 0,
+      atMs: numbers[14] ?? 0,
     };
   },
 };

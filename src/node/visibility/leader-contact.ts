@@ -14,6 +14,8 @@ export interface LeaderContactOptions {
 
 /** The fields of a view that come from here; see NodeView. */
 export interface Ages {
+  /** When they were true. */
+  readonly atMs: number;
   readonly leaderContactMs: number;
   readonly dataAgeMs: number;
   readonly inheritedIndex: number;
@@ -32,6 +34,7 @@ export class LeaderContact {
   readonly #options: LeaderContactOptions;
   #lookedMs: number | undefined;
   #deafUntilMs = never;
+  #heardMs = never;
   #newest: Mark = { index: 0, atMs: never };
   /** Held while newer ones come, so that a node which is always a little behind reaches one. */
   #awaited: Mark = this.#newest;
@@ -57,8 +60,7 @@ export class LeaderContact {
     for (const message of messages) {
       if (message.from !== leader || message.term !== term) continue;
       if (message.kind === 'append') this.#mark(message.commitIndex);
-      if (message.kind === 'heartbeat')
-        this.#mark(message.leaderCommitIndex ?? message.commitIndex);
+      if (message.kind === 'heartbeat') this.#mark(message.leaderCommitIndex);
     }
   }
 
@@ -80,16 +82,19 @@ export class LeaderContact {
     }
     const isNew = role === 'leader' && nowMs - this.#office.atMs < takingOfficeMs;
     return {
-      leaderContactMs: Math.min(nowMs - this.#newest.atMs, Number.MAX_SAFE_INTEGER),
+      atMs: nowMs,
+      leaderContactMs: Math.min(nowMs - this.#heardMs, Number.MAX_SAFE_INTEGER),
       dataAgeMs: Math.min(nowMs - this.#reachedMs, Number.MAX_SAFE_INTEGER),
       inheritedIndex: isNew ? this.#office.index : 0,
     };
   }
 
-  /** Gives the time. */
-  #mark(index: number): number {
+  /** Gives the time. Without an index it is a sign of life only: of a leader too old to tell. */
+  #mark(index: number | undefined): number {
     const atMs = this.#look();
-    if (atMs < this.#deafUntilMs && this.#newest.atMs !== never) return atMs;
+    if (atMs < this.#deafUntilMs && this.#heardMs !== never) return atMs;
+    this.#heardMs = atMs;
+    if (index === undefined) return atMs;
     // Heartbeats overtake appends, and a new leader may know of less than the old one told.
     this.#newest = { index: Math.max(index, this.#newest.index), atMs };
     return atMs;

@@ -114,6 +114,7 @@ test('texts that are no UTF-8 keep their bytes, and keys that differ in them sta
   const writer = writerIn(t, folder);
   executed(writer, [
     'CREATE TABLE a(x TEXT UNIQUE ON CONFLICT REPLACE, y)',
+    'CREATE INDEX j ON a(CAST(x AS BLOB), CAST(y AS BLOB))',
     'CREATE TABLE w(x TEXT PRIMARY KEY, y) WITHOUT ROWID',
     'CREATE VIRTUAL TABLE f USING fts5(x, y)',
   ]);

@@ -186,6 +186,7 @@ export const joinParts = (
       agreement.imageTaken();
       hooks.restarted(image);
     },
+    isQuarantined: () => agreement.quarantine.mark !== undefined,
     repairs: {
       isWanted: () => agreement.quarantine.mayImage,
       trimmedIndex: () => trimmer.trimmedIndex,

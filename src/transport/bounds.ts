@@ -89,6 +89,8 @@ export const imageOfferTimeoutMs = 5000;
  */
 export const imageExtraMs = 60_000;
 export const imageBytesPerSecondMin = 1 * mib;
+/** And so long to be checked: SQLite computes generated columns then, which may take any time. */
+export const imageCheckMs = 30 * 60_000;
 
 /** How long `close` waits for the other sides to take what was sent. */
 export const closeGraceMs = 1000;

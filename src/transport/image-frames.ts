@@ -1,5 +1,6 @@
 // What the two ends of an image's connection have in common.
-import { imageBytesPerSecondMin, imageExtraMs } from './bounds.ts';
+import { imageBytesPerSecondMin, imageCheckMs, imageExtraMs } from './bounds.ts';
+import type { ImageAnnouncement } from './transport.ts';
 
 /** Where the frames of such a connection go. */
 export interface ImageFrames {
@@ -11,6 +12,11 @@ export interface ImageFrames {
   onClosed(reason: string): void;
 }
 
-/** How long an image may take from its offer to its end, milliseconds. */
-export const imageDeadlineMs = (rawBytes: number): number =>
-  imageExtraMs + (rawBytes / imageBytesPerSecondMin) * 1000;
+/** How long an image may take from its offer on, milliseconds; longer once it has arrived. */
+export const imageDeadlineMs = (
+  { bytes, rawBytes }: Pick<ImageAnnouncement, 'bytes' | 'rawBytes'>,
+  receivedBytes: number,
+): number =>
+  imageExtraMs +
+  (rawBytes / imageBytesPerSecondMin) * 1000 +
+  (receivedBytes >= bytes ? imageCheckMs : 0);

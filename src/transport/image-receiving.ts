@@ -46,7 +46,9 @@ export class ImageReceiving implements ImageFrames, IncomingImage {
     if (this.#image === undefined) {
       return waited >= imageOfferTimeoutMs ? 'no offer of an image in time' : undefined;
     }
-    return waited >= imageDeadlineMs(this.#image.rawBytes) ? 'the image takes too long' : undefined;
+    return waited >= imageDeadlineMs(this.#image, this.#arrived)
+      ? 'the image takes too long'
+      : undefined;
   }
 
   onClosed(reason: string): void {

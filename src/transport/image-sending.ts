@@ -49,7 +49,7 @@ export class ImageSending implements ImageFrames {
   }
 
   overdue(nowMs: number): string | undefined {
-    const late = nowMs - this.#sinceMs >= imageDeadlineMs(this.#image.announcement.rawBytes);
+    const late = nowMs - this.#sinceMs >= imageDeadlineMs(this.#image.announcement, this.#received);
     return late ? 'the image takes too long' : undefined;
   }
 

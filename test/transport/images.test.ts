@@ -15,6 +15,7 @@ import {
   encodeImageOffer,
   encodeImageProgress,
 } from '#transport/image-codec.ts';
+import { imageDeadlineMs } from '#transport/image-frames.ts';
 import { encodeMessage } from '#transport/message-codec.ts';
 import type {
   ImageAnnouncement,
@@ -356,4 +357,12 @@ test('who accepts an image whose connection has ended meanwhile is told so', asy
   const onClosed = t.mock.fn();
   receiver.incoming?.accept({ onChunk: () => undefined, onClosed });
   assert.equal(onClosed.mock.callCount(), 1);
+});
+
+test('an image that has arrived has half an hour more, for its check', () => {
+  const image = { bytes: 1000, rawBytes: 2 * 1024 * 1024 };
+  assert.deepEqual(
+    [imageDeadlineMs(image, 999), imageDeadlineMs(image, 1000)],
+    [62_000, 1_862_000],
+  );
 });

@@ -23,3 +23,9 @@ export const keptEventBytesMin = 16 * mib;
 
 /** Events are dropped in portions, so that not every entry ends in a search for the oldest. */
 export const droppedPortion = 1 / 16;
+
+/**
+ * Most values of rows that one entry has rewritten for a new definition of their table, and that
+ * are compared to find that no event is due: about a second. Beyond it the entry is a gap.
+ */
+export const rewrittenValuesMax = 2_000_000;

@@ -65,7 +65,9 @@ const differ = (before: Row, after: Row, { columns = [] }: TableShape): boolean 
   return stored.some(({ name, fallback }, at) => {
     const inPlace = names[at] ?? name;
     const was = before.get(before.has(name) || after.has(inPlace) ? name : inPlace);
-    return valueText(was === undefined ? fallback : was) !== valueText(after.get(name) ?? null);
+    const [old, now] = [was === undefined ? fallback : was, after.get(name) ?? null];
+    // A default may be long, and is in every row.
+    return old !== now && valueText(old) !== valueText(now);
   });
 };
 

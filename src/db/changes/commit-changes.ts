@@ -1,7 +1,7 @@
 // Turns the transactions of a database, one after the other, into events. It reads their pages and
 // decides nothing about entries or storage.
 
-import { entryEventBytesMax } from './bounds.ts';
+import { entryEventBytesMax, rewrittenValuesMax } from './bounds.ts';
 import { bytesOf, type ChangeEvent, rowEvent } from './change-event.ts';
 import { pairedByKey } from './keyed-rows.ts';
 import type { PageReader, PageVersions } from './page-versions.ts';
@@ -31,7 +31,7 @@ const cookieAt = 40;
 
 const positionIn = (reader: PageReader, { metaRoot }: Shapes): CommitPosition => {
   const page = metaRoot === 0 ? undefined : readTreePage(reader, metaRoot);
-  const cell = page?.cells[0];
+  const cell = page?.cells()[0];
   if (cell === undefined) return { index: 0, timeMs: 0, statementsDone: 0 };
   const [, index, , timeMs, , , statementsDone] = valuesOf(payloadOf(reader, cell));
   return {
@@ -48,9 +48,10 @@ const byName = (a: TableShape, b: TableShape): number =>
 class Events {
   readonly #events: ChangeEvent[] = [];
   #bytes = 0;
+  #rewrittenValues = 0;
 
   get full(): boolean {
-    return this.#bytes > entryEventBytesMax;
+    return this.#bytes > entryEventBytesMax || this.#rewrittenValues > rewrittenValuesMax;
   }
 
   get all(): readonly ChangeEvent[] | undefined {
@@ -64,7 +65,10 @@ class Events {
       if (bytes > entryEventBytesMax) this.#bytes += bytes;
       if (this.full) return;
       const event = rowEvent(row, was, is);
-      if (event === undefined) continue;
+      if (event === undefined) {
+        this.#rewrittenValues += Math.max(was.columns?.length ?? 0, is.columns?.length ?? 0);
+        continue;
+      }
       this.#bytes += bytesOf(event);
       this.#events.push(event);
     }
@@ -81,14 +85,7 @@ export class CommitReader {
   constructor(versions: PageVersions) {
     this.#versions = versions;
     this.#shapes = shapesOf(versions.before);
-    this.#build(versions.before);
-  }
-
-  #build(reader: PageReader): void {
-    this.#map.build(
-      reader,
-      [...this.#shapes.tables.values()].map(({ root }) => root),
-    );
+    for (const { root } of this.#shapes.tables.values()) this.#map.add(versions.before, root);
   }
 
   /** Where the database stands. */
@@ -109,7 +106,7 @@ export class CommitReader {
     if (changed && known !== undefined) this.#readNewTables(next, known, events);
     this.#shapes = next;
     const position = positionIn(versions.after, next);
-    if (changed) this.#build(versions.after);
+    if (changed) for (const { root } of next.tables.values()) this.#map.add(versions.after, root);
     versions.pass();
     return { position, events: known === undefined ? undefined : events.all };
   }
@@ -130,7 +127,9 @@ export class CommitReader {
     const after = next === this.#shapes ? before : byRoot(next);
     const persists = (root: number): boolean =>
       before.get(root)?.keyValues === after.get(root)?.keyValues;
-    const changes = changedRows(this.#versions, this.#map, written, persists);
+    for (const root of before.keys())
+      if (!persists(root)) this.#map.remove(this.#versions.before, root);
+    const changes = changedRows(this.#versions, this.#map, written);
     if (changes === undefined) return undefined;
     const known = new Set<TableShape>();
     for (const [root, was] of before) {
@@ -183,7 +182,7 @@ function* boundedRows(rows: Iterable<RowChange>): Generator<RowChange> {
 
 function* rowsOf(reader: PageReader, root: number): Generator<RowChange> {
   for (const [, page] of treeBelow(reader, root)) {
-    for (const cell of page.cells) {
+    for (const cell of page.cells()) {
       yield { rowid: rowidOf(cell), before: undefined, after: payloadOf(reader, cell) };
     }
   }

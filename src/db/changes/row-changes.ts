@@ -5,7 +5,15 @@ import { invariant } from '#invariant.ts';
 import { changedBytesMax } from './bounds.ts';
 import type { PageReader, PageVersions } from './page-versions.ts';
 import type { TreeMap } from './tree-map.ts';
-import { type Cell, holdsRows, payloadOf, readTreePage, rowidOf, treeBelow } from './tree-page.ts';
+import {
+  type Cell,
+  holdsRows,
+  payloadOf,
+  readTreePage,
+  rowidOf,
+  type TreePage,
+  treeBelow,
+} from './tree-page.ts';
 import type { WrittenPages } from './wal-tail.ts';
 
 /** A row that is not what it was: its payload before and after; undefined where there is none. */
@@ -32,7 +40,6 @@ class Walk {
   readonly #before: PageReader;
   readonly #after: PageReader;
   readonly #map: TreeMap;
-  readonly #persists: (root: number) => boolean;
   /** Pages that were written, and pages of rows whose overflow pages were. */
   readonly #dirty: Set<number>;
   /** Those of them that held the rest of a row before. */
@@ -47,20 +54,14 @@ class Walk {
   /** Written pages below an unwritten one of those: known to be there once that one is. */
   readonly #waiting = new Map<number, number[]>();
   readonly #hung: (readonly [number: number, above: number])[] = [];
-  readonly #rows: (readonly [number: number, cells: readonly Cell[]])[] = [];
-  readonly #unhung: (readonly Cell[])[] = [];
+  /** Pages with rows that overflow, by number: there may be millions. */
+  readonly #overflowing = { after: [] as number[], before: [] as number[] };
   readonly #freed: number[] = [];
 
-  constructor(
-    versions: PageVersions,
-    map: TreeMap,
-    written: WrittenPages,
-    persists: (root: number) => boolean,
-  ) {
+  constructor(versions: PageVersions, map: TreeMap, written: WrittenPages) {
     this.#before = versions.before;
     this.#after = versions.after;
     this.#map = map;
-    this.#persists = persists;
     this.#dirty = new Set(written.keys());
     for (const number of written.keys()) this.#touchOwner(number);
   }
@@ -92,12 +93,11 @@ class Walk {
   #lookBefore(number: number, alive: (readonly [number: number, root: number])[]): void {
     const root = this.#map.rootOf(number);
     const page = readTreePage(this.#before, number);
-    this.#keepBefore(root, page.cells);
+    this.#keep(root, 'before', number, page);
     for (const child of page.children) {
       this.#freed.push(child);
       if (!this.#dirty.has(child)) this.#detached.set(child, root);
     }
-    if (!this.#persists(root)) return;
     const [top, above] = this.#unwrittenAbove(number);
     if (above !== 0) {
       if (top !== number) this.#waiting.set(top, [...(this.#waiting.get(top) ?? []), number]);
@@ -106,13 +106,9 @@ class Walk {
     }
   }
 
-  #keepBefore(root: number, cells: readonly Cell[]): void {
-    if (cells.length === 0) return;
-    if (this.#persists(root)) this.#keep(root, 'before', cells);
-    this.#unhung.push(cells);
-  }
-
-  #keep(root: number, side: keyof Touched, cells: readonly Cell[]): void {
+  #keep(root: number, side: keyof Touched, number: number, page: TreePage): void {
+    const cells = this.overfull ? page.overflowing() : page.cells();
+    if (cells.some(({ overflow }) => overflow !== 0)) this.#overflowing[side].push(number);
     if (this.overfull || cells.length === 0) return;
     const tree = this.touched.get(root) ?? { before: new Map(), after: new Map() };
     this.touched.set(root, tree);
@@ -140,8 +136,7 @@ class Walk {
     alive: (readonly [number: number, root: number])[],
   ): void {
     const page = readTreePage(this.#after, number);
-    this.#keep(root, 'after', page.cells);
-    this.#rows.push([number, page.cells]);
+    this.#keep(root, 'after', number, page);
     for (const child of page.children) {
       this.#hung.push([child, number]);
       if (this.#dirty.has(child)) {
@@ -155,20 +150,24 @@ class Walk {
   }
 
   /** A part of a tree is gone, and was not even written for it. */
-  #takeOut(number: number, root: number): void {
+  #takeOut(top: number, root: number): void {
     const besides = (page: number): boolean => this.#dirty.has(page);
-    for (const [, page] of treeBelow(this.#before, number, besides)) {
+    for (const [number, page] of treeBelow(this.#before, top, besides)) {
       this.#freed.push(...page.children);
-      this.#keepBefore(root, page.cells);
+      this.#keep(root, 'before', number, page);
     }
   }
 
   /** Brings the map up to date: first what was, then what is. */
   #update(): void {
-    for (const cells of this.#unhung) this.#map.hangOverflow(this.#before, 0, cells);
+    for (const number of this.#overflowing.before) {
+      this.#map.hangOverflow(this.#before, 0, readTreePage(this.#before, number).overflowing());
+    }
     for (const number of this.#freed) this.#map.hang(number, 0);
     for (const [number, above] of this.#hung) this.#map.hang(number, above);
-    for (const [page, cells] of this.#rows) this.#map.hangOverflow(this.#after, page, cells);
+    for (const number of this.#overflowing.after) {
+      this.#map.hangOverflow(this.#after, number, readTreePage(this.#after, number).overflowing());
+    }
   }
 }
 
@@ -179,14 +178,13 @@ const sameCell = (a: Cell, b: Cell): boolean =>
   a.payloadBytes === b.payloadBytes && a.overflow === b.overflow && a.local.equals(b.local);
 
 /**
- * The rows that a transaction changed, by the root of their tree; brings `map` up to date. Of trees
- * that do not persist nothing is of use. Undefined: more changed than is kept in memory.
+ * The rows that a transaction changed, by the root of their tree; brings `map` up to date, which
+ * has the trees that were there and stay. Undefined: more changed than is kept in memory.
  */
 export const changedRows = (
   versions: PageVersions,
   map: TreeMap,
   written: WrittenPages,
-  persists: (root: number) => boolean,
 ): ReadonlyMap<number, Iterable<RowChange>> | undefined => {
   for (const number of written.keys()) {
     if (!map.knows(number) && mayBeOverflow(versions.after.page(number))) {
@@ -194,7 +192,7 @@ export const changedRows = (
       break;
     }
   }
-  const walk = new Walk(versions, map, written, persists);
+  const walk = new Walk(versions, map, written);
   walk.run();
   if (walk.overfull) return undefined;
   return new Map([...walk.touched].map(([root, tree]) => [root, changesOf(versions, tree)]));

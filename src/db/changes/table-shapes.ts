@@ -58,7 +58,7 @@ interface SchemaRow {
 const schemaRows = (reader: PageReader): readonly SchemaRow[] => {
   const rows: SchemaRow[] = [];
   for (const [, page] of treeBelow(reader, schemaRoot)) {
-    for (const cell of page.cells) {
+    for (const cell of page.cells()) {
       const [type, name, , root, sql] = valuesOf(payloadOf(reader, cell));
       rows.push({
         type: String(type),

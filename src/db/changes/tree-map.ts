@@ -8,19 +8,26 @@ import { type Cell, overflowPages, readTreePage, treeBelow } from './tree-page.t
 /** The map. */
 export class TreeMap {
   #above = new Uint32Array(1024);
-  #roots: ReadonlySet<number> = new Set();
+  readonly #roots = new Set<number>();
   #knowsOverflow = false;
 
-  /** Maps the trees of `roots` anew. */
-  build(reader: PageReader, roots: Iterable<number>): void {
-    this.#above.fill(0);
-    this.#roots = new Set(roots);
-    for (const root of this.#roots) this.#mapInner(reader, root);
-    if (this.#knowsOverflow) this.#mapOverflow(reader);
+  /** Maps a tree, unless it is known: what it costs goes with its size, not with that of others. */
+  add(reader: PageReader, root: number): void {
+    if (this.#roots.has(root)) return;
+    this.#roots.add(root);
+    this.#mapInner(reader, root, true);
+    this.#mapOverflow(reader, root, true);
+  }
+
+  /** Forgets a tree, which `reader` still has. */
+  remove(reader: PageReader, root: number): void {
+    this.#roots.delete(root);
+    this.#mapInner(reader, root, false);
+    this.#mapOverflow(reader, root, false);
   }
 
   /** All leaves lie equally deep: of the lowest level no page need be read but one. */
-  #mapInner(reader: PageReader, root: number): void {
+  #mapInner(reader: PageReader, root: number, hangs: boolean): void {
     let level = [root];
     for (;;) {
       const [first] = level;
@@ -28,7 +35,7 @@ export class TreeMap {
       const next: number[] = [];
       for (const number of level) {
         for (const child of readTreePage(reader, number).children) {
-          this.hang(child, number);
+          this.hang(child, hangs ? number : 0);
           next.push(child);
         }
       }
@@ -36,11 +43,10 @@ export class TreeMap {
     }
   }
 
-  #mapOverflow(reader: PageReader): void {
-    for (const root of this.#roots) {
-      for (const [number, page] of treeBelow(reader, root)) {
-        this.hangOverflow(reader, number, page.cells);
-      }
+  #mapOverflow(reader: PageReader, root: number, hangs: boolean): void {
+    if (!this.#knowsOverflow) return;
+    for (const [number, page] of treeBelow(reader, root)) {
+      this.hangOverflow(reader, hangs ? number : 0, page.overflowing());
     }
   }
 
@@ -48,11 +54,7 @@ export class TreeMap {
   knowOverflow(reader: PageReader): void {
     if (this.#knowsOverflow) return;
     this.#knowsOverflow = true;
-    this.#mapOverflow(reader);
-  }
-
-  isRoot(number: number): boolean {
-    return this.#roots.has(number);
+    for (const root of this.#roots) this.#mapOverflow(reader, root, true);
   }
 
   /** The page that it hangs below; 0 for a root and for what is in no tree. */
@@ -62,7 +64,7 @@ export class TreeMap {
 
   /** Whether it is a page of a tree, or an overflow page that is known. */
   knows(number: number): boolean {
-    return this.isRoot(number) || this.above(number) !== 0;
+    return this.#roots.has(number) || this.above(number) !== 0;
   }
 
   hang(number: number, above: number): void {
@@ -78,7 +80,6 @@ export class TreeMap {
   hangOverflow(reader: PageReader, above: number, cells: readonly Cell[]): void {
     if (!this.#knowsOverflow) return;
     for (const cell of cells) {
-      if (cell.overflow === 0) continue;
       for (const number of overflowPages(reader, cell)) this.hang(number, above);
     }
   }

@@ -25,7 +25,9 @@ export interface TreePage {
   /** Pages below it; none for a leaf. */
   readonly children: readonly number[];
   /** Rows in the page itself: of tables with rowids only leaves have any. */
-  readonly cells: readonly Cell[];
+  cells(): readonly Cell[];
+  /** Those of them that have overflow pages; the others cost next to nothing. */
+  overflowing(): readonly Cell[];
 }
 
 const innerTable = 5;
@@ -96,23 +98,29 @@ export const readTreePage = (reader: PageReader, number: number): TreePage => {
   const kind = page[header];
   invariant(kinds.has(kind), 'a page of a table is of a table');
   const isLeaf = kind === leafTable || kind === leafKeys;
-  const cells = page.readUInt16BE(header + 3);
   const pointers = header + (isLeaf ? 8 : 12);
-  const places = Array.from({ length: cells }, (_, at) => page.readUInt16BE(pointers + 2 * at));
-  const { usableBytes } = reader;
-  if (kind === leafTable) {
-    return { isLeaf, children: [], cells: places.map((at) => rowAt(page, at, usableBytes)) };
+  const places: number[] = [];
+  for (let at = 0, count = page.readUInt16BE(header + 3); at < count; at += 1) {
+    places.push(page.readUInt16BE(pointers + 2 * at));
   }
-  if (kind === leafKeys) {
-    return { isLeaf, children: [], cells: places.map((at) => keyedRowAt(page, at, usableBytes)) };
-  }
-  const children = places.map((place) => page.readUInt32BE(place));
+  const children = isLeaf
+    ? []
+    : [...places.map((place) => page.readUInt32BE(place)), page.readUInt32BE(header + 8)];
+  // In an inner page the number of the page below stands in front of each row.
+  const starts = isLeaf ? places : kind === innerKeys ? places.map((place) => place + 4) : [];
+  const cellAt = (at: number): Cell =>
+    (kind === leafTable ? rowAt : keyedRowAt)(page, at, reader.usableBytes);
+  // A length of one byte is less than a page of 1,024 bytes or more keeps of a row.
+  const mayOverflow = (at: number): boolean => reader.usableBytes < 1024 || (page[at] ?? 0) >= 0x80;
   return {
     isLeaf,
-    children: [...children, page.readUInt32BE(header + 8)],
-    // The number of the page below stands in front of each row.
-    cells:
-      kind === innerKeys ? places.map((place) => keyedRowAt(page, place + 4, usableBytes)) : [],
+    children,
+    cells: () => starts.map(cellAt),
+    overflowing: () =>
+      starts
+        .filter(mayOverflow)
+        .map(cellAt)
+        .filter(({ overflow }) => overflow !== 0),
   };
 };
 

@@ -15,8 +15,10 @@ export interface ImageSenderOptions {
   readonly transport: Pick<Transport, 'sendImage'>;
   /** Resolves when the database file has all that is applied by now. */
   readonly visible: () => Promise<void>;
-  /** The present term. */
-  readonly term: () => number;
+  /** The present term, while this node leads. */
+  readonly ledTerm: () => number | undefined;
+  /** The data here is known to be wrong: whoever took it would count it as right. */
+  readonly isQuarantined: () => boolean;
   /** The image for the node was taken, or cannot be sent. */
   readonly onEnd: (to: NodeName, sent: boolean) => void;
 }
@@ -25,6 +27,8 @@ interface Transfer {
   readonly maker: ImageMaker;
   giveUp: () => void;
 }
+
+const quarantined = 'the data of this node is quarantined';
 
 /** See the head of this file. */
 export class ImageSender {
@@ -57,6 +61,10 @@ export class ImageSender {
   request(to: NodeName, appliedIndex: number): void {
     if (this.#stopped || this.#running.has(to) || this.#waiting.has(to)) return;
     if (this.#retries.get(to)?.timer !== undefined) return;
+    if (this.#options.isQuarantined()) {
+      this.#retryLater(to, quarantined);
+      return;
+    }
     this.#options.log.info({ to }, 'a follower needs an image');
     this.#waiting.set(to, appliedIndex);
     this.#next();
@@ -94,20 +102,20 @@ export class ImageSender {
 
   async #send(to: NodeName, transfer: Transfer): Promise<void> {
     const made = await transfer.maker.made;
-    if (made.kind === 'failed' || this.#stopped) {
-      const reason = made.kind === 'failed' ? made.reason : 'this node is stopping';
-      this.#ended(to, transfer, { kind: 'failed', reason });
-      return;
+    const fail = (reason: string): void => this.#ended(to, transfer, { kind: 'failed', reason });
+    // Its receiver takes the sender for the leader of that term.
+    const senderTerm = this.#options.ledTerm();
+    if (made.kind === 'failed') fail(made.reason);
+    else if (this.#stopped) fail('this node is stopping');
+    else if (senderTerm === undefined) fail('this node leads no more');
+    else if (this.#options.isQuarantined()) fail(quarantined);
+    else {
+      transfer.giveUp = this.#options.transport.sendImage(to, {
+        announcement: { ...made.offer, formatVersion: imageFormatVersion, senderTerm },
+        read: (position, bytes) => transfer.maker.read(position, bytes),
+        onEnd: (end) => this.#ended(to, transfer, end),
+      });
     }
-    transfer.giveUp = this.#options.transport.sendImage(to, {
-      announcement: {
-        ...made.offer,
-        formatVersion: imageFormatVersion,
-        senderTerm: Math.max(this.#options.term(), made.offer.term),
-      },
-      read: (position, bytes) => transfer.maker.read(position, bytes),
-      onEnd: (end) => this.#ended(to, transfer, end),
-    });
   }
 
   #ended(to: NodeName, { maker }: Transfer, end: ImageEnd): void {

@@ -30,6 +30,7 @@ export interface ImagesOptions {
   /** The log starts anew behind this image, and soon the database with it. */
   readonly onRestart: (image: TakenImage) => void;
   readonly repairs: ImageRepairs;
+  readonly isQuarantined: () => boolean;
   readonly onFailed: (error: Error) => void;
 }
 
@@ -48,7 +49,7 @@ export class Images {
     const { raft } = consensus;
     const sender = new ImageSender({
       ...rest,
-      term: () => raft.softState.term,
+      ledTerm: () => (raft.softState.role === 'leader' ? raft.softState.term : undefined),
       onEnd: (to, sent) => {
         raft.reportSnapshot(nodeId(to), sent);
         driver().drain();

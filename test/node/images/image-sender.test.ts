@@ -21,6 +21,7 @@ const setUp = (t: TestContext) => {
   const sent = new Map<NodeName, OutgoingImage>();
   const givenUp: NodeName[] = [];
   const ends: string[] = [];
+  const node = { ledTerm: 5 as number | undefined, isQuarantined: false };
   const sender = new ImageSender({
     folder,
     log: createLogger('fatal', 'json', { node: 'a', part: 'test' }),
@@ -34,12 +35,13 @@ const setUp = (t: TestContext) => {
       },
     },
     visible: () => Promise.resolve(),
-    term: () => 5,
+    ledTerm: () => node.ledTerm,
+    isQuarantined: () => node.isQuarantined,
     onEnd: (to, taken) => ends.push(`${to} ${taken ? 'taken' : 'failed'}`),
   });
   t.after(() => sender.stop());
   const isClean = (): boolean => leftIn(folder)['images']?.length === 0;
-  return { folder, writer, sender, sent, givenUp, ends, isClean };
+  return { node, folder, writer, sender, sent, givenUp, ends, isClean };
 };
 
 test('two followers share one image, the third waits for one of them to end', async (t) => {
@@ -113,4 +115,17 @@ test('a node that stops gives up its transfers and leaves no files', async (t) =
   assert.ok(givenUp.includes(b));
   assert.deepEqual(ends, []);
   await assert.rejects(sent.get(b)?.read(0, 10) ?? Promise.resolve());
+});
+
+test('no image leaves a node that is quarantined, or that was deposed while it made one', async (t) => {
+  const { node, sender, sent, ends } = setUp(t);
+  sender.request(b, 2);
+  node.isQuarantined = true;
+  sender.request(c, 2);
+  await until('both have failed', () => ends.length === 2);
+  node.isQuarantined = false;
+  sender.request(d, 2);
+  node.ledTerm = undefined;
+  await until('the third has failed', () => ends.length === 3);
+  assert.deepEqual([ends.toSorted(), sent.size], [['b failed', 'c failed', 'd failed'], 0]);
 });

@@ -52,7 +52,7 @@ test('a small write of one client costs one fdatasync and less than 8 KiB', asyn
   };
   await cluster.execute(0, ['CREATE TABLE t(id INTEGER PRIMARY KEY, v TEXT)']);
   // The log's first spare and the reserve are made in the background after the start.
-  await insert(warmUpWrites);
+  const firstGroups = await insert(warmUpWrites);
   let [before, quiet] = [-1, 0];
   await eventually('nothing is written any more', async () => {
     const now = writtenBytes(pids);
@@ -71,7 +71,7 @@ test('a small write of one client costs one fdatasync and less than 8 KiB', asyn
 
   if (spawnSync(straceProgram, ['-V']).status !== 0)
     return t.diagnostic('no strace: syncs not counted');
-  const options = ['-f', '-c', '-U', 'calls,name'];
+  const options = ['-f', '-C', '-y', '-s', '0', '-U', 'calls,name'];
   const traced = ['-e', 'trace=fdatasync,fsync,sync_file_range,pwrite64,pwritev'];
   const strace = spawn(
     straceProgram,
@@ -99,7 +99,15 @@ test('a small write of one client costs one fdatasync and less than 8 KiB', asyn
   await ended;
   const counts = countsFrom(said);
   t.diagnostic(JSON.stringify([...counts]));
-  assert.equal((counts.get('fdatasync') ?? 0) + (counts.get('fsync') ?? 0), writes);
+  // On a starved machine groups are small, and fill the mebibyte behind which a checkpoint comes.
+  const checkpointsMax = Math.floor((2.5 * (firstGroups + groups + tracedGroups)) / 200);
+  const synced = [...said.matchAll(/sync\(\d+<([^>]*)>/g)].map(([, path = '']) => path);
+  const syncsIn = (folder: string): number => synced.filter((path) => path.includes(folder)).length;
+  assert.equal(syncsIn('/data/raft/'), writes);
+  assert.ok(syncsIn('/data/db/') <= 3 * checkpointsMax, `${syncsIn('/data/db/')} of the database`);
+  // The audit log counts logins in a line every ten seconds.
+  const others = synced.filter((path) => !/\/data\/(?:raft|db)\//.test(path));
+  assert.ok(others.length <= 2 + tracedGroups / 40, others.join());
   assert.equal(counts.get('pwritev'), writes, 'one append to the log each');
   // A frame of the write-ahead log is two calls, header and page.
   const framesMax = Math.max(writes, 2.5 * tracedGroups);

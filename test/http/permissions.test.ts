@@ -232,7 +232,7 @@ test('AUD-01 whoever is turned away is reported with name, address, route and re
 
 test('BF-01 a guesser is told to wait, and for how long', async (context) => {
   // The clock stands still: the second is not over, however long the next guess takes.
-  const { send } = await openTestFront(context, { authNowMs: () => 0 });
+  const { send } = await openTestFront(context, { authNowMs: () => 0, plaintextPasswords: false });
   for (let count = 0; count < 5; count++) {
     await send('GET', '/whoami', { user: 'admin', password: `wrong ${count}` });
   }
@@ -242,7 +242,7 @@ test('BF-01 a guesser is told to wait, and for how long', async (context) => {
 });
 
 test('BF-06 unknown users and wrong passwords are answered alike', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestFront(context, { plaintextPasswords: false });
   const answers = [
     await send('GET', '/whoami', { user: 'admin', password: 'wrong' }),
     await send('GET', '/whoami', { user: 'nobody', password: 'wrong' }),

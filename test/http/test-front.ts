@@ -105,6 +105,7 @@ export interface TestFrontOptions {
   readonly anonymousPermissions?: readonly Permission[];
   /** The audit log cannot be written, as long as it says so. */
   readonly auditFails?: () => boolean;
+  /** Unless false, the test password stands for its hash, which costs more than most tests. */
   readonly plaintextPasswords?: boolean;
   readonly authNowMs?: () => number;
   /** The time of day by which tokens expire. */
@@ -118,9 +119,10 @@ export const openTestFront = async (
 ): Promise<TestFront> => {
   const folder = mkdtempSync(join(tmpdir(), 'stockade-http-'));
   let authFile = options.authFile ?? JSON.stringify(testUsers);
+  const { plaintextPasswords = true } = options;
   const auth = openAuth({
-    readText: () => authFile,
-    plaintextPasswords: options.plaintextPasswords ?? false,
+    readText: () => (plaintextPasswords ? authFile.replaceAll(testHash, testPassword) : authFile),
+    plaintextPasswords,
     anonymousPermissions: ['ready', ...(options.anonymousPermissions ?? [])],
     wallMs: options.authWallMs ?? (() => Date.now()),
     nowMs: options.authNowMs ?? (() => performance.now()),

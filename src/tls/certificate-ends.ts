@@ -25,8 +25,16 @@ export const endsOfPeer = ({ certificate, ca }: PeerMaterial): readonly FileEnd[
   endOf('peer-ca', ca),
 ];
 
-/** Of the API's files. */
-export const endsOfHttps = ({ certificate, clientCa }: HttpsMaterial): readonly FileEnd[] => [
-  endOf('https', certificate),
-  ...(clientCa === undefined ? [] : [endOf('client-ca', clientCa)]),
-];
+/** Anybody may ask `/readyz`, and to parse the files costs more than all the rest of a request. */
+const knownEnds = new WeakMap<HttpsMaterial, readonly FileEnd[]>();
+
+/** Of the API's files; found once for each material. */
+export const endsOfHttps = (material: HttpsMaterial): readonly FileEnd[] => {
+  const { certificate, clientCa } = material;
+  const ends = knownEnds.get(material) ?? [
+    endOf('https', certificate),
+    ...(clientCa === undefined ? [] : [endOf('client-ca', clientCa)]),
+  ];
+  knownEnds.set(material, ends);
+  return ends;
+};

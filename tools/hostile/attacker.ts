@@ -3,6 +3,7 @@
 // by one JSON argument; ends when its input ends, and says then what came of it.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { setPriority } from 'node:os';
+import { createSecureContext } from 'node:tls';
 import { attacks, Tally } from './attacks.ts';
 
 interface Orders {
@@ -32,7 +33,8 @@ process.stdin.on('end', () => stop.abort());
 const tally = new Tally();
 const { port, connections } = orders;
 const credentials = `Basic ${Buffer.from(`${orders.user}:${password}`).toString('base64')}`;
-const target = { port, connections, credentials, ca: readFileSync(orders.ca) };
+const secureContext = createSecureContext({ ca: readFileSync(orders.ca) });
+const target = { port, connections, credentials, secureContext };
 const running = attack.run(target, tally, stop.signal);
 // What it sends is made by now, which is no part of the attack.
 process.stdout.write('\n');

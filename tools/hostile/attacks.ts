@@ -1,13 +1,14 @@
 // What a hostile client does to the API: each attack runs until it is told to stop, and counts what
 // it sent and what it was answered. Addresses of 127/8 stand for different machines.
 import { connect as connectPlain, type Socket } from 'node:net';
-import { connect as connectTls } from 'node:tls';
+import { connect as connectTls, type SecureContext } from 'node:tls';
 import { brotliCompressSync, gzipSync } from 'node:zlib';
 
 /** Whom to attack. */
 export interface Target {
   readonly port: number;
-  readonly ca: Buffer;
+  /** One for all connections: to make one costs more than a handshake. */
+  readonly secureContext: SecureContext;
   /** An `Authorization` header that is right: some attacks are a user's. */
   readonly credentials: string;
   /** Connections that an attack holds at most, of those that need many. */
@@ -73,14 +74,14 @@ interface Opened {
 
 /** A connection; `began` is called when it stands. */
 const open = (
-  { port, ca }: Target,
+  { port, secureContext }: Target,
   tally: Tally,
   plain: boolean,
   began: (opened: Opened) => void,
   once = false,
 ): void => {
   const place = { host: '127.0.0.1', port, localAddress: addressOf(tally.opened) };
-  const socket = plain ? connectPlain(place) : connectTls({ ...place, ca });
+  const socket = plain ? connectPlain(place) : connectTls({ ...place, secureContext });
   tally.add(socket);
   let answer = '';
   const end = (how: string): void =>
@@ -194,16 +195,26 @@ const silent =
       open(target, tally, plain, () => undefined);
     });
 
-/** Asks just often enough not to be closed for its silence. */
-const kept: Attack['run'] = (target, tally, stop) =>
-  keep(target.connections, 120, tally, stop, () => {
-    open(target, tally, false, ({ socket, write }) => {
-      const ask = (): void => write(`${head('GET', '/readyz', '')}\r\n`);
-      const timer = setInterval(ask, 8000);
-      socket.once('close', () => clearInterval(timer));
-      ask();
-    });
-  });
+/**
+ * Asks just often enough not to be closed for its silence, one after the other: timers of their own
+ * would come due together whenever this process has had no processor, and make it a flood.
+ */
+const kept: Attack['run'] = async (target, tally, stop) => {
+  const inTurn = new Map<Opened, number>();
+  const ask = (opened: Opened): void => {
+    inTurn.delete(opened);
+    if (opened.socket.destroyed) return;
+    opened.write(`${head('GET', '/readyz', '')}\r\n`);
+    inTurn.set(opened, performance.now() + 8000);
+  };
+  const timer = setInterval(() => {
+    for (const [opened, dueMs] of inTurn.entries().take(16)) {
+      if (dueMs < performance.now()) ask(opened);
+    }
+  }, 2);
+  await keep(target.connections, 120, tally, stop, () => open(target, tally, false, ask));
+  clearInterval(timer);
+};
 
 const resets: Attack['run'] = (target, tally, stop) =>
   keep(64, 300, tally, stop, () => {

@@ -19,6 +19,8 @@ const { values } = parseArgs({
     cluster: { type: 'string', default: './stockade-data' },
     seconds: { type: 'string', default: '10' },
     rounds: { type: 'string', default: '1' },
+    // Seconds of an attack before it is measured: ten thousand handshakes take their time.
+    settle: { type: 'string', default: '0' },
     connections: { type: 'string', default: '10000' },
     // Ids, with commas between.
     only: { type: 'string', default: '' },
@@ -190,6 +192,7 @@ for (const attack of attacks.filter(
   for (let round = 0; round < Number(values.rounds); round += 1) {
     await work(leader.url, seconds * 1000, without);
     const end = await startAttack(attack.name);
+    await work(leader.url, Number(values.settle) * 1000);
     await work(leader.url, seconds * 1000, under);
     attacked = await end();
     // To close thousands of connections is not the work of an idle server.

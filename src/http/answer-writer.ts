@@ -1,8 +1,10 @@
 // Writes answers straight to whoever sends them: one list of headers, one call. The security
 // headers are helmet's, learnt once at the start and frozen, because setting them anew for every
 // request costs more than the rest of an answer.
+
 import { invariant } from '#invariant.ts';
 import type { ByteSource } from './backend.ts';
+import { codedAnswer, codedBody } from './coded-answer.ts';
 import type { OnFault } from './data/guarded.ts';
 import type { Exchange } from './exchange.ts';
 import { type FixedHeaders, fixedHeaders } from './plain/fixed-headers.ts';
@@ -113,7 +115,15 @@ export class AnswerWriter {
     const bytes = Buffer.from(body);
     // RFC 9110, 8.6: these two have no content, not content of no bytes.
     if (status !== 204 && status !== 304) headers.push('Content-Length', String(bytes.length));
-    this.#queue.push(() => this.#end(exchange, status, fixed, headers, [bytes]));
+    this.#queue.push(() => {
+      if (exchange.route?.about.large !== true || this.fits(exchange.userName, bytes.length)) {
+        this.#end(exchange, status, fixed, headers, [bytes]);
+        return;
+      }
+      exchange.refusalCode = noRoom.code;
+      const refusal = codedBody(noRoom, exchange.requestId);
+      this.error(exchange, noRoom.status, refusal, noRoom.retryAfterSeconds);
+    });
   }
 
   redirect(exchange: Exchange, location: string): void {
@@ -205,3 +215,8 @@ export class AnswerWriter {
     this.#onDone(exchange);
   }
 }
+
+const noRoom = codedAnswer(
+  'queue_full',
+  'Too many large answers wait for their clients; try again',
+);

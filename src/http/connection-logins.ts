@@ -23,13 +23,19 @@ export class ConnectionLogins {
     if (known === undefined) {
       this.#logins.set(socket, [login]);
       socket.once('close', () => this.#logins.delete(socket));
-      this.#onFirst(socket, login.principal.name);
+      this.#proved(socket, login);
       return true;
     }
     if (known.some((other) => isSame(other, login))) return false;
+    if (known.every(({ by }) => by === 'nothing')) this.#proved(socket, login);
     known.push(login);
     if (known.length > loginsPerConnectionMax) socket.destroy();
     return true;
+  }
+
+  /** What `*` may do, a stranger may: that proves nothing. */
+  #proved(socket: Socket, { by, principal }: Login): void {
+    if (by !== 'nothing') this.#onFirst(socket, principal.name);
   }
 
   /** Ends the connections that rest on what a reload took away; how many. */

@@ -192,7 +192,7 @@ export const createFront = async (options: FrontOptions): Promise<Front> => {
       options.onQueueFailure({ ...failure, user, requestId, address });
     },
   });
-  const changes = new ChangeStreams(backend);
+  const changes = new ChangeStreams(backend, nowMs);
   const https = createServer(
     options.tls,
     options.reads.deadlineMs,

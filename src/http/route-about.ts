@@ -40,6 +40,8 @@ export interface RouteAbout {
   readonly errors: readonly ErrorCode[];
   /** Writes may come with an Idempotency-Key. */
   readonly keyed?: true;
+  /** Its answer may be too large for what waits to be sent, and is refused then. */
+  readonly large?: true;
   /** A body names a member: `{"id": "name"}`. */
   readonly namesMember?: true;
   /** The body is a database file (or SQL text), read as it arrives. */
@@ -100,6 +102,7 @@ export const gateErrorsOf = (route: Route): readonly ErrorCode[] => {
     ...(route.permissions.length > 0 || route.changes ? (['permission_denied'] as const) : []),
     ...(route.changes ? (['audit_failed'] as const) : []),
     ...(reads ? (['body_too_large', 'queue_full'] as const) : []),
+    ...(route.about.large === true ? (['queue_full'] as const) : []),
     ...(mindsMedia ? (['unsupported_media_type'] as const) : []),
   ];
 };

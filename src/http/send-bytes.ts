@@ -31,6 +31,8 @@ const taken = async (response: ServerResponse, bytes: number): Promise<boolean> 
  * @returns what went wrong on our side; the client's part (it is gone, or too slow) is no fault
  */
 export const sendBytes = async (response: ServerResponse, source: ByteSource): Promise<unknown> => {
+  // A source may have nothing to say for long, and would not learn that nobody listens.
+  response.once('close', () => source.release());
   try {
     for await (const chunk of source.chunks) {
       if (response.destroyed) return undefined;
@@ -43,8 +45,9 @@ export const sendBytes = async (response: ServerResponse, source: ByteSource): P
     response.end();
     return undefined;
   } catch (error) {
+    const isGone = response.destroyed;
     response.destroy();
-    return error;
+    return isGone ? undefined : error;
   } finally {
     source.release();
   }

@@ -18,6 +18,7 @@ import type { Answer, Seam } from '#process/seam.ts';
 import { openBackup } from './backups/open-backup.ts';
 import { Deadlines } from './deadlines.ts';
 import { openLoad } from './loads/open-load.ts';
+import { oneAtATime } from './one-at-a-time.ts';
 import { refused } from './proposals.ts';
 import type { ReaderPool } from './reader-pool.ts';
 import {
@@ -78,7 +79,7 @@ export class FrontBackend implements Backend {
   readonly #gate: ReadGate;
   readonly #deadlines: Deadlines;
   readonly #nowMs: () => number;
-  #indexWaiters: IndexWaiter[] = [];
+  readonly #indexWaiters = new Set<IndexWaiter>();
   #generation = 0;
   /** When the view was said, by this front's clock. */
   #saidMs: number;
@@ -135,11 +136,7 @@ export class FrontBackend implements Backend {
     this.view = { name: this.view.name, ...view };
     this.#saidMs = this.#nowMs() - (machineNowMs - atMs);
     this.#gate.update(push.appliedIndex, catchingUp);
-    if (this.#indexWaiters.length === 0) return;
-    const reached = this.#indexWaiters.filter(({ index }) => index <= push.appliedIndex);
-    if (reached.length === 0) return;
-    this.#indexWaiters = this.#indexWaiters.filter(({ index }) => index > push.appliedIndex);
-    for (const { done } of reached) done(true);
+    for (const { index, done } of this.#indexWaiters) if (index <= push.appliedIndex) done(true);
   }
 
   viewAgeMs(): number {
@@ -179,8 +176,14 @@ export class FrontBackend implements Backend {
       done(true);
       return;
     }
-    this.#within<boolean>(deadlineMs, false, done, (answered) => {
-      this.#indexWaiters.push({ index, done: answered });
+    let waiter: IndexWaiter;
+    const over = (applied: boolean): void => {
+      this.#indexWaiters.delete(waiter);
+      done(applied);
+    };
+    this.#within<boolean>(deadlineMs, false, over, (answered) => {
+      waiter = { index, done: answered };
+      this.#indexWaiters.add(waiter);
     });
   };
 
@@ -279,9 +282,9 @@ export class FrontBackend implements Backend {
   reloadUsers: Backend['reloadUsers'] = (requestId) =>
     this.#seam.ask(reloadAuthFile, { requestId });
 
-  numbers: Backend['numbers'] = () => this.#seam.ask(nodeNumbers, undefined);
+  numbers: Backend['numbers'] = oneAtATime(() => this.#seam.ask(nodeNumbers, undefined));
 
-  queries: Backend['queries'] = () => this.#seam.ask(listQueries, undefined);
+  queries: Backend['queries'] = oneAtATime(() => this.#seam.ask(listQueries, undefined));
   kill: Backend['kill'] = (id) => this.#seam.ask(killQuery, { id });
   cancel: Backend['cancel'] = (requestId) =>
     this.#gate.cancel(requestId) || this.#readers.cancel(requestId);
@@ -294,7 +297,7 @@ export class FrontBackend implements Backend {
     return this.#readers.killed;
   }
 
-  status: Backend['status'] = () => this.#seam.ask(nodeStatus, undefined);
+  status: Backend['status'] = oneAtATime(() => this.#seam.ask(nodeStatus, undefined));
 
   /** Opens something of which a node has few at once; it counts until its process has ended. */
   async #permitted<Opened extends { readonly ended: Promise<unknown> }>(

@@ -116,10 +116,10 @@ export class LogTrimmer {
    */
   async snapshot(trailing: number): Promise<boolean> {
     const { trailingEntries, durableIndex } = this.#options;
-    const made = this.#commands > 0;
-    this.#commands = 0;
+    const commands = this.#commands;
     this.#trimTo(await durableIndex(), trailing === 0 ? trailingEntries : trailing);
-    return made;
+    this.#commands = Math.max(0, this.#commands - commands);
+    return commands > 0;
   }
 
   async #trim(): Promise<void> {

@@ -186,7 +186,7 @@ export const joinParts = (
       agreement.imageTaken();
       hooks.restarted(image);
     },
-    isQuarantined: () => agreement.quarantine.mark !== undefined,
+    isQuarantined: () => agreement.differs,
     repairs: {
       isWanted: () => agreement.quarantine.mayImage,
       trimmedIndex: () => trimmer.trimmedIndex,

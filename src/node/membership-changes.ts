@@ -257,9 +257,13 @@ export class MembershipChanges {
   /** {@link remove}, except that a name that was removed before is a success. */
   async removeOnce(name: string): Promise<void> {
     await this.remove(name).catch((error: unknown) => {
-      const { tombstones } = this.#context.members.latest.record;
+      const { latest, committed } = this.#context.members;
+      const isNamed = (one: { readonly name: string }): boolean => one.name === name;
       const gone = error instanceof CodedError && error.code === 'not_found';
-      if (!gone || !tombstones.some((tombstone) => tombstone.name === name)) throw error;
+      if (!gone || !latest.record.tombstones.some(isNamed)) throw error;
+      if (!committed.members.some(isNamed)) return;
+      const message = `the removal of ${name} is not committed yet`;
+      throw new CodedError('timeout', message, { applied: 'unknown', hint: 'Ask again.' });
     });
   }
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type TestContext, test } from 'node:test';
 import { connect, type TLSSocket } from 'node:tls';
-import { basic, openTestFront, type TestFront, testPassword } from './test-front.ts';
+import { basic, openTestFront, type TestFront, testPassword, testUsers } from './test-front.ts';
 
 const open = async (t: TestContext, { port, certificate }: TestFront): Promise<TLSSocket> => {
   const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
@@ -17,8 +17,8 @@ const open = async (t: TestContext, { port, certificate }: TestFront): Promise<T
 };
 
 /** Sends a request and waits for the beginning of its answer. */
-const ask = async (socket: TLSSocket, headers: string): Promise<string> => {
-  socket.write(`GET /whoami HTTP/1.1\r\nHost: a\r\n${headers}\r\n`);
+const ask = async (socket: TLSSocket, headers: string, path = '/whoami'): Promise<string> => {
+  socket.write(`GET ${path} HTTP/1.1\r\nHost: a\r\n${headers}\r\n`);
   const [chunk] = (await once(socket, 'data')) as [Buffer];
   return chunk.toString().slice(0, 12);
 };
@@ -82,4 +82,16 @@ test('DOS-05 a user who holds all connections keeps nobody out, and takes no pla
   assert.equal(held.filter(({ destroyed }) => !destroyed).length, 6);
   const displaced = front.front.samples().find(({ labels }) => labels['reason'] === 'displaced');
   assert.equal(displaced?.value, 10);
+});
+
+test('DOS-05 to ask what `*` may ask proves nothing', async (t) => {
+  const front = await openTestFront(t, {
+    authFile: JSON.stringify([...testUsers, { username: '*', perms: ['ready'] }]),
+    front: { unprovedPerAddressMax: 1, nowMs: () => 0 },
+  });
+  const stranger = await open(t, front);
+  assert.equal(await ask(stranger, '', '/readyz'), 'HTTP/1.1 200');
+  assert.equal((await open(t, front)).destroyed, true);
+  assert.equal(await ask(stranger, proof), 'HTTP/1.1 200');
+  assert.equal((await open(t, front)).destroyed, false);
 });

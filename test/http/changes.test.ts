@@ -213,3 +213,22 @@ for (const end of ['its rights are taken away', 'its token expires']) {
     await until(stream.ended);
   });
 }
+
+test('a stream of a quiet table beside busy ones says that it lives, and ends with its client', async (t) => {
+  let laterMs = 0;
+  const front = await openTestFront(t, {
+    captures: true,
+    front: { nowMs: () => performance.now() + laterMs },
+  });
+  // As if other tables were written all the time.
+  front.backend.whenApplied = (_index, _deadlineMs, done) => void setTimeout(done, 5, true);
+  const stream = open(t, front, '/db/changes?tables=quiet');
+  await until(() => stream.status() === 200 && stream.text() !== '');
+  laterMs += 15_000;
+  await until(() => stream.text().includes(': nothing new'));
+  front.backend.changes = () => undefined;
+  stream.close();
+  const streams = () =>
+    front.front.samples().find(({ name }) => name === 'stockade_change_streams');
+  await until(() => streams()?.value === 0);
+});

@@ -23,14 +23,21 @@ test('a batch in doubt is not sent again behind a pause in which its key may hav
   const lost = failed('unreachable', 'unknown');
   assert.equal(new Tries().met(lost, 0, 30_000), undefined);
   assert.deepEqual(new Tries().met(lost, 0, 7_200_000), lost);
+  const paused = new Tries();
+  paused.met(lost, 0, 1);
+  assert.deepEqual([paused.overdue(251), paused.overdue(7_200_000)], [undefined, lost]);
+  assert.equal(paused.met(failed('statement_refused'), 251, 252), undefined);
+  const probed = paused.met({ kind: 'written', faults: new Map() }, 502, 7_200_000);
+  assert.deepEqual(probed, failed('statement_refused', 'unknown'));
 });
 
 test('an entry that ended midway is not said to have done nothing', () => {
-  const appliedOf = (error: string, index: number): string | false => {
-    const end = batchEndFrom(resultsReply(Buffer.alloc(0), index, error), false);
+  const appliedOf = (error: string, index: number, transaction = false): string | false => {
+    const end = batchEndFrom(resultsReply(Buffer.alloc(0), index, error), transaction);
     return end.kind === 'failed' && end.fault.applied;
   };
   assert.equal(appliedOf('2 GiB; those before it were run, none behind it', 7), 'unknown');
   assert.equal(appliedOf('2 GiB; nothing of the request was applied', 7), 'no');
   assert.equal(appliedOf('disallowed pragma', 0), 'no');
+  assert.equal(appliedOf('FOREIGN KEY constraint failed', 7, true), 'no');
 });

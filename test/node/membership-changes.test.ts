@@ -203,3 +203,12 @@ test('a follower that is to promote a name that nobody ever had asks for no lead
   assert.equal(changes.busy, false, 'a change begins with taking the office');
   await assert.rejects(promotion, /there is no member n9/);
 });
+
+test('a removal that is asked for again is no success before it is committed', async (context) => {
+  const { changes, acknowledge } = await removing(context);
+  // As when the first one's time is over: by the newest record there is no such member.
+  changes.remove = () => Promise.reject(new CodedError('not_found', 'gone'));
+  await assert.rejects(changes.removeOnce('n3'), unknown);
+  acknowledge(3);
+  await changes.removeOnce('n3');
+});

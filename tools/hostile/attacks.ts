@@ -208,8 +208,11 @@ const kept: Attack['run'] = async (target, tally, stop) => {
     inTurn.set(opened, performance.now() + 8000);
   };
   const timer = setInterval(() => {
-    for (const [opened, dueMs] of inTurn.entries().take(16)) {
-      if (dueMs < performance.now()) ask(opened);
+    let left = 16;
+    for (const [opened, dueMs] of inTurn) {
+      if (left === 0 || dueMs > performance.now()) break;
+      left -= 1;
+      ask(opened);
     }
   }, 2);
   await keep(target.connections, 120, tally, stop, () => open(target, tally, false, ask));

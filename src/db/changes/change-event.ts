@@ -55,6 +55,9 @@ type Row = ReadonlyMap<string, SqlValue>;
 const rowText = (row: Row): string =>
   `{${[...row].map(([name, value]) => `${jsonString(name)}:${valueText(value)}`).join(',')}}`;
 
+/** What was last found equal to a column's default: both may be long, and are in every row. */
+const equalsDefault = new WeakMap<object, SqlValue>();
+
 /**
  * A change of the table's definition rewrites rows. A column of a new name was the one in its
  * place, if that name is gone; else it was added, and held its default.
@@ -62,12 +65,15 @@ const rowText = (row: Row): string =>
 const differ = (before: Row, after: Row, { columns = [] }: TableShape): boolean => {
   const names = [...before.keys()];
   const stored = columns.filter(({ at }) => at !== undefined);
-  return stored.some(({ name, fallback }, at) => {
+  return stored.some((column, at) => {
+    const { name, fallback } = column;
     const inPlace = names[at] ?? name;
     const was = before.get(before.has(name) || after.has(inPlace) ? name : inPlace);
     const [old, now] = [was === undefined ? fallback : was, after.get(name) ?? null];
-    // A default may be long, and is in every row.
-    return old !== now && valueText(old) !== valueText(now);
+    if (now === fallback && equalsDefault.get(column) === old) return false;
+    if (old !== now && valueText(old) !== valueText(now)) return true;
+    if (now === fallback) equalsDefault.set(column, old);
+    return false;
   });
 };
 

@@ -40,12 +40,15 @@ const gone = (through: number): CodedError =>
 /** The streams of one front. */
 export class ChangeStreams {
   readonly #backend: Backend;
+  readonly #nowMs: () => number;
   readonly #open = new Map<StreamRequest, string>();
   readonly #outdated = new WeakSet<StreamRequest>();
   #closed = false;
   #events = 0;
 
-  constructor(backend: Backend) {
+  /** @param nowMs a monotonic clock */
+  constructor(backend: Backend, nowMs: () => number) {
+    this.#nowMs = nowMs;
     this.#backend = backend;
   }
 
@@ -103,7 +106,8 @@ export class ChangeStreams {
     const wanted = new Set(request.tables.map((table) => table.toLowerCase()));
     yield Buffer.from(`: changes behind entry ${after}\nid: ${after}\n\n`);
     try {
-      for (let quietMs = 0; isOpen(); ) {
+      for (let saidMs = this.#nowMs(); isOpen(); ) {
+        const { appliedIndex } = this.#backend.view;
         const found = await this.#poll(request, after);
         if (this.#outdated.has(request) || request.hasExpired?.() === true) {
           throw new CodedError('unauthenticated', 'the login has changed or expired; ask again');
@@ -114,16 +118,13 @@ export class ChangeStreams {
           .join('');
         const moved = found.through > after;
         after = found.through;
-        if (text !== '') {
-          quietMs = 0;
-          yield Buffer.from(text);
-        } else if (quietMs >= changesKeepAliveMs) {
-          quietMs = 0;
+        if (text !== '' || this.#nowMs() - saidMs >= changesKeepAliveMs) {
           // An id without data: a client that comes back need not have seen these again.
-          yield Buffer.from(`: nothing new\nid: ${after}\n\n`);
+          yield Buffer.from(text === '' ? `: nothing new\nid: ${after}\n\n` : text);
+          saidMs = this.#nowMs();
         }
-        if (moved) continue;
-        if (!(await this.#applied(after + 1))) quietMs += changesPollMs;
+        // Capture may be behind what is applied, for good where it fails.
+        if (!moved) await this.#applied(Math.max(after, appliedIndex) + 1);
       }
       yield errorText('shutting_down', 'this node is stopping');
     } catch (error) {
@@ -161,7 +162,7 @@ export class ChangeStreams {
     });
   }
 
-  /** Whether an entry was applied within the time between two polls. */
+  /** Waits for an entry to be applied, the time between two polls at most. */
   #applied(index: number): Promise<boolean> {
     return new Promise((resolve) => {
       this.#backend.whenApplied(index, changesPollMs, resolve);

@@ -70,9 +70,10 @@ export const batchEndFrom = (reply: DataReply, transaction: boolean): BatchEnd =
       const faults = faultsIn(reply.json);
       const first = [...faults.values()].find((fault) => !ofShownRows.test(fault));
       if (reply.error !== '') {
-        // Without an entry it was refused at once; an entry may have ended midway.
+        // Without an entry it was refused at once; without a transaction one may end midway.
         if (reply.raftIndex === 0) return failed('statement_failed', reply.error, 'no');
-        if (!allUndone.test(reply.error)) return failed('statement_failed', reply.error, 'unknown');
+        if (!transaction && !allUndone.test(reply.error))
+          return failed('statement_failed', reply.error, 'unknown');
         return { ...failed('statement_failed', reply.error, 'no'), undone: true };
       }
       if (transaction && first !== undefined) {

@@ -10,6 +10,8 @@ export class Tries {
   #untilMs: number | undefined;
   /** Met in doubt. The others of the batch can go by themselves once no try is applied. */
   #refusal: BatchEnd | undefined;
+  /** What the last try met. */
+  #failed: BatchEnd | undefined;
 
   /** Whether a probe is to be sent in the place of the batch. */
   get probes(): boolean {
@@ -18,7 +20,10 @@ export class Tries {
 
   /** Takes what came of a try; gives the end of the batch, undefined: try again. */
   met(said: BatchEnd, sentMs: number, nowMs: number): BatchEnd | undefined {
-    if (said.kind === 'written') return this.last(said);
+    // A probe may have found its key free because it is forgotten.
+    if (this.probes && this.#isOverdue(nowMs)) return this.overdue(nowMs);
+    if (said.kind === 'written' || this.#isOverdue(nowMs)) return this.last(said);
+    this.#failed = said;
     const { fault } = said;
     if (this.#inDoubt && !this.probes && said.undone !== true && isOfOneStatement(fault)) {
       this.#refusal = said;
@@ -35,6 +40,16 @@ export class Tries {
     }
     this.#untilMs ??= nowMs + queueRetryMsMax;
     return nowMs < this.#untilMs ? undefined : this.last(said);
+  }
+
+  /** The end of a batch that is not to be sent any more; asked before each try. */
+  overdue(nowMs: number): BatchEnd | undefined {
+    const end = this.#refusal ?? this.#failed;
+    return end !== undefined && this.#isOverdue(nowMs) ? inDoubt(end) : undefined;
+  }
+
+  #isOverdue(nowMs: number): boolean {
+    return this.#inDoubt && nowMs >= (this.#untilMs ?? 0);
   }
 
   /** The end of the batch behind a try that no other follows. */

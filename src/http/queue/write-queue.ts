@@ -225,11 +225,7 @@ export class WriteQueue {
       if (end === undefined) this.#tryLater(batch, tries, over);
       else if (end.kind === 'failed' && isOfOneStatement(end.fault) && batch.length > 1) {
         this.#oneByOne(batch, over);
-      } else {
-        this.#running -= batch.length;
-        this.#endAll(batch, end);
-        over();
-      }
+      } else this.#endAll(batch, end, over);
     });
   }
 
@@ -247,7 +243,9 @@ export class WriteQueue {
     const again = (): void => {
       clearTimeout(timer);
       this.#lastTry = undefined;
-      this.#write(batch, tries, over);
+      const end = tries.overdue(this.#options.nowMs());
+      if (end === undefined) this.#write(batch, tries, over);
+      else this.#endAll(batch, end, over);
     };
     const timer = setTimeout(again, queueRetryMs);
     this.#lastTry = again;
@@ -260,13 +258,15 @@ export class WriteQueue {
     else this.#write([first], new Tries(), () => this.#oneByOne(rest, over));
   }
 
-  #endAll(batch: readonly NumberedWrite[], end: BatchEnd): void {
+  #endAll(batch: readonly NumberedWrite[], end: BatchEnd, over: () => void): void {
+    this.#running -= batch.length;
     let from = 0;
     for (const numbered of batch) {
       const to = from + numbered.write.statements.length;
       this.#end(numbered, end.kind === 'failed' ? end.fault : faultBetween(end.faults, from, to));
       from = to;
     }
+    over();
   }
 
   #end({ sequence, write }: NumberedWrite, fault: QueueFault | undefined): void {

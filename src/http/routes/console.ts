@@ -91,6 +91,7 @@ export const consoleFile: OrdinaryRoute = {
     parameters: [],
     answers: { 200: 'asset', 304: 'none' },
     errors: ['not_found'],
+    large: true,
   },
   handle: async (exchange, services) => fileAnswer(exchange, services),
 };

@@ -26,6 +26,7 @@ export const licenses: OrdinaryRoute = {
     parameters: [],
     answers: { 200: 'text' },
     errors: [],
+    large: true,
   },
   handle: () =>
     Promise.resolve({ status: 200, contentType: 'text/plain; charset=utf-8', body: text }),

@@ -18,6 +18,7 @@ export const queries: OrdinaryRoute = {
     parameters: ['pretty'],
     answers: { 200: 'queries' },
     errors: [],
+    large: true,
   },
   handle: async ({ parameters }, { backend }) => {
     const running = [...(await backend.queries())].sort((left, right) => right.ms - left.ms);

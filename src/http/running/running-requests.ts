@@ -37,6 +37,8 @@ export interface Running {
   state: RunningState;
   /** -1: it has ended. */
   place: number;
+  /** Its text as it is shown, once somebody has asked. */
+  shown?: string;
 }
 
 /** All of them. */
@@ -120,14 +122,16 @@ export class RunningRequests {
     running.done(reply);
   }
 
-  #shown({ request, startedMs }: Running): SlowRequest {
+  #shown(running: Running): SlowRequest {
+    const { request, startedMs } = running;
     const { doubleQuotedStrings, nowMs } = this.#options;
+    running.shown ??= shownText(request.texts[0] ?? '', doubleQuotedStrings);
     return {
       id: request.requestId,
       user: request.user,
       address: request.clientAddress,
       kind: request.kind,
-      text: shownText(request.texts[0] ?? '', doubleQuotedStrings),
+      text: running.shown,
       statements: request.statements.length,
       ms: Math.round(nowMs() - startedMs),
     };

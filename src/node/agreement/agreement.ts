@@ -125,6 +125,11 @@ export class Agreement {
     return this.quarantine.mark === undefined && !this.#stall.isStalled && !this.history.isHere;
   }
 
+  /** The data here is known not to be what the others have. */
+  get differs(): boolean {
+    return this.quarantine.mark !== undefined || this.#policy.differsItself;
+  }
+
   /** Why no proposal is taken; undefined: for all this folder knows, they are. */
   get closed(): BackendRefusal | undefined {
     if (this.quarantine.mark !== undefined) {

@@ -71,6 +71,11 @@ export class Policy {
     this.#ownFault = undefined;
   }
 
+  /** This node leads, and knows that it differs; it has no mark yet. */
+  get differsItself(): boolean {
+    return this.#ownFault !== undefined;
+  }
+
   /** Does what a verdict asks for. */
   act(what: Compared, verdict: Verdict, index: number): void {
     const { alarms, self } = this.#options;

@@ -112,7 +112,10 @@ export class ImageSender {
     else {
       transfer.giveUp = this.#options.transport.sendImage(to, {
         announcement: { ...made.offer, formatVersion: imageFormatVersion, senderTerm },
-        read: (position, bytes) => transfer.maker.read(position, bytes),
+        read: (position, bytes) =>
+          this.#options.isQuarantined()
+            ? Promise.reject(new Error(quarantined))
+            : transfer.maker.read(position, bytes),
         onEnd: (end) => this.#ended(to, transfer, end),
       });
     }

@@ -19,6 +19,8 @@ export class ProcessNumbers {
   readonly #files: FileSystem;
   readonly #delays = new Histogram();
   #lastMs: number;
+  /** To list ten thousand takes 25 ms, so it is done once a second at most. */
+  #descriptors = { atMs: Number.NEGATIVE_INFINITY, numbers: {} };
 
   /** @param nowMs a monotonic clock, milliseconds */
   constructor(kind: ProcessKind, files: FileSystem, nowMs: () => number) {
@@ -36,10 +38,13 @@ export class ProcessNumbers {
   samples(): readonly Sample[] {
     const labels = { process: this.#kind };
     const { user, system } = process.cpuUsage();
+    if (this.#lastMs - this.#descriptors.atMs >= 1000) {
+      this.#descriptors = { atMs: this.#lastMs, numbers: descriptorsOf(this.#files) };
+    }
     const own = {
       stockade_process_resident_memory_bytes: process.memoryUsage.rss(),
       stockade_process_cpu_seconds_total: (user + system) / 1e6,
-      ...descriptorsOf(this.#files),
+      ...this.#descriptors.numbers,
     };
     return [
       ...Object.entries(own).map(([name, value]) => ({ name, labels, value })),

@@ -129,3 +129,11 @@ test('no image leaves a node that is quarantined, or that was deposed while it m
   await until('the third has failed', () => ends.length === 3);
   assert.deepEqual([ends.toSorted(), sent.size], [['b failed', 'c failed', 'd failed'], 0]);
 });
+
+test('an image under way is cut off when its data is found to be wrong', async (t) => {
+  const { node, sender, sent } = setUp(t);
+  sender.request(b, 2);
+  await until('it is on its way', () => sent.size === 1);
+  node.isQuarantined = true;
+  await assert.rejects(async () => sent.get(b)?.read(0, 1), /quarantined/);
+});

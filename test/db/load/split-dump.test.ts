@@ -101,7 +101,9 @@ test('only a plain counter of 63 bits is set without being judged', () => {
     "INSERT INTO sqlite_sequence VALUES('t', 1), ('u', 2)",
     "INSERT INTO sqlite_sequence(name, seq) VALUES('t', 1)",
     "INSERT OR REPLACE INTO sqlite_sequence VALUES('t', 1)",
-    "DELETE FROM sqlite_sequence WHERE name = 't'",
+    "DELETE FROM sqlite_sequence WHERE name = 't' OR 1",
+    "DELETE FROM sqlite_sequence WHERE name > 't'",
+    'DELETE FROM sqlite_sequence WHERE name = name',
     'UPDATE sqlite_sequence SET seq = 1',
   ]) {
     const split = splitDump(text);
@@ -110,4 +112,12 @@ test('only a plain counter of 63 bits is set without being judged', () => {
       segments: [{ transaction: false, texts: [text], own: [] }],
     });
   }
+});
+
+test('the counter of one table is removed as before it is set, by a text of our own', () => {
+  const texts = ["DELETE FROM sqlite_sequence WHERE name = 't'"];
+  assert.deepEqual(splitDump(`DELETE FROM "sqlite_sequence" WHERE name = 't';`), {
+    kind: 'segments',
+    segments: [{ transaction: false, texts, own: [0] }],
+  });
 });

@@ -1,13 +1,11 @@
 // Which server a client command talks to and as whom: a URL, a `cluster.json`, or a folder that
 // `up`, `init` or `join` made. Reads what is named there and nothing else.
-
 import { join, resolve } from 'node:path';
 import { diskFiles } from '#certs-tool/files.ts';
 import { nodeFolder } from '#cli/cluster/node-folder.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { canAsk, secretFromFile, secretsFromTerminal } from '#cli/users/secret-input.ts';
 import { CodedError } from '#errors.ts';
-import { isLoopback } from '#identity/loopback.ts';
 import { parseYaml } from '#io/yaml-text.ts';
 
 /** A server and the credentials for it. */
@@ -175,7 +173,8 @@ const whoseOf = (input: CommandInput, { user, passwordFile }: Found): string => 
 export const serverPlaceFrom = async (input: CommandInput): Promise<ServerPlace> => {
   const found = find(input.given('server') ? input.text('server') : standardPlace());
   const url = new URL(found.url);
-  if (url.protocol !== 'https:' && !isLoopback(url.hostname)) {
+  const loopback = ['127.0.0.1', 'localhost', '[::1]'].includes(url.hostname);
+  if (url.protocol !== 'https:' && !loopback) {
     throw new CodedError('usage', 'credentials are not sent over plain HTTP to another machine', {
       hint: `Give https://${url.host}.`,
     });

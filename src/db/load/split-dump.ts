@@ -88,6 +88,9 @@ export const isStatistics = (piece: Piece): boolean => {
 const stringOf = (piece: Piece, token: Token | undefined): string | undefined =>
   token?.kind === 'string' ? piece.text.slice(token.start, token.end) : undefined;
 
+const removalOf = (literal: string): string =>
+  `DELETE FROM sqlite_sequence WHERE name = ${literal}`;
+
 /** Of all tables, or `WHERE name = 'table'`. */
 const withoutCounters = (piece: Piece): readonly string[] | undefined => {
   const { text, tokens } = piece;
@@ -95,9 +98,7 @@ const withoutCounters = (piece: Piece): readonly string[] | undefined => {
   if (tokens.length === 3) return [];
   const literal = tokens.length === 7 ? stringOf(piece, tokens[6]) : undefined;
   const condition = text.slice(tokens[3]?.start, tokens[6]?.start);
-  return literal !== undefined && condition === 'WHERE name = '
-    ? [`DELETE FROM sqlite_sequence WHERE name = ${literal}`]
-    : undefined;
+  return literal !== undefined && condition === 'WHERE name = ' ? [removalOf(literal)] : undefined;
 };
 
 /** `INSERT INTO sqlite_sequence VALUES('table', number)`, as two statements that do just that. */
@@ -116,10 +117,7 @@ export const counterTexts = (piece: Piece): readonly string[] | undefined => {
     /^\d{1,19}$/.test(digits) &&
     BigInt(digits) < 2n ** 63n;
   if (!fits) return undefined;
-  return [
-    `DELETE FROM sqlite_sequence WHERE name = ${literal}`,
-    `INSERT INTO sqlite_sequence VALUES(${literal}, ${digits})`,
-  ];
+  return [removalOf(literal), `INSERT INTO sqlite_sequence VALUES(${literal}, ${digits})`];
 };
 
 class Splitter {

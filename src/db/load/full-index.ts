@@ -5,7 +5,7 @@ import { crisisMergeMax, indexPageBytesMax } from '#db/index-commands.ts';
 import { quoted } from '#db/names.ts';
 import { tablesOf } from '#db/schema-objects.ts';
 
-/** Half of what SQLite allows; an index that merges its segments has some dozens. */
+/** Half of what SQLite allows, of levels too; an index that merges has some dozens. */
 const segmentsMax = 1000;
 
 /** The row of `_data` that says which segments there are, and its mark of the second format. */
@@ -13,15 +13,17 @@ const [structureId, secondFormat] = [10, 0xff_00_00_01];
 
 /**
  * A cookie, perhaps that mark, and two numbers of seven bits a byte: levels, and segments. Neither
- * needs more than two bytes.
+ * needs more than two bytes. Gives the larger.
  */
 const segmentsIn = (structure: Buffer): number => {
-  const levelsAt = structure.length >= 8 && structure.readUInt32BE(4) === secondFormat ? 8 : 4;
   const goesOn = (at: number): boolean => (structure[at] ?? 0) >= 0x80;
-  const at = levelsAt + (goesOn(levelsAt) ? 2 : 1);
-  if (goesOn(at - 1) || (goesOn(at) && goesOn(at + 1))) return Number.POSITIVE_INFINITY;
-  const [first = 0, second = 0] = structure.subarray(at);
-  return goesOn(at) ? (first & 0x7f) * 128 + second : first;
+  const numberAt = (at: number): number => {
+    const [first = 0, second = 0] = structure.subarray(at);
+    if (!goesOn(at)) return first;
+    return goesOn(at + 1) ? Number.POSITIVE_INFINITY : (first & 0x7f) * 128 + second;
+  };
+  const levelsAt = structure.length >= 8 && structure.readUInt32BE(4) === secondFormat ? 8 : 4;
+  return Math.max(numberAt(levelsAt), numberAt(levelsAt + (goesOn(levelsAt) ? 2 : 1)));
 };
 
 const isFull = (engine: Engine, index: string): boolean => {

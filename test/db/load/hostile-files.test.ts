@@ -194,6 +194,11 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
     ),
     /not UTF-8/,
   ],
+  'a full-text index of 2,000 empty levels': [
+    `CREATE VIRTUAL TABLE f USING fts5(a); UPDATE f_data
+      SET block = unhex('000000008f500000' || hex(zeroblob(4000))) WHERE id = 10`,
+    /index f is out of segments/,
+  ],
   'a full-text index of too many segments': [
     (database) => {
       database.exec(

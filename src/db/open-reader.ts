@@ -47,6 +47,7 @@ const sharedMsMax = 2;
 interface Snapshot {
   readonly appliedIndex: number;
   readonly schemaIndex: number;
+  readonly schemaStep: number;
   readonly sinceMs: number;
 }
 
@@ -63,6 +64,7 @@ class OpenReader implements Reader {
   #shared: Snapshot | undefined;
   #guard: Guard | undefined;
   #schemaIndex = -1;
+  #schemaStep = 0;
   /** Texts of reads with double-quoted strings, as they are run under this schema. */
   readonly #rewritten = new Map<string, string>();
 
@@ -78,9 +80,9 @@ class OpenReader implements Reader {
 
   judge(request: JudgeRequest): JudgeReply {
     this.#garbage.count(request.texts);
-    return this.#inSnapshot((schemaIndex) => {
+    return this.#inSnapshot(({ schemaIndex, schemaStep }) => {
       this.#rows.forget();
-      return { schemaIndex, verdicts: this.#currentGuard().judge(request) };
+      return { schemaIndex, schemaStep, verdicts: this.#currentGuard().judge(request) };
     });
   }
 
@@ -97,9 +99,9 @@ class OpenReader implements Reader {
       // Some errors end the transaction.
       if (stays && this.#connection.engine.inTransaction) this.#shared = snapshot;
       else this.#end();
-      const { appliedIndex, schemaIndex } = snapshot;
+      const { appliedIndex, schemaIndex, schemaStep } = snapshot;
       const microseconds = Math.round((endedMs - startedMs) * 1000);
-      return { json, error, appliedIndex, schemaIndex, microseconds };
+      return { json, error, appliedIndex, schemaIndex, schemaStep, microseconds };
     } catch (thrown) {
       this.#end();
       throw thrown;
@@ -118,7 +120,7 @@ class OpenReader implements Reader {
 
   contentHash(onSnapshot: (appliedIndex: number) => void = () => undefined): ContentHash {
     const { engine } = this.#connection;
-    return this.#inSnapshot((schemaIndex, appliedIndex) => {
+    return this.#inSnapshot(({ schemaIndex, appliedIndex }) => {
       const { term, chain } = this.#store.read();
       onSnapshot(appliedIndex);
       return {
@@ -152,10 +154,9 @@ class OpenReader implements Reader {
     this.#connection.engine.close();
   }
 
-  #inSnapshot<Reply>(work: (schemaIndex: number, appliedIndex: number) => Reply): Reply {
+  #inSnapshot<Reply>(work: (snapshot: Snapshot) => Reply): Reply {
     try {
-      const { schemaIndex, appliedIndex } = this.#shared ?? this.#begin();
-      return work(schemaIndex, appliedIndex);
+      return work(this.#shared ?? this.#begin());
     } finally {
       this.#end();
     }
@@ -163,9 +164,20 @@ class OpenReader implements Reader {
 
   #begin(): Snapshot {
     this.#connection.begin();
-    const { schemaIndex, index } = this.#store.readIndexes();
-    if (schemaIndex !== this.#schemaIndex) this.#forgetSchema(schemaIndex);
-    return { appliedIndex: index, schemaIndex, sinceMs: this.#options.clock.monotonicMs() };
+    const { schemaIndex: stored, index: appliedIndex } = this.#store.readIndexes();
+    // Without `transaction` each statement is committed by itself, all under the entry's index.
+    const schemaStep = stored > appliedIndex ? this.#schemaVersion() : 0;
+    const schemaIndex = Math.min(stored, appliedIndex);
+    if (schemaIndex !== this.#schemaIndex || schemaStep !== this.#schemaStep) {
+      this.#forgetSchema();
+      [this.#schemaIndex, this.#schemaStep] = [schemaIndex, schemaStep];
+    }
+    return { appliedIndex, schemaIndex, schemaStep, sinceMs: this.#options.clock.monotonicMs() };
+  }
+
+  /** SQLite's count of changes, which has a sign and may go round; from 1 on. */
+  #schemaVersion(): number {
+    return (Number(this.#connection.engine.value('PRAGMA schema_version')) >>> 0) + 1;
   }
 
   #end(): void {
@@ -208,12 +220,11 @@ class OpenReader implements Reader {
     return made;
   }
 
-  #forgetSchema(schemaIndex: number): void {
+  #forgetSchema(): void {
     this.#guard?.close();
     this.#guard = undefined;
     this.#rewritten.clear();
     this.#queries.forgetPrepared();
-    this.#schemaIndex = schemaIndex;
   }
 }
 

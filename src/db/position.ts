@@ -174,7 +174,7 @@ export class PositionStore {
     return row === undefined ? origin : positionFrom(row);
   }
 
-  /** Of the stored position what every read needs. */
+  /** Of the stored position what every read needs. Amid a change the schema's is the higher one. */
   readIndexes(): Pick<Position, 'index' | 'schemaIndex'> {
     const row = this.#selectIndexes.all(noBindings, false)[0];
     return { index: numberFrom(row?.[0] ?? 0), schemaIndex: numberFrom(row?.[1] ?? 0) };

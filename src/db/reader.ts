@@ -1,6 +1,7 @@
 // The interface of a reader: judges statements and runs reads, in a process that is killed when a
 // deadline passes. Every method is synchronous.
 import type { Statement } from '#command/command.ts';
+import type { SeenSchema } from '#command/seen-schema.ts';
 import type { Verdict } from '#command/verdict.ts';
 import type { Content } from './content-hash.ts';
 
@@ -16,8 +17,7 @@ export interface JudgeRequest {
 }
 
 /** Verdicts in the order of the texts, and the schema they hold for. */
-export interface JudgeReply {
-  readonly schemaIndex: number;
+export interface JudgeReply extends SeenSchema {
   readonly verdicts: readonly Verdict[];
 }
 
@@ -35,13 +35,11 @@ export interface ReadRequest {
 }
 
 /** Elements of `results`, comma separated, UTF-8, without the brackets. */
-export interface ReadReply {
+export interface ReadReply extends SeenSchema {
   readonly json: Buffer;
   /** Set when the request as a whole failed; `json` is empty then. */
   readonly error: string;
   readonly appliedIndex: number;
-  /** The schema of the snapshot. */
-  readonly schemaIndex: number;
   readonly microseconds: number;
 }
 

@@ -2,6 +2,7 @@
 // root. Calls on the path of a request take callbacks, not promises: they are answered in batches.
 import type { AuthReload } from '#auth/auth-reload.ts';
 import type { ForwardKind, ForwardReply, ForwardRequest } from '#command/forward.ts';
+import type { SeenSchema } from '#command/seen-schema.ts';
 import type { Verdict } from '#command/verdict.ts';
 import type { Applied, ErrorCode } from '#errors.ts';
 import type { BackendChanges, ChangesReply } from './changes/backend-changes.ts';
@@ -56,10 +57,9 @@ export type ProposeReply =
 /** From which applied index on a read is allowed. */
 export type ReadIndexReply = { readonly kind: 'index'; readonly index: number } | BackendRefusal;
 
-/** What the guard said; `bytes` is an encoded reply of the reader. */
-export interface BackendVerdicts {
+/** What the guard said. */
+export interface BackendVerdicts extends SeenSchema {
   readonly kind: 'verdicts';
-  readonly schemaIndex: number;
   readonly verdicts: readonly Verdict[];
 }
 
@@ -178,14 +178,12 @@ export interface BackendRead {
 
 /** Rows as JSON: the elements of `results` without the brackets. */
 export type ReadReply =
-  | {
+  | (SeenSchema & {
       readonly kind: 'rows';
       readonly json: Buffer;
       readonly error: string;
-      /** The schema of the snapshot that was read. */
-      readonly schemaIndex: number;
       readonly microseconds: number;
-    }
+    })
   | BackendRefusal;
 
 /** What the leader answered to a forwarded request, or why it did not. */

@@ -102,6 +102,7 @@ seam.serve(runRead, (request, reply) => {
         intact: reader.intact(),
         appliedIndex: rows.appliedIndex,
         schemaIndex: rows.schemaIndex,
+        schemaStep: rows.schemaStep ?? 0,
         microseconds: rows.microseconds,
         error: rows.error,
         json: rows.json,

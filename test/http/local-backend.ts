@@ -67,6 +67,8 @@ export class LocalBackend implements Backend {
   readsTimeOut = false;
   /** The schema that reads say they were done in, by the true one. */
   readsInSchema: ((schemaIndex: number) => number) | undefined;
+  /** The step of a change of the schema amid which the next verdict or read says it was made. */
+  schemaStep: () => number = () => 0;
   /** The leader's side of forwarding: another front's `serveForwarded`. */
   leaderFront: ((bytes: Buffer, done: (reply: Uint8Array) => void) => void) | undefined;
   cluster: readonly ClusterNode[] = [];
@@ -201,6 +203,7 @@ export class LocalBackend implements Backend {
       done({
         kind: 'verdicts',
         ...this.#reader.judge({ texts, heavy: unbounded, withoutForeignKeys }),
+        schemaStep: this.schemaStep(),
       }),
     );
   };
@@ -216,7 +219,7 @@ export class LocalBackend implements Backend {
     setImmediate(() => {
       const rows = this.#readNow(request);
       const schemaIndex = this.readsInSchema?.(rows.schemaIndex) ?? rows.schemaIndex;
-      done({ kind: 'rows', ...rows, schemaIndex });
+      done({ kind: 'rows', ...rows, schemaIndex, schemaStep: this.schemaStep() });
     });
   };
 

@@ -220,6 +220,18 @@ test('rows read under another schema than the judged one are not given out', asy
   assert.equal(backend.view.schemaIndex, schemaIndex);
 });
 
+test('amid a change of the schema rows are given out of the judged step only, and no verdict is kept', async (context) => {
+  const { send, backend } = await opened(context);
+  const sent = { user: 'clerk', body: '["SELECT a FROM orders"]' };
+  let step = 7;
+  backend.schemaStep = () => step;
+  const before = backend.calls.judge;
+  for (const _ of [1, 2]) assert.equal((await send('POST', '/db/query', sent)).status, 200);
+  assert.equal(backend.calls.judge, before + 2);
+  backend.schemaStep = () => step++;
+  assert.match((await send('POST', '/db/query', sent)).text, /"code":"schema_changed"/);
+});
+
 test('AZ-01 what the guard cannot prepare or name is not run', async (context) => {
   const { send } = await opened(context);
   for (const text of [

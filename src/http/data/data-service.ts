@@ -160,12 +160,13 @@ export class DataService {
     again: () => void,
   ): JudgedDone {
     if (request.tables === undefined && !judgement.faulty) return done;
-    return (reply, schemaIndex) => {
-      if (schemaIndex === undefined || schemaIndex === judgement.schemaIndex) {
+    return (reply, { schemaIndex, schemaStep = 0 } = judgement) => {
+      if (schemaIndex === judgement.schemaIndex && schemaStep === judgement.schemaStep) {
         done(reply);
         return;
       }
-      this.#readJudge.advance(schemaIndex);
+      // Amid a change it is the next entry that makes it.
+      this.#readJudge.advance(schemaStep === 0 ? schemaIndex : schemaIndex + 1);
       if (attempts > 1) again();
       else done({ kind: 'error', answer: codedAnswer('schema_changed', keptChanging, 'no') });
     };

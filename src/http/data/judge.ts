@@ -4,6 +4,7 @@
 import type { TableRules } from '#auth/table-rules.ts';
 import { AddedRows } from '#command/added-rows.ts';
 import type { Statement } from '#command/command.ts';
+import type { SeenSchema } from '#command/seen-schema.ts';
 import { StoredLengths } from '#command/stored-lengths.ts';
 import type { Value } from '#command/value.ts';
 import type { Allowed, Cost, Verdict } from '#command/verdict.ts';
@@ -27,7 +28,9 @@ import { VerdictCache } from './verdict-cache.ts';
 export type Judgement =
   | {
       readonly kind: 'judged';
+      /** See SeenSchema. */
       readonly schemaIndex: number;
+      readonly schemaStep: number;
       /** The farthest-reaching of the statements. */
       readonly access: 'read' | 'write' | 'schema';
       /** The costliest of the statements. */
@@ -89,7 +92,7 @@ export class Judge {
     const known = knownVerdicts(cache, request.texts, this.#backend.view.appliedIndex);
     if (known !== undefined && !dependsOnOrder(known, request)) {
       this.hits += 1;
-      done(judgementOf(cache.schemaIndex, known, request, this.#unbounded));
+      done(judgementOf(cache, known, request, this.#unbounded));
       return;
     }
     this.misses += 1;
@@ -100,7 +103,7 @@ export class Judge {
       }
       remember(cache, request.texts, reply, this.#backend.view.appliedIndex);
       if (!dependsOnOrder(reply.verdicts, request) || eachOnceInOrder(request)) {
-        done(judgementOf(reply.schemaIndex, reply.verdicts, request, this.#unbounded));
+        done(judgementOf(reply, reply.verdicts, request, this.#unbounded));
       } else this.#judgeInOrder(request, done);
     });
   }
@@ -117,7 +120,7 @@ export class Judge {
       done(
         reply.kind === 'refused'
           ? { kind: 'refused', answer: answerFor(reply) }
-          : judgementOf(reply.schemaIndex, reply.verdicts, inOrder, this.#unbounded),
+          : judgementOf(reply, reply.verdicts, inOrder, this.#unbounded),
       );
     });
   }
@@ -163,13 +166,14 @@ const dependsOnOrder = (verdicts: readonly Verdict[], request: Judged): boolean 
 const eachOnceInOrder = (request: Judged): boolean =>
   request.statements.length === request.texts.length;
 
-/** Verdicts behind a change of the schema hold only in this request. */
+/** Verdicts amid a change of the schema, or behind one of the request, hold only for it. */
 const remember = (
   cache: VerdictCache,
   texts: readonly string[],
   reply: BackendVerdicts,
   appliedIndex: number,
 ): void => {
+  if ((reply.schemaStep ?? 0) !== 0) return;
   for (const [at, verdict] of reply.verdicts.entries()) {
     const text = texts[at];
     if (text !== undefined) cache.set(reply.schemaIndex, text, verdict, appliedIndex);
@@ -180,7 +184,7 @@ const remember = (
 const costRank: Readonly<Record<Cost, number>> = { small: 0, large: 1, unbounded: 2 };
 
 const judgementOf = (
-  schemaIndex: number,
+  { schemaIndex, schemaStep = 0 }: SeenSchema,
   verdicts: readonly Verdict[],
   request: Judged,
   unbounded: boolean,
@@ -227,6 +231,7 @@ const judgementOf = (
   return {
     kind: 'judged',
     schemaIndex,
+    schemaStep,
     access,
     cost,
     stored: stored ?? noWork,

@@ -2,6 +2,7 @@
 // answer becomes. Statements are judged before they come here.
 import { encodeCommand } from '#command/command-codec.ts';
 import { renderBits } from '#command/outcome.ts';
+import type { SeenSchema } from '#command/seen-schema.ts';
 import type { Backend, BackendRefusal, ReadIndexReply, ReadReply } from '#http/backend.ts';
 import { codedAnswer, codedAnswerFrom } from '#http/coded-answer.ts';
 import { leaderSilentMs } from '#http/leader-silence.ts';
@@ -13,7 +14,7 @@ import type { ReadLimits } from './data-service.ts';
 import { guarded, type OnFault } from './guarded.ts';
 
 /** Takes the reply, and the schema of the snapshot when something was read. */
-export type JudgedDone = (reply: DataReply, schemaIndex?: number) => void;
+export type JudgedDone = (reply: DataReply, schema?: SeenSchema) => void;
 
 const confirmMsMin = 1000;
 
@@ -130,8 +131,7 @@ export class ReadRunner {
         deadlineMs: Math.min(dbTimeoutMs ?? deadlineMs, deadlineMs),
       },
       guarded(this.#onFault, request, done, (reply) => {
-        const schemaIndex = reply.kind === 'rows' ? reply.schemaIndex : undefined;
-        done(readReply(request, reply, raftIndex), schemaIndex);
+        done(readReply(request, reply, raftIndex), reply.kind === 'rows' ? reply : undefined);
       }),
     );
   }

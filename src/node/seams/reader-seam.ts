@@ -1,4 +1,6 @@
 // What a front and its readers say to each other.
+
+import type { SeenSchema } from '#command/seen-schema.ts';
 import { noBytes, WireReader, WireWriter, wireType } from '#command/wire.ts';
 import type { ChangesFound, ChangesWanted } from '#db/changes/read-changes.ts';
 import type { SplitDump } from '#db/load/split-dump.ts';
@@ -30,10 +32,9 @@ export interface ReaderRead {
 }
 
 /** What came of a read; `intact` false asks for the reader to be replaced. */
-export interface ReaderRows {
+export interface ReaderRows extends SeenSchema {
   readonly intact: boolean;
   readonly appliedIndex: number;
-  readonly schemaIndex: number;
   readonly microseconds: number;
   readonly error: string;
   readonly json: Buffer;
@@ -73,12 +74,13 @@ const rowsCodec: SeamCodec<ReaderRows> = {
     out.stringField(4, rows.error);
     out.bytesField(5, rows.json);
     out.varintField(6, rows.schemaIndex);
+    out.varintField(7, rows.schemaStep ?? 0);
     return out.lend();
   },
   decode: (bytes) => {
     const input = new WireReader(bytes);
     let intact = false;
-    let [appliedIndex, schemaIndex, microseconds] = [0, 0, 0];
+    let [appliedIndex, schemaIndex, schemaStep, microseconds] = [0, 0, 0, 0];
     let error = '';
     let json: Buffer = noBytes;
     while (!input.done) {
@@ -90,9 +92,10 @@ const rowsCodec: SeamCodec<ReaderRows> = {
       // Not a copy: it may be as long as a result can be, and the answer is made of it at once.
       else if (tag === 40 + wireType.bytes) json = input.bytes();
       else if (tag === 48 + wireType.varint) schemaIndex = input.varint();
+      else if (tag === 56 + wireType.varint) schemaStep = input.varint();
       else input.skip(tag);
     }
-    return { intact, appliedIndex, schemaIndex, microseconds, error, json };
+    return { intact, appliedIndex, schemaIndex, schemaStep, microseconds, error, json };
   },
 };
 
@@ -105,22 +108,28 @@ export const startReader: Method<ReaderStart, { readonly error: string }> = {
 
 /** Equal verdicts are sent once: a dump has one for each row, ten times as long as that. */
 const verdictsCodec: SeamCodec<JudgeReply> = {
-  encode: ({ schemaIndex, verdicts }) => {
+  encode: ({ schemaIndex, schemaStep = 0, verdicts }) => {
     const distinct = new Map<string, number>();
     const numbers = verdicts.map((verdict) => {
       const text = JSON.stringify(verdict);
       if (!distinct.has(text)) distinct.set(text, distinct.size);
       return distinct.get(text);
     });
-    return Buffer.from(`[${schemaIndex},[${numbers.join()}],[${[...distinct.keys()].join()}]]`);
+    const all = [...distinct.keys()].join();
+    return Buffer.from(`[${schemaIndex},${schemaStep},[${numbers.join()}],[${all}]]`);
   },
   decode: (bytes) => {
-    const [schemaIndex, numbers, distinct] = JSON.parse(bytes.toString('utf8')) as [
+    const [schemaIndex, schemaStep, numbers, distinct] = JSON.parse(bytes.toString('utf8')) as [
+      number,
       number,
       readonly number[],
       JudgeReply['verdicts'],
     ];
-    return { schemaIndex, verdicts: numbers.flatMap((number) => distinct[number] ?? []) };
+    return {
+      schemaIndex,
+      schemaStep,
+      verdicts: numbers.flatMap((number) => distinct[number] ?? []),
+    };
   },
 };
 

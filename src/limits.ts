@@ -25,7 +25,7 @@ export const proposalQueueCommandsMax = 4096;
 /** Appended but uncommitted bytes a leader holds before it refuses proposals. */
 export const uncommittedBytesMax = 16 * mib;
 
-/** Committed but not yet applied: beyond either the leader takes no proposals. */
+/** In the log but not yet applied: beyond either the leader takes no proposals. */
 export const unappliedBytesMax = 64 * mib;
 export const unappliedEntriesMax = 10_000;
 

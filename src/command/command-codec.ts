@@ -5,6 +5,7 @@ import { pushBounded } from './bounded-list.ts';
 import type { Command, Idempotency, Interactive, Statement } from './command.ts';
 import {
   checkCommandFormat,
+  checkCutFormat,
   commandFormatOf,
   formatVersion,
   interactiveFormat,
@@ -27,11 +28,13 @@ const writer = new WireWriter();
  */
 export const encodeCommand = (command: Command): Buffer => {
   checkTable(command);
-  const { idempotency, interactive } = command;
+  const { idempotency, interactive, cutAt } = command;
   if (idempotency !== undefined) checkIdempotency(idempotency);
   if (interactive !== undefined) checkInteractive(interactive);
+  const format = commandFormatOf(command);
+  if (cutAt !== undefined) checkCutFormat(format, command);
   writer.start();
-  writer.varintField(1, commandFormatOf(idempotency !== undefined, interactive !== undefined));
+  writer.varintField(1, format);
   if (command.transaction) writer.varintField(2, 1);
   if (command.changesSchema) writer.varintField(3, 1);
   if (command.schemaIndex !== 0) writer.varintField(4, command.schemaIndex);
@@ -43,6 +46,7 @@ export const encodeCommand = (command: Command): Buffer => {
   if (interactive !== undefined) writeInteractive(writer, 10, interactive);
   if (command.small === true) writer.varintField(11, 1);
   if (command.withoutForeignKeys === true) writer.varintField(12, 1);
+  if (cutAt !== undefined) writer.varintField(13, cutAt);
   return writer.finish();
 };
 
@@ -81,6 +85,7 @@ export const decodeCommand = (input: Uint8Array): Command => {
   let small = false;
   let withoutForeignKeys = false;
   let schemaIndex = 0;
+  let cutAt = 0;
   let user = '';
   let requestId = '';
   let idempotency: Idempotency | undefined;
@@ -124,11 +129,13 @@ export const decodeCommand = (input: Uint8Array): Command => {
       case tagOf(12, varint):
         withoutForeignKeys = reader.varint() !== 0;
         break;
+      case tagOf(13, varint):
+        cutAt = reader.varint();
+        break;
       default:
-        reader.skip(tag, 12);
+        reader.skip(tag, 13);
     }
   }
-  checkCommandFormat(format, idempotency !== undefined, interactive !== undefined);
   const command: { -readonly [Field in keyof Command]: Command[Field] } = {
     texts,
     statements,
@@ -138,6 +145,10 @@ export const decodeCommand = (input: Uint8Array): Command => {
     user,
     requestId,
   };
+  if (cutAt > 0 && interactive === undefined) {
+    checkCutFormat(format, command);
+    command.cutAt = cutAt;
+  } else checkCommandFormat(format, idempotency !== undefined, interactive !== undefined);
   checkTable(command);
   if (small) command.small = true;
   if (withoutForeignKeys) command.withoutForeignKeys = true;

@@ -74,4 +74,6 @@ export interface Command {
   readonly small?: boolean;
   /** A transaction of a dump that says `PRAGMA foreign_keys=OFF`: its tables come in any order. */
   readonly withoutForeignKeys?: boolean;
+  /** An operator has cut it short: so many of its SQL statements run, 1 at least, and no more. */
+  readonly cutAt?: number;
 }

@@ -1,6 +1,7 @@
 // The format number that every record of the log and every message between nodes starts with.
 // Unknown fields are skipped, so whatever must not be skipped by an older reader gets a new format
 // number.
+import type { Command } from './command.ts';
 import { brokenMessage } from './wire.ts';
 
 /** The format of every message that an older reader may take as it is. */
@@ -15,13 +16,17 @@ export const interactiveFormat = 4;
 /** The format of maintenance, which stands where a command may stand. */
 export const maintenanceFormat = 5;
 
+/** The format of a command that an operator has cut short, with a key or without. */
+export const cutFormat = 6;
+
 /** The highest that this version reads, of what stands in the log. */
-export const formatMax = Math.max(interactiveFormat, maintenanceFormat);
+export const formatMax = Math.max(interactiveFormat, maintenanceFormat, cutFormat);
 
 /** The format of a command. */
-export const commandFormatOf = (keyed: boolean, interactive: boolean): number => {
-  if (interactive) return interactiveFormat;
-  return keyed ? keyedFormat : formatVersion;
+export const commandFormatOf = ({ idempotency, interactive, cutAt }: Command): number => {
+  if (interactive !== undefined) return interactiveFormat;
+  if (cutAt !== undefined) return cutFormat;
+  return idempotency === undefined ? formatVersion : keyedFormat;
 };
 
 /** @throws CodedError `bad_request` for another format than goes with what the command holds */
@@ -29,6 +34,13 @@ export const checkCommandFormat = (format: number, keyed: boolean, interactive: 
   if (format === interactiveFormat && interactive) return;
   if (interactive) throw brokenMessage(`a command of format ${format} with a fence`);
   checkKeyedFormat('command', format, keyed);
+};
+
+/** @throws CodedError `bad_request` unless it is of format 6 and was applied piece by piece */
+export const checkCutFormat = (format: number, { transaction }: Command): void => {
+  if (format !== cutFormat || transaction) {
+    throw brokenMessage(`a command of format ${format} that cannot be cut`);
+  }
 };
 
 /**

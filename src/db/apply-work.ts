@@ -4,7 +4,7 @@ import type { Command, Statement } from '#command/command.ts';
 import { decodeCommand } from '#command/command-codec.ts';
 import type { Proposal } from '#command/proposal.ts';
 import { invariant } from '#invariant.ts';
-import { touchesSchema } from './statement-text.ts';
+import { recordedError, touchesSchema } from './statement-text.ts';
 import type { CachedText, TextCache } from './text-cache.ts';
 
 /** The smallest step of a command: one statement of one text. */
@@ -60,17 +60,29 @@ const unitsOf = (command: Command, texts: readonly CachedText[]): readonly Unit[
   return units;
 };
 
+const restNotRun = recordedError(
+  'an operator neutralized the rest of this request: nothing from here on was applied',
+);
+
+/** What is kept runs as it did in the whole command: some replica has it committed. */
+const cut = (units: readonly Unit[], at: number, cache: TextCache): readonly Unit[] => {
+  const kept = units.slice(0, at);
+  addUnits(kept, cache.get(restNotRun), { text: 0, positional: [], named: [] });
+  return kept;
+};
+
 /** Decodes a proposed command. @throws CodedError `bad_request` for broken bytes */
 export const commandWork = (proposal: Proposal, cache: TextCache): CommandWork => {
   const { timeMs, seed, command: bytes } = proposal;
   const command = decodeCommand(bytes);
   const texts = command.texts.map((text) => cache.get(text));
   const schema = texts.some(({ pieces }) => pieces.some(touchesSchema));
+  const units = unitsOf(command, texts);
   return {
     timeMs,
     functionsOf: command.interactive ?? { timeMs, seed },
     command,
-    units: unitsOf(command, texts),
+    units: command.cutAt === undefined ? units : cut(units, command.cutAt, cache),
     solo:
       schema ||
       command.changesSchema ||

@@ -70,10 +70,14 @@ const pathsOf = (folder: string, generation: string): DatabasePaths => {
   return { database, writeAheadLog: `${database}-wal` };
 };
 
-/** The lock file's path, made if missing. Only SQLite may open it: closing it drops the lock. */
-export const prepareLockFile = (dataFolder: string, files: FileSystem): string => {
+/** A lock file's path, made if missing. Only SQLite may open it: closing it drops the lock. */
+export const prepareLockFile = (
+  dataFolder: string,
+  files: FileSystem,
+  name = 'lock.sqlite',
+): string => {
   makeFolder(dataFolder, files);
-  const lock = join(dataFolder, 'lock.sqlite');
+  const lock = join(dataFolder, name);
   makeFile(lock, files);
   return lock;
 };

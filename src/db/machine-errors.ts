@@ -60,10 +60,11 @@ export const isValueTooLarge = (thrown: unknown, files: FileSystem): boolean =>
 /** What an operator is told of an error of this machine: what could not be done, and why. */
 export const machineFault = (what: string, cause: SqlError): CodedError => {
   const full = cause.code === 'SQLITE_FULL';
+  const advice = full ? 'make room on the disk' : 'check that the disk is sound and not read-only';
   return new CodedError(
     full ? 'disk_full' : 'storage_failed',
     `${what}: ${cause.message} (${cause.code})`,
-    { hint: full ? 'make room on the disk, then restart' : 'check the disk, then restart', cause },
+    { hint: `${advice}, then restart`, cause },
   );
 };
 

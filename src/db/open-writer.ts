@@ -30,7 +30,7 @@ import { type Engine, openEngine, sqlErrorFrom } from './engine.ts';
 import { engineFingerprint } from './engine-fingerprint.ts';
 import { makeCurrent, removeLeftovers } from './generations.ts';
 import { makeKeptTable } from './kept-outcomes.ts';
-import { makeLoadTable } from './load/load-store.ts';
+import { LoadStore, makeLoadTable } from './load/load-store.ts';
 import { isMachineError, machineFault } from './machine-errors.ts';
 import { maintainedIn } from './maintained.ts';
 import { clusterKey, makeTables, PositionStore } from './position.ts';
@@ -109,6 +109,7 @@ const takeOffice = (engine: Engine, { cluster, foreignKeys }: WriterOptions): Of
 interface OpenGeneration {
   /** What computes the data. */
   readonly fingerprint: () => string;
+  readonly usedBytes: () => number;
   readonly applier: Applier;
   readonly store: PositionStore;
   readonly writeAheadLog: WriteAheadLog;
@@ -116,6 +117,12 @@ interface OpenGeneration {
   readonly capture: OpenCapture | undefined;
   close(): void;
 }
+
+const usedBytesOf = (engine: Engine, store: PositionStore): number => {
+  const pragma = (name: string): number => Number(engine.value(`PRAGMA ${name}`));
+  const pages = pragma('page_count') - pragma('freelist_count');
+  return pages * pragma('page_size') - new LoadStore(engine, store).bytes;
+};
 
 const openOn = (
   engine: Engine,
@@ -152,6 +159,7 @@ const openOn = (
       : captureFrom(options.changes, paths, applier.position.index, options);
   return {
     fingerprint: () => engineFingerprint(engine),
+    usedBytes: () => usedBytesOf(engine, store),
     applier,
     store,
     writeAheadLog,
@@ -228,11 +236,12 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
   };
   return {
     get state() {
-      const { index, term, schemaIndex, timeMs, chain } = open.applier.position;
+      const { index, term, schemaIndex, statementsDone, timeMs, chain } = open.applier.position;
       return {
         appliedIndex: index,
         appliedTerm: term,
         schemaIndex,
+        statementsDone,
         outcomeChain: chain,
         timeMs,
         ...storedConfiguration(open.store),
@@ -245,6 +254,7 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
       commit();
       return open.applier.rehearse(commands, onBegin);
     },
+    usedBytes: () => open.usedBytes(),
     maintained: () => ({
       lastMs: maintainedIn(open.store),
       vacuumsSkipped: vacuumsSkipped + open.applier.vacuumsSkipped,

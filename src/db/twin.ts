@@ -1,5 +1,5 @@
-// The guard's twin: a database in memory with the schema of the real one and no rows. It is the one
-// place that uses node:sqlite, because that has an authorizer: while a statement is prepared here,
+// The guard's twin: a database in memory with the schema of the real one and no rows. It uses
+// node:sqlite, because that has an authorizer: while a statement is prepared here,
 // SQLite itself reports every table, function and trigger that the statement reaches. Never opens a
 // file: two SQLite libraries on one file in one process would break its locks.
 

@@ -43,6 +43,8 @@ export interface WriterState {
   readonly appliedIndex: number;
   readonly appliedTerm: number;
   readonly schemaIndex: number;
+  /** SQL statements of the next entry that are committed, where each has a transaction. */
+  readonly statementsDone: number;
   /** The outcome chain after `appliedIndex`, see {@link AppliedBatch}. */
   readonly outcomeChain: Uint8Array;
   /** Log time of the last applied entry. */
@@ -89,6 +91,8 @@ export interface Writer {
    * would stop every writer, or why it could not go on; '' for neither.
    */
   rehearse(commands: readonly Uint8Array[], onBegin?: () => void): string;
+  /** Bytes of the pages in use, less the pieces of a load that is not over. */
+  usedBytes(): number;
   /** What became of maintenance. */
   maintained(): Maintained;
   /**

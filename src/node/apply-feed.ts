@@ -104,6 +104,11 @@ export class ApplyFeed {
     return this.#lastChange;
   }
 
+  /** The last applied entry that is durable in the log: an image may have brought more. */
+  get settledIndex(): number {
+    return Math.min(this.#appliedIndex, this.#commitIndex);
+  }
+
   /** Entries that are committed and not applied. */
   get lagEntries(): number {
     return Math.max(0, this.#commitIndex - this.#appliedIndex);

@@ -82,6 +82,8 @@ export interface NodeConfig {
     readonly slowStatementMs: number;
     readonly rowsMax: number;
     readonly bytesMax: number;
+    /** 0: there is no quota. */
+    readonly quotaBytes: number;
   };
   /** Undefined: changes are not captured. */
   readonly cdc: CdcConfig | undefined;
@@ -187,6 +189,7 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
       slowStatementMs: whole('db.slowStatementMs'),
       rowsMax: whole('db.rowsMax'),
       bytesMax: whole('db.bytesMax'),
+      quotaBytes: whole('db.quotaBytes'),
     },
     cdc: cdcConfigFrom(text),
     backup: backupConfigFrom(text),

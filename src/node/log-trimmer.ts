@@ -32,7 +32,7 @@ const stepEntriesMin = 1000;
 
 /** What the trimmer works with. */
 export interface LogTrimmerOptions {
-  readonly raft: Pick<Raft, 'trimmed' | 'followers'>;
+  readonly raft: Pick<Raft, 'applied' | 'trimmed' | 'followers'>;
   readonly log: Pick<DurableLog, 'trim'>;
   /** Entries that stay although they are applied and durable. */
   readonly trailingEntries: number;
@@ -48,6 +48,8 @@ export interface LogTrimmerOptions {
   readonly durableIndex: () => Promise<number>;
   /** Entries behind this one are needed by an image under way; undefined when there is none. */
   readonly heldIndex: () => number | undefined;
+  /** Entries up to this one may not be the cluster's; 0: all are. */
+  readonly doubtedIndex: () => number;
 }
 
 interface Note {
@@ -95,12 +97,25 @@ export class LogTrimmer {
       if (kind === 'command') this.#commands += 1;
       this.#sinceBytes += data.length + entryOverheadBytes;
     }
+    this.forgetDoubted(this.#appliedIndex);
     const last = this.#notes.at(-1);
     if (last === undefined || this.#appliedBytes - last.bytes >= trailingBytes / notesPerWindow) {
       this.#notes.push({ index: this.#appliedIndex, bytes: this.#appliedBytes });
     }
     const stepEntries = Math.max(stepEntriesMin, Math.floor(trailingEntries / 8));
     if (this.#sinceEntries >= stepEntries || this.#sinceBytes >= segmentBytes) void this.#trim();
+  }
+
+  /**
+   * The core gives doubted entries to nobody: who lacks them gets an image. The disk keeps them
+   * until the next trim. Entries up to `appliedIndex` are in the database, and durable in the log.
+   */
+  forgetDoubted(appliedIndex: number): void {
+    const index = logIndex(this.#options.doubtedIndex());
+    if (index <= this.#trimmedIndex || index > appliedIndex) return;
+    this.#trimmedIndex = index;
+    this.#options.raft.applied(index);
+    this.#options.raft.trimmed(index);
   }
 
   /** The log begins anew behind `index`: an image was adopted. */

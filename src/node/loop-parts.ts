@@ -12,10 +12,12 @@ import { logIndex } from '#raft/log-index.ts';
 import type { SoftState } from '#raft/ready.ts';
 import { Agreement } from './agreement/agreement.ts';
 import { ApplyFeed } from './apply-feed.ts';
+import { Backlog } from './backlog.ts';
 import { openScheduledBackups } from './backups/scheduled/open-scheduled-backups.ts';
 import { openWebhook } from './cdc/open-webhook.ts';
 import { ConsensusDriver } from './consensus-driver.ts';
 import { DiskGuard } from './disk/disk-guard.ts';
+import { Quota } from './disk/quota.ts';
 import { Images } from './images/images.ts';
 import { LogTrimmer } from './log-trimmer.ts';
 import { Maintenance } from './maintenance/maintenance.ts';
@@ -42,6 +44,7 @@ import type { WriterProcess } from './writer-process.ts';
 export interface LoopParts extends Opened {
   readonly driver: ConsensusDriver;
   readonly feed: ApplyFeed;
+  readonly backlog: Backlog;
   readonly groups: GroupCommits;
   readonly catchUp: CatchUp;
   readonly contact: LeaderContact;
@@ -164,6 +167,7 @@ export const joinParts = (
     onPaused: (index, resume) => agreement.paused(index, resume),
     onFailed: onFatal,
   });
+  const backlog = new Backlog(feed);
   const agreement: Agreement = new Agreement({
     ...options,
     ...opened,
@@ -183,14 +187,14 @@ export const joinParts = (
     driver: () => driver,
     visible: () => new Promise((resolve) => groups.whenVisible(resolve)),
     onRestart: (image) => {
-      agreement.imageTaken();
+      agreement.quarantine.imageTaken(image.index);
       hooks.restarted(image);
     },
     isQuarantined: () => agreement.differs,
     repairs: {
       isWanted: () => agreement.quarantine.mayImage,
       trimmedIndex: () => trimmer.trimmedIndex,
-      onTaken: () => agreement.imageTaken(),
+      onTaken: (index) => agreement.quarantine.imageTaken(index),
     },
     onFailed: onFatal,
   });
@@ -220,6 +224,7 @@ export const joinParts = (
     },
     onAppend: (entries) => {
       numbers.appended(entries);
+      backlog.appended(entries);
       hooks.appended(entries);
     },
     ...images.events,
@@ -236,6 +241,7 @@ export const joinParts = (
       isAlone: () => leads() && raft.followers.length === 0,
       durableIndex: () => keeper.durableIndex(),
       heldIndex: () => lowest(images.heldIndex, agreement.quarantine.heldIndex),
+      doubtedIndex: () => agreement.quarantine.doubtedIndex,
     },
     log.recovered.trimmedIndex,
     logIndex(database.appliedIndex),
@@ -246,6 +252,11 @@ export const joinParts = (
     log: options.log,
     alarms: agreement.alarms,
     raftLog: log,
+    quota: new Quota({
+      bytesMax: config.db.quotaBytes,
+      usedBytes: () => hooks.writer()?.usedBytes(),
+      log: options.log,
+    }),
     waitsFor: () => driver.waitsFor,
     giveUpLeadership: () => {
       if (raft.softState.role === 'leader') hooks.giveUpLeadership();
@@ -316,7 +327,7 @@ export const joinParts = (
     ...opened,
     ...{ agreement, disk, driver, feed, images, numbers, own, paced, proposals, rehearsals },
     transactions,
-    ...{ catchUp, contact, groups, rounds, trimmer, vitals },
+    ...{ backlog, catchUp, contact, groups, rounds, trimmer, vitals },
   };
 };
 

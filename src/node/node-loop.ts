@@ -5,7 +5,6 @@ import type { TakenImage } from '#db/image/take-image.ts';
 import type { AppliedBatch } from '#db/writer.ts';
 import type { BackendRefusal } from '#http/backend.ts';
 import type { NodeName } from '#identity/node-name.ts';
-import { unappliedEntriesMax } from '#limits.ts';
 import type { Seam } from '#process/seam.ts';
 import type { Entry } from '#raft/entry.ts';
 import { logIndex } from '#raft/log-index.ts';
@@ -231,6 +230,7 @@ export class NodeLoop {
         const appliedIndex = logIndex(writer.started.appliedIndex);
         this.#parts.agreement.started(appliedIndex, writer.started.outcomeChain);
         feed.attach(groups.attach(writer, appliedIndex, consensus.raft.lastIndex), appliedIndex);
+        this.#parts.trimmer.forgetDoubted(feed.settledIndex);
         proposals.observeTime(writer.started.timeMs);
         proposals.resultsLost(appliedIndex);
         this.#parts.transactions.applied();
@@ -370,12 +370,8 @@ export class NodeLoop {
 
   #closed(frees: boolean): BackendRefusal | undefined {
     if (this.#stopping) return refused('shutting_down', 'this node is stopping');
-    const closed = this.#parts.disk.closed(frees);
-    if (closed !== undefined) return closed;
-    if (this.#parts.feed.lagEntries > unappliedEntriesMax) {
-      return refused('queue_full', 'the database cannot keep up with the log; try again');
-    }
-    return this.#parts.own.closed ?? this.#parts.agreement.closed;
+    const { disk, backlog, own, agreement } = this.#parts;
+    return disk.closed(frees) ?? backlog.closed ?? own.closed ?? agreement.closed;
   }
 
   #handOver(): HandOver {

@@ -4,6 +4,7 @@
 import { anonymousPermissionsDefault, authFileFrom } from '#auth/auth-file.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
 import type { MemberRecord } from '#command/member.ts';
+import { takeNodeLock } from '#db/node-lock.ts';
 import { endsOfPeer } from '#tls/certificate-ends.ts';
 import type { ReloadableMaterial } from '#tls/reloadable-material.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
@@ -87,6 +88,7 @@ export const startNode = async (options: NodeOptions): Promise<RunningNode> => {
   // Who cannot serve for want of users must not be elected first.
   const users = readPrivateText(config.auth.file, effects.files);
   authFileFrom(users, frontStartOf(config, identity.cluster));
+  takeNodeLock(config.node.data, effects.files);
   const { keeper, writer } = await WriterKeeper.open(
     {
       folder: config.node.data,

@@ -15,7 +15,7 @@ import type { NodeLoopOptions } from './node-loop-options.ts';
 import { openGate, openMembership } from './open-membership.ts';
 import { refused } from './proposals.ts';
 
-/** The replicated formats this program understands; grows with releases. */
+/** Reserved: nobody compares it. What may be proposed goes by `commandFormat` (peer-calls.ts). */
 const featureLevel = 1;
 
 /** A running loop, and what else the node asks about its cluster. */

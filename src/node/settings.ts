@@ -287,6 +287,7 @@ export const settings: readonly Setting[] = [
   maintainedEvery('db.autoVacuum', 'VACUUM: the file without free pages, rowids as they are'),
   maintainedEvery('db.autoOptimize', 'ANALYZE: statistics for the plans of queries'),
   whole('db.bytesMax', resultBytesMax, 1024, 1024 * 1024 * 1024, 'Most bytes of one result.'),
+  whole('db.quotaBytes', 0, 0, 2 ** 47, 'A leader whose database uses more takes no data; 0: off.'),
   whole(
     'consistency.checkHours',
     168,

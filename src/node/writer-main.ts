@@ -34,6 +34,7 @@ import {
   stopWriter,
   trialStarted,
   tryTransaction,
+  usedBytesOf,
   type WriterFailure,
   type WriterStart,
   writerFailed,
@@ -188,6 +189,12 @@ seam.serve(durableIndexOf, (_request, reply) => {
     // It waits for the disk, for which no answer needs to wait.
     seam.flush();
     if (writer !== undefined) reply({ index: writer.durableIndex() });
+  });
+});
+
+seam.serve(usedBytesOf, (_request, reply) => {
+  guarded(() => {
+    if (writer !== undefined) reply(writer.usedBytes());
   });
 });
 

@@ -27,6 +27,7 @@ import {
   stopWriter,
   trialStarted,
   tryTransaction,
+  usedBytesOf,
   type WriterStart,
   type WriterStarted,
   writerFailed,
@@ -163,6 +164,11 @@ export class WriterProcess implements GroupingWriter {
   /** The highest applied index that survives a power cut. */
   async durableIndex(): Promise<number> {
     return (await this.#seam.ask(durableIndexOf, undefined)).index;
+  }
+
+  /** Bytes of the database that are in use. */
+  usedBytes(): Promise<number> {
+    return this.#seam.ask(usedBytesOf, undefined);
   }
 
   /** The fingerprint of what computes the data. */

@@ -210,3 +210,18 @@ test('fields of a later version in a cluster record survive being read and writt
   assert.equal(record.members[0]?.name, 'n');
   assert.deepEqual(encodeClusterRecord(record), bytes);
 });
+
+test('a command that is cut has a format of its own, with a key or without, and is no transaction', () => {
+  const cut: Command = {
+    ...{ texts: ['a; b'], statements: [{ text: 0, positional: [], named: [] }], cutAt: 1 },
+    ...{ transaction: false, schemaIndex: 0, changesSchema: false, user: '', requestId: '' },
+  };
+  const idempotency = { key: 'k', digest: Buffer.alloc(32), render: 1 };
+  for (const command of [cut, { ...cut, idempotency }]) {
+    const bytes = encodeCommand(command);
+    assert.deepEqual([bytes[1], decodeCommand(bytes)], [6, command]);
+    assert.throws(() => decodeCommand(bytes.subarray(0, -2)), /format 6/);
+    assert.throws(() => decodeCommand(bytes.fill(1, 1, 2)), /cannot be cut/);
+  }
+  assert.throws(() => encodeCommand({ ...cut, transaction: true }), /cannot be cut/);
+});

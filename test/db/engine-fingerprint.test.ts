@@ -16,6 +16,6 @@ test('the fingerprint names version, source, options, architecture and arithmeti
 
 test('the arithmetic of this build is this one, to the last bit', (t) => {
   const floats = /floats=(\w+)/.exec(writerIn(t, temporaryFolder(t)).engine())?.[1];
-  // A change of it is a change of what replicas store: never without a new feature level.
+  // A change of it is a change of what replicas store: nodes with two of them refuse each other.
   assert.equal(floats, '8cd87f361d225baa');
 });

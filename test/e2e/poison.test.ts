@@ -108,7 +108,7 @@ test('PILL-01 a committed write that never ends: alarm, votes go on, and neutral
     assert.match(wrong.stderr, /is not in the log/);
     const one = await stockade(['recover', first ?? '', '--neutralize', String(index), '--apply']);
     assert.equal(one.code, 5, one.stdout);
-    assert.match(one.stdout, /less than a majority[\s\S]*--expect [0-9a-f]{64} --apply/);
+    assert.match(one.stdout, /less than a majority[\s\S]*--keep 0 --expect [0-9a-f]{64} --apply/);
     const dry = await stockade(
       pageWords('look-at-entry', {
         FIRST: first ?? '',

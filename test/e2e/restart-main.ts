@@ -186,9 +186,9 @@ try {
     ({ pid } = await restart(cluster, config, pid, program));
     await new Promise((resolve) => setTimeout(resolve, 4500));
   }
-  await fillLog(cluster);
   for (let round = 0; round < rounds; round += 1) {
     for (const [at, program] of programs.entries()) {
+      await fillLog(cluster);
       const restarted = await restart(cluster, config, pid, program);
       pid = restarted.pid;
       all[at]?.push(restarted);

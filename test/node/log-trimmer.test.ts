@@ -35,6 +35,7 @@ const trimmed = (
       isAlone: () => false,
       durableIndex: () => Promise.resolve(node.database.appliedIndex),
       heldIndex: () => undefined,
+      doubtedIndex: () => 0,
       ...options,
     },
     node.disk.durable.trimmedIndex,
@@ -194,6 +195,7 @@ test('an adopted image takes the place of what was counted before it', async () 
       isAlone: () => false,
       durableIndex: () => Promise.resolve(2),
       heldIndex: () => undefined,
+      doubtedIndex: () => 0,
     },
     disk.durable.trimmedIndex,
     database.appliedIndex,
@@ -203,4 +205,30 @@ test('an adopted image takes the place of what was counted before it', async () 
   trimmer.restarted(logIndex(1000));
   await new Promise(setImmediate);
   assert.deepEqual(trims, []);
+});
+
+test('who lacks a doubted entry is not sent it, although the disk still has it', async () => {
+  for (const [doubtedIndex, isSent] of [
+    [0, true],
+    [20, false],
+    [1000, true],
+  ] as const) {
+    const { cluster, write, trimmedIndex } = trimmed(['a', 'b', 'c'], {
+      doubtedIndex: () => doubtedIndex,
+    });
+    cluster.isolate('c');
+    await write(30);
+    cluster.mend();
+    for (let tick = 0; tick < 5; tick++) {
+      cluster.tick('a');
+      cluster.deliverAll();
+    }
+    assert.equal(trimmedIndex(), 0);
+    const log = cluster.member('c').node.disk.durable;
+    assert.equal(
+      log.entries.some(({ index }) => index === 20),
+      isSent,
+      `${doubtedIndex}`,
+    );
+  }
 });

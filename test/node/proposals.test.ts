@@ -6,6 +6,7 @@ import { encodeCommand } from '#command/command-codec.ts';
 import { decodeOutcome } from '#command/outcome-codec.ts';
 import { decodeProposal } from '#command/proposal-codec.ts';
 import type { BackendRefusal, ProposeReply, ReadIndexReply } from '#http/backend.ts';
+import { proposalQueueBytesMax, proposalQueueCommandsMax } from '#limits.ts';
 import { configurationCodec, membershipFrom } from '#node/membership-codec.ts';
 import { Proposals, refused } from '#node/proposals.ts';
 import type { Entry } from '#raft/entry.ts';
@@ -341,4 +342,23 @@ test('a write whose index this node hands out again in a later term is answered'
     replies.map((reply) => reply.kind === 'refused' && reply.applied),
     ['unknown'],
   );
+});
+
+test('what waits behind a change of the schema is bounded in number and in bytes', () => {
+  for (const [bytes, fitting] of [
+    [1, proposalQueueCommandsMax],
+    [proposalQueueBytesMax / 16, 16],
+  ] as const) {
+    const { proposals } = bench();
+    proposals.submit(proposal({ changesSchema: true }), () => undefined);
+    const replies: ProposeReply[] = [];
+    const waiting = proposal({ command: Buffer.alloc(bytes) });
+    for (let count = 0; count <= fitting; count++) {
+      proposals.submit(waiting, (reply) => replies.push(reply));
+    }
+    assert.deepEqual(
+      replies.map((reply) => reply.kind === 'refused' && [reply.code, reply.applied]),
+      [['queue_full', 'no']],
+    );
+  }
 });

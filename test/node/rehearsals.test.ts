@@ -13,7 +13,7 @@ import { Rehearsals, type RehearsingWriter } from '#node/rehearsals.ts';
 const leader = (t: TestContext) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const said: string[] = [];
-  const state = { isSlow: false, hasWriter: true, holds: false, noRoomFor: '' };
+  const state = { isSlow: false, hasWriter: true, holds: false, noRoomFor: '', nowMs: 0 };
   let stand: ((stands: boolean) => void) | undefined;
   let call: Parameters<RehearsingWriter['rehearse']> | undefined;
   const writer: RehearsingWriter = {
@@ -44,7 +44,7 @@ const leader = (t: TestContext) => {
         });
     },
     seed: () => randomBytes(16),
-    now: () => 0,
+    now: () => state.nowMs,
     penalties: new Penalties(() => 0),
     suspects: () => state.isSlow,
     log: createLogger('fatal', 'json', { node: 'test', part: 'node' }),
@@ -160,4 +160,30 @@ test('small writes of a slow user are tried out behind large ones, and more of t
   state.isSlow = false;
   begin(0);
   assert.equal(said.filter((word) => word.endsWith('untried')).length, 99);
+});
+
+test('the writer rests three times as long as it rehearsed', (t) => {
+  const { state, send, begin, end } = leader(t);
+  send(['a1']);
+  begin(1);
+  send(['b1']);
+  state.nowMs += 200;
+  end();
+  t.mock.timers.tick(599);
+  assert.equal(state.holds, false);
+  t.mock.timers.tick(1);
+  assert.deepEqual(begin(1), ['b1']);
+});
+
+test('whose write was killed waits ten seconds, then twice as long each time, up to ten minutes', () => {
+  let nowMs = 0;
+  const penalties = new Penalties(() => nowMs);
+  const waits = Array.from({ length: 8 }, () => {
+    const lengthMs = penalties.punish('a');
+    const waited = penalties.secondsLeft('a');
+    nowMs += lengthMs;
+    assert.deepEqual([penalties.secondsLeft('a'), penalties.secondsLeft('b')], [0, 0]);
+    return waited;
+  });
+  assert.deepEqual(waits, [10, 20, 40, 80, 160, 320, 600, 600]);
 });

@@ -210,7 +210,8 @@ export declare const InteractiveSchema: GenMessage<Interactive>;
 export declare type Command = Message<"stockade.v1.Command"> & {
   /**
    * 1, or 2 when it has a key, or 4 when it commits an interactive transaction (3 is a step of a
-   * load). A reader refuses any other: a command that is half understood splits replicas.
+   * load), or 6 when it is cut. A reader refuses any other: a command that is half understood splits
+   * replicas.
    *
    * @generated from field: uint32 format = 1;
    */
@@ -280,6 +281,13 @@ export declare type Command = Message<"stockade.v1.Command"> & {
    * @generated from field: bool without_foreign_keys = 12;
    */
   withoutForeignKeys: boolean;
+
+  /**
+   * Format 6, and only there: so many of its SQL statements run; an error stands for the rest.
+   *
+   * @generated from field: uint32 cut_at = 13;
+   */
+  cutAt: number;
 };
 
 /**

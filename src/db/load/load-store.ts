@@ -85,6 +85,11 @@ export class LoadStore {
     return hash.digest().equals(step.digest) ? undefined : 'the pieces are not what was sent';
   }
 
+  /** Bytes of all pieces. */
+  get bytes(): number {
+    return this.#underWay()?.bytes ?? 0;
+  }
+
   /** All pieces in order. */
   *pieces(): Generator<Uint8Array> {
     const select = this.#engine.prepare('SELECT data FROM _stockade_load ORDER BY at');

@@ -164,11 +164,6 @@ export class Agreement {
     own.add({ index: appliedIndex, chain: hex(outcomeChain) });
   }
 
-  /** An image takes the place of the database. */
-  imageTaken(): void {
-    this.quarantine.imageTaken();
-  }
-
   /** Whether apply pauses behind this entry: it is the one of a content check. */
   pausesBehind({ kind, data }: Entry): boolean {
     return kind === 'barrier' && this.#hasher.isAwaited(data);

@@ -30,6 +30,8 @@ const formatVersion = 1;
 interface Remembered {
   /** When it last took an image because it differed. */
   readonly imagedMs: number;
+  /** The last entry in that image. */
+  readonly imagedIndex: number;
   /** When the last content check ended that it knows of. */
   readonly checkedMs: number;
 }
@@ -81,10 +83,15 @@ export class Quarantine {
     this.#isOwed = !this.#write(() => writeQuarantine(this.#options.folder, mark, this.#options));
   }
 
-  /** An image takes the place of the database that differs. */
-  imageTaken(): void {
+  /** An image of the entries up to `imagedIndex` takes the place of the database that differs. */
+  imageTaken(imagedIndex: number): void {
     this.#isImaged = true;
-    if (this.#mark !== undefined) this.#remember({ imagedMs: this.#options.wallMs() });
+    if (this.#mark !== undefined) this.#remember({ imagedMs: this.#options.wallMs(), imagedIndex });
+  }
+
+  /** Up to here an image has replaced what the log made: the log may be what was wrong. */
+  get doubtedIndex(): number {
+    return this.#mark === undefined ? this.#remembered.imagedIndex : 0;
   }
 
   /** A vacuum or a load may have made another generation: the mark goes along. */
@@ -168,7 +175,7 @@ export class Quarantine {
 /** Without the file, or with one that cannot be read: nothing was ever done. */
 const rememberedIn = ({ folder, files }: QuarantineOptions): Remembered => {
   const path = join(folder, fileName);
-  const nothing = { imagedMs: 0, checkedMs: 0 };
+  const nothing = { imagedMs: 0, imagedIndex: 0, checkedMs: 0 };
   if (files.status(path) === undefined) return nothing;
   const file = files.open(path, 'read');
   try {
@@ -177,6 +184,7 @@ const rememberedIn = ({ folder, files }: QuarantineOptions): Remembered => {
     return (
       JsonFields.from(content, (fields) => ({
         imagedMs: fields.count('imagedMs'),
+        imagedIndex: fields.count('imagedIndex', 0),
         checkedMs: fields.count('checkedMs'),
       })) ?? nothing
     );

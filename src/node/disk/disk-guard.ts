@@ -9,6 +9,7 @@ import { refused } from '#node/proposals.ts';
 import { handOverEveryMs, lookEveryMs } from './bounds.ts';
 import { type DiskState, DiskWatch } from './disk-watch.ts';
 import { LogStall } from './log-stall.ts';
+import type { Quota } from './quota.ts';
 import { ReserveFile, reserveBytesOf } from './reserve-file.ts';
 
 /** What the guard works with. */
@@ -18,6 +19,7 @@ export interface DiskGuardOptions {
   readonly log: Logger;
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
   readonly raftLog: Pick<DurableLog, 'hold'>;
+  readonly quota: Pick<Quota, 'look' | 'closed'>;
   /** The oldest append to the log that is not durable yet; undefined: all are. */
   readonly waitsFor: () => number | undefined;
   /** Asks another node to lead, if this one does. */
@@ -84,7 +86,7 @@ export class DiskGuard {
     if (this.#isLogFull || (level !== 'ample' && !(level === 'low' && frees))) {
       return refused('disk_full', 'the disk of the leader has too little room left');
     }
-    if (!this.isStalled) return undefined;
+    if (!this.isStalled) return frees ? undefined : this.#options.quota.closed;
     return refused('not_ready', 'the disk of the leader does not answer; try again later');
   }
 
@@ -99,11 +101,13 @@ export class DiskGuard {
   /** Begins to look; what the first look saw is acted on at once. */
   start(): void {
     this.#act();
+    void this.#options.quota.look();
     this.#timer = setInterval(() => this.look(), lookEveryMs);
   }
 
   /** Looks now. */
   look(): void {
+    void this.#options.quota.look();
     if (this.#tried(() => this.#watch.look(), 'the room on the disk cannot be looked at'))
       this.#act();
     const isCritical = this.#watch.state.level === 'critical';

@@ -24,7 +24,7 @@ export interface ImageRepairs {
   readonly isWanted: () => boolean;
   /** Entries up to here are no longer in the log. */
   readonly trimmedIndex: () => number;
-  readonly onTaken: () => void;
+  readonly onTaken: (index: number) => void;
 }
 
 /** What receiving needs of the node. */
@@ -177,7 +177,7 @@ export class ImageReceiver {
   #repair(image: TakenImage): void {
     const { keeper, log, repairs, onFailed } = this.#options;
     this.#adopting = image;
-    repairs.onTaken();
+    repairs.onTaken(image.index);
     keeper.retire();
     keeper.adopt(image.generation).then(
       () => {

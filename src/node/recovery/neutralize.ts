@@ -1,21 +1,17 @@
 // Takes the sting out of a committed entry that no writer can finish: on a majority, in the same
-// place of the log, it becomes an entry that records an error and does nothing. Nodes that were
-// left out find out by themselves that their log has another one, and get an image.
+// place of the log, it becomes an entry that records an error and does nothing but what some
+// database has committed of it already. Nodes that were left out find out by themselves that their
+// log has another one, and get an image.
 
-import type { Command } from '#command/command.ts';
-import { decodeCommand, encodeCommand } from '#command/command-codec.ts';
-import { decodeProposal, encodeProposal } from '#command/proposal-codec.ts';
-import { recordedError } from '#db/statement-text.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { votingNames } from '#node/voting-names.ts';
 import type { Entry } from '#raft/entry.ts';
 import { logIndex } from '#raft/log-index.ts';
 import { entryDigest } from './entry-digest.ts';
+import { canBeCut, keptBy, neutralEntry } from './neutral-entry.ts';
 import { rewriteLog } from './rewrite-log.ts';
 import type { StoppedNode } from './stopped-node.ts';
-
-const message = 'an operator neutralized this entry: nothing of it was applied';
 
 /** An entry as it stands in one node's log. */
 export interface FoundEntry {
@@ -24,6 +20,8 @@ export interface FoundEntry {
   readonly digest: string;
   /** It is neutral already. */
   readonly isNeutral: boolean;
+  /** Its statements that this node has committed, or that its neutral form has kept. */
+  readonly kept: number;
 }
 
 /** What neutralizing would do. */
@@ -32,6 +30,8 @@ export interface NeutralizePlan {
   readonly term: number;
   /** Of the entry as it was. */
   readonly digest: string;
+  /** Its first statements that stay: a request without `transaction` is committed one by one. */
+  readonly kept: number;
   readonly found: readonly FoundEntry[];
   readonly voters: readonly string[];
   /** The folders at hand are of a majority of the voters. */
@@ -40,23 +40,6 @@ export interface NeutralizePlan {
 
 const guard = (what: string, hint: string): CodedError =>
   new CodedError('recovery_refused', what, { hint });
-
-/** The neutral form of a command entry: same place, time, seed and user, and nothing to run. */
-export const neutralEntry = (entry: Entry): Entry => {
-  const proposal = decodeProposal(entry.data);
-  const { schemaIndex, user, requestId } = decodeCommand(proposal.command);
-  const command: Command = {
-    ...{ schemaIndex, user, requestId, transaction: false, changesSchema: false },
-    texts: [recordedError(message)],
-    statements: [{ text: 0, positional: [], named: [] }],
-  };
-  return { ...entry, data: encodeProposal({ ...proposal, command: encodeCommand(command) }) };
-};
-
-const isNeutral = (entry: Entry): boolean => {
-  const { texts } = decodeCommand(decodeProposal(entry.data).command);
-  return texts.length === 1 && texts[0] === recordedError(message);
-};
 
 const find = async (node: StoppedNode, index: number): Promise<FoundEntry> => {
   const { folder, writer, stopped } = node;
@@ -79,18 +62,44 @@ const find = async (node: StoppedNode, index: number): Promise<FoundEntry> => {
       'Leave this folder out: what was applied cannot be taken back here.',
     );
   }
-  return { node, entry, digest: entryDigest(entry), isNeutral: isNeutral(entry) };
+  const { appliedIndex, statementsDone } = writer.state;
+  const neutral = keptBy(entry);
+  const kept = neutral ?? (appliedIndex === index - 1 ? statementsDone : 0);
+  return { node, entry, digest: entryDigest(entry), isNeutral: neutral !== undefined, kept };
+};
+
+/** All nodes must keep the same, and none less than it has. */
+const requireKept = ({ node, entry, isNeutral, kept }: FoundEntry, wanted: number): void => {
+  const { folder } = node;
+  const { index } = entry;
+  if (isNeutral && kept !== wanted) {
+    throw guard(
+      `entry ${index} is neutral in ${folder} with ${kept} of its statements kept, not ${wanted}`,
+      `To do it anew there, put raft.before-neutralize-${index} back in the place of raft, unless that node has run since.`,
+    );
+  }
+  if (kept > wanted) {
+    throw guard(
+      `the database of ${folder} holds ${kept} statements of entry ${index}, more than ${wanted}`,
+      `Give --keep ${kept} on every machine, or leave this folder out.`,
+    );
+  }
+  if (wanted > 0 && !canBeCut(entry)) {
+    throw guard(`entry ${index} is all or nothing`, 'Leave --keep out.');
+  }
 };
 
 /**
  * Looks for the entry in all folders.
  *
+ * @param keep statements that stay, as another machine has said; else the most that a folder has
  * @throws CodedError `recovery_refused` when it is not the same entry everywhere, or not one to
  *   neutralize
  */
 export const planNeutralize = async (
   nodes: readonly StoppedNode[],
   index: number,
+  keep?: number,
 ): Promise<NeutralizePlan> => {
   const found = await Promise.all(nodes.map((node) => find(node, index)));
   const [first] = found;
@@ -104,12 +113,15 @@ export const planNeutralize = async (
       'It is committed on one of them at most: start the nodes, let them agree, stop them again.',
     );
   }
+  const kept = keep ?? Math.max(...found.map((one) => one.kept));
+  for (const one of found) requireKept(one, kept);
   const voters = [...votingNames(first.node.membership)];
   const here = found.filter(({ node }) => voters.includes(node.identity.name));
   return {
     index,
     term: first.entry.term,
     digest: (open[0] ?? first).digest,
+    kept,
     found,
     voters,
     isMajority: here.length * 2 > voters.length,
@@ -124,7 +136,7 @@ export const neutralize = async (plan: NeutralizePlan, files: FileSystem): Promi
       node.folder,
       node.stopped,
       `neutralize-${plan.index}`,
-      (entry) => (entry.index === plan.index ? neutralEntry(entry) : entry),
+      (entry) => (entry.index === plan.index ? neutralEntry(entry, plan.kept) : entry),
       files,
     );
   }

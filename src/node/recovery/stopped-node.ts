@@ -3,6 +3,7 @@
 // changes nothing else.
 import { join } from 'node:path';
 import type { ClusterRecord } from '#command/member.ts';
+import { takeNodeLock } from '#db/node-lock.ts';
 import { openWriter } from '#db/open-writer.ts';
 import type { Writer } from '#db/writer.ts';
 import { CodedError } from '#errors.ts';
@@ -129,6 +130,21 @@ export const openStoppedNode = async (
   effects: NodeEffects,
 ): Promise<StoppedNode> => {
   const identity = readFolderIdentity(folder, effects.files);
+  const lock = takeNodeLock(folder, effects.files);
+  try {
+    const node = await openLocked(folder, identity, effects);
+    return { ...node, close: () => node.close().finally(() => lock.release()) };
+  } catch (error) {
+    lock.release();
+    throw error;
+  }
+};
+
+const openLocked = async (
+  folder: string,
+  identity: FolderIdentity,
+  effects: NodeEffects,
+): Promise<StoppedNode> => {
   requireLog(folder, identity, effects.files);
   const writer = openWriter({ dataFolder: folder, cluster: identity.cluster, ...effects });
   try {

@@ -198,6 +198,13 @@ export const durableIndexOf: Method<undefined, { readonly index: number }> = {
   reply: jsonCodec(),
 };
 
+/** See `Writer.usedBytes`. */
+export const usedBytesOf: Method<undefined, number> = {
+  kind: 19,
+  request: emptyCodec,
+  reply: jsonCodec(),
+};
+
 /** Runs commands (`data` of entries) between batches and undoes them; see `Writer.rehearse`. */
 export const rehearseCommands: Method<readonly Uint8Array[], string> = {
   kind: 6,

@@ -54,8 +54,10 @@ test('a quarantine survives a restart, and ends with the generation that it is a
   mkdirSync(join(folder, 'db', 'i9t1'));
   writeFileSync(join(folder, 'db', 'i9t1', 'state.sqlite'), '');
   writeFileSync(join(folder, 'db', 'CURRENT'), 'i9t1\n');
-  again.imageTaken();
+  again.imageTaken(9);
+  assert.equal(again.doubtedIndex, 0, 'the image is not in use yet');
   again.replaced();
+  assert.deepEqual([again.doubtedIndex, start().doubtedIndex], [9, 9]);
   assert.equal(again.mark, undefined);
   assert.deepEqual(alarms.standing, []);
   assert.ok(existsSync(join(folder, 'db', '00000001', 'quarantine.json')));
@@ -97,7 +99,7 @@ test('an image is asked for every few seconds, and taken once an hour, also afte
   assert.equal(quarantine.shouldAsk(askImageEveryMs - 1, 60), false);
   assert.equal(quarantine.shouldAsk(askImageEveryMs, 60), true);
   assert.equal(quarantine.heldIndex, 50, 'the log stays from the first time on');
-  quarantine.imageTaken();
+  quarantine.imageTaken(60);
   assert.equal(quarantine.mayImage, false);
   pass(reimagePauseMs - 1);
   assert.equal(start().mayImage, false);
@@ -113,4 +115,10 @@ test('the check of all content is due after its hours, and never with 0', () => 
   assert.equal(checkIsDue(1000, 1000 + 168 * hour - 1, 168), false);
   assert.equal(checkIsDue(1000, 1000 + 168 * hour, 168), true);
   assert.equal(checkIsDue(0, Number.MAX_SAFE_INTEGER, 0), false);
+});
+
+test('what an older version remembered is read', (t) => {
+  const { folder, start } = open(t);
+  writeFileSync(join(folder, 'agreement.json'), '{"version":1,"imagedMs":1,"checkedMs":2}');
+  assert.deepEqual([start().checkedMs, start().doubtedIndex], [2, 0]);
 });

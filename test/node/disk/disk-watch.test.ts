@@ -8,6 +8,7 @@ import { type FileSystem, systemFiles } from '#io/file-system.ts';
 import { Alarms } from '#node/alarms.ts';
 import { DiskGuard, type DiskGuardOptions, freeReserveForStart } from '#node/disk/disk-guard.ts';
 import { type DiskLevel, levelOf } from '#node/disk/disk-watch.ts';
+import { Quota } from '#node/disk/quota.ts';
 import { ReserveFile, reserveFileName } from '#node/disk/reserve-file.ts';
 import { createLogger } from '#node/logger.ts';
 import { eventually } from '../../e2e/cluster.ts';
@@ -95,6 +96,7 @@ const guardOf = (
     log,
     alarms: new Alarms(log, () => 0),
     raftLog: { hold: () => undefined },
+    quota: new Quota({ bytesMax: 0, usedBytes: () => undefined, log }),
     waitsFor: () => undefined,
     giveUpLeadership: () => undefined,
     ...options,

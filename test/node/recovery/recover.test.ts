@@ -1,13 +1,17 @@
 // Recoveries on folders of stopped nodes, made of a real log and a real database.
 import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
 import { existsSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { encodeClusterRecord } from '#command/cluster-record-codec.ts';
 import { decodeCommand, encodeCommand } from '#command/command-codec.ts';
+import { encodeLoadStep } from '#command/load-step-codec.ts';
+import { encodeMaintenance } from '#command/maintenance-codec.ts';
 import { type MemberRecord, noClusterRecord } from '#command/member.ts';
 import { decodeProposal, encodeProposal } from '#command/proposal-codec.ts';
+import { openWriter } from '#db/open-writer.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom } from '#identity/cluster-id.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
@@ -24,6 +28,7 @@ import { openStoppedNode, type StoppedNode } from '#node/recovery/stopped-node.t
 import type { Entry, EntryKind } from '#raft/entry.ts';
 import { logIndex } from '#raft/log-index.ts';
 import { term } from '#raft/term.ts';
+import { commandEntry, queried, readerIn } from '../../db/support.ts';
 
 process.umask(0o077);
 
@@ -145,6 +150,81 @@ test('an entry that is applied, is no write, is not there, or is another one els
   await assert.rejects(plan([one], 4), refused(/is not in the log/));
   await assert.rejects(plan([one, other], 3), refused(/is not the same/));
   assert.equal((await plan([one], 3)).isMajority, false);
+});
+
+/** Applies the rest of each log; of each the chain and what a query gives. */
+const finished = async (t: TestContext, folders: readonly string[], query: string) => {
+  const chains = await within(folders, (nodes) =>
+    Promise.all(
+      nodes.map(async ({ writer, stopped, lastIndex }) => {
+        const rest = await stopped.log.read(logIndex(writer.state.appliedIndex + 1), 1 << 20);
+        const applied = writer.apply(rest.map((one) => ({ ...one, render: 0 })));
+        assert.equal(applied.appliedIndex, lastIndex);
+        return Buffer.from(applied.outcomeChain).toString('hex');
+      }),
+    ),
+  );
+  assert.equal(new Set(chains).size, 1);
+  return folders.map((folder) => queried(readerIn(t, folder), [query]));
+};
+
+const neutralized = (folders: readonly string[], index: number, keep?: number): Promise<void> =>
+  within(folders, async (nodes) => {
+    await neutralize(await planNeutralize(nodes, index, keep), systemEffects.files);
+  });
+
+/** As a writer that is killed in the entry, when so many of its statements are committed. */
+const breakOff = (folder: string, broken: Entry, statements: number): void => {
+  const monotonicMs = (): number => {
+    if (writer?.state.statementsDone === statements) throw new Error('killed');
+    return 0;
+  };
+  let writer: ReturnType<typeof openWriter> | undefined;
+  const clock = { ...systemEffects.clock, monotonicMs };
+  writer = openWriter({ dataFolder: folder, ...systemEffects, clock });
+  assert.throws(() => writer?.apply([{ ...broken, render: 0xff }]), /killed/);
+  const open = writer;
+  writer = undefined;
+  open.close();
+};
+
+test('what one node has committed of a neutralized entry stays on all, and no more of it runs', async (t) => {
+  const insert = 'INSERT INTO u VALUES (random()); INSERT INTO u VALUES (?)';
+  const request = ['CREATE TABLE u (b)', [insert, 'endless'], 'DROP TABLE u'] as const;
+  const poison = entry(2, 'command', commandEntry(2, request, { changesSchema: true }).data);
+  const entries = [first, poison, entry(3, 'barrier', Buffer.alloc(0))];
+  const [stuck = '', behind = '', wrong = ''] = await Promise.all(
+    names.map((name) => folderOf(t, name, entries)),
+  );
+  breakOff(stuck, poison, 2);
+  await assert.rejects(neutralized([stuck], 2, 1), refused(/holds 2 statements of entry 2/));
+  await neutralized([wrong], 2);
+  await assert.rejects(neutralized([stuck, wrong], 2), refused(/with 0 of its statements kept/));
+  await neutralized([behind, stuck], 2);
+  await neutralized([behind, stuck], 2);
+  const [one, other] = await finished(t, [stuck, behind], 'SELECT b, count(*) FROM u');
+  assert.match(one ?? '', /"values":\[\[-?\d+,1\]\]/);
+  assert.equal(one, other);
+});
+
+test('the end of a load, and maintenance, are neutralized too; nothing of them can be kept', async (t) => {
+  const whole = decodeProposal(
+    commandEntry(2, ['CREATE TABLE u (b)'], { transaction: true }).data,
+  ).command;
+  const of = { load: Buffer.alloc(16, 1), user: 'u', requestId: 'r' };
+  const digest = createHash('sha256').update(whole).digest();
+  const entries = [
+    encodeLoadStep({ ...of, kind: 'piece', bytes: 0, data: whole }),
+    encodeLoadStep({ ...of, kind: 'command', bytes: whole.length, digest }),
+    encodeMaintenance('optimize'),
+  ].map((command, at) =>
+    entry(at + 2, 'command', encodeProposal({ timeMs: 1, seed: Buffer.alloc(16), command })),
+  );
+  const folder = await folderOf(t, 'n1', [first, ...entries], 2);
+  await assert.rejects(neutralized([folder], 3, 1), refused(/all or nothing/));
+  for (const index of [3, 3, 4, 4]) await neutralized([folder], index);
+  const [tables] = await finished(t, [folder], 'SELECT count(*) FROM sqlite_schema');
+  assert.match(tables ?? '', /"values":\[\[0\]\]/);
 });
 
 test('a rewrite that was cut between its two renames is finished by the next run', async (t) => {

@@ -5,17 +5,20 @@ import { crisisMergeMax, indexPageBytesMax } from '#db/index-commands.ts';
 import { quoted } from '#db/names.ts';
 import { tablesOf } from '#db/schema-objects.ts';
 
-/** Half of what SQLite allows, of levels too; an index that merges has some dozens. */
+/** Half of what SQLite allows; an index that merges its segments has some dozens. */
 const segmentsMax = 1000;
+
+/** Older versions added an empty one with each `optimize`. SQLite calls 2,001 corrupt. */
+const levelsMax = 1900;
 
 /** The row of `_data` that says which segments there are, and its mark of the second format. */
 const [structureId, secondFormat] = [10, 0xff_00_00_01];
 
 /**
  * A cookie, perhaps that mark, and two numbers of seven bits a byte: levels, and segments. Neither
- * needs more than two bytes. Gives the larger.
+ * needs more than two bytes.
  */
-const segmentsIn = (structure: Buffer): number => {
+const isCrowded = (structure: Buffer): boolean => {
   const goesOn = (at: number): boolean => (structure[at] ?? 0) >= 0x80;
   const numberAt = (at: number): number => {
     const [first = 0, second = 0] = structure.subarray(at);
@@ -23,7 +26,8 @@ const segmentsIn = (structure: Buffer): number => {
     return goesOn(at + 1) ? Number.POSITIVE_INFINITY : (first & 0x7f) * 128 + second;
   };
   const levelsAt = structure.length >= 8 && structure.readUInt32BE(4) === secondFormat ? 8 : 4;
-  return Math.max(numberAt(levelsAt), numberAt(levelsAt + (goesOn(levelsAt) ? 2 : 1)));
+  const segmentsAt = levelsAt + (goesOn(levelsAt) ? 2 : 1);
+  return numberAt(levelsAt) > levelsMax || numberAt(segmentsAt) > segmentsMax;
 };
 
 const isFull = (engine: Engine, index: string): boolean => {
@@ -31,8 +35,7 @@ const isFull = (engine: Engine, index: string): boolean => {
   const structure = engine.value(
     `SELECT substr(CAST(block AS BLOB), 1, 32) FROM ${table('data')} WHERE id = ${structureId}`,
   );
-  if (structure instanceof Uint8Array && segmentsIn(Buffer.from(structure)) > segmentsMax)
-    return true;
+  if (structure instanceof Uint8Array && isCrowded(Buffer.from(structure))) return true;
   // The index reads a key up to its first NUL: that may be any.
   const text = `SELECT EXISTS (SELECT 1 FROM ${table('config')} WHERE instr(CAST(k AS BLOB), x'00')
       OR lower(k) = 'crisismerge' AND CAST(v AS INTEGER) NOT BETWEEN 0 AND ${crisisMergeMax}

@@ -47,8 +47,9 @@ export type Verdict =
       /** A read that no entry of the log may hold: older versions refuse it there. */
       readonly onlyInQueries: boolean;
       /**
-       * With `doubleQuotedStrings`: the text that was judged and goes into the log in place of the
-       * one that was sent, in which "text" was a string. Undefined: they are the same.
+       * What goes into the log in place of the text that was sent: with `doubleQuotedStrings` the
+       * one that was judged, in which "text" is a string; for an ANALYZE one that also moves the
+       * schema's index. Undefined: they are the same.
        */
       readonly instead?: string;
     }
@@ -63,6 +64,8 @@ export type Verdict =
       readonly code: string;
       readonly reason: string;
       readonly hint: string;
+      /** It is refused for what else the request holds: by itself it may be allowed. */
+      readonly ofRequest?: boolean;
     };
 
 /** The verdict on a text that may run. */

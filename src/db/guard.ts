@@ -21,6 +21,7 @@ import type { SchemaObject } from './schema-objects.ts';
 import { addedExpressions, selectedText } from './schema-rules.ts';
 import type { Refusal } from './statement-class.ts';
 import {
+  newSchemaIndex,
   type Piece,
   type StatementText,
   takeApart,
@@ -102,6 +103,8 @@ const refuseMisread = ({ tokens, access, parameters, text }: Piece): Refusal | u
   if (!isVirtual || parameters.length === 0) return undefined;
   return { reason: 'a virtual table takes no parameters', hint: 'write its arguments out' };
 };
+
+const analyzes = ({ verb, explained }: Piece): boolean => verb === 'ANALYZE' && !explained;
 
 /** Its effect on the plans of later statements would depend on where a batch ends. */
 const analyzeAlone: Refusal = {
@@ -220,6 +223,7 @@ export class Guard {
   /** Judges a statement; one that fails for a string in double quotes with single ones. */
   #judgeWithStrings(piece: Piece, setting: Setting): PieceVerdict {
     const verdict = this.#judgePiece(piece, setting);
+    if (analyzes(piece)) return { verdict, instead: `${piece.text}; ${newSchemaIndex}` };
     if (verdict.kind !== 'error' || !setting.doubleQuotedStrings) return asItIs(verdict);
     const instead = withStrings(piece, verdict.message, (text) => this.#twin.errorOf(text));
     const [rewritten, ...others] = instead === undefined ? [] : takeApart(instead).pieces;
@@ -230,9 +234,7 @@ export class Guard {
   #judgePiece(piece: Piece, setting: Setting): Verdict {
     if (piece.refusal !== undefined) return refused(piece.refusal);
     const access = accessOf(piece);
-    if (piece.verb === 'ANALYZE' && !piece.explained && !setting.alone) {
-      return refused(analyzeAlone);
-    }
+    if (analyzes(piece) && !setting.alone) return { ...refused(analyzeAlone), ofRequest: true };
     // The allow-list has judged it by its name; preparing it anywhere would run it.
     if (piece.verb === 'PRAGMA') {
       const reads = [`pragma_${pragmaNameOf(piece)}`];

@@ -5,7 +5,7 @@
 import { addedRowsMax } from '#command/added-rows.ts';
 import { amplifiedBytesMax, repeatedBytesMax, searchedPairsMax, stepsSmallMax } from '#limits.ts';
 import { boundOf, type RowsOfRoot, type WeightOf } from './cost-bound.ts';
-import { type Engine, type EngineStatement, noBindings, sqlErrorFrom } from './engine.ts';
+import { type Engine, sqlErrorFrom } from './engine.ts';
 import { explain, type Instruction } from './explain.ts';
 import {
   isFilter,
@@ -14,7 +14,8 @@ import {
   searches,
   searchesStored,
 } from './function-weights.ts';
-import { folded, quoted } from './names.ts';
+import { folded } from './names.ts';
+import type { RowCounts } from './row-counts.ts';
 import { mayUseUpCounter } from './rowid-space.ts';
 import type { Piece } from './statement-text.ts';
 import { type LengthOf, ValueLengths } from './value-lengths.ts';
@@ -65,78 +66,6 @@ export const endless: StatementCost = { ...costless, cost: 'unbounded' };
 
 /** Rows assumed for a table that the request itself makes. */
 const newTableRows = 1000;
-
-/** Rows assumed for a virtual table that keeps none (json_each). */
-const virtualRows = 10_000;
-
-/** Where virtual tables keep a row for each of theirs. */
-const shadowsText = `SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage > 0
-  AND lower(name) IN (SELECT lower(value) || suffix FROM temp.json_each(?),
-    (SELECT '_docsize' AS suffix UNION SELECT '_content' UNION SELECT '_rowid'))`;
-
-const rootsText = `SELECT rootpage FROM sqlite_schema WHERE type = 'table' AND rootpage > 0
-  AND lower(name) IN (SELECT lower(value) FROM temp.json_each(?))`;
-
-/** Counts rows of tables and indexes by their root page. */
-export class RowCounts {
-  readonly #engine: Engine;
-  readonly #table: EngineStatement;
-  readonly #shadows: EngineStatement;
-  readonly #roots: EngineStatement;
-  readonly #known = new Map<number, number>();
-
-  constructor(engine: Engine) {
-    this.#engine = engine;
-    this.#table = engine.prepare('SELECT tbl_name FROM sqlite_schema WHERE rootpage = ?');
-    this.#shadows = engine.prepare(shadowsText);
-    this.#roots = engine.prepare(rootsText);
-  }
-
-  /** In another snapshot tables may have grown. */
-  forget(): void {
-    this.#known.clear();
-  }
-
-  /** Rows of the table (or the index's table) with this root page, at most the limit and one. */
-  readonly ofRoot = (rootPage: number): number => {
-    if (rootPage === 0) return virtualRows;
-    const known = this.#known.get(rootPage);
-    if (known !== undefined) return known;
-    const name = this.nameAt(rootPage);
-    const rows = name === '' ? 1 : this.#count(name);
-    this.#known.set(rootPage, rows);
-    return rows;
-  };
-
-  /** Name of the table (or the index's table) with this root page; '' for none. */
-  readonly nameAt = (rootPage: number): string =>
-    String(this.#table.all({ anonymous: [rootPage] }, false)[0]?.[0] ?? '');
-
-  /** Rows of the largest virtual table among these. */
-  ofVirtual(tables: readonly string[]): number {
-    const shadows = this.#shadows.all({ anonymous: [JSON.stringify(tables)] }, false);
-    return Math.max(virtualRows, ...shadows.map(([name]) => this.#count(String(name))));
-  }
-
-  /** Rows of these tables together; one that is not there yet has none. */
-  ofTables(tables: readonly string[]): number {
-    const roots = this.#roots.all({ anonymous: [JSON.stringify(tables)] }, false);
-    return roots.reduce((sum, [root]) => sum + this.ofRoot(Number(root)), 0);
-  }
-
-  /** Rows of all tables together. */
-  ofAll(): number {
-    const roots = this.#engine
-      .prepare("SELECT rootpage FROM sqlite_schema WHERE type = 'table' AND rootpage > 0")
-      .all(noBindings, false);
-    return roots.reduce((sum, [root]) => sum + this.ofRoot(Number(root)), 0);
-  }
-
-  #count(name: string): number {
-    const text = `SELECT count(*) FROM (SELECT 1 FROM main.${quoted(name)} LIMIT ${stepsSmallMax + 1})`;
-    return Number(this.#engine.value(text));
-  }
-}
 
 /** A value of more copies of a parameter is doubted: 64 bytes become a megabyte. */
 const copiesMax = 2 ** 14;
@@ -264,7 +193,11 @@ interface Program {
   readonly code: readonly Instruction[];
   readonly rowsAt: RowsOfRoot;
   readonly nameAt: (root: number) => string;
+  /** The writer may make another one: it has statistics, by which it may scan what it joins. */
+  readonly isGuess?: boolean;
 }
+
+const opensToRead: ReadonlySet<string> = new Set(['OpenRead', 'ReopenIdx']);
 
 /** The program of a statement; of the twin when the engine lacks what the request makes. */
 const programOf = (engine: Engine, rows: RowCounts, piece: Piece, twin: Programs): Program => {
@@ -279,7 +212,10 @@ const programOf = (engine: Engine, rows: RowCounts, piece: Piece, twin: Programs
     // Migrations rename and drop tables all the time, and what is large is refused there.
     return Math.max(isSame || piece.verb === 'DROP' ? 1 : newTableRows, rows.ofTables([was]));
   };
-  return { code: twin.explain(piece), rowsAt, nameAt: (root) => twin.tableAt(root).name };
+  const code = twin.explain(piece);
+  const mayJoin = code.filter(({ opcode }) => opensToRead.has(opcode)).length > 1;
+  const isGuess = mayJoin && rows.isAnalyzed;
+  return { code, rowsAt, nameAt: (root) => twin.tableAt(root).name, isGuess };
 };
 
 /** How long a bound holds that follows from the rows of the moment. */
@@ -319,7 +255,7 @@ export const costOf = (
     const cost = steps > stepsSmallMax ? 'large' : 'small';
     return { ...costless, cost, steps, holds: 'once' };
   }
-  const { code, rowsAt, nameAt } = programOf(engine, rows, piece, known.twin);
+  const { code, rowsAt, nameAt, isGuess = false } = programOf(engine, rows, piece, known.twin);
   const counted = new Map<number, number>();
   const rowsOf: RowsOfRoot = (root) => {
     const count = counted.get(root) ?? (root === 0 ? rows.ofVirtual(known.tables) : rowsAt(root));
@@ -376,7 +312,8 @@ export const costOf = (
   const again = Math.max(1, ofStored.walks / storedWalksPerStatement) * ofStored.meetings;
   const statements = Math.floor(Math.min(growthTold, again));
   const scans = [...counted.keys()].filter((root) => root > 0).map((root) => folded(nameAt(root)));
-  const told = holds === 'once' ? stepsWhenRaced(code, steps) : steps;
+  const raced = holds === 'once' ? stepsWhenRaced(code, steps) : steps;
+  const told = isGuess ? racedSteps : raced;
   const sizes = { copies, steps: told, searches: searched, bytes, growth, statements };
   return { cost: 'small', ...sizes, holds, scans };
 };

@@ -8,7 +8,7 @@ import { resultBytesMax, rowsMax } from '#limits.ts';
 import { hashContent } from './content-hash.ts';
 import { currentDatabaseFiles } from './database-files.ts';
 import { Guard } from './guard.ts';
-import { costOf, RowCounts } from './judge-cost.ts';
+import { costOf } from './judge-cost.ts';
 import { PositionStore } from './position.ts';
 import { openQueryConnection, type QueryConnection } from './query-connection.ts';
 import type {
@@ -19,6 +19,7 @@ import type {
   ReadReply,
   ReadRequest,
 } from './reader.ts';
+import { RowCounts } from './row-counts.ts';
 import { QueryRunner } from './run-query.ts';
 import { objectsOf } from './schema-objects.ts';
 import { isInternalName } from './statement-class.ts';
@@ -225,6 +226,8 @@ class OpenReader implements Reader {
     this.#guard = undefined;
     this.#rewritten.clear();
     this.#queries.forgetPrepared();
+    // SQLite notices other tables by itself, but not other statistics.
+    this.#connection.engine.readSchemaAnew();
   }
 }
 

@@ -5,7 +5,7 @@ import type { Refusal } from './statement-class.ts';
 import { type Piece, recordedError } from './statement-text.ts';
 
 /** The verdict on a text that may not run. */
-export const refused = ({ reason, hint }: Refusal): Verdict => ({
+export const refused = ({ reason, hint }: Refusal): Extract<Verdict, { kind: 'refused' }> => ({
   kind: 'refused',
   code: 'statement_refused',
   reason,

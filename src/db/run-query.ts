@@ -8,7 +8,6 @@ import { boundOf } from './cost-bound.ts';
 import { encodedRowsMax, prepareEncoded, readEncoded } from './encoded-query.ts';
 import { type Bindings, sqlErrorFrom } from './engine.ts';
 import { explain } from './explain.ts';
-import type { RowCounts } from './judge-cost.ts';
 import { isMachineError } from './machine-errors.ts';
 import type { QueryConnection } from './query-connection.ts';
 import type { ReadRequest } from './reader.ts';
@@ -22,6 +21,7 @@ import {
   RowsText,
   withinBytes,
 } from './result-text.ts';
+import type { RowCounts } from './row-counts.ts';
 import type { Piece } from './statement-text.ts';
 import { type CachedText, type PreparedPiece, TextCache } from './text-cache.ts';
 
@@ -33,6 +33,8 @@ export interface QueryResult {
 
 /** Results that are read in one piece: a row of eight values takes about 1 kB. */
 const fewRowsMax = 5000;
+/** Rows that a table may have by the next look: a join of empty tables has not few for long. */
+const rowsSoon = 1000;
 /** Runs of a text between two looks at how many rows it may return; a look takes 50 µs. */
 const runsPerBound = 256;
 
@@ -238,7 +240,8 @@ export class QueryRunner {
     if (prepared.runs % runsPerBound !== 2 || piece.explained || piece.verb === 'PRAGMA') return;
     this.#rows.forget();
     const program = explain(this.#connection.engine, piece);
-    const fewRows = boundOf(program, this.#rows.ofRoot).steps <= fewRowsMax;
+    const rowsOf = (root: number): number => Math.max(rowsSoon, this.#rows.ofRoot(root));
+    const fewRows = boundOf(program, rowsOf).steps <= fewRowsMax;
     if (fewRows !== prepared.fewRows) prepared.encoded = 'untried';
     prepared.fewRows = fewRows;
   }

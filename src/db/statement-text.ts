@@ -200,3 +200,10 @@ export const hasSoloToken = (text: string, tokens: readonly Token[]): boolean =>
     const word = keywordOf(text, token);
     return word === 'ROLLBACK' || word === 'DEFERRED';
   });
+
+/**
+ * Changes nothing, for no such view can be made, and moves the schema's index as all DDL does, in
+ * every version. It follows an ANALYZE: other statistics make other plans, and no verdict on the
+ * cost of a write holds any more.
+ */
+export const newSchemaIndex = 'DROP VIEW IF EXISTS sqlite_none';

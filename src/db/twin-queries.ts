@@ -45,7 +45,7 @@ export const ownColumns: ReadonlyMap<string, string> = new Map([
 export const textsText = `SELECT sql FROM sqlite_schema
   WHERE type IN ('view', 'trigger') AND lower(name) = lower(?)`;
 
-/** ANALYZE makes them without a change of the schema's index. */
+/** An ANALYZE of an older version makes them without a change of the schema's index. */
 export const statistics = ['sqlite_stat1', 'sqlite_stat4'].map((name) => ({
   type: 'table',
   name,

@@ -1,7 +1,10 @@
 // When the leader asks for maintenance.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { decodeCommand } from '#command/command-codec.ts';
+import type { MaintenanceKind } from '#command/maintenance-codec.ts';
 import { encodeOutcome } from '#command/outcome-codec.ts';
+import { newSchemaIndex } from '#db/statement-text.ts';
 import type { Sample } from '#http/metrics/exposition.ts';
 import { createLogger } from '#node/logger.ts';
 import { againMs, maintainedBytesMax } from '#node/maintenance/bounds.ts';
@@ -14,8 +17,8 @@ const noonMs = Date.UTC(2100, 0, 1, 12);
 const applied = (error = '') =>
   encodeOutcome({ kind: 'results', json: Buffer.alloc(0), error, microseconds: 0 });
 
-/** A leader with a VACUUM a day; what it proposes is counted. */
-const leader = (t: TestContext) => {
+/** A leader with one kind a day; what it proposes is counted. */
+const leader = (t: TestContext, kind: MaintenanceKind = 'vacuum') => {
   const world = {
     nowMs: noonMs,
     lastMs: {} as Record<string, number>,
@@ -24,19 +27,21 @@ const leader = (t: TestContext) => {
     bytes: 1000,
     error: '',
     asked: 0,
+    last: undefined as Uint8Array | undefined,
   };
   const samples = (): Promise<readonly Sample[]> =>
     Promise.resolve(maintainedSamples({ lastMs: world.lastMs, vacuumsSkipped: 0 }));
   const maintenance = new Maintenance({
-    intervals: { vacuum: dayMs, optimize: undefined },
+    intervals: { vacuum: undefined, optimize: undefined, [kind]: dayMs },
     log: createLogger('fatal', 'json', { node: 'n1', part: 'node' }),
     mayRun: () => world.leads,
     findOlder: () => Promise.resolve(world.older),
     samples,
     databaseBytes: () => world.bytes,
     schemaIndex: () => 0,
-    propose: (_proposal, done) => {
+    propose: ({ command }, done) => {
       world.asked += 1;
+      world.last = command;
       done({ kind: 'outcome', index: 1, outcome: applied(world.error) });
     },
     wallMs: () => world.nowMs,
@@ -94,4 +99,11 @@ test('nothing is asked for while a member is too old or the database too large; 
   await look();
   await look();
   assert.equal(world.asked, 2);
+});
+
+test('an ANALYZE is followed by what outdates all verdicts', async (t) => {
+  const { world, look } = leader(t, 'optimize');
+  await look();
+  const { texts, changesSchema } = decodeCommand(world.last ?? assert.fail());
+  assert.deepEqual([world.asked, texts, changesSchema], [2, [newSchemaIndex], true]);
 });

@@ -17,6 +17,7 @@ const lastIndexOf = (
   appliedIndex: number,
   readsCost: boolean,
 ): number | undefined => {
+  if (verdict.kind === 'refused' && verdict.ofRequest === true) return undefined;
   // The table may be emptied next.
   if (verdict.kind === 'refused' && verdict.code === 'statement_too_expensive') return appliedIndex;
   if (verdict.kind !== 'allowed' || verdict.holds === 'always') return Number.POSITIVE_INFINITY;

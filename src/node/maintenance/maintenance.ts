@@ -1,9 +1,11 @@
 // Periodic VACUUM and ANALYZE: the leader puts an entry into the log when it is time, and every
 // node does it there. When it was done last stands in the database, so a new leader goes on in
 // step.
+import { encodeCommand } from '#command/command-codec.ts';
 import { encodeMaintenance, type MaintenanceKind } from '#command/maintenance-codec.ts';
 import { renderBits } from '#command/outcome.ts';
 import { decodeOutcome } from '#command/outcome-codec.ts';
+import { newSchemaIndex } from '#db/statement-text.ts';
 import type { ProposeReply } from '#http/backend.ts';
 import type { Sample } from '#http/metrics/exposition.ts';
 import type { Logger } from '#node/logger.ts';
@@ -106,6 +108,7 @@ export class Maintenance {
     const reply = await new Promise<ProposeReply>((resolve) => {
       propose(proposal, resolve);
     });
+    if (kind === 'optimize' && reply.kind === 'outcome') this.#outdateVerdicts();
     const tookMs = Math.round(monotonicMs() - sinceMs);
     const problem = problemOf(reply);
     if (problem === undefined) {
@@ -116,6 +119,17 @@ export class Maintenance {
     }
     this.#notBeforeMs = monotonicMs() + againMs;
     log.warn({ kind, reason: problem }, 'maintenance was not done; trying again later');
+  }
+
+  /** Where another change of the schema comes between, that one does it. */
+  #outdateVerdicts(): void {
+    const how = { schemaIndex: this.#options.schemaIndex(), changesSchema: true };
+    const command = encodeCommand({
+      ...{ texts: [newSchemaIndex], statements: [{ text: 0, positional: [], named: [] }] },
+      ...{ ...how, transaction: true, user: '', requestId: '' },
+    });
+    const proposal = { command, ...how, render: renderBits.wanted, rehearse: false, frees: true };
+    this.#options.propose(proposal, () => undefined);
   }
 
   /** The first kind whose time has come. */

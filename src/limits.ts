@@ -29,6 +29,9 @@ export const uncommittedBytesMax = 16 * mib;
 export const unappliedBytesMax = 64 * mib;
 export const unappliedEntriesMax = 10_000;
 
+/** Memory of a reader's process: beyond it the read that it is at is killed. */
+export const readerResidentBytesMax = 1024 * mib;
+
 /** Frames and bytes on their way to the writer. */
 export const writerFramesInFlightMax = 64;
 export const writerBytesInFlightMax = 8 * mib;

@@ -30,7 +30,7 @@ import { knownHosts } from './known-hosts.ts';
 import { createLogger, type Logger } from './logger.ts';
 import { MaterialWatch, materialLookEveryMs } from './material-watch.ts';
 import { systemEffects } from './node-effects.ts';
-import { ProcessNumbers, residentSamples } from './numbers/process-numbers.ts';
+import { ProcessNumbers, residentBytesOf, residentSamples } from './numbers/process-numbers.ts';
 import { ReaderPool } from './reader-pool.ts';
 import { spawnReader } from './reader-process.ts';
 import {
@@ -92,6 +92,7 @@ const openFront = async (start: FrontStart, seam: Seam, log: Logger): Promise<Op
     doubleQuotedStrings: start.doubleQuotedStrings,
     readersMax: start.readers,
     now: nowMs,
+    residentBytes: (pid) => residentBytesOf(pid, systemEffects.files),
     log,
   });
   readers.warm(firstReader);

@@ -23,8 +23,9 @@ export const longestBusy = (readers: ReadonlySet<PooledReader>): PooledReader | 
     .filter(({ flights }) => flights.length > 0)
     .sort((left, right) => left.headSince - right.headSince)[0];
 
+/** What was moved is run where it stood all the same, once its turn comes. */
 const isHeldBy = ({ flights }: PooledReader, user: string): boolean =>
-  flights.some(({ job, moved }) => job.user === user && !moved && !job.over);
+  flights.some(({ job, moved }, at) => job.user === user && (!moved || at === 0) && !job.over);
 
 /** Not another user's batch: what looks quick there may be made slow on purpose. */
 const isFilledBy = ({ process, aheadMs, flights }: PooledReader, user: string): boolean =>

@@ -129,9 +129,6 @@ export const refusal = (code: BackendRefusal['code'], message: string): BackendR
   applied: 'no',
 });
 
-/** A read that nobody waits for any longer may go on for so long: another reader costs as much. */
-export const unwantedMs = 250;
-
 /** Requests waiting for a reader, all users together. */
 export const waitingMax = 10_000;
 

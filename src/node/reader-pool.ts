@@ -15,6 +15,7 @@ import type { Child } from '#process/child.ts';
 import { HeldReads } from './held-reads.ts';
 import type { Logger } from './logger.ts';
 import { isSlow, longestBusy, readerFor, slowMs } from './reader-choice.ts';
+import { endOf } from './reader-end.ts';
 import {
   type Asker,
   failOverdue,
@@ -27,7 +28,6 @@ import {
   type ReaderCall,
   refusal,
   tooManyWait,
-  unwantedMs,
   waitingMax,
 } from './reader-jobs.ts';
 import { startReaderProcess } from './reader-process.ts';
@@ -53,6 +53,8 @@ export interface ReaderPoolOptions {
   readonly readersMax: number;
   /** A monotonic clock, milliseconds. */
   readonly now: () => number;
+  /** Memory that a process holds; 0 where nobody knows. */
+  readonly residentBytes: (pid: number) => number;
   readonly log: Logger;
 }
 
@@ -295,17 +297,15 @@ export class ReaderPool {
     if (this.#closed) return;
     const now = this.#options.now();
     for (const reader of this.#readers) {
-      const head = reader.flights[0]?.job;
+      const { job: head, moved } = reader.flights[0] ?? {};
       if (head === undefined || now - reader.headSince <= slowMs) continue;
       this.#pace.ran(head.user, now - reader.headSince);
       this.#moveThoseBehind(reader);
-      const ranMs = now - Math.max(reader.headSince, head.since);
-      // One that was ended before its turn is nobody's: it holds up a reader for nothing.
-      if (head.over && ranMs <= unwantedMs) continue;
-      if (!head.over && now - head.since <= head.deadlineMs && ranMs <= head.runMs) continue;
+      const end = endOf(reader, head, now, this.#options.residentBytes);
+      if (end === undefined) continue;
       this.killed += 1;
-      head.fail(refusal('timeout', 'the statement ran longer than it may and was killed'));
-      this.#options.log.warn({ pid: reader.process.pid }, 'a read passed its deadline; killed');
+      if (!moved) head.fail(end);
+      this.#options.log.warn({ pid: reader.process.pid, why: end.message }, 'a reader is killed');
       this.#replace(reader);
     }
     if (this.#waiting === 0) return;

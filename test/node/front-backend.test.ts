@@ -33,6 +33,7 @@ const unanswered = (context: TestContext, nowMs: () => number): FrontBackend => 
   const stream = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
   const seam = new Seam(stream, { frameBytesMax: 1024, onClose: () => undefined });
   const readers = new ReaderPool({
+    residentBytes: () => 0,
     folder: '/nowhere',
     doubleQuotedStrings: false,
     readersMax: 1,

@@ -10,7 +10,10 @@ import { renderBits } from '#command/outcome.ts';
 import { openWriter } from '#db/open-writer.ts';
 import { createLogger } from '#node/logger.ts';
 import { systemEffects } from '#node/node-effects.ts';
-import { waitingMax } from '#node/reader-jobs.ts';
+import { residentBytesOf } from '#node/numbers/process-numbers.ts';
+import { readerFor } from '#node/reader-choice.ts';
+import { endOf } from '#node/reader-end.ts';
+import { type Job, type PooledReader, pooled, waitingMax } from '#node/reader-jobs.ts';
 import { ReaderPool } from '#node/reader-pool.ts';
 import type { ReaderRows } from '#node/seams/reader-seam.ts';
 
@@ -28,6 +31,7 @@ const openPool = (t: TestContext, readersMax: number): ReaderPool => {
     folder,
     readersMax,
     now: () => performance.now(),
+    residentBytes: (pid) => residentBytesOf(pid, systemEffects.files),
     log: createLogger('error', 'json', { node: 'test', part: 'front' }),
   });
   t.after(() => {
@@ -249,6 +253,30 @@ test('one user with many endless reads never holds the last reader', async (t) =
   assert.equal(over, 0);
   assert.equal(pool.cancel('greedy'), true);
   assert.deepEqual(new Set((await Promise.all(greedy)).map(rowsOf)), new Set(['killed']));
+});
+
+test('a read that was moved, and is begun where it stood, counts as held and is ended there', () => {
+  const job = { user: 'eve', over: false, since: 0, deadlineMs: 9000, runMs: 9000 } as Job;
+  const process = { seam: {} } as PooledReader['process'];
+  const idle = { ...pooled(process), ready: true };
+  const busy = { ...pooled(process), ready: true, flights: [{ job, moved: true }] };
+  const readers = new Set([busy, idle]);
+  assert.equal(readerFor(readers, 'eve', 2, 100), undefined);
+  assert.equal(readerFor(readers, 'bob', 2, 100), idle);
+  const isEnded = (reader: PooledReader, now: number) => endOf(reader, job, now, () => 0)?.code;
+  const alone = { ...busy, flights: [{ job, moved: false }] };
+  assert.deepEqual(
+    [isEnded(busy, 250), isEnded(busy, 251), isEnded(alone, 251)],
+    [undefined, 'timeout', undefined],
+  );
+});
+
+test('SQLD-13 a read that takes more than a gigabyte is killed', async (t) => {
+  if (process.platform !== 'linux') return t.skip('/proc is of Linux');
+  const pool = openPool(t, 1);
+  const wide = Array.from({ length: 40 }, (_, at) => `hex(zeroblob(${50_000_000 + at}))`);
+  assert.equal(rowsOf(await ask(pool, 'eve', `SELECT ${wide.join()}`)), 'statement_too_expensive');
+  assert.equal(rowsOf(await ask(pool, 'bob', 'SELECT 1')), one);
 });
 
 test('users take turns, each in the order of its own requests', async (t) => {

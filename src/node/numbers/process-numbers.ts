@@ -75,5 +75,5 @@ export const residentSamples = (
 };
 
 /** 0 when the process is gone, or the system does not tell. */
-const residentBytesOf = (pid: number, files: FileSystem): number =>
+export const residentBytesOf = (pid: number, files: FileSystem): number =>
   Number(/^VmRSS:\s+(\d+) kB$/m.exec(procText(`/proc/${pid}/status`, files))?.[1] ?? 0) * kib;

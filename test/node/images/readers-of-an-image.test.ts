@@ -12,6 +12,7 @@ import { temporaryFolder, writerIn } from '../../db/support.ts';
 
 const openPool = (t: TestContext, folder: string): ReaderPool => {
   const pool = new ReaderPool({
+    residentBytes: () => 0,
     folder,
     readersMax: 2,
     now: () => performance.now(),

@@ -34,6 +34,9 @@ const droppedMax = 2;
 /** A message of SQLite that is longer is cut: it is for reading. */
 const errorCharactersMax = 500;
 
+/** Bytes of one with its index; about what SQLite needs. */
+const rowBytes = 256;
+
 const rowsName = 'transaction_rows';
 
 const numberFrom = (value: SqlValue | undefined): number => Number(value ?? 0);
@@ -45,6 +48,11 @@ export class EndedTransactions {
   readonly #insert: EngineStatement;
   readonly #oldest: EngineStatement;
   readonly #delete: EngineStatement;
+
+  /** About what all of them take. */
+  get bytes(): number {
+    return rowBytes * numberFrom(this.#store.readValue(rowsName));
+  }
 
   constructor(engine: Engine, store: PositionStore) {
     this.#store = store;

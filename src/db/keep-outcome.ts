@@ -62,7 +62,7 @@ export const keepOutcome = (
   outcome: Outcome | undefined,
   failed: boolean,
 ): void => {
-  const { idempotency, interactive, user, statements, transaction } = work.command;
+  const { idempotency, interactive, user, statements, transaction, cutAt } = work.command;
   if (!mayBeRepeated(work.command)) return;
   // A command that was judged under another schema, or that stands off its fence, was not begun.
   if (outcome !== undefined && outcome.kind !== 'results') return;
@@ -85,6 +85,7 @@ export const keepOutcome = (
       results: kept.json === undefined ? undefined : Buffer.from(kept.json).toString('utf8'),
       undone: transaction && failed,
       failed,
+      cutAt,
     },
   );
 };

@@ -36,6 +36,8 @@ export interface Done extends KeptOutcome {
   readonly undone: boolean;
   /** A statement failed, whatever became of the others. */
   readonly failed: boolean;
+  /** See `Command.cutAt`. */
+  readonly cutAt?: number | undefined;
 }
 
 /** A request that was carried out before. */
@@ -130,6 +132,11 @@ export class KeptOutcomes {
     this.#store.writeValue(bytesName, BigInt(keptBytes));
   }
 
+  /** About what all of them take. */
+  get bytes(): number {
+    return this.#totals().bytes;
+  }
+
   #totals(): { readonly rows: number; readonly bytes: number } {
     return {
       rows: numberFrom(this.#store.readValue(rowsName) ?? 0),
@@ -139,7 +146,11 @@ export class KeptOutcomes {
 }
 
 /** What of it is kept in so many bytes. */
-const shortened = ({ error, results, undone, failed }: Done, bytesMax: number): KeptOutcome => {
+const shortened = (done: Done, bytesMax: number): KeptOutcome => {
+  const { error, results, undone, failed, cutAt } = done;
+  if (cutAt !== undefined) {
+    return { error: `an operator cut the request: only ${cutAt} statements ran`, results: '' };
+  }
   const fits = (text: string): boolean => Buffer.byteLength(text) <= bytesMax;
   if (results !== undefined && fits(results) && fits(error)) return { error, results };
   // Whoever asks again must not hear that something was applied.

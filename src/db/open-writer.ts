@@ -25,11 +25,11 @@ import {
   prepareLockFile,
 } from './database-files.ts';
 import { defineDeterministicFunctions } from './deterministic-functions.ts';
-import { makeEndedTable } from './ended-transactions.ts';
+import { EndedTransactions, makeEndedTable } from './ended-transactions.ts';
 import { type Engine, openEngine, sqlErrorFrom } from './engine.ts';
 import { engineFingerprint } from './engine-fingerprint.ts';
 import { makeCurrent, removeLeftovers } from './generations.ts';
-import { makeKeptTable } from './kept-outcomes.ts';
+import { KeptOutcomes, makeKeptTable } from './kept-outcomes.ts';
 import { LoadStore, makeLoadTable } from './load/load-store.ts';
 import { isMachineError, machineFault } from './machine-errors.ts';
 import { maintainedIn } from './maintained.ts';
@@ -121,7 +121,11 @@ interface OpenGeneration {
 const usedBytesOf = (engine: Engine, store: PositionStore): number => {
   const pragma = (name: string): number => Number(engine.value(`PRAGMA ${name}`));
   const pages = pragma('page_count') - pragma('freelist_count');
-  return pages * pragma('page_size') - new LoadStore(engine, store).bytes;
+  const own = [LoadStore, KeptOutcomes, EndedTransactions].reduce(
+    (sum, Table) => sum + new Table(engine, store).bytes,
+    0,
+  );
+  return Math.max(0, pages * pragma('page_size') - own);
 };
 
 const openOn = (

@@ -91,7 +91,7 @@ export interface Writer {
    * would stop every writer, or why it could not go on; '' for neither.
    */
   rehearse(commands: readonly Uint8Array[], onBegin?: () => void): string;
-  /** Bytes of the pages in use, less the pieces of a load that is not over. */
+  /** Bytes of the pages in use, less what no user can delete: kept outcomes, pieces of a load. */
   usedBytes(): number;
   /** What became of maintenance. */
   maintained(): Maintained;

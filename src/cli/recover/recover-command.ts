@@ -69,7 +69,7 @@ const runNeutralize = async (
   const plan = await planNeutralize(nodes, index, keep);
   say(`entry ${index} has term ${plan.term} and hash ${plan.digest}`);
   if (plan.kept > 0) say(`its first ${plan.kept} statements were committed one by one, and stay`);
-  if (plan.found.every(({ isNeutral }) => isNeutral)) {
+  if (plan.found.every(({ kept }) => kept === plan.kept)) {
     say('it is neutral already');
     return exitCodes.done;
   }

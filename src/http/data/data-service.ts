@@ -17,6 +17,9 @@ import { TextLoader } from './text-loader.ts';
 import { isStep, olderLeaderSaid, TransactionRunner } from './transaction-runner.ts';
 import { WriteRunner } from './write-runner.ts';
 
+/** A read waits so long for a request that changes the schema step by step, then tries anyway. */
+const stepsWaitMs = 2000;
+
 /** Bounds of reads, from the configuration. */
 export interface ReadLimits {
   readonly rowsMax: number;
@@ -167,7 +170,11 @@ export class DataService {
       }
       // Amid a change it is the next entry that makes it.
       this.#readJudge.advance(schemaStep === 0 ? schemaIndex : schemaIndex + 1);
-      if (attempts > 1) again();
+      if (attempts > 1 && attempts < schemaAttemptsMax && schemaStep !== 0) {
+        // Step follows step: it is quiet again when that entry is through.
+        const waited = guarded(this.#onFault, request, done, again);
+        this.#backend.whenApplied(schemaIndex + 1, stepsWaitMs, waited);
+      } else if (attempts > 1) again();
       else done({ kind: 'error', answer: codedAnswer('schema_changed', keptChanging, 'no') });
     };
   }

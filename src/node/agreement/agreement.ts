@@ -222,7 +222,7 @@ export class Agreement {
       answerCall(askForDigests, method, payload, reply, async ({ from: first, through }) => ({
         entries:
           leads && through - first < digestEntriesMax
-            ? await digestsOf(consensus.log, first, through)
+            ? await digestsOf(consensus.log, first, through, this.quarantine.doubtedIndex)
             : [],
       }))
     );

@@ -31,17 +31,24 @@ const digestBytesMax = 1024 * 1024;
 /** Looks in a row that found the same entry: after a machine has stood still there was one. */
 const looksMin = 3;
 
-/** Digests of entries that a log holds, as far as one read goes. */
+/**
+ * Digests of entries that a log holds, as far as one read goes. Up to `doubtedIndex` they match
+ * nobody's: who is stuck there may have the same wrong entry, and is better off with an image.
+ */
 export const digestsOf = async (
   log: Pick<DurableLog, 'read'>,
   from: number,
   through: number,
+  doubtedIndex = 0,
 ): Promise<readonly EntryDigest[]> => {
   const entries = await log.read(logIndex(from), digestBytesMax);
   return entries
     .filter(({ index }) => index >= from && index <= through)
     .slice(0, digestEntriesMax)
-    .map((entry) => ({ index: entry.index, digest: entryDigest(entry) }));
+    .map((entry) => ({
+      index: entry.index,
+      digest: entry.index <= doubtedIndex ? '' : entryDigest(entry),
+    }));
 };
 
 /** See the head of this file. */

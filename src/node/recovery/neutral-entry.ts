@@ -4,7 +4,7 @@ import { decodeCommand, encodeCommand } from '#command/command-codec.ts';
 import { decodeLoadStep, encodeLoadStep, isLoadStep } from '#command/load-step-codec.ts';
 import { isMaintenance } from '#command/maintenance-codec.ts';
 import { decodeProposal, encodeProposal } from '#command/proposal-codec.ts';
-import { recordedError } from '#db/statement-text.ts';
+import { recordedError, takeApart } from '#db/statement-text.ts';
 import type { Entry } from '#raft/entry.ts';
 
 const nothing = recordedError('an operator neutralized this entry: nothing of it was applied');
@@ -48,8 +48,12 @@ export const keptBy = (entry: Entry): number | undefined => {
   return texts.length === 1 && texts[0] === nothing ? 0 : cutAt;
 };
 
-/** Whether a writer may have committed a part of it: a request without `transaction`. */
-export const canBeCut = (entry: Entry): boolean => {
+/** How many statements a writer may have committed of it: all but one, without `transaction`. */
+export const keptMax = (entry: Entry): number => {
   const { command } = decodeProposal(entry.data);
-  return !(isMaintenance(command) || isLoadStep(command) || decodeCommand(command).transaction);
+  if (isMaintenance(command) || isLoadStep(command)) return 0;
+  const { transaction, texts, statements } = decodeCommand(command);
+  if (transaction) return 0;
+  const counts = texts.map((text) => (text === '' ? 0 : takeApart(text).pieces.length || 1));
+  return Math.max(0, statements.reduce((sum, { text }) => sum + (counts[text] ?? 0), 0) - 1);
 };

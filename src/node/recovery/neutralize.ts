@@ -9,7 +9,7 @@ import { votingNames } from '#node/voting-names.ts';
 import type { Entry } from '#raft/entry.ts';
 import { logIndex } from '#raft/log-index.ts';
 import { entryDigest } from './entry-digest.ts';
-import { canBeCut, keptBy, neutralEntry } from './neutral-entry.ts';
+import { keptBy, keptMax, neutralEntry } from './neutral-entry.ts';
 import { rewriteLog } from './rewrite-log.ts';
 import type { StoppedNode } from './stopped-node.ts';
 
@@ -18,10 +18,10 @@ export interface FoundEntry {
   readonly node: StoppedNode;
   readonly entry: Entry;
   readonly digest: string;
-  /** It is neutral already. */
-  readonly isNeutral: boolean;
-  /** Its statements that this node has committed, or that its neutral form has kept. */
-  readonly kept: number;
+  /** It is neutral already, with so many statements kept; undefined: it is not. */
+  readonly kept: number | undefined;
+  /** Its statements that this node has committed. */
+  readonly done: number;
 }
 
 /** What neutralizing would do. */
@@ -63,29 +63,31 @@ const find = async (node: StoppedNode, index: number): Promise<FoundEntry> => {
     );
   }
   const { appliedIndex, statementsDone } = writer.state;
-  const neutral = keptBy(entry);
-  const kept = neutral ?? (appliedIndex === index - 1 ? statementsDone : 0);
-  return { node, entry, digest: entryDigest(entry), isNeutral: neutral !== undefined, kept };
+  const done = appliedIndex === index - 1 ? statementsDone : 0;
+  return { node, entry, digest: entryDigest(entry), kept: keptBy(entry), done };
 };
 
-/** All nodes must keep the same, and none less than it has. */
-const requireKept = ({ node, entry, isNeutral, kept }: FoundEntry, wanted: number): void => {
+/** All nodes must keep the same, and none less than it has. A cut can be made anew: it has all. */
+const requireKept = ({ node, entry, kept, done }: FoundEntry, wanted: number): void => {
   const { folder } = node;
   const { index } = entry;
-  if (isNeutral && kept !== wanted) {
+  if (kept === 0 && wanted > 0) {
     throw guard(
-      `entry ${index} is neutral in ${folder} with ${kept} of its statements kept, not ${wanted}`,
-      `To do it anew there, put raft.before-neutralize-${index} back in the place of raft, unless that node has run since.`,
+      `entry ${index} is neutral in ${folder} with 0 of its statements kept, not ${wanted}`,
+      `Unless that node has run since, put raft.before-neutralize-${index} back in the place of raft.`,
     );
   }
-  if (kept > wanted) {
+  if (done > wanted) {
     throw guard(
-      `the database of ${folder} holds ${kept} statements of entry ${index}, more than ${wanted}`,
-      `Give --keep ${kept} on every machine, or leave this folder out.`,
+      `the database of ${folder} holds ${done} statements of entry ${index}, more than ${wanted}`,
+      `Give --keep ${done} on every machine, or leave this folder out.`,
     );
   }
-  if (wanted > 0 && !canBeCut(entry)) {
-    throw guard(`entry ${index} is all or nothing`, 'Leave --keep out.');
+  if (wanted > keptMax(entry)) {
+    throw guard(
+      `no node can have committed ${wanted} statements of entry ${index}`,
+      'Give the highest --keep that a machine prints.',
+    );
   }
 };
 
@@ -104,7 +106,7 @@ export const planNeutralize = async (
   const found = await Promise.all(nodes.map((node) => find(node, index)));
   const [first] = found;
   if (first === undefined) throw guard('no data folder was named', 'Name at least one.');
-  const open = found.filter((one) => !one.isNeutral);
+  const open = found.filter((one) => one.kept === undefined);
   const digests = new Set(open.map(({ digest }) => digest));
   const terms = new Set(found.map(({ entry }) => entry.term));
   if (digests.size > 1 || terms.size > 1) {
@@ -113,7 +115,7 @@ export const planNeutralize = async (
       'It is committed on one of them at most: start the nodes, let them agree, stop them again.',
     );
   }
-  const kept = keep ?? Math.max(...found.map((one) => one.kept));
+  const kept = keep ?? Math.max(...found.map((one) => Math.max(one.done, one.kept ?? 0)));
   for (const one of found) requireKept(one, kept);
   const voters = [...votingNames(first.node.membership)];
   const here = found.filter(({ node }) => voters.includes(node.identity.name));
@@ -130,8 +132,8 @@ export const planNeutralize = async (
 
 /** Does it, in every folder of the plan. */
 export const neutralize = async (plan: NeutralizePlan, files: FileSystem): Promise<void> => {
-  for (const { node, isNeutral: done } of plan.found) {
-    if (done) continue;
+  for (const { node, kept } of plan.found) {
+    if (kept === plan.kept) continue;
     await rewriteLog(
       node.folder,
       node.stopped,

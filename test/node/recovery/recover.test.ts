@@ -200,8 +200,9 @@ test('what one node has committed of a neutralized entry stays on all, and no mo
   await assert.rejects(neutralized([stuck], 2, 1), refused(/holds 2 statements of entry 2/));
   await neutralized([wrong], 2);
   await assert.rejects(neutralized([stuck, wrong], 2), refused(/with 0 of its statements kept/));
-  await neutralized([behind, stuck], 2);
-  await neutralized([behind, stuck], 2);
+  await assert.rejects(neutralized([behind], 2, 4), refused(/no node can have committed 4/));
+  // Too many, the endless one among them: that can be taken back.
+  for (const keep of [3, 2, undefined]) await neutralized([behind, stuck], 2, keep);
   const [one, other] = await finished(t, [stuck, behind], 'SELECT b, count(*) FROM u');
   assert.match(one ?? '', /"values":\[\[-?\d+,1\]\]/);
   assert.equal(one, other);
@@ -221,7 +222,7 @@ test('the end of a load, and maintenance, are neutralized too; nothing of them c
     entry(at + 2, 'command', encodeProposal({ timeMs: 1, seed: Buffer.alloc(16), command })),
   );
   const folder = await folderOf(t, 'n1', [first, ...entries], 2);
-  await assert.rejects(neutralized([folder], 3, 1), refused(/all or nothing/));
+  await assert.rejects(neutralized([folder], 3, 1), refused(/no node can have committed 1/));
   for (const index of [3, 3, 4, 4]) await neutralized([folder], index);
   const [tables] = await finished(t, [folder], 'SELECT count(*) FROM sqlite_schema');
   assert.match(tables ?? '', /"values":\[\[0\]\]/);

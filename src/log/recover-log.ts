@@ -140,7 +140,8 @@ class Recovery {
         throw damaged(path, 'its first page cannot be read');
       }
       const state = this.#begin(header, path);
-      const bytes = file.status().bytes;
+      const found = file.status().bytes;
+      const bytes = Math.max(found, header.bytes);
       const { salt, firstFrame } = header;
       this.segments.add({ number, bytes, salt, firstFrame }, state.terms.lastIndex);
       const reader = new SegmentReader(file, header, this.#scratch);
@@ -151,6 +152,8 @@ class Recovery {
         if (frame === undefined) break;
         this.#apply(state, frame, number, path);
       }
+      // No crash does that, and what is gone would pass for a torn last frame.
+      if (found < bytes) throw damaged(path, `it has ${found} bytes, and was made with ${bytes}`);
       if (!isLast) return;
       const later = reader.findLaterFrame(this.end, this.#nextFrame);
       if (later !== undefined) {

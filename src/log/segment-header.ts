@@ -26,6 +26,7 @@ const field = {
   hardState: 4,
   previousIndex: 5,
   previousTerm: 6,
+  bytes: 7,
 } as const;
 
 /** What the first page says. */
@@ -39,6 +40,8 @@ export interface SegmentHeader {
   /** The last entry before this segment; (0, 0) when there was none. */
   readonly previousIndex: LogIndex;
   readonly previousTerm: Term;
+  /** The size of the file; 0: an older version has not said. */
+  readonly bytes: number;
 }
 
 /** The whole first page. */
@@ -52,6 +55,7 @@ export const encodeSegmentHeader = (header: SegmentHeader): Buffer => {
   writer.end(start);
   writer.varintField(field.previousIndex, header.previousIndex);
   writer.varintField(field.previousTerm, header.previousTerm);
+  writer.varintField(field.bytes, header.bytes);
   const message = writer.finish();
   invariant(
     fixedBytes + message.length <= segmentHeaderBytes,
@@ -108,5 +112,6 @@ const headerFrom = (message: Buffer): SegmentHeader => {
     hardState,
     previousIndex: logIndex(numbers[field.previousIndex] ?? 0),
     previousTerm: term(numbers[field.previousTerm] ?? 0),
+    bytes: numbers[field.bytes] ?? 0,
   };
 };

@@ -200,6 +200,7 @@ export class SegmentedLog {
       hardState,
       previousIndex: terms.lastIndex,
       previousTerm: terms.lastTerm,
+      bytes: needed,
     });
     const file = files.open(spare, 'write');
     try {

@@ -118,6 +118,7 @@ test('state says what was applied, and still does after a restart', (t) => {
     appliedIndex: 3,
     appliedTerm: 1,
     schemaIndex: 3,
+    statementsDone: 0,
     outcomeChain: batch.outcomeChain,
     timeMs: 1234,
     membership: {

@@ -72,13 +72,14 @@ test('a first page of a newer writer: unknown fields are skipped, fields left ou
       hardState: hardStateOf(1),
       previousIndex: logIndex(0),
       previousTerm: term(0),
+      bytes: 0,
     });
     bytes.writeUInt32LE(length, 12);
     bytes.writeUInt32LE(crc32(message), 16);
     message.copy(bytes, 20);
     return bytes;
   };
-  const zero = { number: 0, firstFrame: 0, previousIndex: 0, previousTerm: 0 };
+  const zero = { number: 0, firstFrame: 0, previousIndex: 0, previousTerm: 0, bytes: 0 };
   assert.deepEqual(segmentHeaderFrom(page(writer.finish()), ''), {
     ...zero,
     salt: new Uint8Array(0),

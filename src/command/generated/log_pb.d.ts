@@ -230,6 +230,13 @@ export declare type SegmentHeader = Message<"stockade.log.v1.SegmentHeader"> & {
    * @generated from field: uint64 previous_term = 6;
    */
   previousTerm: bigint;
+
+  /**
+   * The size of the file: one that is shorter has lost its end. Older versions leave it out.
+   *
+   * @generated from field: uint64 bytes = 7;
+   */
+  bytes: bigint;
 };
 
 /**

@@ -43,3 +43,11 @@ test('a file whose last answer was lost, and that replicas have forgotten, may b
   );
   await assert.rejects(sending, { code: 'result_lost', details: { applied: 'unknown' } });
 });
+
+test('a text whose result was lost is not called applied: a statement may have ended it', async (t) => {
+  const { send, backend } = await openTestFront(t);
+  const lost = { code: 'result_lost', message: 'it was applied', applied: 'yes' } as const;
+  backend.refuseProposals = { kind: 'refused', ...lost };
+  const { text } = await send('POST', '/db/load', { user: 'admin', body: 'CREATE TABLE t(a);' });
+  assert.match(text, /whether a statement failed.*"code":"result_lost","applied":"unknown"/);
+});

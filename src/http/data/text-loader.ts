@@ -55,7 +55,7 @@ export class TextLoader {
     let reply = resultsReply(noStatement, 0);
     for (const [at, segment] of split.segments.entries()) {
       reply = await this.#segment(request, segment, schemaAttemptsMax);
-      if (reply.kind !== 'results') return amongOthers(reply, at, split.segments.length);
+      if (reply.kind !== 'results') return amongOthers(unseen(reply), at, split.segments.length);
       const json = decisiveResult(reply.json);
       reply = { ...reply, json };
       if (reply.error !== '' || isError(json)) return reply;
@@ -159,11 +159,20 @@ const tooLong = `a statement is longer than ${statementBytesMax} bytes; stockade
 const tooLongToTry =
   'the text holds a write that may run long and is too long to be tried out; have a user with the permission heavy load it';
 
+const resultLost =
+  'the text was run, but whether a statement failed and ended it is not known: its result was lost; look at the data before you load it again';
+
+/** To call a load applied would be to call it whole. */
+const unseen = (reply: DataReply): DataReply =>
+  reply.kind === 'error' && reply.answer.code === 'result_lost'
+    ? refused(codedAnswer('result_lost', resultLost, 'unknown'))
+    : reply;
+
 /** What was done before by the same text stays done: nobody may send it again unasked. */
 const amongOthers = (reply: DataReply, segmentsDone: number, segments: number): DataReply => {
   if (segments === 1 || reply.kind !== 'error') return reply;
   const { answer } = reply;
   if (segmentsDone === 0 && answer.applied === 'no') return reply;
-  const message = `${answer.message} (the ${segmentsDone} parts of the text before this one are applied, none behind it)`;
+  const message = `${answer.message} (of part ${segmentsDone + 1} of ${segments}: the parts of the text before it are applied, none behind it)`;
   return refused({ ...answer, message, applied: 'unknown' });
 };

@@ -19,7 +19,13 @@ export const takeDataLock = (path: string): DataLock => {
     hold(engine);
   } catch (thrown) {
     engine.close();
-    if (sqlErrorFrom(thrown)?.code.startsWith('SQLITE_BUSY') !== true) throw thrown;
+    const code = sqlErrorFrom(thrown)?.code;
+    if (code === 'SQLITE_NOTADB') {
+      throw new CodedError('data_folder_foreign', `${path} is no lock of this program`, {
+        hint: 'it holds no data: remove it while no node runs, then start again',
+      });
+    }
+    if (code?.startsWith('SQLITE_BUSY') !== true) throw thrown;
     throw new CodedError('data_folder_in_use', `another server holds ${path}`, {
       hint: 'stop it first, or give this one a data folder of its own',
     });

@@ -44,7 +44,7 @@ const makeFile = (path: string, files: FileSystem): void => {
 
 const foreign = (path: string, what: string): CodedError =>
   new CodedError('data_folder_foreign', `${path} ${what}`, {
-    hint: 'check that this is the data folder; an empty one can join the cluster again',
+    hint: 'check that this is the data folder; if so, see "A damaged database" in docs/DISASTERS.md',
   });
 
 /** The generation in use. @throws CodedError `data_folder_foreign` when CURRENT names none */

@@ -57,14 +57,25 @@ export const isValueTooLarge = (thrown: unknown, files: FileSystem): boolean =>
   thrown.code === 'SQLITE_NOMEM' &&
   grantsMemory(askedBytesMax, files);
 
+/** Whether a message names an error by which SQLite calls the file itself damaged. */
+export const tellsOfDamage = (message: string): boolean =>
+  /\(SQLITE_(?:CORRUPT|NOTADB)\)/.test(message);
+
+/** What is to be done with a node whose database is damaged. */
+export const damageAdvice = 'no restart mends that: see "A damaged database" in docs/DISASTERS.md';
+
+const adviceFor = ({ code }: SqlError): string =>
+  tellsOfDamage(`(${code})`)
+    ? damageAdvice
+    : 'check that the disk is sound and not read-only, then restart';
+
 /** What an operator is told of an error of this machine: what could not be done, and why. */
 export const machineFault = (what: string, cause: SqlError): CodedError => {
   const full = cause.code === 'SQLITE_FULL';
-  const advice = full ? 'make room on the disk' : 'check that the disk is sound and not read-only';
   return new CodedError(
     full ? 'disk_full' : 'storage_failed',
     `${what}: ${cause.message} (${cause.code})`,
-    { hint: `${advice}, then restart`, cause },
+    { hint: full ? 'make room on the disk, then restart' : adviceFor(cause), cause },
   );
 };
 

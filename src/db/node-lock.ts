@@ -43,6 +43,6 @@ const faultOf = (path: string, cause: unknown): CodedError =>
         hint: 'stop it first, or give this one a data folder of its own',
       })
     : new CodedError('storage_failed', `${path} cannot be locked: ${String(cause)}`, {
-        hint: 'check that the disk is sound and not read-only, then restart',
+        hint: 'it holds no data: unless the disk is at fault, remove it while no node runs',
         cause,
       });

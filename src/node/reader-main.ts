@@ -4,9 +4,11 @@
 import { decodeCommand } from '#command/command-codec.ts';
 import { ChangeReader } from '#db/changes/read-changes.ts';
 import { prepareSpillFolder } from '#db/database-files.ts';
+import { sqlErrorFrom } from '#db/engine.ts';
 import { splitDump } from '#db/load/split-dump.ts';
 import { openReader } from '#db/open-reader.ts';
 import type { Reader } from '#db/reader.ts';
+import { CodedError } from '#errors.ts';
 import { keepCodeCache } from '#io/code-cache.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import { pipeToParent } from '#process/child.ts';
@@ -20,6 +22,7 @@ import {
   hashContent,
   judgeTexts,
   readChanges,
+  readerFailed,
   runRead,
   snapshotOpen,
   splitText,
@@ -38,8 +41,15 @@ const quick = new QuickTexts();
 let lastUser: string | undefined;
 
 const together = (work: () => void): void => {
-  if (reader === undefined) work();
-  else reader.together(work);
+  try {
+    if (reader === undefined) work();
+    else reader.together(work);
+  } catch (error) {
+    const said = sqlErrorFrom(error instanceof CodedError ? error.cause : error);
+    if (said !== undefined) seam.notify(readerFailed, `${said.message} (${said.code})`);
+    seam.flush();
+    throw error;
+  }
   // Answers first: nobody waits for the collector.
   seam.flush();
   reader?.tidy();

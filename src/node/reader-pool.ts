@@ -353,13 +353,13 @@ export class ReaderPool {
           this.#readers.delete(reader);
           this.#failWaiting(refusal('storage_failed', `the database cannot be opened: ${reason}`));
         },
-        onEnded: () => {
+        onEnded: (reason) => {
           if (this.#closed || !this.#readers.has(reader)) return;
-          log.warn({ pid: process.pid }, 'a reader ended by itself');
+          log.warn({ pid: process.pid, reason }, 'a reader ended by itself');
           this.#readers.delete(reader);
           // Whatever ended it may end the next one too: its first request is not tried again.
-          const ended = refusal('storage_failed', 'the reader of this request ended');
-          reader.flights.shift()?.job.fail(ended);
+          const ended = `the reader of this request ended${reason === '' ? '' : `: ${reason}`}`;
+          reader.flights.shift()?.job.fail(refusal('storage_failed', ended));
           this.#enqueueAgain(reader);
           this.#dispatch();
         },

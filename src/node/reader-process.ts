@@ -3,7 +3,7 @@ import { fileURLToPath } from 'node:url';
 import { resultFrameBytesMax } from '#limits.ts';
 import { type Child, spawnChild } from '#process/child.ts';
 import { Seam } from '#process/seam.ts';
-import { type ReaderStart, startReader } from './seams/reader-seam.ts';
+import { type ReaderStart, readerFailed, startReader } from './seams/reader-seam.ts';
 
 const program = fileURLToPath(new URL('./reader-main.ts', import.meta.url));
 
@@ -25,8 +25,8 @@ export interface ReaderProcessEvents {
   readonly onReady: () => void;
   /** It cannot open the database. */
   readonly onFailed: (reason: string) => void;
-  /** It ended by itself. */
-  readonly onEnded: () => void;
+  /** It ended by itself; `reason`: what SQLite said to it last, or empty. */
+  readonly onEnded: (reason: string) => void;
 }
 
 /** A reader process; requests go over its seam once it is ready. */
@@ -58,6 +58,7 @@ export const startReaderProcess = (
 ): ReaderProcess => {
   const child = spawned !== undefined && runs(spawned) ? spawned : spawnReader();
   let over = false;
+  let reason = '';
   const end = (report: () => void): void => {
     if (over) return;
     over = true;
@@ -70,7 +71,10 @@ export const startReaderProcess = (
   }, startDeadlineMs);
   const seam = new Seam(child.stream, {
     frameBytesMax: resultFrameBytesMax,
-    onClose: () => end(events.onEnded),
+    onClose: () => end(() => events.onEnded(reason)),
+  });
+  seam.hear(readerFailed, (said) => {
+    reason = said;
   });
   seam.call(startReader, start, (answer) => {
     if (answer.kind === 'gone') return;

@@ -3,6 +3,9 @@
 // Runs in a process of its own.
 
 import { type Engine, noBindings } from '#db/engine.ts';
+import { damagedPages } from '#db/image/find-damage.ts';
+import { damageAdvice } from '#db/machine-errors.ts';
+import { CodedError } from '#errors.ts';
 import type { OpenFile } from '#io/file-system.ts';
 import { dropFile } from '#io/large-file.ts';
 import { type BackupSource, backupPath, openBackupCopy, removeBackupFile } from './backup-copy.ts';
@@ -29,11 +32,21 @@ const dropOwnTables = (engine: Engine): void => {
   for (const [name] of names) engine.execute(`DROP TABLE "${String(name)}"`);
 };
 
+/** Pages are copied as they are: nobody shall find out when the backup is needed. */
+const requireSound = (engine: Engine): void => {
+  const found = damagedPages(engine);
+  if (found === undefined) return;
+  throw new CodedError('storage_failed', `the database of this node is damaged: ${found}`, {
+    hint: `Take the backup from another node; ${damageAdvice}`,
+  });
+};
+
 /**
  * Makes a backup of what is committed now; with `vacuum` without free pages, as compact as can be.
  * `look` sees the snapshot that it is made of, before anything is written; what it throws ends it.
  *
- * @throws CodedError `disk_full`, `data_folder_foreign`; else errors of SQLite and of the disk
+ * @throws CodedError `disk_full`, `data_folder_foreign`, `storage_failed` for a damaged database;
+ *   else errors of SQLite and of the disk
  */
 export const makeBackup = async (
   source: BackupSource,
@@ -49,6 +62,7 @@ export const makeBackup = async (
     try {
       dropOwnTables(engine);
       if (vacuum) compactCopy(engine, compact);
+      else requireSound(engine);
     } finally {
       engine.close();
     }

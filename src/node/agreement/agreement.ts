@@ -224,6 +224,7 @@ export class Agreement {
           leads && through - first < digestEntriesMax
             ? await digestsOf(consensus.log, first, through, this.quarantine.doubtedIndex)
             : [],
+        appliedIndex: this.outcomes.index,
       }))
     );
   }

@@ -117,7 +117,7 @@ export const askForReport: AgreementCall<
 /** Follower to leader: what these entries of your log are; those that are gone are left out. */
 export const askForDigests: AgreementCall<
   { readonly from: number; readonly through: number },
-  { readonly entries: readonly EntryDigest[] }
+  { readonly entries: readonly EntryDigest[]; readonly appliedIndex: number }
 > = {
   method: peerCalls.askForDigests,
   readRequest: (fields) => ({ from: fields.count('from'), through: fields.count('through') }),
@@ -126,6 +126,7 @@ export const askForDigests: AgreementCall<
       index: entry.count('index'),
       digest: entry.text('digest', digestLength),
     })),
+    appliedIndex: fields.count('appliedIndex', 0),
   }),
 };
 

@@ -1,6 +1,7 @@
 // The leader's side of a content check: every member hashes all that users stored, at one and the
 // same entry. The entry is a barrier with the check's id, so that it is the log itself that says
 // where; members that are not there, or too far behind, are told as unknown.
+import { tellsOfDamage } from '#db/machine-errors.ts';
 import { isNodeName } from '#identity/node-name.ts';
 import type { Random } from '#io/random.ts';
 import type { Raft } from '#raft/raft.ts';
@@ -84,9 +85,11 @@ export const checkContent = async (options: ContentCheckOptions): Promise<CheckE
       parts.set(name, asked ?? { content: undefined, reason: 'it did not answer' });
     }),
   ]);
-  const own = parts.get(self)?.content;
-  if (own === undefined) return { kind: 'failed', reason: parts.get(self)?.reason ?? '' };
-  const report = reportOf(self, voters, parts, own.appliedIndex);
+  const own = parts.get(self);
+  const report = reportOf(self, voters, parts, proposed.index);
+  if (own?.content === undefined && report.verdict.kind === 'agree') {
+    return { kind: 'failed', reason: own?.reason ?? '' };
+  }
   return { kind: 'report', report: { ...report, startedMs, tookMs: wallMs() - startedMs } };
 };
 
@@ -102,23 +105,27 @@ export const reportOf = (
     return content?.appliedIndex === index ? content : undefined;
   };
   const own = contentOf(self);
+  // It differs from whoever can read all. Where nobody can, nobody has anything better to give.
+  const isDamaged = (name: string): boolean => tellsOfDamage(parts.get(name)?.reason ?? '');
   const verdict = verdictOf({
     self,
     voters,
     others: [...parts.keys()].filter((name) => name !== self),
     relation: (left, right) => {
       const [a, b] = [contentOf(left), contentOf(right)];
-      if (a === undefined || b === undefined) return 'unknown';
-      return a.digest === b.digest ? 'same' : 'different';
+      if (a !== undefined && b !== undefined) return a.digest === b.digest ? 'same' : 'different';
+      const isOneSound = a !== undefined || b !== undefined;
+      return isOneSound && (isDamaged(left) || isDamaged(right)) ? 'different' : 'unknown';
     },
   });
   const nodes = [...parts].sort(byName).map(([id, part]): CheckedNode => {
     const content = contentOf(id);
+    const unhashed = isDamaged(id) ? false : undefined;
     return {
       id,
       digest: content?.digest ?? '',
       rows: content?.rows ?? 0,
-      agrees: content === undefined ? undefined : content.digest === own?.digest,
+      agrees: content === undefined ? unhashed : content.digest === own?.digest,
       differingTables: content === undefined ? [] : tablesThatDiffer(content, own),
       error: content === undefined ? part.reason || 'it was at another entry' : '',
     };

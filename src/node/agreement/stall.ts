@@ -4,6 +4,7 @@
 // it, if there is one. A follower compares the entry with the leader's: where an operator has
 // replaced it on a majority (`stockade recover --neutralize`), this node's log is the one that is
 // wrong.
+import { damageAdvice, tellsOfDamage } from '#db/machine-errors.ts';
 import { isNodeName } from '#identity/node-name.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import type { Alarms } from '#node/alarms.ts';
@@ -94,6 +95,9 @@ export class Stall {
 
   #sentence({ from, through, suspects }: StuckEntries): string {
     const trouble = this.#options.trouble();
+    if (tellsOfDamage(trouble)) {
+      return `the database of this node is damaged: ${trouble}; it votes and logs, and gets an image from a leader that is past this; ${damageAdvice}`;
+    }
     if (trouble !== '') {
       return `this machine cannot write its database: ${trouble}; this node votes and logs, and serves no more until it can, which it tries by itself: look at its disk, no entry is to blame`;
     }
@@ -119,6 +123,8 @@ export class Stall {
     const other = ours.find(({ index, digest }) => (digests.get(index) ?? digest) !== digest);
     if (other !== undefined && this.isStalled) {
       quarantine.begin(`entry ${other.index} of its log is not the one of the leader`, other.index);
+    } else if (tellsOfDamage(this.#options.trouble()) && (theirs?.appliedIndex ?? 0) >= through) {
+      quarantine.begin('its database is damaged', from);
     }
   }
 }

@@ -185,3 +185,6 @@ export const stopReader: Method<undefined, undefined> = {
   request: emptyCodec,
   reply: emptyCodec,
 };
+
+/** The reader's last word: what it met in the database. */
+export const readerFailed: SeamEvent<string> = { kind: 9, value: jsonCodec() };

@@ -94,3 +94,24 @@ test('a report names tables that differ, are missing or are more; another entry 
     ],
   );
 });
+
+test('who cannot read its own pages differs from those who can; where nobody can, nobody does', () => {
+  const content = {
+    ...{ appliedIndex: 9, appliedTerm: 1, schemaIndex: 1, outcomeChain: '' },
+    ...{ digest: 'd', schemaDigest: 's', rows: 0, tables: [] },
+  };
+  const kinds = {
+    s: { content, reason: '' },
+    d: { content: undefined, reason: 'reading failed: malformed (SQLITE_CORRUPT)' },
+    u: { content: undefined, reason: 'it did not answer' },
+  };
+  const verdictOn = (...nodes: readonly (keyof typeof kinds)[]): string => {
+    const parts = new Map(nodes.map((kind, at) => [`n${at + 1}`, kinds[kind]]));
+    return reportOf('n1', [...parts.keys()], parts, 9).verdict.kind;
+  };
+  assert.equal(verdictOn('s', 's', 'd'), 'followers-differ');
+  assert.equal(verdictOn('d', 's', 's'), 'leader-differs');
+  assert.equal(verdictOn('s', 'u', 'd'), 'no-majority');
+  assert.equal(verdictOn('d', 'd', 'd'), 'agree');
+  assert.equal(verdictOn('s', 's', 'u'), 'agree');
+});

@@ -1,0 +1,61 @@
+// A page of one replica that has rotted: reads and backups there say so, and the node gets an image
+// when a content check meets the page, or a write does.
+import assert from 'node:assert/strict';
+import { closeSync, openSync, writeSync } from 'node:fs';
+import { DatabaseSync } from 'node:sqlite';
+import { test } from 'node:test';
+import { currentDatabaseFiles } from '#db/database-files.ts';
+import { systemFiles } from '#io/file-system.ts';
+import { Cluster, eventually, whenLed } from './cluster.ts';
+import { endedPid, startNode } from './run-node.ts';
+
+/** Overwrites the first page of the table `t` of a node that does not run. */
+const rot = (data: string): void => {
+  const path = currentDatabaseFiles(data, systemFiles).database;
+  const database = new DatabaseSync(path);
+  const root = database.prepare("SELECT rootpage FROM sqlite_schema WHERE name = 't'").get();
+  database.exec('PRAGMA wal_checkpoint(TRUNCATE)');
+  database.close();
+  const file = openSync(path, 'r+');
+  writeSync(file, Buffer.alloc(4096, 0xff), 0, 4096, (Number(root?.['rootpage']) - 1) * 4096);
+  closeSync(file);
+};
+
+test('a replica with a damaged page', async (t) => {
+  const cluster = await Cluster.startSteady(['--no-restart']);
+  t.after(() => cluster.remove());
+  await cluster.execute(0, ['CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)']);
+  const { at: leader } = await cluster.leading();
+  const read = async (at: number): Promise<string> =>
+    (await cluster.ask(at, '/db/query?level=none&q=SELECT+sum(a)+FROM+t').catch(() => undefined))
+      ?.text ?? '';
+  const reads = (at: number, what: RegExp) =>
+    eventually(`node ${at} answers ${what}`, async () => what.test(await read(at)));
+  const damaged = async (at: number): Promise<number> => {
+    const { pid, config, data } = cluster.file.nodes[at] ?? assert.fail();
+    await reads(at, /\[\[1\]\]/);
+    await endedPid(pid, 'SIGTERM');
+    rot(data);
+    startNode(t, config);
+    await reads(at, /malformed \(SQLITE_CORRUPT\).*"storage_failed"/);
+    return at;
+  };
+
+  await t.test('gives no backup, and an image follows a content check', async () => {
+    const at = await damaged((leader + 1) % 3);
+    const backup = await cluster.ask(at, '/db/backup?noleader');
+    assert.match(backup.text, /damaged.*"storage_failed"/);
+    await eventually('a check finds it', async () => {
+      const { text } = await cluster.ask(leader, '/consistency?timeout=25s', { method: 'POST' });
+      return text.includes('followers_differ');
+    });
+    await reads(at, /\[\[1\]\]/);
+  });
+
+  await t.test('gets an image when a write meets it', async () => {
+    const at = await damaged((leader + 2) % 3);
+    const body = JSON.stringify(['INSERT INTO t VALUES (2)']);
+    await whenLed(() => cluster.ask(leader, '/db/execute', { body }));
+    await reads(at, /\[\[3\]\]/);
+  });
+});

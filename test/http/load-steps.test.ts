@@ -49,5 +49,5 @@ test('a text whose result was lost is not called applied: a statement may have e
   const lost = { code: 'result_lost', message: 'it was applied', applied: 'yes' } as const;
   backend.refuseProposals = { kind: 'refused', ...lost };
   const { text } = await send('POST', '/db/load', { user: 'admin', body: 'CREATE TABLE t(a);' });
-  assert.match(text, /whether a statement failed.*"code":"result_lost","applied":"unknown"/);
+  assert.match(text, /whether a statement failed.*"code":"result_lost".*"applied":"unknown"/);
 });

@@ -47,6 +47,16 @@ const keepPlaces = (program) => ({
   },
 });
 
+/** Modules that take milliseconds to load: their functions load them when they are first called. */
+const heavy = new Set(
+  ['crypto', 'dns/promises', 'fs/promises', 'http', 'https', 'stream/promises'].map(
+    (name) => `node:${name}`,
+  ),
+);
+
+const later =
+  'const later = (name) => { let call; return (...words) => (call ??= part(name))(...words); };';
+
 /**
  * `import` of a module of Node.js reads all that it exports, and so loads what Node would have
  * loaded when needed: WebCrypto with node:crypto, readline with node:fs. Here only what is used is.
@@ -57,11 +67,14 @@ const leanBuiltins = {
     onResolve({ filter: /^node:/ }, ({ path }) => ({ path, namespace: 'builtin' }));
     onLoad({ filter: /./, namespace: 'builtin' }, ({ path }) => {
       const module = `process.getBuiltinModule('${path}')`;
-      const lines = Object.keys(process.getBuiltinModule(path)).map(
-        (name) => `export const ${name} = /* @__PURE__ */ part('${name}');`,
-      );
+      const lines = Object.entries(Object.getOwnPropertyDescriptors(process.getBuiltinModule(path)))
+        .filter(([, { enumerable }]) => enumerable)
+        .map(([name, { value }]) => {
+          const waits = heavy.has(path) && typeof value === 'function' && /^[a-z]/.test(name);
+          return `export const ${name} = /* @__PURE__ */ ${waits ? 'later' : 'part'}('${name}');`;
+        });
       const head = `const part = (name) => ${module}[name]; export default /* @__PURE__ */ ${module};`;
-      return { contents: [head, ...lines].join('\n') };
+      return { contents: [head, later, ...lines].join('\n') };
     });
   },
 };

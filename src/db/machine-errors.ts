@@ -3,6 +3,7 @@
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { grantsMemory } from '#io/memory-promise.ts';
+import { damageAdvice, tellsOfDamage } from './damage.ts';
 import { type SqlError, sqlErrorFrom } from './engine.ts';
 
 const machineCodes = [
@@ -56,13 +57,6 @@ export const isValueTooLarge = (thrown: unknown, files: FileSystem): boolean =>
   thrown instanceof MachineError &&
   thrown.code === 'SQLITE_NOMEM' &&
   grantsMemory(askedBytesMax, files);
-
-/** Whether a message names an error by which SQLite calls the file itself damaged. */
-export const tellsOfDamage = (message: string): boolean =>
-  /\(SQLITE_(?:CORRUPT|NOTADB)\)/.test(message);
-
-/** What is to be done with a node whose database is damaged. */
-export const damageAdvice = 'no restart mends that: see "A damaged database" in docs/DISASTERS.md';
 
 const adviceFor = ({ code }: SqlError): string =>
   tellsOfDamage(`(${code})`)

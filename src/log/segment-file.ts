@@ -53,6 +53,14 @@ const zeros = Buffer.alloc(zerosBytes);
 const areZeros = (bytes: Buffer, at: number): boolean =>
   at + zerosBytes <= bytes.length && zeros.equals(bytes.subarray(at, at + zerosBytes));
 
+/** The last bytes, one at least, that all numbers of this range have in a header. */
+const sharedTopBytes = (first: number, last: number): Buffer => {
+  const [low, high] = [Buffer.alloc(8), Buffer.alloc(8)];
+  low.writeBigUInt64LE(BigInt(first));
+  high.writeBigUInt64LE(BigInt(last));
+  return low.subarray(1 + low.findLastIndex((byte, at) => byte !== high[at]));
+};
+
 /** Reads one segment; a window of the file is in memory, whole frames at least. */
 export class SegmentReader {
   readonly #file: OpenFile;
@@ -94,6 +102,8 @@ export class SegmentReader {
    */
   findLaterFrame(position: number, frame: number): number | undefined {
     const numberMax = frame + (this.#fileBytes - position) / frameHeaderBytes;
+    const top = sharedTopBytes(frame, Math.floor(numberMax));
+    const topAt = frameNumberTopByte + 1 - top.length;
     for (let at = position + frameAlignmentBytes; at < this.#fileBytes; ) {
       const bytes = this.#bytesAt(at, frameHeaderBytes);
       const last = bytes.length - frameHeaderBytes;
@@ -106,7 +116,13 @@ export class SegmentReader {
           offset += zerosBytes - 2 * frameAlignmentBytes;
           continue;
         }
-        if (bytes[offset + frameNumberTopByte] !== 0) continue;
+        if (bytes[offset + frameNumberTopByte] !== 0) {
+          // On to the place before the next one that can have these bytes.
+          const found = bytes.indexOf(top, offset + topAt + 1);
+          const next = found < 0 ? last + 1 : Math.min(found - topAt, last + 1);
+          offset = (Math.ceil(next / frameAlignmentBytes) - 1) * frameAlignmentBytes;
+          continue;
+        }
         const number = frameNumberAt(bytes, offset);
         if (number < frame || number > numberMax) continue;
         if (frameHeaderAt(bytes, offset, this.#crcSeed) !== undefined) return at + offset;

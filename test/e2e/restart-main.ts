@@ -15,6 +15,7 @@ import { request } from 'node:https';
 import { connect } from 'node:net';
 import { loadavg, tmpdir } from 'node:os';
 import { resolve as absolute, dirname, join } from 'node:path';
+import { createSecureContext } from 'node:tls';
 import { parseArgs } from 'node:util';
 import { percentile } from '../../tools/bench/figures.ts';
 import { cpuMicrosecondsOf } from '../../tools/bench/process-tree.ts';
@@ -55,12 +56,18 @@ const fillLog = async (cluster: Cluster): Promise<void> => {
 
 /** Who asks: by certificate, because a password costs a hash of 0.3 s at its first use. */
 const identity = ({ file, password }: Cluster) => ({
-  ca: readFileSync(file.ca),
   agent: false,
-  ...(values.password
-    ? { auth: `admin:${password}` }
-    : { cert: readFileSync(file.admin.certificate), key: readFileSync(file.admin.key) }),
+  ...(values.password ? { auth: `admin:${password}` } : {}),
+  secureContext: createSecureContext({
+    ca: readFileSync(file.ca),
+    ...(values.password
+      ? {}
+      : { cert: readFileSync(file.admin.certificate), key: readFileSync(file.admin.key) }),
+  }),
 });
+
+/** Nobody knocks before: who measures shares the processors with what is measured. */
+const quietMs = 250;
 
 const cpuMs = (pid: number): number => Math.round((cpuMicrosecondsOf([pid]) ?? 0) / 1000);
 
@@ -85,6 +92,7 @@ const restart = async (
       return Promise.resolve(true);
     }
   });
+  const who = identity(cluster);
   const since = performance.now();
   const child = spawn(
     process.execPath,
@@ -101,7 +109,7 @@ const restart = async (
   const serves = (path: string, body?: string): Promise<boolean> =>
     new Promise((resolve) => {
       const asked = request(new URL(path, cluster.file.nodes[0]?.url), {
-        ...identity(cluster),
+        ...who,
         method: body === undefined ? 'GET' : 'POST',
         headers: body === undefined ? {} : { 'content-type': 'application/json' },
       });
@@ -117,6 +125,7 @@ const restart = async (
     });
   const read = '/db/query?level=none&q=SELECT+text+FROM+big+WHERE+id=77';
   const port = Number(new URL(cluster.file.nodes[0]?.url ?? '').port);
+  await new Promise((resolve) => setTimeout(resolve, quietMs));
   while (!(await listens(port))) await new Promise((resolve) => setTimeout(resolve, 5));
   while (!(await serves(read))) await new Promise((resolve) => setTimeout(resolve, 2));
   const readMs = performance.now() - since;

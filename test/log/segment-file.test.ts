@@ -1,8 +1,9 @@
-// The search for a frame where none should be: it skips pages of zeros, and nothing else.
+// The search for a frame where none should be: it skips only what can be none.
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { systemFiles } from '#io/file-system.ts';
+import { seededRandom } from '#io/random.ts';
 import { crcSeedOf, encodeFrameHeader } from '#log/frame.ts';
 import { windowBytes } from '#log/limits.ts';
 import { SegmentReader, withOpenFile } from '#log/segment-file.ts';
@@ -40,4 +41,26 @@ test('a later frame is found wherever it lies among zeros: across pages, across 
 test('an earlier frame is none, and zeros alone hold none', (t) => {
   const path = temporaryFolder(t);
   assert.equal(found(path, 64), undefined);
+});
+
+test('and among other bytes, whichever bytes of its number it shares with the one that is missing', (t) => {
+  const path = temporaryFolder(t);
+  const random = seededRandom(1);
+  for (const missing of [5, 2 ** 24 - 2, 2 ** 32 - 2, 2 ** 48 - 2]) {
+    for (const edge of [first + 40, first + 8 + windowBytes, fileBytes - 56]) {
+      for (let at = edge - 32; at <= edge + 32; at += 8) {
+        const bytes = Buffer.alloc(fileBytes, 0xff);
+        for (let run = 0; run < 4; run++) {
+          const from = at - 60 + random.below(60);
+          bytes.fill(0, from, from + random.below(9));
+        }
+        encodeFrameHeader(missing + random.below(4), Buffer.from('x'), seed).copy(bytes, at);
+        writeFileSync(path, bytes);
+        const later = withOpenFile(systemFiles, path, (file) =>
+          new SegmentReader(file, { salt }).findLaterFrame(first, missing),
+        );
+        assert.equal(later, at);
+      }
+    }
+  }
 });

@@ -1,7 +1,7 @@
 // The leader's side of a content check: every member hashes all that users stored, at one and the
 // same entry. The entry is a barrier with the check's id, so that it is the log itself that says
 // where; members that are not there, or too far behind, are told as unknown.
-import { tellsOfDamage } from '#db/machine-errors.ts';
+import { tellsOfDamage } from '#db/damage.ts';
 import { isNodeName } from '#identity/node-name.ts';
 import type { Random } from '#io/random.ts';
 import type { Raft } from '#raft/raft.ts';

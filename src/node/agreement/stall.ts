@@ -4,7 +4,7 @@
 // it, if there is one. A follower compares the entry with the leader's: where an operator has
 // replaced it on a majority (`stockade recover --neutralize`), this node's log is the one that is
 // wrong.
-import { damageAdvice, tellsOfDamage } from '#db/machine-errors.ts';
+import { damageAdvice, tellsOfDamage } from '#db/damage.ts';
 import { isNodeName } from '#identity/node-name.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import type { Alarms } from '#node/alarms.ts';

@@ -203,6 +203,12 @@ const openCurrent = (options: WriterOptions): OpenGeneration => {
   }
 };
 
+/**
+ * What took so long is durable before it is answered: were it applied anew behind a cut of power,
+ * reads would not wait for it (src/node/visibility/catch-up.ts).
+ */
+const syncedFromMs = 1000;
+
 /** The writer on whichever generation is the current one. */
 const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
   const { dataFolder, files } = options;
@@ -210,7 +216,9 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
   let vacuumsSkipped = 0;
   /** What a load leaves over of the entries is applied to the database that it has brought. */
   const apply = (entries: readonly CommittedEntry[], mayGroup = false): AppliedBatch => {
+    const sinceMs = options.clock.monotonicMs();
     const batch = open.applier.apply(entries, mayGroup);
+    if (options.clock.monotonicMs() - sinceMs > syncedFromMs) open.writeAheadLog.sync();
     open.capture?.follow();
     if (!batch.replaced) return batch;
     vacuumsSkipped += open.applier.vacuumsSkipped;

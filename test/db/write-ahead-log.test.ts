@@ -91,3 +91,23 @@ test('changes of the first batch behind a write-back are found behind a crash', 
   const { captured } = writerIn(t, folder, { changes });
   assert.deepEqual([captured?.gaps, captured?.storedIndex], [0, appliedIndex]);
 });
+
+test('a batch that took more than a second is synced before it is answered', (t) => {
+  const time = { nowMs: 0, stepMs: 0 };
+  let syncs = 0;
+  const open: typeof effects.files.open = (path, how) => {
+    const file = effects.files.open(path, how);
+    if (path.endsWith('-wal')) t.mock.method(file, 'syncData', () => (syncs += 1));
+    return file;
+  };
+  const writer = writerIn(t, temporaryFolder(t), {
+    clock: { ...effects.clock, monotonicMs: () => (time.nowMs += time.stepMs) },
+    files: { ...effects.files, open },
+  });
+  syncs = 0;
+  executed(writer, ['CREATE TABLE t(a)']);
+  assert.equal(syncs, 0);
+  time.stepMs = 1001;
+  executed(writer, ['INSERT INTO t VALUES(1)']);
+  assert.equal(syncs, 1);
+});

@@ -1,5 +1,5 @@
 // VACUUM INTO, to the same content hash.
-import { type Engine, openEngine } from '#db/engine.ts';
+import { type Engine, noBindings, openEngine } from '#db/engine.ts';
 
 const hasCounters = (engine: Engine): boolean =>
   engine.value("SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_sequence'") === 1;
@@ -13,7 +13,12 @@ export const compactCopy = (engine: Engine, path: string): void => {
     if (hasCounters(copy)) return;
     // SQLite leaves them out when the last AUTOINCREMENT table is gone.
     copy.execute(`CREATE TABLE _stockade_counted (id INTEGER PRIMARY KEY AUTOINCREMENT);
-      DROP TABLE _stockade_counted`);
+      DROP TABLE _stockade_counted; BEGIN`);
+    // A loaded file may have brought some for tables that are not there.
+    const insert = copy.prepare('INSERT INTO sqlite_sequence (rowid, name, seq) VALUES (?, ?, ?)');
+    const counters = engine.prepare('SELECT rowid, name, seq FROM sqlite_sequence');
+    for (const anonymous of counters.all(noBindings, true)) insert.run({ anonymous });
+    copy.execute('COMMIT');
   } finally {
     copy.close();
   }

@@ -4,7 +4,7 @@
 
 import { damageAdvice } from '#db/damage.ts';
 import { type Engine, noBindings } from '#db/engine.ts';
-import { damagedPages } from '#db/image/find-damage.ts';
+import { damagedPagesQuickly } from '#db/image/find-damage.ts';
 import { CodedError } from '#errors.ts';
 import type { OpenFile } from '#io/file-system.ts';
 import { dropFile } from '#io/large-file.ts';
@@ -34,7 +34,7 @@ const dropOwnTables = (engine: Engine): void => {
 
 /** Pages are copied as they are: nobody shall find out when the backup is needed. */
 const requireSound = (engine: Engine): void => {
-  const found = damagedPages(engine);
+  const found = damagedPagesQuickly(engine);
   if (found === undefined) return;
   throw new CodedError('storage_failed', `the database of this node is damaged: ${found}`, {
     hint: `Take the backup from another node; ${damageAdvice}`,

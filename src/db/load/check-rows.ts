@@ -10,13 +10,15 @@ import { refuseFile } from './refuse-file.ts';
 
 /**
  * Only the index of a constraint has no text. Triggers have names of their own. A name ends at a
- * NUL as SQLite reads it, but not as it drops it.
+ * NUL as SQLite reads it, but not as it drops it. VACUUM leaves out, without a word, a table or an
+ * index whose text begins in small letters.
  */
 const oddRowText = `SELECT CAST(name AS TEXT) FROM main.sqlite_schema
   GROUP BY type = 'trigger', lower(name) HAVING count(*) > 1
     OR type NOT IN ('table', 'index', 'view', 'trigger')
     OR typeof(type) || typeof(name) || typeof(tbl_name) <> 'texttexttext'
     OR instr(CAST(name || tbl_name AS BLOB), x'00') > 0
+    OR type IN ('table', 'index') AND substr(sql, 1, 3) <> 'CRE'
     OR typeof(sql) <> 'text' AND NOT (sql IS NULL AND type = 'index')`;
 
 /** As bytes: a text that is no UTF-8 would be judged, dropped and hashed under another name. */

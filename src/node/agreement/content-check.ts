@@ -107,7 +107,7 @@ export const reportOf = (
   const own = contentOf(self);
   // It differs from whoever can read all. Where nobody can, nobody has anything better to give.
   const isDamaged = (name: string): boolean => tellsOfDamage(parts.get(name)?.reason ?? '');
-  const verdict = verdictOf({
+  const found = verdictOf({
     self,
     voters,
     others: [...parts.keys()].filter((name) => name !== self),
@@ -118,15 +118,19 @@ export const reportOf = (
       return isOneSound && (isDamaged(left) || isDamaged(right)) ? 'different' : 'unknown';
     },
   });
+  // The only voter is a majority by itself, but not for data that it cannot read.
+  const isBlind = own === undefined && found.kind === 'followers-differ';
+  const verdict: Verdict = isBlind ? { kind: 'no-majority', nodes: found.nodes } : found;
   const nodes = [...parts].sort(byName).map(([id, part]): CheckedNode => {
     const content = contentOf(id);
     const unhashed = isDamaged(id) ? false : undefined;
+    const isCompared = content !== undefined && own !== undefined;
     return {
       id,
       digest: content?.digest ?? '',
       rows: content?.rows ?? 0,
-      agrees: content === undefined ? unhashed : content.digest === own?.digest,
-      differingTables: content === undefined ? [] : tablesThatDiffer(content, own),
+      agrees: isCompared ? content.digest === own.digest : unhashed,
+      differingTables: isCompared ? tablesThatDiffer(content, own) : [],
       error: content === undefined ? part.reason || 'it was at another entry' : '',
     };
   });
@@ -138,8 +142,8 @@ const byName = ([left]: readonly [string, unknown], [right]: readonly [string, u
 
 type Tables = Pick<NonNullable<HashedPart['content']>, 'tables'>;
 
-const tablesThatDiffer = (there: Tables, here: Tables | undefined): readonly string[] => {
-  const digests = new Map(here?.tables.map(({ name, digest }) => [name, digest]));
+const tablesThatDiffer = (there: Tables, here: Tables): readonly string[] => {
+  const digests = new Map(here.tables.map(({ name, digest }) => [name, digest]));
   const names = there.tables.map(({ name }) => name);
   const missing = [...digests.keys()].filter((name) => !names.includes(name));
   const changed = there.tables.filter(({ name, digest }) => digests.get(name) !== digest);

@@ -1,13 +1,17 @@
 // Backups as SQLite files: any SQLite opens them, they hold what users stored and nothing else.
 import assert from 'node:assert/strict';
-import { readdirSync, statfsSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
+import { compactCopy } from '#db/backup/compact-copy.ts';
 import { type MadeBackup, makeBackup } from '#db/backup/make-backup.ts';
+import { hashContent } from '#db/content-hash.ts';
+import { currentDatabaseFiles } from '#db/database-files.ts';
+import { openEngine } from '#db/engine.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { effects, execute, executed, temporaryFolder } from '../support.ts';
+import { effects, execute, executed, temporaryFolder, writerIn } from '../support.ts';
 import { assertSameContent, secretStore, writerWithEverything } from './support.ts';
 
 const bytesOf = (backup: MadeBackup): Buffer => {
@@ -73,4 +77,34 @@ test('no backup is begun where the disk has no room for it', async (t) => {
     (error) => error instanceof CodedError && error.code === 'disk_full',
   );
   assert.deepEqual(readdirSync(join(folder, 'backups')), []);
+});
+
+test('no backup is made of a damaged page, with virtual columns or without', async (t) => {
+  for (const columns of ['a', 'a, b AS (hex(a))']) {
+    const dataFolder = temporaryFolder(t);
+    const writer = writerIn(t, dataFolder);
+    executed(writer, [`CREATE TABLE t(${columns})`, "INSERT INTO t VALUES ('the mark')"]);
+    writer.close();
+    (await makeBackup({ dataFolder, ...effects }, false)).close();
+    const path = currentDatabaseFiles(dataFolder, systemFiles).database;
+    const bytes = readFileSync(path);
+    const page = bytes.indexOf('the mark') & ~4095;
+    writeFileSync(path, bytes.fill(0xff, page, page + 4096));
+    await assert.rejects(makeBackup({ dataFolder, ...effects }, false), /of this node is damaged/);
+  }
+});
+
+test('counters that no table has any more are the same in a compact copy', (t) => {
+  const folder = temporaryFolder(t);
+  const open = (name: string) => {
+    const engine = openEngine(join(folder, name), { readonly: false, busyTimeoutMs: 0 });
+    t.after(() => engine.close());
+    return engine;
+  };
+  writeFileSync(join(folder, 'whole'), '');
+  const whole = open('whole');
+  whole.execute(`CREATE TABLE a(id INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO a VALUES (1);
+    INSERT INTO sqlite_sequence VALUES ('later', 9007199254740993); DROP TABLE a`);
+  compactCopy(whole, join(folder, 'compact'));
+  assert.equal(hashContent(open('compact')).digest, hashContent(whole).digest);
 });

@@ -31,6 +31,10 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
     'CREATE TABLE t(a); CREATE TRIGGER x AFTER INSERT ON t BEGIN INSERT INTO t SELECT total_changes(); END',
     /total_changes/,
   ],
+  'a table in small letters, which a copy would leave out': [
+    crafted('CREATE TABLE t(a)', 'UPDATE sqlite_schema SET sql = lower(sql)'),
+    /no statement has made t in its schema/,
+  ],
   'a trigger under a name that is passed over': [
     crafted(
       'CREATE TABLE t(a)',

@@ -114,4 +114,11 @@ test('who cannot read its own pages differs from those who can; where nobody can
   assert.equal(verdictOn('s', 'u', 'd'), 'no-majority');
   assert.equal(verdictOn('d', 'd', 'd'), 'agree');
   assert.equal(verdictOn('s', 's', 'u'), 'agree');
+  const parts = new Map(Object.entries({ n1: kinds.d, n2: kinds.s }));
+  const { verdict, nodes } = reportOf('n1', ['n1'], parts, 9);
+  assert.equal(verdict.kind, 'no-majority', 'the only voter stops no sound read replica');
+  assert.deepEqual(
+    nodes.map(({ agrees }) => agrees),
+    [false, undefined],
+  );
 });

@@ -180,6 +180,7 @@ export class Applier {
         asNext: (data) => this.#asNext(data),
         schemaSolo: this.#schemaSolo,
         breaksDeferredKey: this.#breaksDeferredKey,
+        engine: this.#engine,
         onBegin: (work) => {
           touched ||= work.touchesSchema;
           onBegin();

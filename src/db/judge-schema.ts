@@ -11,6 +11,7 @@ import {
   refuseHiding,
   refuseSchemaText,
   refuseTruthColumn,
+  refuseZones,
   repeatedName,
   selectedText,
 } from './schema-rules.ts';
@@ -168,7 +169,7 @@ export const trySchema = (twin: Twin, piece: Piece, origin: Origin): Verdict | u
   const selected = selectedText(piece);
   const early =
     refuseSchemaText(piece) ??
-    (origin === 'request' ? refuseSubtypes(twin, piece) : undefined) ??
+    (origin === 'request' ? (refuseZones(piece) ?? refuseSubtypes(twin, piece)) : undefined) ??
     (selected && refuseFill(twin, selected.select));
   if (early !== undefined) return refused(early);
   const compares = origin === 'request' && (selected !== undefined || mayDoMore.test(piece.text));

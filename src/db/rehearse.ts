@@ -3,9 +3,12 @@
 // and endless there: so this is the code of batches, wherever a command can be in one.
 import { applyInBatch, type CommandContext, type CommandEntry } from './apply-command.ts';
 import type { CommandWork } from './apply-work.ts';
+import type { Engine } from './engine.ts';
 import { applyRepeated, findKept } from './keep-outcome.ts';
 import { OutcomeChain } from './outcome-chain.ts';
 import { runUnits } from './run-command.ts';
+import { touchesSchema } from './statement-text.ts';
+import { loadStatistics } from './statistics.ts';
 
 /** No further command is begun behind so long: everybody's writes wait meanwhile. */
 const togetherMsMax = 20;
@@ -20,6 +23,7 @@ export interface Rehearsal {
   readonly schemaSolo: boolean;
   /** Whether a COMMIT would fail now. */
   readonly breaksDeferredKey: () => boolean;
+  readonly engine: Engine;
   readonly onBegin: (work: CommandWork) => void;
 }
 
@@ -31,7 +35,7 @@ const settingStays = 'a failure that may have set a full-text index, without tra
 const rehearseSolo = (
   { ledger, runner, functions }: CommandContext,
   work: CommandWork,
-  { breaksDeferredKey }: Rehearsal,
+  { breaksDeferredKey, engine }: Rehearsal,
 ): string => {
   const { transactions, store, position } = ledger;
   const { transaction } = work.command;
@@ -52,6 +56,11 @@ const rehearseSolo = (
     // Its entry would read the schema anew now, which cannot be done within a transaction.
     if (done.failed && done.next < work.units.length && runner.maySetIndex(unit))
       return settingStays;
+    // And so it would here: a new table may have the name of one that has left its statistics.
+    const piece = unit.cached.pieces[unit.at];
+    if (!transaction && transactions.open && piece !== undefined && touchesSchema(piece)) {
+      loadStatistics(engine);
+    }
     anyDone = transactions.open || anyDone;
     ({ next } = done);
   }

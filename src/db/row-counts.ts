@@ -3,6 +3,7 @@
 import { stepsSmallMax } from '#limits.ts';
 import { type Engine, type EngineStatement, noBindings } from './engine.ts';
 import { quoted } from './names.ts';
+import { hasStatistics } from './statistics.ts';
 
 /** Rows assumed for a virtual table that keeps none (json_each). */
 const virtualRows = 10_000;
@@ -72,8 +73,7 @@ export class RowCounts {
 
   /** Whether an ANALYZE has left statistics. */
   get isAnalyzed(): boolean {
-    const text = "SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_stat1'";
-    return this.#engine.value(text) !== undefined;
+    return hasStatistics(this.#engine);
   }
 
   #count(name: string): number {

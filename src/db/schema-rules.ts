@@ -196,6 +196,25 @@ export const refuseTruthColumn = ({ verb, text, tokens }: Piece): Refusal | unde
   return refusal('the name true or false would change what the schema means', 'use another name');
 };
 
+/** To the writer they mean UTC; readers have SQLite's own functions, which fail there. */
+export const refuseZones = (piece: Piece): Refusal | undefined => {
+  const { text, tokens } = piece;
+  if (!isKept(piece)) return undefined;
+  for (let at = 0; at < tokens.length; at++) {
+    if (keywordOf(text, tokens[at]) === 'DEFAULT' && tokens[at + 1]?.kind === 'open') {
+      at = closeOf(tokens, at + 1);
+    } else if (timeFunctionNames.has(nameOf(text, tokens[at])) && isCall(piece, at)) {
+      const zone = argumentsOf(tokens, at + 1)
+        .map(([first]) => (first?.kind === 'string' ? nameOf(text, first) : ''))
+        .find((word) => word === 'localtime' || word === 'utc');
+      if (zone === undefined) continue;
+      const where = 'in an index, a check or a generated column';
+      return refusal(`the modifier ${zone} cannot stand ${where}`, 'leave it out: times are UTC');
+    }
+  }
+  return undefined;
+};
+
 /** Why this statement may not change the schema; undefined when it may. */
 export const refuseSchemaText = (piece: Piece): Refusal | undefined => {
   const called = forbiddenFunction(piece);

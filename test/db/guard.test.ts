@@ -128,6 +128,7 @@ const refusedTexts: readonly (readonly [why: string, text: string])[] = [
   ['an index over the time', 'CREATE INDEX x ON t(datetime(a))'],
   ['a generated column over the time', "CREATE TABLE x(a, b AS (strftime('%s', a)))"],
   ['an added column over the time', 'ALTER TABLE t ADD COLUMN c AS (date(a))'],
+  ['a column in local time', "CREATE TABLE x(a, b AS (date(a, 'unixepoch', 'LocalTime')))"],
   ['a check over the time', "CREATE TABLE x(a, CHECK (a < julianday('now')))"],
   ['a partial index over the time', "CREATE INDEX x ON t(a) WHERE unixepoch('subsec') > b"],
   ['a repeated column name', 'CREATE TABLE x AS SELECT a, b, A FROM t'],
@@ -272,6 +273,7 @@ const allowedTexts: readonly Expected[] = [
     writes: ['n'],
   },
   { text: "CREATE INDEX n ON t(date(a, 'unixepoch'))", access: 'schema', writes: ['t'] },
+  { text: "CREATE TABLE n(a DEFAULT (date('now', 'localtime')))", access: 'schema', writes: ['n'] },
   { text: 'CREATE VIRTUAL TABLE n USING fts5(a)', access: 'schema', writes: ['n'] },
   {
     text: 'CREATE TRIGGER n AFTER INSERT ON t BEGIN DELETE FROM t; SELECT 1; END; DROP TRIGGER n',

@@ -78,3 +78,29 @@ test('a statement that a deferred key would undo hides nothing from those behind
   assert.match(tried([breaks, poison]), /deferred foreign key/);
   assert.match(executed(writer, ['SELECT count(*) FROM p'], { render: 17 }), /\[\[2\]\]/);
 });
+
+test('a trial plans by the statistics that its entry will, also those that a table has left behind', (t) => {
+  for (const transaction of [false, true]) {
+    const writer = writerIn(t, temporaryFolder(t));
+    const table = [
+      'CREATE TABLE a(x, y, z)',
+      'CREATE INDEX ax ON a(x, z DESC)',
+      'CREATE INDEX ay ON a(y, z)',
+    ];
+    const rows = JSON.stringify(Array.from({ length: 500 }, (_, at) => at));
+    execute(writer, [...table, ['INSERT INTO a SELECT value, 1, value FROM json_each(?)', rows]]);
+    execute(writer, ['ANALYZE']);
+    execute(writer, ['ALTER TABLE a RENAME TO old', 'DROP TABLE old']);
+    const anew = [...table, 'INSERT INTO a VALUES (1, 1, 0), (1, 1, 1)'];
+    const first = '(SELECT z FROM a WHERE x = 1 AND y = 1 LIMIT 1)';
+    const { appliedIndex, schemaIndex } = writer.state;
+    const tried = commandEntry(appliedIndex + 1, [...anew, tooMuchWhen(first)], {
+      schemaIndex,
+      transaction,
+    });
+    const inTrial = writer.rehearse([tried.data]) === '' ? 0 : 1;
+    const applied = executed(writer, [...anew, `SELECT ${first}`], { transaction, render: 17 });
+    assert.equal(inTrial, transaction ? 0 : 1);
+    assert.ok(applied.includes(`[[${inTrial}]]`), applied);
+  }
+});

@@ -27,6 +27,7 @@ const leader = (t: TestContext, kind: MaintenanceKind = 'vacuum') => {
     bytes: 1000,
     error: '',
     asked: 0,
+    isLost: false,
     last: undefined as Uint8Array | undefined,
   };
   const samples = (): Promise<readonly Sample[]> =>
@@ -42,7 +43,8 @@ const leader = (t: TestContext, kind: MaintenanceKind = 'vacuum') => {
     propose: ({ command }, done) => {
       world.asked += 1;
       world.last = command;
-      done({ kind: 'outcome', index: 1, outcome: applied(world.error) });
+      if (world.isLost) done({ kind: 'refused', code: 'result_lost', message: '', applied: 'yes' });
+      else done({ kind: 'outcome', index: 1, outcome: applied(world.error) });
     },
     wallMs: () => world.nowMs,
     monotonicMs: () => world.nowMs,
@@ -101,8 +103,9 @@ test('nothing is asked for while a member is too old or the database too large; 
   assert.equal(world.asked, 2);
 });
 
-test('an ANALYZE is followed by what outdates all verdicts', async (t) => {
+test('an ANALYZE is followed by what outdates all verdicts, whatever comes of it', async (t) => {
   const { world, look } = leader(t, 'optimize');
+  world.isLost = true;
   await look();
   const { texts, changesSchema } = decodeCommand(world.last ?? assert.fail());
   assert.deepEqual([world.asked, texts, changesSchema], [2, [newSchemaIndex], true]);

@@ -101,14 +101,14 @@ export class Maintenance {
       command: encodeMaintenance(kind),
       render: renderBits.wanted,
       schemaIndex: schemaIndex(),
-      changesSchema: kind === 'optimize',
+      changesSchema: false,
       rehearse: false,
       frees: false,
     };
     const reply = await new Promise<ProposeReply>((resolve) => {
       propose(proposal, resolve);
+      if (kind === 'optimize') this.#outdateVerdicts();
     });
-    if (kind === 'optimize' && reply.kind === 'outcome') this.#outdateVerdicts();
     const tookMs = Math.round(monotonicMs() - sinceMs);
     const problem = problemOf(reply);
     if (problem === undefined) {
@@ -121,7 +121,7 @@ export class Maintenance {
     log.warn({ kind, reason: problem }, 'maintenance was not done; trying again later');
   }
 
-  /** Where another change of the schema comes between, that one does it. */
+  /** As the very next entry: all writes behind it wait, and are judged anew. */
   #outdateVerdicts(): void {
     const how = { schemaIndex: this.#options.schemaIndex(), changesSchema: true };
     const command = encodeCommand({

@@ -310,7 +310,9 @@ export class Guard {
     if (reach.recursive) return endless;
     const { checksRows, showsPaths } = reach;
     const tables = [...reach.reads, ...reach.bare, ...reach.writes];
-    const judged = this.#costOf(piece, { twin, tables, walksIndex, checksRows, showsPaths });
+    const planOf = () => this.#twin.planOf(piece);
+    const known = { twin, tables, planOf, walksIndex, checksRows, showsPaths };
+    const judged = this.#costOf(piece, known);
     return fetches ? atLeastLarge(judged) : judged;
   }
 

@@ -5,8 +5,8 @@
 import { addedRowsMax } from '#command/added-rows.ts';
 import { amplifiedBytesMax, repeatedBytesMax, searchedPairsMax, stepsSmallMax } from '#limits.ts';
 import { boundOf, type RowsOfRoot, type WeightOf } from './cost-bound.ts';
-import { type Engine, sqlErrorFrom } from './engine.ts';
-import { explain, type Instruction } from './explain.ts';
+import { sqlErrorFrom } from './engine.ts';
+import type { Instruction } from './explain.ts';
 import {
   isFilter,
   longestConstant,
@@ -19,6 +19,7 @@ import type { RowCounts } from './row-counts.ts';
 import { mayUseUpCounter } from './rowid-space.ts';
 import type { Piece } from './statement-text.ts';
 import { type LengthOf, ValueLengths } from './value-lengths.ts';
+import type { PlanStep, WriterPlans } from './writer-plans.ts';
 
 /** `small` runs as it is, `large` is finite, `unbounded` may never end. */
 export type Cost = 'small' | 'large' | 'unbounded';
@@ -181,6 +182,8 @@ export interface KnownOfPiece {
   readonly twin: Programs;
   /** All that it reaches. */
   readonly tables: readonly string[];
+  /** Its own loops, without those of foreign keys; left out: it has none. */
+  readonly planOf?: () => readonly PlanStep[];
   /** It commands a full-text index to go through all that it holds. */
   readonly walksIndex: boolean;
   /** It checks all rows of its table (a column is added with a CHECK, or to a STRICT table). */
@@ -200,10 +203,10 @@ interface Program {
 const opensToRead: ReadonlySet<string> = new Set(['OpenRead', 'ReopenIdx']);
 
 /** The program of a statement; of the twin when the engine lacks what the request makes. */
-const programOf = (engine: Engine, rows: RowCounts, piece: Piece, twin: Programs): Program => {
+const programOf = (plans: WriterPlans, rows: RowCounts, piece: Piece, twin: Programs): Program => {
   try {
     if (!twin.changed)
-      return { code: explain(engine, piece), rowsAt: rows.ofRoot, nameAt: rows.nameAt };
+      return { code: plans.explain(piece), rowsAt: rows.ofRoot, nameAt: rows.nameAt };
   } catch (thrown) {
     if (sqlErrorFrom(thrown) === undefined) throw thrown;
   }
@@ -245,7 +248,7 @@ const growthTold = 2 ** 20;
 
 /** What a statement costs. */
 export const costOf = (
-  engine: Engine,
+  plans: WriterPlans,
   rows: RowCounts,
   piece: Piece,
   known: KnownOfPiece,
@@ -255,7 +258,7 @@ export const costOf = (
     const cost = steps > stepsSmallMax ? 'large' : 'small';
     return { ...costless, cost, steps, holds: 'once' };
   }
-  const { code, rowsAt, nameAt, isGuess = false } = programOf(engine, rows, piece, known.twin);
+  const { code, rowsAt, nameAt, isGuess = false } = programOf(plans, rows, piece, known.twin);
   const counted = new Map<number, number>();
   const rowsOf: RowsOfRoot = (root) => {
     const count = counted.get(root) ?? (root === 0 ? rows.ofVirtual(known.tables) : rowsAt(root));
@@ -313,7 +316,8 @@ export const costOf = (
   const statements = Math.floor(Math.min(growthTold, again));
   const scans = [...counted.keys()].filter((root) => root > 0).map((root) => folded(nameAt(root)));
   const raced = holds === 'once' ? stepsWhenRaced(code, steps) : steps;
-  const told = isGuess ? racedSteps : raced;
+  const mayDiffer = isGuess || plans.followsValues(piece, known.planOf ?? (() => []));
+  const told = mayDiffer ? racedSteps : raced;
   const sizes = { copies, steps: told, searches: searched, bytes, growth, statements };
   return { cost: 'small', ...sizes, holds, scans };
 };

@@ -24,6 +24,7 @@ import { QueryRunner } from './run-query.ts';
 import { objectsOf } from './schema-objects.ts';
 import { isInternalName } from './statement-class.ts';
 import { StatementGarbage } from './statement-garbage.ts';
+import { WriterPlans } from './writer-plans.ts';
 
 /** How to open a reader. */
 export interface ReaderOptions {
@@ -58,6 +59,7 @@ class OpenReader implements Reader {
   readonly #store: PositionStore;
   readonly #queries: QueryRunner;
   readonly #rows: RowCounts;
+  readonly #plans: WriterPlans;
   readonly #garbage: StatementGarbage;
   #lookedAfter = -1;
   #isTogether = false;
@@ -75,6 +77,7 @@ class OpenReader implements Reader {
     this.#options = options;
     this.#store = new PositionStore(engine);
     this.#rows = new RowCounts(engine);
+    this.#plans = new WriterPlans(engine, () => connection.openBeside());
     this.#garbage = new StatementGarbage(options.collect ?? (() => undefined));
     this.#queries = new QueryRunner(connection, this.#rows, () => options.clock.monotonicMs());
   }
@@ -152,6 +155,7 @@ class OpenReader implements Reader {
 
   close(): void {
     this.#guard?.close();
+    this.#plans.forget();
     this.#connection.engine.close();
   }
 
@@ -202,7 +206,7 @@ class OpenReader implements Reader {
     const { engine } = this.#connection;
     this.#guard ??= new Guard(
       objectsOf(engine).filter(({ name }) => !isInternalName(name)),
-      (piece, known) => costOf(engine, this.#rows, piece, known),
+      (piece, known) => costOf(this.#plans, this.#rows, piece, known),
       { foreignKeys: engine.value('PRAGMA foreign_keys') === 1 },
     );
     return this.#guard;
@@ -224,6 +228,7 @@ class OpenReader implements Reader {
   #forgetSchema(): void {
     this.#guard?.close();
     this.#guard = undefined;
+    this.#plans.forget();
     this.#rewritten.clear();
     this.#queries.forgetPrepared();
     // SQLite notices other tables by itself, but not other statistics.

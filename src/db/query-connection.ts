@@ -26,6 +26,8 @@ export interface QueryConnection {
   end(): void;
   /** False when something is not as it was when the connection was opened. */
   unchanged(): boolean;
+  /** Another read-only connection to the file, for EXPLAIN alone; who asks closes it. */
+  openBeside(): Engine;
 }
 
 /** SQLite's limit of attached databases (SQLITE_MAX_ATTACHED of the engine). */
@@ -73,7 +75,7 @@ const stateText = `SELECT
 const stateOf = (statement: EngineStatement): string =>
   JSON.stringify(statement.all(noBindings, false));
 
-const prepareConnection = (engine: Engine, random: Random): QueryConnection => {
+const prepareConnection = (engine: Engine, path: string, random: Random): QueryConnection => {
   checkVersion(engine);
   const slots = slotNames(random);
   // With every slot taken ATTACH and VACUUM INTO fail inside SQLite, whatever their text is.
@@ -105,6 +107,13 @@ const prepareConnection = (engine: Engine, random: Random): QueryConnection => {
       if (engine.inTransaction) end.run(noBindings);
     },
     unchanged: () => !engine.inTransaction && stateOf(state) === opened,
+    openBeside: () => {
+      const beside = openEngine(path, { readonly: true, busyTimeoutMs });
+      applySettings(beside, clusterPragmas(settings ?? { foreignKeys: false }));
+      // As in the writer: its functions stand in defaults and triggers.
+      beside.execute('PRAGMA trusted_schema = ON');
+      return beside;
+    },
   };
 };
 
@@ -113,7 +122,7 @@ export const openQueryConnection = (path: string, random: Random): QueryConnecti
   // A new writer may be building the index of the write-ahead log (wal-index.ts).
   const engine = openEngine(path, { readonly: true, busyTimeoutMs });
   try {
-    return prepareConnection(engine, random);
+    return prepareConnection(engine, path, random);
   } catch (thrown) {
     engine.close();
     throw thrown;

@@ -6,10 +6,19 @@ import { MachineError, statementErrorFrom } from './machine-errors.ts';
 export const hasStatistics = (engine: Engine): boolean =>
   engine.value("SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_stat1'") !== undefined;
 
-/** Loads them, also within a transaction; statements are planned anew. @throws MachineError */
+/** Behind an ALTER TABLE SQLite reads all of the schema anew, and its statistics. */
+const reloadText = `CREATE TABLE _stockade_trial (a); ALTER TABLE _stockade_trial ADD b;
+  DROP TABLE _stockade_trial`;
+
+/**
+ * Loads them as a new connection would, within a transaction that will be undone. `ANALYZE
+ * sqlite_schema` would keep the size of a table whose index is gone.
+ *
+ * @throws MachineError
+ */
 export const loadStatistics = (engine: Engine): void => {
   try {
-    if (hasStatistics(engine)) engine.execute('ANALYZE sqlite_schema');
+    if (hasStatistics(engine)) engine.execute(reloadText);
   } catch (thrown) {
     throw new MachineError(statementErrorFrom(thrown));
   }

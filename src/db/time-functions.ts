@@ -109,3 +109,6 @@ export const timeFunctions = (side: Engine, clock: EntryClock): readonly NamedFu
     },
   ];
 };
+
+/** The functions behind CURRENT_DATE and its kin. */
+export const currentFunctionNames: readonly string[] = Object.keys(currentWords);

@@ -12,6 +12,7 @@ import { folded, quoted } from './names.ts';
 import { inLoadOrder, type SchemaObject, tablesAmong } from './schema-objects.ts';
 import type { Refusal } from './statement-class.ts';
 import type { Piece } from './statement-text.ts';
+import { currentFunctionNames } from './time-functions.ts';
 import {
   followersText,
   ownColumns,
@@ -22,6 +23,7 @@ import {
   uniqueText,
 } from './twin-queries.ts';
 import type { VirtualTable } from './virtual-tables.ts';
+import type { PlanStep } from './writer-plans.ts';
 
 /** An object of the schema that cannot be made, and SQLite's error. */
 export interface BrokenObject {
@@ -121,6 +123,8 @@ export class Twin {
     for (const name of missingFunctions) {
       this.#database.function(name, { varargs: true, deterministic: true }, () => null);
     }
+    // As in the writer they are no constants, which shows in plans.
+    for (const name of currentFunctionNames) this.#database.function(name, () => null);
     this.#database.setAuthorizer((code, first, second, database, through) =>
       this.#authorize({ action: code, first, second, database, through }),
     );
@@ -296,6 +300,12 @@ export class Twin {
     statement.setReturnArrays(true);
     // The types of Node do not know yet that rows are arrays now.
     return statement.all().map((row) => instructionFrom(row as unknown as readonly unknown[]));
+  }
+
+  /** Its loops and subqueries. */
+  planOf({ text, explained }: Piece): readonly PlanStep[] {
+    const rows = explained ? [] : this.#database.prepare(`EXPLAIN QUERY PLAN ${text}`).all();
+    return rows.map(({ parent, detail }) => ({ parent: Number(parent), detail: String(detail) }));
   }
 
   /** Runs a schema statement that has been judged; its error, or undefined. */

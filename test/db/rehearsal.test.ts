@@ -104,3 +104,23 @@ test('a trial plans by the statistics that its entry will, also those that a tab
     assert.ok(applied.includes(`[[${inTrial}]]`), applied);
   }
 });
+
+test('and without those that went with an index', (t) => {
+  const writer = writerIn(t, temporaryFolder(t));
+  const rows = JSON.stringify(Array.from({ length: 100 }, (_, at) => at));
+  execute(writer, ['CREATE TABLE a(x)', 'CREATE INDEX ax ON a(x)', 'CREATE TABLE b(x)']);
+  execute(writer, ['INSERT INTO a VALUES (1)', ['INSERT INTO b SELECT 1 FROM json_each(?)', rows]]);
+  execute(writer, ['ANALYZE']);
+  execute(writer, ['INSERT INTO a VALUES (2)']);
+  const second = '(SELECT a.x FROM b, a LIMIT 1 OFFSET 1)';
+  const { appliedIndex, schemaIndex } = writer.state;
+  const tried = ['DROP INDEX ax', tooMuchWhen(`${second} = 2`)];
+  assert.match(
+    writer.rehearse([commandEntry(appliedIndex + 1, tried, { schemaIndex }).data]),
+    /NOMEM/,
+  );
+  assert.match(
+    executed(writer, ['DROP INDEX ax', `SELECT ${second}`], { render: 17 }),
+    /\[\[2\]\]/,
+  );
+});

@@ -1,0 +1,74 @@
+// Where the writer may make another program of a statement than the reader that judges it. A join
+// that was bounded by lookups may then be run as scans within scans.
+import { defineDeterministicFunctions } from './deterministic-functions.ts';
+import type { Engine } from './engine.ts';
+import { explain, type Instruction } from './explain.ts';
+import type { Piece } from './statement-text.ts';
+import { hasStatistics } from './statistics.ts';
+import { keywordOf } from './tokenizer.ts';
+
+const callsCurrent = (code: readonly Instruction[]): boolean =>
+  code.some(({ opcode, p4 }) => opcode !== 'String8' && /^current_\w+\(0\)$/.test(p4));
+
+/** A row of EXPLAIN QUERY PLAN. */
+export interface PlanStep {
+  readonly parent: number;
+  readonly detail: string;
+}
+
+/** Whether a plan has loops within loops, whichever way each of them goes. */
+const nests = (plan: readonly PlanStep[]): boolean => {
+  const loops = plan.filter(({ detail }) => /^(?:SCAN|SEARCH) (?!CONSTANT ROW)/.test(detail));
+  const joins = new Set(loops.map(({ parent }) => parent)).size < loops.length;
+  return joins || plan.some(({ detail }) => detail.startsWith('CORRELATED'));
+};
+
+/** With these SQLite looks at the value of a parameter even without statistics. */
+const lookingWords: ReadonlySet<string> = new Set(['LIKE', 'GLOB', 'LIMIT']);
+
+const partialText = "SELECT 1 FROM sqlite_schema WHERE type = 'index' AND sql LIKE '%where%'";
+
+/** The programs of one reader under one schema. */
+export class WriterPlans {
+  readonly #engine: Engine;
+  readonly #open: () => Engine;
+  #second: { readonly engine: Engine; readonly close: () => void } | undefined;
+
+  /** @param open gives another read-only connection, on which nothing is ever run */
+  constructor(engine: Engine, open: () => Engine) {
+    this.#engine = engine;
+    this.#open = open;
+  }
+
+  /**
+   * CURRENT_DATE and its kin are constants to SQLite, and none to the writer, which has its own.
+   *
+   * @throws what `sqlErrorFrom` understands
+   */
+  explain(piece: Piece): readonly Instruction[] {
+    const code = explain(this.#engine, piece);
+    if (!callsCurrent(code)) return code;
+    if (this.#second === undefined) {
+      const engine = this.#open();
+      this.#second = { engine, close: defineDeterministicFunctions(engine).close };
+    }
+    return explain(this.#second.engine, piece);
+  }
+
+  /** Whether the order of its loops may follow from its parameters, which are judged as NULL. */
+  followsValues({ parameters, text, tokens }: Piece, planOf: () => readonly PlanStep[]): boolean {
+    if (parameters.length === 0) return false;
+    const looks =
+      tokens.some((token) => lookingWords.has(keywordOf(text, token))) ||
+      hasStatistics(this.#engine) ||
+      this.#engine.value(partialText) !== undefined;
+    return looks && nests(planOf());
+  }
+
+  /** Behind a change of the schema, and at the end. */
+  forget(): void {
+    this.#second?.engine.close();
+    this.#second?.close();
+    this.#second = undefined;
+  }
+}

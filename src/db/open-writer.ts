@@ -8,6 +8,7 @@ import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import { resultBytesMax, rowsMax } from '#limits.ts';
 import { Applier } from './apply-entries.ts';
+import { removeChangeStore } from './changes/change-store.ts';
 import { type CaptureSettings, captureFrom, type OpenCapture } from './changes/open-capture.ts';
 import { type ClusterSettings, openSettings } from './cluster-settings.ts';
 import {
@@ -34,6 +35,7 @@ import { LoadStore, makeLoadTable } from './load/load-store.ts';
 import { isMachineError, machineFault } from './machine-errors.ts';
 import { maintainedIn } from './maintained.ts';
 import { clusterKey, makeTables, PositionStore } from './position.ts';
+import { readQuarantine } from './quarantine-mark.ts';
 import { storedConfiguration } from './stored-configuration.ts';
 import { forgetWalIndex } from './wal-index.ts';
 import {
@@ -324,9 +326,13 @@ export const openWriter = (options: WriterOptions): Writer => {
 const openLocked = (options: WriterOptions): Writer => {
   const lock = takeDataLock(prepareLockFile(options.dataFolder, options.files));
   try {
-    const { dataFolder, generation } = options;
+    const { dataFolder, generation, files } = options;
     prepareDatabaseFiles(dataFolder, options);
-    if (generation !== undefined) makeCurrent(dataFolder, generation, options);
+    if (generation !== undefined) {
+      // What was captured of wrong data is wrong.
+      if (readQuarantine(dataFolder, files) !== undefined) removeChangeStore(dataFolder, files);
+      makeCurrent(dataFolder, generation, options);
+    }
     return currentWriter(options, lock);
   } catch (thrown) {
     lock.release();

@@ -31,6 +31,8 @@ export interface NodeView {
   readonly ready: boolean;
   /** The data here is not that of the others: nobody reads it. */
   readonly quarantined: boolean;
+  /** How often the database was replaced: then even a schema's index may mean another one. */
+  readonly generation: number;
 }
 
 /** How the leader is reached. */

@@ -80,7 +80,6 @@ export class FrontBackend implements Backend {
   readonly #deadlines: Deadlines;
   readonly #nowMs: () => number;
   readonly #indexWaiters = new Set<IndexWaiter>();
-  #generation = 0;
   /** When the view was said, by this front's clock. */
   #saidMs: number;
   readonly #folder: string;
@@ -124,15 +123,15 @@ export class FrontBackend implements Backend {
       inheritedIndex: 0,
       ready: false,
       quarantined: false,
+      generation: 0,
     };
   }
 
   /** The node says how it stands; `machineNowMs` is of the clock of `push.atMs`. */
   update(push: ViewPush, machineNowMs: number): void {
-    const { generation, catchingUp, atMs, ...view } = push;
+    const { catchingUp, atMs, ...view } = push;
     // First the readers: who is told below that an entry is applied reads it in the new database.
-    if (generation !== this.#generation) this.#readers.renew();
-    this.#generation = generation;
+    if (view.generation !== this.view.generation) this.#readers.renew();
     this.view = { name: this.view.name, ...view };
     this.#saidMs = this.#nowMs() - (machineNowMs - atMs);
     this.#gate.update(push.appliedIndex, catchingUp);

@@ -194,7 +194,10 @@ export const joinParts = (
     repairs: {
       isWanted: () => agreement.quarantine.mayImage,
       trimmedIndex: () => trimmer.trimmedIndex,
-      onTaken: (index) => agreement.quarantine.imageTaken(index),
+      onTaken: (index) => {
+        agreement.quarantine.imageTaken(index);
+        proposals.outcomesUnknown(index);
+      },
     },
     onFailed: onFatal,
   });

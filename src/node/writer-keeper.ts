@@ -166,6 +166,7 @@ export class WriterKeeper {
     await this.#ending;
     const writer = await this.#spawn(generation);
     this.#retired = false;
+    this.#fault = '';
     this.adoptions += 1;
     if (this.#stopped) {
       await writer.kill();

@@ -129,6 +129,7 @@ export class LocalBackend implements Backend {
       inheritedIndex: 0,
       ready: true,
       quarantined: false,
+      generation: 0,
       ...this.assumed,
     };
   }

@@ -1,6 +1,6 @@
 // Keeps events: a database file of its own beside the one that they tell of, bounded in bytes, the
 // oldest dropped first. Written by the writer only; page docs/formats/changes.md.
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { fileBytes, makeFolder, syncFile } from '#db/database-files.ts';
 import { type Engine, type EngineStatement, noBindings, openEngine } from '#db/engine.ts';
 import { secureLeftLog } from '#db/write-ahead-log.ts';
@@ -34,6 +34,17 @@ export interface StoredPosition extends WalPosition {
 /** Where the file lies. */
 export const changeStorePath = (dataFolder: string): string =>
   join(dataFolder, 'changes', 'changes.sqlite');
+
+/** Removes it, while no writer has it open: its stream begins anew where the database stands. */
+export const removeChangeStore = (dataFolder: string, files: FileSystem): void => {
+  const path = changeStorePath(dataFolder);
+  if (files.status(path) === undefined) return;
+  // The file first: SQLite drops a log that it finds beside an empty one.
+  for (const one of [path, `${path}-wal`, `${path}-shm`]) {
+    if (files.status(one) !== undefined) files.remove(one);
+  }
+  files.syncFolder(dirname(path));
+};
 
 const tables = `
   CREATE TABLE IF NOT EXISTS position (

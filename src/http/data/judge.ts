@@ -68,7 +68,8 @@ export class Judge {
   readonly #backend: Backend;
   readonly #unbounded: boolean;
   readonly #onFault: OnFault;
-  readonly #cache: VerdictCache;
+  #cache: VerdictCache;
+  #generation = 0;
   /** Requests whose texts were all known, and those that were not. */
   hits = 0;
   misses = 0;
@@ -87,8 +88,12 @@ export class Judge {
 
   /** Judges statements. `done` is called once, before this returns when every text is known. */
   judge(request: Judged, done: (judgement: Judgement) => void): void {
+    const { generation, schemaIndex } = this.#backend.view;
+    // What is being judged at this moment is remembered by the old one.
+    if (generation !== this.#generation) this.#cache = new VerdictCache(!this.#unbounded);
+    this.#generation = generation;
     const cache = this.#cache;
-    cache.advance(this.#backend.view.schemaIndex);
+    cache.advance(schemaIndex);
     const known = knownVerdicts(cache, request.texts, this.#backend.view.appliedIndex);
     if (known !== undefined && !dependsOnOrder(known, request)) {
       this.hits += 1;

@@ -90,6 +90,8 @@ export class Agreement {
   readonly #timer: NodeJS.Timeout;
   #term = -1;
   #isUnfit = false;
+  /** What is found wrong up to this entry was known: a late word must not mark mended data. */
+  #knownWrong = -1;
   #content: CheckReport | undefined;
   #contentError = '';
   #checking: Promise<void> | undefined;
@@ -132,7 +134,7 @@ export class Agreement {
 
   /** Why no proposal is taken; undefined: for all this folder knows, they are. */
   get closed(): BackendRefusal | undefined {
-    if (this.quarantine.mark !== undefined) {
+    if (this.differs) {
       return refused('not_ready', 'the data of this node is not that of the others; try again');
     }
     if (this.#stall.isStalled) {
@@ -148,6 +150,7 @@ export class Agreement {
 
   /** A writer is there; the database may be another one. */
   started(index: number, chain: string): void {
+    if (this.quarantine.mark !== undefined) this.#knownWrong = Math.max(index, this.outcomes.index);
     this.#comparison.own.forget();
     this.#comparison.own.add({ index, chain });
     this.quarantine.replaced();
@@ -208,7 +211,7 @@ export class Agreement {
       })) ||
       answerCall(collectCheck, method, payload, reply, ({ id }) => this.#collected(id)) ||
       answerCall(orderQuarantine, method, payload, reply, ({ reason, index }) => {
-        if (isFromLeader) this.#begin(reason, index);
+        if (isFromLeader && index > this.#knownWrong) this.#begin(reason, index);
         return done(isFromLeader);
       }) ||
       answerCall(askForImage, method, payload, reply, () => {

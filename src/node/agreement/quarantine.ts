@@ -86,7 +86,7 @@ export class Quarantine {
   /** An image of the entries up to `imagedIndex` takes the place of the database that differs. */
   imageTaken(imagedIndex: number): void {
     this.#isImaged = true;
-    if (this.#mark !== undefined) this.#remember({ imagedMs: this.#options.wallMs(), imagedIndex });
+    if (this.#mark !== undefined) this.#remember({ imagedIndex });
   }
 
   /** Up to here an image has replaced what the log made: the log may be what was wrong. */
@@ -107,7 +107,9 @@ export class Quarantine {
       return;
     }
     this.#isImaged = false;
-    const { folder, files } = this.#options;
+    const { folder, files, wallMs } = this.#options;
+    // Only now: an image that a crash has kept from being used does not count.
+    if (this.#mark !== undefined) this.#remember({ imagedMs: wallMs() });
     this.#mark = readQuarantine(folder, files);
     this.#isOwed = false;
     this.#heldIndex = undefined;
@@ -121,7 +123,7 @@ export class Quarantine {
 
   /** Whether an image may be taken now; a clock that was set back does not forbid it for ever. */
   get mayImage(): boolean {
-    if (this.#mark === undefined) return false;
+    if (this.#mark === undefined || this.#isImaged) return false;
     const sinceMs = this.#options.wallMs() - this.#remembered.imagedMs;
     return sinceMs < 0 || sinceMs >= reimagePauseMs;
   }

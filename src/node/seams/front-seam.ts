@@ -245,8 +245,6 @@ export interface ViewPush extends Omit<NodeView, 'name' | 'leader'> {
   readonly atMs: number;
   /** Reads wait; see visibility/catch-up.ts. */
   readonly catchingUp: boolean;
-  /** Grows when the database was replaced: readers of the old one are of no use then. */
-  readonly generation: number;
 }
 
 const wholeMs = (ms: number): number => Math.min(Math.ceil(ms), 0xffff_ffff);

@@ -1,12 +1,14 @@
 // What is missing from the stream is told, and nothing is told to be missing that is not.
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { encodeMaintenance } from '#command/maintenance-codec.ts';
 import { encodeProposal } from '#command/proposal-codec.ts';
 import { ChangeReader } from '#db/changes/read-changes.ts';
 import { currentDatabaseFiles } from '#db/database-files.ts';
 import { openWriter } from '#db/open-writer.ts';
+import { writeQuarantine } from '#db/quarantine-mark.ts';
 import type { CommittedEntry } from '#db/writer.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
 import { frameBytesMax } from '#limits.ts';
@@ -177,4 +179,23 @@ test('what is captured of an entry fits into a frame between processes, whatever
   assert.equal(rest?.entries[0]?.events.length, 19_999);
   assert.ok(Buffer.byteLength(JSON.stringify(rest)) < frameBytesMax);
   assert.match(texts(folder).at(-1) ?? '', /too_large/);
+});
+
+test('what was captured of data that differed goes with it; an image alone takes nothing away', (t) => {
+  for (const differs of [false, true]) {
+    const folder = temporaryFolder(t);
+    const writer = writerIn(t, folder, { changes: capturing });
+    executed(writer, [table, 'INSERT INTO t VALUES (1, 1)']);
+    writer.close();
+    const old = dirname(currentDatabaseFiles(folder, systemFiles).database);
+    mkdirSync(join(old, '..', 'i1t1'), { mode: 0o700 });
+    cpSync(old, join(old, '..', 'i1t1'), { recursive: true });
+    if (differs) writeQuarantine(folder, { reason: '', index: 1, sinceMs: 0 }, effects);
+    const next = writerIn(t, folder, { changes: capturing, generation: 'i1t1' });
+    executed(next, ['INSERT INTO t VALUES (2, 2)']);
+    assert.deepEqual(
+      storedEvents(folder).map(({ entry }) => entry),
+      differs ? [2] : [1, 2],
+    );
+  }
 });

@@ -100,6 +100,9 @@ test('an image is asked for every few seconds, and taken once an hour, also afte
   assert.equal(quarantine.shouldAsk(askImageEveryMs, 60), true);
   assert.equal(quarantine.heldIndex, 50, 'the log stays from the first time on');
   quarantine.imageTaken(60);
+  assert.deepEqual([quarantine.mayImage, start().mayImage], [false, true], 'not in use yet');
+  // The mark stays, as if the new data differed again.
+  quarantine.replaced();
   assert.equal(quarantine.mayImage, false);
   pass(reimagePauseMs - 1);
   assert.equal(start().mayImage, false);

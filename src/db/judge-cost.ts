@@ -316,7 +316,7 @@ export const costOf = (
   const statements = Math.floor(Math.min(growthTold, again));
   const scans = [...counted.keys()].filter((root) => root > 0).map((root) => folded(nameAt(root)));
   const raced = holds === 'once' ? stepsWhenRaced(code, steps) : steps;
-  const mayDiffer = isGuess || plans.followsValues(piece, known.planOf ?? (() => []));
+  const mayDiffer = isGuess || plans.followsValues(piece, known);
   const told = mayDiffer ? racedSteps : raced;
   const sizes = { copies, steps: told, searches: searched, bytes, growth, statements };
   return { cost: 'small', ...sizes, holds, scans };

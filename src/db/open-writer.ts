@@ -8,7 +8,7 @@ import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import { resultBytesMax, rowsMax } from '#limits.ts';
 import { Applier } from './apply-entries.ts';
-import { removeChangeStore } from './changes/change-store.ts';
+import { forgetChanges } from './changes/change-store.ts';
 import { type CaptureSettings, captureFrom, type OpenCapture } from './changes/open-capture.ts';
 import { type ClusterSettings, openSettings } from './cluster-settings.ts';
 import {
@@ -330,7 +330,7 @@ const openLocked = (options: WriterOptions): Writer => {
     prepareDatabaseFiles(dataFolder, options);
     if (generation !== undefined) {
       // What was captured of wrong data is wrong.
-      if (readQuarantine(dataFolder, files) !== undefined) removeChangeStore(dataFolder, files);
+      if (readQuarantine(dataFolder, files) !== undefined) forgetChanges(dataFolder, files);
       makeCurrent(dataFolder, generation, options);
     }
     return currentWriter(options, lock);

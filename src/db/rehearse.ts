@@ -7,7 +7,8 @@ import type { Engine } from './engine.ts';
 import { applyRepeated, findKept } from './keep-outcome.ts';
 import { OutcomeChain } from './outcome-chain.ts';
 import { runUnits } from './run-command.ts';
-import { touchesSchema } from './statement-text.ts';
+import { selectedText } from './schema-rules.ts';
+import { type Piece, touchesSchema } from './statement-text.ts';
 import { loadStatistics } from './statistics.ts';
 
 /** No further command is begun behind so long: everybody's writes wait meanwhile. */
@@ -31,6 +32,10 @@ const undoneMidway = 'a ROLLBACK of the statements before, without transaction';
 const undoneAtCommit = 'a deferred foreign key that fails midway, without transaction';
 const settingStays = 'a failure that may have set a full-text index, without transaction';
 
+/** All but the making and altering of objects may have a plan: a DROP deletes rows of parents. */
+const plans = (piece: Piece): boolean =>
+  piece.verb === 'CREATE' ? selectedText(piece) !== undefined : piece.verb !== 'ALTER';
+
 /** What would have transactions of its own, in one; why that shows nothing, or ''. */
 const rehearseSolo = (
   { ledger, runner, functions }: CommandContext,
@@ -42,13 +47,19 @@ const rehearseSolo = (
   const chain = new OutcomeChain();
   functions.startEntry(work.functionsOf.timeMs, work.functionsOf.seed);
   runner.startCommand();
-  let [next, anyDone] = [0, false];
+  let [next, anyDone, isStale] = [0, false, false];
   for (let unit = work.units[0]; unit !== undefined; unit = work.units[next]) {
     // ON CONFLICT ROLLBACK ends the transaction: here with all before, applied with one statement.
     if (!transactions.open && anyDone) return undoneMidway;
     // Its entry would undo the statement before this one, whose rows are still here.
     if (anyDone && !transaction && breaksDeferredKey()) return undoneAtCommit;
     if (!transactions.open) transactions.begin();
+    // Its entry has read the schema anew by now, and with it what statistics there are for it.
+    const piece = unit.cached.pieces[unit.at];
+    if (isStale && piece !== undefined && plans(piece)) {
+      loadStatistics(engine);
+      isStale = false;
+    }
     // As each of its transactions would begin: that sets last_insert_rowid() and changes().
     if (next === 0 || !transaction) store.writeIndex(position.index, position.term);
     const done = runUnits(runner, chain, work, { from: next, until: next + 1, render: 0 });
@@ -56,11 +67,7 @@ const rehearseSolo = (
     // Its entry would read the schema anew now, which cannot be done within a transaction.
     if (done.failed && done.next < work.units.length && runner.maySetIndex(unit))
       return settingStays;
-    // And so it would here: a new table may have the name of one that has left its statistics.
-    const piece = unit.cached.pieces[unit.at];
-    if (!transaction && transactions.open && piece !== undefined && touchesSchema(piece)) {
-      loadStatistics(engine);
-    }
+    isStale ||= !transaction && piece !== undefined && touchesSchema(piece);
     anyDone = transactions.open || anyDone;
     ({ next } = done);
   }

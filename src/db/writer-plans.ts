@@ -1,8 +1,13 @@
 // Where the writer may make another program of a statement than the reader that judges it. A join
 // that was bounded by lookups may then be run as scans within scans.
-import { defineDeterministicFunctions } from './deterministic-functions.ts';
-import type { Engine } from './engine.ts';
+import {
+  type DeterministicFunctions,
+  defineDeterministicFunctions,
+} from './deterministic-functions.ts';
+import { type Engine, noBindings, StatementError } from './engine.ts';
 import { explain, type Instruction } from './explain.ts';
+import type { KnownOfPiece } from './judge-cost.ts';
+import { folded } from './names.ts';
 import type { Piece } from './statement-text.ts';
 import { hasStatistics } from './statistics.ts';
 import { keywordOf } from './tokenizer.ts';
@@ -26,13 +31,16 @@ const nests = (plan: readonly PlanStep[]): boolean => {
 /** With these SQLite looks at the value of a parameter even without statistics. */
 const lookingWords: ReadonlySet<string> = new Set(['LIKE', 'GLOB', 'LIMIT']);
 
-const partialText = "SELECT 1 FROM sqlite_schema WHERE type = 'index' AND sql LIKE '%where%'";
+const partialText =
+  "SELECT tbl_name FROM sqlite_schema WHERE type = 'index' AND sql LIKE '%where%'";
 
 /** The programs of one reader under one schema. */
 export class WriterPlans {
   readonly #engine: Engine;
   readonly #open: () => Engine;
-  #second: { readonly engine: Engine; readonly close: () => void } | undefined;
+  #second: { readonly engine: Engine; readonly functions: DeterministicFunctions } | undefined;
+  /** Tables that may have a partial index, in lower case. */
+  #partial: ReadonlySet<string> | undefined;
 
   /** @param open gives another read-only connection, on which nothing is ever run */
   constructor(engine: Engine, open: () => Engine) {
@@ -49,26 +57,51 @@ export class WriterPlans {
     const code = explain(this.#engine, piece);
     if (!callsCurrent(code)) return code;
     if (this.#second === undefined) {
-      const engine = this.#open();
-      this.#second = { engine, close: defineDeterministicFunctions(engine).close };
+      const engine = this.#opened();
+      this.#second = { engine, functions: defineDeterministicFunctions(engine) };
     }
     return explain(this.#second.engine, piece);
   }
 
   /** Whether the order of its loops may follow from its parameters, which are judged as NULL. */
-  followsValues({ parameters, text, tokens }: Piece, planOf: () => readonly PlanStep[]): boolean {
+  followsValues(
+    { parameters, text, tokens }: Piece,
+    { tables, twin, planOf = () => [] }: KnownOfPiece,
+  ): boolean {
     if (parameters.length === 0) return false;
     const looks =
+      // The request itself may have made a partial index.
+      twin.changed ||
       tokens.some((token) => lookingWords.has(keywordOf(text, token))) ||
       hasStatistics(this.#engine) ||
-      this.#engine.value(partialText) !== undefined;
+      this.#hasPartialIndex(tables);
     return looks && nests(planOf());
+  }
+
+  #opened(): Engine {
+    try {
+      return this.#open();
+    } catch (thrown) {
+      // Its generation may be gone: this reader is about to be replaced.
+      throw new StatementError('SQLITE_CANTOPEN', String(thrown));
+    }
+  }
+
+  #hasPartialIndex(tables: readonly string[]): boolean {
+    this.#partial ??= new Set(
+      this.#engine
+        .prepare(partialText)
+        .all(noBindings, false)
+        .map(([name]) => folded(String(name))),
+    );
+    return tables.some((name) => this.#partial?.has(folded(name)));
   }
 
   /** Behind a change of the schema, and at the end. */
   forget(): void {
     this.#second?.engine.close();
-    this.#second?.close();
+    this.#second?.functions.close();
     this.#second = undefined;
+    this.#partial = undefined;
   }
 }

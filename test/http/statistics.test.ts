@@ -70,6 +70,7 @@ test('a join whose plan may follow from its parameters is tried out, and nothing
     const correlated = 'UPDATE t SET x = (SELECT x FROM t u WHERE u.id = t.x) WHERE id = ?';
     assert.equal(await isTried([`${byKeys} = ?`, 7]), false);
     assert.equal(await isTried([`${byKeys} GLOB ?`, '7*']), true);
+    assert.equal(await isTried('DROP TABLE IF EXISTS nope', [`${byKeys} = ?`, 7]), true);
     await isTried(makesLook);
     assert.equal(await isTried([`${byKeys} = ?`, 7]), true);
     assert.equal(await isTried([correlated, 7]), true);

@@ -1,6 +1,6 @@
 // Keeps events: a database file of its own beside the one that they tell of, bounded in bytes, the
 // oldest dropped first. Written by the writer only; page docs/formats/changes.md.
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { fileBytes, makeFolder, syncFile } from '#db/database-files.ts';
 import { type Engine, type EngineStatement, noBindings, openEngine } from '#db/engine.ts';
 import { secureLeftLog } from '#db/write-ahead-log.ts';
@@ -35,15 +35,18 @@ export interface StoredPosition extends WalPosition {
 export const changeStorePath = (dataFolder: string): string =>
   join(dataFolder, 'changes', 'changes.sqlite');
 
-/** Removes it, while no writer has it open: its stream begins anew where the database stands. */
-export const removeChangeStore = (dataFolder: string, files: FileSystem): void => {
+/** Forgets all events, while no writer has it open: the next one tells them as a gap. */
+export const forgetChanges = (dataFolder: string, files: FileSystem): void => {
   const path = changeStorePath(dataFolder);
-  if (files.status(path) === undefined) return;
-  // The file first: SQLite drops a log that it finds beside an empty one.
-  for (const one of [path, `${path}-wal`, `${path}-shm`]) {
-    if (files.status(one) !== undefined) files.remove(one);
+  if (fileBytes(path, files) === 0) return;
+  const engine = openEngine(path, { readonly: false, busyTimeoutMs: 5000 });
+  try {
+    engine.execute(`PRAGMA synchronous = FULL; BEGIN IMMEDIATE; ${tables} DELETE FROM events;
+      UPDATE position SET generation = '', stored_index = dropped_index, statements_done = 0,
+        bytes = 0; COMMIT`);
+  } finally {
+    engine.close();
   }
-  files.syncFolder(dirname(path));
 };
 
 const tables = `

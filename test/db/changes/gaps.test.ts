@@ -194,8 +194,8 @@ test('what was captured of data that differed goes with it; an image alone takes
     const next = writerIn(t, folder, { changes: capturing, generation: 'i1t1' });
     executed(next, ['INSERT INTO t VALUES (2, 2)']);
     assert.deepEqual(
-      storedEvents(folder).map(({ entry }) => entry),
-      differs ? [2] : [1, 2],
+      texts(folder).map((text) => /^\d+ \{"op":"\w+/.exec(text)?.[0]),
+      [differs ? '1 {"op":"GAP' : '1 {"op":"INSERT', '2 {"op":"INSERT'],
     );
   }
 });

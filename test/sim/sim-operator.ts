@@ -60,7 +60,10 @@ const changeConfiguration = (world: World): void => {
 const transfer = (world: World): void => {
   for (const sim of leadersOf(world)) {
     runIn(world, sim, ({ node }) => {
-      const to = world.random.pick(membersOf(node.raft.membership));
+      const members = membersOf(node.raft.membership);
+      // A leader that stood still gets this later: by then it may have lost its disk.
+      if (members.length === 0) return;
+      const to = world.random.pick(members);
       if (node.raft.transferLeadership(to) === undefined) world.counts.transfers += 1;
     });
   }

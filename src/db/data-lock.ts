@@ -1,6 +1,7 @@
 // One server per data folder: an exclusive lock on a file of its own, held by SQLite for as long as
 // the connection lives. The operating system frees it when the process dies, however it dies.
 import { CodedError } from '#errors.ts';
+import { folderInUse } from './database-files.ts';
 import { type Engine, openEngine, sqlErrorFrom } from './engine.ts';
 
 /** A held lock. */
@@ -26,9 +27,7 @@ export const takeDataLock = (path: string): DataLock => {
       });
     }
     if (code?.startsWith('SQLITE_BUSY') !== true) throw thrown;
-    throw new CodedError('data_folder_in_use', `another server holds ${path}`, {
-      hint: 'stop it first, or give this one a data folder of its own',
-    });
+    throw folderInUse(path);
   }
   return {
     release: () => {

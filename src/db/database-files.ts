@@ -82,6 +82,12 @@ export const prepareLockFile = (
   return lock;
 };
 
+/** Said to who finds a lock file taken. */
+export const folderInUse = (lock: string): CodedError =>
+  new CodedError('data_folder_in_use', `another server holds ${lock}`, {
+    hint: 'stop it first, or give this one a data folder of its own',
+  });
+
 /** Paths of the current generation, made if there is none yet. Hold the lock. */
 export const prepareDatabaseFiles = (dataFolder: string, effects: FileEffects): DatabasePaths => {
   const { files } = effects;

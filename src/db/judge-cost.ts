@@ -196,11 +196,9 @@ interface Program {
   readonly code: readonly Instruction[];
   readonly rowsAt: RowsOfRoot;
   readonly nameAt: (root: number) => string;
-  /** The writer may make another one: it has statistics, by which it may scan what it joins. */
+  /** It is the twin's, and the writer may make another one. */
   readonly isGuess?: boolean;
 }
-
-const opensToRead: ReadonlySet<string> = new Set(['OpenRead', 'ReopenIdx']);
 
 /** The program of a statement; of the twin when the engine lacks what the request makes. */
 const programOf = (plans: WriterPlans, rows: RowCounts, piece: Piece, twin: Programs): Program => {
@@ -216,8 +214,7 @@ const programOf = (plans: WriterPlans, rows: RowCounts, piece: Piece, twin: Prog
     return Math.max(isSame || piece.verb === 'DROP' ? 1 : newTableRows, rows.ofTables([was]));
   };
   const code = twin.explain(piece);
-  const mayJoin = code.filter(({ opcode }) => opensToRead.has(opcode)).length > 1;
-  const isGuess = mayJoin && rows.isAnalyzed;
+  const isGuess = plans.followsStatistics(code);
   return { code, rowsAt, nameAt: (root) => twin.tableAt(root).name, isGuess };
 };
 

@@ -5,7 +5,7 @@ import { DatabaseSync } from 'node:sqlite';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { DataLock } from './data-lock.ts';
-import { prepareLockFile } from './database-files.ts';
+import { folderInUse, prepareLockFile } from './database-files.ts';
 
 const sqliteBusy = 5;
 
@@ -39,9 +39,7 @@ export const takeNodeLock = (dataFolder: string, files: FileSystem): DataLock =>
 
 const faultOf = (path: string, cause: unknown): CodedError =>
   cause instanceof Error && 'errcode' in cause && cause.errcode === sqliteBusy
-    ? new CodedError('data_folder_in_use', `another server holds ${path}`, {
-        hint: 'stop it first, or give this one a data folder of its own',
-      })
+    ? folderInUse(path)
     : new CodedError('storage_failed', `${path} cannot be locked: ${String(cause)}`, {
         hint: 'it holds no data: unless the disk is at fault, remove it while no node runs',
         cause,

@@ -3,7 +3,6 @@
 import { stepsSmallMax } from '#limits.ts';
 import { type Engine, type EngineStatement, noBindings } from './engine.ts';
 import { quoted } from './names.ts';
-import { hasStatistics } from './statistics.ts';
 
 /** Rows assumed for a virtual table that keeps none (json_each). */
 const virtualRows = 10_000;
@@ -69,11 +68,6 @@ export class RowCounts {
       .prepare("SELECT rootpage FROM sqlite_schema WHERE type = 'table' AND rootpage > 0")
       .all(noBindings, false);
     return roots.reduce((sum, [root]) => sum + this.ofRoot(Number(root)), 0);
-  }
-
-  /** Whether an ANALYZE has left statistics. */
-  get isAnalyzed(): boolean {
-    return hasStatistics(this.#engine);
   }
 
   #count(name: string): number {

@@ -91,21 +91,26 @@ const isSafeCall = (
   return isFixedTime(text, given[at]) || wantsNumber(text, given[at + 1]);
 };
 
-/**
- * A time function whose value would be stored or checked again later: it must not mean the time of
- * the entry, which is another one then (one INSERT would corrupt an index). Defaults are not kept.
- */
-const movingTime = (piece: Piece): string | undefined => {
-  const { text, tokens } = piece;
+/** Time functions that are named outside defaults, whose values are not kept; with their places. */
+function* keptTimes({ text, tokens }: Piece): Generator<readonly [name: string, at: number]> {
   for (let at = 0; at < tokens.length; at++) {
     if (keywordOf(text, tokens[at]) === 'DEFAULT') {
       at = tokens[at + 1]?.kind === 'open' ? closeOf(tokens, at + 1) : at + 1;
       continue;
     }
-    const token = tokens[at];
-    const name = nameOf(text, token);
-    if (!timeFunctionNames.has(name)) continue;
-    if (name.startsWith('current_') && token?.kind === 'word') return name;
+    const name = nameOf(text, tokens[at]);
+    if (timeFunctionNames.has(name)) yield [name, at];
+  }
+}
+
+/**
+ * A time function whose value would be stored or checked again later: it must not mean the time of
+ * the entry, which is another one then (one INSERT would corrupt an index).
+ */
+const movingTime = (piece: Piece): string | undefined => {
+  const { text, tokens } = piece;
+  for (const [name, at] of keptTimes(piece)) {
+    if (name.startsWith('current_') && tokens[at]?.kind === 'word') return name;
     if (isCall(piece, at) && !isSafeCall(name, text, tokens, at + 1)) return name;
   }
   return undefined;
@@ -198,21 +203,16 @@ export const refuseTruthColumn = ({ verb, text, tokens }: Piece): Refusal | unde
 
 /** To the writer they mean UTC; readers have SQLite's own functions, which fail there. */
 export const refuseZones = (piece: Piece): Refusal | undefined => {
-  const { text, tokens } = piece;
   if (!isKept(piece)) return undefined;
-  for (let at = 0; at < tokens.length; at++) {
-    if (keywordOf(text, tokens[at]) === 'DEFAULT' && tokens[at + 1]?.kind === 'open') {
-      at = closeOf(tokens, at + 1);
-    } else if (timeFunctionNames.has(nameOf(text, tokens[at])) && isCall(piece, at)) {
-      const zone = argumentsOf(tokens, at + 1)
-        .map(([first]) => (first?.kind === 'string' ? nameOf(text, first) : ''))
-        .find((word) => word === 'localtime' || word === 'utc');
-      if (zone === undefined) continue;
-      const where = 'in an index, a check or a generated column';
-      return refusal(`the modifier ${zone} cannot stand ${where}`, 'leave it out: times are UTC');
-    }
-  }
-  return undefined;
+  const zone = [...keptTimes(piece)]
+    .flatMap(([, at]) => (isCall(piece, at) ? argumentsOf(piece.tokens, at + 1) : []))
+    .map(([first]) => (first?.kind === 'string' ? nameOf(piece.text, first) : ''))
+    .find((word) => word === 'localtime' || word === 'utc');
+  if (zone === undefined) return undefined;
+  return refusal(
+    `the modifier ${zone} cannot stand in an index, a check or a generated column`,
+    'leave it out: times are UTC',
+  );
 };
 
 /** Why this statement may not change the schema; undefined when it may. */

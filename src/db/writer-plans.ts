@@ -28,6 +28,8 @@ const nests = (plan: readonly PlanStep[]): boolean => {
   return joins || plan.some(({ detail }) => detail.startsWith('CORRELATED'));
 };
 
+const opensToRead: ReadonlySet<string> = new Set(['OpenRead', 'ReopenIdx']);
+
 /** With these SQLite looks at the value of a parameter even without statistics. */
 const lookingWords: ReadonlySet<string> = new Set(['LIKE', 'GLOB', 'LIMIT']);
 
@@ -61,6 +63,12 @@ export class WriterPlans {
       this.#second = { engine, functions: defineDeterministicFunctions(engine) };
     }
     return explain(this.#second.engine, piece);
+  }
+
+  /** Whether statistics, which the twin lacks, may have the writer scan what this joins. */
+  followsStatistics(code: readonly Instruction[]): boolean {
+    const mayJoin = code.filter(({ opcode }) => opensToRead.has(opcode)).length > 1;
+    return mayJoin && hasStatistics(this.#engine);
   }
 
   /** Whether the order of its loops may follow from its parameters, which are judged as NULL. */

@@ -28,9 +28,9 @@ export class Backlog {
   appended(entries: readonly Entry[]): void {
     this.#forgetApplied();
     const stretches = this.#stretches;
+    const from = entries[0]?.index ?? Number.POSITIVE_INFINITY;
+    while ((stretches.at(-1)?.lastIndex ?? 0) >= from) this.#bytes -= stretches.pop()?.bytes ?? 0;
     for (const { index, data } of entries) {
-      while ((stretches.at(-1)?.lastIndex ?? 0) >= index)
-        this.#bytes -= stretches.pop()?.bytes ?? 0;
       const last = stretches.at(-1);
       if (last === undefined || last.bytes >= stretchBytes) {
         stretches.push({ lastIndex: index, bytes: data.length });

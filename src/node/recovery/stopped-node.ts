@@ -9,6 +9,7 @@ import type { Writer } from '#db/writer.ts';
 import { CodedError } from '#errors.ts';
 import type { DurableLog, LogAppend } from '#log/durable-log.ts';
 import { openDurableLog } from '#log/open-durable-log.ts';
+import { closingOnFailure } from '#node/closing-on-failure.ts';
 import { ClusterRecords } from '#node/cluster-records.ts';
 import type { FolderIdentity } from '#node/identity-file.ts';
 import { configurationCodec, membershipFrom } from '#node/membership-codec.ts';
@@ -131,13 +132,9 @@ export const openStoppedNode = async (
 ): Promise<StoppedNode> => {
   const identity = readFolderIdentity(folder, effects.files);
   const lock = takeNodeLock(folder, effects.files);
-  try {
-    const node = await openLocked(folder, identity, effects);
-    return { ...node, close: () => node.close().finally(() => lock.release()) };
-  } catch (error) {
-    lock.release();
-    throw error;
-  }
+  const release = async (): Promise<void> => lock.release();
+  const node = await closingOnFailure(release, () => openLocked(folder, identity, effects));
+  return { ...node, close: () => node.close().finally(() => lock.release()) };
 };
 
 const openLocked = async (

@@ -16,3 +16,15 @@ test('a query of few rows that was too large once is given up at the bound, howe
     assert.match(result, /result too large/, `run ${run}`);
   }
 });
+
+test('a join that came again while its table was empty is given up at the bound once that has rows', (t) => {
+  const folder = temporaryFolder(t);
+  const writer = writerIn(t, folder);
+  executed(writer, ['CREATE TABLE t(n)']);
+  const reader = readerIn(t, folder);
+  const pairs = 'SELECT abs(a.n), b.n FROM t a CROSS JOIN t b';
+  for (let run = 1; run <= 3; run += 1) assert.doesNotMatch(queried(reader, [pairs]), /error/);
+  // Whoever reads on to the last of the 10,000 pairs meets an overflow.
+  executed(writer, [`INSERT INTO t VALUES ${'(1), '.repeat(99)}(-9223372036854775808)`]);
+  assert.match(queried(reader, [pairs], { rowsMax: 10 }), /result too large/);
+});

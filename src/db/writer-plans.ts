@@ -10,7 +10,7 @@ import type { KnownOfPiece } from './judge-cost.ts';
 import { folded } from './names.ts';
 import type { Piece } from './statement-text.ts';
 import { hasStatistics } from './statistics.ts';
-import { keywordOf } from './tokenizer.ts';
+import { nameOf } from './tokenizer.ts';
 
 const callsCurrent = (code: readonly Instruction[]): boolean =>
   code.some(({ opcode, p4 }) => opcode !== 'String8' && /^current_\w+\(0\)$/.test(p4));
@@ -21,9 +21,11 @@ export interface PlanStep {
   readonly detail: string;
 }
 
+const loopDetail = /^(?:(?:SCAN|SEARCH) (?!CONSTANT ROW)|MULTI-INDEX OR)/;
+
 /** Whether a plan has loops within loops, whichever way each of them goes. */
 const nests = (plan: readonly PlanStep[]): boolean => {
-  const loops = plan.filter(({ detail }) => /^(?:SCAN|SEARCH) (?!CONSTANT ROW)/.test(detail));
+  const loops = plan.filter(({ detail }) => loopDetail.test(detail));
   const joins = new Set(loops.map(({ parent }) => parent)).size < loops.length;
   return joins || plan.some(({ detail }) => detail.startsWith('CORRELATED'));
 };
@@ -31,7 +33,15 @@ const nests = (plan: readonly PlanStep[]): boolean => {
 const opensToRead: ReadonlySet<string> = new Set(['OpenRead', 'ReopenIdx']);
 
 /** With these SQLite looks at the value of a parameter even without statistics. */
-const lookingWords: ReadonlySet<string> = new Set(['LIKE', 'GLOB', 'LIMIT']);
+const lookingWords: ReadonlySet<string> = new Set(['like', 'glob', 'limit']);
+
+/** A function is called by a name in quotes as well. */
+const hasLookingWord = ({ text, tokens }: Piece): boolean =>
+  tokens.some(
+    (token, at) =>
+      (token.kind === 'word' || tokens[at + 1]?.kind === 'open') &&
+      lookingWords.has(nameOf(text, token)),
+  );
 
 const partialText =
   "SELECT tbl_name FROM sqlite_schema WHERE type = 'index' AND sql LIKE '%where%'";
@@ -72,15 +82,12 @@ export class WriterPlans {
   }
 
   /** Whether the order of its loops may follow from its parameters, which are judged as NULL. */
-  followsValues(
-    { parameters, text, tokens }: Piece,
-    { tables, twin, planOf = () => [] }: KnownOfPiece,
-  ): boolean {
-    if (parameters.length === 0) return false;
+  followsValues(piece: Piece, { tables, twin, planOf = () => [] }: KnownOfPiece): boolean {
+    if (piece.parameters.length === 0) return false;
     const looks =
       // The request itself may have made a partial index.
       twin.changed ||
-      tokens.some((token) => lookingWords.has(keywordOf(text, token))) ||
+      hasLookingWord(piece) ||
       hasStatistics(this.#engine) ||
       this.#hasPartialIndex(tables);
     return looks && nests(planOf());

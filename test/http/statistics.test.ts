@@ -81,6 +81,16 @@ test('a join whose plan may follow from its parameters is tried out, and nothing
   }
 });
 
+test('so is one that looks up the terms of an OR, or calls GLOB by a name in quotes', async (context) => {
+  const { isTried } = await opened(context);
+  await isTried('CREATE TABLE k (u UNIQUE, v UNIQUE, x)');
+  const join = 'INSERT INTO o SELECT 1 FROM k, t WHERE t.id = k.x AND';
+  assert.equal(await isTried([`${join} (u = 1 OR v = 2) AND k.x GLOB ?`, '7*']), true);
+  assert.equal(await isTried([`${join} u = 1 AND "glob"(?, k.x)`, '7*']), true);
+  assert.equal(await isTried([`${join} (u = 1 OR v = 2) AND k.x = ?`, 7]), false);
+  assert.equal(await isTried(['DELETE FROM k WHERE (u = 1 OR v = 2) AND x GLOB ?', '7*']), false);
+});
+
 test('no verdict outlives its database', async (context) => {
   const { sent, backend } = await opened(context);
   const judged = async (): Promise<number> => {

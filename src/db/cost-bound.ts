@@ -50,9 +50,9 @@ interface Loop {
   readonly jump: Instruction;
 }
 
-/** A call of a subroutine, and where that begins and returns; -1: it does not return. */
-interface Call {
-  readonly address: number;
+/** Where a subroutine begins, where it returns last (-1: nowhere), and its callers outside. */
+interface Subroutine {
+  readonly callers: number[];
   readonly start: number;
   readonly end: number;
 }
@@ -62,7 +62,7 @@ class Program {
   readonly #code: readonly Instruction[];
   readonly #rowsOf: RowsOfRoot;
   readonly #loops: readonly Loop[];
-  readonly #calls: readonly Call[];
+  readonly #subroutines: readonly Subroutine[];
   readonly #onces: readonly Instruction[];
   readonly #turns = new Map<Loop, number>();
   readonly #known = new Map<number, number>();
@@ -75,7 +75,7 @@ class Program {
     this.#rowsOf = rowsOf;
     const isPassed = misses ? () => false : passedIn(code);
     this.#loops = loopsOf(code).filter((loop) => !isPassed(loop));
-    this.#calls = callsOf(code);
+    this.#subroutines = subroutinesOf(code);
     this.#onces = code.filter(({ opcode }) => opcode === 'Once');
     for (const instruction of code) {
       const found = this.#byCursor.get(instruction.p1);
@@ -90,7 +90,15 @@ class Program {
     return this.#code.reduce((sum, { opcode, p1 }) => {
       if (opcode === 'Clear' || opcode === 'Destroy') return sum + this.#rowsOf(p1);
       return opcode === 'Count' ? sum + this.#rowsOfCursor(p1) : sum;
-    }, loops);
+    }, loops + this.#furtherCalls());
+  }
+
+  /** An OR calls the rest of its join for each term. A loop accounts for one caller, no more. */
+  #furtherCalls(): number {
+    return this.#subroutines
+      .map(({ callers }) => callers.map((caller) => this.#times(caller)))
+      .flatMap((times) => times.sort((one, other) => other - one).slice(1))
+      .reduce((sum, times) => sum + times, 0);
   }
 
   /** How often sub-programs are called, at most. */
@@ -143,13 +151,13 @@ class Program {
     );
   }
 
-  /** A subroutine runs as often as it is called. */
+  /** A subroutine runs as often as all its callers; theirs include the calls of one around it. */
   #callsOfSubroutine(address: number): number {
     let calls = 1;
-    for (const { address: caller, start, end } of this.#calls) {
-      if (caller === address || address < start || end < address) continue;
-      const callerInside = start <= caller && caller <= end;
-      if (!callerInside) calls *= Math.max(1, this.#times(caller));
+    for (const { callers, start, end } of this.#subroutines) {
+      if (address < start || end < address) continue;
+      const all = callers.reduce((sum, caller) => sum + this.#times(caller), 0);
+      calls = Math.max(calls, all);
     }
     return calls;
   }
@@ -228,14 +236,18 @@ class Program {
 }
 
 /** Few, also in a program of a hundred thousand instructions: an INSERT of many rows has none. */
-const callsOf = (code: readonly Instruction[]): readonly Call[] => {
+const subroutinesOf = (code: readonly Instruction[]): readonly Subroutine[] => {
   const returns = code.filter(({ opcode }) => opcode === 'Return');
-  return code
-    .filter(({ opcode }) => opcode === 'Gosub')
-    .map(({ address, p1, p2: start }) => {
-      const end = returns.find((other) => other.p1 === p1 && other.address >= start);
-      return { address, start, end: end?.address ?? -1 };
-    });
+  // The last of each register: that of a GROUP BY has an early one before all of its work.
+  const ends = new Map(returns.map(({ p1, address }) => [p1, address]));
+  const byStart = new Map<number, Subroutine>();
+  for (const { opcode, address, p1, p2: start } of code) {
+    if (opcode !== 'Gosub') continue;
+    const called = byStart.get(start) ?? { callers: [], start, end: ends.get(p1) ?? -1 };
+    byStart.set(start, called);
+    if (address < start || called.end < address) called.callers.push(address);
+  }
+  return [...byStart.values()];
 };
 
 const loopsOf = (code: readonly Instruction[]): readonly Loop[] => {

@@ -68,9 +68,9 @@ const replaceIn = (path: string, from: RegExp, to: string): void => {
 
 /** The same with a higher version and the next feature level. */
 const nextBuild = (target: string): void => {
-  const source = join(target, 'src', 'node');
-  replaceIn(join(source, 'version.js'), /version = '[^']+'/, "version = '999.0.0'");
-  replaceIn(join(source, 'open-node-loop.js'), /featureLevel = (\d+);/, 'featureLevel = $1 + 1;');
+  const program = join(target, 'src', 'cli', 'main.bundle.js');
+  replaceIn(program, /\bversion = "\d[^"]+"/, 'version = "999.0.0"');
+  replaceIn(program, /featureLevel = (\d+);/, 'featureLevel = $1 + 1;');
 };
 
 const versionOf = async (nodes: Nodes, at: number): Promise<string> => {

@@ -58,11 +58,19 @@ test('PILL-01 a committed write that never ends: alarm, votes go on, and neutral
     );
 
   await t.test('every node raises the alarm, names the entry, and is not ready', async () => {
-    for (const at of [0, 1, 2]) start(at);
-    for (const at of [0, 1, 2]) {
+    const alarmMs = async (at: number): Promise<string> => {
+      start(at);
+      await eventually(`node ${at} knows that it is committed`, async () => {
+        return ((await status(at))?.store.raft.commit_index ?? 0) >= index;
+      });
+      const since = performance.now();
       await alarmAt(at);
+      const tookMs = performance.now() - since;
       assert.equal((await cluster.ask(at, '/readyz')).status, 503);
-    }
+      return tookMs.toFixed(0);
+    };
+    const times = await Promise.all([0, 1, 2].map(alarmMs));
+    t.diagnostic(`from the commit to the alarm: ${times.join(', ')} ms`);
     const metrics = await cluster.ask(0, '/metrics');
     assert.match(metrics.text, /stockade_alarm\{alarm="apply_stalled"\} 1/);
   });

@@ -28,8 +28,11 @@ export const reimagePauseMs = 3_600_000;
 /** An image that was asked for and did not come is asked for again. */
 export const askImageEveryMs = 10_000;
 
-/** An entry that is not applied by then is an alarm; every write that is let through takes less. */
-export const stallMs = 5000;
+/**
+ * An entry that is not applied by then is an alarm at the next look, so within five seconds; every
+ * write that is let through takes less.
+ */
+export const stallMs = 5000 - lookEveryMs;
 /** Entries whose digests a node that is stuck compares with the leader's: one frame of apply. */
 export const digestEntriesMax = 1024;
 

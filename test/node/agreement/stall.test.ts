@@ -39,6 +39,13 @@ test('an entry that is not applied for seconds is an alarm', () => {
   assert.match(alarms.standing[0]?.message ?? '', /^entry 7 is committed and is not applied/);
 });
 
+test('the alarm is up within five seconds, however soon behind a look the entry began', () => {
+  const { alarms, pass } = stuckNode();
+  pass(lookEveryMs - 1);
+  for (let ms = 2 * lookEveryMs - 1; ms <= 5000; ms += lookEveryMs) pass(lookEveryMs);
+  assert.equal(alarms.standing.length, 1);
+});
+
 test('one that was under way when the machine stood still is none', () => {
   const { stall, alarms, pass } = stuckNode();
   pass(lookEveryMs);

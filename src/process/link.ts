@@ -18,6 +18,8 @@ export interface Frame {
 export interface ByteStream {
   /** Bytes that were written and have not left this process. */
   readonly writableLength: number;
+  /** It is closed, and may have said so before anybody listened. */
+  readonly destroyed?: boolean;
   /** `taken` is called when the bytes have left this process, after this returns. */
   write(bytes: Buffer, taken?: () => void): boolean;
   on(event: 'data', listener: (chunk: Buffer) => void): unknown;
@@ -83,6 +85,7 @@ export class Link {
     stream.on('drain', () => {
       this.#blocked = false;
     });
+    if (stream.destroyed === true) setImmediate(() => this.#end(undefined));
   }
 
   /** Whether the other side is slower than we write; whoever produces much should wait. */

@@ -221,3 +221,13 @@ test('a link that gathers writes when turns bring no more, when it has much, or 
   assert.deepEqual(await batchesOf(40, 100), [32, 8]);
   assert.deepEqual(await batchesOf(7, 4096), [3, 3, 1]);
 });
+
+test('a call over a stream that had closed before anybody listened is answered: gone', async (t) => {
+  const [left] = await socketPair(t);
+  await once(left.destroy(), 'close');
+  const seam = new Seam(left, { frameBytesMax: 1024, onClose: () => undefined });
+  const answer = await new Promise((resolve) => {
+    seam.call({ kind: 1, request: bytesCodec, reply: bytesCodec }, Buffer.alloc(0), resolve);
+  });
+  assert.deepEqual(answer, { kind: 'gone' });
+});

@@ -1,8 +1,8 @@
 // A database file that SQLite calls damaged. For the node's process too, which loads no engine.
 
-/** Whether a message names an error by which SQLite calls the file itself damaged. */
+/** Whether a message names an error by which SQLite calls the file itself damaged, or cut short. */
 export const tellsOfDamage = (message: string): boolean =>
-  /\(SQLITE_(?:CORRUPT|NOTADB)\)/.test(message);
+  /\(SQLITE_(?:CORRUPT|NOTADB|IOERR_SHORT_READ)\)/.test(message);
 
 /** What is to be done with a node whose database is damaged. */
 export const damageAdvice = 'no restart mends that: see "A damaged database" in docs/DISASTERS.md';

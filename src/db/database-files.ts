@@ -19,7 +19,8 @@ export interface DatabasePaths {
   readonly writeAheadLog: string;
 }
 
-const firstGeneration = '00000001';
+/** The only one that begins as an empty file. */
+export const firstGeneration = '00000001';
 const generationPattern = /^[0-9a-z]{1,40}$/;
 const currentBytesMax = 64;
 

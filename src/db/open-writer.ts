@@ -1,7 +1,7 @@
 // Opens the writer: takes the data folder's lock, opens the current generation, checks every
 // setting, raises the writer's epoch and hands out the Writer. Synchronous; a process of its own
 // wraps it.
-import { dirname } from 'node:path';
+import { basename, dirname } from 'node:path';
 import { CodedError } from '#errors.ts';
 import type { Clock } from '#io/clock.ts';
 import type { FileSystem } from '#io/file-system.ts';
@@ -17,10 +17,12 @@ import {
   clusterPragmas,
   writerSettings,
 } from './connection-settings.ts';
+import { refuseCutFile } from './cut-file.ts';
 import { type DataLock, takeDataLock } from './data-lock.ts';
 import {
   currentDatabaseFiles,
   type DatabasePaths,
+  firstGeneration,
   generationsFolder,
   prepareDatabaseFiles,
   prepareLockFile,
@@ -189,6 +191,7 @@ const openCurrent = (options: WriterOptions): OpenGeneration => {
   const paths = currentDatabaseFiles(options.dataFolder, options.files);
   // Whatever a writer before this one has left may be in memory only, the name in CURRENT too.
   options.files.syncFolder(generationsFolder(options.dataFolder));
+  refuseCutFile(paths, basename(dirname(paths.database)) === firstGeneration, options.files);
   secureLeftLog(paths.writeAheadLog, options.files);
   forgetWalIndex(paths.database, options.files);
   const engine = openEngine(paths.database, { readonly: false, busyTimeoutMs });

@@ -2,6 +2,8 @@
 // when the pipe closes. It is reachable from a request only through the log.
 
 import { generationsFolder, readCurrent } from '#db/database-files.ts';
+import { sqlErrorFrom } from '#db/engine.ts';
+import { isMachineError, machineFault } from '#db/machine-errors.ts';
 import { openWriter, type WriterOptions } from '#db/open-writer.ts';
 import { writeBackRetryMs } from '#db/write-ahead-log.ts';
 import type { Writer } from '#db/writer.ts';
@@ -95,6 +97,10 @@ const diskFailureFrom = (error: unknown): WriterFailure | undefined => {
 };
 
 const failureFrom = (error: unknown): WriterFailure => {
+  const ofEngine = sqlErrorFrom(error);
+  if (ofEngine !== undefined && isMachineError(ofEngine.code)) {
+    return failureFrom(machineFault('the database cannot be written', ofEngine));
+  }
   if (error instanceof CodedError) {
     return { code: error.code, message: error.message, hint: error.details.hint ?? '' };
   }

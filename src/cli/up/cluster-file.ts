@@ -27,7 +27,8 @@ export const clusterFileText = (
         name: node.name,
         url: `https://127.0.0.1:${node.httpPort}`,
         peer: `127.0.0.1:${node.peerPort}`,
-        pid,
+        // Never 0 for a node that is down: a signal to that reaches the sender's whole group.
+        pid: pid === 0 ? null : pid,
         data: node.data,
         config: node.config,
       })),

@@ -17,8 +17,8 @@ export interface UploadOptions {
   readonly random: Random;
 }
 
-/** Room is asked for anew after so many bytes. */
-const roomStepBytes = 64 * 1024 * 1024;
+/** Room is asked for so many bytes ahead, and anew behind them: a small disk takes a small file. */
+const roomStepBytes = 1024 * 1024;
 
 const nameBytes = 12;
 

@@ -1,4 +1,5 @@
-// What goes wrong in a process that makes or fetches a backup, on its way to the node and back.
+// What goes wrong in a process that makes, fetches or loads a backup, on its way to the node and
+// back.
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { meansNoRoom, systemErrorCode } from '#io/file-system.ts';
 import type { BackupFailed } from '#node/seams/backup-seam.ts';

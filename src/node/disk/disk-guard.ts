@@ -131,7 +131,7 @@ export class DiskGuard {
     const { log, raftLog } = this.#options;
     if (level === 'ample') {
       if (this.#timer !== undefined) log.warn({ freeBytes, totalBytes }, words.ample);
-    } else log.error({ freeBytes, totalBytes, level }, words[level]);
+    } else log.error({ freeBytes, totalBytes, room: level }, words[level]);
     raftLog.hold(level === 'critical');
     if (level === 'critical') this.#handOver();
     if (level === 'ample') this.#fill();

@@ -3,12 +3,10 @@
 // leaves nothing on the disk.
 
 import { Upload } from '#db/load/upload.ts';
-import { MachineError } from '#db/machine-errors.ts';
-import { CodedError } from '#errors.ts';
 import { standBack } from '#io/stand-back.ts';
 import { frameBytesMax } from '#limits.ts';
+import { failureOf } from '#node/backups/failure.ts';
 import { systemEffects } from '#node/node-effects.ts';
-import type { BackupFailed } from '#node/seams/backup-seam.ts';
 import {
   finishLoad,
   type LoadProblem,
@@ -32,26 +30,12 @@ const seam = new Seam(pipeToParent(), {
 
 standBack();
 
-const codeOf = (error: unknown): string => {
-  if (error instanceof CodedError) return error.code;
-  return error instanceof MachineError && error.code === 'SQLITE_FULL'
-    ? 'disk_full'
-    : 'storage_failed';
-};
-
-const failed = (error: unknown): BackupFailed => ({
-  kind: 'failed',
-  code: codeOf(error),
-  message: error instanceof Error ? error.message : String(error),
-  hint: error instanceof CodedError ? (error.details.hint ?? '') : '',
-});
-
 const tried = (step: () => void): LoadProblem => {
   try {
     step();
     return {};
   } catch (error) {
-    return { failed: failed(error) };
+    return { failed: failureOf(error) };
   }
 };
 
@@ -72,7 +56,7 @@ seam.serve(finishLoad, (_request, reply) => {
       reply({ kind: 'made', bytes: made.bytes, digest: made.digest.toString('hex') });
     }
   } catch (error) {
-    reply(failed(error));
+    reply(failureOf(error));
   }
 });
 

@@ -1,0 +1,14 @@
+// The room that a database file needs on its way in follows from its size.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Upload } from '#db/load/upload.ts';
+import { effects, temporaryFolder } from '../support.ts';
+
+const mib = 1024 * 1024;
+
+test('a small disk takes a small file, and refuses it when six times its size do not fit', (t) => {
+  const files = { ...effects.files, space: () => ({ freeBytes: 60 * mib, totalBytes: 100 * mib }) };
+  const upload = new Upload({ ...effects, files, dataFolder: temporaryFolder(t) });
+  upload.write(Buffer.alloc(5 * mib));
+  assert.throws(() => upload.write(Buffer.alloc(5 * mib)), { code: 'disk_full' });
+});

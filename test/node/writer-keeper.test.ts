@@ -1,11 +1,16 @@
 // Readers are told of another database also when the writer that brought it died before it said so.
 import assert from 'node:assert/strict';
+import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { encodeMaintenance } from '#command/maintenance-codec.ts';
 import { encodeProposal } from '#command/proposal-codec.ts';
+import { tellsOfDamage } from '#db/damage.ts';
+import { currentDatabaseFiles } from '#db/database-files.ts';
+import { systemFiles } from '#io/file-system.ts';
 import { createLogger } from '#node/logger.ts';
 import { WriterKeeper } from '#node/writer-keeper.ts';
-import { seedOf, temporaryFolder } from '../db/support.ts';
+import { seedOf, temporaryFolder, writerIn } from '../db/support.ts';
 import { until } from '../transport/nodes.ts';
 
 test('a writer that starts on another generation counts as an adoption, and no other', async (t) => {
@@ -45,4 +50,24 @@ test('a writer that was killed on purpose is replaced without a pause, each time
   });
   t.mock.timers.reset();
   await keeper.stop(0);
+});
+
+test('the damage that kept writers from starting is no trouble of the database that replaces it', async (t) => {
+  const folder = temporaryFolder(t);
+  writerIn(t, folder).close();
+  const { database } = currentDatabaseFiles(folder, systemFiles);
+  const start = { folder, cluster: 'c', foreignKeys: false, changeBytes: 0 };
+  const sound = join(folder, 'db', 'i1t1');
+  mkdirSync(sound, { mode: 0o700 });
+  cpSync(dirname(database), sound, { recursive: true });
+  const log = createLogger('silent', 'json', { node: 'n', part: 'test' });
+  const { keeper } = await WriterKeeper.open(start, log);
+  t.after(() => keeper.stop(0));
+  for (const path of [`${database}-wal`, database]) writeFileSync(path, 'no database'.repeat(999));
+  process.kill(keeper.pid, 'SIGKILL');
+  await until('no writer can start', () => keeper.trouble !== '');
+  assert.ok(tellsOfDamage(keeper.trouble), keeper.trouble);
+  keeper.retire();
+  await keeper.adopt('i1t1');
+  assert.equal(keeper.trouble, '');
 });

@@ -39,6 +39,13 @@ export const neutralEntry = (entry: Entry, kept: number): Entry => {
   return { ...entry, data: encodeProposal({ ...proposal, command }) };
 };
 
+/** What an entry was before it was cut; only for one that has kept 1 statement or more. */
+export const uncutEntry = (entry: Entry): Entry => {
+  const proposal = decodeProposal(entry.data);
+  const { cutAt: _, ...whole } = decodeCommand(proposal.command);
+  return { ...entry, data: encodeProposal({ ...proposal, command: encodeCommand(whole) }) };
+};
+
 /** How many statements a neutral entry has kept; undefined for any other entry. */
 export const keptBy = (entry: Entry): number | undefined => {
   const { command } = decodeProposal(entry.data);

@@ -9,7 +9,7 @@ import { votingNames } from '#node/voting-names.ts';
 import type { Entry } from '#raft/entry.ts';
 import { logIndex } from '#raft/log-index.ts';
 import { entryDigest } from './entry-digest.ts';
-import { keptBy, keptMax, neutralEntry } from './neutral-entry.ts';
+import { keptBy, keptMax, neutralEntry, uncutEntry } from './neutral-entry.ts';
 import { rewriteLog } from './rewrite-log.ts';
 import type { StoppedNode } from './stopped-node.ts';
 
@@ -64,7 +64,10 @@ const find = async (node: StoppedNode, index: number): Promise<FoundEntry> => {
   }
   const { appliedIndex, statementsDone } = writer.state;
   const done = appliedIndex === index - 1 ? statementsDone : 0;
-  return { node, entry, digest: entryDigest(entry), kept: keptBy(entry), done };
+  const kept = keptBy(entry);
+  // Who learns of a higher --keep runs the line again, with the hash that all machines printed.
+  const digest = entryDigest((kept ?? 0) > 0 ? uncutEntry(entry) : entry);
+  return { node, entry, digest, kept, done };
 };
 
 /** All nodes must keep the same, and none less than it has. A cut can be made anew: it has all. */

@@ -208,6 +208,16 @@ test('what one node has committed of a neutralized entry stays on all, and no mo
   assert.equal(one, other);
 });
 
+test('an entry that was cut has the hash that it had, so that --expect lets it be cut anew', async (t) => {
+  const request = ['CREATE TABLE u (b)', 'INSERT INTO u VALUES (1)', 'endless'];
+  const { data } = commandEntry(2, request, { changesSchema: true, key: 'k' });
+  const folders = [await folderOf(t, 'n1', [first, entry(2, 'command', data)])];
+  const digest = async () => (await within(folders, (nodes) => planNeutralize(nodes, 2))).digest;
+  const whole = await digest();
+  await neutralized(folders, 2, 1);
+  assert.equal(await digest(), whole);
+});
+
 test('the end of a load, and maintenance, are neutralized too; nothing of them can be kept', async (t) => {
   const whole = decodeProposal(
     commandEntry(2, ['CREATE TABLE u (b)'], { transaction: true }).data,

@@ -28,7 +28,8 @@ test('PILL-01 a committed write that never ends: alarm, votes go on, and neutral
   await cluster.stop();
   const index = await poisonLogs(
     nodes.map(({ data }) => data),
-    endless,
+    // A change of the schema has it committed statement by statement.
+    `CREATE TABLE kept (b); INSERT INTO kept VALUES (random()); ${endless}; DROP TABLE kept`,
   );
 
   const running: (ChildProcess | undefined)[] = [undefined, undefined, undefined];
@@ -98,6 +99,8 @@ test('PILL-01 a committed write that never ends: alarm, votes go on, and neutral
 
   const [first, second, third] = nodes.map(({ data }) => data);
   const folders = [first ?? '', second ?? ''];
+  /** The line that the command prints for folders on machines of their own. */
+  let printed: readonly string[] = [];
 
   await t.test('the command refuses what it must, and a dry run changes nothing', async () => {
     const busy = await stockade(['recover', third ?? '', '--neutralize', String(index)]);
@@ -116,7 +119,9 @@ test('PILL-01 a committed write that never ends: alarm, votes go on, and neutral
     assert.match(wrong.stderr, /is not in the log/);
     const one = await stockade(['recover', first ?? '', '--neutralize', String(index), '--apply']);
     assert.equal(one.code, 5, one.stdout);
-    assert.match(one.stdout, /less than a majority[\s\S]*--keep 0 --expect [0-9a-f]{64} --apply/);
+    assert.match(one.stdout, /less than a majority[\s\S]*--keep 2 --expect [0-9a-f]{64} --apply/);
+    const [, line = ''] = /stockade (recover DIR .*)/.exec(one.stdout) ?? [];
+    printed = line.split(' ').with(1, first ?? '');
     const dry = await stockade(
       pageWords('look-at-entry', {
         FIRST: first ?? '',
@@ -126,12 +131,21 @@ test('PILL-01 a committed write that never ends: alarm, votes go on, and neutral
     );
     assert.equal(dry.code, 0, dry.stderr);
     assert.match(dry.stdout, /add --apply/);
-    const other = ['recover', first ?? '', '--neutralize', String(index), '--apply'];
-    const lie = await stockade([...other, '--expect', '0'.repeat(64)]);
-    assert.equal(lie.code, 5, lie.stdout);
+    for (const [option, value, why] of [
+      ['--expect', '0'.repeat(64), /has another hash/],
+      ['--keep', '1', /holds 2 statements[\s\S]*Give --keep 2/],
+    ] as const) {
+      const lie = await stockade(printed.with(printed.indexOf(option) + 1, value));
+      assert.equal(lie.code, 5, lie.stdout);
+      assert.match(lie.stderr, why);
+    }
   });
 
   await t.test('neutralized on a majority all come back, the third with an image', async () => {
+    // One as on a machine of its own, the other as with all folders at hand.
+    const alone = await stockade(printed);
+    assert.equal(alone.code, 0, alone.stderr + alone.stdout);
+    assert.match(alone.stdout, /first 2 statements[\s\S]*is neutral in/);
     const words = pageWords('neutralize', {
       ...{ FIRST: first ?? '', SECOND: second ?? '', INDEX: String(index) },
     });
@@ -150,6 +164,7 @@ test('PILL-01 a committed write that never ends: alarm, votes go on, and neutral
     await cluster.execute(2, ["INSERT INTO t VALUES ('after')"]);
     const rows = await cluster.query(0, 'SELECT a FROM t', 'linearizable');
     assert.deepEqual(rows, [['before'], ['after']]);
+    assert.deepEqual(await cluster.query(2, 'SELECT count(*) FROM kept', 'linearizable'), [[1]]);
     const { leader } = await ledBy(0, -1);
     const report = await eventually('all agree', async () => {
       const answer = await cluster.ask(leader, '/consistency?timeout=10s', { method: 'POST' });

@@ -40,10 +40,10 @@ const positive =
 const unary: Readonly<Record<string, Unary>> = {
   exp: Math.exp,
   ln: positive(Math.log),
-  // As SQLite computes them; Math.log10 would be another value than a query shows.
-  log: positive((x) => Math.log(x) / Math.LN10),
-  log10: positive((x) => Math.log(x) / Math.LN10),
-  log2: positive((x) => Math.log(x) / Math.LN2),
+  // Exact at powers of the base, as in a query; a quotient of logarithms is not.
+  log: positive(Math.log10),
+  log10: positive(Math.log10),
+  log2: positive(Math.log2),
   sin: Math.sin,
   cos: Math.cos,
   tan: Math.tan,

@@ -85,7 +85,14 @@ const currentWords: Readonly<Record<string, string>> = {
 export const currentFunctions = (side: Engine, clock: EntryClock): readonly NamedFunction[] =>
   Object.entries(currentWords).map(([name, delegate]) => {
     const call = native(side, delegate);
-    return { name, parameters: 0, call: () => call([entryTimeText(clock)]) };
+    // They are called for each row, and the same for all of an entry.
+    let last: { readonly timeMs: number; readonly value: SqlValue } | undefined;
+    const current = (): SqlValue => {
+      if (last?.timeMs === clock.timeMs) clock.reads += 1;
+      else last = { timeMs: clock.timeMs, value: call([entryTimeText(clock)]) };
+      return last.value;
+    };
+    return { name, parameters: 0, call: current };
   });
 
 /** Those with arguments; `side` is an open `:memory:` connection that nothing else uses. */

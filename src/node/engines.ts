@@ -4,7 +4,7 @@
 import type { Admission, PeerIdentity } from '#transport/transport.ts';
 
 /** What two nodes must have in common. */
-const deciding = ['arch', 'floats'] as const;
+const deciding = ['arch', 'floats', 'logs'] as const;
 
 const valuesOf = (engine: string): ReadonlyMap<string, string> =>
   new Map(

@@ -7,7 +7,15 @@ import Database from 'better-sqlite3';
 import { defineDeterministicFunctions } from '#db/deterministic-functions.ts';
 import { noBindings, openEngine, type SqlValue } from '#db/engine.ts';
 import { listedFunctions } from '#db/function-list.ts';
-import { entryTimeMs, seedOf } from './support.ts';
+import {
+  entryTimeMs,
+  executed,
+  queried,
+  readerIn,
+  seedOf,
+  temporaryFolder,
+  writerIn,
+} from './support.ts';
 
 const folder = import.meta.dirname;
 
@@ -217,4 +225,11 @@ test('a log time that is no time of SQLite is the nearest one that is', (t) => {
   };
   assert.equal(nowAt(Number.MAX_SAFE_INTEGER), '9999-12-31 23:59:59');
   assert.equal(nowAt(0), '1970-01-01 00:00:00');
+});
+
+test('logarithms of powers of their base are exact in a write, as they are in a query', (t) => {
+  const folder = temporaryFolder(t);
+  const exact = 'log10(1000) = 3 AND log(1e15) = 15 AND log2(1 << 29) = 29';
+  executed(writerIn(t, folder), [`CREATE TABLE t AS SELECT ${exact} AS a`]);
+  assert.match(queried(readerIn(t, folder), [`SELECT a, ${exact} FROM t`]), /\[\[1,1\]\]/);
 });

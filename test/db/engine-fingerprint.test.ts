@@ -8,7 +8,7 @@ test('the fingerprint names version, source, options, architecture and arithmeti
   const line = engine();
   assert.match(
     line,
-    /^sqlite=3\.\d+\.\d+ source=[0-9a-f]{16} options=[0-9a-f]{16} arch=\w+ floats=[0-9a-f]{16}$/,
+    /^sqlite=3\.\d+\.\d+ source=[0-9a-f]{16} options=[0-9a-f]{16} arch=\w+ floats=[0-9a-f]{16} logs=[0-9a-f]{16}$/,
   );
   assert.ok(line.length < 200, 'a hello has room for 512');
   assert.equal(engine(), line);

@@ -203,6 +203,7 @@ const applyUnitByUnit = (context: CommandContext, command: CommandEntry): Outcom
   runner.startCommand();
   const texts: string[] = [];
   let next = ledger.position.statementsDone;
+  ledger.counters.start(work, next);
   while (next < work.units.length) {
     const done = applyUnit(context, command, next);
     const piece = work.units[next]?.cached.pieces[work.units[next]?.at ?? -1];
@@ -218,8 +219,10 @@ const applyUnit = (context: CommandContext, command: CommandEntry, at: number): 
   const { ledger } = context;
   ledger.begin();
   ledger.store.writeIndex(ledger.position.index, ledger.position.term);
-  const result = run(context, command, at, at + 1);
+  const unit = command.work.units[at];
+  const result = ledger.counters.through(unit, () => run(context, command, at, at + 1));
   if (!ledger.transactions.open) ledger.begin();
+  ledger.counters.keep(true);
   keepLastUnit(context, command, result);
   const error = ledger.commit(afterUnit(ledger, command, result));
   return error === undefined ? result : recordFailedUnit(context, command, at, error);
@@ -264,6 +267,7 @@ const recordFailedUnit = (
   runner.undone();
   ledger.chain.record(error.code, 0, 0n);
   ledger.begin();
+  ledger.counters.keep(false);
   keepLastUnit(context, command, result);
   ledger.commitSurely(afterUnit(ledger, command, result));
   return result;

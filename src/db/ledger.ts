@@ -1,8 +1,10 @@
 // Keeps the books of one writer: its transactions, and the position that is stored with each. No
 // transaction opens without the check that the database stands where this writer left it, and none
 // commits without the position that belongs to it.
+
 import { noBytes } from '#command/wire.ts';
 import { invariant } from '#invariant.ts';
+import { CarriedCounters } from './carried-counters.ts';
 import { EndedTransactions } from './ended-transactions.ts';
 import type { Engine, SqlError } from './engine.ts';
 import { KeptOutcomes } from './kept-outcomes.ts';
@@ -17,6 +19,7 @@ export class Ledger {
   readonly transactions: Transactions;
   readonly kept: KeptOutcomes;
   readonly ended: EndedTransactions;
+  readonly counters: CarriedCounters;
   /** Records of the entry in work. */
   readonly chain = new OutcomeChain();
   readonly #epoch: number;
@@ -29,6 +32,7 @@ export class Ledger {
     this.transactions = new Transactions(engine);
     this.kept = new KeptOutcomes(engine, store);
     this.ended = new EndedTransactions(engine, store);
+    this.counters = new CarriedCounters(engine, store);
     this.#epoch = epoch;
     this.#committed = store.read();
     this.#position = this.#committed;

@@ -42,11 +42,12 @@ const rehearseSolo = (
   work: CommandWork,
   { breaksDeferredKey, engine }: Rehearsal,
 ): string => {
-  const { transactions, store, position } = ledger;
+  const { transactions, store, position, counters } = ledger;
   const { transaction } = work.command;
   const chain = new OutcomeChain();
   functions.startEntry(work.functionsOf.timeMs, work.functionsOf.seed);
   runner.startCommand();
+  counters.start(work, 0);
   let [next, anyDone, isStale] = [0, false, false];
   for (let unit = work.units[0]; unit !== undefined; unit = work.units[next]) {
     // ON CONFLICT ROLLBACK ends the transaction: here with all before, applied with one statement.
@@ -62,7 +63,8 @@ const rehearseSolo = (
     }
     // As each of its transactions would begin: that sets last_insert_rowid() and changes().
     if (next === 0 || !transaction) store.writeIndex(position.index, position.term);
-    const done = runUnits(runner, chain, work, { from: next, until: next + 1, render: 0 });
+    const range = { from: next, until: next + 1, render: 0 };
+    const done = counters.through(unit, () => runUnits(runner, chain, work, range));
     if (done.failed && transaction) break;
     // Its entry would read the schema anew now, which cannot be done within a transaction.
     if (done.failed && done.next < work.units.length && runner.maySetIndex(unit))

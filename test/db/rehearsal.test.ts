@@ -46,7 +46,7 @@ test('each command of a rehearsal finds what its entry would', (t) => {
     [of([insert, insert], { transaction: true }), rowsAre(0)],
     [keyed, keyed, rowsAre(1)],
     [of([insert]), of([noRowid])],
-    [of(['CREATE TABLE u(a)', insert, noRowid])],
+    [of(['CREATE TABLE u(a)', insert, tooMuchWhen('last_insert_rowid() = 1')])],
   ]) {
     assert.match(writer.rehearse(commands), /SQLITE_NOMEM/);
   }
@@ -72,7 +72,7 @@ test('a statement that a deferred key would undo hides nothing from those behind
   assert.equal(tried([breaks, mends], { transaction: true }), '');
   assert.equal(tried([breaks, mends], { withoutForeignKeys: true }), '');
   const harmless = ['DELETE FROM p WHERE id = 2', 'INSERT INTO c VALUES (1)'];
-  assert.equal(tried([...harmless, tooMuchWhen('last_insert_rowid() <> 0'), breaks]), '');
+  assert.equal(tried([...harmless, tooMuchWhen('last_insert_rowid() <> 2'), breaks]), '');
   // Behind a change of the schema all of it is read anew, the probe's tables too.
   assert.equal(tried(['ALTER TABLE c RENAME TO d', ...harmless.slice(0, 1)]), '');
   assert.match(tried([breaks, poison]), /deferred foreign key/);

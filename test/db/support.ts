@@ -5,6 +5,7 @@ import { createHash } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { carriesCounters } from '#command/carries-counters.ts';
 import type { Command, Idempotency, Interactive, Statement } from '#command/command.ts';
 import { encodeCommand } from '#command/command-codec.ts';
 import type { Outcome } from '#command/outcome.ts';
@@ -143,8 +144,10 @@ export const commandEntry = (
   statements: readonly Written[],
   options: CommandOptions = {},
 ): CommittedEntry => {
+  const table = tableOf(statements);
   const command: Command = {
-    ...tableOf(statements),
+    ...table,
+    carriesCounters: carriesCounters(table.texts, options.transaction ?? false),
     transaction: options.transaction ?? false,
     schemaIndex: options.schemaIndex ?? 0,
     changesSchema: options.changesSchema ?? false,

@@ -1,5 +1,6 @@
 // Writes: judged, proposed, and judged and proposed anew while the schema changes under them. What
 // this node refuses has touched nothing.
+import { carriesCounters } from '#command/carries-counters.ts';
 import { encodeCommand } from '#command/command-codec.ts';
 import type { Outcome } from '#command/outcome.ts';
 import { decodeOutcome } from '#command/outcome-codec.ts';
@@ -75,6 +76,7 @@ export class WriteRunner {
       user,
       requestId,
       small,
+      carriesCounters: carriesCounters(texts, transaction),
     };
     let command: Buffer;
     try {

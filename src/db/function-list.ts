@@ -41,6 +41,9 @@ const denied = words(`
 const inWrites = new Set([...pure, ...replaced, ...ofTheCommand]);
 const inReads = new Set([...inWrites, ...readOnly]);
 
+/** Those that the writer computes in JavaScript. */
+export const replacedFunctions: ReadonlySet<string> = new Set(replaced);
+
 /** All that are classified. */
 export const listedFunctions: ReadonlySet<string> = new Set([...inReads, ...denied]);
 

@@ -2,6 +2,7 @@
 // counts wherever it stands, in a view, a default, a generated column or a trigger as well.
 import type { WeightOf } from './cost-bound.ts';
 import type { Instruction } from './explain.ts';
+import { replacedFunctions } from './function-list.ts';
 
 const calls = new Set(['Function', 'PureFunc']);
 
@@ -16,7 +17,27 @@ export const argumentsOf = ({ p4 }: Instruction): number =>
 const copies = new Set(['Copy', 'SCopy']);
 const constants = new Set(['Integer', 'Int64', 'Real', 'String8', 'Blob', 'Null']);
 
-/** By program what puts a value into each register; undefined where more than one does. */
+/** By the number that names it, the instructions that compute the value of a register. */
+const computeInto = {
+  p1: ['AggFinal', 'AddImm', 'MemMax'],
+  p2: [
+    ...['Rowid', 'IdxRowid', 'NewRowid', 'Sequence', 'Count', 'Param', 'IntCopy', 'Move'],
+    ...['Not', 'BitNot', 'IsTrue', 'ZeroOrNull', 'OffsetLimit', 'RowData', 'SorterData'],
+  ],
+  p3: [
+    ...['Column', 'VColumn', 'Function', 'PureFunc', 'AggValue', 'MakeRecord', 'RowSetRead'],
+    ...['Concat', 'Add', 'Subtract', 'Multiply', 'Divide', 'Remainder', 'And', 'Or'],
+    ...['BitAnd', 'BitOr', 'ShiftLeft', 'ShiftRight'],
+  ],
+} as const;
+
+const computed = new Map(
+  (['p1', 'p2', 'p3'] as const).flatMap((number) =>
+    computeInto[number].map((opcode): [string, typeof number] => [opcode, number]),
+  ),
+);
+
+/** By program what puts a value into each register; undefined: several do, or it is computed. */
 const sources = new WeakMap<readonly Instruction[], Map<number, Instruction | undefined>>();
 
 /** Learnt in one go: a list of rows asks for each of its many thousand registers. */
@@ -25,7 +46,11 @@ const sourcesIn = (program: readonly Instruction[]): Map<number, Instruction | u
   if (known !== undefined) return known;
   const found = new Map<number, Instruction | undefined>();
   for (const instruction of program) {
-    const { opcode, p2 } = instruction;
+    const { opcode, p2, p3 } = instruction;
+    const number = computed.get(opcode);
+    if (number !== undefined) found.set(instruction[number], undefined);
+    const further = opcode === 'Copy' ? p3 : opcode === 'Move' ? p3 - 1 : 0;
+    for (let at = 1; at <= further; at += 1) found.set(p2 + at, undefined);
     if (!constants.has(opcode) && !copies.has(opcode) && opcode !== 'Variable') continue;
     found.set(p2, found.has(p2) ? undefined : instruction);
   }
@@ -203,6 +228,17 @@ export const isFilter = (
   p1 >= 10_000 &&
   p4 === '' &&
   program.some((other) => other.opcode === 'FilterAdd' && other.p1 === p2);
+
+/** An instruction takes some 15 ns, a function of SQLite 100; a turn may take 4 µs. */
+const [instructionsPerTurn, callsPerTurn] = [256, 32];
+
+/** The part of a turn that an instruction takes; a function in JavaScript a whole one. */
+export const turnsWorth: WeightOf = (instruction) => {
+  if (instruction.opcode === 'AggStep') return 1 / callsPerTurn;
+  const name = calledBy(instruction);
+  if (name === '') return 1 / instructionsPerTurn;
+  return replacedFunctions.has(name) ? 1 : 1 / callsPerTurn;
+};
 
 /** Bytes of the longest constant. */
 export const longestConstant = (code: readonly Instruction[]): number =>

@@ -31,6 +31,7 @@ import {
 import { keywordOf, nameOf } from './tokenizer.ts';
 import { type BrokenObject, Twin, twinErrorFrom } from './twin.ts';
 import { takesUnordered } from './unordered-limit.ts';
+import { unseenChecks } from './unseen-checks.ts';
 
 /** Copies of views and common tables in one write: some 50 ms to prepare at worst. */
 const expansionsMax = 500;
@@ -308,10 +309,11 @@ export class Guard {
     walksIndex: boolean,
   ): JudgedCost {
     if (reach.recursive) return endless;
-    const { checksRows, showsPaths } = reach;
+    const { showsPaths } = reach;
     const tables = [...reach.reads, ...reach.bare, ...reach.writes];
     const planOf = () => this.#twin.planOf(piece);
-    const known = { twin, tables, planOf, walksIndex, checksRows, showsPaths };
+    const unseen = unseenChecks(twin, piece, reach);
+    const known = { twin, tables, planOf, walksIndex, unseen, showsPaths };
     const judged = this.#costOf(piece, known);
     return fetches ? atLeastLarge(judged) : judged;
   }

@@ -13,6 +13,7 @@ import {
   madeBytes,
   searches,
   searchesStored,
+  turnsWorth,
 } from './function-weights.ts';
 import { folded } from './names.ts';
 import type { RowCounts } from './row-counts.ts';
@@ -186,8 +187,8 @@ export interface KnownOfPiece {
   readonly planOf?: () => readonly PlanStep[];
   /** It commands a full-text index to go through all that it holds. */
   readonly walksIndex: boolean;
-  /** It checks all rows of its table (a column is added with a CHECK, or to a STRICT table). */
-  readonly checksRows?: boolean;
+  /** Statements whose programs on the twin show work of it that a reader's does not. */
+  readonly unseen?: readonly Piece[];
   /** It asks json_each or json_tree for what may be as long as the document in each row. */
   readonly showsPaths?: boolean;
 }
@@ -208,14 +209,23 @@ const programOf = (plans: WriterPlans, rows: RowCounts, piece: Piece, twin: Prog
   } catch (thrown) {
     if (sqlErrorFrom(thrown) === undefined) throw thrown;
   }
+  const program = twinProgramOf(rows, piece, twin);
+  return { ...program, isGuess: plans.followsStatistics(program.code) };
+};
+
+const twinProgramOf = (rows: RowCounts, piece: Piece, twin: Programs): Program => {
   const rowsAt: RowsOfRoot = (root) => {
     const { was, isSame } = twin.tableAt(root);
     // Migrations rename and drop tables all the time, and what is large is refused there.
     return Math.max(isSame || piece.verb === 'DROP' ? 1 : newTableRows, rows.ofTables([was]));
   };
-  const code = twin.explain(piece);
-  const isGuess = plans.followsStatistics(code);
-  return { code, rowsAt, nameAt: (root) => twin.tableAt(root).name, isGuess };
+  return { code: twin.explain(piece), rowsAt, nameAt: (root) => twin.tableAt(root).name };
+};
+
+/** Turns of its loops, or as many as all that it computes in them is worth. */
+const stepsOf = (code: readonly Instruction[], rowsOf: RowsOfRoot): number => {
+  const { steps, weights } = boundOf(code, rowsOf, [turnsWorth]);
+  return Math.max(steps, Math.floor(weights[0] ?? 0));
 };
 
 /** How long a bound holds that follows from the rows of the moment. */
@@ -225,8 +235,7 @@ const holdsFor = (
   steps: number,
 ): StatementCost['holds'] => {
   if (steps > stepsSmallMax) return 'awhile';
-  const later = boundOf(code, (root) => grown(rowsOf(root)));
-  return later.steps > stepsSmallMax ? 'once' : 'awhile';
+  return stepsOf(code, (root) => grown(rowsOf(root))) > stepsSmallMax ? 'once' : 'awhile';
 };
 
 /**
@@ -238,7 +247,7 @@ const [racedRows, racedSteps] = [1_000_000, 1_000_000_000];
  * Loops within loops over tables that are small now: told as so many turns that it is tried out.
  */
 const stepsWhenRaced = (code: readonly Instruction[], steps: number): number =>
-  boundOf(code, (root) => (root === 1 ? 1 : racedRows)).steps > racedSteps ? racedSteps : steps;
+  stepsOf(code, (root) => (root === 1 ? 1 : racedRows)) > racedSteps ? racedSteps : steps;
 
 /** What is longer than this is told as this: numbers without end do not reach the front. */
 const growthTold = 2 ** 20;
@@ -250,12 +259,40 @@ export const costOf = (
   piece: Piece,
   known: KnownOfPiece,
 ): JudgedCost => {
-  if (piece.verb === 'ANALYZE' || piece.verb === 'REINDEX') {
+  if (piece.verb === 'ANALYZE') {
     const steps = rows.ofAll();
     const cost = steps > stepsSmallMax ? 'large' : 'small';
     return { ...costless, cost, steps, holds: 'once' };
   }
-  const { code, rowsAt, nameAt, isGuess = false } = programOf(plans, rows, piece, known.twin);
+  const cost = (program: Program): JudgedCost => costOfProgram(program, plans, rows, piece, known);
+  return (known.unseen ?? [])
+    .map((other) => cost(twinProgramOf(rows, other, known.twin)))
+    .reduce(costlier, cost(programOf(plans, rows, piece, known.twin)));
+};
+
+const lastOf = <Kind>(kinds: readonly Kind[], ...found: readonly Kind[]): Kind | undefined =>
+  kinds.findLast((kind) => found.includes(kind));
+
+/** Of two programs for the same rows. */
+const costlier = (one: JudgedCost, other: JudgedCost): JudgedCost => ({
+  cost: lastOf<Cost>(['large', 'unbounded'], one.cost, other.cost) ?? 'small',
+  holds: lastOf<JudgedCost['holds']>(['awhile', 'once'], one.holds, other.holds) ?? 'always',
+  copies: Math.max(one.copies, other.copies),
+  steps: Math.max(one.steps, other.steps),
+  searches: Math.max(one.searches, other.searches),
+  bytes: Math.max(one.bytes, other.bytes),
+  growth: Math.max(one.growth ?? 0, other.growth ?? 0),
+  statements: Math.max(one.statements ?? 1, other.statements ?? 1),
+  scans: [...new Set([...(one.scans ?? []), ...(other.scans ?? [])])],
+});
+
+const costOfProgram = (
+  { code, rowsAt, nameAt, isGuess = false }: Program,
+  plans: WriterPlans,
+  rows: RowCounts,
+  piece: Piece,
+  known: KnownOfPiece,
+): JudgedCost => {
   const counted = new Map<number, number>();
   const rowsOf: RowsOfRoot = (root) => {
     const count = counted.get(root) ?? (root === 0 ? rows.ofVirtual(known.tables) : rowsAt(root));
@@ -277,18 +314,16 @@ export const costOf = (
   const ofOthers = new ValueLengths(bytesBrought);
   const ofStored = new ValueLengths(storedBrought);
   const lengths = [ofParameters.made, ofOthers.made];
-  const weighed = [makes, seeks, ...lengths, indexWrites(), ofStored.made];
+  const weighed = [makes, seeks, ...lengths, indexWrites(), turnsWorth, ofStored.made];
   const bound = boundOf(code, rowsOf, weighed);
   const { weights } = bound;
-  const [made = 0, sought = 0, copied = 0, joined = 0, indexed = 0] = weights;
+  const [made = 0, sought = 0, copied = 0, joined = 0, indexed = 0, worth = 0] = weights;
   const searched = Math.max(sought, searchesMin);
-  const turns =
-    bound.steps +
-    (known.walksIndex ? rowsOf(0) : 0) +
-    (known.checksRows === true ? rows.ofTables(known.tables) : 0);
+  const turns = bound.steps + (known.walksIndex ? rowsOf(0) : 0);
   if (!Number.isFinite(turns)) return endless;
   const rowsWritten = Math.max(1, turns);
-  const steps = turns + (indexed > indexesFree * rowsWritten ? indexed : 0);
+  const ofIndexes = indexed > indexesFree * rowsWritten ? indexed : 0;
+  const steps = Math.max(turns + ofIndexes, Math.floor(worth));
   const repeats = Math.max(1, turns - listedRows(code));
   const walked = Math.ceil(ofParameters.walks / walksPerCopy);
   const copies = Math.max(copied, repeats * Math.max(1, ofParameters.longest, walked));

@@ -48,6 +48,14 @@ const prepare = (
 
 const readBy = ({ reads, bare }: Reach): readonly string[] => [...reads, ...bare];
 
+/** Columns are fetched by name, so also the one of another index that `*` does not show. */
+const fetchesHidden = (twin: Twin, index: string, content: string): boolean => {
+  if (!twin.isFullText(content)) return false;
+  if (twin.virtualTables().get(index)?.contentRowid === content) return true;
+  const all = twin.prepare(`SELECT * FROM ${quoted(index)}`, () => undefined);
+  return all.kind !== 'prepared' || all.columns.map(folded).includes(content);
+};
+
 /** The queries that indexes among `tables` run, and those within them, judged as `access`. */
 const queriesOf = (twin: Twin, tables: readonly string[], access: Piece['access']) => {
   const queries: Pick<Reached, 'prepared' | 'reach'>[] = [];
@@ -55,7 +63,8 @@ const queriesOf = (twin: Twin, tables: readonly string[], access: Piece['access'
   for (const table of seen) {
     const content = twin.virtualTables().get(table)?.content ?? '';
     if (content === '') continue;
-    for (const piece of takeApart(`SELECT * FROM ${quoted(content)}`).pieces) {
+    const hidden = fetchesHidden(twin, table, content) ? `, ${quoted(content)}` : '';
+    for (const piece of takeApart(`SELECT *${hidden} FROM ${quoted(content)}`).pieces) {
       const { prepared, reach } = prepare(twin, { ...piece, access });
       // The index answers what it can without.
       if (prepared.kind === 'error' && prepared.message === `no such table: ${content}`) continue;

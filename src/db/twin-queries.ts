@@ -51,3 +51,7 @@ export const statistics = ['sqlite_stat1', 'sqlite_stat4'].map((name) => ({
   name,
   sql: '',
 }));
+
+/** The table of a name, if the word CHECK is in its text. */
+export const checkedText = `SELECT 1 FROM sqlite_schema
+  WHERE type = 'table' AND name = ? COLLATE NOCASE AND sql LIKE '%check%'`;

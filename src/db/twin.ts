@@ -14,6 +14,7 @@ import type { Refusal } from './statement-class.ts';
 import type { Piece } from './statement-text.ts';
 import { currentFunctionNames } from './time-functions.ts';
 import {
+  checkedText,
   followersText,
   ownColumns,
   parentsText,
@@ -273,6 +274,10 @@ export class Twin {
     const text = "SELECT 1 FROM sqlite_schema WHERE type = 'view' AND lower(name) = lower(?)";
     return this.#database.prepare(text).get(name) !== undefined;
   };
+
+  /** False only for a table without a CHECK. */
+  readonly mayHaveChecks = (table: string): boolean =>
+    this.#database.prepare(checkedText).get(table) !== undefined;
 
   /** Of the view and the trigger of this name. */
   readonly textsOf = (name: string): readonly string[] =>

@@ -10,6 +10,8 @@ export interface VirtualTable {
    * tell); '' when it keeps no text, undefined when it keeps its own.
    */
   readonly content: string | undefined;
+  /** The column of that which it takes for rowids, where it is told one. */
+  readonly contentRowid?: string | undefined;
   /** Names that SQLite takes for its shadow tables, whoever made them. */
   readonly reserved: readonly string[];
   /** Those of them that it makes. */
@@ -64,5 +66,6 @@ export const virtualTableFrom = (name: string, sql: string): VirtualTable | unde
     ...(content === undefined || keepsUnindexed ? named('content') : []),
     ...(options.get('columnsize') === '0' ? [] : named('docsize')),
   ];
-  return { module, content, reserved: [...always, ...named('content', 'docsize')], made };
+  const reserved = [...always, ...named('content', 'docsize')];
+  return { module, content, contentRowid: options.get('content_rowid'), reserved, made };
 };

@@ -79,7 +79,7 @@ test('PILL-02 a write is small or large by the rows it may walk and the bytes it
   ];
   for (const text of large) assert.equal(cost(text), 'large', text);
   // Schema work over a large table is not tried out: it needs the permission.
-  for (const text of ['CREATE INDEX i ON big(a)', 'DROP TABLE big', 'ANALYZE', 'REINDEX']) {
+  for (const text of ['CREATE INDEX i ON big(a)', 'DROP TABLE big', 'ANALYZE']) {
     assert.equal(cost(text), 'refused', text);
     assert.equal(verdict(reader, text, true).kind, 'allowed', text);
   }

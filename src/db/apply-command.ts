@@ -7,11 +7,12 @@ import type { DeterministicFunctions } from './deterministic-functions.ts';
 import type { SqlError } from './engine.ts';
 import { keepOutcome } from './keep-outcome.ts';
 import type { Ledger } from './ledger.ts';
+import { isPlainCreate } from './plain-create.ts';
 import type { Position } from './position.ts';
 import { errorText } from './result-text.ts';
 import { behindFailure, type CommandResult, runUnits } from './run-command.ts';
 import type { PieceRunner } from './run-piece.ts';
-import { touchesSchema } from './statement-text.ts';
+import { type Piece, touchesSchema } from './statement-text.ts';
 import type { CommittedEntry } from './writer.ts';
 
 /** What commands are applied with. */
@@ -194,6 +195,9 @@ const commitWhole = (
   return failure;
 };
 
+const pieceAt = ({ units }: CommandWork, at: number): Piece | undefined =>
+  units[at]?.cached.pieces[units[at]?.at ?? -1];
+
 /** Without `transaction`: one transaction a unit, each records how many are done. */
 const applyUnitByUnit = (context: CommandContext, command: CommandEntry): Outcome => {
   const { ledger, functions, runner } = context;
@@ -206,9 +210,11 @@ const applyUnitByUnit = (context: CommandContext, command: CommandEntry): Outcom
   ledger.counters.start(work, next);
   while (next < work.units.length) {
     const done = applyUnit(context, command, next);
-    const piece = work.units[next]?.cached.pieces[work.units[next]?.at ?? -1];
+    const piece = pieceAt(work, next);
     const touched = piece !== undefined && touchesSchema(piece);
-    if (touched || runner.stale) context.readSchemaAnew();
+    // The next cannot tell whether the schema was read anew, and that is done behind the last.
+    const mayWait = !done.failed && isPlainCreate(piece) && isPlainCreate(pieceAt(work, done.next));
+    if ((touched && !mayWait) || runner.stale) context.readSchemaAnew();
     texts.push(...done.texts);
     next = done.next;
   }

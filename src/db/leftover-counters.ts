@@ -2,6 +2,7 @@
 // before it, which differs between replicas. Setting them anew costs as much as a small write, so
 // it is done only then. Letters decide, wherever they stand: a false alarm costs a little speed.
 import { type Engine, noBindings } from './engine.ts';
+import type { SchemaObject } from './schema-objects.ts';
 import type { Piece } from './statement-text.ts';
 
 /** By its first word: behind WITH, a table named `replace` is taken for the verb. */
@@ -18,6 +19,9 @@ const usersObjects = "SELECT sql FROM sqlite_schema WHERE substr(name, 1, 10) <>
 /** Whether a statement could, whatever the schema. */
 export const pieceSeesCounters = ({ text }: Piece): boolean =>
   !plainStart.test(text) || inStatement.test(text);
+
+/** Whether any statement could, once the schema has this object. */
+export const objectSeesCounters = ({ sql }: SchemaObject): boolean => inSchema.test(sql);
 
 /** Whether any statement could under the present schema. */
 export const schemaSeesCounters = (engine: Engine): boolean =>

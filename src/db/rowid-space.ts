@@ -5,7 +5,13 @@
 // ones, so that they are in no file and no image. Shadow tables have them too, because that is
 // where full-text and R-tree tables take their rowids from.
 
-import { type Engine, noBindings, type SqlError, type SqlValue } from './engine.ts';
+import {
+  type Engine,
+  type EngineStatement,
+  noBindings,
+  type SqlError,
+  type SqlValue,
+} from './engine.ts';
 import type { Instruction } from './explain.ts';
 import { folded, quoted, rowidNames } from './names.ts';
 import { hasRowids, type SchemaObject, tablesOf } from './schema-objects.ts';
@@ -32,6 +38,8 @@ export const rowidErrorFrom = (error: SqlError): SqlError =>
     ? { code: rowidsExhausted, message }
     : error;
 
+const isOfUsers = (name: string): boolean => !/^(?:sqlite|_stockade)_/i.test(name);
+
 /**
  * Tables of users, and of each virtual table one shadow table that every rowid passes through; a
  * guard costs there that the index is written row by row.
@@ -44,7 +52,7 @@ const guardedTables = (engine: Engine): readonly SchemaObject[] => {
     ),
   );
   return tables.filter(({ kind, name }) =>
-    kind === 'table' ? !/^(?:sqlite|_stockade)_/i.test(name) : passed.has(folded(name)),
+    kind === 'table' ? isOfUsers(name) : passed.has(folded(name)),
   );
 };
 
@@ -77,7 +85,7 @@ const guardsOf = ([name, sql, columns, primaryKey]: readonly SqlValue[]): Guards
   const made = (event: string, kind: string, besides = ''): readonly [string, string] => {
     const body = `WHEN new.${quoted(rowid)} >= ${rowidEnd}${besides} BEGIN SELECT RAISE(ABORT, '${message}'); END`;
     const trigger = `${guardPrefix}${kind}_${table}`;
-    const text = `TRIGGER ${quoted(trigger)} ${event} ON main.${quoted(table)} ${body}`;
+    const text = `CREATE TRIGGER ${quoted(trigger)} ${event} ON main.${quoted(table)} ${body}`;
     return [trigger, text];
   };
   // SQLite computes a rowid once for the trigger and once for the row: random() gets one past it.
@@ -99,44 +107,58 @@ interface KnownGuards {
 }
 
 /** Of each connection: a schema of a thousand tables mostly changes by one. */
-const knownGuards = new WeakMap<Engine, ReadonlyMap<string, KnownGuards>>();
+const knownGuards = new WeakMap<Engine, Map<string, KnownGuards>>();
 
-const wantedGuards = (engine: Engine): ReadonlyMap<string, KnownGuards> => {
-  const known = knownGuards.get(engine);
-  const table = engine.prepare(tableText);
-  const wanted = new Map<string, KnownGuards>();
-  for (const object of guardedTables(engine)) {
-    const { name, sql } = object;
-    const before = known?.get(name);
-    if (before?.sql === sql) {
-      wanted.set(name, before);
-      continue;
-    }
-    const [row = []] = table.all({ anonymous: [], named: { name, sql } }, false);
-    wanted.set(name, { sql, guards: hasRowids(object) ? guardsOf(row) : new Map() });
+const tableStatements = new WeakMap<Engine, EngineStatement>();
+
+const guardsFor = (engine: Engine, table: SchemaObject): Guards => {
+  if (!hasRowids(table)) return new Map();
+  const { name, sql } = table;
+  const statement = tableStatements.get(engine) ?? engine.prepare(tableText);
+  tableStatements.set(engine, statement);
+  const [row = []] = statement.all({ anonymous: [], named: { name, sql } }, false);
+  return guardsOf(row);
+};
+
+const wantedGuards = (engine: Engine): Map<string, string> => {
+  const before = knownGuards.get(engine);
+  const known = new Map<string, KnownGuards>();
+  const wanted = new Map<string, string>();
+  for (const table of guardedTables(engine)) {
+    const { name, sql } = table;
+    const had = before?.get(name);
+    const one = had?.sql === sql ? had : { sql, guards: guardsFor(engine, table) };
+    known.set(name, one);
+    for (const [trigger, text] of one.guards) wanted.set(trigger, text);
   }
-  knownGuards.set(engine, wanted);
+  knownGuards.set(engine, known);
   return wanted;
 };
 
+const making = (text: string): string => text.replace('CREATE', 'CREATE TEMP');
+
 /** Makes the guards that the schema wants and are missing, and drops those of other tables. */
 export const guardRowids = (engine: Engine): void => {
-  const present = new Map(
-    engine
-      .prepare(guardsText)
-      .all(noBindings, false)
-      .map(([name, sql]) => [String(name), String(sql)]),
-  );
-  const wanted = new Map([...wantedGuards(engine).values()].flatMap(({ guards }) => [...guards]));
+  const present = engine.prepare(guardsText).all(noBindings, false);
+  const missing = wantedGuards(engine);
   const changes: string[] = [];
-  for (const [name, sql] of present) {
-    if (!name.startsWith(guardPrefix) || sql === `CREATE ${wanted.get(name) ?? ''}`) continue;
-    changes.push(`DROP TRIGGER temp.${quoted(name)}`);
+  for (const [stored, sql] of present) {
+    const name = String(stored);
+    if (missing.get(name) === sql) missing.delete(name);
+    else if (name.startsWith(guardPrefix)) changes.push(`DROP TRIGGER temp.${quoted(name)}`);
   }
-  for (const [name, text] of wanted) {
-    if (present.get(name) !== `CREATE ${text}`) changes.push(`CREATE TEMP ${text}`);
-  }
+  for (const text of missing.values()) changes.push(making(text));
   if (changes.length > 0) engine.executeUndefended(changes.join(';\n'));
+};
+
+/** The same where all had their guards, and nothing but these was added: no shadow table. */
+export const guardAddedRowids = (engine: Engine, added: readonly SchemaObject[]): void => {
+  for (const table of added) {
+    if (table.type !== 'table' || !isOfUsers(table.name)) continue;
+    const guards = guardsFor(engine, table);
+    knownGuards.get(engine)?.set(table.name, { sql: table.sql, guards });
+    if (guards.size > 0) engine.execute([...guards.values()].map(making).join(';\n'));
+  }
 };
 
 /**

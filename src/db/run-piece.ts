@@ -1,6 +1,7 @@
 // Runs one statement of a command on the writer and says what it did. It knows nothing of
 // transactions: whoever calls it has opened one and decides what an error means for it.
 import { renderBits } from '#command/outcome.ts';
+import { AddedObjects } from './added-objects.ts';
 import type { CommandWork, Unit } from './apply-work.ts';
 import { bindParameters } from './bind-parameters.ts';
 import type { DeterministicFunctions } from './deterministic-functions.ts';
@@ -11,9 +12,10 @@ import {
   noBindings,
   type SqlValue,
 } from './engine.ts';
-import { schemaSeesCounters } from './leftover-counters.ts';
+import { objectSeesCounters, schemaSeesCounters } from './leftover-counters.ts';
 import { statementErrorFrom } from './machine-errors.ts';
 import { MergedInserts } from './merged-inserts.ts';
+import { isPlainCreate } from './plain-create.ts';
 import {
   errorText,
   nothingRead,
@@ -23,7 +25,7 @@ import {
   withinBytes,
   writeText,
 } from './result-text.ts';
-import { guardRowids, rowidErrorFrom, rowidsExhausted } from './rowid-space.ts';
+import { guardAddedRowids, guardRowids, rowidErrorFrom, rowidsExhausted } from './rowid-space.ts';
 import { forgetShadowStatistics } from './shadow-tables.ts';
 import { type Piece, touchesSchema } from './statement-text.ts';
 import { type PreparedPiece, TextCache } from './text-cache.ts';
@@ -59,6 +61,7 @@ export class PieceRunner {
   readonly #nowMs: () => number;
   readonly #counters: EngineStatement;
   readonly #merged: MergedInserts;
+  readonly #added: AddedObjects;
   /**
    * A virtual table keeps rows in memory until a savepoint or the COMMIT, and how it stores them
    * depends on how many came together: while there is one each write gets a savepoint.
@@ -76,6 +79,7 @@ export class PieceRunner {
     this.#nowMs = nowMs;
     this.#counters = engine.prepare('SELECT changes(), last_insert_rowid()');
     this.#merged = new MergedInserts(engine, transactions);
+    this.#added = new AddedObjects(engine);
     this.forgetSchema();
   }
 
@@ -106,9 +110,7 @@ export class PieceRunner {
 
   /** After a change of the schema, or one that was undone. */
   forgetSchema(): void {
-    this.#stale = false;
-    this.texts.forgetPrepared();
-    this.#merged.forgetSchema();
+    this.#forgetStatements();
     guardRowids(this.#engine);
     this.#virtual = this.#engine.value(virtualTables) === 1;
     this.#seesCounters = schemaSeesCounters(this.#engine);
@@ -153,8 +155,9 @@ export class PieceRunner {
     if (piece.access === 'write' && this.#virtual) {
       return this.#runWithin(piece, prepared, bound.bindings, render);
     }
+    const mark = isPlainCreate(piece) ? this.#added.mark() : undefined;
     const outcome = this.#runPrepared(piece, prepared, bound.bindings, render);
-    if (outcome.code === '' && touchesSchema(piece)) this.#schemaTouched(piece);
+    if (outcome.code === '' && touchesSchema(piece)) this.#schemaTouched(piece, mark);
     return outcome;
   }
 
@@ -199,9 +202,23 @@ export class PieceRunner {
     return error === undefined ? outcome : this.#failed(render, error.code, error.message);
   }
 
-  #schemaTouched({ verb }: Piece): void {
+  #schemaTouched({ verb }: Piece, mark: number | undefined): void {
     if (verb === 'ANALYZE') forgetShadowStatistics(this.#engine);
-    this.forgetSchema();
+    const added = mark === undefined ? undefined : this.#added.since(mark);
+    if (added === undefined) {
+      this.forgetSchema();
+      return;
+    }
+    // The same, without a look at the objects that were there before.
+    this.#forgetStatements();
+    guardAddedRowids(this.#engine, added);
+    this.#seesCounters ||= added.some(objectSeesCounters);
+  }
+
+  #forgetStatements(): void {
+    this.#stale = false;
+    this.texts.forgetPrepared();
+    this.#merged.forgetSchema();
   }
 
   #runPrepared(

@@ -13,4 +13,8 @@ export const schemaNeedsSolo = (engine: Engine): boolean =>
   engine
     .prepare('SELECT sql FROM sqlite_schema WHERE sql IS NOT NULL')
     .all(noBindings, false)
-    .some(([sql]) => typeof sql === 'string' && hasSoloToken(sql, tokensOf(sql)));
+    .some(([sql]) => typeof sql === 'string' && needsSolo(sql));
+
+/** Few texts have these letters, and to take all apart would be most of a change of the schema. */
+const needsSolo = (sql: string): boolean =>
+  /rollback|deferred/i.test(sql) && hasSoloToken(sql, tokensOf(sql));

@@ -63,6 +63,12 @@ export const storedWritesUnderWayMax = 2000;
 export const stepsSmallMax = 50_000;
 
 /**
+ * What the changes of the schema in one request, but for the first, may take every writer, as
+ * schema-meter.ts estimates it: 200 columns can be added to a schema of 500 usual objects.
+ */
+export const schemaWorkMsMax = 1200;
+
+/**
  * To look for a text in another takes the product of their lengths: so many pairs of characters
  * take some 50 ms at worst.
  */

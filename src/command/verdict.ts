@@ -52,6 +52,12 @@ export type Verdict =
        * schema's index. Undefined: they are the same.
        */
       readonly instead?: string;
+      /**
+       * How long its changes of the schema would hold the writers without `transaction`, at their
+       * place in the request; and one more reading of the schema. Undefined for the first change of
+       * a request, and with `heavy`.
+       */
+      readonly schemaWork?: { readonly ms: number; readonly readingMs: number } | undefined;
     }
   /**
    * SQLite cannot prepare it: a statement error, inside a result. The text was not judged: what

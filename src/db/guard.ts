@@ -17,6 +17,7 @@ import { onlyInQueries, readsEverything } from './pragma-list.ts';
 import { type Reached, reachOf } from './reach-of.ts';
 import type { JudgeRequest } from './reader.ts';
 import { failed, refuseCost, refused, tooExpensive } from './refused-verdicts.ts';
+import { SchemaMeter } from './schema-meter.ts';
 import type { SchemaObject } from './schema-objects.ts';
 import { addedExpressions, selectedText } from './schema-rules.ts';
 import type { Refusal } from './statement-class.ts';
@@ -77,6 +78,8 @@ interface Setting {
   readonly doubleQuotedStrings: boolean;
   /** The twin with foreign keys, where they hold. */
   readonly enforcing: Twin | undefined;
+  /** Undefined with `heavy`. */
+  readonly meter: SchemaMeter | undefined;
 }
 
 /** In lower case; `pragma_` and it name the table that gives the same rows. */
@@ -154,8 +157,12 @@ export class Guard {
     const alone = texts.flatMap(({ pieces }) => pieces).length === 1;
     const { heavy = false, doubleQuotedStrings = false } = request;
     const enforcing = request.withoutForeignKeys === true ? undefined : this.#enforcing;
-    const setting = { heavy, alone, doubleQuotedStrings, enforcing };
-    const judge = (text: StatementText): Verdict => this.#judgeOrRefuse(text, setting);
+    const meter = heavy ? undefined : new SchemaMeter(() => this.#twin.objects());
+    const setting = { heavy, alone, doubleQuotedStrings, enforcing, meter };
+    const judge = (text: StatementText): Verdict => {
+      const verdict = meter?.refusal ?? this.#judgeOrRefuse(text, setting);
+      return meter?.ended(verdict, text.pieces) ?? verdict;
+    };
     return this.#trying(
       () => judgeAlikeOnce(texts, judge, (piece) => (enforcing ?? this.#twin).explain(piece)),
       () => false,
@@ -214,6 +221,8 @@ export class Guard {
     for (const piece of pieces) {
       const { verdict, instead } = this.#judgeWithStrings(piece, setting);
       if (verdict.kind !== 'allowed') return verdict;
+      setting.meter?.count(piece);
+      if (setting.meter?.refusal !== undefined) return setting.meter.refusal;
       all = joined(all, added.run(verdict) ? atLeastLarge(verdict) : verdict);
       changed ||= instead !== undefined;
       texts.push(instead ?? piece.text);

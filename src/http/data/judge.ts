@@ -37,6 +37,8 @@ export type Judgement =
       readonly cost: Cost;
       /** What writes that are small have to do with what is stored; nothing for others. */
       readonly stored: StoredWork;
+      /** The `schemaWork` of all verdicts, milliseconds. */
+      readonly schemaWorkMs: number;
       /** Writes that search nothing and work on one stored row at most: reads may wait for them. */
       readonly quick: boolean;
       /** All of them only make room. */
@@ -200,6 +202,7 @@ const judgementOf = (
   let faulty = false;
   let frees = true;
   let unordered = false;
+  let schemaWorkMs = 0;
   const looks: number[] = [];
   for (const [at, verdict] of verdicts.entries()) {
     switch (verdict.kind) {
@@ -221,6 +224,7 @@ const judgementOf = (
         if (verdict.access === 'schema') access = 'schema';
         else if (verdict.access === 'write' && access === 'read') access = 'write';
         frees &&= verdict.frees;
+        schemaWorkMs += verdict.schemaWork?.ms ?? 0;
         unordered ||= verdict.unordered;
         if (verdict.onlyInQueries) {
           if (verdict.access !== 'read') return { kind: 'refused', answer: onlyByItself };
@@ -240,6 +244,7 @@ const judgementOf = (
     access,
     cost,
     stored: stored ?? noWork,
+    schemaWorkMs,
     quick: isSmall && access !== 'read' && isQuick(stored, verdicts),
     frees,
     unordered,

@@ -5,6 +5,7 @@ import type { Verdict } from '#command/verdict.ts';
 import type { BackendVerdicts, LoadSegment } from '#http/backend.ts';
 import { type CodedAnswer, codedAnswer } from '#http/coded-answer.ts';
 import { onlyByItself } from './logged-texts.ts';
+import { refuseSchemaWork } from './schema-work.ts';
 
 /** Statements are put together into texts of this size: fewer to carry and to answer. */
 const textCharacters = 64 * 1024;
@@ -55,8 +56,11 @@ export const judgedSegment = (
   const texts = new Texts();
   const lengths = new StoredLengths();
   let [changesSchema, rehearse, next] = [false, false, 0];
+  let [schemaMs, readingMs] = [0, 0];
   for (const [at, text] of segment.texts.entries()) {
     if (own.has(at)) {
+      // The guard has not seen it part two statements that would share a reading of the schema.
+      [schemaMs, readingMs] = [schemaMs + readingMs, 0];
       texts.add(text);
       continue;
     }
@@ -74,12 +78,16 @@ export const judgedSegment = (
       return { kind: 'refused', answer: codedAnswer('statement_too_expensive', endless, 'no') };
     }
     if (verdict.access === 'schema') changesSchema = true;
+    schemaMs += verdict.schemaWork?.ms ?? 0;
+    readingMs = verdict.schemaWork?.readingMs ?? 0;
     const isLarge = verdict.cost === 'large' || lengths.run(verdict.moves);
     if (isLarge && !heavy) rehearse = true;
     texts.add(verdict.instead ?? text);
   }
   texts.end();
   const { transaction, withoutForeignKeys = false } = segment;
+  const answer = refuseSchemaWork(schemaMs, transaction);
+  if (answer !== undefined) return { kind: 'refused', answer };
   const how = { transaction, withoutForeignKeys };
   return { kind: 'judged', texts: texts.all, ...how, schemaIndex, changesSchema, rehearse };
 };

@@ -13,6 +13,7 @@ import { guarded, type OnFault } from './guarded.ts';
 import { idempotencyOf } from './idempotency-of.ts';
 import { type Judge, type Judgement, noWork } from './judge.ts';
 import { loggedTexts, onlyByItself } from './logged-texts.ts';
+import { refuseSchemaWork } from './schema-work.ts';
 
 /** Runs writes on the leader. */
 export class WriteRunner {
@@ -60,6 +61,11 @@ export class WriteRunner {
       return;
     }
     const { transaction, user, requestId, render, idempotencyKey } = request;
+    const tooMuch = refuseSchemaWork(judgement.schemaWorkMs, transaction);
+    if (tooMuch !== undefined) {
+      done({ kind: 'error', answer: tooMuch });
+      return;
+    }
     const { statements, schemaIndex, quick: small } = judgement;
     const texts = loggedTexts(judgement, request.kind !== 'execute');
     if (texts === undefined) {

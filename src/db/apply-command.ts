@@ -198,6 +198,19 @@ const commitWhole = (
 const pieceAt = ({ units }: CommandWork, at: number): Piece | undefined =>
   units[at]?.cached.pieces[units[at]?.at ?? -1];
 
+/** Whether what follows unit `at` could tell this writer from one that starts there. */
+const showsInNext = (
+  runner: PieceRunner,
+  work: CommandWork,
+  at: number,
+  { failed, next }: CommandResult,
+): boolean => {
+  const [unit, piece] = [work.units[at], pieceAt(work, at)];
+  if (unit === undefined || piece === undefined) return false;
+  if (!touchesSchema(piece)) return failed && runner.maySetIndex(unit);
+  return failed || !isPlainCreate(piece) || !isPlainCreate(pieceAt(work, next));
+};
+
 /** Without `transaction`: one transaction a unit, each records how many are done. */
 const applyUnitByUnit = (context: CommandContext, command: CommandEntry): Outcome => {
   const { ledger, functions, runner } = context;
@@ -210,14 +223,11 @@ const applyUnitByUnit = (context: CommandContext, command: CommandEntry): Outcom
   ledger.counters.start(work, next);
   while (next < work.units.length) {
     const done = applyUnit(context, command, next);
-    const piece = pieceAt(work, next);
-    const touched = piece !== undefined && touchesSchema(piece);
-    // The next cannot tell whether the schema was read anew, and that is done behind the last.
-    const mayWait = !done.failed && isPlainCreate(piece) && isPlainCreate(pieceAt(work, done.next));
-    if ((touched && !mayWait) || runner.stale) context.readSchemaAnew();
+    if (showsInNext(runner, work, next, done)) context.readSchemaAnew();
     texts.push(...done.texts);
     next = done.next;
   }
+  if (runner.stale) context.readSchemaAnew();
   return resultsOf(context, command, texts);
 };
 

@@ -17,7 +17,7 @@ import { onlyInQueries, readsEverything } from './pragma-list.ts';
 import { type Reached, reachOf } from './reach-of.ts';
 import type { JudgeRequest } from './reader.ts';
 import { failed, refuseCost, refused, tooExpensive } from './refused-verdicts.ts';
-import { SchemaMeter } from './schema-meter.ts';
+import { readingSteps, SchemaMeter } from './schema-meter.ts';
 import type { SchemaObject } from './schema-objects.ts';
 import { addedExpressions, selectedText } from './schema-rules.ts';
 import type { Refusal } from './statement-class.ts';
@@ -139,9 +139,11 @@ export class Guard {
   readonly #broken: BrokenObject | undefined;
   readonly #costOf: JudgeCost;
   readonly #origin: Origin;
+  readonly #schema: readonly SchemaObject[];
 
   constructor(schema: readonly SchemaObject[], costOf: JudgeCost, options: GuardOptions = {}) {
     this.#costOf = costOf;
+    this.#schema = schema;
     this.#origin = options.origin ?? 'request';
     // In a file an object may be older than the virtual table that reserves its name.
     this.#broken = this.#twin.load(schema, this.#origin === 'request');
@@ -290,6 +292,7 @@ export class Guard {
       reads,
       writes: [...reach.writes],
       ...cost,
+      steps: cost.steps + (access === 'write' ? this.#stepsIfFailing(piece) : 0),
       touches: growth > 0 && moved.touches ? statements : 0,
       moves: access === 'read' ? [] : moved.moves(growth, this.#twin),
       // What an INSERT's foreign keys look at gives it no rows.
@@ -325,6 +328,14 @@ export class Guard {
     const known = { twin, tables, planOf, walksIndex, unseen, showsPaths };
     const judged = this.#costOf(piece, known);
     return fetches ? atLeastLarge(judged) : judged;
+  }
+
+  /** Behind a failure that may have set a full-text index the writer reads all its schema anew. */
+  #stepsIfFailing({ text }: Piece): number {
+    if (this.#twin.virtualTables().size === 0) return 0;
+    const objects = this.#twin.changed ? this.#twin.objects() : this.#schema;
+    const texts = [text, ...objects.flatMap(({ type, sql }) => (type === 'trigger' ? [sql] : []))];
+    return texts.some((one) => /rank/i.test(one)) ? readingSteps(objects) : 0;
   }
 
   /** A view takes no rows by itself: the write that uses it would have to say in which order. */

@@ -48,6 +48,10 @@ const statementUs = (piece: Piece, { rows, parseUs }: Size): number => {
   return 500 + parseUs * (addsColumn(piece) ? 1 : 4);
 };
 
+/** Turns that it takes to read a schema anew, roughly. */
+export const readingSteps = (objects: readonly SchemaObject[]): number =>
+  objects.reduce((sum, { sql }) => sum + 2 + Math.floor(sql.length / 100), 0);
+
 /** Of one request; it is shown all its texts and statements in order. */
 export class SchemaMeter {
   readonly #objects: () => readonly SchemaObject[];

@@ -98,3 +98,16 @@ test('an index of another index does not fetch the number of its cursor for a wr
   }
   assert.equal(cost('INSERT INTO sink SELECT x FROM honest'), 'small');
 });
+
+test('a write whose failure has the schema read anew counts for the size of that', (t) => {
+  const folder = temporaryFolder(t);
+  const tables = Array.from({ length: 100 }, (_, at) => `CREATE TABLE t${at}(a UNIQUE, rank)`);
+  executed(writerIn(t, folder), [...tables, 'CREATE VIRTUAL TABLE f USING fts5(x)']);
+  const reader = readerIn(t, folder);
+  const steps = (text: string): number => {
+    const found = verdict(reader, text);
+    return found.kind === 'allowed' ? found.steps : Number.NaN;
+  };
+  assert.equal(steps('INSERT INTO t0(a) VALUES (1)'), 0);
+  assert.ok(steps('INSERT INTO t0(a, rank) VALUES (1, 1)') >= 200);
+});

@@ -47,7 +47,6 @@ export const encodeCommand = (command: Command): Buffer => {
   if (command.small === true) writer.varintField(11, 1);
   if (command.withoutForeignKeys === true) writer.varintField(12, 1);
   if (cutAt !== undefined) writer.varintField(13, cutAt);
-  if (command.carriesCounters === true) writer.varintField(14, 1);
   return writer.finish();
 };
 
@@ -85,7 +84,6 @@ export const decodeCommand = (input: Uint8Array): Command => {
   let changesSchema = false;
   let small = false;
   let withoutForeignKeys = false;
-  let carriesCounters = false;
   let schemaIndex = 0;
   let cutAt = 0;
   let user = '';
@@ -134,11 +132,8 @@ export const decodeCommand = (input: Uint8Array): Command => {
       case tagOf(13, varint):
         cutAt = reader.varint();
         break;
-      case tagOf(14, varint):
-        carriesCounters = reader.varint() !== 0;
-        break;
       default:
-        reader.skip(tag, 14);
+        reader.skip(tag, 13);
     }
   }
   const command: { -readonly [Field in keyof Command]: Command[Field] } = {
@@ -157,7 +152,6 @@ export const decodeCommand = (input: Uint8Array): Command => {
   checkTable(command);
   if (small) command.small = true;
   if (withoutForeignKeys) command.withoutForeignKeys = true;
-  if (carriesCounters) command.carriesCounters = true;
   if (idempotency !== undefined) {
     checkIdempotency(idempotency);
     command.idempotency = idempotency;

@@ -74,8 +74,6 @@ export interface Command {
   readonly small?: boolean;
   /** A transaction of a dump that says `PRAGMA foreign_keys=OFF`: its tables come in any order. */
   readonly withoutForeignKeys?: boolean;
-  /** `last_insert_rowid()` and `changes()` go on from one of its transactions to the next. */
-  readonly carriesCounters?: boolean;
   /** An operator has cut it short: so many of its SQL statements run, 1 at least, and no more. */
   readonly cutAt?: number;
 }

@@ -19,6 +19,7 @@ export const encodeProposal = (proposal: Proposal, allocate?: Allocate): Buffer 
   writer.varintField(1, formatVersion);
   if (proposal.timeMs !== 0) writer.varintField(2, proposal.timeMs);
   writer.bytesField(3, proposal.seed);
+  if (proposal.featureLevel !== undefined) writer.varintField(5, proposal.featureLevel);
   return writer.finishWith(4, proposal.command, allocate);
 };
 
@@ -31,6 +32,7 @@ export const decodeProposal = (input: Uint8Array): Proposal => {
   const reader = new WireReader(input);
   let format = 0;
   let timeMs = 0;
+  let featureLevel = 0;
   let seed: Uint8Array = noBytes;
   let command: Uint8Array = seed;
   while (!reader.done) {
@@ -48,11 +50,14 @@ export const decodeProposal = (input: Uint8Array): Proposal => {
       case tagOf(4, bytes):
         command = reader.bytes();
         break;
+      case tagOf(5, varint):
+        featureLevel = reader.varint();
+        break;
       default:
-        reader.skip(tag, 4);
+        reader.skip(tag, 5);
     }
   }
   checkFormat('proposal', format);
   if (seed.length !== seedBytes) throw brokenMessage(`a seed of ${seed.length} bytes`);
-  return { timeMs, seed, command };
+  return featureLevel === 0 ? { timeMs, seed, command } : { timeMs, seed, command, featureLevel };
 };

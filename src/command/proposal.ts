@@ -7,6 +7,8 @@ export interface Proposal {
   readonly timeMs: number;
   /** 16 random bytes: the source of random() and randomblob() while this entry is applied. */
   readonly seed: Uint8Array;
+  /** By which rules it is applied (feature-level.ts); absent: the first. */
+  readonly featureLevel?: number;
   /** An encoded Command. */
   readonly command: Uint8Array;
 }

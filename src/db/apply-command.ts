@@ -50,10 +50,10 @@ const run = (
 /** Runs all statements; with `transaction` in a savepoint that a failure undoes. */
 const runWhole = (context: CommandContext, command: CommandEntry): CommandResult => {
   const { transactions } = context.ledger;
-  const { units, functionsOf } = command.work;
+  const { units, functionsOf, level } = command.work;
   const { transaction } = command.work.command;
-  context.functions.startEntry(functionsOf.timeMs, functionsOf.seed);
-  context.runner.startCommand();
+  context.functions.startEntry(functionsOf.timeMs, functionsOf.seed, level);
+  context.runner.startCommand(command.work);
   if (transaction) transactions.command.begin();
   const result = run(context, command, 0, units.length);
   if (transaction && (!result.failed || transactions.open)) {
@@ -216,8 +216,8 @@ const applyUnitByUnit = (context: CommandContext, command: CommandEntry): Outcom
   const { ledger, functions, runner } = context;
   const { entry, work } = command;
   ledger.startEntry(entry);
-  functions.startEntry(work.functionsOf.timeMs, work.functionsOf.seed);
-  runner.startCommand();
+  functions.startEntry(work.functionsOf.timeMs, work.functionsOf.seed, work.level);
+  runner.startCommand(work);
   const texts: string[] = [];
   let next = ledger.position.statementsDone;
   ledger.counters.start(work, next);

@@ -2,7 +2,9 @@
 
 import type { Command, Statement } from '#command/command.ts';
 import { decodeCommand } from '#command/command-codec.ts';
+import { faithfulLevel, featureLevel, firstLevel } from '#command/feature-level.ts';
 import type { Proposal } from '#command/proposal.ts';
+import { brokenMessage } from '#command/wire.ts';
 import { invariant } from '#invariant.ts';
 import { recordedError, touchesSchema } from './statement-text.ts';
 import type { CachedText, TextCache } from './text-cache.ts';
@@ -28,6 +30,10 @@ export interface CommandWork {
   readonly timeMs: number;
   /** What time and randomness are in its statements: an interactive transaction has its own. */
   readonly functionsOf: { readonly timeMs: number; readonly seed: Uint8Array };
+  /** See feature-level.ts. */
+  readonly level: number;
+  /** Its texts call `last_insert_rowid()` or `changes()`, and its level has them kept. */
+  readonly asksForCounters: boolean;
   readonly command: Command;
   readonly units: readonly Unit[];
   /** It may end or fail the transaction around it, whatever the schema. */
@@ -73,7 +79,10 @@ const cut = (units: readonly Unit[], at: number, cache: TextCache): readonly Uni
 
 /** Decodes a proposed command. @throws CodedError `bad_request` for broken bytes */
 export const commandWork = (proposal: Proposal, cache: TextCache): CommandWork => {
-  const { timeMs, seed, command: bytes } = proposal;
+  const { timeMs, seed, command: bytes, featureLevel: level = firstLevel } = proposal;
+  if (level > featureLevel) {
+    throw brokenMessage(`an entry of feature level ${level}, this version knows ${featureLevel}`);
+  }
   const command = decodeCommand(bytes);
   const texts = command.texts.map((text) => cache.get(text));
   const schema = texts.some(({ pieces }) => pieces.some(touchesSchema));
@@ -81,6 +90,8 @@ export const commandWork = (proposal: Proposal, cache: TextCache): CommandWork =
   return {
     timeMs,
     functionsOf: command.interactive ?? { timeMs, seed },
+    level,
+    asksForCounters: level >= faithfulLevel && texts.some((text) => text.asksForCounters),
     command,
     units: command.cutAt === undefined ? units : cut(units, command.cutAt, cache),
     solo:

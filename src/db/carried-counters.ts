@@ -2,42 +2,33 @@
 // next. This program's own writes between them set both, and a restart forgets them: a child row
 // would get the parent 0.
 import type { CommandWork, Unit } from './apply-work.ts';
-import { type Engine, type EngineStatement, noBindings } from './engine.ts';
-import { MachineError, statementErrorFrom } from './machine-errors.ts';
+import { ConnectionCounters, type Counters } from './connection-counters.ts';
+import type { Engine } from './engine.ts';
+import { pieceCalls } from './leftover-counters.ts';
+import { ofMachine } from './machine-errors.ts';
 import type { PositionStore } from './position.ts';
 
 const key = 'counters';
 
-/** Of this connection only. Nothing but a write sets them, and changes() only by so many rows. */
-const table = 'temp._stockade_counters';
-const setText = `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)
-  REPLACE INTO ${table}(rowid) SELECT ? FROM n`;
-
-/** The counters of one connection; every method does nothing for a command that carries none. */
+/** Of one connection; every method does nothing for a command that does not ask for them. */
 export class CarriedCounters {
   readonly #store: PositionStore;
-  readonly #read: EngineStatement;
-  readonly #set: EngineStatement;
-  readonly #clear: EngineStatement;
-  #carries = false;
-  #changes = 1n;
-  #rowid = 0n;
+  readonly #counters: ConnectionCounters;
+  /** Undefined: none are carried. */
+  #last: Counters | undefined;
 
   constructor(engine: Engine, store: PositionStore) {
-    engine.execute(`CREATE TABLE IF NOT EXISTS ${table}(unused)`);
     this.#store = store;
-    this.#read = engine.prepare('SELECT changes(), last_insert_rowid()');
-    this.#set = engine.prepare(setText);
-    this.#clear = engine.prepare(`DELETE FROM ${table}`);
+    this.#counters = new ConnectionCounters(engine);
   }
 
   /** Before a command goes on with its unit `from`. @throws MachineError, as all here */
-  start({ command }: CommandWork, from: number): void {
-    this.#carries = command.carriesCounters === true && !command.transaction;
-    if (!this.#carries) return;
+  start({ command, asksForCounters }: CommandWork, from: number): void {
+    this.#last = undefined;
+    if (!asksForCounters || command.transaction) return;
     const stored = from === 0 ? null : ofMachine(() => this.#store.readValue(key));
     const [changes = '1', rowid = '0'] = typeof stored === 'string' ? stored.split(' ') : [];
-    [this.#changes, this.#rowid] = [BigInt(changes), BigInt(rowid)];
+    this.#last = { changes: BigInt(changes), rowid: BigInt(rowid) };
   }
 
   /** Runs a unit with what the one before has left. */
@@ -45,40 +36,24 @@ export class CarriedCounters {
     unit: Unit | undefined,
     run: () => Result,
   ): Result {
-    const piece = this.#carries ? unit?.cached.pieces[unit.at] : undefined;
-    if (piece === undefined) return run();
-    const asks = /changes/i.test(piece.text);
-    ofMachine(() => this.#restore(asks ? this.#changes : 1n));
+    const [last, piece] = [this.#last, unit?.cached.pieces[unit.at]];
+    if (last === undefined || piece === undefined) return run();
+    const asks = pieceCalls(piece, 'changes');
+    this.#counters.set(asks ? last : { ...last, changes: 1n });
     const result = run();
-    const [changes, rowid] = ofMachine(() => this.#read.all(noBindings, true)[0] ?? []);
-    this.#rowid = BigInt(String(rowid));
+    const now = this.#counters.read();
+    const hasWritten = piece.access === 'write' && !result.failed;
     // Each count is set once: thousands of reads could else have it set again and again.
-    if (piece.access === 'write' && !result.failed) this.#changes = BigInt(String(changes));
-    else if (asks || result.failed) this.#changes = 0n;
+    const changes = asks || result.failed ? 0n : last.changes;
+    this.#last = hasWritten ? now : { ...now, changes };
     return result;
   }
 
   /** Within the transaction of a unit, for a restart behind it; `stands`: it was not undone. */
   keep(stands: boolean): void {
-    if (!this.#carries) return;
-    if (!stands) this.#changes = 0n;
-    ofMachine(() => this.#store.writeValue(key, `${this.#changes} ${this.#rowid}`));
-  }
-
-  #restore(changes: bigint): void {
-    this.#clear.run(noBindings);
-    this.#set.run({ anonymous: [changes, this.#rowid] });
-    if (changes > 0n) return;
-    // The second one finds no row.
-    this.#clear.run(noBindings);
-    this.#clear.run(noBindings);
+    if (this.#last === undefined) return;
+    if (!stands) this.#last = { ...this.#last, changes: 0n };
+    const { changes, rowid } = this.#last;
+    ofMachine(() => this.#store.writeValue(key, `${changes} ${rowid}`));
   }
 }
-
-const ofMachine = <Value>(work: () => Value): Value => {
-  try {
-    return work();
-  } catch (thrown) {
-    throw new MachineError(statementErrorFrom(thrown));
-  }
-};

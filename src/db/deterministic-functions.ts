@@ -1,6 +1,7 @@
 // Replaces, on the writer's connection, every SQL function whose result is not a function of its
 // arguments alone: time, random numbers, mathematics that differs by CPU. What cannot be replaced
 // is refused by the guard.
+import { faithfulLevel, featureLevel } from '#command/feature-level.ts';
 import { type Engine, openEngine, type SqlValue, StatementError } from './engine.ts';
 import { mathFunctions } from './math-functions.ts';
 import { RandomSource } from './random-source.ts';
@@ -13,7 +14,8 @@ import {
 
 /** The functions of one connection: set before each entry and each statement. */
 export interface DeterministicFunctions {
-  startEntry(timeMs: number, seed: Uint8Array): void;
+  /** @param level see feature-level.ts; by default, and before any entry, the highest */
+  startEntry(timeMs: number, seed: Uint8Array, level?: number): void;
   startStatement(number: number): void;
   /** How often 'now' was asked for so far. */
   clockReads(): number;
@@ -68,6 +70,7 @@ export const defineDeterministicFunctions = (engine: Engine): DeterministicFunct
   const side = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
   const clock: EntryClock = { timeMs: 0, reads: 0 };
   const source = new RandomSource();
+  let isFaithful = true;
   const define = (functions: readonly NamedFunction[], deterministic: boolean): void => {
     for (const { name, parameters, call } of functions) {
       engine.define(name, parameters, { deterministic, call });
@@ -76,10 +79,14 @@ export const defineDeterministicFunctions = (engine: Engine): DeterministicFunct
   // Constant for the length of a statement, so SQLite may compute them once. The guard keeps 'now'
   // out of indexes and generated columns.
   define(timeFunctions(side, clock), true);
-  define(mathFunctions(side), true);
+  define(
+    mathFunctions(side, () => isFaithful),
+    true,
+  );
   define([...currentFunctions(side, clock), ...randomFunctions(source), totalChanges], false);
   return {
-    startEntry: (timeMs, seed) => {
+    startEntry: (timeMs, seed, level = featureLevel) => {
+      isFaithful = level >= faithfulLevel;
       clock.timeMs = Math.min(Math.max(timeMs, 0), timeMsMax);
       source.startEntry(seed);
     },

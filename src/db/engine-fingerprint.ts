@@ -20,7 +20,7 @@ const expressions = [
   ...["CAST(printf('%!.17g', x / y) AS REAL)", 'avg(x * 0.1) OVER ()'],
 ];
 
-/** Apart from the others: earlier versions took those quotients for them, and are let in. */
+/** Apart from the others: versions of the first feature level take those quotients for them. */
 const logarithms = ['log10(x)', 'log2(x)'];
 
 const sha256 = (text: string): string =>

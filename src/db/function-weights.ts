@@ -232,12 +232,34 @@ export const isFilter = (
 /** An instruction takes some 15 ns, a function of SQLite 100; a turn may take 4 µs. */
 const [instructionsPerTurn, callsPerTurn] = [256, 32];
 
+/** Most arguments of a function, and how many of them count as one more call. */
+const [argumentsMax, argumentsPerCall] = [1000, 4];
+
+/** By program the registers at which the arguments of calls begin. */
+const firstArguments = new WeakMap<readonly Instruction[], ReadonlySet<number>>();
+
+/** They are set once, outside of all loops. How many a call has, its instruction does not say. */
+const constantArguments = (call: Instruction, program: readonly Instruction[]): number => {
+  if (argumentsOf(call) >= 0) return 0;
+  const firsts =
+    firstArguments.get(program) ??
+    new Set(program.filter(({ opcode }) => calls.has(opcode)).map(({ p2 }) => p2));
+  firstArguments.set(program, firsts);
+  const known = sourcesIn(program);
+  let count = 0;
+  for (let at = 1; at < argumentsMax && !firsts.has(call.p2 + at); at += 1) {
+    if (known.has(call.p2 + at)) count += 1;
+  }
+  return count;
+};
+
 /** The part of a turn that an instruction takes; a function in JavaScript a whole one. */
-export const turnsWorth: WeightOf = (instruction) => {
+export const turnsWorth: WeightOf = (instruction, program) => {
   if (instruction.opcode === 'AggStep') return 1 / callsPerTurn;
   const name = calledBy(instruction);
   if (name === '') return 1 / instructionsPerTurn;
-  return replacedFunctions.has(name) ? 1 : 1 / callsPerTurn;
+  const count = 1 + Math.floor(constantArguments(instruction, program) / argumentsPerCall);
+  return replacedFunctions.has(name) ? count : count / callsPerTurn;
 };
 
 /** Bytes of the longest constant. */

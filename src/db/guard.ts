@@ -366,8 +366,12 @@ export class Guard {
   #refuseAdded(piece: Piece, tables: readonly string[]): Verdict | undefined {
     const added = addedExpressions(piece).join(', ');
     const [query] = takeApart(added && `SELECT ${added} FROM ${quoted(tables[0] ?? '')}`).pieces;
-    // As for a new table: it is the expression that must be cheap, however many rows there are.
-    const tableAt = () => ({ name: '', was: '', isSame: false });
+    // For as many rows as a new table at least; a column by itself is computed for none now.
+    const checks = piece.tokens.some((token) => keywordOf(piece.text, token) === 'CHECK');
+    const tableAt = (root: number) => {
+      const was = checks ? this.#twin.tableAt(root).was : '';
+      return { name: '', was, isSame: false };
+    };
     const twin = { changed: true, explain: (one: Piece) => this.#twin.explain(one), tableAt };
     const known = { twin, tables, walksIndex: false };
     if (query === undefined || this.#costOf(query, known).cost === 'small') return undefined;

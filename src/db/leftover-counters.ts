@@ -4,6 +4,7 @@
 import { type Engine, noBindings } from './engine.ts';
 import type { SchemaObject } from './schema-objects.ts';
 import type { Piece } from './statement-text.ts';
+import { nameOf } from './tokenizer.ts';
 
 /** By its first word: behind WITH, a table named `replace` is taken for the verb. */
 const plainStart = /^\s*(?:insert|replace|update|delete)\s/i;
@@ -19,6 +20,15 @@ const usersObjects = "SELECT sql FROM sqlite_schema WHERE substr(name, 1, 10) <>
 /** Whether a statement could, whatever the schema. */
 export const pieceSeesCounters = ({ text }: Piece): boolean =>
   !plainStart.test(text) || inStatement.test(text);
+
+/** Whether its own text calls a function of this name. */
+export const pieceCalls = ({ text, tokens }: Piece, name: string): boolean =>
+  tokens.some((token, at) => tokens[at + 1]?.kind === 'open' && nameOf(text, token) === name);
+
+/** Whether its own text asks for one of them. */
+export const pieceAsksForCounters = (piece: Piece): boolean =>
+  inStatement.test(piece.text) &&
+  (pieceCalls(piece, 'changes') || pieceCalls(piece, 'last_insert_rowid'));
 
 /** Whether any statement could, once the schema has this object. */
 export const objectSeesCounters = ({ sql }: SchemaObject): boolean => inSchema.test(sql);

@@ -91,3 +91,12 @@ export const unlessFailing = <Result>(work: () => Result): Result | undefined =>
     return undefined;
   }
 };
+
+/** Runs statements of this program, which only the machine can fail. @throws MachineError */
+export const ofMachine = <Value>(work: () => Value): Value => {
+  try {
+    return work();
+  } catch (thrown) {
+    throw new MachineError(statementErrorFrom(thrown));
+  }
+};

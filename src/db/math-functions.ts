@@ -40,10 +40,6 @@ const positive =
 const unary: Readonly<Record<string, Unary>> = {
   exp: Math.exp,
   ln: positive(Math.log),
-  // Exact at powers of the base, as in a query; a quotient of logarithms is not.
-  log: positive(Math.log10),
-  log10: positive(Math.log10),
-  log2: positive(Math.log2),
   sin: Math.sin,
   cos: Math.cos,
   tan: Math.tan,
@@ -61,14 +57,25 @@ const unary: Readonly<Record<string, Unary>> = {
 const logarithmToBase = (base: number, x: number): number =>
   base > 1 && x > 0 ? Math.log(x) / Math.log(base) : Number.NaN;
 
-const binary: Readonly<Record<string, (x: number, y: number) => number>> = {
-  atan2: Math.atan2,
-  pow: power,
-  power,
-};
+/** Beyond this an exponent overflows within `power`; all that are so large give the same. */
+const exponentMax = 1e300;
 
-/** All of them; `side` is an open `:memory:` connection that nothing else uses. */
-export const mathFunctions = (side: Engine): readonly NamedFunction[] => {
+/**
+ * All of them.
+ *
+ * @param side an open `:memory:` connection that nothing else uses
+ * @param isFaithful whether the entry is of the level at which these are as a query has them
+ */
+export const mathFunctions = (
+  side: Engine,
+  isFaithful: () => boolean,
+): readonly NamedFunction[] => {
+  // A quotient of logarithms is not exact at powers of the base.
+  const log10 = positive((x) => (isFaithful() ? Math.log10(x) : Math.log(x) / Math.LN10));
+  const log2 = positive((x) => (isFaithful() ? Math.log2(x) : Math.log(x) / Math.LN2));
+  const pow = (x: number, y: number): number =>
+    power(x, isFaithful() ? Math.min(Math.max(y, -exponentMax), exponentMax) : y);
+  const binary = { atan2: Math.atan2, pow, power: pow };
   const cast = castOn(side);
   const number = numberOf(cast);
   const one =
@@ -84,7 +91,11 @@ export const mathFunctions = (side: Engine): readonly NamedFunction[] => {
       return x === undefined || y === undefined ? null : call(x, y);
     };
   return [
-    ...Object.entries(unary).map(([name, call]) => ({ name, parameters: 1, call: one(call) })),
+    ...Object.entries({ ...unary, log: log10, log10, log2 }).map(([name, call]) => ({
+      name,
+      parameters: 1,
+      call: one(call),
+    })),
     ...Object.entries(binary).map(([name, call]) => ({ name, parameters: 2, call: two(call) })),
     {
       name: 'log',

@@ -166,7 +166,11 @@ const openOn = (
       ? undefined
       : captureFrom(options.changes, paths, applier.position.index, options);
   return {
-    fingerprint: () => engineFingerprint(engine),
+    fingerprint: () => {
+      // Of the highest level, whatever the last entry had.
+      functions.startEntry(0, Buffer.alloc(16));
+      return engineFingerprint(engine);
+    },
     usedBytes: () => usedBytesOf(engine, store),
     applier,
     store,

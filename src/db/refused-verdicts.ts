@@ -30,5 +30,7 @@ export const refuseCost = (piece: Piece, cost: Cost): Verdict | undefined => {
   if (cost === 'small' || piece.access === 'read') return undefined;
   if (cost === 'unbounded') return tooExpensive('nothing bounds how long this write may run');
   const kept = piece.access === 'schema' || piece.access === 'maintenance';
-  return kept ? tooExpensive('this changes the schema over a large table') : undefined;
+  return kept
+    ? tooExpensive('this changes the schema over a large table, or one with costly expressions')
+    : undefined;
 };

@@ -45,8 +45,8 @@ const rehearseSolo = (
   const { transactions, store, position, counters } = ledger;
   const { transaction } = work.command;
   const chain = new OutcomeChain();
-  functions.startEntry(work.functionsOf.timeMs, work.functionsOf.seed);
-  runner.startCommand();
+  functions.startEntry(work.functionsOf.timeMs, work.functionsOf.seed, work.level);
+  runner.startCommand(work);
   counters.start(work, 0);
   let [next, anyDone, isStale] = [0, false, false];
   for (let unit = work.units[0]; unit !== undefined; unit = work.units[next]) {

@@ -1,17 +1,13 @@
 // Runs one statement of a command on the writer and says what it did. It knows nothing of
 // transactions: whoever calls it has opened one and decides what an error means for it.
+import { faithfulLevel } from '#command/feature-level.ts';
 import { renderBits } from '#command/outcome.ts';
 import { AddedObjects } from './added-objects.ts';
 import type { CommandWork, Unit } from './apply-work.ts';
 import { bindParameters } from './bind-parameters.ts';
+import { ConnectionCounters } from './connection-counters.ts';
 import type { DeterministicFunctions } from './deterministic-functions.ts';
-import {
-  type Bindings,
-  type Engine,
-  type EngineStatement,
-  noBindings,
-  type SqlValue,
-} from './engine.ts';
+import type { Bindings, Engine, EngineStatement, SqlValue } from './engine.ts';
 import { objectSeesCounters, schemaSeesCounters } from './leftover-counters.ts';
 import { statementErrorFrom } from './machine-errors.ts';
 import { MergedInserts } from './merged-inserts.ts';
@@ -59,7 +55,7 @@ export class PieceRunner {
   readonly #bounds: ResultBounds;
   #bytesLeft = 0;
   readonly #nowMs: () => number;
-  readonly #counters: EngineStatement;
+  readonly #counters: ConnectionCounters;
   readonly #merged: MergedInserts;
   readonly #added: AddedObjects;
   /**
@@ -69,6 +65,9 @@ export class PieceRunner {
   #virtual = false;
   #seesCounters = true;
   #stale = false;
+  /** Of the command in work: nothing but this undoes a statement that fails. */
+  #undoesFailed = false;
+  #keepsCounters = false;
 
   constructor({ engine, transactions, functions, bounds, nowMs }: PieceContext) {
     this.texts = new TextCache(engine);
@@ -77,14 +76,16 @@ export class PieceRunner {
     this.#functions = functions;
     this.#bounds = bounds;
     this.#nowMs = nowMs;
-    this.#counters = engine.prepare('SELECT changes(), last_insert_rowid()');
+    this.#counters = new ConnectionCounters(engine);
     this.#merged = new MergedInserts(engine, transactions);
     this.#added = new AddedObjects(engine);
     this.forgetSchema();
   }
 
   /** Before the statements of a command: its results share one bound, of so many bytes at most. */
-  startCommand(bytesMax = this.#bounds.bytesMax): void {
+  startCommand(work: CommandWork, bytesMax = this.#bounds.bytesMax): void {
+    this.#undoesFailed = work.level >= faithfulLevel && !work.command.transaction;
+    this.#keepsCounters = work.asksForCounters;
     this.#bytesLeft = Math.min(bytesMax, this.#bounds.bytesMax);
     this.#merged.startCommand();
   }
@@ -152,7 +153,7 @@ export class PieceRunner {
     const bound = bindParameters(piece, unit.statement, unit.taken);
     if (bound.kind === 'error') return this.#failed(render, 'PARAMETERS', bound.message);
     this.#functions.startStatement(unit.number);
-    if (piece.access === 'write' && this.#virtual) {
+    if (piece.access === 'write' && (this.#virtual || this.#mayLeaveHalf(piece))) {
       return this.#runWithin(piece, prepared, bound.bindings, render);
     }
     const mark = isPlainCreate(piece) ? this.#added.mark() : undefined;
@@ -185,6 +186,15 @@ export class PieceRunner {
     });
   }
 
+  /**
+   * Within a transaction SQLite undoes a statement only where it has foreseen the failure: not for
+   * a wrong type in a STRICT table, broken JSON in json_each, or a sum that overflows. The guards
+   * of rowids have it foresee one for each INSERT, unless the schema has something without them.
+   */
+  #mayLeaveHalf(piece: Piece): boolean {
+    return this.#undoesFailed && (this.#seesCounters || !plainInsertStart.test(piece.text));
+  }
+
   /** Within a savepoint of its own. */
   #runWithin(
     piece: Piece,
@@ -196,9 +206,16 @@ export class PieceRunner {
     const outcome = this.#runPrepared(piece, prepared, bindings, render);
     // RAISE(ROLLBACK) takes the savepoint along with the transaction.
     if (!this.#transactions.open) return outcome;
+    // What virtual tables write as they are flushed sets them.
+    const counters = this.#virtual && this.#keepsCounters ? this.#counters.read() : undefined;
     // Left to the next statement or the COMMIT it would be nobody's error.
-    const error = this.#transactions.statement.flush();
-    this.#transactions.statement.end(error === undefined && outcome.code !== rowidsExhausted);
+    const error = this.#virtual ? this.#transactions.statement.flush() : undefined;
+    const { code } = outcome;
+    const stands = this.#undoesFailed ? leavesWhatItShould(code) : code !== rowidsExhausted;
+    this.#transactions.statement.end(error === undefined && stands);
+    if (counters !== undefined && counters.changes !== this.#counters.read().changes) {
+      this.#counters.set(counters);
+    }
     return error === undefined ? outcome : this.#failed(render, error.code, error.message);
   }
 
@@ -302,10 +319,9 @@ export class PieceRunner {
   }
 
   #effect(piece: Piece): Effect {
-    const [changes, id] = this.#counters.all(noBindings, true)[0] ?? [];
-    const rowsAffected = Number(changes);
-    const inserted = inserts(piece) && rowsAffected > 0 && typeof id === 'bigint';
-    return { rowsAffected, lastInsertId: inserted ? id : 0n };
+    const { changes, rowid } = this.#counters.read();
+    const inserted = inserts(piece) && changes > 0n;
+    return { rowsAffected: Number(changes), lastInsertId: inserted ? rowid : 0n };
   }
 
   #startedMs(render: number): number {
@@ -320,6 +336,12 @@ export class PieceRunner {
 type Effect = Pick<PieceOutcome, 'rowsAffected' | 'lastInsertId'>;
 
 const noEffect: Effect = { rowsAffected: 0, lastInsertId: 0n };
+
+const plainInsertStart = /^\s*insert\s+into\s/i;
+
+/** Of a constraint SQLite has undone the statement, or kept its first rows as `FAIL` wants it. */
+const leavesWhatItShould = (code: string): boolean =>
+  code === '' || (code.startsWith('SQLITE_CONSTRAINT') && code !== 'SQLITE_CONSTRAINT_DATATYPE');
 
 const virtualTables =
   "SELECT EXISTS (SELECT 1 FROM sqlite_schema WHERE type = 'table' AND rootpage = 0)";

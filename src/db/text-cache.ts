@@ -2,7 +2,7 @@
 // each. Nothing that is computed from data may depend on what is in here.
 import { invariant } from '#invariant.ts';
 import { type Engine, type EngineStatement, StatementError } from './engine.ts';
-import { pieceSeesCounters } from './leftover-counters.ts';
+import { pieceAsksForCounters, pieceSeesCounters } from './leftover-counters.ts';
 import { type ResultShape, shapeOf } from './result-text.ts';
 import { type Piece, type StatementText, takeApart } from './statement-text.ts';
 
@@ -27,6 +27,7 @@ export interface CachedText extends StatementText {
   generation: number;
   /** See leftover-counters.ts. */
   readonly seesCounters: boolean;
+  readonly asksForCounters: boolean;
 }
 
 /** Texts kept; each costs some 3 kB, and 50 bytes a character (tokens, SQLite's program). */
@@ -73,7 +74,14 @@ export class TextCache {
     if (known !== undefined) return known;
     const parts = takeApart(text);
     const seesCounters = parts.pieces.some(pieceSeesCounters);
-    const made: CachedText = { ...parts, prepared: [], generation: 0, seesCounters };
+    const asksForCounters = seesCounters && parts.pieces.some(pieceAsksForCounters);
+    const made: CachedText = {
+      ...parts,
+      prepared: [],
+      generation: 0,
+      seesCounters,
+      asksForCounters,
+    };
     if (text.length > cachedTextLengthMax) return made;
     this.#texts.set(text, made);
     this.#characters += text.length;

@@ -78,7 +78,7 @@ const runSteps = (context: CommandContext, work: CommandWork, { steps }: Trial):
     const until = unitsFrom(work, unit, statements.slice(statement, statement + count));
     const chain = new OutcomeChain();
     chain.start(noChain, 0, noRecords);
-    runner.startCommand(transactionResultBytesMax);
+    runner.startCommand(work, transactionResultBytesMax);
     // Only the client that waits for it learns how long a statement took.
     const shown = isNew ? render : render & ~renderBits.timings;
     const { texts, failed } = runUnits(runner, chain, work, { from: unit, until, render: shown });
@@ -108,7 +108,7 @@ export const tryTransaction = (
   }
   // As at the commit: it also sets last_insert_rowid() and changes().
   ledger.store.writeIndex(index, term);
-  functions.startEntry(work.functionsOf.timeMs, work.functionsOf.seed);
+  functions.startEntry(work.functionsOf.timeMs, work.functionsOf.seed, work.level);
   ledger.transactions.command.begin();
   return { result: runSteps(context, work, trial), touchesSchema: work.touchesSchema };
 };

@@ -1,6 +1,7 @@
 // Which engine each node computes with (src/db/engine-fingerprint.ts). Nodes of another
 // architecture, or whose arithmetic gives other bits, would end with other data: they are not
 // heard. Another version of the engine is shown and allowed, or no cluster could ever be upgraded.
+import { featureLevel, firstLevel } from '#command/feature-level.ts';
 import type { Admission, PeerIdentity } from '#transport/transport.ts';
 
 /** What two nodes must have in common. */
@@ -30,6 +31,8 @@ export class Engines {
   /** This node's. */
   readonly own: string;
   readonly #heard = new Map<string, string>();
+  /** Feature levels below this node's, as peers told them last. */
+  readonly #lower = new Map<string, number>();
 
   constructor(own: string) {
     this.own = own;
@@ -40,12 +43,21 @@ export class Engines {
     return new Map([...this.#heard].filter(([, engine]) => engine !== this.own));
   }
 
+  /** The highest feature level that all members know; one that was never heard counts as able. */
+  commonLevel(isMember: (name: string) => boolean): number {
+    let level = featureLevel;
+    for (const [name, told] of this.#lower) if (told < level && isMember(name)) level = told;
+    return level;
+  }
+
   /** What a peer's engine makes of its admission. */
-  admit({ name, engine }: PeerIdentity, admission: Admission): Admission {
+  admit({ name, engine, featureLevel: told }: PeerIdentity, admission: Admission): Admission {
     if (admission.kind === 'refused') return admission;
     const reason = engineRefusal(this.own, engine);
     if (reason !== undefined) return { kind: 'refused', reason };
     if (engine !== '') this.#heard.set(name, engine);
+    if (told < featureLevel) this.#lower.set(name, Math.max(firstLevel, told));
+    else this.#lower.delete(name);
     return admission;
   }
 }

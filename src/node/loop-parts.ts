@@ -106,11 +106,13 @@ export const joinParts = (
     leads: () => raft.softState.role === 'leader',
     afterwards: () => driver.schedule(),
   });
+  const isMember = (name: string): boolean => opened.members.record(name) !== undefined;
   const proposals: Proposals = new Proposals(
     {
       raft,
       now: () => effects.clock.wallMs(),
       seed,
+      featureLevel: () => opened.engines.commonLevel(isMember),
       schemaIndex: () => hooks.schemaIndex(),
       appliedIndex: () => feed.appliedIndex,
       closed: (frees) => hooks.closed(frees),
@@ -137,6 +139,7 @@ export const joinParts = (
     closed: () => hooks.closed(false),
     findOlder: () => older.find(),
     logTimeMs: () => proposals.logTimeMs,
+    featureLevel: () => proposals.featureLevel,
     random: (bytes) => effects.random.bytes(bytes),
     wallMs: () => effects.clock.wallMs(),
     now: () => effects.clock.monotonicMs(),

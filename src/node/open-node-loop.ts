@@ -1,4 +1,5 @@
 // Opens log, core and peer port of a node and joins them to its loop.
+import { featureLevel } from '#command/feature-level.ts';
 import { openTransport } from '#transport/open-transport.ts';
 import type { Transport } from '#transport/transport.ts';
 import { Acquaintances } from './acquaintances.ts';
@@ -14,9 +15,6 @@ import { NodeLoop } from './node-loop.ts';
 import type { NodeLoopOptions } from './node-loop-options.ts';
 import { openGate, openMembership } from './open-membership.ts';
 import { refused } from './proposals.ts';
-
-/** Reserved: nobody compares it. What may be proposed goes by `commandFormat` (peer-calls.ts). */
-const featureLevel = 1;
 
 /** A running loop, and what else the node asks about its cluster. */
 export interface OpenedNodeLoop {

@@ -25,6 +25,8 @@ export interface ProposalsContext {
   readonly now: () => number;
   /** 16 random bytes. */
   readonly seed: () => Uint8Array;
+  /** By which rules all members can apply an entry. */
+  readonly featureLevel: () => number;
   readonly schemaIndex: () => number;
   readonly appliedIndex: () => LogIndex;
   /**
@@ -43,7 +45,7 @@ interface Pending {
   readonly lost: (refusal: BackendRefusal) => void;
 }
 
-/** What the leader adds to a command: the meaning of 'now' and of random() in it. */
+/** What the leader adds to a command: the meaning of 'now' and of random() in it, its rules. */
 export type Stamp = Omit<Proposal, 'command'>;
 
 interface Waiting {
@@ -160,6 +162,11 @@ export class Proposals {
   /** The time of the log now: an entry proposed next would have it, or a later one. */
   get logTimeMs(): number {
     return Math.max(this.#lastTimeMs, this.#context.now());
+  }
+
+  /** That of an entry proposed now. */
+  get featureLevel(): number {
+    return this.#context.featureLevel();
   }
 
   /**
@@ -314,7 +321,8 @@ export class Proposals {
     const timeMs = stamp?.timeMs ?? this.logTimeMs;
     const seed = stamp?.seed ?? this.#context.seed();
     const { command } = proposal;
-    const data = encodeProposal({ timeMs, seed, command }, this.#allocate);
+    const featureLevel = stamp?.featureLevel ?? this.featureLevel;
+    const data = encodeProposal({ timeMs, seed, featureLevel, command }, this.#allocate);
     const proposed = this.#context.raft.propose(data);
     if (proposed.kind === 'refused') {
       done(backendRefusalOf(proposed.refusal));

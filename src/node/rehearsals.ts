@@ -56,7 +56,7 @@ export interface RehearsalsContext {
   readonly writer: () => RehearsingWriter | undefined;
   /** This node leads and takes proposals; otherwise there is nothing to try out. */
   readonly open: () => boolean;
-  readonly proposals: Pick<Proposals, 'submit' | 'submitTried' | 'logTimeMs'>;
+  readonly proposals: Pick<Proposals, 'submit' | 'submitTried' | 'logTimeMs' | 'featureLevel'>;
   /** See `OpenTransactions.standStill`. */
   readonly standStill: (use: (stands: boolean, release: () => void) => void) => void;
   readonly seed: () => Uint8Array;
@@ -167,7 +167,7 @@ export class Rehearsals {
   /** The next that are to be tried out still. */
   #choose(): readonly Tried[] {
     const { proposals, seed } = this.#context;
-    const timeMs = proposals.logTimeMs;
+    const { logTimeMs: timeMs, featureLevel } = proposals;
     const chosen: Tried[] = [];
     let bytes = 0;
     for (const write of [...this.#waiting]) {
@@ -181,7 +181,7 @@ export class Rehearsals {
       }
       bytes += write.proposal.command.length;
       if (chosen.length >= (bytes > togetherBytesMax ? 1 : togetherMax)) break;
-      chosen.push({ write, stamp: { timeMs, seed: seed() } });
+      chosen.push({ write, stamp: { timeMs, featureLevel, seed: seed() } });
     }
     return chosen;
   }

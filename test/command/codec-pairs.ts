@@ -84,7 +84,6 @@ const commandPair = pairOf({
       fc.tuple(fc.boolean(), index, fc.boolean(), text, text, fc.boolean(), fc.boolean()),
       fc.option(idempotency),
       fc.option(interactive),
-      fc.boolean(),
     )
     .map(
       ([
@@ -92,13 +91,11 @@ const commandPair = pairOf({
         [transaction, schemaIndex, changesSchema, user, requestId, small, withoutForeignKeys],
         kept,
         fenced,
-        carriesCounters,
       ]): Command => ({
         ...statements,
         ...{ transaction, schemaIndex, changesSchema, user, requestId },
         ...(small ? { small } : {}),
         ...(withoutForeignKeys ? { withoutForeignKeys } : {}),
-        ...(carriesCounters ? { carriesCounters } : {}),
         ...(kept === null ? {} : { idempotency: kept }),
         ...(fenced === null ? {} : { interactive: fenced }),
       }),
@@ -135,12 +132,15 @@ const commandPair = pairOf({
     interactive: fenced,
     ...flags
   }) => ({
-    ...(flags.carriesCounters ? { carriesCounters: true } : {}),
     ...(flags.small ? { small: true } : {}),
     ...(flags.withoutForeignKeys ? { withoutForeignKeys: true } : {}),
     texts,
     statements: statements.map(statementFrom),
-    ...{ transaction, schemaIndex: Number(schemaIndex), changesSchema, user, requestId },
+    transaction,
+    schemaIndex: Number(schemaIndex),
+    changesSchema,
+    user,
+    requestId,
     ...(kept === undefined ? {} : { idempotency: idempotencyFrom(kept) }),
     ...(fenced === undefined
       ? {}

@@ -10,7 +10,7 @@ const look = 'INSERT INTO seen VALUES (last_insert_rowid(), changes())';
 const request = [
   look,
   'INSERT INTO parent VALUES (5), (-3), (7)',
-  'SELECT 1',
+  "SELECT 'exchanges'",
   look,
   `UPDATE parent SET id = 1 WHERE 0; ${look}`,
   'INSERT INTO parent VALUES (5)',
@@ -30,6 +30,14 @@ const expected = [
 for (const [name, schema] of [
   ['in a batch', tables],
   ['beside a deferred foreign key', [...tables, deferred]],
+  [
+    'where a full-text index is written besides',
+    [
+      ...tables,
+      'CREATE VIRTUAL TABLE f USING fts5(x)',
+      'CREATE TRIGGER r AFTER INSERT ON parent BEGIN INSERT INTO f VALUES (new.id); END',
+    ],
+  ],
 ] as const) {
   test(`they are those of the statement before, ${name}`, (t) => {
     const folder = temporaryFolder(t);

@@ -227,9 +227,10 @@ test('a log time that is no time of SQLite is the nearest one that is', (t) => {
   assert.equal(nowAt(0), '1970-01-01 00:00:00');
 });
 
-test('logarithms of powers of their base are exact in a write, as they are in a query', (t) => {
+test('logarithms of powers, and powers with huge exponents, are in a write what a query says', (t) => {
   const folder = temporaryFolder(t);
-  const exact = 'log10(1000) = 3 AND log(1e15) = 15 AND log2(1 << 29) = 29';
+  const exact = `log10(1000) = 3 AND log(1e15) = 15 AND log2(1 << 29) = 29
+    AND pow(2, -1e308) = 0 AND pow(-1, 1e308) = 1`;
   executed(writerIn(t, folder), [`CREATE TABLE t AS SELECT ${exact} AS a`]);
   assert.match(queried(readerIn(t, folder), [`SELECT a, ${exact} FROM t`]), /\[\[1,1\]\]/);
 });

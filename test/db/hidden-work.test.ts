@@ -40,6 +40,11 @@ test('what is computed within a turn counts, by its kind', (t) => {
   assert.equal(cost(sumOf('abs(rowid)', 10)), 'small');
   assert.equal(cost(sumOf('abs(rowid)', 400)), 'large');
   assert.equal(cost(sumOf('rowid', 900)), 'large');
+  assert.equal(cost(sumOf("date(r, '+1 day', 'start of month')", 1)), 'small');
+  assert.equal(cost(sumOf(`date(r, r${", '+1 day'".repeat(100)})`, 1)), 'large');
+  assert.equal(cost('ALTER TABLE t ADD c CHECK (sin(r) + cos(r) < 2)'), 'small');
+  const check = `ALTER TABLE t ADD c CHECK (${'sin(r) + '.repeat(10)} 1)`;
+  assert.equal(cost(check), 'statement_too_expensive');
 });
 
 test('a CHECK counts in each write that computes it, also through a trigger', (t) => {

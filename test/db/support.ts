@@ -5,9 +5,9 @@ import { createHash } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { carriesCounters } from '#command/carries-counters.ts';
 import type { Command, Idempotency, Interactive, Statement } from '#command/command.ts';
 import { encodeCommand } from '#command/command-codec.ts';
+import { featureLevel } from '#command/feature-level.ts';
 import type { Outcome } from '#command/outcome.ts';
 import { decodeOutcome } from '#command/outcome-codec.ts';
 import { encodeProposal } from '#command/proposal-codec.ts';
@@ -80,6 +80,7 @@ export interface CommandOptions {
   readonly schemaIndex?: number;
   readonly render?: number;
   readonly timeMs?: number;
+  readonly featureLevel?: number;
   readonly user?: string;
   readonly small?: boolean;
   /** As a front says it that has judged them. */
@@ -144,10 +145,8 @@ export const commandEntry = (
   statements: readonly Written[],
   options: CommandOptions = {},
 ): CommittedEntry => {
-  const table = tableOf(statements);
   const command: Command = {
-    ...table,
-    carriesCounters: carriesCounters(table.texts, options.transaction ?? false),
+    ...tableOf(statements),
     transaction: options.transaction ?? false,
     schemaIndex: options.schemaIndex ?? 0,
     changesSchema: options.changesSchema ?? false,
@@ -163,6 +162,7 @@ export const commandEntry = (
   const data = encodeProposal({
     timeMs: options.timeMs ?? entryTimeMs,
     seed: seedOf(index),
+    featureLevel: options.featureLevel ?? featureLevel,
     command: encodeCommand(command),
   });
   return { index, term: 1, kind: 'command', data, render: options.render ?? 1 };

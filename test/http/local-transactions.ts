@@ -1,6 +1,8 @@
 // Interactive transactions of the backend for tests: those of a node, over the one writer of this
 // process, which is never killed.
+
 import { randomBytes } from 'node:crypto';
+import { featureLevel } from '#command/feature-level.ts';
 import type { Writer } from '#db/writer.ts';
 import type { ProposeReply } from '#http/backend.ts';
 import { createLogger } from '#node/logger.ts';
@@ -60,6 +62,7 @@ export const openLocalTransactions = (node: LocalNode): LocalTransactions => {
     afterwards: () => undefined,
     closed: () => undefined,
     findOlder: () => Promise.resolve(undefined),
+    featureLevel: () => featureLevel,
     logTimeMs: () => Date.now(),
     wallMs: () => Date.now(),
     now,

@@ -98,6 +98,7 @@ const bench = (nowMs = 1000): Bench => {
       raft,
       now: () => nowMs,
       seed: () => new Uint8Array(16),
+      featureLevel: () => 2,
       schemaIndex: () => state.schemaIndex,
       appliedIndex: () => state.applied,
       closed: () => state.closed,

@@ -27,6 +27,7 @@ const leader = (t: TestContext) => {
     writer: () => (state.hasWriter ? writer : undefined),
     open: () => true,
     proposals: {
+      featureLevel: 2,
       logTimeMs: 7,
       submit: ({ command }) => void said.push(`${requestIdOf(command)} untried`),
       submitTried: ({ command }, stamp) => {

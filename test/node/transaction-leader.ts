@@ -1,8 +1,10 @@
 // A leader as interactive transactions know it: a real database, and everything else set by a test.
+
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import type { TestContext } from 'node:test';
 import { encodeCommand } from '#command/command-codec.ts';
+import { featureLevel } from '#command/feature-level.ts';
 import { encodeProposal } from '#command/proposal-codec.ts';
 import type { TransactionReply } from '#http/backend.ts';
 import { createLogger } from '#node/logger.ts';
@@ -66,6 +68,7 @@ export class Leader {
       afterwards: () => undefined,
       closed: () => undefined,
       findOlder: () => Promise.resolve(this.older),
+      featureLevel: () => featureLevel,
       logTimeMs: () => 1_000_000,
       wallMs: () => 1_000_000,
       now,

@@ -1,5 +1,5 @@
 // A rolling upgrade of three nodes under load, there and back: two packages as `npm run package`
-// makes them, the second one with a higher version and feature level. Each node is stopped as
+// makes them, the second one with a higher version. Each node is stopped as
 // systemd stops it and started with the other build; clients wait a second and a half before they
 // send a write again. Not part of the tests.
 //
@@ -66,11 +66,10 @@ const replaceIn = (path: string, from: RegExp, to: string): void => {
   writeFileSync(path, text.replace(from, to));
 };
 
-/** The same with a higher version and the next feature level. */
+/** The same with a higher version. */
 const nextBuild = (target: string): void => {
   const program = join(target, 'src', 'cli', 'main.bundle.js');
   replaceIn(program, /\bversion = "\d[^"]+"/, 'version = "999.0.0"');
-  replaceIn(program, /featureLevel = (\d+);/, 'featureLevel = $1 + 1;');
 };
 
 const versionOf = async (nodes: Nodes, at: number): Promise<string> => {

@@ -288,13 +288,6 @@ export declare type Command = Message<"stockade.v1.Command"> & {
    * @generated from field: uint32 cut_at = 13;
    */
   cutAt: number;
-
-  /**
-   * last_insert_rowid() and changes() go on from one of its transactions to the next.
-   *
-   * @generated from field: bool carries_counters = 14;
-   */
-  carriesCounters: boolean;
 };
 
 /**

@@ -46,6 +46,13 @@ export declare type Proposal = Message<"stockade.v1.Proposal"> & {
    * @generated from field: bytes command = 4;
    */
   command: Uint8Array;
+
+  /**
+   * By which rules it is applied; left out: 1. Written in front of the command.
+   *
+   * @generated from field: uint32 feature_level = 5;
+   */
+  featureLevel: number;
 };
 
 /**

@@ -10,7 +10,7 @@ import { fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
  * Describes the file proposal.proto.
  */
 export const file_proposal = /*@__PURE__*/
-  fileDesc("Cg5wcm9wb3NhbC5wcm90bxILc3RvY2thZGUudjEiSgoIUHJvcG9zYWwSDgoGZm9ybWF0GAEgASgNEg8KB3RpbWVfbXMYAiABKAQSDAoEc2VlZBgDIAEoDBIPCgdjb21tYW5kGAQgASgMYgZwcm90bzM");
+  fileDesc("Cg5wcm9wb3NhbC5wcm90bxILc3RvY2thZGUudjEiYQoIUHJvcG9zYWwSDgoGZm9ybWF0GAEgASgNEg8KB3RpbWVfbXMYAiABKAQSDAoEc2VlZBgDIAEoDBIPCgdjb21tYW5kGAQgASgMEhUKDWZlYXR1cmVfbGV2ZWwYBSABKA1iBnByb3RvMw");
 
 /**
  * Describes the message stockade.v1.Proposal.

@@ -2,9 +2,7 @@
 // log for each stretch that stands or falls together. A stretch that is too long for one entry
 // comes in pieces, which take effect at the last of them. The answer is rqlite's: the result of the
 // last statement, or of the first that fails.
-
 import { createHash, randomBytes } from 'node:crypto';
-import { carriesCounters } from '#command/carries-counters.ts';
 import { encodeCommand } from '#command/command-codec.ts';
 import { type LoadStep, loadIdBytes, loadPieceBytesMax } from '#command/load-step.ts';
 import type { Backend, LoadSegment, SplitReply } from '#http/backend.ts';
@@ -106,8 +104,7 @@ export class TextLoader {
     const what = { texts, statements, transaction, withoutForeignKeys, schemaIndex, changesSchema };
     let command: Buffer;
     try {
-      const carries = carriesCounters(texts, transaction);
-      command = encodeCommand({ ...what, user, requestId, carriesCounters: carries });
+      command = encodeCommand({ ...what, user, requestId });
     } catch (error) {
       return Promise.resolve(refused({ ...codedAnswerFrom(error), applied: 'no' }));
     }

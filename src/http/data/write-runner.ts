@@ -1,6 +1,5 @@
 // Writes: judged, proposed, and judged and proposed anew while the schema changes under them. What
 // this node refuses has touched nothing.
-import { carriesCounters } from '#command/carries-counters.ts';
 import { encodeCommand } from '#command/command-codec.ts';
 import type { Outcome } from '#command/outcome.ts';
 import { decodeOutcome } from '#command/outcome-codec.ts';
@@ -82,7 +81,6 @@ export class WriteRunner {
       user,
       requestId,
       small,
-      carriesCounters: carriesCounters(texts, transaction),
     };
     let command: Buffer;
     try {

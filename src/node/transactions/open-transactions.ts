@@ -36,6 +36,8 @@ export interface TransactionsContext extends CommitContext {
   readonly findOlder: () => Promise<string | undefined>;
   /** The time of the log now, milliseconds since 1970. */
   readonly logTimeMs: () => number;
+  /** By which rules an entry would be applied now. */
+  readonly featureLevel: () => number;
   readonly random: (bytes: number) => Uint8Array;
   readonly penalties: Penalties;
   readonly log: Logger;
@@ -186,11 +188,11 @@ export class OpenTransactions {
   }
 
   #openOne(user: string, conflicts: number): Transaction {
-    const { random, logTimeMs, now } = this.#context;
+    const { random, logTimeMs, now, featureLevel } = this.#context;
     const timeMs = logTimeMs();
     const id = `${timeMs.toString(36)}-${Buffer.from(random(idBytes)).toString('hex')}`;
     const opening = { id, user, openedMs: now(), timeMs, seed: random(seedBytes), conflicts };
-    return this.#held.open(opening);
+    return this.#held.open({ ...opening, featureLevel: featureLevel() });
   }
 
   #rollBack({ id, user }: Request<'rollback'>, done: Done): void {

@@ -43,6 +43,8 @@ export interface Opening {
   readonly timeMs: number;
   /** 16 bytes. */
   readonly seed: Uint8Array;
+  /** By which rules its statements are run. */
+  readonly featureLevel: number;
   /** Those that its client met before with the same work. */
   readonly conflicts: number;
 }
@@ -160,7 +162,7 @@ export class Transaction {
   }
 
   #trial(before: readonly SeenStep[], last: Step, digest: Uint8Array): Trial {
-    const { timeMs, seed, user } = this.opening;
+    const { timeMs, seed, user, featureLevel } = this.opening;
     const command = encodeCommand({
       ...joined([...before, last]),
       transaction: true,
@@ -170,7 +172,7 @@ export class Transaction {
       requestId: last.command.requestId,
     });
     return {
-      data: encodeProposal({ timeMs, seed, command }),
+      data: encodeProposal({ timeMs, seed, featureLevel, command }),
       steps: [...before.map((step) => trialStepOf(step, step.digest)), trialStepOf(last, digest)],
     };
   }

@@ -1,0 +1,66 @@
+// What a statement that fails leaves behind without `transaction`: the same as in plain SQLite.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import Database from 'better-sqlite3';
+import { featureLevel, firstLevel } from '#command/feature-level.ts';
+import { executed, queried, readerIn, temporaryFolder, writerIn } from './support.ts';
+
+const filled = (options: string): readonly string[] => [
+  `CREATE TABLE t(id INTEGER PRIMARY KEY, n INTEGER UNIQUE, j TEXT) ${options}`,
+  `INSERT INTO t VALUES (1, 10, '[1]'), (2, 15, '[broken'), (3, 20, '[]')`,
+];
+
+const failing = [
+  'UPDATE t SET n = n * 1.1',
+  'UPDATE OR REPLACE t SET n = n * 1.1',
+  'UPDATE t SET j = (SELECT count(*) FROM json_each(j))',
+  'DELETE FROM t WHERE id = (SELECT count(*) FROM json_each(j))',
+  "INSERT INTO t VALUES (4, 1, ''), (5, 'x', '')",
+  "INSERT OR IGNORE INTO t VALUES (4, 1, ''), (5, 'x', '')",
+  "REPLACE INTO t VALUES (1, 20, ''), (5, 'x', '')",
+  "INSERT INTO t VALUES (1, 1, ''), (2, 2, '') ON CONFLICT DO UPDATE SET n = n * 1.1",
+  "INSERT OR FAIL INTO t VALUES (4, 1, ''), (5, 10, '')",
+  "INSERT OR FAIL INTO t VALUES (4, 1, ''), (5, 'x', '')",
+  'UPDATE OR FAIL t SET n = 1',
+];
+
+const all = 'SELECT * FROM t';
+
+for (const [where, schema] of [
+  ['in a batch', filled('STRICT')],
+  ['without rowids', filled('STRICT, WITHOUT ROWID')],
+  ['beside a virtual table', [...filled('STRICT'), 'CREATE VIRTUAL TABLE f USING fts5(x)']],
+  [
+    'in a transaction of its own',
+    [...filled('STRICT'), 'CREATE TABLE r(a UNIQUE ON CONFLICT ROLLBACK)'],
+  ],
+] as const) {
+  test(`a statement that fails midway leaves what it does in SQLite, ${where}`, (t) => {
+    const folder = temporaryFolder(t);
+    const writer = writerIn(t, folder);
+    executed(writer, schema);
+    const reader = readerIn(t, folder);
+    const plain = new Database(':memory:').exec(schema.join(';'));
+    t.after(() => plain.close());
+    for (const text of failing) {
+      const anew = ['DELETE FROM t', schema[1] ?? ''];
+      assert.throws(() => plain.exec([...anew, text].join(';')), text);
+      assert.match(executed(writer, [...anew, text]), /"error"/, text);
+      const [{ values }] = JSON.parse(queried(reader, [all]));
+      assert.deepEqual(values, plain.prepare(all).raw().all(), text);
+    }
+  });
+}
+
+test('an entry of the first level does what it did, and one of an unknown level nothing', (t) => {
+  const folder = temporaryFolder(t);
+  const writer = writerIn(t, folder);
+  executed(writer, filled('STRICT'));
+  executed(writer, ['UPDATE OR REPLACE t SET n = n * 1.1'], { featureLevel: firstLevel });
+  const query = ['SELECT n, log10(1000) < 3 FROM t WHERE id = 1'];
+  assert.match(executed(writer, query, { featureLevel: firstLevel, render: 17 }), /\[\[11,1\]\]/);
+  assert.throws(
+    () => executed(writer, query, { featureLevel: featureLevel + 1 }),
+    /feature level 3/,
+  );
+});

@@ -3,7 +3,26 @@
 // are backward jumps; one that walks a table takes at most as many turns as that has rows, one that
 // empties a list as many as were put in, and nested loops multiply. A loop that advances nothing
 // has no bound. A pure function of the program; generous where it cannot know.
+import { type Addition, additionsOf, rootsWalkedIn } from './added-rows.ts';
 import type { Instruction } from './explain.ts';
+import {
+  advances,
+  comesAgain,
+  coroutinesOf,
+  countsMissed,
+  isIn,
+  isRecursion,
+  isStepping,
+  type Loop,
+  loopsOf,
+  passedIn,
+  type Routine,
+  repeatsLastTurn,
+  type Span,
+  type Stretch,
+  stretchesOf,
+  subroutinesOf,
+} from './program-shape.ts';
 
 /** Rows of the table or index with this root page; 0 stands for all virtual tables. */
 export type RowsOfRoot = (rootPage: number) => number;
@@ -23,59 +42,48 @@ export type WeightOf = (
 /** EXPLAIN does not name virtual tables (json_each, full-text indexes). */
 const rootOfVirtual = 0;
 
-const advances = new Set(['Next', 'Prev', 'SorterNext', 'VNext']);
 const opens = new Set(['OpenRead', 'OpenWrite', 'ReopenIdx']);
 const lists = new Set(['OpenEphemeral', 'OpenAutoindex', 'SorterOpen']);
 const fills = new Set(['Insert', 'IdxInsert', 'SorterInsert']);
-const backwardJumps = new Set([
-  ...advances,
-  ...['Goto', 'IfPos', 'IfNotZero', 'DecrJumpZero', 'If', 'IfNot', 'IsNull', 'NotNull', 'Once'],
-  ...['Eq', 'Ne', 'Lt', 'Le', 'Gt', 'Ge', 'Found', 'NotFound', 'NotExists', 'RowSetTest', 'Filter'],
-]);
+const sumOf = (numbers: readonly number[]): number => numbers.reduce((sum, one) => sum + one, 0);
 
-/** Their second number is a register; of others it may be where they jump to. */
-const makesValues = new Set([
-  'Column',
-  'Copy',
-  'IntCopy',
-  'SCopy',
-  'MakeRecord',
-  'Null',
-  'Integer',
-]);
-
-interface Loop {
-  readonly start: number;
-  readonly end: number;
-  readonly jump: Instruction;
-}
-
-/** Where a subroutine begins, where it returns last (-1: nowhere), and its callers outside. */
-interface Subroutine {
-  readonly callers: number[];
-  readonly start: number;
-  readonly end: number;
-}
+/** Rows that the statement adds, by the root page of the table or index. */
+type Added = ReadonlyMap<number, number>;
 
 /** The bound of one program, sub-programs not counted. */
 class Program {
   readonly #code: readonly Instruction[];
   readonly #rowsOf: RowsOfRoot;
   readonly #loops: readonly Loop[];
-  readonly #subroutines: readonly Subroutine[];
+  readonly #added: Added;
+  readonly #subroutines: readonly Routine[];
+  readonly #coroutines: readonly Routine[];
+  readonly #stretches: readonly Stretch[];
+  /** All that runs as often as it is entered. */
+  readonly #parts: readonly (Routine | Stretch)[];
   readonly #onces: readonly Instruction[];
   readonly #turns = new Map<Loop, number>();
+  readonly #entries = new Map<Span, number>();
   readonly #known = new Map<number, number>();
   /** By their first number, which is the cursor where they have one. */
   readonly #byCursor = new Map<number, Instruction[]>();
 
-  /** @param misses whether rows of the statement may miss a parent, until a later row is one */
-  constructor(code: readonly Instruction[], rowsOf: RowsOfRoot, misses: boolean) {
+  /**
+   * @param misses whether rows of the statement may miss a parent, until a later row is one
+   * @param added what it may find in tables besides the rows that they had
+   */
+  constructor(code: readonly Instruction[], rowsOf: RowsOfRoot, misses: boolean, added: Added) {
     this.#code = code;
     this.#rowsOf = rowsOf;
+    this.#added = added;
     const isPassed = misses ? () => false : passedIn(code);
-    this.#loops = loopsOf(code).filter((loop) => !isPassed(loop));
+    const loops = loopsOf(code).filter((loop) => !isPassed(loop));
+    const stepping = new Set(loops.filter((loop) => isStepping(code, loop)));
+    this.#loops = loops.filter((loop) => !stepping.has(loop));
+    this.#stretches = stretchesOf(code, [...stepping]);
     this.#subroutines = subroutinesOf(code);
+    this.#coroutines = coroutinesOf(code);
+    this.#parts = [...this.#subroutines, ...this.#coroutines, ...this.#stretches];
     this.#onces = code.filter(({ opcode }) => opcode === 'Once');
     for (const instruction of code) {
       const found = this.#byCursor.get(instruction.p1);
@@ -86,7 +94,9 @@ class Program {
 
   /** Turns of all loops together, and pages of tables that are emptied or dropped, as rows. */
   steps(): number {
-    const loops = this.#loops.reduce((sum, { start }) => sum + this.#times(start), 0);
+    const loops = sumOf(
+      [...this.#loops, ...this.#stretches].map(({ start }) => this.#times(start)),
+    );
     return this.#code.reduce((sum, { opcode, p1 }) => {
       if (opcode === 'Clear' || opcode === 'Destroy') return sum + this.#rowsOf(p1);
       return opcode === 'Count' ? sum + this.#rowsOfCursor(p1) : sum;
@@ -104,6 +114,21 @@ class Program {
   /** How often sub-programs are called, at most. */
   calls(): number {
     return this.#sumOfTimes(({ opcode }) => opcode === 'Program');
+  }
+
+  /** How often a foreign key's action that comes back to itself may do so: for each of its rows. */
+  returns(): number {
+    const isTrigger = this.#code[0]?.p4.startsWith('-- TRIGGER') === true;
+    const calls = this.#code.filter(({ opcode }) => opcode === 'Program');
+    // The last number forbids a trigger to run within itself; the action of a key has none.
+    if (isTrigger || !calls.some(({ p5 }) => p5 === 0)) return 0;
+    const written = this.#code.filter(({ opcode }) => opcode === 'OpenWrite');
+    return calls.length * Math.max(0, ...written.map(({ p1 }) => this.#rowsOfCursor(p1)));
+  }
+
+  /** How often a place adds a row, at most. */
+  rowsAdded({ address }: Addition): number {
+    return this.#times(address);
   }
 
   /** The weights of all instructions, as often as they run. */
@@ -127,39 +152,48 @@ class Program {
   #times(address: number): number {
     const known = this.#known.get(address);
     if (known !== undefined) return known;
+    this.#known.set(address, Number.POSITIVE_INFINITY);
     const times = this.#computeTimes(address);
     // Common tables that are made of each other would ask for the first ones again and again.
     this.#known.set(address, times);
     return times;
   }
 
-  #computeTimes(address: number): number {
-    const around = this.#loops.filter(
-      (loop) => loop.start <= address && address <= loop.end && !this.#onceIn(loop, address),
-    );
-    const inLoops = around.reduce((product, loop) => product * this.#turnsOf(loop), 1);
-    return inLoops * this.#callsOfSubroutine(address);
+  #computeTimes(address: number, without?: Stretch): number {
+    const repeats = (span: Span): boolean =>
+      span !== without && isIn(span, address) && !this.#onceIn(span, address);
+    const around = this.#loops.filter(repeats);
+    const turns = (loops: readonly Loop[]): number =>
+      loops.reduce((product, loop) => product * this.#turnsOf(loop), 1);
+    // The loops around a part are in the count of its entries, and so is a part around it.
+    return this.#parts.filter(repeats).reduce((most, part) => {
+      const within = around.filter((loop) => loop.start >= part.start || loop.end < part.end);
+      return Math.max(most, turns(within) * this.#entriesOf(part));
+    }, turns(around));
   }
 
-  /**
-   * Whether the instruction stands behind a Once within the loop: then it runs in one turn only.
-   */
-  #onceIn(loop: Loop, address: number): boolean {
+  /** Whether the instruction stands behind a Once within the span: then it runs one time only. */
+  #onceIn({ start, end }: Span, address: number): boolean {
     return this.#onces.some(
-      ({ address: once, p2 }) =>
-        loop.start <= once && once < address && address < p2 && p2 <= loop.end,
+      ({ address: once, p2 }) => start <= once && once < address && address < p2 && p2 <= end,
     );
   }
 
-  /** A subroutine runs as often as all its callers; theirs include the calls of one around it. */
-  #callsOfSubroutine(address: number): number {
-    let calls = 1;
-    for (const { callers, start, end } of this.#subroutines) {
-      if (address < start || end < address) continue;
-      const all = callers.reduce((sum, caller) => sum + this.#times(caller), 0);
-      calls = Math.max(calls, all);
+  #entriesOf(part: Routine | Stretch): number {
+    const entries = this.#entries.get(part) ?? this.#computeEntries(part);
+    this.#entries.set(part, entries);
+    return entries;
+  }
+
+  #computeEntries(part: Routine | Stretch): number {
+    if ('callers' in part) {
+      const from = part.isInline ? [part.start - 1, ...part.callers] : part.callers;
+      return sumOf(from.map((caller) => this.#times(caller)));
     }
-    return calls;
+    const rows = part.moves.map(({ opcode, p1 }) =>
+      opcode === 'Yield' ? this.#yields(p1) : this.#rowsOfCursor(p1),
+    );
+    return this.#computeTimes(part.start, part) + sumOf(rows);
   }
 
   #turnsOf(loop: Loop): number {
@@ -167,56 +201,42 @@ class Program {
     if (known !== undefined) return known;
     // Whatever is asked for while this one is worked out and leads back here feeds itself.
     this.#turns.set(loop, Number.POSITIVE_INFINITY);
-    const turns = this.#computeTurns(loop);
+    // An outer join goes through the loop of an empty table all the same, with a row of NULLs.
+    const turns = Math.max(1, this.#computeTurns(loop));
     this.#turns.set(loop, turns);
     return turns;
   }
 
-  #computeTurns({ start, end, jump }: Loop): number {
+  #computeTurns(loop: Loop): number {
+    const { start, end, jump } = loop;
     if (advances.has(jump.opcode)) return this.#rowsOfCursor(jump.p1);
-    if (this.#repeatsLastTurn(jump)) return 2;
+    if (repeatsLastTurn(this.#code, jump)) return 2;
+    if (isRecursion(this.#code, loop)) return Number.POSITIVE_INFINITY;
     const inside = this.#code.slice(start, end + 1);
+    // A skip-scan seeks the next value of the first columns of its index.
+    const [first] = inside;
+    if (first?.opcode === 'SeekGT' || first?.opcode === 'SeekLT')
+      return this.#rowsOfCursor(first.p1);
     const consumer = inside.find(({ opcode, p2 }) => opcode === 'Yield' && p2 > end);
-    if (consumer !== undefined) return this.#yields(consumer.p1);
+    if (consumer !== undefined) return this.#yieldsOfRun(consumer.p1);
     const set = inside.find(({ opcode, p2 }) => opcode === 'RowSetRead' && p2 > end);
     if (set !== undefined) {
       return this.#sumOfTimes(({ opcode, p1 }) => opcode === 'RowSetAdd' && p1 === set.p1);
     }
     const advance = inside.find(({ opcode }) => advances.has(opcode));
     if (advance !== undefined) return this.#rowsOfCursor(advance.p1);
-    return this.#comesAgain(start, end) ? Number.POSITIVE_INFINITY : 1;
+    return comesAgain(this.#code, loop) ? Number.POSITIVE_INFINITY : 1;
   }
 
-  /**
-   * Whether the way from `start` leads to `end`. REPLACE jumps back to look at unique columns once
-   * more, behind the triggers and foreign keys of what it has replaced, and never comes by again.
-   */
-  #comesAgain(start: number, end: number): boolean {
-    const seen = new Set<number>();
-    const left = [start];
-    for (let at = left.pop(); at !== undefined; at = left.pop()) {
-      if (at === end) return true;
-      const instruction = this.#code[at];
-      if (instruction === undefined || at < start || at > end || seen.has(at)) continue;
-      seen.add(at);
-      if (instruction.opcode === 'Halt') continue;
-      if (!makesValues.has(instruction.opcode)) left.push(instruction.p2);
-      if (instruction.opcode === 'Jump') left.push(instruction.p1, instruction.p3);
-      if (instruction.opcode !== 'Goto') left.push(at + 1);
-    }
-    return false;
+  /** Rows that a coroutine hands out from one start to its end. */
+  #yieldsOfRun(register: number): number {
+    const all = this.#yields(register);
+    const started = this.#coroutines.find(({ end }) => this.#code[end]?.p1 === register);
+    if (started === undefined || !Number.isFinite(all)) return all;
+    return Math.ceil(all / Math.max(1, this.#entriesOf(started)));
   }
 
-  /**
-   * IfPos, NullRow ..., Goto: the jump back into the body for the row of NULLs of an outer join.
-   */
-  #repeatsLastTurn(jump: Instruction): boolean {
-    let at = jump.address - 1;
-    while (this.#code[at]?.opcode === 'NullRow') at -= 1;
-    return at < jump.address - 1 && this.#code[at]?.opcode === 'IfPos';
-  }
-
-  /** Rows that a coroutine hands out. */
+  /** Rows that a coroutine hands out in all. */
   #yields(register: number): number {
     return this.#sumOfTimes(
       ({ opcode, p1, p2 }) => opcode === 'Yield' && p1 === register && p2 === 0,
@@ -226,60 +246,17 @@ class Program {
   #rowsOfCursor(cursor: number): number {
     const opened = this.#byCursor.get(cursor) ?? [];
     const table = opened.find(({ opcode }) => opens.has(opcode));
-    if (table !== undefined) return this.#rowsOf(table.p2);
+    if (table !== undefined) return this.#rowsOf(table.p2) + (this.#added.get(table.p2) ?? 0);
     const copied = opened.find(({ opcode }) => opcode === 'OpenDup');
     if (copied !== undefined) return this.#rowsOfCursor(copied.p2);
     if (opened.some(({ opcode }) => opcode === 'OpenPseudo')) return 1;
     if (!opened.some(({ opcode }) => lists.has(opcode))) return this.#rowsOf(rootOfVirtual);
-    return this.#sumOfTimes(({ opcode, p1 }) => fills.has(opcode) && p1 === cursor);
+    // A window fills its list through another cursor than the one that opened it.
+    const copies = this.#code.filter(({ opcode, p2 }) => opcode === 'OpenDup' && p2 === cursor);
+    const all = new Set([cursor, ...copies.map(({ p1 }) => p1)]);
+    return this.#sumOfTimes(({ opcode, p1 }) => fills.has(opcode) && all.has(p1));
   }
 }
-
-/** Few, also in a program of a hundred thousand instructions: an INSERT of many rows has none. */
-const subroutinesOf = (code: readonly Instruction[]): readonly Subroutine[] => {
-  const returns = code.filter(({ opcode }) => opcode === 'Return');
-  // The last of each register: that of a GROUP BY has an early one before all of its work.
-  const ends = new Map(returns.map(({ p1, address }) => [p1, address]));
-  const byStart = new Map<number, Subroutine>();
-  for (const { opcode, address, p1, p2: start } of code) {
-    if (opcode !== 'Gosub') continue;
-    const called = byStart.get(start) ?? { callers: [], start, end: ends.get(p1) ?? -1 };
-    byStart.set(start, called);
-    if (address < start || called.end < address) called.callers.push(address);
-  }
-  return [...byStart.values()];
-};
-
-const loopsOf = (code: readonly Instruction[]): readonly Loop[] => {
-  // A program begins with a jump to its prologue behind the last instruction, which jumps back to
-  // 1.
-  const prologue = code[0]?.opcode === 'Init' && code[0].p2 > 1 ? code[0].p2 : code.length;
-  return code
-    .filter(
-      ({ opcode, address, p2 }) =>
-        backwardJumps.has(opcode) &&
-        p2 <= address &&
-        p2 > 0 &&
-        address < prologue &&
-        // A shared way out of a subroutine is no loop.
-        code[p2]?.opcode !== 'Return',
-    )
-    .map((jump) => ({ start: jump.p2, end: jump.address, jump }));
-};
-
-/**
- * Before a row becomes a parent SQLite looks for rows that have missed one (FkCounter has counted
- * them up), behind a jump (FkIfZero) for when there are none. The first number of both is 0 but for
- * deferred foreign keys, which other statements may have broken.
- */
-const countsMissed = ({ opcode, p1, p2 }: Instruction): boolean =>
-  opcode === 'FkCounter' && p1 === 0 && p2 > 0;
-
-/** The loops that are never come to while no row has missed its parent. */
-const passedIn = (code: readonly Instruction[]): ((loop: Loop) => boolean) => {
-  const jumps = code.filter(({ opcode, p1 }) => opcode === 'FkIfZero' && p1 === 0);
-  return ({ start, end }) => jumps.some(({ address, p2 }) => address < start && end < p2);
-};
 
 const programsOf = (code: readonly Instruction[]): readonly (readonly Instruction[])[] => {
   const programs: Instruction[][] = [];
@@ -288,6 +265,72 @@ const programsOf = (code: readonly Instruction[]): readonly (readonly Instructio
     programs.at(-1)?.push(instruction);
   }
   return programs;
+};
+
+/** Stands for turns that have an end, but none that is worth knowing: never small. */
+const turnsUntold = 2 ** 40;
+
+/** A program, and how often it runs at most. */
+interface Called {
+  readonly program: Program;
+  readonly calls: number;
+}
+
+/**
+ * EXPLAIN does not say which program a call is for. It lists each once, behind its first caller: so
+ * where there are more calls than programs, a later one may call an earlier one, or itself.
+ */
+const calledOf = (programs: readonly Program[], isShared: boolean): readonly Called[] => {
+  const returns = programs.map((program, at) => (isShared && at > 0 ? program.returns() : 0));
+  const factors = programs.map((program, at) => Math.max(1, program.calls(), returns[at] ?? 0));
+  return programs.map((program, at) => {
+    const callers = factors.filter((_, other) => other < at || (isShared && at > 0 && other > at));
+    const calls = callers.reduce((product, factor) => product * factor, 1);
+    // Beyond that nothing is small, and products of such numbers would pass for having no end.
+    return { program, calls: Math.min(turnsUntold, calls + (returns[at] ?? 0)) };
+  });
+};
+
+/** Tables that are filled from what was filled are followed so far; then they may double. */
+const roundsMax = 8;
+
+/** The programs of a statement, with tables as long as it may make them while it reads them. */
+const grownOf = (code: readonly Instruction[], rowsOf: RowsOfRoot): readonly Called[] => {
+  const codes = programsOf(code);
+  const misses = code.some(countsMissed);
+  const isShared = code.filter(({ opcode }) => opcode === 'Program').length >= codes.length;
+  const additions = codes.map(additionsOf);
+  const walked = codes.map((one, at) => rootsWalkedIn(one, at === 0 ? additions[0] : undefined));
+  const seen = new Set(walked.flat());
+  const calledWith = (added: Added): readonly Called[] => {
+    const programs = codes.map((one, at) => {
+      const found = new Map(walked[at]?.map((root) => [root, added.get(root) ?? 0]));
+      return new Program(one, rowsOf, misses, found);
+    });
+    return calledOf(programs, isShared);
+  };
+  let added: Added = new Map();
+  for (let round = 0; round < roundsMax; round += 1) {
+    const called = calledWith(added);
+    const more = new Map<number, number>();
+    let runs = 0;
+    for (const [at, { program, calls }] of called.entries()) {
+      for (const addition of additions[at] ?? []) {
+        const roots = addition.roots.filter((root) => seen.has(root));
+        if (roots.length === 0) continue;
+        runs += calls;
+        const rows = calls * program.rowsAdded(addition);
+        for (const root of roots)
+          more.set(root, Math.min(turnsUntold, rows + (more.get(root) ?? 0)));
+      }
+    }
+    // Each round lets one more INSERT see what those before it have added.
+    const before = added;
+    if (round >= runs || [...more].every(([root, rows]) => rows === before.get(root)))
+      return called;
+    added = more;
+  }
+  return calledWith(new Map([...added.keys()].map((root) => [root, turnsUntold])));
 };
 
 /** What a statement does at most. */
@@ -307,17 +350,14 @@ export const boundOf = (
   rowsOf: RowsOfRoot,
   weightsOf: readonly WeightOf[] = [],
 ): Bound => {
-  let calls = 1;
   let steps = 0;
   const weights = weightsOf.map(() => 0);
-  const misses = code.some(countsMissed);
-  for (const [at, program] of programsOf(code).entries()) {
-    const counted = new Program(program, rowsOf, misses);
-    steps += at === 0 ? counted.steps() : calls * (1 + counted.steps());
+  for (const [at, { program, calls }] of grownOf(code, rowsOf).entries()) {
+    steps += at === 0 ? program.steps() : calls * (1 + program.steps());
     for (const [which, weightOf] of weightsOf.entries()) {
-      weights[which] = (weights[which] ?? 0) + calls * counted.weight(weightOf);
+      const weight = program.weight(weightOf);
+      if (weight !== 0) weights[which] = (weights[which] ?? 0) + calls * weight;
     }
-    calls *= Math.max(1, counted.calls());
   }
   return { steps, weights };
 };

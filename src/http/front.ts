@@ -119,6 +119,8 @@ export interface Front {
    * has a certificate, because the authorities changed.
    */
   sweepCertificates(all?: boolean): void;
+  /** Ends the reads whose clients have hung up. */
+  endAbandoned(): void;
   /** What this front has under way. */
   queries(): readonly RunningQuery[];
   /** Ends a request that this front has, as far as it can. */
@@ -239,6 +241,7 @@ export const createFront = async (options: FrontOptions): Promise<Front> => {
       return connections.cut(reload);
     },
     sweepCertificates: (all = false) => certificates?.sweep(all),
+    endAbandoned: () => running.endAbandoned(),
     queries: () => running.list(),
     kill: (id) => running.kill(id),
     samples: () => [

@@ -37,6 +37,7 @@ import {
   drainFront,
   type FrontStart,
   type FrontStarted,
+  pingFront,
   pushCertificates,
   pushDenied,
   pushView,
@@ -50,8 +51,8 @@ import { recordAudit, replaceUsers } from './seams/users-seam.ts';
 import { openHttpsMaterial } from './tls-material.ts';
 import { WalWatch, walBytesIn } from './wal-watch.ts';
 
-/** How often connections are cut whose certificate has ended. */
-const certificateSweepMs = 1000;
+/** How often connections are cut whose certificate has ended, and reads whose client has gone. */
+const sweepMs = 1000;
 
 /** How long running requests may take to finish when the front stops. */
 const drainMs = 5000;
@@ -148,7 +149,8 @@ const openFront = async (start: FrontStart, seam: Seam, log: Logger): Promise<Op
     connections += 1;
     if (connections % connectionsPerCollection === 0) collectYoung();
   });
-  setInterval(() => front.sweepCertificates(), certificateSweepMs).unref();
+  setInterval(() => front.sweepCertificates(), sweepMs).unref();
+  setInterval(() => front.endAbandoned(), sweepMs).unref();
   const watch = new MaterialWatch({
     material,
     what: 'https',
@@ -251,6 +253,8 @@ seam.serve(startFront, (start, reply) => {
     },
   );
 });
+
+seam.serve(pingFront, (_request, reply) => reply(undefined));
 
 seam.serve(reloadFront, (_request, reply) => {
   reply({ report: open?.reload() ?? 'not open' });

@@ -1,16 +1,19 @@
 // A front as a child process, seen from the node: started with settings and a listening handle,
 // told how the node stands, answered when it asks, replaced when it ends.
+
 import type { DeniedRecord } from '#command/member.ts';
 import { CodedError } from '#errors.ts';
 import type { UsersReply } from '#http/backend.ts';
 import type { CertificateEnd } from '#http/certificate-ends.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import { Seam } from '#process/seam.ts';
+import { watchAnswers } from '#process/watch-answers.ts';
 import { spawnFront } from './early-children.ts';
 import type { ListeningHandle } from './listening-handle.ts';
 import {
   drainFront,
   type FrontStart,
+  pingFront,
   pushCertificates,
   pushDenied,
   pushView,
@@ -20,12 +23,17 @@ import {
 } from './seams/front-seam.ts';
 import { replaceUsers } from './seams/users-seam.ts';
 
+/** Seconds without an answer: no turn of a front takes one, and a leader's front serves for all. */
+const silentLooksMax = 15;
+
 /** What the node hears of a front. */
 export interface FrontProcessEvents {
   /** Attach the node's methods before the front is told to start. */
   readonly onSeam: (seam: Seam) => void;
   /** Everything one chunk held was handed over. */
   readonly onBatchEnd: () => void;
+  /** It has not answered for long, and is killed; `onLost` follows. */
+  readonly onSilent: () => void;
   /** The front ended without being asked to. */
   readonly onLost: () => void;
 }
@@ -92,6 +100,10 @@ export const startFrontProcess = async (
     throw new CodedError(answer.code, answer.message, { hint: answer.hint });
   }
   running = true;
+  watchAnswers(seam, pingFront, silentLooksMax, () => {
+    events.onSilent();
+    child.kill();
+  });
   return {
     pid: child.pid,
     seam,

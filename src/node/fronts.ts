@@ -156,6 +156,7 @@ export class Fronts {
           onSeam(seam);
         },
         onBatchEnd,
+        onSilent: () => this.#options.log.error('a front does not answer; it is killed'),
         onLost: () => {
           this.#running[slot] = undefined;
           this.restarts += 1;

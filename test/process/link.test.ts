@@ -4,7 +4,15 @@ import { EventEmitter, once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { Link } from '#process/link.ts';
-import { bytesCodec, jsonCodec, type Method, Seam, type SeamEvent } from '#process/seam.ts';
+import {
+  bytesCodec,
+  emptyCodec,
+  jsonCodec,
+  type Method,
+  Seam,
+  type SeamEvent,
+} from '#process/seam.ts';
+import { watchAnswers } from '#process/watch-answers.ts';
 
 /** A connected pair of real sockets, destroyed after the test. */
 const socketPair = async (t: TestContext): Promise<[Socket, Socket]> => {
@@ -230,4 +238,24 @@ test('a call over a stream that had closed before anybody listened is answered: 
     seam.call({ kind: 1, request: bytesCodec, reply: bytesCodec }, Buffer.alloc(0), resolve);
   });
   assert.deepEqual(answer, { kind: 'gone' });
+});
+
+test('who answers is left alone; who does not is told of, once', async (t) => {
+  const [left, right] = await socketPair(t);
+  const options = { frameBytesMax: 1024, onClose: () => undefined };
+  const [node, child] = [new Seam(left, options), new Seam(right, options)];
+  const ping = { kind: 1, request: emptyCodec, reply: emptyCodec };
+  child.serve(ping, (_request, reply) => reply(undefined));
+  t.mock.timers.enable({ apis: ['setInterval'] });
+  const onSilent = t.mock.fn();
+  watchAnswers(node, ping, 3, onSilent);
+  for (let look = 0; look < 10; look += 1) {
+    t.mock.timers.tick(1000);
+    await node.ask(ping, undefined);
+  }
+  t.mock.timers.tick(3000);
+  assert.equal(onSilent.mock.callCount(), 0);
+  t.mock.timers.tick(1000);
+  t.mock.timers.tick(1000);
+  assert.equal(onSilent.mock.callCount(), 1);
 });

@@ -42,6 +42,8 @@ export interface DataRequest {
   readonly forwarded: boolean;
   /** The interactive transaction that this is a step of; '' or absent: none, or it opens one. */
   readonly transactionId?: string;
+  /** The connection that it came by; absent for one that another node has sent. */
+  readonly client?: { readonly readable: boolean };
   /** Set where it is begun (running-requests.ts). */
   running?: Running;
 }

@@ -57,6 +57,7 @@ export const runStatements = (
     dbTimeoutMs: exchange.principal?.readMs(parameters.dbTimeoutMs) ?? parameters.dbTimeoutMs,
     redirect: parameters.redirect,
     forwarded: false,
+    client: exchange.message.socket,
     transactionId,
   };
   services.data.run(request, (reply) => {

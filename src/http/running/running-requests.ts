@@ -99,6 +99,17 @@ export class RunningRequests {
     return verdict;
   }
 
+  /** Ends reads that nobody waits for any more; a write goes on, as its client must expect. */
+  endAbandoned(): void {
+    for (const running of this.#all()) {
+      const { request, state, startedMs } = running;
+      if (state !== 'reading' || request.client?.readable !== false) continue;
+      if (this.#options.nowMs() - startedMs < halfClosedMs) continue;
+      this.#end(running, killedReply(request, abandoned));
+      this.#options.cancel(request.requestId);
+    }
+  }
+
   #all(): Running[] {
     const all: Running[] = [];
     this.#running.forEach((running) => {
@@ -138,9 +149,14 @@ export class RunningRequests {
   }
 }
 
-const killedReply = ({ kind }: DataRequest): DataReply => ({
+/** Who has closed its side looks gone, and may still listen: for so long it is served. */
+const halfClosedMs = 1000;
+
+const abandoned = 'The connection was closed while this was read; keep it open until the answer';
+
+const killedReply = ({ kind }: DataRequest, message = killedMessage): DataReply => ({
   kind: 'error',
-  answer: codedAnswer('killed', killedMessage, kind === 'query' ? undefined : 'no'),
+  answer: codedAnswer('killed', message, kind === 'query' ? undefined : 'no'),
 });
 
 /** For whoever sent a request that was ended. */

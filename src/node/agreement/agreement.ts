@@ -107,7 +107,7 @@ export class Agreement {
     const { quarantine } = this;
     const members = (): readonly string[] => this.#names().all;
     this.history = new LostHistory({ self, raft, alarms, members });
-    this.#hasher = new ContentHasher(folder);
+    this.#hasher = new ContentHasher(folder, effects.files);
     const comparison = this.#comparison;
     this.#policy = new Policy({ self, raft, transport, comparison, quarantine, alarms, drain });
     const feed = {

@@ -44,6 +44,8 @@ export const preparedMsMax = 30_000;
 export const pauseMsMax = 2000;
 /** Hashing: a terabyte at 571 rows a millisecond does not fit, 1 billion rows do. */
 export const hashMsMax = 30 * 60_000;
+/** Hashing ends where the write-ahead log has grown beyond this, and beyond the database. */
+export const hashedLogBytesMax = 256 * 1024 * 1024;
 /** Names of tables that a report gives for a node that differs. */
 export const tablesToldMax = 100;
 /** A peer's answer to a question about agreement. */

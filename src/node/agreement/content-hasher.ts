@@ -1,10 +1,12 @@
 // This node's part of a content check: a reader of its own stands ready; when the check's entry is
 // applied here, apply pauses until that reader has its snapshot, which holds exactly that entry,
 // and goes on while it hashes.
+import { databaseSizes } from '#db/database-files.ts';
+import type { FileSystem } from '#io/file-system.ts';
 import { type ReaderProcess, startReaderProcess } from '#node/reader-process.ts';
 import type { ReaderStart } from '#node/seams/reader-seam.ts';
 import { hashContent, snapshotOpen } from '#node/seams/reader-seam.ts';
-import { hashMsMax, pauseMsMax, preparedMsMax } from './bounds.ts';
+import { hashedLogBytesMax, hashMsMax, lookEveryMs, pauseMsMax, preparedMsMax } from './bounds.ts';
 import type { HashedPart } from './calls.ts';
 
 /** One check that this node takes part in. */
@@ -23,10 +25,12 @@ const failed = (reason: string): HashedPart => ({ content: undefined, reason });
 /** See the head of this file. */
 export class ContentHasher {
   readonly #start: ReaderStart;
+  readonly #files: FileSystem;
   #check: Check | undefined;
 
   /** Reads the database in this data folder. */
-  constructor(folder: string) {
+  constructor(folder: string, files: FileSystem) {
+    this.#files = files;
     this.#start = { folder, doubleQuotedStrings: false };
   }
 
@@ -78,6 +82,11 @@ export class ContentHasher {
       resume();
     }, pauseMsMax);
     const over = setTimeout(() => check.finish(failed('hashing took too long')), hashMsMax);
+    const watch = setInterval(() => {
+      if (this.#holdsUpLog())
+        check.finish(failed('writes made too long a write-ahead log meanwhile'));
+    }, lookEveryMs);
+    void check.part.then(() => clearInterval(watch));
     const goOn = (): void => {
       clearTimeout(pause);
       resume();
@@ -98,6 +107,17 @@ export class ContentHasher {
   collect(id: string): Promise<HashedPart> {
     if (this.#check?.id !== id) return Promise.resolve(failed('it was not prepared here'));
     return this.#check.part;
+  }
+
+  /** Its snapshot keeps the write-ahead log from beginning anew. */
+  #holdsUpLog(): boolean {
+    try {
+      const { databaseBytes, logBytes } = databaseSizes(this.#start.folder, this.#files);
+      return logBytes > Math.max(hashedLogBytesMax, databaseBytes);
+    } catch {
+      // The database is being replaced, which ends the check.
+      return false;
+    }
   }
 
   /** Gives up what is under way. */

@@ -1,5 +1,6 @@
 // One image on its way into this node: its bytes go from the connection to the process that writes
 // and checks them, never faster than that writes.
+
 import type { ImageOffer } from '#db/image/image-offer.ts';
 import {
   discardIntake,
@@ -9,9 +10,11 @@ import {
   takeBytes,
 } from '#node/seams/image-seam.ts';
 import type { ImageTaker, IncomingImage } from '#transport/transport.ts';
+import { intakeStartMs } from './bounds.ts';
 import { type ImageProcess, startImageProcess } from './image-process.ts';
 
 const gone = 'the process that checks the image ended';
+const notStarted = 'the process that checks the image did not start in time';
 
 /** What an intake is opened with. */
 export interface ImageIntakeOptions {
@@ -36,7 +39,9 @@ export class ImageIntakeProcess implements ImageTaker {
     this.#process = startImageProcess('intake-main', 'stockade-intake', () => this.#fail(gone));
     this.ended = this.#process.ended;
     const { folder, cluster, offer, incoming } = options;
+    const late = setTimeout(() => this.#fail(notStarted), intakeStartMs).unref();
     this.#process.seam.call(startIntake, { folder, cluster, offer }, (answer) => {
+      clearTimeout(late);
       if (answer.kind === 'gone') return;
       if (answer.reply.reason === '') incoming.accept(this);
       else this.#fail(answer.reply.reason);

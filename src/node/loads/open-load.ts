@@ -24,6 +24,9 @@ const limits = 'ulimit -c 0; ulimit -v 16000000';
  */
 const finishDeadlineMs = 10 * 60_000;
 
+/** To start, or to write or read one piece; until it ends this node takes no other file. */
+const stepDeadlineMs = 120_000;
+
 /** A process that was let go of removes its files; by then it is killed. */
 const cleanUpMs = 60_000;
 
@@ -53,11 +56,14 @@ export const openLoad = async (folder: string): Promise<OpenLoad> => {
   });
   const seam = new Seam(child.stream, { frameBytesMax, onClose: () => undefined });
   const release = letGo(child, seam, cleanUpMs);
-  const asked = async <Reply>(reply: Promise<Reply>): Promise<Reply> => {
+  const asked = async <Reply>(reply: Promise<Reply>, withinMs = stepDeadlineMs): Promise<Reply> => {
+    const timer = setTimeout(() => child.kill(), withinMs);
     try {
       return await reply;
     } catch (error) {
       throw gone(error);
+    } finally {
+      clearTimeout(timer);
     }
   };
   const load: OpenLoad = {
@@ -67,9 +73,7 @@ export const openLoad = async (folder: string): Promise<OpenLoad> => {
       if (failed !== undefined) throw errorFrom(failed);
     },
     finish: async (): Promise<LoadableFile> => {
-      const timer = setTimeout(() => child.kill(), finishDeadlineMs);
-      const made = await asked(seam.ask(finishLoad, undefined));
-      clearTimeout(timer);
+      const made = await asked(seam.ask(finishLoad, undefined), finishDeadlineMs);
       if (made.kind === 'failed') throw errorFrom(made);
       return {
         id: randomBytes(loadIdBytes),

@@ -333,6 +333,13 @@ export const serveForwarded: Method<Uint8Array, Uint8Array> = {
   reply: bytesCodec,
 };
 
+/** Node to front: answer, if you can. */
+export const pingFront: Method<undefined, undefined> = {
+  kind: 23,
+  request: emptyCodec,
+  reply: emptyCodec,
+};
+
 /** Node to front: take no new requests, finish the running ones, then answer. */
 export const drainFront: Method<undefined, undefined> = {
   kind: 4,

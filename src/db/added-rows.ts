@@ -12,6 +12,9 @@ export interface Addition {
 /** Flags of SQLite: a row, not just an index entry; of an UPDATE; where a seek has found room. */
 const [isRow, isUpdate, usesSeek] = [0x01, 0x04, 0x10];
 
+/** SQLite's own UPDATEs of it have no flags, and would pass for doubling it again and again. */
+const schemaRoot = 1;
+
 const has = ({ p5 = 0 }: Instruction, flag: number): boolean => (p5 & flag) !== 0;
 
 const rootsOf = (code: readonly Instruction[], ...opens: string[]): ReadonlyMap<number, number> =>
@@ -68,5 +71,6 @@ export const rootsWalkedIn = (
   return code
     .slice(additions === undefined ? 0 : firstBehind(code, additions))
     .filter(({ opcode }) => advances.has(opcode) || opcode === 'Count')
-    .flatMap(({ p1 }) => roots.get(p1) ?? []);
+    .flatMap(({ p1 }) => roots.get(p1) ?? [])
+    .filter((root) => root !== schemaRoot);
 };

@@ -335,7 +335,7 @@ export class Guard {
     if (this.#twin.virtualTables().size === 0) return 0;
     const objects = this.#twin.changed ? this.#twin.objects() : this.#schema;
     const texts = [text, ...objects.flatMap(({ type, sql }) => (type === 'trigger' ? [sql] : []))];
-    return texts.some((one) => /rank/i.test(one)) ? readingSteps(objects) : 0;
+    return texts.some((one) => /\brank\b/i.test(one)) ? readingSteps(objects) : 0;
   }
 
   /** A view takes no rows by itself: the write that uses it would have to say in which order. */

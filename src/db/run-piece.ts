@@ -106,7 +106,9 @@ export class PieceRunner {
   /** Whether it could change a setting of a full-text index: those go through the column `rank`. */
   maySetIndex({ cached, at }: Unit): boolean {
     if (!this.#virtual) return false;
-    return /rank/i.test(cached.pieces[at]?.text ?? '') || this.#engine.value(ranksInTriggers) === 1;
+    return (
+      /\brank\b/i.test(cached.pieces[at]?.text ?? '') || this.#engine.value(ranksInTriggers) === 1
+    );
   }
 
   /** After a change of the schema, or one that was undone. */
@@ -346,7 +348,8 @@ const leavesWhatItShould = (code: string): boolean =>
 const virtualTables =
   "SELECT EXISTS (SELECT 1 FROM sqlite_schema WHERE type = 'table' AND rootpage = 0)";
 
-const ranksInTriggers = "SELECT 1 FROM sqlite_schema WHERE type = 'trigger' AND sql LIKE '%rank%'";
+const ranksInTriggers = `SELECT 1 FROM sqlite_schema
+  WHERE type = 'trigger' AND lower(sql) GLOB '*[^a-z0-9_]rank[^a-z0-9_]*'`;
 
 const inserts = (piece: Piece): boolean => piece.verb === 'INSERT' || piece.verb === 'REPLACE';
 

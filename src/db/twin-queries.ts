@@ -30,9 +30,9 @@ export const followersText = `SELECT lower(t.name) AS written, lower(t.name) AS 
     FROM sqlite_schema AS t, temp.pragma_foreign_key_list(t.name) AS f
     WHERE t.type = 'table' AND t.rootpage > 0 AND f.on_update = 'CASCADE'`;
 
-/** Of each table and index its root page, and the name and root page of its table. */
-export const rootsText = `SELECT o.rootpage AS root, t.name, t.rootpage
-  FROM sqlite_schema AS o, sqlite_schema AS t WHERE t.type = 'table' AND t.name = o.tbl_name`;
+/** For the root page of a table or an index, the name and root page of its table. */
+export const rootText = `SELECT name, rootpage FROM sqlite_schema WHERE type = 'table'
+  AND name = (SELECT tbl_name FROM sqlite_schema WHERE rootpage = ? AND rootpage > 0)`;
 
 /** Of the tables that SQLite makes for itself. */
 export const ownColumns: ReadonlyMap<string, string> = new Map([

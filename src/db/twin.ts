@@ -18,7 +18,7 @@ import {
   followersText,
   ownColumns,
   parentsText,
-  rootsText,
+  rootText,
   statistics,
   textsText,
   uniqueText,
@@ -109,7 +109,7 @@ export class Twin {
   #expansion: Expansion | undefined;
   #virtuals: ReadonlyMap<string, VirtualTable> | undefined;
   #followers: readonly Follower[] | undefined;
-  #roots: ReadonlyMap<number, Readonly<Record<string, SQLOutputValue>>> | undefined;
+  #roots: Map<number, Readonly<Record<string, SQLOutputValue>>> | undefined;
   /** Names of the tables that were loaded, by root page. */
   #loaded: ReadonlyMap<number, string> = new Map();
   /** Statements applied since. */
@@ -214,13 +214,10 @@ export class Twin {
   readonly tableAt = (root: number): TwinTable => {
     // The schema's own, which nearly every change of it goes through.
     if (root === 1) return { name: '', was: '', isSame: true };
-    this.#roots ??= new Map(
-      this.#database
-        .prepare(rootsText)
-        .all()
-        .map((row) => [Number(row['root']), row]),
-    );
-    const { name = '', rootpage } = this.#roots.get(root) ?? {};
+    this.#roots ??= new Map();
+    const row = this.#roots.get(root) ?? this.#database.prepare(rootText).get(root) ?? {};
+    this.#roots.set(root, row);
+    const { name = '', rootpage } = row;
     const was = this.#loaded.get(Number(rootpage)) ?? '';
     const isSame =
       name === was && !this.#applied.some((sql) => /\brename\b(?!\s+column\b)/i.test(sql));

@@ -20,6 +20,7 @@ export class Leader {
   nowMs = 1000;
   term: number | undefined = 1;
   older: string | undefined;
+  level = featureLevel;
   held = false;
   /** Entries that are in the log and not applied. */
   lag = 0;
@@ -44,7 +45,12 @@ export class Leader {
     ): void => {
       this.proposed.push(Buffer.from(command));
       const index = this.writer.state.appliedIndex + 1;
-      const data = encodeProposal({ timeMs: 5, seed: seedOf(index), command });
+      const data = encodeProposal({
+        timeMs: 5,
+        seed: seedOf(index),
+        featureLevel: this.level,
+        command,
+      });
       const entry = { index, term: 1, kind: 'command', data, render: 1 } as const;
       const [finished] = this.writer.apply([entry]).outcomes;
       done({ kind: 'outcome', index, outcome: Buffer.from(finished?.outcome ?? []) });
@@ -68,7 +74,7 @@ export class Leader {
       afterwards: () => undefined,
       closed: () => undefined,
       findOlder: () => Promise.resolve(this.older),
-      featureLevel: () => featureLevel,
+      featureLevel: () => this.level,
       logTimeMs: () => 1_000_000,
       wallMs: () => 1_000_000,
       now,

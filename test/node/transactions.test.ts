@@ -352,3 +352,13 @@ test('while the database stands still for a rehearsal no transaction commits', a
   releases[0]?.();
   assert.deepEqual([said(await committed), leader.held], ['committed', false]);
 });
+
+test('a transaction conflicts where the feature level has changed since it was opened', async (t) => {
+  const leader = new Leader(t);
+  leader.level = 1;
+  const id = await leader.openOne();
+  assert.equal(said(await leader.run(id, insert)), 'ran');
+  leader.level = 2;
+  assert.equal(said(await leader.commit(id)), 'transaction_conflict no');
+  assert.deepEqual(leader.proposed, []);
+});

@@ -93,7 +93,8 @@ const runNeutralize = async (
   }
   await neutralize(plan, systemEffects.files);
   say(`entry ${index} is neutral in ${nodes.map(({ folder }) => folder).join(' and ')}`);
-  say('Start the nodes now, these first. A node that was left out gets an image by itself.');
+  const when = plan.isMajority ? 'now, these' : 'when this is done on a majority, those';
+  say(`Start the nodes ${when} first. A node that was left out gets an image by itself.`);
   return exitCodes.done;
 };
 

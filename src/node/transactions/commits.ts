@@ -26,6 +26,8 @@ export interface CommitContext {
   readonly appliedIndex: () => number;
   /** No entry behind this one that is applied here can have changed data. */
   readonly lastChange: () => number;
+  /** By which rules an entry would be applied now. */
+  readonly featureLevel: () => number;
   /** What was proposed is to be sent. */
   readonly afterwards: () => void;
   /** Milliseconds since 1970, and monotonic milliseconds. */
@@ -122,7 +124,10 @@ export class Commits {
         done(refusal === noSuch ? over(refusal) : stays(refusal));
         return;
       }
-      this.#seeAgain(transaction, sinceMs, (end) => {
+      this.#seeAgain(transaction, sinceMs, (seen) => {
+        // Under other rules its statements may do what its client has not seen.
+        const hasItsRules = transaction.opening.featureLevel === this.#context.featureLevel();
+        const end = seen ?? (hasItsRules ? undefined : over(conflict));
         // Who leads in the same term has led all the time.
         const stillLeads = term !== undefined && leadsIn() === term;
         if (end === undefined && stillLeads) {

@@ -36,8 +36,6 @@ export interface TransactionsContext extends CommitContext {
   readonly findOlder: () => Promise<string | undefined>;
   /** The time of the log now, milliseconds since 1970. */
   readonly logTimeMs: () => number;
-  /** By which rules an entry would be applied now. */
-  readonly featureLevel: () => number;
   readonly random: (bytes: number) => Uint8Array;
   readonly penalties: Penalties;
   readonly log: Logger;

@@ -103,6 +103,9 @@ export const madeBytes: WeightOf = (instruction, program) => {
       const narrow = format?.opcode === 'String8' && !wideFormat.test(format.p4);
       return narrow ? widthsIn(format.p4) : Number.POSITIVE_INFINITY;
     }
+    // Of a thousand corners at most.
+    case 'geopoly_regular':
+      return 8000;
     // Each line is as far in as its value is deep.
     case 'json_pretty':
       return Number.POSITIVE_INFINITY;
@@ -262,10 +265,18 @@ export const turnsWorth: WeightOf = (instruction, program) => {
   return replacedFunctions.has(name) ? count : count / callsPerTurn;
 };
 
+/** How long a BLOB is, a program does not say: as long as that of an added column can be. */
+const defaultBlobBytes = 16_384;
+
+/** Of what a column holds in rows that are older than it is. */
+const defaultBytes = ({ p4 }: Instruction): number =>
+  p4 === '(blob)' ? defaultBlobBytes : p4.length;
+
 /** Bytes of the longest constant. */
 export const longestConstant = (code: readonly Instruction[]): number =>
   code.reduce((longest, instruction) => {
     const { opcode, p1, p4 } = instruction;
     if (opcode === 'String8') return Math.max(longest, p4.length);
+    if (opcode === 'Column') return Math.max(longest, defaultBytes(instruction));
     return opcode === 'Blob' && p1 > longest && !isFilter(instruction, code) ? p1 : longest;
   }, 0);

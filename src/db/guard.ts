@@ -317,7 +317,7 @@ export class Guard {
   #judgeCost(
     piece: Piece,
     twin: Twin,
-    { reach, fetches }: Reached,
+    { reach, hidesWork }: Reached,
     walksIndex: boolean,
   ): JudgedCost {
     if (reach.recursive) return endless;
@@ -327,7 +327,7 @@ export class Guard {
     const unseen = unseenChecks(twin, piece, reach);
     const known = { twin, tables, planOf, walksIndex, unseen, showsPaths };
     const judged = this.#costOf(piece, known);
-    return fetches ? atLeastLarge(judged) : judged;
+    return hidesWork ? atLeastLarge(judged) : judged;
   }
 
   /** Behind a failure that may have set a full-text index the writer reads all its schema anew. */

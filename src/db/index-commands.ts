@@ -88,6 +88,17 @@ const tooHigh: Refusal = {
   hint: 'give a smaller number, in the text',
 };
 
+const pilesUp: Refusal = {
+  reason: 'a negative merge leaves segments behind, until the index takes no more rows',
+  hint: "give a positive number in the text, or the command 'optimize'",
+};
+
+const twoSpellings: Refusal = {
+  reason:
+    'a setting of a full-text index in capitals would be kept beside the one in small letters',
+  hint: 'write its name in small letters',
+};
+
 const tooOften: Refusal = {
   reason: 'a trigger would go through a whole full-text index each time',
   hint: 'send such a command by itself',
@@ -97,6 +108,7 @@ const tooOften: Refusal = {
 interface IndexCommand {
   readonly name: string;
   readonly value: number;
+  readonly hasCapitals: boolean;
 }
 
 const numberFrom = (text: string, tokens: readonly Token[] = []): number => {
@@ -133,7 +145,9 @@ const commandsAt = (
       .some((result) => text[result.at(-1)?.start ?? 0] === '*');
     const isWritten = name?.kind === 'string' && more.length === 0 && !isShifted;
     const value = numberFrom(text, row[rank]);
-    return isWritten ? [{ name: nameOf(text, name), value }] : [];
+    if (!isWritten) return [];
+    const hasCapitals = /[A-Z]/.test(text.slice(name.start, name.end));
+    return [{ name: nameOf(text, name), value, hasCapitals }];
   });
   return found?.length === rows?.length ? found : undefined;
 };
@@ -143,10 +157,20 @@ const mergedPagesMax = 1000;
 
 const walksIndex = ({ name, value }: IndexCommand): boolean =>
   ['rebuild', 'optimize', 'integrity-check'].includes(name) ||
-  (name === 'merge' && !(Math.abs(value) <= mergedPagesMax));
+  (name === 'merge' && value > mergedPagesMax);
 
 const isTooHigh = ({ name, value }: IndexCommand): boolean =>
   settingsMax.has(name) && !(value >= 0 && value <= (settingsMax.get(name) ?? 0));
+
+/** All others are settings. */
+const actions = /^(?:delete|delete-all|rebuild|optimize|merge|integrity-check|flush)$/;
+
+/** Of two spellings a writer has the last that was set, and one that starts the last by order. */
+const refusalOf = (command: IndexCommand): Refusal | undefined => {
+  if (isTooHigh(command)) return tooHigh;
+  if (command.name === 'merge' && !(command.value >= 0 && command.value < 2 ** 31)) return pilesUp;
+  return command.hasCapitals && !actions.test(command.name) ? twoSpellings : undefined;
+};
 
 /** What is to be said of the commands in a statement, or in the body of a trigger. */
 export interface CommandedIndexes {
@@ -165,7 +189,8 @@ export const commandedIndexes = (
     if (keywordOf(text, token) !== 'INTO') continue;
     const commands = commandsAt(text, tokens, at, isIndex);
     if (commands === undefined) return { refusal: unreadable, walked };
-    if (commands.some(isTooHigh)) return { refusal: tooHigh, walked };
+    const refusal = commands.map(refusalOf).find((found) => found !== undefined);
+    if (refusal !== undefined) return { refusal, walked };
     walked ||= commands.some(walksIndex);
   }
   const inTrigger = tokens.some((token) => keywordOf(text, token) === 'TRIGGER');

@@ -19,7 +19,7 @@ const unknownTable: Refusal = {
 
 const cursorNumber: Refusal = {
   reason: 'the column that has the name of its full-text index may differ between nodes',
-  hint: 'use it for MATCH, and as the first argument of bm25, highlight and snippet',
+  hint: 'use it for MATCH, and as the first argument of bm25, highlight and snippet where no second index is read',
 };
 
 /** It comes behind those that `*` shows. */
@@ -85,8 +85,17 @@ const namesIn = (twin: Twin, { text, tokens }: Piece, { through }: Reach): Reado
       .flatMap((sql) => tokensOf(sql).map((token) => nameOf(sql, token))),
   ]);
 
-/** Has `reach` judge what a statement that prepares opens besides all that was reported. */
-export const judgeOpened = (twin: Twin, piece: Piece, reach: Reach): Refusal | undefined => {
+/**
+ * Has `reach` judge what a statement that prepares opens besides all that was reported.
+ *
+ * @param isFetched it is the query by which a full-text index fetches its content
+ */
+export const judgeOpened = (
+  twin: Twin,
+  piece: Piece,
+  reach: Reach,
+  isFetched: boolean,
+): Refusal | undefined => {
   if (piece.access === 'unknown') return undefined;
   const read = [...reach.reads, ...reach.bare].map(folded);
   const isPlain = reach.through.size === 0 && !/from/i.test(piece.text);
@@ -96,7 +105,7 @@ export const judgeOpened = (twin: Twin, piece: Piece, reach: Reach): Refusal | u
   const code = codeOf(twin, piece);
   const virtual = virtualIn(twin, code, [...read, ...written, ...named]);
   if (virtual === undefined) return unknownTable;
-  if (usesCursorNumbers(code, hiddenColumns(twin, virtual))) {
+  if (usesCursorNumbers(code, hiddenColumns(twin, virtual), isFetched)) {
     if (piece.access !== 'read') return cursorNumber;
     reach.varies = true;
   }

@@ -4,6 +4,7 @@
 import { Reach } from './judge-reports.ts';
 import { folded, quoted } from './names.ts';
 import { judgeOpened } from './opened-tables.ts';
+import { selectedText } from './schema-rules.ts';
 import { type Piece, takeApart } from './statement-text.ts';
 import { nameOf } from './tokenizer.ts';
 import type { Preparation, Report, Twin } from './twin.ts';
@@ -14,8 +15,8 @@ export interface Reached {
   readonly reach: Reach;
   /** What its full-text indexes show, views taken apart. */
   readonly contents: readonly string[];
-  /** It has an index fetch rows of a view, which its program does not show. */
-  readonly fetches: boolean;
+  /** An index does for it what its program does not show: it fetches rows, or keeps many lists. */
+  readonly hidesWork: boolean;
 }
 
 /**
@@ -35,6 +36,7 @@ const newReach = (twin: Twin, piece: Piece): Reach => {
 const prepare = (
   twin: Twin,
   piece: Piece,
+  isFetched: boolean,
   see?: (report: Report) => void,
 ): Pick<Reached, 'prepared' | 'reach'> => {
   const reach = newReach(twin, piece);
@@ -42,7 +44,8 @@ const prepare = (
     see?.(report);
     return reach.judge(report);
   });
-  const refusal = prepared.kind === 'prepared' ? judgeOpened(twin, piece, reach) : undefined;
+  const refusal =
+    prepared.kind === 'prepared' ? judgeOpened(twin, piece, reach, isFetched) : undefined;
   return { prepared: refusal === undefined ? prepared : { kind: 'refused', refusal }, reach };
 };
 
@@ -65,7 +68,7 @@ const queriesOf = (twin: Twin, tables: readonly string[], access: Piece['access'
     if (content === '') continue;
     const hidden = fetchesHidden(twin, table, content) ? `, ${quoted(content)}` : '';
     for (const piece of takeApart(`SELECT *${hidden} FROM ${quoted(content)}`).pieces) {
-      const { prepared, reach } = prepare(twin, { ...piece, access });
+      const { prepared, reach } = prepare(twin, { ...piece, access }, true);
       // The index answers what it can without.
       if (prepared.kind === 'error' && prepared.message === `no such table: ${content}`) continue;
       reach.reads.add(content);
@@ -83,20 +86,26 @@ export const reachOf = (
   walksIndex: boolean,
   see?: (report: Report) => void,
 ): Reached => {
-  const { prepared, reach } = prepare(twin, piece, see);
+  const { prepared, reach } = prepare(twin, piece, false, see);
   if (prepared.kind !== 'prepared' || twin.virtualTables().size === 0) {
-    return { prepared, reach, contents: [], fetches: false };
+    return { prepared, reach, contents: [], hidesWork: false };
   }
   const shown = queriesOf(twin, [...readBy(reach), ...reach.writes], 'read');
   const tables = [...readBy(reach), ...(walksIndex ? reach.writes : reach.changes)];
   const run = queriesOf(twin, tables, piece.access === 'read' ? 'read' : 'write');
   reach.varies ||= run.some((query) => query.reach.varies);
   reach.recursive ||= run.some((query) => query.reach.recursive);
+  // To drop or rename an index fetches nothing, though SQLite reports it as a change.
+  const runsRows = piece.access !== 'schema' || selectedText(piece) !== undefined;
+  const readsView = run.flatMap((query) => readBy(query.reach)).some(twin.isView);
+  const fillsCostly = [...reach.writes].some(
+    (name) => twin.virtualTables().get(folded(name))?.isCostly === true,
+  );
   return {
     // What fails on the twin may run on the database, and has not been seen to its end.
     prepared: run.find((query) => query.prepared.kind !== 'prepared')?.prepared ?? prepared,
     reach,
     contents: shown.flatMap((query) => readBy(query.reach)),
-    fetches: run.flatMap((query) => readBy(query.reach)).some(twin.isView),
+    hidesWork: (run.length > 0 && (runsRows || readsView)) || (runsRows && fillsCostly),
   };
 };

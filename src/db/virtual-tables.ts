@@ -12,6 +12,8 @@ export interface VirtualTable {
   readonly content: string | undefined;
   /** The column of that which it takes for rowids, where it is told one. */
   readonly contentRowid?: string | undefined;
+  /** It keeps each word many times over: for more than a few prefixes, or those of trigrams. */
+  readonly isCostly?: boolean;
   /** Names that SQLite takes for its shadow tables, whoever made them. */
   readonly reserved: readonly string[];
   /** Those of them that it makes. */
@@ -38,6 +40,19 @@ const optionsOf = (sql: string, tokens: readonly Token[]): ReadonlyMap<string, s
     if (name !== undefined) options.set(name, number ?? nameOf(sql, value));
   }
   return options;
+};
+
+const prefixesMax = 4;
+
+/** `prefix` may be given several times, each with a list of lengths. */
+const isCostly = (sql: string, tokens: readonly Token[]): boolean => {
+  const lengths = tokens.flatMap(({ start, end }, at) => {
+    const isPrefix =
+      sql.slice(start, end) === '=' && 'prefix'.startsWith(nameOf(sql, tokens[at - 1]));
+    const value = isPrefix ? sql.slice(tokens[at + 1]?.start, tokens[at + 1]?.end) : '';
+    return value.match(/\d+/g) ?? [];
+  });
+  return lengths.length > (/trigram/i.test(sql) ? 0 : prefixesMax);
 };
 
 /** Of a table's name and text in the schema; undefined for an ordinary table. */
@@ -67,5 +82,6 @@ export const virtualTableFrom = (name: string, sql: string): VirtualTable | unde
     ...(options.get('columnsize') === '0' ? [] : named('docsize')),
   ];
   const reserved = [...always, ...named('content', 'docsize')];
-  return { module, content, contentRowid: options.get('content_rowid'), reserved, made };
+  const contentRowid = options.get('content_rowid');
+  return { module, content, contentRowid, isCostly: isCostly(sql, tokens), reserved, made };
 };

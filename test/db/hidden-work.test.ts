@@ -101,7 +101,7 @@ test('an index of another index does not fetch the number of its cursor for a wr
   ]) {
     assert.equal(cost(text), 'statement_refused', text);
   }
-  assert.equal(cost('INSERT INTO sink SELECT x FROM honest'), 'small');
+  assert.equal(cost('INSERT INTO sink SELECT x FROM honest'), 'large');
 });
 
 test('a write whose failure has the schema read anew counts for the size of that', (t) => {
@@ -115,4 +115,62 @@ test('a write whose failure has the schema read anew counts for the size of that
   };
   assert.equal(steps('INSERT INTO t0(a) VALUES (1)'), 0);
   assert.ok(steps('INSERT INTO t0(a, rank) VALUES (1, 1)') >= 200);
+});
+
+test('what would leave a full-text index different on replicas, or full, is refused', (t) => {
+  const cost = costsUnder(t, [
+    'CREATE TABLE o(a)',
+    'CREATE VIRTUAL TABLE f USING fts5(a)',
+    "CREATE VIEW v AS SELECT 1 AS rowid, bm25(f) AS a FROM f('*reads')",
+    'CREATE VIRTUAL TABLE g USING fts5(a, content = v)',
+  ]);
+  const command = (values: string): string => `INSERT INTO f(f, rank) VALUES (${values})`;
+  for (const text of [
+    ...["'RANK', 'bm25(0)'", "'Pgsz', 32", "'merge', -1", "'merge', ?"].map(command),
+    command("'merge', 4294967295"),
+    "INSERT INTO o SELECT bm25(x.f) FROM f('x') y CROSS JOIN f(?) x",
+    'INSERT INTO o SELECT a FROM g',
+  ]) {
+    assert.equal(cost(text), 'statement_refused', text);
+  }
+  for (const values of ["'rank', 'BM25(0)'", "'MERGE', 8"]) {
+    assert.equal(cost(command(values)), 'small', values);
+  }
+  assert.equal(cost('INSERT INTO o SELECT bm25(f) FROM f(?)'), 'large');
+});
+
+test('what an index fetches, or keeps many times over, is tried out; its usual triggers are not', (t) => {
+  const cost = costsUnder(t, [
+    'CREATE TABLE t(a)',
+    "CREATE VIRTUAL TABLE f USING fts5(a, content = t, prefix = '2 3')",
+    `CREATE TRIGGER r AFTER UPDATE ON t BEGIN
+      INSERT INTO f(f, rowid, a) VALUES ('delete', old.rowid, old.a);
+      INSERT INTO f(rowid, a) VALUES (new.rowid, new.a); END`,
+    "CREATE VIRTUAL TABLE many USING fts5(a, pre = '1 2 3', prefix = 4, prefix = 5)",
+    'CREATE VIRTUAL TABLE grams USING fts5(a, tokenize = trigram, prefix = 1)',
+  ]);
+  for (const text of [
+    ...["INSERT INTO f(f) VALUES ('rebuild')", 'DELETE FROM f', 'INSERT INTO t SELECT a FROM f'],
+    ...['INSERT INTO many VALUES (?)', 'INSERT INTO grams VALUES (?)'],
+  ]) {
+    assert.equal(cost(text), 'large', text);
+  }
+  for (const text of ['UPDATE t SET a = ? WHERE rowid = ?', 'DROP TABLE f', 'DROP TABLE many']) {
+    assert.equal(cost(text), 'small', text);
+  }
+});
+
+test('polygons, and the default of a column that was added, count for each row', (t) => {
+  const cost = costsUnder(t, [
+    ...['t', 'u'].flatMap((name) => [
+      `CREATE TABLE ${name}(a)`,
+      `INSERT INTO ${name} ${rows(2000)}`,
+    ]),
+    `ALTER TABLE t ADD d DEFAULT '${'x'.repeat(15_000)}'`,
+    `ALTER TABLE u ADD d DEFAULT x'${'00'.repeat(15_000)}'`,
+  ]);
+  assert.equal(cost('UPDATE t SET a = 1'), 'large');
+  assert.equal(cost('UPDATE u SET a = 1'), 'large');
+  assert.equal(cost('UPDATE t SET a = 1 WHERE rowid = 1'), 'small');
+  assert.equal(cost('DELETE FROM t WHERE geopoly_regular(a, 0, 1, 1000) IS NULL'), 'large');
 });

@@ -169,14 +169,14 @@ test('a virtual table has as many turns as it has rows, and a command that goes 
     "UPDATE ft SET a = 'x'",
     'INSERT INTO t SELECT a FROM ft',
     "INSERT INTO ft(ft) VALUES('rebuild')",
-    "INSERT INTO ft(ft, rank) VALUES('merge', -1000000)",
+    "INSERT INTO ft(ft, rank) VALUES('merge', 1000000)",
   ]) {
     assert.equal(cost(text), 'large', text);
   }
   for (const text of [
     "UPDATE tiny SET a = 'x'",
     "INSERT INTO tiny(tiny) VALUES('rebuild')",
-    "INSERT INTO ft(ft, rank) VALUES('merge', -16)",
+    "INSERT INTO ft(ft, rank) VALUES('merge', 16)",
     "INSERT INTO t SELECT value FROM json_each('[1]')",
     "INSERT INTO ft(a) VALUES('x')",
   ]) {

@@ -57,11 +57,11 @@ test('no command makes a full-text index run out of segments', (t) => {
   }
 });
 
-test('a command with a number behind thousands of signs is an error like any other', (t) => {
+test('a command with a number behind thousands of signs is refused, and ends no reader', (t) => {
   const folder = temporaryFolder(t);
   executed(writerIn(t, folder), ['CREATE VIRTUAL TABLE ft USING fts5(a)']);
   const text = `INSERT INTO ft(ft, rank) VALUES('merge', ${'- '.repeat(20_000)}1)`;
-  assert.equal(verdict(readerIn(t, folder), text).kind, 'error');
+  assert.equal(verdict(readerIn(t, folder), text).kind, 'refused');
 });
 
 test('names beyond ASCII are told apart as SQLite does', (t) => {

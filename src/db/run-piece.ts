@@ -8,8 +8,9 @@ import { bindParameters } from './bind-parameters.ts';
 import { ConnectionCounters } from './connection-counters.ts';
 import type { DeterministicFunctions } from './deterministic-functions.ts';
 import type { Bindings, Engine, EngineStatement, SqlValue } from './engine.ts';
+import { explain } from './explain.ts';
 import { objectSeesCounters, schemaSeesCounters } from './leftover-counters.ts';
-import { statementErrorFrom } from './machine-errors.ts';
+import { statementErrorFrom, unlessFailing } from './machine-errors.ts';
 import { MergedInserts } from './merged-inserts.ts';
 import { isPlainCreate } from './plain-create.ts';
 import {
@@ -26,6 +27,7 @@ import { forgetShadowStatistics } from './shadow-tables.ts';
 import { type Piece, touchesSchema } from './statement-text.ts';
 import { type PreparedPiece, TextCache } from './text-cache.ts';
 import type { Transactions } from './transactions.ts';
+import { writesLast } from './writes-last.ts';
 
 /** What a statement did. */
 export interface PieceOutcome {
@@ -155,7 +157,7 @@ export class PieceRunner {
     const bound = bindParameters(piece, unit.statement, unit.taken);
     if (bound.kind === 'error') return this.#failed(render, 'PARAMETERS', bound.message);
     this.#functions.startStatement(unit.number);
-    if (piece.access === 'write' && (this.#virtual || this.#mayLeaveHalf(piece))) {
+    if (piece.access === 'write' && (this.#virtual || this.#mayLeaveHalf(piece, prepared))) {
       return this.#runWithin(piece, prepared, bound.bindings, render);
     }
     const mark = isPlainCreate(piece) ? this.#added.mark() : undefined;
@@ -193,8 +195,17 @@ export class PieceRunner {
    * a wrong type in a STRICT table, broken JSON in json_each, or a sum that overflows. The guards
    * of rowids have it foresee one for each INSERT, unless the schema has something without them.
    */
-  #mayLeaveHalf(piece: Piece): boolean {
-    return this.#undoesFailed && (this.#seesCounters || !plainInsertStart.test(piece.text));
+  #mayLeaveHalf(piece: Piece, prepared: PreparedPiece): boolean {
+    if (!this.#undoesFailed || prepared.writesLast === true) return false;
+    if (!this.#seesCounters && plainInsertStart.test(piece.text)) return false;
+    prepared.runs += 1;
+    if (prepared.runs === runsBeforeLook) {
+      // EXPLAIN of a write sets changes(), and replicas come here at different times.
+      const counters = this.#counters.read();
+      prepared.writesLast = unlessFailing(() => writesLast(explain(this.#engine, piece)));
+      this.#counters.set(counters);
+    }
+    return true;
   }
 
   /** Within a savepoint of its own. */
@@ -338,6 +349,9 @@ export class PieceRunner {
 type Effect = Pick<PieceOutcome, 'rowsAffected' | 'lastInsertId'>;
 
 const noEffect: Effect = { rowsAffected: 0, lastInsertId: 0n };
+
+/** To look at a program costs as much as so many savepoints. */
+const runsBeforeLook = 16;
 
 const plainInsertStart = /^\s*insert\s+into\s/i;
 

@@ -11,11 +11,13 @@ export interface PreparedPiece {
   readonly statement: EngineStatement;
   /** Undefined when it returns no rows. */
   readonly shape: ResultShape | undefined;
-  /** How often a reader has run it, and whether it then returned few rows at most. */
+  /** How often it was run, and whether a reader then got few rows at most. */
   runs: number;
   fewRows: boolean;
   /** A result of it could not be given: few rows may be large ones. */
   wasTooLarge: boolean;
+  /** See writes-last.ts; undefined until a writer has found that worth a look. */
+  writesLast: boolean | undefined;
   /** Its form of encoded-query.ts, once a reader has found that worth trying. */
   encoded: EngineStatement | 'untried' | 'unfit';
 }
@@ -116,6 +118,7 @@ export class TextCache {
       runs: 0,
       fewRows: false,
       wasTooLarge: false,
+      writesLast: undefined,
       encoded: 'untried',
     };
     text.prepared[at] = made;

@@ -3,6 +3,10 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { featureLevel, firstLevel } from '#command/feature-level.ts';
+import { openEngine } from '#db/engine.ts';
+import { explain } from '#db/explain.ts';
+import { takeApart } from '#db/statement-text.ts';
+import { writesLast } from '#db/writes-last.ts';
 import { executed, queried, readerIn, temporaryFolder, writerIn } from './support.ts';
 
 const filled = (options: string): readonly string[] => [
@@ -63,4 +67,35 @@ test('an entry of the first level does what it did, and one of an unknown level 
     () => executed(writer, query, { featureLevel: featureLevel + 1 }),
     /feature level 3/,
   );
+});
+
+test('only what changes one row, and can fail at nothing behind that, goes without a savepoint', (t) => {
+  const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
+  t.after(() => engine.close());
+  engine.execute(`${filled('STRICT').join(';')};
+    CREATE TABLE v(a); CREATE TRIGGER r AFTER UPDATE ON v BEGIN UPDATE t SET n = 'x'; END`);
+  const goes = (text: string): boolean =>
+    writesLast(explain(engine, takeApart(text).pieces[0] ?? assert.fail()));
+  for (const text of ['UPDATE t SET n = n + 1 WHERE id = ?', 'DELETE FROM t WHERE n = ?']) {
+    assert.ok(goes(text), text);
+  }
+  for (const text of [
+    ...failing,
+    'UPDATE t SET n = 1 WHERE id IN (?, ?)',
+    'UPDATE t SET n = 1 WHERE id = ? OR n = ?',
+    'UPDATE t SET n = 1 WHERE id = ? RETURNING abs(n)',
+    'UPDATE OR REPLACE t SET n = ? WHERE id = ?',
+    'UPDATE v SET a = 1 WHERE rowid = ?',
+  ]) {
+    assert.ok(!goes(text), text);
+  }
+});
+
+test('no statement can tell how often it has run', (t) => {
+  const folder = temporaryFolder(t);
+  const writer = writerIn(t, folder);
+  executed(writer, filled('STRICT'));
+  const counting = ['UPDATE t SET j = 1', 'UPDATE t SET n = n + changes() * 100 WHERE id = 1'];
+  for (let run = 0; run < 40; run += 1) executed(writer, counting);
+  assert.match(queried(readerIn(t, folder), ['SELECT n FROM t WHERE id = 1']), /\[\[12010\]\]/);
 });

@@ -89,8 +89,8 @@ const tooHigh: Refusal = {
 };
 
 const pilesUp: Refusal = {
-  reason: 'a negative merge leaves segments behind, until the index takes no more rows',
-  hint: "give a positive number in the text, or the command 'optimize'",
+  reason: 'a merge that may be negative could leave segments behind until the index takes no rows',
+  hint: "write a plain positive number in the text, or give the command 'optimize'",
 };
 
 const twoSpellings: Refusal = {

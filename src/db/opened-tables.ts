@@ -19,7 +19,7 @@ const unknownTable: Refusal = {
 
 const cursorNumber: Refusal = {
   reason: 'the column that has the name of its full-text index may differ between nodes',
-  hint: 'use it for MATCH, and as the first argument of bm25, highlight and snippet where no second index is read',
+  hint: 'use it for MATCH, and as the first argument of bm25, highlight and snippet where no index is opened a second time, not by a trigger either; or use rank',
 };
 
 /** It comes behind those that `*` shows. */

@@ -6,6 +6,7 @@ import { AddedObjects } from './added-objects.ts';
 import type { CommandWork, Unit } from './apply-work.ts';
 import { bindParameters } from './bind-parameters.ts';
 import { ConnectionCounters } from './connection-counters.ts';
+import { watchCrowding } from './crowded-index.ts';
 import type { DeterministicFunctions } from './deterministic-functions.ts';
 import type { Bindings, Engine, EngineStatement, SqlValue } from './engine.ts';
 import { explain } from './explain.ts';
@@ -70,6 +71,8 @@ export class PieceRunner {
   /** Of the command in work: nothing but this undoes a statement that fails. */
   #undoesFailed = false;
   #keepsCounters = false;
+  #isFaithful = false;
+  #crowding: ReturnType<typeof watchCrowding> | undefined;
 
   constructor({ engine, transactions, functions, bounds, nowMs }: PieceContext) {
     this.texts = new TextCache(engine);
@@ -86,7 +89,8 @@ export class PieceRunner {
 
   /** Before the statements of a command: its results share one bound, of so many bytes at most. */
   startCommand(work: CommandWork, bytesMax = this.#bounds.bytesMax): void {
-    this.#undoesFailed = work.level >= faithfulLevel && !work.command.transaction;
+    this.#isFaithful = work.level >= faithfulLevel;
+    this.#undoesFailed = this.#isFaithful && !work.command.transaction;
     this.#keepsCounters = work.asksForCounters;
     this.#bytesLeft = Math.min(bytesMax, this.#bounds.bytesMax);
     this.#merged.startCommand();
@@ -118,6 +122,7 @@ export class PieceRunner {
     this.#forgetStatements();
     guardRowids(this.#engine);
     this.#virtual = this.#engine.value(virtualTables) === 1;
+    this.#crowding = this.#virtual ? watchCrowding(this.#engine) : undefined;
     this.#seesCounters = schemaSeesCounters(this.#engine);
   }
 
@@ -222,7 +227,8 @@ export class PieceRunner {
     // What virtual tables write as they are flushed sets them.
     const counters = this.#virtual && this.#keepsCounters ? this.#counters.read() : undefined;
     // Left to the next statement or the COMMIT it would be nobody's error.
-    const error = this.#virtual ? this.#transactions.statement.flush() : undefined;
+    const flushed = this.#virtual ? this.#transactions.statement.flush() : undefined;
+    const error = flushed ?? (this.#isFaithful ? this.#crowding?.() : undefined);
     const { code } = outcome;
     const stands = this.#undoesFailed ? leavesWhatItShould(code) : code !== rowidsExhausted;
     this.#transactions.statement.end(error === undefined && stands);
@@ -263,7 +269,9 @@ export class PieceRunner {
         : this.#runForRows(piece, prepared, bindings, render);
     } catch (thrown) {
       const { code, message } = rowidErrorFrom(statementErrorFrom(thrown));
-      return this.#failed(render, code, message, piece.access === 'read');
+      // The number counts what this connection has opened, and results may be kept under a key.
+      const told = message.replace(/^(no such cursor): \d+$/, '$1');
+      return this.#failed(render, code, told, piece.access === 'read');
     }
   }
 

@@ -14,6 +14,8 @@ export interface VirtualTable {
   readonly contentRowid?: string | undefined;
   /** It keeps each word many times over: for more than a few prefixes, or those of trigrams. */
   readonly isCostly?: boolean;
+  /** It may have `contentless_delete`. */
+  readonly keepsTombstones?: boolean;
   /** Names that SQLite takes for its shadow tables, whoever made them. */
   readonly reserved: readonly string[];
   /** Those of them that it makes. */
@@ -83,5 +85,9 @@ export const virtualTableFrom = (name: string, sql: string): VirtualTable | unde
   ];
   const reserved = [...always, ...named('content', 'docsize')];
   const contentRowid = options.get('content_rowid');
-  return { module, content, contentRowid, isCostly: isCostly(sql, tokens), reserved, made };
+  const kind = {
+    isCostly: isCostly(sql, tokens),
+    keepsTombstones: options.has('contentless_delete'),
+  };
+  return { module, content, contentRowid, ...kind, reserved, made };
 };

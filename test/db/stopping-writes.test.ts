@@ -134,3 +134,22 @@ test('a function of time is one by its name in quotes as well: no index holds wh
     assert.notEqual(verdict(reader, text).kind, 'refused', text);
   }
 });
+
+test('an index whose deletes can pile up segments takes no more than a thousand, until optimized', (t) => {
+  const writer = writerIn(t, temporaryFolder(t));
+  const insert = "INSERT INTO ft VALUES ('a')";
+  // The guard would refuse this short way there.
+  executed(writer, [
+    "CREATE VIRTUAL TABLE ft USING fts5(a, content = '', contentless_delete = 1)",
+    "INSERT INTO ft(ft, rank) VALUES ('automerge', 0), ('crisismerge', 1999)",
+  ]);
+  assert.doesNotMatch(executed(writer, Array(1000).fill(insert)), /error/);
+  for (const transaction of [false, true]) {
+    assert.match(executed(writer, [insert], { transaction }), /ft has too many segments/);
+  }
+  assert.doesNotMatch(
+    executed(writer, ["INSERT INTO ft(ft) VALUES ('optimize')", insert]),
+    /error/,
+  );
+  assert.match(executed(writer, ["SELECT bm25(ft) FROM ft('*id')"]), /"no such cursor"/);
+});

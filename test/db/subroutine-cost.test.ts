@@ -27,9 +27,9 @@ test('the terms of an OR are turns, and those of joined tables multiply', (t) =>
   const cost = opened(t);
   const joined = (...tables: readonly string[]): string =>
     `SELECT count(*) FROM t ${tables.join(', t ')} WHERE (${tables.map(tenKeys).join(') AND (')})`;
-  assert.equal(cost(joined(...'abcd')), 'small');
-  assert.equal(cost(joined(...'abcde')), 'large');
-  assert.equal(cost(joined(...'abcdefghijkl')), 'large');
+  assert.equal(cost(joined(...'abcd'.split(''))), 'small');
+  assert.equal(cost(joined(...'abcde'.split(''))), 'large');
+  assert.equal(cost(joined(...'abcdefghijkl'.split(''))), 'large');
 });
 
 test('what is done for each group of a GROUP BY counts as often as there may be groups', (t) => {

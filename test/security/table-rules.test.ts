@@ -246,7 +246,7 @@ test('a read that meets step after step waits for the end of the migration, and 
     const sent = { user: 'clerk', body: '["SELECT a FROM orders"]' };
     const answer = send('POST', `/db/query?level=${level}`, sent).then(({ text }) => text);
     const wait = await Promise.race([waiting.promise, answer]);
-    assert.ok(typeof wait !== 'string', `answered amid the migration: ${wait}`);
+    assert.ok(typeof wait !== 'string', `answered amid the migration: ${JSON.stringify(wait)}`);
     assert.equal(backend.calls.read - readsBefore, 2, 'one step alone is no reason to wait');
     backend.schemaStep = () => 0;
     await send('POST', '/db/execute', { user: 'admin', body: JSON.stringify([migration]) });

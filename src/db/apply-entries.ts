@@ -29,12 +29,7 @@ import type { Engine } from './engine.ts';
 import { EntryTimes } from './entry-times.ts';
 import { applyRepeated, findKept, mayBeRepeated, type Repetition } from './keep-outcome.ts';
 import { Ledger } from './ledger.ts';
-import {
-  isValueTooLarge,
-  MachineError,
-  machineFault,
-  statementErrorFrom,
-} from './machine-errors.ts';
+import { isValueTooLarge, MachineError, machineFault, ofMachine } from './machine-errors.ts';
 import { type OutcomeMark, outcomeMarkStride } from './outcome-chain.ts';
 import { configurationKey, type Position, type PositionStore } from './position.ts';
 import { rehearse } from './rehearse.ts';
@@ -377,13 +372,11 @@ export class Applier {
    * first.
    */
   #readSchemaAnew(): void {
-    try {
+    ofMachine(() => {
       this.#engine.readSchemaAnew();
       this.#context.runner.forgetSchema();
       this.#schemaSolo = schemaNeedsSolo(this.#engine);
-    } catch (thrown) {
-      throw new MachineError(statementErrorFrom(thrown));
-    }
+    });
   }
 
   #returnToCommitted(): void {

@@ -1,22 +1,21 @@
 // A database file that has lost its end. Whole pages that are missing SQLite finds itself; the rest
 // of a last page it copies as zeros, and once the file has grown nothing shows the loss any more.
+
 import type { FileSystem } from '#io/file-system.ts';
 import { WalTail } from './changes/wal-tail.ts';
 import { type DatabasePaths, fileBytes } from './database-files.ts';
 import { machineFault } from './machine-errors.ts';
-
-/** Where the header of a database has the size of its pages; 1 stands for 65,536. */
-const pageBytesAt = 16;
+import { pageBytesFrom, pageSizeEnd } from './page-size.ts';
 
 const pageBytesOf = (database: string, files: FileSystem): number => {
-  const stored = Buffer.alloc(2);
+  const header = Buffer.alloc(pageSizeEnd);
   const file = files.open(database, 'read');
   try {
-    file.read(stored, pageBytesAt);
+    file.read(header, 0);
   } finally {
     file.close();
   }
-  return stored.readUInt16BE(0) === 1 ? 65_536 : stored.readUInt16BE(0);
+  return pageBytesFrom(header);
 };
 
 const isInLog = (page: number, log: string, files: FileSystem): boolean => {

@@ -235,8 +235,11 @@ export const isFilter = (
 /** An instruction takes some 15 ns, a function of SQLite 100; a turn may take 4 µs. */
 const [instructionsPerTurn, callsPerTurn] = [256, 32];
 
-/** Most arguments of a function, and how many of them count as one more call. */
-const [argumentsMax, argumentsPerCall] = [1000, 4];
+/** Most arguments that SQLite gives to a function. */
+export const argumentsMax = 1000;
+
+/** So many count as one more call. */
+const argumentsPerCall = 4;
 
 /** By program the registers at which the arguments of calls begin. */
 const firstArguments = new WeakMap<readonly Instruction[], ReadonlySet<number>>();

@@ -1,6 +1,6 @@
 // The statistics that an ANALYZE has left in the file, by which SQLite plans.
 import type { Engine } from './engine.ts';
-import { MachineError, statementErrorFrom } from './machine-errors.ts';
+import { ofMachine } from './machine-errors.ts';
 
 /** Whether there has been an ANALYZE. */
 export const hasStatistics = (engine: Engine): boolean =>
@@ -17,9 +17,7 @@ const reloadText = `CREATE TABLE _stockade_trial (a); ALTER TABLE _stockade_tria
  * @throws MachineError
  */
 export const loadStatistics = (engine: Engine): void => {
-  try {
+  ofMachine(() => {
     if (hasStatistics(engine)) engine.execute(reloadText);
-  } catch (thrown) {
-    throw new MachineError(statementErrorFrom(thrown));
-  }
+  });
 };

@@ -2,7 +2,7 @@
 import type { Command } from '#command/command.ts';
 import { invariant } from '#invariant.ts';
 import { type Engine, type EngineStatement, noBindings, type SqlError } from './engine.ts';
-import { MachineError, statementErrorFrom } from './machine-errors.ts';
+import { ofMachine, statementErrorFrom } from './machine-errors.ts';
 
 /** A savepoint that is used again and again. */
 export class Savepoint {
@@ -101,9 +101,7 @@ export class Transactions {
 }
 
 const run = (statement: EngineStatement): void => {
-  try {
+  ofMachine(() => {
     statement.run(noBindings);
-  } catch (thrown) {
-    throw new MachineError(statementErrorFrom(thrown));
-  }
+  });
 };

@@ -2,9 +2,17 @@
 // as long as `a`, and thirty such steps, each in a common table or a generated column of its own,
 // make gigabytes without a loop. Where it cannot know, a value counts as longer than it is. Also
 // how often functions go through the same value: a thousand calls cost a thousand times its length.
+
 import type { WeightOf } from './cost-bound.ts';
 import type { Instruction } from './explain.ts';
-import { argumentsOf, changesDocument, lengthening, pathsOf } from './function-weights.ts';
+import {
+  argumentsMax,
+  argumentsOf,
+  changesDocument,
+  lengthening,
+  pathsOf,
+} from './function-weights.ts';
+import { advances } from './program-shape.ts';
 import { Origins } from './value-origins.ts';
 
 /** Length of what an instruction brings along: a constant, a parameter, what a column holds. */
@@ -20,8 +28,7 @@ const fills = new Set(['Insert', 'IdxInsert', 'SorterInsert']);
 /** Aggregates whose value is as long as all that they have seen. */
 const collecting = /^(?:group_concat|string_agg|jsonb?_group_\w+)\(/;
 
-/** Most arguments that SQLite gives to a function, and of how many it says which are constant. */
-const argumentsMax = 1000;
+/** Of so many arguments of a function SQLite says which are constant. */
 const constantsMarked = 32;
 
 /** What is known of a value. */
@@ -59,7 +66,6 @@ const originsOf = (values: readonly Value[]): readonly number[] =>
 /** To read, compare or join values takes this part of what a function does with them. */
 const lookedAt = 1 / 16;
 
-const advances = new Set(['Next', 'Prev', 'VNext', 'SorterNext']);
 const rewrites = new Set(['Insert', 'Delete']);
 const compares = new Set(['Eq', 'Ne', 'Lt', 'Le', 'Gt', 'Ge']);
 

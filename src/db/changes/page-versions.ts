@@ -1,5 +1,6 @@
 // The pages of a database as they were before the transaction that is looked at, and as it left
 // them: from the database file, over it the write-ahead log as far as it was read.
+import { pageBytesFrom } from '#db/page-size.ts';
 import { invariant } from '#invariant.ts';
 import type { OpenFile } from '#io/file-system.ts';
 import type { WrittenPages } from './wal-tail.ts';
@@ -73,8 +74,7 @@ export class PageVersions {
     const read =
       place === undefined ? this.#database.read(header, 0) : this.#log.read(header, place);
     invariant(read === header.length, 'a database that was written to has a first page');
-    const size = header.readUInt16BE(16);
-    this.#pageBytes = size === 1 ? 65_536 : size;
+    this.#pageBytes = pageBytesFrom(header);
     this.#reserved = header[20] ?? 0;
     invariant(header.readUInt32BE(56) <= 1, 'only databases in UTF-8 are read');
   }

@@ -1,4 +1,5 @@
 // The first hundred bytes of a database file, before SQLite sees it (sqlite.org/fileformat2.html).
+import { pageBytesFrom } from '#db/page-size.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Refuse } from './check-schema.ts';
 
@@ -17,8 +18,7 @@ export const checkHeader = (path: string, files: FileSystem, refuse: Refuse): vo
     file.close();
   }
   if (header.toString('latin1', 0, magic.length) !== magic) throw refuse('it is no database');
-  const stored = header.readUInt16BE(16);
-  const pageBytes = stored === 1 ? 65_536 : stored;
+  const pageBytes = pageBytesFrom(header);
   const isPower = pageBytes >= 512 && (pageBytes & (pageBytes - 1)) === 0;
   if (!isPower) throw refuse(`its pages have ${pageBytes} bytes`);
   // 2 would mean that a write-ahead log belongs to it, and none came with it.

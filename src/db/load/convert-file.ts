@@ -11,6 +11,7 @@ import { checkSchema } from '#db/image/check-schema.ts';
 import { checkTables, damagedPages } from '#db/image/find-damage.ts';
 import { piecesOf } from '#db/image/pieces.ts';
 import { quoted } from '#db/names.ts';
+import { pageBytesFrom } from '#db/page-size.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { loadFileBytesMax } from '#limits.ts';
 import { checkFile, refusingFile } from './check-file.ts';
@@ -64,8 +65,7 @@ const settleHeader = (path: string, files: FileSystem): void => {
 
 /** SQLite would read what is missing at the end as zeros. */
 const checkLength = (header: Buffer, fileBytes: number): void => {
-  const stored = header.readUInt16BE(16);
-  const size = stored === 1 ? 65_536 : stored;
+  const size = pageBytesFrom(header);
   if (size < 512 || fileBytes % size !== 0) throw refuseFile('it ends within a page');
   // Very old programs do not count pages; then the second counter is not the first.
   const counted = header.readUInt32BE(24) === header.readUInt32BE(92);

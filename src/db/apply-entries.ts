@@ -19,7 +19,7 @@ import {
   type MaintenanceContext,
   type MaintenanceEntry,
 } from './apply-maintenance.ts';
-import { commandWork } from './apply-work.ts';
+import { commandWork, knownLevelOf } from './apply-work.ts';
 import { BatchOutcomes } from './batch-outcomes.ts';
 import { requireSettings } from './cluster-settings.ts';
 import { CommitGroup } from './commit-group.ts';
@@ -295,6 +295,8 @@ export class Applier {
   #commandOf(entry: CommittedEntry): Decoded | undefined {
     if (entry.kind !== 'command') return undefined;
     const proposal = this.#inTime(decodeProposal(entry.data));
+    // Before a load takes it for bytes that nobody can read, and goes on.
+    knownLevelOf(proposal);
     const startedMs = entry.render === 0 ? 0 : this.#context.nowMs();
     if (isMaintenance(proposal.command)) return { kind: 'maintenance', entry, proposal };
     if (isLoadStep(proposal.command)) {

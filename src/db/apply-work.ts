@@ -77,12 +77,16 @@ const cut = (units: readonly Unit[], at: number, cache: TextCache): readonly Uni
   return kept;
 };
 
+/** Its feature level. @throws CodedError `bad_request` for one that this version does not know */
+export const knownLevelOf = ({ featureLevel: level = firstLevel }: Proposal): number => {
+  if (level <= featureLevel) return level;
+  throw brokenMessage(`an entry of feature level ${level}, this version knows ${featureLevel}`);
+};
+
 /** Decodes a proposed command. @throws CodedError `bad_request` for broken bytes */
 export const commandWork = (proposal: Proposal, cache: TextCache): CommandWork => {
-  const { timeMs, seed, command: bytes, featureLevel: level = firstLevel } = proposal;
-  if (level > featureLevel) {
-    throw brokenMessage(`an entry of feature level ${level}, this version knows ${featureLevel}`);
-  }
+  const { timeMs, seed, command: bytes } = proposal;
+  const level = knownLevelOf(proposal);
   const command = decodeCommand(bytes);
   const texts = command.texts.map((text) => cache.get(text));
   const schema = texts.some(({ pieces }) => pieces.some(touchesSchema));

@@ -3,11 +3,14 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { featureLevel, firstLevel } from '#command/feature-level.ts';
+import { encodeLoadStep } from '#command/load-step-codec.ts';
+import { encodeMaintenance } from '#command/maintenance-codec.ts';
+import { encodeProposal } from '#command/proposal-codec.ts';
 import { openEngine } from '#db/engine.ts';
 import { explain } from '#db/explain.ts';
 import { takeApart } from '#db/statement-text.ts';
 import { writesLast } from '#db/writes-last.ts';
-import { executed, queried, readerIn, temporaryFolder, writerIn } from './support.ts';
+import { executed, queried, readerIn, seedOf, temporaryFolder, writerIn } from './support.ts';
 
 const filled = (options: string): readonly string[] => [
   `CREATE TABLE t(id INTEGER PRIMARY KEY, n INTEGER UNIQUE, j TEXT) ${options}`,
@@ -67,6 +70,14 @@ test('an entry of the first level does what it did, and one of an unknown level 
     () => executed(writer, query, { featureLevel: featureLevel + 1 }),
     /feature level 3/,
   );
+  const index = writer.state.appliedIndex + 1;
+  const step = { kind: 'abandon', load: seedOf(1), user: '', requestId: '' } as const;
+  const steps = [encodeMaintenance('vacuum'), encodeLoadStep(step)];
+  for (const command of steps) {
+    const data = encodeProposal({ timeMs: 1, seed: seedOf(1), featureLevel: 3, command });
+    const entry = { index, term: 1, kind: 'command', data, render: 0 } as const;
+    assert.throws(() => writer.apply([entry]), /feature level 3/);
+  }
 });
 
 test('only what changes one row, and can fail at nothing behind that, goes without a savepoint', (t) => {

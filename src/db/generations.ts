@@ -12,6 +12,7 @@ import {
   readCurrent,
   writeCurrent,
 } from './database-files.ts';
+import { isRetired, retire } from './retired-databases.ts';
 
 /** The name of the database file in a generation's folder. */
 export const databaseName = 'state.sqlite';
@@ -105,7 +106,7 @@ export const makeCurrent = (dataFolder: string, generation: string, effects: Fil
 /**
  * Removes what is beside the current generation and a claimed one; `temporary`: also claims and
  * what images left that were being made or received, and backups that were being made. Gives the
- * number of generations and other things removed beside them.
+ * number of generations and other things removed beside them. Large databases are only retired.
  */
 export const removeLeftovers = (
   dataFolder: string,
@@ -124,9 +125,12 @@ export const removeLeftovers = (
   const current = readCurrent(folder, files);
   const others = files
     .list(folder)
-    .filter((name) => name !== 'CURRENT' && name !== current)
+    .filter((name) => name !== 'CURRENT' && name !== current && !isRetired(name))
     .filter((name) => files.status(claimPath(dataFolder, name)) === undefined);
-  for (const name of others) removeAll(join(folder, name), files);
+  for (const name of others) {
+    retire(folder, name, databaseName, files);
+    removeAll(join(folder, name), files);
+  }
   if (others.length > 0) files.syncFolder(folder);
   return others.length;
 };

@@ -38,6 +38,7 @@ import { isMachineError, machineFault } from './machine-errors.ts';
 import { maintainedIn } from './maintained.ts';
 import { clusterKey, makeTables, PositionStore } from './position.ts';
 import { readQuarantine } from './quarantine-mark.ts';
+import { RetiredDatabases } from './retired-databases.ts';
 import { storedConfiguration } from './stored-configuration.ts';
 import { forgetWalIndex } from './wal-index.ts';
 import {
@@ -223,6 +224,7 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
   const { dataFolder, files } = options;
   let open = openCurrent(options);
   let vacuumsSkipped = 0;
+  const retired = new RetiredDatabases(dataFolder, files, () => options.clock.monotonicMs());
   /** What a load leaves over of the entries is applied to the database that it has brought. */
   const apply = (entries: readonly CommittedEntry[], mayGroup = false): AppliedBatch => {
     const sinceMs = options.clock.monotonicMs();
@@ -288,7 +290,10 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
     get captured() {
       return open.capture?.numbers();
     },
-    maintain: () => open.writeAheadLog.maintain(beforeWriteBack, beginLog),
+    maintain: () => {
+      retired.step();
+      return open.writeAheadLog.maintain(beforeWriteBack, beginLog);
+    },
     durableIndex: () => {
       commit();
       // What is committed is in the WAL before this, so syncing the WAL makes all of it durable.
@@ -298,17 +303,18 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
     },
     removeLeftovers: (temporary) => {
       removeLeftovers(dataFolder, temporary, files);
+      retired.notice();
     },
     reap: () => {
       beforeWriteBack();
-      return {
-        generations: removeLeftovers(dataFolder, false, files),
-        checkpoints: open.writeAheadLog.writeBack() ? 1 : 0,
-      };
+      const generations = removeLeftovers(dataFolder, false, files);
+      retired.removeAtOnce();
+      return { generations, checkpoints: open.writeAheadLog.writeBack() ? 1 : 0 };
     },
     close: () => {
       commit();
       open.close();
+      retired.close();
       lock.release();
     },
   };

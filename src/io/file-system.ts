@@ -42,6 +42,8 @@ export interface FileStatus {
   readonly owner: number;
   /** Tells a file from another one that has taken its name; not every file system has one. */
   readonly inode?: number;
+  /** How many names it has, where that is known. */
+  readonly links?: number;
 }
 
 /** Room on the file system that holds a path. */
@@ -131,6 +133,7 @@ const statusFrom = (stats: Stats): FileStatus => ({
   mode: stats.mode & 0o7777,
   owner: stats.uid,
   inode: stats.ino,
+  links: stats.nlink,
 });
 
 const writeAll = (descriptor: number, parts: readonly Uint8Array[], position: number): void => {

@@ -22,14 +22,53 @@ export const syncedAsWritten = (file: OpenFile): OpenFile => {
   };
 };
 
+/** Gives back one step of the room of a file without a name; false: closing gives the rest. */
+const cutShorter = (file: OpenFile): boolean => {
+  try {
+    const { bytes } = file.status();
+    if (bytes <= dropEveryBytes) return false;
+    file.truncate(bytes - dropEveryBytes);
+    return true;
+  } catch {
+    return false;
+  }
+};
+
 /** Gives back the room of a file that has no name and that nobody else reads, and closes it. */
 export const dropFile = (file: OpenFile): void => {
-  try {
-    for (let left = file.status().bytes; left > dropEveryBytes; left -= dropEveryBytes) {
-      file.truncate(left - dropEveryBytes);
-    }
-  } catch {
-    // What is left goes at once.
-  }
+  while (cutShorter(file));
   file.close();
 };
+
+/** Each is held open; of more the oldest goes at once. */
+const droppedMax = 256;
+
+/** As `dropFile`, for whoever has other work to do between the steps. */
+export class DroppedFiles {
+  readonly #files: OpenFile[] = [];
+
+  get isEmpty(): boolean {
+    return this.#files.length === 0;
+  }
+
+  /** Takes over a file, open for writing, that nobody else reads and whose name goes next. */
+  add(file: OpenFile): void {
+    if (file.status().bytes > dropEveryBytes) this.#files.push(file);
+    else file.close();
+    if (this.#files.length > droppedMax) this.#files.shift()?.close();
+  }
+
+  /** One step; whether there is more to do. */
+  step(): boolean {
+    const [file] = this.#files;
+    // Somebody may have given it another name, to keep it.
+    const isGone = file?.status().links === 0;
+    if (file !== undefined && !(isGone && cutShorter(file))) this.#files.shift()?.close();
+    return !this.isEmpty;
+  }
+
+  /** All that is left goes at once. */
+  close(): void {
+    for (const file of this.#files.splice(0)) file.close();
+  }
+}

@@ -97,12 +97,15 @@ export class LogService {
 
   /** One slice at a time, messages that came meanwhile first. */
   #prepareWhenIdle(log: SegmentedLog): void {
-    if (this.#preparing || this.#cancelRetry !== undefined) return;
+    if (this.#preparing) return;
     this.#preparing = true;
     this.#timers.whenIdle(() =>
       this.#guarded(() => {
         this.#preparing = false;
-        if (this.#log !== undefined && log.prepare()) this.#prepareWhenIdle(log);
+        if (this.#log === undefined) return;
+        // A batch that waits for room needs it more than a spare does.
+        const hasMore = log.giveBack() || (this.#cancelRetry === undefined && log.prepare());
+        if (hasMore) this.#prepareWhenIdle(log);
       }),
     );
   }

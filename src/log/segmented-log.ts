@@ -9,6 +9,7 @@ import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import type { Clock } from '#io/clock.ts';
 import { type FileSystem, meansNoRoom, type OpenFile } from '#io/file-system.ts';
+import { DroppedFiles } from '#io/large-file.ts';
 import { requirePrivate } from '#io/private-path.ts';
 import type { Random } from '#io/random.ts';
 import type { Entry } from '#raft/entry.ts';
@@ -53,6 +54,8 @@ export class SegmentedLog {
   readonly #positions: PositionIndex;
   readonly #reader: EntryReader;
   readonly #spares: SpareSegments;
+  /** Segments that were trimmed and whose room is not given back yet. */
+  readonly #trimmed = new DroppedFiles();
   #active: Active;
   #nextFrame: number;
   #failed = false;
@@ -141,9 +144,15 @@ export class SegmentedLog {
     }
   }
 
+  /** Gives back a little of the room of trimmed segments; true when there is more. */
+  giveBack(): boolean {
+    return !this.#failed && this.#trimmed.step();
+  }
+
   /** Closes the files. */
   close(): void {
     this.#failed = true;
+    this.#trimmed.close();
     this.#spares.close();
     this.#active.file.close();
   }
@@ -247,7 +256,11 @@ export class SegmentedLog {
       if (oldest === undefined) return;
       const path = join(folder, segmentNameOf(oldest.segment.number));
       if (oldest.segment.bytes === segmentBytes && this.#spares.wanted) this.#spares.reuse(path);
-      else files.remove(path);
+      else {
+        // An append would wait for all of them: 0.4 ms a MB.
+        this.#trimmed.add(files.open(path, 'write'));
+        files.remove(path);
+      }
       // One by one: after a crash no segment may be missing between two that are there.
       files.syncFolder(folder);
       this.#segments.removeOldest();

@@ -51,7 +51,8 @@ export const viewOf = (sources: ViewSources): ViewPush => {
     leaderContactMs,
     dataAgeMs,
     inheritedIndex,
-    ready: sources.ready,
+    // Or a restart of one node after the other would go on while this one waits for its image.
+    ready: sources.ready && !contact.isReturning,
     quarantined: sources.quarantined,
     catchingUp: sources.catchingUp,
     generation: sources.generation,

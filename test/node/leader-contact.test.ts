@@ -121,3 +121,18 @@ test('a leader that is too old to tell its commit index is heard, and makes no d
   const { leaderContactMs, dataAgeMs } = contact.ages(5);
   assert.deepEqual([leaderContactMs, dataAgeMs], [0, Number.MAX_SAFE_INTEGER]);
 });
+
+test('a node is returning until it has once applied what a leader told of', () => {
+  const { contact, run } = follower();
+  const isReturningAt = (appliedIndex: number): boolean => {
+    run(100, appliedIndex);
+    return contact.isReturning;
+  };
+  assert.equal(isReturningAt(5), false, 'no leader has told anything');
+  contact.heard([beat(900)]);
+  assert.equal(isReturningAt(5), true);
+  contact.heard([beat(1000)]);
+  assert.deepEqual([isReturningAt(899), isReturningAt(900)], [true, false]);
+  contact.heard([beat(5000)]);
+  assert.equal(isReturningAt(900), false, 'to lag later is another matter');
+});

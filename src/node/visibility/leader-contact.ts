@@ -89,6 +89,11 @@ export class LeaderContact {
     };
   }
 
+  /** A leader has told how far the cluster is, and since its start this node has not been there. */
+  get isReturning(): boolean {
+    return this.#newest.atMs !== never && this.#reachedMs === never;
+  }
+
   /** Gives the time. Without an index it is a sign of life only: of a leader too old to tell. */
   #mark(index: number | undefined): number {
     const atMs = this.#look();

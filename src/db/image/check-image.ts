@@ -11,7 +11,7 @@ import type { FileSystem } from '#io/file-system.ts';
 import type { Membership } from '#raft/membership.ts';
 import { checkHeader } from './check-header.ts';
 import { checkSchema } from './check-schema.ts';
-import { damagedPages } from './find-damage.ts';
+import { damagedPagesQuickly } from './find-damage.ts';
 import { refuseImage } from './refuse-image.ts';
 
 /** What a checked image holds. */
@@ -59,7 +59,7 @@ export const checkImage = (
 };
 
 const checkContent = (engine: Engine, expected: ExpectedImage): CheckedImage => {
-  const found = damagedPages(engine);
+  const found = damagedPagesQuickly(engine);
   if (found !== undefined) throw refuseImage(`its pages are damaged: ${found}`);
   if (!hasOwnTables(engine)) throw refuseImage('it is no database of this program');
   const store = new PositionStore(engine);

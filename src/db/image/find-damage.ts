@@ -3,17 +3,18 @@
 // can make them fail. That must keep no node from catching up and no backup from being restored.
 import { type Engine, noBindings } from '#db/engine.ts';
 import { unlessFailing } from '#db/machine-errors.ts';
+import { quoted } from '#db/names.ts';
 import { columnsOf, tablesOf } from '#db/schema-objects.ts';
 
 const ofPages = /^(?:\*\*\* in database |wrong # of entries in index )/;
 
 /**
- * What is wrong with the pages of a file; undefined for nothing.
+ * What is wrong with the pages of a file, or of one table and its indexes; undefined for nothing.
  *
  * @throws what SQLite says of a file that it cannot read
  */
-export const damagedPages = (engine: Engine): string | undefined => {
-  const check = engine.prepare('PRAGMA quick_check(1)');
+export const damagedPages = (engine: Engine, table?: string): string | undefined => {
+  const check = engine.prepare(`PRAGMA quick_check(${table === undefined ? 1 : quoted(table)})`);
   const found = String(unlessFailing(() => check.all(noBindings, false)[0]?.[0]));
   return ofPages.test(found) ? found : undefined;
 };
@@ -22,16 +23,17 @@ const walkText = `SELECT 'page ' || pageno || ' of ' || name FROM temp.dbstat('m
   WHERE pagetype = 'corrupted' LIMIT 1`;
 
 /**
- * The same in a time that follows from the size of the file, whatever users have made: where
- * SQLite's check would compute virtual columns, the pages are only walked, which finds less.
+ * The same in a time that follows from the size of the file, whatever users have made: the pages of
+ * tables whose virtual columns SQLite's check would compute are only walked, which finds less.
  */
 export const damagedPagesQuickly = (engine: Engine): string | undefined => {
-  const computes = tablesOf(engine).some(
-    ({ kind, name }) => kind === 'table' && columnsOf(engine, name).computed.length > 0,
-  );
-  if (computes) return engine.value(walkText)?.toString();
   engine.execute('PRAGMA ignore_check_constraints = ON');
-  return damagedPages(engine);
+  const tables = tablesOf(engine).filter(({ kind }) => kind !== 'virtual');
+  const plain = tables.filter(({ name }) => columnsOf(engine, name).computed.length === 0);
+  if (plain.length === tables.length) return damagedPages(engine);
+  let found = engine.value(walkText)?.toString();
+  for (const { name } of plain) found ??= damagedPages(engine, name);
+  return found;
 };
 
 /** What came of comparing a table with its indexes and constraints. */

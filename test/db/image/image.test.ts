@@ -344,3 +344,15 @@ test('nothing tidies an image away between its check and the decision on it', as
   intake.clear();
   assert.equal(writer.reap().generations, 1);
 });
+
+test('the check of an image computes no virtual column: a user could make that take days', async (t) => {
+  const [origin, follower] = [temporaryFolder(t), temporaryFolder(t)];
+  filledWriter(t, origin, [
+    `CREATE TABLE t AS WITH RECURSIVE c(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c LIMIT 99999)
+      SELECT 100000000 AS n FROM c`,
+    'ALTER TABLE t ADD b INTEGER AS (length(hex(zeroblob(n))))',
+  ]);
+  const image = await imageOf(t, origin);
+  filledWriter(t, follower).close();
+  assert.equal((await take(follower, image.offer, bytesOf(image))).index, image.offer.index);
+});

@@ -60,7 +60,8 @@ const wrapped = ({ text, statement, fewRows }: QueryToEncode): string => {
   const unfit = names.map((name) => `${name} >= x''`);
   const bytes = names.map((name) => `iif(${name} >= '', octet_length(${name}), 0)`);
   if (!fewRows) unfit.push(`${bytes.join(' + ')} > ${rowBytesMax}`);
-  const rows = fewRows ? sent : `(SELECT * FROM ${sent} LIMIT ${encodedRowsMax + 1}) AS ${bounded}`;
+  // A sum: by a number SQLite may choose another index for other values, which reorders ties.
+  const rows = fewRows ? sent : `(SELECT * FROM ${sent} LIMIT ${encodedRowsMax} + 1) AS ${bounded}`;
   // Under an aggregate other than count, min and max a subquery keeps its ORDER BY.
   const json = `group_concat(iif(${unfit.join(' OR ')}, ${giveUp}, json_array(${names.join()})))`;
   return `WITH ${sent}(${names.join()}) AS (${text}\n) SELECT count(*),

@@ -4,7 +4,6 @@
 import type { Clock } from '#io/clock.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
-import { resultBytesMax, rowsMax } from '#limits.ts';
 import { hashContent } from './content-hash.ts';
 import { currentDatabaseFiles } from './database-files.ts';
 import { Guard } from './guard.ts';
@@ -191,15 +190,8 @@ class OpenReader implements Reader {
   }
 
   #asItRuns(request: ReadRequest): ReadRequest {
-    const { texts, statements, transaction, render, doubleQuotedStrings = false } = request;
-    return {
-      texts: doubleQuotedStrings ? texts.map((text) => this.#withStrings(text)) : texts,
-      statements,
-      transaction,
-      render,
-      rowsMax: Math.min(request.rowsMax, rowsMax),
-      bytesMax: Math.min(request.bytesMax, resultBytesMax),
-    };
+    if (request.doubleQuotedStrings !== true) return request;
+    return { ...request, texts: request.texts.map((text) => this.#withStrings(text)) };
   }
 
   #currentGuard(): Guard {

@@ -13,7 +13,7 @@ import {
 import { type Engine, type EngineStatement, noBindings, openEngine } from './engine.ts';
 import { PositionStore } from './position.ts';
 import type { Piece } from './statement-text.ts';
-import { makeVisibleSchema, withVisibleSchema } from './visible-schema.ts';
+import { withVisibleSchema } from './visible-schema.ts';
 import { busyTimeoutMs } from './write-ahead-log.ts';
 
 /** The connection, and what is needed to keep it as it is. */
@@ -34,11 +34,11 @@ export interface QueryConnection {
 const slotsMax = 10;
 const nameBytes = 16;
 
-const unguessableName = (prefix: string, random: Random): string =>
-  `${prefix}_${Buffer.from(random.bytes(nameBytes)).toString('hex')}`;
+const unguessableName = (random: Random): string =>
+  `slot_${Buffer.from(random.bytes(nameBytes)).toString('hex')}`;
 
 const slotNames = (random: Random): readonly string[] =>
-  Array.from({ length: slotsMax }, () => unguessableName('slot', random));
+  Array.from({ length: slotsMax }, () => unguessableName(random));
 
 const touchText = (slots: readonly string[]): string =>
   `SELECT ${slots.map((slot) => `(SELECT count(*) FROM ${slot}.sqlite_schema)`).join(' + ')}`;
@@ -84,12 +84,6 @@ const prepareConnection = (engine: Engine, path: string, random: Random): QueryC
   // What a write costs is read from its program here, with all that it checks and cascades to.
   const settings = recordedSettings(new PositionStore(engine));
   if (settings !== undefined) applySettings(engine, clusterPragmas(settings));
-  const views = {
-    schema: unguessableName('schema', random),
-    temporary: unguessableName('temporary', random),
-    tables: unguessableName('tables', random),
-  };
-  makeVisibleSchema(engine, views);
   applySettings(engine, closingSettings);
   const begin = engine.prepare('BEGIN');
   const end = engine.prepare('ROLLBACK');
@@ -98,7 +92,7 @@ const prepareConnection = (engine: Engine, path: string, random: Random): QueryC
   const opened = stateOf(state);
   return {
     engine,
-    textOf: (piece) => withVisibleSchema(piece, views) + piece.behind,
+    textOf: (piece) => withVisibleSchema(piece) + piece.behind,
     begin: () => {
       begin.run(noBindings);
       touch.all(noBindings, false);

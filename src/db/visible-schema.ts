@@ -1,79 +1,95 @@
 // Hides this program's own tables from queries about the schema: tools that list tables, copy or
 // drop them should see what users made. A query that names sqlite_schema, or asks for the list of
-// tables, reads a view in its place, whose name nobody can guess; a query for rowids is left as it
-// is, a view has none. Of temporary objects there are none to see: Rails and SQLAlchemy look there.
+// tables, gets a common table of that name in front, so that its own text stays as it is; one that
+// names a rowid is left alone, a common table has none. Of temporary objects there are none to see:
+// Rails and SQLAlchemy look there.
 
-import type { Engine } from './engine.ts';
 import { rowidNames } from './names.ts';
 import type { Piece } from './statement-text.ts';
 import { keywordOf, nameOf, type Token } from './tokenizer.ts';
 
-/** Names of the views. */
-export interface VisibleSchema {
-  readonly schema: string;
-  readonly temporary: string;
-  readonly tables: string;
-}
+const objects = 'SELECT type, name, tbl_name, rootpage, sql FROM main.sqlite_schema';
+const ofUsers = `${objects} WHERE substr(lower(tbl_name), 1, 10) <> '_stockade_'`;
+const noObjects = `${objects} WHERE false`;
+const tableList = `SELECT schema, name, type, ncol, wr, strict FROM temp.pragma_table_list
+  WHERE (name = 'sqlite_temp_schema' OR schema = 'main' AND substr(lower(name), 1, 10) <> '_stockade_')`;
 
-/** Makes the views, temporary ones; before the connection is closed to such things. */
-export const makeVisibleSchema = (engine: Engine, views: VisibleSchema): void => {
-  const { schema, temporary, tables } = views;
-  engine.execute(`CREATE TEMP VIEW ${schema} AS SELECT type, name, tbl_name, rootpage, sql
-    FROM main.sqlite_schema WHERE substr(lower(tbl_name), 1, 10) <> '_stockade_'`);
-  engine.execute(`CREATE TEMP VIEW ${temporary} AS SELECT type, name, tbl_name, rootpage, sql
-    FROM main.sqlite_schema WHERE false`);
-  engine.execute(`CREATE TEMP VIEW ${tables} AS SELECT schema, name, type, ncol, wr, strict
-    FROM temp.pragma_table_list WHERE name = 'sqlite_temp_schema'
-      OR schema = 'main' AND substr(lower(name), 1, 10) <> '_stockade_'`);
-};
-
-/** The schema of temporary objects, by its own names. */
-const temporarySchemas = new Set(['sqlite_temp_schema', 'sqlite_temp_master']);
+/** What is read in the place of a table, and the columns for which it is read as it is. */
+const standIns: ReadonlyMap<string, readonly [query: string, unless: readonly string[]]> = new Map([
+  ['sqlite_schema', [ofUsers, rowidNames]],
+  ['sqlite_master', [ofUsers, rowidNames]],
+  ['sqlite_temp_schema', [noObjects, []]],
+  ['sqlite_temp_master', [noObjects, []]],
+  ['pragma_table_list', [tableList, [...rowidNames, 'arg']]],
+]);
 
 /** Whether a table (lower case) is the schema of temporary objects. */
-export const isTemporarySchema = (table: string): boolean => temporarySchemas.has(table);
-
-/** The view that is read in the place of a table; `database` is empty where none is named. */
-const viewFor = (name: string, database: string, views: VisibleSchema): string | undefined => {
-  const isSchema = name === 'sqlite_schema' || name === 'sqlite_master';
-  if (database === 'temp') {
-    return isSchema || isTemporarySchema(name) ? views.temporary : undefined;
-  }
-  if (database !== '' && database !== 'main') return undefined;
-  if (isSchema) return views.schema;
-  if (database === '' && isTemporarySchema(name)) return views.temporary;
-  return name === 'pragma_table_list' ? views.tables : undefined;
-};
+export const isTemporarySchema = (table: string): boolean => standIns.get(table)?.[0] === noObjects;
 
 /** `PRAGMA table_list`, perhaps of one table; other PRAGMAs as they are. */
-const pragmaText = ({ text, tokens }: Piece, { tables }: VisibleSchema): string => {
+const pragmaText = ({ text, tokens }: Piece): string => {
   const name = (token: Token | undefined): string => (token ? nameOf(text, token) : '');
   const at = tokens[2]?.kind === 'dot' ? 3 : 1;
   if (name(tokens[at]) !== 'table_list' || (at === 3 && name(tokens[1]) !== 'main')) return text;
   const table = tokens[at + 2];
-  const only = table === undefined ? '' : name(table).replaceAll("'", "''");
-  return `SELECT * FROM temp.${tables}${table === undefined ? '' : ` WHERE lower(name) = '${only}'`}`;
+  if (table === undefined) return tableList;
+  return `${tableList} AND lower(name) = '${name(table).replaceAll("'", "''")}'`;
 };
 
-/** The text to prepare for a query: that of the piece, or one that reads the views. */
-export const withVisibleSchema = (piece: Piece, views: VisibleSchema): string => {
+/** Where the text names one of these tables. */
+interface Mention {
+  readonly table: string;
+  readonly start: number;
+  readonly end: number;
+  /** It is called with an argument, or the query has a common table of that name. */
+  readonly isOwn: boolean;
+  /** It is one token, which stays as it is: it may be a text, or name a column of the result. */
+  readonly isAlone: boolean;
+}
+
+const mentionAt = ({ text, tokens }: Piece, at: number, token: Token): Mention | undefined => {
+  const name = nameOf(text, token);
+  if (!standIns.has(name)) return undefined;
+  const qualifier = tokens[at - 1]?.kind === 'dot' ? tokens[at - 2] : undefined;
+  const database = qualifier === undefined ? 'main' : nameOf(text, qualifier);
+  if (database !== 'main' && database !== 'temp') return undefined;
+  const [next, behind] = [tokens[at + 1], tokens[at + 2]];
+  const isEmptyCall = next?.kind === 'open' && behind?.kind === 'close';
+  const isDefined =
+    keywordOf(text, next) === 'AS' &&
+    (behind?.kind === 'open' || ['NOT', 'MATERIALIZED'].includes(keywordOf(text, behind)));
+  return {
+    table: database === 'temp' && name.startsWith('sqlite_') ? 'sqlite_temp_schema' : name,
+    start: (qualifier ?? token).start,
+    end: (isEmptyCall ? behind : token).end,
+    isOwn: isDefined || (next?.kind === 'open' && !isEmptyCall),
+    isAlone: qualifier === undefined && !isEmptyCall,
+  };
+};
+
+/** The text to prepare for a query. */
+export const withVisibleSchema = (piece: Piece): string => {
   const { text, tokens } = piece;
   if (piece.access !== 'read' || piece.explained) return text;
-  if (piece.verb === 'PRAGMA') return pragmaText(piece, views);
+  if (piece.verb === 'PRAGMA') return pragmaText(piece);
+  const mentions = tokens.flatMap((token, at) => mentionAt(piece, at, token) ?? []);
+  if (mentions.length === 0) return text;
   const names = tokens.map((token) => (token.kind === 'string' ? '' : nameOf(text, token)));
-  const wantsRowids = names.some((name) => rowidNames.includes(name));
-  let result = '';
-  let copied = 0;
-  for (const [at, token] of tokens.entries()) {
-    const isQualified = tokens[at - 1]?.kind === 'dot';
-    const view = viewFor(names[at] ?? '', isQualified ? (names[at - 2] ?? '') : '', views);
-    if (view === undefined || (wantsRowids && view !== views.temporary)) continue;
-    // With an argument it is a function, which a view is not.
-    const isCall = tokens[at + 1]?.kind === 'open' && view === views.tables;
-    if (isCall || keywordOf(text, tokens[at - 1]) === 'AS') continue;
-    const start = isQualified ? (tokens[at - 2]?.start ?? token.start) : token.start;
-    result += `${text.slice(copied, start)}temp.${view}`;
-    copied = token.end;
+  const common = [...standIns].filter(([table, [, unless]]) => {
+    const own = mentions.filter((mention) => mention.table === table);
+    const isWanted = own.length > 0 && !own.some(({ isOwn }) => isOwn);
+    return isWanted && !unless.some((column) => names.includes(column));
+  });
+  if (common.length === 0) return text;
+  const tables = common.map(([table, [query]]) => `${table} AS NOT MATERIALIZED (${query})`).join();
+  const hasWith = keywordOf(text, tokens[0]) === 'WITH';
+  const last = keywordOf(text, tokens[1]) === 'RECURSIVE' ? tokens[1] : tokens[0];
+  let copied = hasWith ? (last?.end ?? 0) : 0;
+  let result = hasWith ? `${text.slice(0, copied)} ${tables},` : `WITH ${tables} `;
+  for (const { table, start, end, isAlone } of mentions) {
+    if (isAlone || start < copied || !common.some(([name]) => name === table)) continue;
+    result += `${text.slice(copied, start)} ${table} `;
+    copied = end;
   }
   return result + text.slice(copied);
 };

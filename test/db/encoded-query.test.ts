@@ -112,3 +112,14 @@ test('bounds, other shapes of results and a new schema are heeded', (t) => {
   );
   assert.equal(encodes(text), false);
 });
+
+test('ties keep their order when statistics let the plan follow a parameter', (t) => {
+  const { write, warm, encodes } = opened(t, 1);
+  write(`CREATE TABLE p(id INTEGER PRIMARY KEY, price INT, stars INT);
+    CREATE INDEX pp ON p(price); CREATE INDEX ps ON p(stars);
+    WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c WHERE i < 20000)
+    INSERT INTO p SELECT i, i * 37 % 100 + 75, i % 5 FROM c`);
+  write('ANALYZE');
+  const text = warm('SELECT id, stars FROM p WHERE price > ? ORDER BY stars');
+  for (let price = 172n; price > 155n; price--) assert.ok(encodes(text, price));
+});

@@ -199,6 +199,10 @@ test('queries about the schema show what users made, not our own tables', (t) =>
     'SELECT main.sqlite_master.name FROM main.sqlite_master',
     'SELECT s.name FROM "sqlite_schema" AS s, [sqlite_master] AS m WHERE s.name = m.name',
     'SELECT sqlite_schema.name FROM t, SQLITE_SCHEMA WHERE a = 1',
+    'SELECT sqlite_master.name FROM sqlite_master sqlite_master',
+    'SELECT name FROM (SELECT sqlite_master.* FROM main."sqlite_master"AS sqlite_master)',
+    "WITH RECURSIVE c AS (SELECT name FROM 'sqlite_master') SELECT * FROM c",
+    'WITH sqlite_master AS (SELECT name FROM sqlite_schema) SELECT * FROM sqlite_master',
   ]) {
     assert.equal(queried(reader, [text]), names, text);
   }
@@ -207,7 +211,9 @@ test('queries about the schema show what users made, not our own tables', (t) =>
     queried(reader, ['SELECT * FROM sqlite_schema']).replace(/"t",\d+,/, '"t",0,'),
     '[{"columns":["type","name","tbl_name","rootpage","sql"],"types":["text","text","text","int","text"],"values":[["table","t","t",0,"CREATE TABLE t(a INTEGER, b TEXT)"]]}]',
   );
-  // Names that only look like it, and rowids, which a view has not.
+  const exists = "EXISTS(SELECT 1 FROM sqlite_master WHERE name = 't')";
+  assert.ok(queried(reader, [`SELECT ${exists}`]).startsWith(`[{"columns":["${exists}"]`));
+  // Names that only look like it, and rowids, which a common table has not.
   assert.match(
     queried(reader, ["SELECT 'sqlite_schema' AS sqlite_master"]),
     /"columns":\["sqlite_master"\].*\[\["sqlite_schema"\]\]/,
@@ -249,7 +255,9 @@ test('the list of tables shows what users made, whichever way it is asked for', 
     ['PRAGMA table_list(T)', main],
     ['SELECT * FROM pragma_table_list', `${main},${others}`],
     ["SELECT l.* FROM pragma_table_list AS l WHERE l.name = 't'", main],
-    ["SELECT * FROM pragma_table_list('t')", main],
+    ["SELECT pragma_table_list.* FROM pragma_table_list('t')", main],
+    ["SELECT * FROM pragma_table_list WHERE arg = 't'", main],
+    ['SELECT * FROM pragma_table_list()', `${main},${others}`],
   ] as const) {
     assert.match(
       queried(reader, [text]),
@@ -404,4 +412,9 @@ test('reads that came together share a snapshot for 2 ms; whoever comes later se
   countAndWrite();
   countAndWrite();
   assert.equal(seen.join(' '), '0 1 1 1 4 4 6 7 8');
+});
+
+test('the limits of a result are those that are asked for, also above the defaults', (t) => {
+  const text = "SELECT printf('%.*c', 20000000, 'a')";
+  assert.ok(queried(opened(t).reader, [text], { bytesMax: 30_000_000 }).length > 20_000_000);
 });

@@ -30,12 +30,16 @@ export const engineRefusal = (own: string, other: string): string | undefined =>
 export class Engines {
   /** This node's. */
   readonly own: string;
+  /** The highest feature level that it tells and writes. */
+  readonly level: number;
   readonly #heard = new Map<string, string>();
   /** Feature levels below this node's, as peers told them last. */
   readonly #lower = new Map<string, number>();
 
-  constructor(own: string) {
+  /** @param heldAt `compat.featureLevel` */
+  constructor(own: string, heldAt = 0) {
     this.own = own;
+    this.level = heldAt === 0 ? featureLevel : heldAt;
   }
 
   /** What peers told, by name, as far as it is another one than here. */
@@ -45,7 +49,7 @@ export class Engines {
 
   /** The highest feature level that all members know; one that was never heard counts as able. */
   commonLevel(isMember: (name: string) => boolean): number {
-    let level = featureLevel;
+    let { level } = this;
     for (const [name, told] of this.#lower) if (told < level && isMember(name)) level = told;
     return level;
   }

@@ -1,5 +1,4 @@
 // Opens log, core and peer port of a node and joins them to its loop.
-import { featureLevel } from '#command/feature-level.ts';
 import { openTransport } from '#transport/open-transport.ts';
 import type { Transport } from '#transport/transport.ts';
 import { Acquaintances } from './acquaintances.ts';
@@ -63,7 +62,10 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
         monotonicMs: () => effects.clock.monotonicMs(),
         onTold: () => loop?.setPeersLater(),
       });
-      const engines = new Engines((await early) ?? (await keeper.engine()));
+      const engines = new Engines(
+        (await early) ?? (await keeper.engine()),
+        config.compat.featureLevel,
+      );
       const gate = openGate(options, consensus, members, introductions);
       let changes: MembershipChanges | undefined;
       let acquaintances: Acquaintances | undefined;
@@ -71,7 +73,7 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
         cluster: identity.cluster,
         self: identity.name,
         storeId: identity.store,
-        featureLevel,
+        featureLevel: engines.level,
         engine: engines.own,
         advertise: addressText(config.peer.advertise),
         listenHost: config.peer.listen.host,

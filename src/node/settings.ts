@@ -1,5 +1,6 @@
 // The table of settings: the one source of the configuration file's keys, the flags, the names in
 // the environment, the help text and docs/CONFIGURATION.md.
+import { featureLevel } from '#command/feature-level.ts';
 import { queueStandard } from '#http/queue/write-queue.ts';
 import {
   resultBytesMax,
@@ -358,24 +359,28 @@ export const settings: readonly Setting[] = [
     standard: String(queueStandard.transaction),
     meaning: 'Write what goes together as a whole or not at all.',
   },
-  {
-    key: 'compat.statusCodes',
-    kind: 'flag',
-    standard: 'false',
-    meaning: 'Answer 401 to everything that is turned away, as rqlite does.',
-  },
-  {
-    key: 'compat.doubleQuotedStrings',
-    kind: 'flag',
-    standard: 'false',
-    meaning: 'As in rqlite, "text" is a string where no column has that name; never in DDL.',
-  },
-  {
-    key: 'compat.plaintextPasswords',
-    kind: 'flag',
-    standard: 'false',
-    meaning: 'Take passwords of the auth file that are no hash as they are, as rqlite does.',
-  },
+  whole(
+    'compat.featureLevel',
+    0,
+    0,
+    featureLevel,
+    'Entries keep the rules, and the faults, of this feature level: to go back to a version that knows no higher one; 0: off.',
+  ),
+  flag(
+    'compat.statusCodes',
+    false,
+    'Answer 401 to everything that is turned away, as rqlite does.',
+  ),
+  flag(
+    'compat.doubleQuotedStrings',
+    false,
+    'As in rqlite, "text" is a string where no column has that name; never in DDL.',
+  ),
+  flag(
+    'compat.plaintextPasswords',
+    false,
+    'Take passwords of the auth file that are no hash as they are, as rqlite does.',
+  ),
   flag(
     'insecure.cdcEndpoint',
     false,

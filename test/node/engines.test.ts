@@ -63,3 +63,9 @@ test('the feature level of entries is the lowest of the members, as each told it
   engines.admit({ ...peer(own), featureLevel: featureLevel + 1 }, heard);
   assert.equal(level(), featureLevel);
 });
+
+test('a node that is held at a feature level tells and writes no higher one', () => {
+  const engines = new Engines(own, 2);
+  engines.admit({ ...peer(own), featureLevel }, heard);
+  assert.deepEqual([engines.level, engines.commonLevel(() => true)], [2, 2]);
+});

@@ -11,5 +11,11 @@ export const firstLevel = 1;
  */
 export const faithfulLevel = 2;
 
+/**
+ * `OR IGNORE` gets no rowid of a virtual table past its guard; a periodic ANALYZE outdates verdicts
+ * by itself.
+ */
+export const guardedLevel = 3;
+
 /** The highest that this version knows; nodes tell it in their hello. */
-export const featureLevel = 2;
+export const featureLevel = 3;

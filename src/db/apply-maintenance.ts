@@ -1,15 +1,17 @@
 // Applies maintenance: VACUUM and ANALYZE that the leader put into the log, on every replica alike.
 import type { Command } from '#command/command.ts';
 import { encodeCommand } from '#command/command-codec.ts';
+import { guardedLevel } from '#command/feature-level.ts';
 import { maintenanceFrom } from '#command/maintenance-codec.ts';
 import type { Outcome } from '#command/outcome.ts';
 import type { Proposal } from '#command/proposal.ts';
 import { applyWhole, type CommandContext } from './apply-command.ts';
 import { asMachine, type LoadEffects, takeIntoUse } from './apply-load.ts';
-import { commandWork } from './apply-work.ts';
+import { commandWork, knownLevelOf } from './apply-work.ts';
 import { currentDatabaseFiles } from './database-files.ts';
 import { maintainedKey } from './maintained.ts';
 import type { Position } from './position.ts';
+import { newSchemaIndex } from './statement-text.ts';
 import { vacuumGeneration } from './vacuum-generation.ts';
 import type { CommittedEntry } from './writer.ts';
 
@@ -55,7 +57,8 @@ const optimize = (
 ): MaintenanceApplied => {
   const { ledger, runner } = command;
   const analyze: Command = {
-    texts: ['ANALYZE'],
+    // A leader may be lost before the entry with which it outdates verdicts.
+    texts: [knownLevelOf(proposal) >= guardedLevel ? `ANALYZE; ${newSchemaIndex}` : 'ANALYZE'],
     statements: [{ text: 0, positional: [], named: [] }],
     transaction: true,
     schemaIndex: ledger.position.schemaIndex,

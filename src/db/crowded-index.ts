@@ -41,12 +41,32 @@ export const crowdingOf = (engine: Engine, index: string): (() => boolean) => {
   };
 };
 
+/** A level takes two bytes and a segment three: no shorter structure is crowded. */
+const crowdedFromBytes = 3 * segmentsMax;
+
+/** Asked about in one statement; SQLite nests 1,000 terms. */
+const indexesPerLook = 100;
+
+const anyIsLong = (engine: Engine, indexes: readonly string[]): (() => boolean) => {
+  const terms = indexes.map(
+    (index) => `EXISTS (SELECT 1 FROM main.${quoted(`${index}_data`)}
+      WHERE id = ${structureId} AND octet_length(block) >= ${crowdedFromBytes})`,
+  );
+  const statement = engine.prepare(`SELECT ${terms.join(' OR ')}`);
+  return () => statement.all(noBindings, false)[0]?.[0] === 1;
+};
+
 /** Under the present schema: gives the error of a write that leaves such an index too many. */
 export const watchCrowding = (engine: Engine): (() => SqlError | undefined) => {
   const watched = tablesOf(engine)
     .filter(({ virtual }) => virtual?.keepsTombstones === true)
     .map(({ name }) => ({ name, isCrowded: unlessFailing(() => crowdingOf(engine, name)) }));
+  const names = watched.flatMap(({ name, isCrowded }) => (isCrowded === undefined ? [] : [name]));
+  const looks = Array.from({ length: Math.ceil(names.length / indexesPerLook) }, (_, at) =>
+    anyIsLong(engine, names.slice(at * indexesPerLook, (at + 1) * indexesPerLook)),
+  );
   return () => {
+    if (!ofMachine(() => looks.some((isLong) => isLong()))) return undefined;
     const name = ofMachine(() => watched.find(({ isCrowded }) => isCrowded?.()))?.name;
     if (name === undefined) return undefined;
     const message = `the full-text index ${name} has too many segments: give it the command 'optimize'`;

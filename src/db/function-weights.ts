@@ -137,6 +137,9 @@ const soughtAt: Readonly<Record<string, number>> = {
 /** Their time grows with the square of what they are given, whatever that is. */
 const squares = new Set(['snippet', 'geopoly_overlap', 'geopoly_within']);
 
+/** They print a number for every four bytes: hundreds of times as slow as other functions. */
+const printing = new Set(['geopoly_json', 'geopoly_svg', 'rtreenode']);
+
 /** A full-text index is asked for words: places that stand near each other are counted in pairs. */
 const asksForWords = ({ opcode, p4 }: Instruction): boolean =>
   opcode === 'VFilter' && /[MLG]\d/.test(p4);
@@ -159,7 +162,8 @@ const given = new Set(['String8', 'Blob', 'Variable']);
  * parameter, infinite when nothing says how long it is.
  */
 export const searches: WeightOf = (instruction, program) => {
-  if (squares.has(calledBy(instruction)) || asksForWords(instruction)) {
+  const name = calledBy(instruction);
+  if (squares.has(name) || printing.has(name) || asksForWords(instruction)) {
     return Number.POSITIVE_INFINITY;
   }
   const found = soughtBy(instruction, program);

@@ -78,6 +78,9 @@ const storedCopiesMax = 512;
 /** Bytes that a column is thought to hold. */
 const columnBytes = 64;
 
+/** A function goes through so many in the time of a turn. */
+const bytesPerTurn = 4096;
+
 const copiesBrought: LengthOf = ({ opcode }) => (opcode === 'Variable' ? 1 : 0);
 
 const storedBrought: LengthOf = ({ opcode }) =>
@@ -314,7 +317,8 @@ const costOfProgram = (
   const ofOthers = new ValueLengths(bytesBrought);
   const ofStored = new ValueLengths(storedBrought);
   const lengths = [ofParameters.made, ofOthers.made];
-  const weighed = [makes, seeks, ...lengths, indexWrites(), turnsWorth, ofStored.made];
+  const works: WeightOf = (...at) => turnsWorth(...at) + ofOthers.walked(...at) / bytesPerTurn;
+  const weighed = [makes, seeks, ...lengths, indexWrites(), works, ofStored.made];
   const bound = boundOf(code, rowsOf, weighed);
   const { weights } = bound;
   const [made = 0, sought = 0, copied = 0, joined = 0, indexed = 0, worth = 0] = weights;

@@ -3,6 +3,7 @@
 import type { Verdict } from '#command/verdict.ts';
 import { statementBytesMax } from '#limits.ts';
 import { commandedIndexes } from './index-commands.ts';
+import { refuseJsonMarks } from './json-marks.ts';
 import { folded, quoted, rowidNames } from './names.ts';
 import { reachOf } from './reach-of.ts';
 import { failed, refused } from './refused-verdicts.ts';
@@ -19,6 +20,7 @@ import type { Refusal } from './statement-class.ts';
 import { type Piece, takeApart } from './statement-text.ts';
 import { keywordOf, nameOf } from './tokenizer.ts';
 import { Twin } from './twin.ts';
+import { refuseVirtualText } from './virtual-rules.ts';
 
 /**
  * Where statements are from: a `request`, a `file` that is loaded, or an `image` of what the
@@ -52,22 +54,6 @@ const refuseShadowIndex = (twin: Twin, piece: Piece): Refusal | undefined => {
   const table = namesBehind(piece, 'INDEX').length > 0 ? namesBehind(piece, 'ON')[0] : undefined;
   if (table === undefined || !twin.isKept(table)) return undefined;
   return { reason: `${table} belongs to a virtual table`, hint: 'index an ordinary table' };
-};
-
-const seesSubtypes = /^(?:subtype|jsonb?_(?:quote|array|object|set|insert|replace|array_insert))\(/;
-
-/** A value is marked as JSON while it is written, and no longer when its entry is to be removed. */
-const refuseSubtypes = (twin: Twin, piece: Piece): Refusal | undefined => {
-  if (piece.verb !== 'CREATE' || namesBehind(piece, 'INDEX').length === 0) return undefined;
-  const call = twin
-    .explain(piece)
-    .find(({ opcode, p4 }) => /Func/.test(opcode) && seesSubtypes.test(p4));
-  return (
-    call && {
-      reason: 'a function that builds JSON would corrupt this index',
-      hint: 'index a STORED column',
-    }
-  );
 };
 
 /** SQLite takes it in a branch that is never run, and VACUUM then fails or changes rowids. */
@@ -169,7 +155,8 @@ export const trySchema = (twin: Twin, piece: Piece, origin: Origin): Verdict | u
   const selected = selectedText(piece);
   const early =
     refuseSchemaText(piece) ??
-    (origin === 'request' ? (refuseZones(piece) ?? refuseSubtypes(twin, piece)) : undefined) ??
+    (origin === 'request' ? (refuseZones(piece) ?? refuseJsonMarks(twin, piece)) : undefined) ??
+    (origin === 'image' ? undefined : refuseVirtualText(piece, () => twin.virtualTables())) ??
     (selected && refuseFill(twin, selected.select));
   if (early !== undefined) return refused(early);
   const compares = origin === 'request' && (selected !== undefined || mayDoMore.test(piece.text));

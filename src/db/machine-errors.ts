@@ -73,10 +73,12 @@ export const machineFault = (what: string, cause: SqlError): CodedError => {
   );
 };
 
-/** Throws anew what is no error of a statement; gives the statement's error. */
-export const statementErrorFrom = (thrown: unknown): SqlError => {
+/** Throws anew what is no error of a statement; gives the error of one with this verb. */
+export const statementErrorFrom = (thrown: unknown, verb = ''): SqlError => {
   const error = sqlErrorFrom(thrown);
   if (error === undefined) throw thrown;
+  // Its foreign keys have fired a trigger, and an R-tree that it read holds a page open.
+  if (verb === 'DROP' && error.code === 'SQLITE_LOCKED') return error;
   if (isMachineError(error.code)) throw new MachineError(error);
   return error;
 };

@@ -302,3 +302,15 @@ export const errorText = (render: number, message: string, asRead: boolean): str
   const rows = asRead && (render & renderBits.associative) !== 0 ? '"rows":[],' : '';
   return `{${rows}"error":${jsonString(message)}}`;
 };
+
+/** A message may hold a name or a value of any length, for each of 10,000 statements. */
+const messageCharactersMax = 1000;
+
+/** Of each, once the results of a command have used up their bytes. */
+const messageCharactersMin = 60;
+
+/** The message of a write's error, where its results may have so many bytes more. */
+export const shortened = (message: string, bytesLeft: number): string => {
+  const length = bytesLeft > 0 ? messageCharactersMax : messageCharactersMin;
+  return message.length > length ? `${message.slice(0, length).toWellFormed()}...` : message;
+};

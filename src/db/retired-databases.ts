@@ -74,7 +74,7 @@ export class RetiredDatabases {
 
   /** Some may have been retired. */
   notice(): void {
-    this.#sinceMs = this.#nowMs();
+    if (this.#paths().length > 0) this.#sinceMs = this.#nowMs();
   }
 
   /** Does a little, if it is time. */

@@ -29,14 +29,31 @@ const message = `rowid_space_exhausted: rowids end at ${rowidEnd - 1n}`;
 /** Code of the error that {@link rowidErrorFrom} makes. */
 export const rowidsExhausted = 'ROWIDS_EXHAUSTED';
 
+/** The error of a statement that a guard has stopped. */
+export const rowidError: SqlError = { code: rowidsExhausted, message };
+
 /**
  * The error for users: when a guard of a shadow table fires SQLite says only that some constraint
  * failed, and keeps what the virtual table had stored before. Whoever ran the statement undoes it.
  */
 export const rowidErrorFrom = (error: SqlError): SqlError =>
   error.code === 'SQLITE_CONSTRAINT_TRIGGER' && error.message === 'constraint failed'
-    ? { code: rowidsExhausted, message }
+    ? rowidError
     : error;
+
+/** Guards call it as they refuse: a virtual table lets `OR IGNORE` swallow their error. */
+const noteRefusal = '_stockade_refused';
+
+/** Before any guard is made; gives the question whether one has refused since it was last asked. */
+export const watchGuards = (engine: Engine): (() => boolean) => {
+  let refusals = 0;
+  engine.define(noteRefusal, 0, { deterministic: false, call: () => ++refusals });
+  return () => {
+    const hasRefused = refusals > 0;
+    refusals = 0;
+    return hasRefused;
+  };
+};
 
 const isOfUsers = (name: string): boolean => !/^(?:sqlite|_stockade)_/i.test(name);
 
@@ -44,7 +61,7 @@ const isOfUsers = (name: string): boolean => !/^(?:sqlite|_stockade)_/i.test(nam
  * Tables of users, and of each virtual table one shadow table that every rowid passes through; a
  * guard costs there that the index is written row by row.
  */
-const guardedTables = (engine: Engine): readonly SchemaObject[] => {
+const guardedTables = (engine: Engine): ReturnType<typeof tablesOf> => {
   const tables = tablesOf(engine);
   const passed = new Set(
     tables.map(({ virtual }) =>
@@ -73,7 +90,10 @@ const increments = (sql: string): boolean =>
 type Guards = ReadonlyMap<string, string>;
 
 /** The triggers of a table, by name, without `TEMP`: as SQLite keeps their text. */
-const guardsOf = ([name, sql, columns, primaryKey]: readonly SqlValue[]): Guards => {
+const guardsOf = (
+  [name, sql, columns, primaryKey]: readonly SqlValue[],
+  isShadow: boolean,
+): Guards => {
   const table = String(name);
   const hidden = String(columns).split('\0');
   const key = typeof primaryKey === 'string' ? primaryKey : undefined;
@@ -82,8 +102,10 @@ const guardsOf = ([name, sql, columns, primaryKey]: readonly SqlValue[]): Guards
   if (rowid === undefined) return new Map();
   // SQLite compares these with the words of the SET clause, whatever they mean.
   const words = [...(key === undefined ? [] : [key]), ...rowidNames].map(quoted).join(', ');
+  // Only there: a call makes the program of each INSERT longer.
+  const noted = isShadow ? ` WHERE ${noteRefusal}()` : '';
   const made = (event: string, kind: string, besides = ''): readonly [string, string] => {
-    const body = `WHEN new.${quoted(rowid)} >= ${rowidEnd}${besides} BEGIN SELECT RAISE(ABORT, '${message}'); END`;
+    const body = `WHEN new.${quoted(rowid)} >= ${rowidEnd}${besides} BEGIN SELECT RAISE(ABORT, '${message}')${noted}; END`;
     const trigger = `${guardPrefix}${kind}_${table}`;
     const text = `CREATE TRIGGER ${quoted(trigger)} ${event} ON main.${quoted(table)} ${body}`;
     return [trigger, text];
@@ -111,13 +133,13 @@ const knownGuards = new WeakMap<Engine, Map<string, KnownGuards>>();
 
 const tableStatements = new WeakMap<Engine, EngineStatement>();
 
-const guardsFor = (engine: Engine, table: SchemaObject): Guards => {
+const guardsFor = (engine: Engine, table: SchemaObject, isShadow = false): Guards => {
   if (!hasRowids(table)) return new Map();
   const { name, sql } = table;
   const statement = tableStatements.get(engine) ?? engine.prepare(tableText);
   tableStatements.set(engine, statement);
   const [row = []] = statement.all({ anonymous: [], named: { name, sql } }, false);
-  return guardsOf(row);
+  return guardsOf(row, isShadow);
 };
 
 const wantedGuards = (engine: Engine): Map<string, string> => {
@@ -127,7 +149,8 @@ const wantedGuards = (engine: Engine): Map<string, string> => {
   for (const table of guardedTables(engine)) {
     const { name, sql } = table;
     const had = before?.get(name);
-    const one = had?.sql === sql ? had : { sql, guards: guardsFor(engine, table) };
+    const one =
+      had?.sql === sql ? had : { sql, guards: guardsFor(engine, table, table.kind === 'shadow') };
     known.set(name, one);
     for (const [trigger, text] of one.guards) wanted.set(trigger, text);
   }

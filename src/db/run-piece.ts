@@ -1,6 +1,6 @@
 // Runs one statement of a command on the writer and says what it did. It knows nothing of
 // transactions: whoever calls it has opened one and decides what an error means for it.
-import { faithfulLevel } from '#command/feature-level.ts';
+import { faithfulLevel, firstLevel, guardedLevel } from '#command/feature-level.ts';
 import { renderBits } from '#command/outcome.ts';
 import { AddedObjects } from './added-objects.ts';
 import type { CommandWork, Unit } from './apply-work.ts';
@@ -20,10 +20,18 @@ import {
   type ResultBounds,
   ResultError,
   RowsText,
+  shortened,
   withinBytes,
   writeText,
 } from './result-text.ts';
-import { guardAddedRowids, guardRowids, rowidErrorFrom, rowidsExhausted } from './rowid-space.ts';
+import {
+  guardAddedRowids,
+  guardRowids,
+  rowidError,
+  rowidErrorFrom,
+  rowidsExhausted,
+  watchGuards,
+} from './rowid-space.ts';
 import { forgetShadowStatistics } from './shadow-tables.ts';
 import { type Piece, touchesSchema } from './statement-text.ts';
 import { type PreparedPiece, TextCache } from './text-cache.ts';
@@ -71,7 +79,8 @@ export class PieceRunner {
   /** Of the command in work: nothing but this undoes a statement that fails. */
   #undoesFailed = false;
   #keepsCounters = false;
-  #isFaithful = false;
+  #level = firstLevel;
+  readonly #guardHasRefused: () => boolean;
   #crowding: ReturnType<typeof watchCrowding> | undefined;
 
   constructor({ engine, transactions, functions, bounds, nowMs }: PieceContext) {
@@ -84,13 +93,14 @@ export class PieceRunner {
     this.#counters = new ConnectionCounters(engine);
     this.#merged = new MergedInserts(engine, transactions);
     this.#added = new AddedObjects(engine);
+    this.#guardHasRefused = watchGuards(engine);
     this.forgetSchema();
   }
 
   /** Before the statements of a command: its results share one bound, of so many bytes at most. */
   startCommand(work: CommandWork, bytesMax = this.#bounds.bytesMax): void {
-    this.#isFaithful = work.level >= faithfulLevel;
-    this.#undoesFailed = this.#isFaithful && !work.command.transaction;
+    this.#level = work.level;
+    this.#undoesFailed = work.level >= faithfulLevel && !work.command.transaction;
     this.#keepsCounters = work.asksForCounters;
     this.#bytesLeft = Math.min(bytesMax, this.#bounds.bytesMax);
     this.#merged.startCommand();
@@ -221,6 +231,7 @@ export class PieceRunner {
     render: number,
   ): PieceOutcome {
     this.#transactions.statement.begin();
+    this.#guardHasRefused();
     const outcome = this.#runPrepared(piece, prepared, bindings, render);
     // RAISE(ROLLBACK) takes the savepoint along with the transaction.
     if (!this.#transactions.open) return outcome;
@@ -228,7 +239,8 @@ export class PieceRunner {
     const counters = this.#virtual && this.#keepsCounters ? this.#counters.read() : undefined;
     // Left to the next statement or the COMMIT it would be nobody's error.
     const flushed = this.#virtual ? this.#transactions.statement.flush() : undefined;
-    const error = flushed ?? (this.#isFaithful ? this.#crowding?.() : undefined);
+    const refused = this.#level >= guardedLevel && this.#guardHasRefused() ? rowidError : undefined;
+    const error = refused ?? flushed ?? (this.#level > firstLevel ? this.#crowding?.() : undefined);
     const { code } = outcome;
     const stands = this.#undoesFailed ? leavesWhatItShould(code) : code !== rowidsExhausted;
     this.#transactions.statement.end(error === undefined && stands);
@@ -268,7 +280,7 @@ export class PieceRunner {
         ? this.#runForEffect(piece, prepared.statement, bindings, render)
         : this.#runForRows(piece, prepared, bindings, render);
     } catch (thrown) {
-      const { code, message } = rowidErrorFrom(statementErrorFrom(thrown));
+      const { code, message } = rowidErrorFrom(statementErrorFrom(thrown, piece.verb));
       // The number counts what this connection has opened, and results may be kept under a key.
       const told = message.replace(/^(no such cursor): \d+$/, '$1');
       return this.#failed(render, code, told, piece.access === 'read');
@@ -333,8 +345,7 @@ export class PieceRunner {
   }
 
   #failed(render: number, code: string, message: string, asRead = false): PieceOutcome {
-    const length = this.#bytesLeft > 0 ? messageCharactersMax : messageCharactersMin;
-    const text = render === 0 ? '' : errorText(render, shortened(message, length), asRead);
+    const text = render === 0 ? '' : errorText(render, shortened(message, this.#bytesLeft), asRead);
     this.#bytesLeft = Math.max(0, this.#bytesLeft - Buffer.byteLength(text));
     return { code, ...noEffect, text };
   }
@@ -384,12 +395,3 @@ const addRow = (rows: RowsText, row: readonly SqlValue[]): ResultError | undefin
     throw thrown;
   }
 };
-
-/** A message may hold a name or a value of any length, for each of 10,000 statements. */
-const messageCharactersMax = 1000;
-
-/** Of each, once the results of a command have used up their bytes. */
-const messageCharactersMin = 60;
-
-const shortened = (message: string, length: number): string =>
-  message.length > length ? `${message.slice(0, length).toWellFormed()}...` : message;

@@ -51,7 +51,10 @@ const closeOf = (tokens: readonly Token[], open: number): number => {
 };
 
 /** The arguments of the call whose parenthesis opens at `open`. */
-const argumentsOf = (tokens: readonly Token[], open: number): readonly (readonly Token[])[] => {
+export const argumentsOf = (
+  tokens: readonly Token[],
+  open: number,
+): readonly (readonly Token[])[] => {
   const found: Token[][] = [[]];
   let depth = 0;
   for (const token of tokens.slice(open + 1, closeOf(tokens, open))) {

@@ -375,6 +375,12 @@ export class Twin {
     return this.#database.prepare(text).get(name) !== undefined;
   }
 
+  /** By its name in lower case; empty where there is none. */
+  textOfTable(name: string): string {
+    const text = "SELECT sql FROM sqlite_schema WHERE type = 'table' AND lower(name) = ?";
+    return String(this.#database.prepare(text).get(name)?.['sql'] ?? '');
+  }
+
   #loadObject({ name, sql }: SchemaObject): string | undefined {
     if (!name.startsWith('sqlite_')) return this.apply(sql);
     // Queries may read those that this engine would not have made; their texts nobody has judged.

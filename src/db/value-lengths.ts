@@ -85,6 +85,8 @@ class Values {
   readonly #rows = new Map<number, number>();
   #listed = 0;
   readonly origins = new Origins();
+  /** By address the lengths that a function goes through, each time. */
+  readonly walked = new Map<number, number>();
   /** What is run now comes before the program begins. */
   preparing = true;
   longest: number;
@@ -195,6 +197,7 @@ class Values {
   /** What a function makes that goes through so many lengths; as long as all of them. */
   #madeOf(values: readonly Value[], walked: number, instruction: Instruction): Value {
     this.#meet(values, instruction);
+    this.walked.set(instruction.address, walked);
     return { length: sumOf(values), origins: this.#walk(values, walked), rows: rowsIn(values) };
   }
 
@@ -306,6 +309,7 @@ export class ValueLengths {
   readonly #lengthOf: LengthOf;
   #program: readonly Instruction[] = [];
   #made = new Map<number, number>();
+  #walked: ReadonlyMap<number, number> = new Map();
   /** The longest of them. */
   longest = 0;
   /** How many times the length of one that was brought along functions go through it. */
@@ -323,6 +327,9 @@ export class ValueLengths {
     return this.#made.get(address) ?? 0;
   };
 
+  /** What it goes through each time; asked for behind `made`. */
+  readonly walked: WeightOf = ({ address }) => this.#walked.get(address) ?? 0;
+
   #readAlong(program: readonly Instruction[], turns: Turns): void {
     this.#program = program;
     this.#made = new Map();
@@ -336,6 +343,7 @@ export class ValueLengths {
     for (const instruction of program.slice(begin)) run(instruction);
     values.preparing = false;
     for (const instruction of program.slice(0, begin)) run(instruction);
+    this.#walked = values.walked;
     this.longest = values.longest;
     this.walks += values.origins.most;
     this.meetings = Math.max(this.meetings, values.meetings);

@@ -68,15 +68,15 @@ test('an entry of the first level does what it did, and one of an unknown level 
   assert.match(executed(writer, query, { featureLevel: firstLevel, render: 17 }), /\[\[11,1\]\]/);
   assert.throws(
     () => executed(writer, query, { featureLevel: featureLevel + 1 }),
-    /feature level 3/,
+    /feature level 4/,
   );
   const index = writer.state.appliedIndex + 1;
   const step = { kind: 'abandon', load: seedOf(1), user: '', requestId: '' } as const;
   const steps = [encodeMaintenance('vacuum'), encodeLoadStep(step)];
   for (const command of steps) {
-    const data = encodeProposal({ timeMs: 1, seed: seedOf(1), featureLevel: 3, command });
+    const data = encodeProposal({ timeMs: 1, seed: seedOf(1), featureLevel: 4, command });
     const entry = { index, term: 1, kind: 'command', data, render: 0 } as const;
-    assert.throws(() => writer.apply([entry]), /feature level 3/);
+    assert.throws(() => writer.apply([entry]), /feature level 4/);
   }
 });
 

@@ -2,12 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { faithfulLevel } from '#command/feature-level.ts';
 import { stepsSmallMax } from '#limits.ts';
 import {
   commandEntry,
   entryTimeMs,
   execute,
   executed,
+  queried,
   readerIn,
   temporaryFolder,
   verdict,
@@ -39,7 +41,13 @@ test('they are refused', (t) => {
     'UPDATE f SET a = f',
     'CREATE INDEX i ON t(a) WHERE subtype(a)',
     "ALTER TABLE t ADD g AS (json_quote(a)); CREATE INDEX i ON t(a) WHERE g = '[]'",
+    'CREATE TABLE u(a, g AS (json_quote(a)) UNIQUE)',
+    'CREATE TABLE u(a, h AS (g) STORED, g AS ("json_array"(a)), UNIQUE(a, [H]))',
+    "CREATE TABLE u(a, g AS (json_quote(a)) STORED); CREATE INDEX i ON U(a) WHERE g = '[1]'",
     'CREATE INDEX i ON t(a) WHERE 1 OR RAISE(IGNORE)',
+    `CREATE VIRTUAL TABLE r USING rtree(id, x, y, +--\n${'a, +'.repeat(20)}"\nb)--")`,
+    'CREATE VIRTUAL TABLE r USING rtree_i32(id, x, CONSTRAINT c)',
+    'CREATE VIRTUAL TABLE r USING geopoly(a, CHECK(1))',
   ]) {
     assert.equal(verdict(reader, text, true).kind, 'refused', text);
   }
@@ -54,6 +62,10 @@ test('their honest kin are not', (t) => {
     "UPDATE f SET a = 'y' WHERE f MATCH 'x'",
     'UPDATE f SET a = t.a FROM t WHERE t.rowid = f.rowid',
     "DELETE FROM f WHERE f = 'x'",
+    "CREATE TABLE u(a UNIQUE, g AS (json_object('a', a))); CREATE INDEX i ON u(a)",
+    "CREATE TABLE u(a DEFAULT (json_array()) UNIQUE, g AS (a ->> 'x') UNIQUE)",
+    'CREATE VIRTUAL TABLE r USING rtree(id, -- key\n "x 0", [x 1], +name TEXT /* shown */)',
+    'CREATE VIRTUAL TABLE r USING geopoly()',
     "CREATE INDEX i ON t(a ->> 'x') WHERE json_extract(a, '$.y')",
     "DELETE FROM t WHERE rowid IN (SELECT rowid FROM f('x') ORDER BY rank)",
   ]) {
@@ -185,4 +197,45 @@ test('a trial says when a setting that was undone lives on in it', (t) => {
     /full-text/,
   );
   assert.equal(tried("INSERT INTO f VALUES (json('x'))"), '');
+});
+
+test('OR IGNORE gets no rowid past the guard of an R-tree: no backup would load', (t) => {
+  const { writer, reader } = opened(t);
+  executed(writer, [
+    'CREATE VIRTUAL TABLE r USING rtree(id, x, y)',
+    'CREATE TRIGGER g AFTER INSERT ON t BEGIN INSERT OR IGNORE INTO r VALUES(new.a, 1, 2); END',
+  ]);
+  const last = '9223372036854775807';
+  const texts = [`INSERT OR IGNORE INTO r VALUES(${last}, 1, 2)`, `INSERT INTO t VALUES(${last})`];
+  for (const text of texts) {
+    for (const transaction of [false, true]) {
+      assert.match(executed(writer, [text], { transaction }), /rowid_space_exhausted/);
+    }
+  }
+  assert.doesNotMatch(executed(writer, ['INSERT INTO t VALUES(7)']), /error/);
+  assert.match(queried(reader, ['SELECT id FROM r']), /\[\[7\]\]/);
+  assert.equal(executed(writer, texts.slice(0, 1), { featureLevel: faithfulLevel }), '[{}]');
+});
+
+test('a DROP whose cascade leaves an R-tree open fails, and the writer goes on', (t) => {
+  const { writer } = opened(t);
+  executed(writer, [
+    'CREATE VIRTUAL TABLE r USING rtree(id, x, y)',
+    'CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(p REFERENCES p ON DELETE CASCADE)',
+    `CREATE TRIGGER g AFTER DELETE ON c BEGIN
+      INSERT INTO r VALUES(NULL, 1, 2); SELECT count(*) FROM r; END`,
+    'INSERT INTO p VALUES(1); INSERT INTO c VALUES(1)',
+  ]);
+  assert.equal(executed(writer, ['DROP TABLE p']), '[{"error":"database table is locked"}]');
+  assert.equal(executed(writer, ['DELETE FROM c']), '[{"rows_affected":1}]');
+});
+
+test('indexes that the writer looks at behind each write are few', (t) => {
+  const { writer, reader } = opened(t);
+  const made = (name: string | number): string =>
+    `CREATE VIRTUAL TABLE IF NOT EXISTS f${name} USING fts5(a, content='', contentless_delete=1)`;
+  const all = Array.from({ length: 64 }, (_, at) => made(at));
+  executed(writer, all, { transaction: true });
+  const kinds = [made(63), made('more')].map((text) => verdict(reader, text, true).kind);
+  assert.deepEqual(kinds, ['allowed', 'refused']);
 });

@@ -40,6 +40,8 @@ test('PILL-04 what takes the square of a length is tried out: 20 kB of text took
     "DELETE FROM t WHERE id IN (SELECT rowid FROM ft WHERE ft MATCH 'NEAR(a a a)')",
     'INSERT INTO t(a) VALUES(geopoly_overlap(?, ?))',
     'INSERT INTO t(a) VALUES(geopoly_within(?, ?))',
+    'INSERT INTO t(a) VALUES(geopoly_json(geopoly_regular(0, 0, 1, 1000)))',
+    'INSERT INTO t(a) VALUES(rtreenode(1, randomblob(9999)))',
   ]) {
     assert.equal(judged(text).cost, 'large', text);
   }
@@ -118,4 +120,13 @@ test('what shows one value very often is tried out, a query beside a write too: 
   assert.equal(judged(`UPDATE t SET b = 1 WHERE id = 1 RETURNING ${shown}`).cost, 'large');
   assert.equal(judged('SELECT *, upper(a) FROM t WHERE a > 1 ORDER BY a').cost, 'small');
   assert.equal(judged('UPDATE t SET b = ? WHERE id = ? RETURNING *, a AS again').cost, 'small');
+});
+
+test('functions that go through what the statement has made itself count by its length', (t) => {
+  const judged = judging(t);
+  const costOf = (times: number): string => {
+    const value = nested(times, 'hex(randomblob(250000))', (inner) => `upper(${inner})`);
+    return judged(`INSERT INTO t(a) VALUES(${value})`).cost;
+  };
+  assert.deepEqual([costOf(3), costOf(700)], ['small', 'large']);
 });

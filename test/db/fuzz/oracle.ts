@@ -12,7 +12,7 @@ import { isMachineError } from '#db/machine-errors.ts';
 import { openReader } from '#db/open-reader.ts';
 import { openWriter } from '#db/open-writer.ts';
 import type { Reader } from '#db/reader.ts';
-import { guardRowids } from '#db/rowid-space.ts';
+import { guardRowids, watchGuards } from '#db/rowid-space.ts';
 import { type Piece, takeApart } from '#db/statement-text.ts';
 import { commandEntry, effects } from '../support.ts';
 
@@ -118,6 +118,7 @@ export class Oracle {
     this.#engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
     const functions = defineDeterministicFunctions(this.#engine);
     functions.startEntry(0, Buffer.alloc(16));
+    watchGuards(this.#engine);
     guardRowids(this.#engine);
     this.#close = () => functions.close();
     this.#state = this.#stateNow();

@@ -1,0 +1,72 @@
+// A value is marked as JSON while it is written, and no longer when it is read again. Functions
+// that build JSON see the mark, so what they compute from a column is another value the next time:
+// no index may hold it, or go by it. That is so for a STORED column too, which each UPDATE computes
+// anew without a look at its indexes.
+import { argumentsOf } from './schema-rules.ts';
+import type { Refusal } from './statement-class.ts';
+import type { Piece } from './statement-text.ts';
+import { keywordOf, nameOf, type Token, tokensOf } from './tokenizer.ts';
+import type { Twin } from './twin.ts';
+
+const seeing = /\b(?:subtype|jsonb?_(?:quote|array|object|set|insert|replace|array_insert))\b/i;
+
+const callsOne = (text: string, tokens: readonly Token[]): boolean =>
+  tokens.some((token, at) => tokens[at + 1]?.kind === 'open' && seeing.test(nameOf(text, token)));
+
+const namesOneOf = (text: string, tokens: readonly Token[], names: ReadonlySet<string>): boolean =>
+  tokens.some((token) => names.has(nameOf(text, token)));
+
+/** Columns and constraints of a table. */
+const definitionsOf = (tokens: readonly Token[]): readonly (readonly Token[])[] =>
+  argumentsOf(
+    tokens,
+    tokens.findIndex(({ kind }) => kind === 'open'),
+  );
+
+/** Generated columns that call such a function, or are made of one that does. */
+const unsteadyColumns = (sql: string): ReadonlySet<string> => {
+  const found = new Set<string>();
+  if (!seeing.test(sql)) return found;
+  const users = new Map<string, string[]>();
+  for (const tokens of definitionsOf(tokensOf(sql))) {
+    const open = tokens.findIndex(
+      ({ kind }, at) => kind === 'open' && keywordOf(sql, tokens[at - 1]) === 'AS',
+    );
+    if (open < 0) continue;
+    const [column, expression] = [nameOf(sql, tokens[0]), argumentsOf(tokens, open).flat()];
+    if (callsOne(sql, expression)) found.add(column);
+    for (const name of new Set(expression.map((token) => nameOf(sql, token)))) {
+      if (users.get(name)?.push(column) === undefined) users.set(name, [column]);
+    }
+  }
+  // What is added is visited as well.
+  for (const name of found) for (const user of users.get(name) ?? []) found.add(user);
+  return found;
+};
+
+const isInIndex = (twin: Twin, { text, tokens }: Piece): boolean => {
+  const on = tokens.findIndex((token) => keywordOf(text, token) === 'ON');
+  const terms = tokens.slice(on + 2);
+  const sql = twin.textOfTable(nameOf(text, tokens[on + 1]));
+  return callsOne(text, terms) || namesOneOf(text, terms, unsteadyColumns(sql));
+};
+
+const isUnique = ({ text, tokens }: Piece): boolean => {
+  const unsteady = unsteadyColumns(text);
+  return (unsteady.size > 0 ? definitionsOf(tokens) : []).some(
+    (one) =>
+      one.some((token) => keywordOf(text, token) === 'UNIQUE') && namesOneOf(text, one, unsteady),
+  );
+};
+
+/** Of a statement that would make such an index. */
+export const refuseJsonMarks = (twin: Twin, piece: Piece): Refusal | undefined => {
+  if (piece.verb !== 'CREATE') return undefined;
+  const kind = keywordOf(piece.text, piece.tokens[1]);
+  const isIndex = kind === 'INDEX' || kind === 'UNIQUE';
+  if (!(isIndex ? isInIndex(twin, piece) : kind === 'TABLE' && isUnique(piece))) return undefined;
+  return {
+    reason: 'a function that builds JSON would corrupt this index',
+    hint: 'index an ordinary column that holds the value, not a generated one',
+  };
+};

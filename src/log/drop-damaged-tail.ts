@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import type { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { zeroSliceBytes } from './limits.ts';
+import { forgetNewest } from './newest-mark.ts';
 import { readablePartOf, segmentNumbersIn } from './recover-log.ts';
 import { segmentNameOf } from './segment-file.ts';
 import type { Segment } from './segment-list.ts';
@@ -28,6 +29,7 @@ export const dropDamagedTail = (files: FileSystem, folder: string): CodedError |
     files.remove(join(folder, segmentNameOf(number)));
     files.syncFolder(folder);
   }
+  forgetNewest(files, folder);
   return readable.damage;
 };
 

@@ -9,6 +9,7 @@ import { type ReadRecord, readBatch } from './command-run.ts';
 import { windowBytes } from './limits.ts';
 import { decodeBatch, type LogRecord } from './log-record.ts';
 import { LogState } from './log-state.ts';
+import { markedNumber } from './newest-mark.ts';
 import { PositionIndex } from './position-index.ts';
 import {
   type Frame,
@@ -83,6 +84,8 @@ const readAll = (files: FileSystem, folder: string) => {
       recovery.readSegment(number, number === numbers.at(-1));
       expected = number + 1;
     }
+    const newest = markedNumber(files, folder);
+    if (newest >= (expected ?? 1)) throw damaged(folder, `${segmentNameOf(newest)} is missing`);
     return { recovery, damage: undefined };
   } catch (error) {
     if (!(error instanceof CodedError && error.code === 'log_damaged')) throw error;

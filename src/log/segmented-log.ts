@@ -19,6 +19,7 @@ import type { DurableLogOptions, RecoveredLog } from './durable-log.ts';
 import { crcSeedOf, encodeFrameHeader, frameBytesOf } from './frame.ts';
 import { spareWantedAtShare } from './limits.ts';
 import { emptyBeginning, LogState } from './log-state.ts';
+import { markNewest } from './newest-mark.ts';
 import { PositionIndex } from './position-index.ts';
 import { EntryReader } from './read-entries.ts';
 import { type RecoveredSegments, recoverSegments } from './recover-log.ts';
@@ -222,6 +223,7 @@ export class SegmentedLog {
     }
     files.rename(spare, join(folder, segmentNameOf(number)));
     files.syncFolder(folder);
+    markNewest(files, folder, number);
     this.#spares.forget(spare);
     const segment = { number, bytes: needed, salt, firstFrame: this.#nextFrame };
     this.#segments.add(segment, terms.lastIndex);
@@ -244,6 +246,7 @@ export class SegmentedLog {
       file.write([header, frame.payload], frame.position);
       file.syncData();
     }
+    markNewest(this.#effects.files, this.#options.folder, segment.number);
     return { segment, crcSeed: crcSeedOf(segment.salt), file, position: found.end };
   }
 

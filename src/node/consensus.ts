@@ -21,7 +21,7 @@ import { ClusterRecords } from './cluster-records.ts';
 import type { NodeConfig } from './config.ts';
 import type { FolderIdentity } from './identity-file.ts';
 import { configurationCodec, membershipFrom } from './membership-codec.ts';
-import { startPlanOf } from './raft-start.ts';
+import { requireLogOfDatabase, startPlanOf } from './raft-start.ts';
 import { rememberLog, requireLog } from './store-memory.ts';
 import type { OpenWriter } from './writer-process.ts';
 
@@ -112,6 +112,7 @@ const openCore = async (
 ): Promise<Consensus> => {
   const { config, identity, random } = options;
   const database = await options.database(log.recovered);
+  requireLogOfDatabase(log.recovered, database);
   const plan = startPlanOf(log.recovered, database);
   const empty = plan.start.lastIndex === 0 && plan.start.hardState.term === 0;
   const create = empty ? options.bootstrap : undefined;

@@ -1,6 +1,7 @@
 // Brings log and database together at a start: which state the consensus core begins with, what the
 // log must be told first, and when a folder is refused because the two cannot belong together.
 import { decodeProposal } from '#command/proposal-codec.ts';
+import { imageGeneration } from '#db/generations.ts';
 import { CodedError } from '#errors.ts';
 import type { LogAppend, RecoveredLog } from '#log/durable-log.ts';
 import { logIndex } from '#raft/log-index.ts';
@@ -83,6 +84,26 @@ export const startPlanOf = (
       configurationEntries: [],
     },
   };
+};
+
+/**
+ * Only what is durable in the log is applied. So a database that is ahead of it, and is no image as
+ * it came, proves that the log has lost its end; the only voter has promised nobody anything.
+ *
+ * @throws CodedError `log_damaged`
+ */
+export const requireLogOfDatabase = (
+  log: RecoveredLog,
+  database: Pick<OpenWriter, 'appliedIndex' | 'appliedTerm' | 'membership' | 'generation'>,
+): void => {
+  const { appliedIndex, appliedTerm, membership, generation } = database;
+  const isImage = generation === imageGeneration(appliedIndex, appliedTerm);
+  if (appliedIndex <= log.lastIndex || isImage || membership.voters.length < 2) return;
+  throw new CodedError(
+    'log_damaged',
+    `the log ends at entry ${log.lastIndex}, but the database has ${appliedIndex}: this node has forgotten what it acknowledged`,
+    { hint: 'Remove this node from the cluster and let it join anew with an empty folder.' },
+  );
 };
 
 /** Log time of the newest entry this node has: no later entry may be earlier. */

@@ -7,7 +7,7 @@ import { encodeBatch, type LogRecord } from '#log/log-record.ts';
 import { segmentNameOf } from '#log/segment-file.ts';
 import { entriesAt, entryAt, plain } from './log-fixtures.ts';
 import { SimulatedDisk } from './simulated-disk.ts';
-import { contentOf, folder, openOn } from './simulated-log.ts';
+import { contentOf, folder, logFilesOn, openOn } from './simulated-log.ts';
 
 const isFull = (error: unknown): boolean =>
   error instanceof CodedError && error.code === 'disk_full';
@@ -83,7 +83,7 @@ test('preparing the next segment on a full disk is given up without harm', () =>
   opened.log.append(batchOf(1, 1200));
   disk.roomBytes = 100;
   assert.equal(opened.log.prepare(), false);
-  assert.deepEqual(disk.list(folder).length, 1);
+  assert.deepEqual(logFilesOn(disk).length, 1);
   disk.roomBytes = Number.POSITIVE_INFINITY;
   opened.log.append(batchOf(2, 200));
   assert.equal(openOn(disk).log.recovered.lastIndex, 2);

@@ -10,7 +10,7 @@ import { logIndex } from '#raft/log-index.ts';
 import { term } from '#raft/term.ts';
 import { entriesAt, entryAt, hardStateOf, plain } from './log-fixtures.ts';
 import { SimulatedDisk } from './simulated-disk.ts';
-import { contentOf, folder, openOn, segmentBytes } from './simulated-log.ts';
+import { contentOf, folder, logFilesOn, openOn, segmentBytes } from './simulated-log.ts';
 
 const pathOf = (number: number): string => `${folder}/${segmentNameOf(number)}`;
 
@@ -371,7 +371,7 @@ test('a start with a log of no segment but leftover spares makes a new log', () 
   disk.replace(`${folder}/00000000000000000002.spare`, Buffer.alloc(100));
   const opened = openOn(disk);
   opened.append({ entries: [entryAt(1)] });
-  assert.deepEqual(disk.list(folder), [segmentNameOf(1)]);
+  assert.deepEqual(logFilesOn(disk), [segmentNameOf(1)]);
   assert.equal(openOn(disk).log.recovered.lastIndex, 1);
 });
 
@@ -385,4 +385,14 @@ test('a read near the end of a long segment does not read the segment from its b
     assert.equal(log.read(logIndex(39), 1 << 30).length, 2);
     assert.ok(disk.bytesRead - before <= 2 << 20, 'a window or two of the ten MiB before it');
   }
+});
+
+test('a log whose newest segment is gone is refused: what it held was acknowledged', () => {
+  const disk = new SimulatedDisk();
+  const opened = openOn(disk);
+  for (let index = 1; disk.status(pathOf(3)) === undefined; index++) {
+    opened.append({ entries: [entryAt(index)], hardState: hardStateOf(1, index - 1) });
+  }
+  disk.remove(pathOf(3));
+  refuses(disk, 'log_damaged', /0003\.log is missing/);
 });

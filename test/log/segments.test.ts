@@ -12,7 +12,7 @@ import { logIndex } from '#raft/log-index.ts';
 import { term } from '#raft/term.ts';
 import { entriesAt, entryAt, hardStateOf, plain } from './log-fixtures.ts';
 import { SimulatedDisk } from './simulated-disk.ts';
-import { contentOf, folder, openOn, segmentBytes } from './simulated-log.ts';
+import { contentOf, folder, logFilesOn, openOn, segmentBytes } from './simulated-log.ts';
 
 const path = `${folder}/${segmentNameOf(1)}`;
 
@@ -165,7 +165,7 @@ test('a log that was closed, or has failed, prepares nothing more', () => {
   assert.equal(opened.log.prepare(), false);
   assert.equal(disk.writes, writes);
   const again = openOn(disk, { segmentBytes: 3 << 20 });
-  assert.deepEqual(disk.list(folder), [segmentNameOf(1)], 'the half-made spare is removed');
+  assert.deepEqual(logFilesOn(disk), [segmentNameOf(1)], 'the half-made spare is removed');
   assert.equal(again.log.recovered.lastIndex, 1);
 });
 
@@ -178,7 +178,7 @@ test('a segment is reused while another spare is half made', () => {
   opened.append({ entries: [entryAt(2, 1, data)] });
   assert.equal(opened.log.prepare(), true, 'half made');
   opened.log.trim(logIndex(1));
-  assert.deepEqual(disk.list(folder), [spareNameOf(1), segmentNameOf(2), spareNameOf(2)].sort());
+  assert.deepEqual(logFilesOn(disk), [spareNameOf(1), segmentNameOf(2), spareNameOf(2)].sort());
   opened.append({ entries: [entryAt(3, 1, data)] });
   assert.deepEqual(plain(contentOf(openOn(disk, sizes))).length, 2);
 });

@@ -48,3 +48,7 @@ export const openOn = (
 /** Everything a log holds, as it reads it. */
 export const contentOf = ({ log, state }: SimulatedLog) =>
   log.read(logIndex(state.terms.trimmedIndex + 1), Number.POSITIVE_INFINITY);
+
+/** Names of its segments and spares. */
+export const logFilesOn = (disk: SimulatedDisk): readonly string[] =>
+  disk.list(folder).filter((name) => !name.endsWith('.newest'));

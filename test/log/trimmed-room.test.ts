@@ -35,7 +35,7 @@ test('trimmed segments lose their names at once, and their room in idle moments'
     service.receive({ kind: 'batch', payload: encodeBatch([{ kind: 'entry', entry }]) });
   }
   service.receive({ kind: 'trim', index: logIndex(3) });
-  const segments = readdirSync(folder).filter((name) => !name.endsWith('.spare'));
+  const segments = readdirSync(folder).filter((name) => name.endsWith('.log'));
   assert.deepEqual([segments.length, cuts], [1, []]);
   idle.shift()?.();
   assert.deepEqual([cuts, idle.length], [[mib], 1]);

@@ -1,8 +1,8 @@
 // Whole files as streams, for commands: what a person saves and sends. And a sync beside the loop.
 import { randomBytes } from 'node:crypto';
-import { createReadStream, createWriteStream } from 'node:fs';
+import { createReadStream, createWriteStream, rmdir } from 'node:fs';
 import { open, rename, rm, stat } from 'node:fs/promises';
-import { dirname } from 'node:path';
+import { dirname, join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 
@@ -17,6 +17,13 @@ export const syncPath = async (path: string): Promise<void> => {
     await opened.close();
   }
 };
+
+/**
+ * Calls back when the file system of a folder takes changes, and makes none: one that is frozen lets
+ * even the removal of what is not there wait.
+ */
+export const whenWritable = (folder: string, done: () => void): void =>
+  rmdir(join(folder, 'nothing of this name'), () => done());
 
 /**
  * Saves a stream under a name (mode 0600): beside it until it is whole and durable, so that the

@@ -41,7 +41,7 @@ export const dropFile = (file: OpenFile): void => {
 };
 
 /** Each is held open; of more the oldest goes at once. */
-const droppedMax = 256;
+const droppedMax = 64;
 
 /** As `dropFile`, for whoever has other work to do between the steps. */
 export class DroppedFiles {

@@ -6,6 +6,8 @@ import type { Logger } from './logger.ts';
 export const alarmNames = [
   'apply_stalled',
   'log_stalled',
+  'disk_full',
+  'image_failed',
   'quarantined',
   'outcomes_differ',
   'content_differs',

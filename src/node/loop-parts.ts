@@ -7,6 +7,7 @@ import type { TakenImage } from '#db/image/take-image.ts';
 import type { AppliedBatch } from '#db/writer.ts';
 import type { BackendRefusal } from '#http/backend.ts';
 import { machineMs } from '#io/clock.ts';
+import { whenWritable } from '#io/file-streams.ts';
 import type { Entry } from '#raft/entry.ts';
 import { logIndex } from '#raft/log-index.ts';
 import type { SoftState } from '#raft/ready.ts';
@@ -194,6 +195,9 @@ export const joinParts = (
       hooks.restarted(image);
     },
     isQuarantined: () => agreement.differs,
+    isKept: () => agreement.history.isHere,
+    alarms: agreement.alarms,
+    onDamaged: (needy) => agreement.damaged(needy),
     repairs: {
       isWanted: () => agreement.quarantine.mayImage,
       trimmedIndex: () => trimmer.trimmedIndex,
@@ -264,6 +268,7 @@ export const joinParts = (
       log: options.log,
     }),
     waitsFor: () => driver.waitsFor,
+    whenWritable: (done) => whenWritable(config.node.data, done),
     giveUpLeadership: () => {
       if (raft.softState.role === 'leader') hooks.giveUpLeadership();
       // What it took as the leader is the others' by now, and this disk may never tell it.

@@ -109,8 +109,7 @@ export class NodeLoop {
       contact,
       appliedIndex: feed.appliedIndex,
       schemaIndex: this.#schemaIndex,
-      ready:
-        this.#ready && agreement.isFit && !disk.isStalled && !removal.removed && !own.isRestoring,
+      ready: this.#ready && agreement.isFit && disk.appends && !removal.removed && !own.isRestoring,
       quarantined: agreement.quarantine.mark !== undefined,
       catchingUp: this.#parts.catchUp.isBehind,
       generation: this.#options.keeper.adoptions,

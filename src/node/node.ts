@@ -82,10 +82,10 @@ export const startNode = async (options: NodeOptions): Promise<RunningNode> => {
     const { anonymous } = config.insecure;
     log.warn({ anonymous }, 'insecure.anonymous is set: requests without a user may do this');
   }
+  const identity = readIdentity(config.node.data, config.node.name, effects.files);
   if (freeReserveForStart(effects.files, config.node.data)) {
     log.error('the disk has no room: the reserve was freed for this start');
   }
-  const identity = readIdentity(config.node.data, config.node.name, effects.files);
   const material = openPeerMaterial(config.peer, identity, effects);
   refuseAuthorityKeys(config, effects.files);
   // Who cannot serve for want of users must not be elected first.

@@ -2,7 +2,7 @@
 // leader say so, in the commands that somebody types first.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { rmSync } from 'node:fs';
+import { renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { eventually, stockade } from './cluster.ts';
@@ -42,4 +42,44 @@ test('a node whose folder was put back is not ready, and both it and its leader 
   const told = await stockade(['status', '--data', cluster.data(leader)]);
   assert.match(told.stdout, /^ALARM +history_lost: n3 acknowledged/m);
   assert.doesNotMatch(await cluster.execute(0, 'INSERT INTO t VALUES (2)'), /error/);
+});
+
+test('a node that alone has what the others forgot is not overwritten by their longer log', async (t) => {
+  const cluster = await FormedCluster.prepare();
+  t.after(() => cluster.remove());
+  const [second = '', third = ''] = await cluster.init(['n2', 'n3']);
+  const joining = [cluster.join(1, second), cluster.join(2, third)];
+  for (const run of joining) await run.says(/^n\d is a member/m);
+  await cluster.execute(0, 'CREATE TABLE t (a)');
+  const start = (at: number) =>
+    cluster.start(['run', '--config', join(cluster.data(at), 'node.yaml')]);
+  const serving = (...all: readonly number[]) =>
+    Promise.all(all.map((at) => start(at).says(/"msg":"serving"/)));
+  const forgetful = [1, 2].map((at) => cluster.data(at));
+  // One at a time: the leader stays, and the term of its next entry is not given again.
+  for (const [at, folder] of forgetful.entries()) {
+    await joining[at]?.stop();
+    execFileSync('cp', ['-a', folder, `${folder}.copy`]);
+    await serving(at + 1);
+  }
+  await cluster.execute(0, "INSERT INTO t VALUES ('promised')");
+  assert.match(await cluster.query(0, 'SELECT a FROM t'), /promised/);
+  await cluster.stopAll();
+  for (const folder of forgetful) {
+    rmSync(folder, { recursive: true });
+    renameSync(`${folder}.copy`, folder);
+  }
+  await serving(1, 2);
+  for (let row = 0; row < 9; row++) await cluster.execute(1, `INSERT INTO t VALUES (${row})`);
+  start(0);
+
+  const alarmsAt = async (at: number): Promise<string> =>
+    (await stockade(['status', '--data', cluster.data(at)])).stdout;
+  // Each look from then on orders the quarantine, which led to an image.
+  await eventually('the leader has found that it differs', async () =>
+    (await Promise.all([1, 2].map(alarmsAt))).join().includes('outcomes_differ'),
+  );
+  const said = await alarmsAt(0);
+  assert.match(said, /^ALARM +history_lost: entry \d+ is committed here/m);
+  assert.doesNotMatch(said, /quarantined/);
 });

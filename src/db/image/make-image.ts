@@ -6,13 +6,15 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { constants, createZstdCompress } from 'node:zlib';
-import { openEngine } from '#db/engine.ts';
+import { openEngine, sqlErrorFrom } from '#db/engine.ts';
 import { emptyFolder, imagesFolder } from '#db/generations.ts';
+import { MachineError, machineFault } from '#db/machine-errors.ts';
 import { PositionStore } from '#db/position.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
 import { dropFile, syncedAsWritten } from '#io/large-file.ts';
 import { compressionLevel, pieceBytes } from './bounds.ts';
 import { copyDatabase } from './copy-database.ts';
+import { damagedPagesQuickly } from './find-damage.ts';
 import type { ImageOffer } from './image-offer.ts';
 import { piecesOf } from './pieces.ts';
 
@@ -29,6 +31,8 @@ export interface MadeImage {
 /** What making needs. */
 export interface MakeImageOptions {
   readonly dataFolder: string;
+  /** Whether pages are checked here, not only by who receives them; left out: no. */
+  readonly checks?: boolean;
   readonly files: FileSystem;
   /** Monotonic milliseconds. */
   readonly nowMs: () => number;
@@ -37,7 +41,8 @@ export interface MakeImageOptions {
 /**
  * Makes an image of the current state.
  *
- * @throws CodedError `disk_full`, `data_folder_foreign`; else errors of SQLite and of the disk
+ * @throws CodedError `disk_full`, `data_folder_foreign`, `storage_failed`; else errors of SQLite
+ *   and of the disk
  */
 export const makeImage = async (options: MakeImageOptions): Promise<MadeImage> => {
   const { dataFolder, files, nowMs } = options;
@@ -47,7 +52,7 @@ export const makeImage = async (options: MakeImageOptions): Promise<MadeImage> =
   const since = nowMs();
   await copyDatabase(dataFolder, copy, 2, files);
   const readMs = nowMs() - since;
-  const { index, term } = settleCopy(copy);
+  const { index, term } = settleCopy(copy, options.checks === true);
   const path = join(folder, 'image.zst');
   const image = syncedAsWritten(files.create(path));
   // Without a name it cannot be left behind.
@@ -70,11 +75,19 @@ export const makeImage = async (options: MakeImageOptions): Promise<MadeImage> =
 };
 
 /** Makes the copy one file that needs no other beside it, and asks it what it holds. */
-const settleCopy = (copy: string): { readonly index: number; readonly term: number } => {
+const settleCopy = (
+  copy: string,
+  checks: boolean,
+): { readonly index: number; readonly term: number } => {
   const engine = openEngine(copy, { readonly: false, busyTimeoutMs: 0 });
   try {
     engine.execute('PRAGMA journal_mode = DELETE');
+    const message = checks ? damagedPagesQuickly(engine) : undefined;
+    if (message !== undefined) throw new MachineError({ code: 'SQLITE_CORRUPT', message });
     return new PositionStore(engine).read();
+  } catch (thrown) {
+    const error = thrown instanceof MachineError ? thrown : sqlErrorFrom(thrown);
+    throw error === undefined ? thrown : machineFault('the copy cannot be read', error);
   } finally {
     engine.close();
   }

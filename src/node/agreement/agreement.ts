@@ -211,7 +211,8 @@ export class Agreement {
       })) ||
       answerCall(collectCheck, method, payload, reply, ({ id }) => this.#collected(id)) ||
       answerCall(orderQuarantine, method, payload, reply, ({ reason, index }) => {
-        if (isFromLeader && index > this.#knownWrong) this.#begin(reason, index);
+        const isNews = index > this.#knownWrong && !this.history.isHere;
+        if (isFromLeader && isNews) this.#begin(reason, index);
         return done(isFromLeader);
       }) ||
       answerCall(askForImage, method, payload, reply, () => {
@@ -248,6 +249,14 @@ export class Agreement {
       return refused('unreachable', `the leader ${leader} did not answer`);
     }
     return { kind: 'report', report: answer.report };
+  }
+
+  /** This node leads and has found its database damaged: it gives way, if anybody can take over. */
+  damaged(needy: string): void {
+    this.#policy.giveWay(
+      this.#names().voters.filter((name) => name !== needy),
+      this.outcomes.index,
+    );
   }
 
   /** Gives up what is under way. */
@@ -292,7 +301,7 @@ export class Agreement {
     else {
       this.#policy.rest();
       this.#content = undefined;
-      if (leader !== undefined && isNodeName(leader)) {
+      if (leader !== undefined && isNodeName(leader) && !this.history.isHere) {
         if (this.quarantine.shouldAsk(effects.clock.monotonicMs(), this.outcomes.index)) {
           void askPeer(this.#options.transport, leader, askForImage, {}, answerMsMax);
         }

@@ -99,16 +99,24 @@ export class Policy {
     }
   }
 
+  /** As a leader that differs, where its database is damaged and one of these is there to lead. */
+  giveWay(heirs: readonly string[], index: number): void {
+    if (this.#heirAmong(heirs) === undefined) return;
+    this.#ownFault ??= { reason: 'its database is damaged', index, heirs, looks: 0 };
+  }
+
   /** Hands leadership to the furthest of those who can be reached and serve. */
   handOver(heirs: readonly string[]): void {
-    const { raft, comparison, drain } = this.#options;
-    const heir = heirOf(
-      this.#options,
-      (name) => heirs.includes(name) && !comparison.isQuarantined(name),
-    );
+    const { raft, drain } = this.#options;
+    const heir = this.#heirAmong(heirs);
     if (heir === undefined) return;
     raft.transferLeadership(heir);
     drain();
+  }
+
+  #heirAmong(heirs: readonly string[]): ReturnType<typeof heirOf> {
+    const { comparison } = this.#options;
+    return heirOf(this.#options, (name) => heirs.includes(name) && !comparison.isQuarantined(name));
   }
 
   #resign(): void {

@@ -22,6 +22,8 @@ export interface DiskGuardOptions {
   readonly quota: Pick<Quota, 'look' | 'closed'>;
   /** The oldest append to the log that is not durable yet; undefined: all are. */
   readonly waitsFor: () => number | undefined;
+  /** Calls back when the file system takes changes. */
+  readonly whenWritable: (done: () => void) => void;
   /** Asks another node to lead, if this one does. */
   readonly giveUpLeadership: () => void;
 }
@@ -33,7 +35,7 @@ const words: Readonly<Record<DiskState['level'], string>> = {
 };
 
 const stalled =
-  'an append to the Raft log is not on the disk after seconds: this node takes no writes and another one is asked to lead; it goes on by itself when the disk does. ';
+  'the Raft log cannot be written for seconds: this node takes no writes and another one is asked to lead; it goes on by itself when the disk does. ';
 const stalledBecause = {
   full: 'The disk has no room for this node: make some, or look at its quota',
   silent: 'The disk does not answer: look into the kernel log and at its health',
@@ -45,6 +47,10 @@ export class DiskGuard {
   readonly #watch: DiskWatch;
   readonly #reserve: ReserveFile;
   readonly #stall: LogStall;
+  /** Where readers hang in a frozen file system no write gets as far as the log. */
+  readonly #frozen = new LogStall(() => (this.#isProbing ? this.#probes : undefined));
+  #probes = 0;
+  #isProbing = false;
   /** The log was refused room, whatever the file system says that there is. */
   #isLogFull = false;
   #timer: NodeJS.Timeout | undefined;
@@ -72,7 +78,12 @@ export class DiskGuard {
 
   /** Whether the log does not get to the disk. */
   get isStalled(): boolean {
-    return this.#stall.isStalled;
+    return this.#stall.isStalled || this.#frozen.isStalled;
+  }
+
+  /** Whether what is new gets into the log here. */
+  get appends(): boolean {
+    return !this.isStalled && this.#watch.state.level !== 'critical';
   }
 
   /** Whether appends wait for the disk and nobody knows how long. */
@@ -128,10 +139,12 @@ export class DiskGuard {
 
   #act(): void {
     const { level, freeBytes, totalBytes } = this.#watch.state;
-    const { log, raftLog } = this.#options;
+    const { log, raftLog, alarms } = this.#options;
     if (level === 'ample') {
       if (this.#timer !== undefined) log.warn({ freeBytes, totalBytes }, words.ample);
     } else log.error({ freeBytes, totalBytes, room: level }, words[level]);
+    if (level === 'ample') alarms.clear('disk_full');
+    else alarms.raise('disk_full', `${words[level]}; see "A disk is full" in docs/DISASTERS.md`);
     raftLog.hold(level === 'critical');
     if (level === 'critical') this.#handOver();
     if (level === 'ample') this.#fill();
@@ -141,12 +154,22 @@ export class DiskGuard {
     const { alarms } = this.#options;
     const before = this.isStalled;
     this.#stall.look(held);
+    this.#frozen.look(false);
+    this.#probe();
     if (!this.isStalled) {
       alarms.clear('log_stalled');
       return;
     }
     alarms.raise('log_stalled', stalled + stalledBecause[this.#isLogFull ? 'full' : 'silent']);
     if (!before) this.#handOver();
+  }
+
+  #probe(): void {
+    if (this.#isProbing) return;
+    [this.#isProbing, this.#probes] = [true, this.#probes + 1];
+    this.#options.whenWritable(() => {
+      this.#isProbing = false;
+    });
   }
 
   #handOver(): void {

@@ -15,6 +15,11 @@ export const makeDeadlineMs = 30 * 60_000;
 export const retryFirstMs = 1000;
 export const retryMaxMs = 60_000;
 
+/** The third failure in a row is an alarm. */
+export const alarmFromPauseMs = 4 * retryFirstMs;
+/** It ends so long behind the last one: that node may be gone. */
+export const alarmLastsMs = 10 * 60_000;
+
 /** A process that was let go of cleans up after itself; by then it is killed. */
 export const cleanUpMs = 60_000;
 

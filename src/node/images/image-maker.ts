@@ -1,6 +1,6 @@
 // One image on the leader: made once, read by every transfer that sends it, gone with the last.
 import type { Logger } from '#node/logger.ts';
-import { type ImageMade, makeImageOf, readImage } from '#node/seams/image-seam.ts';
+import { type ImageMade, type ImageOrder, makeImageOf, readImage } from '#node/seams/image-seam.ts';
 import { makeDeadlineMs } from './bounds.ts';
 import { type ImageProcess, startImageProcess } from './image-process.ts';
 
@@ -17,7 +17,7 @@ export class ImageMaker {
   readonly #log: Logger;
 
   /** Begins when `previous` is over: they share a folder. */
-  constructor(folder: string, previous: Promise<unknown>, log: Logger) {
+  constructor(order: ImageOrder, previous: Promise<unknown>, log: Logger) {
     this.#log = log;
     const started = previous.then(() => {
       if (this.#released) return undefined;
@@ -26,7 +26,7 @@ export class ImageMaker {
     });
     this.ended = started.then((running) => running?.ended);
     this.made = started.then((running) =>
-      running === undefined ? { kind: 'failed', reason: 'given up' } : this.#make(running, folder),
+      running === undefined ? { kind: 'failed', reason: 'given up' } : this.#make(running, order),
     );
   }
 
@@ -41,10 +41,10 @@ export class ImageMaker {
     this.#process?.release();
   }
 
-  async #make({ seam }: ImageProcess, folder: string): Promise<ImageMade> {
+  async #make({ seam }: ImageProcess, order: ImageOrder): Promise<ImageMade> {
     const timer = setTimeout(() => this.release(), makeDeadlineMs);
     const made = await seam
-      .ask(makeImageOf, { folder })
+      .ask(makeImageOf, order)
       .catch((): ImageMade => ({ kind: 'failed', reason: 'the process that makes it ended' }));
     clearTimeout(timer);
     if (made.kind === 'made') {

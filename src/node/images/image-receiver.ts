@@ -40,9 +40,13 @@ export interface ImageReceiverOptions {
   /** The log starts anew behind this image; the old database is not fed any more. */
   readonly onRestart: (image: TakenImage) => void;
   readonly repairs: ImageRepairs;
+  /** What is here may be the only copy of what clients were promised: no image replaces it. */
+  readonly isKept: () => boolean;
   /** The new database cannot be opened: the process must end; the next start tries again. */
   readonly onFailed: (error: Error) => void;
 }
+
+const kept = 'this node has another history (alarm history_lost)';
 
 /** See the head of this file. */
 export class ImageReceiver {
@@ -78,7 +82,10 @@ export class ImageReceiver {
       cluster,
       offer: image,
       incoming,
-      onFinished: (finished) => this.#finished(from, image, incoming, intake, finished),
+      onFinished: (finished) => {
+        const end = this.#options.isKept() ? ({ kind: 'failed', reason: kept } as const) : finished;
+        this.#finished(from, image, incoming, intake, end);
+      },
     });
     this.#intake = intake;
     void intake.ended.then(() => {
@@ -120,6 +127,7 @@ export class ImageReceiver {
     if (this.#intake !== undefined || this.#adopting !== undefined) {
       return 'another image is under way here';
     }
+    if (this.#options.isKept()) return kept;
     if (image.formatVersion !== imageFormatVersion) {
       return `this node reads images of version ${imageFormatVersion}`;
     }

@@ -1,11 +1,19 @@
 // Images on the leader: followers whose next entry is no longer in the log get one, at most two at
 // once, those that ask meanwhile share it. Tells the core how each ended; one that failed is tried
 // again after a pause, because the core would ask again at once.
+import { tellsOfDamage } from '#db/damage.ts';
 import { imageFormatVersion } from '#db/image/image-offer.ts';
 import type { NodeName } from '#identity/node-name.ts';
+import type { Alarms } from '#node/alarms.ts';
 import type { Logger } from '#node/logger.ts';
 import type { ImageEnd, Transport } from '#transport/transport.ts';
-import { imagesOutMax, retryFirstMs, retryMaxMs } from './bounds.ts';
+import {
+  alarmFromPauseMs,
+  alarmLastsMs,
+  imagesOutMax,
+  retryFirstMs,
+  retryMaxMs,
+} from './bounds.ts';
 import { ImageMaker } from './image-maker.ts';
 
 /** What sending needs of the node. */
@@ -19,6 +27,9 @@ export interface ImageSenderOptions {
   readonly ledTerm: () => number | undefined;
   /** The data here is known to be wrong: whoever took it would count it as right. */
   readonly isQuarantined: () => boolean;
+  readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
+  /** The database here is damaged, as was found in making an image for that node. */
+  readonly onDamaged: (needy: NodeName) => void;
   /** The image for the node was taken, or cannot be sent. */
   readonly onEnd: (to: NodeName, sent: boolean) => void;
 }
@@ -42,6 +53,7 @@ export class ImageSender {
   /** When the last maker's process is gone. */
   #idle: Promise<unknown> = Promise.resolve();
   #stopped = false;
+  #alarm: { readonly to: NodeName; readonly timer: NodeJS.Timeout } | undefined;
 
   constructor(options: ImageSenderOptions) {
     this.#options = options;
@@ -83,18 +95,25 @@ export class ImageSender {
     for (const [to, appliedIndex] of this.#waiting) {
       if (this.#running.size >= imagesOutMax) return;
       this.#waiting.delete(to);
-      const transfer = { maker: this.#makerFor(appliedIndex), giveUp: () => undefined };
+      const transfer = {
+        maker: this.#makerFor(appliedIndex, this.#retries.has(to)),
+        giveUp: () => undefined,
+      };
       this.#running.set(to, transfer);
       void this.#send(to, transfer);
     }
   }
 
-  /** The image that is under way, or a new one. */
-  #makerFor(appliedIndex: number): ImageMaker {
+  /** The image that is under way, or a new one; behind one that failed, of checked pages. */
+  #makerFor(appliedIndex: number, checks: boolean): ImageMaker {
     if (this.#maker === undefined) {
       this.#askedIndex = appliedIndex;
       const mayBegin = Promise.all([this.#idle, this.#options.visible()]);
-      this.#maker = new ImageMaker(this.#options.folder, mayBegin, this.#options.log);
+      this.#maker = new ImageMaker(
+        { folder: this.#options.folder, checks },
+        mayBegin,
+        this.#options.log,
+      );
       this.#idle = this.#maker.ended;
     }
     return this.#maker;
@@ -105,6 +124,7 @@ export class ImageSender {
     const fail = (reason: string): void => this.#ended(to, transfer, { kind: 'failed', reason });
     // Its receiver takes the sender for the leader of that term.
     const senderTerm = this.#options.ledTerm();
+    if (made.kind === 'failed' && tellsOfDamage(made.reason)) this.#options.onDamaged(to);
     if (made.kind === 'failed') fail(made.reason);
     else if (this.#stopped) fail('this node is stopping');
     else if (senderTerm === undefined) fail('this node leads no more');
@@ -130,6 +150,7 @@ export class ImageSender {
     if (this.#stopped) return;
     if (end.kind === 'taken') {
       this.#retries.delete(to);
+      if (this.#alarm?.to === to) this.#callOff();
       this.#options.log.info({ to }, 'a follower has taken the image');
       this.#options.onEnd(to, true);
     } else {
@@ -144,7 +165,19 @@ export class ImageSender {
     const timer = setTimeout(() => {
       this.#retries.set(to, { pauseMs, timer: undefined });
       this.#options.onEnd(to, false);
+      if (this.#options.ledTerm() === undefined) this.#callOff();
     }, pauseMs);
     this.#retries.set(to, { pauseMs, timer });
+    if (pauseMs < alarmFromPauseMs) return;
+    const advice = 'see "A follower gets no image" in docs/DISASTERS.md';
+    this.#options.alarms.raise('image_failed', `${to} cannot catch up: ${reason}; ${advice}`);
+    clearTimeout(this.#alarm?.timer);
+    this.#alarm = { to, timer: setTimeout(() => this.#callOff(), alarmLastsMs).unref() };
+  }
+
+  #callOff(): void {
+    clearTimeout(this.#alarm?.timer);
+    this.#alarm = undefined;
+    this.#options.alarms.clear('image_failed');
   }
 }

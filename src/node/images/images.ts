@@ -3,6 +3,7 @@
 import type { TakenImage } from '#db/image/take-image.ts';
 import { isNodeName, type NodeName } from '#identity/node-name.ts';
 import { invariant } from '#invariant.ts';
+import type { Alarms } from '#node/alarms.ts';
 import type { Consensus } from '#node/consensus.ts';
 import type { ConsensusDriver, DriverEvents } from '#node/consensus-driver.ts';
 import type { FolderIdentity } from '#node/identity-file.ts';
@@ -31,6 +32,9 @@ export interface ImagesOptions {
   readonly onRestart: (image: TakenImage) => void;
   readonly repairs: ImageRepairs;
   readonly isQuarantined: () => boolean;
+  readonly isKept: () => boolean;
+  readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
+  readonly onDamaged: (needy: NodeName) => void;
   readonly onFailed: (error: Error) => void;
 }
 

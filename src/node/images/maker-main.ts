@@ -29,7 +29,12 @@ standBack();
 seam.serve(makeImageOf, (request, reply) => {
   folder = request.folder;
   const { files, clock } = systemEffects;
-  makeImage({ dataFolder: folder, files, nowMs: () => clock.monotonicMs() }).then(
+  makeImage({
+    dataFolder: folder,
+    checks: request.checks,
+    files,
+    nowMs: () => clock.monotonicMs(),
+  }).then(
     (made) => {
       image = made;
       reply({ kind: 'made', offer: made.offer, readMs: made.readMs });

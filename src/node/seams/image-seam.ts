@@ -41,8 +41,14 @@ export const pieceCodec: SeamCodec<ImagePiece> = {
   decode: (bytes) => ({ position: bytes.readDoubleLE(0), bytes: bytes.readDoubleLE(8) }),
 };
 
+/** Of which data folder; `checks`: the pages of the copy are checked first. */
+export interface ImageOrder {
+  readonly folder: string;
+  readonly checks: boolean;
+}
+
 /** Makes an image of the data folder's current state; the only request of its kind. */
-export const makeImageOf: Method<{ readonly folder: string }, ImageMade> = {
+export const makeImageOf: Method<ImageOrder, ImageMade> = {
   kind: 1,
   request: jsonCodec(),
   reply: jsonCodec(),

@@ -74,3 +74,13 @@ test('without a majority there is an alarm, and nobody stops', () => {
   policy.rest();
   assert.deepEqual(done, ['content_differs']);
 });
+
+test('a leader whose database is damaged gives way only where somebody can take over', () => {
+  const { policy, done } = leader({ down: 'n2' });
+  policy.giveWay(['n1', 'n2'], 7);
+  assert.equal(policy.differsItself, false);
+  policy.giveWay(['n1', 'n3'], 7);
+  policy.look({ kind: 'agree' }, 7);
+  policy.rest();
+  assert.deepEqual(done, ['n3', 'quarantine']);
+});

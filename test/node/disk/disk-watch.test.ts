@@ -98,6 +98,7 @@ const guardOf = (
     raftLog: { hold: () => undefined },
     quota: new Quota({ bytesMax: 0, usedBytes: () => undefined, log }),
     waitsFor: () => undefined,
+    whenWritable: (done) => done(),
     giveUpLeadership: () => undefined,
     ...options,
   });
@@ -225,4 +226,38 @@ test('a disk that cannot be looked at leaves the last level standing', () =>
     guard.look();
     assert.equal(guard.state.level, 'low');
     guard.stop();
+  }));
+
+test('a frozen file system is an alarm and a hand-over, although no append waits', () =>
+  inFolder((folder) => {
+    const probes: (() => void)[] = [];
+    const done: string[] = [];
+    const guard = guardOf({
+      files: diskOf({ freeBytes: 100 * gib }),
+      folder,
+      whenWritable: (thaw) => probes.push(thaw),
+      alarms: { raise: (name) => done.push(name), clear: () => undefined },
+      giveUpLeadership: () => done.push('hand over'),
+    });
+    for (let looks = 0; looks < 7; looks++) guard.look();
+    assert.deepEqual([probes.length, guard.appends], [1, false]);
+    assert.deepEqual(done, ['log_stalled', 'hand over']);
+    probes[0]?.();
+    guard.look();
+    assert.equal(guard.appends, true);
+  }));
+
+test('a disk that is short of room is an alarm, and one that takes no appends makes not ready', () =>
+  inFolder((folder) => {
+    const space = { freeBytes: 100 * gib };
+    const alarms = new Alarms(createLogger('silent', 'json', { node: 'n', part: 'node' }), () => 0);
+    const guard = guardOf({ files: diskOf(space), folder, alarms });
+    const at = (freeBytes: number) => {
+      space.freeBytes = freeBytes;
+      guard.look();
+      return `${alarms.standing.map(({ name }) => name).join()} ${guard.appends}`;
+    };
+    const seen = [500 * mib, 100 * mib, 100 * gib].map(at);
+    guard.stop();
+    assert.deepEqual(seen, ['disk_full true', 'disk_full false', ' true']);
   }));

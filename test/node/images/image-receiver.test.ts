@@ -60,6 +60,7 @@ const setUp = async (t: TestContext) => {
   );
   const { raft } = createLedCluster(['a', 'b']).member('b').node;
   const restarts: TakenImage[] = [];
+  const history = { isKept: false };
   const receiver: ImageReceiver = new ImageReceiver({
     folder,
     cluster,
@@ -76,6 +77,7 @@ const setUp = async (t: TestContext) => {
     },
     onRestart: (taken) => restarts.push(taken),
     repairs: { isWanted: () => false, trimmedIndex: () => 0, onTaken: () => undefined },
+    isKept: () => history.isKept,
     onFailed: (error) => {
       throw error;
     },
@@ -89,7 +91,7 @@ const setUp = async (t: TestContext) => {
     formatVersion: 1,
     senderTerm: raft.softState.term,
   };
-  return { folder, image, keeper, raft, receiver, restarts, announcement };
+  return { folder, image, keeper, raft, receiver, restarts, announcement, history };
 };
 
 test('FRM-10 an image of another version, an earlier term or another node than the leader is refused before a byte', async (t) => {
@@ -177,4 +179,12 @@ test('FRM-10 an image with a wrong digest, or that breaks off: the old state sta
   await until('the good one is taken', () => whole.end !== undefined);
   assert.equal(whole.end, 'taken');
   assert.equal(restarts.length, 1);
+});
+
+test('no image replaces data that has another history', async (t) => {
+  const { receiver, announcement, history } = await setUp(t);
+  const offered = offer();
+  history.isKept = true;
+  receiver.offered(leader, announcement, offered.incoming);
+  assert.match(offered.end ?? '', /history_lost/);
 });

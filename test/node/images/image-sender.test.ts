@@ -2,15 +2,16 @@
 // for the network only takes what it is handed.
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import { rmSync } from 'node:fs';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { currentDatabaseFiles } from '#db/database-files.ts';
 import { type NodeName, nodeNameFrom } from '#identity/node-name.ts';
 import { ImageSender } from '#node/images/image-sender.ts';
 import { createLogger } from '#node/logger.ts';
 import type { OutgoingImage } from '#transport/transport.ts';
 import { filledWriter, leftIn } from '../../db/image/support.ts';
-import { execute, temporaryFolder } from '../../db/support.ts';
+import { effects, execute, temporaryFolder } from '../../db/support.ts';
 import { until } from '../../transport/nodes.ts';
 
 const [b, c, d] = ['b', 'c', 'd'].map(nodeNameFrom) as [NodeName, NodeName, NodeName];
@@ -21,6 +22,7 @@ const setUp = (t: TestContext) => {
   const sent = new Map<NodeName, OutgoingImage>();
   const givenUp: NodeName[] = [];
   const ends: string[] = [];
+  const said: string[] = [];
   const node = { ledTerm: 5 as number | undefined, isQuarantined: false };
   const sender = new ImageSender({
     folder,
@@ -37,11 +39,13 @@ const setUp = (t: TestContext) => {
     visible: () => Promise.resolve(),
     ledTerm: () => node.ledTerm,
     isQuarantined: () => node.isQuarantined,
+    alarms: { raise: (name) => said.push(name), clear: () => said.push('over') },
+    onDamaged: (needy) => said.push(`damaged, for ${needy}`),
     onEnd: (to, taken) => ends.push(`${to} ${taken ? 'taken' : 'failed'}`),
   });
   t.after(() => sender.stop());
   const isClean = (): boolean => leftIn(folder)['images']?.length === 0;
-  return { node, folder, writer, sender, sent, givenUp, ends, isClean };
+  return { node, folder, writer, sender, sent, givenUp, ends, said, isClean };
 };
 
 test('two followers share one image, the third waits for one of them to end', async (t) => {
@@ -136,4 +140,23 @@ test('an image under way is cut off when its data is found to be wrong', async (
   await until('it is on its way', () => sent.size === 1);
   node.isQuarantined = true;
   await assert.rejects(async () => sent.get(b)?.read(0, 1), /quarantined/);
+});
+
+test('behind an image that was refused the pages are checked here; the third failure is an alarm', async (t) => {
+  const { folder, writer, sender, sent, ends, said } = setUp(t);
+  execute(writer, ["INSERT INTO x VALUES ('the mark')"]);
+  writer.close();
+  const path = currentDatabaseFiles(folder, effects.files).database;
+  const bytes = readFileSync(path);
+  const page = bytes.indexOf('the mark') & ~4095;
+  writeFileSync(path, bytes.fill(0xff, page, page + 4096));
+  sender.request(b, 2);
+  await until('it is on its way', () => sent.size === 1);
+  sent.get(b)?.onEnd({ kind: 'failed', reason: 'its pages are damaged' });
+  for (const failures of [1, 2]) {
+    await until('the pause is over', () => ends.length === failures);
+    sender.request(b, 2);
+  }
+  await until('the alarm', () => said.length === 3);
+  assert.deepEqual(said, ['damaged, for b', 'damaged, for b', 'image_failed']);
 });

@@ -95,6 +95,12 @@ export const prepareDatabaseFiles = (dataFolder: string, effects: FileEffects): 
   const folder = generationsFolder(dataFolder);
   makeFolder(folder, files);
   if (files.status(join(folder, 'CURRENT')) === undefined) {
+    const later = files.list(folder).filter((name) => /^[ilv]\d+t\d+$/.test(name));
+    if (later.length > 0) {
+      throw new CodedError('data_folder_foreign', `${join(folder, 'CURRENT')} is missing`, {
+        hint: `It has mode 0600 and one line, the name of the folder in use: ${later.join(' or ')}.`,
+      });
+    }
     makeFolder(join(folder, firstGeneration), files);
     makeFile(pathsOf(folder, firstGeneration).database, files);
     files.syncFolder(join(folder, firstGeneration));

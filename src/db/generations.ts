@@ -12,7 +12,8 @@ import {
   readCurrent,
   writeCurrent,
 } from './database-files.ts';
-import { isRetired, retire } from './retired-databases.ts';
+import { keepDiffered } from './keep-differed.ts';
+import { isRetired, retire } from './retire.ts';
 
 /** The name of the database file in a generation's folder. */
 export const databaseName = 'state.sqlite';
@@ -128,6 +129,7 @@ export const removeLeftovers = (
     .filter((name) => name !== 'CURRENT' && name !== current && !isRetired(name))
     .filter((name) => files.status(claimPath(dataFolder, name)) === undefined);
   for (const name of others) {
+    keepDiffered(dataFolder, { old: join(folder, name), current: join(folder, current) }, files);
     retire(folder, name, databaseName, files);
     removeAll(join(folder, name), files);
   }

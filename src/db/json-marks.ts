@@ -2,7 +2,7 @@
 // that build JSON see the mark, so what they compute from a column is another value the next time:
 // no index may hold it, or go by it. That is so for a STORED column too, which each UPDATE computes
 // anew without a look at its indexes.
-import { argumentsOf } from './schema-rules.ts';
+import { argumentsOf, tableConstraints } from './schema-rules.ts';
 import type { Refusal } from './statement-class.ts';
 import type { Piece } from './statement-text.ts';
 import { keywordOf, nameOf, type Token, tokensOf } from './tokenizer.ts';
@@ -13,8 +13,20 @@ const seeing = /\b(?:subtype|jsonb?_(?:quote|array|object|set|insert|replace|arr
 const callsOne = (text: string, tokens: readonly Token[]): boolean =>
   tokens.some((token, at) => tokens[at + 1]?.kind === 'open' && seeing.test(nameOf(text, token)));
 
+const beforeNames = new Set(['open', 'comma', 'dot']);
+
+/** What may be names of columns: no functions, and a text only where SQLite may take it for one. */
+const columnsIn = (text: string, tokens: readonly Token[]): readonly string[] =>
+  tokens
+    .filter(({ kind }, at) =>
+      kind === 'string'
+        ? beforeNames.has(tokens[at - 1]?.kind ?? '')
+        : tokens[at + 1]?.kind !== 'open',
+    )
+    .map((token) => nameOf(text, token));
+
 const namesOneOf = (text: string, tokens: readonly Token[], names: ReadonlySet<string>): boolean =>
-  tokens.some((token) => names.has(nameOf(text, token)));
+  columnsIn(text, tokens).some((name) => names.has(name));
 
 /** Columns and constraints of a table. */
 const definitionsOf = (tokens: readonly Token[]): readonly (readonly Token[])[] =>
@@ -35,7 +47,7 @@ const unsteadyColumns = (sql: string): ReadonlySet<string> => {
     if (open < 0) continue;
     const [column, expression] = [nameOf(sql, tokens[0]), argumentsOf(tokens, open).flat()];
     if (callsOne(sql, expression)) found.add(column);
-    for (const name of new Set(expression.map((token) => nameOf(sql, token)))) {
+    for (const name of new Set(columnsIn(sql, expression))) {
       if (users.get(name)?.push(column) === undefined) users.set(name, [column]);
     }
   }
@@ -55,7 +67,10 @@ const isUnique = ({ text, tokens }: Piece): boolean => {
   const unsteady = unsteadyColumns(text);
   return (unsteady.size > 0 ? definitionsOf(tokens) : []).some(
     (one) =>
-      one.some((token) => keywordOf(text, token) === 'UNIQUE') && namesOneOf(text, one, unsteady),
+      one.some((token) => keywordOf(text, token) === 'UNIQUE') &&
+      (tableConstraints.has(keywordOf(text, one[0]))
+        ? namesOneOf(text, one, unsteady)
+        : unsteady.has(nameOf(text, one[0]))),
   );
 };
 

@@ -153,10 +153,11 @@ const mayDoMore = /\b(?:alter|virtual|_rowid_)\b/i;
 /** Applies a statement to the twin; the verdict where it fails or is refused, else undefined. */
 export const trySchema = (twin: Twin, piece: Piece, origin: Origin): Verdict | undefined => {
   const selected = selectedText(piece);
+  const present = origin === 'request' ? () => twin.virtualTables() : undefined;
   const early =
     refuseSchemaText(piece) ??
     (origin === 'request' ? (refuseZones(piece) ?? refuseJsonMarks(twin, piece)) : undefined) ??
-    (origin === 'image' ? undefined : refuseVirtualText(piece, () => twin.virtualTables())) ??
+    (origin === 'image' ? undefined : refuseVirtualText(piece, present)) ??
     (selected && refuseFill(twin, selected.select));
   if (early !== undefined) return refused(early);
   const compares = origin === 'request' && (selected !== undefined || mayDoMore.test(piece.text));

@@ -6,7 +6,8 @@ import type { FileSystem } from '#io/file-system.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import { currentDatabaseFiles, type FileEffects } from './database-files.ts';
 
-const fileName = 'quarantine.json';
+/** In the folder of a generation. */
+export const quarantineFileName = 'quarantine.json';
 const fileBytesMax = 4096;
 const formatVersion = 1;
 
@@ -21,7 +22,7 @@ export interface QuarantineMark {
 }
 
 const pathOf = (dataFolder: string, files: FileSystem): string =>
-  join(dirname(currentDatabaseFiles(dataFolder, files).database), fileName);
+  join(dirname(currentDatabaseFiles(dataFolder, files).database), quarantineFileName);
 
 /** Marks the current generation, or the one in `folder`; durable when this returns. */
 export const writeQuarantine = (
@@ -31,7 +32,8 @@ export const writeQuarantine = (
   folder?: string,
 ): void => {
   const content = Buffer.from(`${JSON.stringify({ version: formatVersion, ...mark })}\n`);
-  const path = folder === undefined ? pathOf(dataFolder, effects.files) : join(folder, fileName);
+  const path =
+    folder === undefined ? pathOf(dataFolder, effects.files) : join(folder, quarantineFileName);
   writeFileAtomically({ path, content }, effects);
 };
 

@@ -7,9 +7,7 @@ import { DroppedFiles } from '#io/large-file.ts';
 import { removeAll } from '#io/remove-all.ts';
 import { fileBytes, generationsFolder } from './database-files.ts';
 import { openEngine, sqlErrorFrom } from './engine.ts';
-
-/** A smaller file is not worth it. */
-const retiredFromBytes = 16 * 1024 * 1024;
+import { isRetired, retiredFromBytes } from './retire.ts';
 
 /** Between two steps: writes wait for each, some milliseconds. */
 const stepEveryMs = 20;
@@ -19,22 +17,6 @@ const readersWaitMs = 60_000;
 
 /** On a disk with less than this share free the room is needed more than the calm. */
 const freeShareMin = 0.15;
-
-const prefix = 'retired-';
-
-/** Whether a name among the generations is that of a retired file. */
-export const isRetired = (name: string): boolean => name.startsWith(prefix);
-
-/**
- * Moves a large database file out of the folder of its generation, which is removed next: without
- * that folder no connection can begin to read it.
- */
-export const retire = (folder: string, generation: string, name: string, files: FileSystem) => {
-  const database = join(folder, generation, name);
-  if (files.status(join(folder, generation))?.kind !== 'folder') return;
-  if (fileBytes(database, files) < retiredFromBytes) return;
-  files.rename(database, join(folder, prefix + generation));
-};
 
 /** `unknown`: SQLite cannot make sense of it, and may not have come to its lock. */
 const readersOf = (path: string): 'none' | 'some' | 'unknown' => {

@@ -122,9 +122,10 @@ const guardsOf = (
   ]);
 };
 
-/** The guards of one table, and the text that it was made by: they follow from that alone. */
+/** The guards of one table, and all that they follow from. */
 interface KnownGuards {
   readonly sql: string;
+  readonly isShadow: boolean;
   readonly guards: Guards;
 }
 
@@ -149,8 +150,9 @@ const wantedGuards = (engine: Engine): Map<string, string> => {
   for (const table of guardedTables(engine)) {
     const { name, sql } = table;
     const had = before?.get(name);
-    const one =
-      had?.sql === sql ? had : { sql, guards: guardsFor(engine, table, table.kind === 'shadow') };
+    const isShadow = table.kind === 'shadow';
+    const isKnown = had?.sql === sql && had.isShadow === isShadow;
+    const one = isKnown ? had : { sql, isShadow, guards: guardsFor(engine, table, isShadow) };
     known.set(name, one);
     for (const [trigger, text] of one.guards) wanted.set(trigger, text);
   }
@@ -179,7 +181,7 @@ export const guardAddedRowids = (engine: Engine, added: readonly SchemaObject[])
   for (const table of added) {
     if (table.type !== 'table' || !isOfUsers(table.name)) continue;
     const guards = guardsFor(engine, table);
-    knownGuards.get(engine)?.set(table.name, { sql: table.sql, guards });
+    knownGuards.get(engine)?.set(table.name, { sql: table.sql, isShadow: false, guards });
     if (guards.size > 0) engine.execute([...guards.values()].map(making).join(';\n'));
   }
 };

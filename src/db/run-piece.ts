@@ -176,7 +176,11 @@ export class PieceRunner {
       return this.#runWithin(piece, prepared, bound.bindings, render);
     }
     const mark = isPlainCreate(piece) ? this.#added.mark() : undefined;
-    const outcome = this.#runPrepared(piece, prepared, bound.bindings, render);
+    // Foreign keys may have a DROP fire triggers.
+    const outcome =
+      piece.verb === 'DROP' && this.#virtual && this.#level >= guardedLevel
+        ? this.#runWithin(piece, prepared, bound.bindings, render)
+        : this.#runPrepared(piece, prepared, bound.bindings, render);
     if (outcome.code === '' && touchesSchema(piece)) this.#schemaTouched(piece, mark);
     return outcome;
   }
@@ -378,8 +382,7 @@ const plainInsertStart = /^\s*insert\s+into\s/i;
 const leavesWhatItShould = (code: string): boolean =>
   code === '' || (code.startsWith('SQLITE_CONSTRAINT') && code !== 'SQLITE_CONSTRAINT_DATATYPE');
 
-const virtualTables =
-  "SELECT EXISTS (SELECT 1 FROM sqlite_schema WHERE type = 'table' AND rootpage = 0)";
+const virtualTables = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND rootpage = 0";
 
 const ranksInTriggers = `SELECT 1 FROM sqlite_schema
   WHERE type = 'trigger' AND lower(sql) GLOB '*[^a-z0-9_]rank[^a-z0-9_]*'`;

@@ -40,7 +40,7 @@ const forbiddenString = (piece: Piece): string | undefined =>
     .find(isDeniedName);
 
 /** Index of the parenthesis that closes the one at `open`. */
-const closeOf = (tokens: readonly Token[], open: number): number => {
+export const closeOf = (tokens: readonly Token[], open: number): number => {
   let depth = 0;
   for (let at = open; at < tokens.length; at++) {
     if (tokens[at]?.kind === 'open') depth += 1;
@@ -49,6 +49,15 @@ const closeOf = (tokens: readonly Token[], open: number): number => {
   }
   return tokens.length;
 };
+
+/** What a definition in a table begins with that is no column. */
+export const tableConstraints: ReadonlySet<string> = new Set([
+  'CONSTRAINT',
+  'PRIMARY',
+  'UNIQUE',
+  'CHECK',
+  'FOREIGN',
+]);
 
 /** The arguments of the call whose parenthesis opens at `open`. */
 export const argumentsOf = (

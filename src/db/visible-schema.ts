@@ -45,6 +45,8 @@ interface Mention {
   readonly isOwn: boolean;
   /** It is one token, which stays as it is: it may be a text, or name a column of the result. */
   readonly isAlone: boolean;
+  /** It stands in front of a column. */
+  readonly qualifies: boolean;
 }
 
 const mentionAt = ({ text, tokens }: Piece, at: number, token: Token): Mention | undefined => {
@@ -64,7 +66,19 @@ const mentionAt = ({ text, tokens }: Piece, at: number, token: Token): Mention |
     end: (isEmptyCall ? behind : token).end,
     isOwn: isDefined || (next?.kind === 'open' && !isEmptyCall),
     isAlone: qualifier === undefined && !isEmptyCall,
+    qualifies: next?.kind === 'dot',
   };
+};
+
+/** In front of a column SQLite takes either name of a schema's table for the other. */
+const asInFrom = (mentions: readonly Mention[]): readonly Mention[] => {
+  const read = new Set(mentions.filter(({ qualifies }) => !qualifies).map(({ table }) => table));
+  const queryOf = (table: string) => standIns.get(table)?.[0];
+  return mentions.map((mention) => {
+    const table = [...read].find((other) => queryOf(other) === queryOf(mention.table));
+    const stays = table === undefined || read.has(mention.table);
+    return stays ? mention : { ...mention, table, isAlone: false };
+  });
 };
 
 /** The text to prepare for a query. */
@@ -72,7 +86,7 @@ export const withVisibleSchema = (piece: Piece): string => {
   const { text, tokens } = piece;
   if (piece.access !== 'read' || piece.explained) return text;
   if (piece.verb === 'PRAGMA') return pragmaText(piece);
-  const mentions = tokens.flatMap((token, at) => mentionAt(piece, at, token) ?? []);
+  const mentions = asInFrom(tokens.flatMap((token, at) => mentionAt(piece, at, token) ?? []));
   if (mentions.length === 0) return text;
   const names = tokens.map((token) => (token.kind === 'string' ? '' : nameOf(text, token)));
   const common = [...standIns].filter(([table, [, unless]]) => {

@@ -42,6 +42,7 @@ test('they are refused', (t) => {
     'CREATE INDEX i ON t(a) WHERE subtype(a)',
     "ALTER TABLE t ADD g AS (json_quote(a)); CREATE INDEX i ON t(a) WHERE g = '[]'",
     'CREATE TABLE u(a, g AS (json_quote(a)) UNIQUE)',
+    "CREATE TABLE u(a, g AS (json_quote(a))); CREATE INDEX i ON u('g')",
     'CREATE TABLE u(a, h AS (g) STORED, g AS ("json_array"(a)), UNIQUE(a, [H]))',
     "CREATE TABLE u(a, g AS (json_quote(a)) STORED); CREATE INDEX i ON U(a) WHERE g = '[1]'",
     'CREATE INDEX i ON t(a) WHERE 1 OR RAISE(IGNORE)',
@@ -65,6 +66,8 @@ test('their honest kin are not', (t) => {
     "CREATE TABLE u(a UNIQUE, g AS (json_object('a', a))); CREATE INDEX i ON u(a)",
     "CREATE TABLE u(a DEFAULT (json_array()) UNIQUE, g AS (a ->> 'x') UNIQUE)",
     'CREATE VIRTUAL TABLE r USING rtree(id, -- key\n "x 0", [x 1], +name TEXT /* shown */)',
+    "CREATE TABLE u(a, json AS (json_array(a))); CREATE INDEX i ON u(json(a)) WHERE a = 'json'",
+    "CREATE TABLE u(a, g AS (json_array(a)), b UNIQUE DEFAULT 'g')",
     'CREATE VIRTUAL TABLE r USING geopoly()',
     "CREATE INDEX i ON t(a ->> 'x') WHERE json_extract(a, '$.y')",
     "DELETE FROM t WHERE rowid IN (SELECT rowid FROM f('x') ORDER BY rank)",
@@ -205,6 +208,9 @@ test('OR IGNORE gets no rowid past the guard of an R-tree: no backup would load'
     'CREATE VIRTUAL TABLE r USING rtree(id, x, y)',
     'CREATE TRIGGER g AFTER INSERT ON t BEGIN INSERT OR IGNORE INTO r VALUES(new.a, 1, 2); END',
   ]);
+  // For a moment an ordinary table has the name and the text of the guarded one.
+  const ordinary = 'CREATE TABLE "r_rowid"(rowid INTEGER PRIMARY KEY,nodeno)';
+  executed(writer, ['DROP TABLE r', ordinary, 'SELECT json(0, 0)'], { transaction: true });
   const last = '9223372036854775807';
   const texts = [`INSERT OR IGNORE INTO r VALUES(${last}, 1, 2)`, `INSERT INTO t VALUES(${last})`];
   for (const text of texts) {
@@ -238,4 +244,19 @@ test('indexes that the writer looks at behind each write are few', (t) => {
   executed(writer, all, { transaction: true });
   const kinds = [made(63), made('more')].map((text) => verdict(reader, text, true).kind);
   assert.deepEqual(kinds, ['allowed', 'refused']);
+});
+
+test('nor one of a full-text index through the cascade of a DROP: the next was drawn at random', (t) => {
+  const { writer } = opened(t);
+  executed(writer, [
+    'CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(p REFERENCES p ON DELETE CASCADE)',
+    `CREATE TRIGGER g AFTER DELETE ON c BEGIN
+      INSERT OR IGNORE INTO f(rowid, a) VALUES(9223372036854775807, 'x'); END`,
+    'INSERT INTO p VALUES(1); INSERT INTO c VALUES(1)',
+  ]);
+  for (const transaction of [false, true]) {
+    assert.match(executed(writer, ['DROP TABLE p'], { transaction }), /rowid_space_exhausted/);
+  }
+  assert.match(executed(writer, ["INSERT INTO f VALUES('y')"]), /"last_insert_id":1,/);
+  assert.match(executed(writer, ['INSERT INTO p VALUES(9223372036854775807)']), /rowid_space/);
 });

@@ -200,6 +200,7 @@ test('queries about the schema show what users made, not our own tables', (t) =>
     'SELECT s.name FROM "sqlite_schema" AS s, [sqlite_master] AS m WHERE s.name = m.name',
     'SELECT sqlite_schema.name FROM t, SQLITE_SCHEMA WHERE a = 1',
     'SELECT sqlite_master.name FROM sqlite_master sqlite_master',
+    'SELECT sqlite_master.name FROM sqlite_schema',
     'SELECT name FROM (SELECT sqlite_master.* FROM main."sqlite_master"AS sqlite_master)',
     "WITH RECURSIVE c AS (SELECT name FROM 'sqlite_master') SELECT * FROM c",
     'WITH sqlite_master AS (SELECT name FROM sqlite_schema) SELECT * FROM sqlite_master',

@@ -1,7 +1,7 @@
 // The large file of a generation that is not in use any more goes a step at a time, and never from
 // under somebody who reads it.
 import assert from 'node:assert/strict';
-import { linkSync, readdirSync, statSync } from 'node:fs';
+import { linkSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { encodeMaintenance } from '#command/maintenance-codec.ts';
@@ -117,4 +117,12 @@ test('one that cannot be removed stops no writer', (t) => {
   database.replace();
   database.pass(20);
   assert.deepEqual([database.names(), database.cuts], [retired, []]);
+});
+
+test('where CURRENT is lost no empty database is put beside the one that there is', (t) => {
+  const database = largeDatabase(t);
+  database.replace();
+  rmSync(join(generationsFolder(database.folder), 'CURRENT'));
+  assert.throws(() => database.restart(), /CURRENT is missing/);
+  assert.deepEqual(database.names(), retired.slice(1));
 });

@@ -3,7 +3,7 @@
 
 import { hashContent } from '#db/content-hash.ts';
 import { type Engine, openEngine, sqlErrorFrom } from '#db/engine.ts';
-import { damagedPagesQuickly } from '#db/image/find-damage.ts';
+import { damagedPages } from '#db/image/find-damage.ts';
 import { PositionStore } from '#db/position.ts';
 import { CodedError } from '#errors.ts';
 
@@ -44,7 +44,7 @@ const checked = (engine: Engine): FileContent => {
   engine.execute('PRAGMA query_only = ON');
   engine.execute('PRAGMA cell_size_check = ON');
   engine.execute('PRAGMA trusted_schema = OFF');
-  const found = damagedPagesQuickly(engine);
+  const found = damagedPages(engine);
   if (found !== undefined) throw refused(found);
   const { digest, rows } = hashContent(engine, false);
   return { digest, rows };

@@ -11,7 +11,7 @@ import type { FileSystem } from '#io/file-system.ts';
 import type { Membership } from '#raft/membership.ts';
 import { checkHeader } from './check-header.ts';
 import { checkSchema } from './check-schema.ts';
-import { damagedPagesQuickly } from './find-damage.ts';
+import { computingTables, damagedPages, damagedPagesQuickly } from './find-damage.ts';
 import { refuseImage } from './refuse-image.ts';
 
 /** What a checked image holds. */
@@ -48,6 +48,8 @@ export const checkImage = (
     try {
       checkVersion(engine);
       applySettings(engine, readerSettings);
+      const found = computingTables(engine).length > 0 ? damagedIn(path) : damagedPages(engine);
+      if (found !== undefined) throw refuseImage(`its pages are damaged: ${found}`);
       return checkContent(engine, expected);
     } finally {
       engine.close();
@@ -58,9 +60,19 @@ export const checkImage = (
   }
 };
 
+/** On a connection that may write, and writes nothing to the disk. */
+const damagedIn = (path: string): string | undefined => {
+  const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
+  try {
+    applySettings(engine, readerSettings);
+    engine.execute('PRAGMA journal_mode = MEMORY');
+    return damagedPagesQuickly(engine);
+  } finally {
+    engine.close();
+  }
+};
+
 const checkContent = (engine: Engine, expected: ExpectedImage): CheckedImage => {
-  const found = damagedPagesQuickly(engine);
-  if (found !== undefined) throw refuseImage(`its pages are damaged: ${found}`);
   if (!hasOwnTables(engine)) throw refuseImage('it is no database of this program');
   const store = new PositionStore(engine);
   const { index, term } = store.read();

@@ -3,37 +3,64 @@
 // can make them fail. That must keep no node from catching up and no backup from being restored.
 import { type Engine, noBindings } from '#db/engine.ts';
 import { unlessFailing } from '#db/machine-errors.ts';
-import { quoted } from '#db/names.ts';
-import { columnsOf, tablesOf } from '#db/schema-objects.ts';
+import { columnsOf, type SchemaObject, tablesOf } from '#db/schema-objects.ts';
+import { closeOf } from '#db/schema-rules.ts';
+import { keywordOf, tokensOf } from '#db/tokenizer.ts';
 
 const ofPages = /^(?:\*\*\* in database |wrong # of entries in index )/;
 
 /**
- * What is wrong with the pages of a file, or of one table and its indexes; undefined for nothing.
+ * What is wrong with the pages of a file; undefined for nothing.
  *
  * @throws what SQLite says of a file that it cannot read
  */
-export const damagedPages = (engine: Engine, table?: string): string | undefined => {
-  const check = engine.prepare(`PRAGMA quick_check(${table === undefined ? 1 : quoted(table)})`);
+export const damagedPages = (engine: Engine): string | undefined => {
+  const check = engine.prepare('PRAGMA quick_check(1)');
   const found = String(unlessFailing(() => check.all(noBindings, false)[0]?.[0]));
   return ofPages.test(found) ? found : undefined;
 };
 
-const walkText = `SELECT 'page ' || pageno || ' of ' || name FROM temp.dbstat('main')
-  WHERE pagetype = 'corrupted' LIMIT 1`;
+/** Tables with virtual columns, which SQLite's check computes for each row. */
+export const computingTables = (engine: Engine): readonly SchemaObject[] =>
+  tablesOf(engine).filter(
+    ({ kind, name }) => kind === 'table' && columnsOf(engine, name).computed.length > 0,
+  );
+
+/** The text of a table with NULL for what each generated column is made of. */
+const computingNothing = (sql: string): string => {
+  const tokens = tokensOf(sql);
+  let [result, copied] = ['', 0];
+  for (const [at, { kind, end }] of tokens.entries()) {
+    if (kind !== 'open' || end <= copied || keywordOf(sql, tokens[at - 1]) !== 'AS') continue;
+    result += `${sql.slice(copied, end)}NULL`;
+    copied = tokens[closeOf(tokens, at)]?.start ?? sql.length;
+  }
+  return result + sql.slice(copied);
+};
+
+const literal = (text: string): string => `'${text.replaceAll("'", "''")}'`;
 
 /**
- * The same in a time that follows from the size of the file, whatever users have made: the pages of
- * tables whose virtual columns SQLite's check would compute are only walked, which finds less.
+ * The same in a time that follows from the size of the file, whatever users have made: virtual
+ * columns are NULL for as long, in a transaction that is undone. Where there are any, the
+ * connection must be one that may write.
  */
 export const damagedPagesQuickly = (engine: Engine): string | undefined => {
   engine.execute('PRAGMA ignore_check_constraints = ON');
-  const tables = tablesOf(engine).filter(({ kind }) => kind !== 'virtual');
-  const plain = tables.filter(({ name }) => columnsOf(engine, name).computed.length === 0);
-  if (plain.length === tables.length) return damagedPages(engine);
-  let found = engine.value(walkText)?.toString();
-  for (const { name } of plain) found ??= damagedPages(engine, name);
-  return found;
+  const changes = computingTables(engine).map(
+    ({ name, sql }) => `UPDATE sqlite_schema SET sql = ${literal(computingNothing(sql))}
+      WHERE type = 'table' AND name = ${literal(name)};`,
+  );
+  if (changes.length === 0) return damagedPages(engine);
+  const reset = 'PRAGMA writable_schema = RESET';
+  engine.execute('PRAGMA cache_spill = OFF; BEGIN');
+  try {
+    engine.executeUndefended(`PRAGMA writable_schema = ON; ${changes.join('')} ${reset}`);
+    return damagedPages(engine);
+  } finally {
+    if (engine.inTransaction) engine.execute('ROLLBACK');
+    engine.execute(reset);
+  }
 };
 
 /** What came of comparing a table with its indexes and constraints. */

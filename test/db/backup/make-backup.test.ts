@@ -108,3 +108,28 @@ test('counters that no table has any more are the same in a compact copy', (t) =
   compactCopy(whole, join(folder, 'compact'));
   assert.equal(hashContent(open('compact')).digest, hashContent(whole).digest);
 });
+
+test('a virtual column hides no page that is both free and in use, and stays as it is', async (t) => {
+  const dataFolder = temporaryFolder(t);
+  const writer = writerIn(t, dataFolder);
+  executed(writer, [
+    "CREATE TABLE t(a, b TEXT NOT NULL AS (hex(a) || 'it''s'))",
+    'INSERT INTO t VALUES (1), (zeroblob(50000)); DELETE FROM t WHERE a <> 1',
+  ]);
+  writer.close();
+  const backup = await makeBackup({ dataFolder, ...effects }, false);
+  const made = Buffer.alloc(backup.bytes);
+  backup.read(made, 0);
+  backup.close();
+  assert.ok(made.includes("AS (hex(a) || 'it''s')"));
+  const path = currentDatabaseFiles(dataFolder, systemFiles).database;
+  const bytes = readFileSync(path);
+  // The first leaf of the list of free pages is made the page of that row.
+  const trunk = (bytes.readUInt32BE(32) - 1) * 4096;
+  const engine = openEngine(path, { readonly: true, busyTimeoutMs: 0 });
+  const root = Number(engine.value("SELECT rootpage FROM sqlite_schema WHERE name = 't'"));
+  engine.close();
+  bytes.writeUInt32BE(root, trunk + 8);
+  writeFileSync(path, bytes);
+  await assert.rejects(makeBackup({ dataFolder, ...effects }, false), /2nd reference/);
+});

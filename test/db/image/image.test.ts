@@ -12,8 +12,16 @@ import { currentDatabaseFiles } from '#db/database-files.ts';
 import type { ImageOffer } from '#db/image/image-offer.ts';
 import { makeImage } from '#db/image/make-image.ts';
 import { ImageIntake } from '#db/image/take-image.ts';
+import { writeQuarantine } from '#db/quarantine-mark.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { execute, resultsText, temporaryFolder, type Written, writerIn } from '../support.ts';
+import {
+  effects,
+  execute,
+  resultsText,
+  temporaryFolder,
+  type Written,
+  writerIn,
+} from '../support.ts';
 import {
   bytesOf,
   cluster,
@@ -355,4 +363,21 @@ test('the check of an image computes no virtual column: a user could make that t
   const image = await imageOf(t, origin);
   filledWriter(t, follower).close();
   assert.equal((await take(follower, image.offer, bytesOf(image))).index, image.offer.index);
+});
+
+test('a database that an image replaces because it differed is put aside, where there is room', async (t) => {
+  const origin = temporaryFolder(t);
+  filledWriter(t, origin, rows);
+  const image = await imageOf(t, origin);
+  for (const freeBytes of [2 ** 39, 2 ** 37]) {
+    const follower = temporaryFolder(t);
+    filledWriter(t, follower, ['CREATE TABLE own (x)']).close();
+    writeQuarantine(follower, { reason: 'it differs', index: 2, sinceMs: 0 }, effects);
+    const { generation } = await take(follower, image.offer, bytesOf(image));
+    const files = { ...systemFiles, space: () => ({ freeBytes, totalBytes: 2 ** 40 }) };
+    writerIn(t, follower, { cluster, generation, files }).removeLeftovers(false);
+    assert.deepEqual(leftIn(follower)['db'], ['CURRENT', generation]);
+    const kept = systemFiles.status(join(follower, 'differed', 'state.sqlite'));
+    assert.equal(kept !== undefined, freeBytes === 2 ** 39);
+  }
 });

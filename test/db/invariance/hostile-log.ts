@@ -114,6 +114,7 @@ const writeFullText = (draw: Draw): string =>
     `INSERT INTO ft(rowid, a, b) VALUES(${draw.below(6)}, 'w1 w2 w${draw.below(5)}', 'w3')`,
     `INSERT INTO ft(a, b) VALUES('w1 w${draw.below(9)}', ${value(draw)})`,
     `DELETE FROM ft WHERE rowid = ${draw.below(6)}`,
+    `INSERT${draw.pick(orClauses)} INTO ft(rowid, a) VALUES(${draw.pick(ends)}, 'w1')`,
     `UPDATE ft SET a = 'w${draw.below(9)}' WHERE rowid = ${draw.below(6)}`,
     `DELETE FROM ft WHERE ft MATCH 'w${draw.below(9)}'`,
     "INSERT INTO ft(ft) VALUES('optimize')",

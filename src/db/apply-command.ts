@@ -15,6 +15,9 @@ import type { PieceRunner } from './run-piece.ts';
 import { type Piece, touchesSchema } from './statement-text.ts';
 import type { CommittedEntry } from './writer.ts';
 
+/** What SQLite reports as an error of the machine, and was found to come of the entry itself. */
+export type EntryFailure = 'TOO_LARGE' | 'INCONSISTENT';
+
 /** What commands are applied with. */
 export interface CommandContext {
   readonly ledger: Ledger;
@@ -24,8 +27,8 @@ export interface CommandContext {
   readonly nowMs: () => number;
   /** Between two transactions, behind one that may have changed the schema or tried to. */
   readonly readSchemaAnew: () => void;
-  /** Whether what is left of this entry was found to make a value that SQLite cannot hold. */
-  readonly isTooLarge: (index: number) => boolean;
+  /** Why what is left of this entry is not run; undefined: it is. */
+  readonly failureOf: (index: number) => EntryFailure | undefined;
 }
 
 /** An entry that is a command, decoded, and when work on it began. */
@@ -92,19 +95,24 @@ const isOffItsFence = ({ entry, work }: CommandEntry): boolean => {
   );
 };
 
-const tooLarge =
-  'a statement would make a value of 2 GiB or more; nothing of the request was applied';
-const tooLargeMidway =
-  'a statement would make a value of 2 GiB or more; those before it were run, none behind it';
+const failures: Readonly<Record<EntryFailure, string>> = {
+  TOO_LARGE: 'a statement would make a value of 2 GiB or more',
+  INCONSISTENT: 'a statement has met an index that does not fit its table (REINDEX mends that)',
+};
 
 const nothingDone = { schemaChanged: false, failed: false };
 
 /** Runs a command that fits fence and schema, or records that it does not. */
 const runOrRefuse = (context: CommandContext, command: CommandEntry): CommandEnd => {
   const { ledger } = context;
-  if (context.isTooLarge(command.entry.index)) {
-    ledger.chain.record('TOO_LARGE', 0, 0n);
-    const message = ledger.position.statementsDone > 0 ? tooLargeMidway : tooLarge;
+  const failure = context.failureOf(command.entry.index);
+  if (failure !== undefined) {
+    ledger.chain.record(failure, 0, 0n);
+    const done =
+      ledger.position.statementsDone > 0
+        ? 'those before it were run, none behind it'
+        : 'nothing of the request was applied';
+    const message = `${failures[failure]}; ${done}`;
     return { outcome: resultsOf(context, command, [], message), ...nothingDone, failed: true };
   }
   if (isOffItsFence(command)) {
@@ -144,7 +152,7 @@ export const applyInBatch = (context: CommandContext, command: CommandEntry): Ou
 /** In transactions of its own; undefined when a restart has lost the first results. */
 export const applySolo = (context: CommandContext, command: CommandEntry): Outcome | undefined => {
   const { work } = command;
-  if (context.isTooLarge(command.entry.index)) return applyWhole(context, command);
+  if (context.failureOf(command.entry.index) !== undefined) return applyWhole(context, command);
   if (context.ledger.position.statementsDone > 0) {
     applyUnitByUnit(context, command);
     return undefined;

@@ -26,10 +26,11 @@ import { CommitGroup } from './commit-group.ts';
 import { deferredKeysProbe } from './deferred-keys.ts';
 import type { DeterministicFunctions } from './deterministic-functions.ts';
 import type { Engine } from './engine.ts';
+import { EntryFailures } from './entry-failures.ts';
 import { EntryTimes } from './entry-times.ts';
 import { applyRepeated, findKept, mayBeRepeated, type Repetition } from './keep-outcome.ts';
 import { Ledger } from './ledger.ts';
-import { isValueTooLarge, MachineError, machineFault, ofMachine } from './machine-errors.ts';
+import { MachineError, machineFault, ofMachine } from './machine-errors.ts';
 import { type OutcomeMark, outcomeMarkStride } from './outcome-chain.ts';
 import { configurationKey, type Position, type PositionStore } from './position.ts';
 import { rehearse } from './rehearse.ts';
@@ -72,8 +73,7 @@ export class Applier {
   #replacedAt: Position | undefined;
   #schemaSolo: boolean;
   #vacuumsSkipped = 0;
-  /** The last entry that was found to make a value too large for SQLite. */
-  #tooLarge = 0;
+  readonly #failures: EntryFailures;
   #outcomes = new BatchOutcomes();
   #marks: OutcomeMark[] = [];
 
@@ -87,8 +87,9 @@ export class Applier {
     const { transactions } = this.#ledger;
     const runner = new PieceRunner({ engine, transactions, functions, bounds, nowMs });
     const readSchemaAnew = (): void => this.#readSchemaAnew();
-    const isTooLarge = (index: number): boolean => index === this.#tooLarge;
-    this.#context = { ledger: this.#ledger, runner, functions, nowMs, readSchemaAnew, isTooLarge };
+    this.#failures = new EntryFailures(effects);
+    const { failureOf } = this.#failures;
+    this.#context = { ledger: this.#ledger, runner, functions, nowMs, readSchemaAnew, failureOf };
     this.#loads = new LoadApplier({ command: this.#context, engine, store, effects });
     this.#maintenance = { command: this.#context, effects };
     this.#times = new EntryTimes(nowMs, options.processorMs);
@@ -242,10 +243,9 @@ export class Applier {
         this.#applyAll(this.#notYetApplied(entries), true);
         return;
       } catch (thrown) {
-        const index = this.position.index + 1;
-        const isOfEntry = isValueTooLarge(thrown, this.#maintenance.effects.files);
-        if (!isOfEntry || index === this.#tooLarge) throw this.#lost(thrown);
-        this.#tooLarge = index;
+        if (!(thrown instanceof MachineError)) throw this.#lost(thrown);
+        this.#returnToCommitted();
+        if (!this.#failures.blame(this.position.index + 1, thrown)) throw this.#lost(thrown);
       }
     }
   }

@@ -2,10 +2,11 @@
 // that build JSON see the mark, so what they compute from a column is another value the next time:
 // no index may hold it, or go by it. That is so for a STORED column too, which each UPDATE computes
 // anew without a look at its indexes.
-import { argumentsOf, tableConstraints } from './schema-rules.ts';
+import { definitionsOf, generatedColumnsOf } from './generated-columns.ts';
+import { tableConstraints } from './schema-rules.ts';
 import type { Refusal } from './statement-class.ts';
 import type { Piece } from './statement-text.ts';
-import { keywordOf, nameOf, type Token, tokensOf } from './tokenizer.ts';
+import { keywordOf, nameOf, type Token } from './tokenizer.ts';
 import type { Twin } from './twin.ts';
 
 const seeing = /\b(?:subtype|jsonb?_(?:quote|array|object|set|insert|replace|array_insert))\b/i;
@@ -28,24 +29,12 @@ const columnsIn = (text: string, tokens: readonly Token[]): readonly string[] =>
 const namesOneOf = (text: string, tokens: readonly Token[], names: ReadonlySet<string>): boolean =>
   columnsIn(text, tokens).some((name) => names.has(name));
 
-/** Columns and constraints of a table. */
-const definitionsOf = (tokens: readonly Token[]): readonly (readonly Token[])[] =>
-  argumentsOf(
-    tokens,
-    tokens.findIndex(({ kind }) => kind === 'open'),
-  );
-
 /** Generated columns that call such a function, or are made of one that does. */
 const unsteadyColumns = (sql: string): ReadonlySet<string> => {
   const found = new Set<string>();
   if (!seeing.test(sql)) return found;
   const users = new Map<string, string[]>();
-  for (const tokens of definitionsOf(tokensOf(sql))) {
-    const open = tokens.findIndex(
-      ({ kind }, at) => kind === 'open' && keywordOf(sql, tokens[at - 1]) === 'AS',
-    );
-    if (open < 0) continue;
-    const [column, expression] = [nameOf(sql, tokens[0]), argumentsOf(tokens, open).flat()];
+  for (const { name: column, expression } of generatedColumnsOf(sql)) {
     if (callsOne(sql, expression)) found.add(column);
     for (const name of new Set(columnsIn(sql, expression))) {
       if (users.get(name)?.push(column) === undefined) users.set(name, [column]);

@@ -4,6 +4,7 @@ import { usesCursorNumbers } from './cursor-numbers.ts';
 import type { Instruction } from './explain.ts';
 import type { Reach } from './judge-reports.ts';
 import { folded, quoted } from './names.ts';
+import { refuseStaleCursor } from './stale-cursor.ts';
 import type { Refusal } from './statement-class.ts';
 import { type Piece, takeApart, touchesSchema } from './statement-text.ts';
 import { nameOf, tokensOf } from './tokenizer.ts';
@@ -103,6 +104,8 @@ export const judgeOpened = (
   const named = namesIn(twin, piece, reach);
   const written = [...reach.writes].map(folded);
   const code = codeOf(twin, piece);
+  const stale = piece.explained ? undefined : refuseStaleCursor(code);
+  if (stale !== undefined) return stale;
   const virtual = virtualIn(twin, code, [...read, ...written, ...named]);
   if (virtual === undefined) return unknownTable;
   if (usesCursorNumbers(code, hiddenColumns(twin, virtual), isFetched)) {

@@ -176,11 +176,10 @@ export class PieceRunner {
       return this.#runWithin(piece, prepared, bound.bindings, render);
     }
     const mark = isPlainCreate(piece) ? this.#added.mark() : undefined;
-    // Foreign keys may have a DROP fire triggers.
-    const outcome =
-      piece.verb === 'DROP' && this.#virtual && this.#level >= guardedLevel
-        ? this.#runWithin(piece, prepared, bound.bindings, render)
-        : this.#runPrepared(piece, prepared, bound.bindings, render);
+    const mayCascade = piece.verb === 'DROP' && this.#virtual && this.#level >= guardedLevel;
+    const outcome = mayCascade
+      ? this.#runWithin(piece, prepared, bound.bindings, render)
+      : this.#runPrepared(piece, prepared, bound.bindings, render);
     if (outcome.code === '' && touchesSchema(piece)) this.#schemaTouched(piece, mark);
     return outcome;
   }
@@ -243,8 +242,9 @@ export class PieceRunner {
     const counters = this.#virtual && this.#keepsCounters ? this.#counters.read() : undefined;
     // Left to the next statement or the COMMIT it would be nobody's error.
     const flushed = this.#virtual ? this.#transactions.statement.flush() : undefined;
+    const isWatched = this.#level > firstLevel && piece.verb !== 'DROP';
     const refused = this.#level >= guardedLevel && this.#guardHasRefused() ? rowidError : undefined;
-    const error = refused ?? flushed ?? (this.#level > firstLevel ? this.#crowding?.() : undefined);
+    const error = refused ?? flushed ?? (isWatched ? this.#crowding?.() : undefined);
     const { code } = outcome;
     const stands = this.#undoesFailed ? leavesWhatItShould(code) : code !== rowidsExhausted;
     this.#transactions.statement.end(error === undefined && stands);

@@ -47,6 +47,10 @@ export const refuseVirtualText = (
   if (made === undefined) return undefined;
   if (made.module !== 'fts5') return refuseOddColumns(piece, present !== undefined);
   if (present === undefined) return undefined;
+  if (made.lacksLocales === true) {
+    const reason = 'with locale and contentless_unindexed SQLite takes each row for damage';
+    return { reason, hint: 'leave locale out' };
+  }
   const using = piece.tokens.findIndex((token) => keywordOf(piece.text, token) === 'USING');
   const isNew = !present().has(nameOf(piece.text, piece.tokens[using - 1]));
   return made.keepsTombstones === true && isNew ? refuseOneMore(present().values()) : undefined;

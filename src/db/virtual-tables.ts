@@ -16,6 +16,8 @@ export interface VirtualTable {
   readonly isCostly?: boolean;
   /** It may have `contentless_delete`. */
   readonly keepsTombstones?: boolean;
+  /** Its table of unindexed columns has places for locales that SQLite does not fill. */
+  readonly lacksLocales?: boolean;
   /** Names that SQLite takes for its shadow tables, whoever made them. */
   readonly reserved: readonly string[];
   /** Those of them that it makes. */
@@ -29,6 +31,7 @@ const optionNames = [
   'contentless_unindexed',
   'content_rowid',
   'columnsize',
+  'locale',
 ];
 
 const optionsOf = (sql: string, tokens: readonly Token[]): ReadonlyMap<string, string> => {
@@ -88,6 +91,7 @@ export const virtualTableFrom = (name: string, sql: string): VirtualTable | unde
   const kind = {
     isCostly: isCostly(sql, tokens),
     keepsTombstones: options.has('contentless_delete'),
+    lacksLocales: keepsUnindexed && options.get('locale') === '1',
   };
   return { module, content, contentRowid, ...kind, reserved, made };
 };

@@ -19,8 +19,8 @@ export const syncPath = async (path: string): Promise<void> => {
 };
 
 /**
- * Calls back when the file system of a folder takes changes, and makes none: one that is frozen lets
- * even the removal of what is not there wait.
+ * Calls back when the file system of a folder takes changes, and makes none: one that is frozen
+ * lets even the removal of what is not there wait.
  */
 export const whenWritable = (folder: string, done: () => void): void =>
   rmdir(join(folder, 'nothing of this name'), () => done());

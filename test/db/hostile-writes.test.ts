@@ -244,6 +244,7 @@ test('indexes that the writer looks at behind each write are few', (t) => {
   executed(writer, all, { transaction: true });
   const kinds = [made(63), made('more')].map((text) => verdict(reader, text, true).kind);
   assert.deepEqual(kinds, ['allowed', 'refused']);
+  assert.equal(executed(writer, ['DROP TABLE f7']), '[{}]');
 });
 
 test('nor one of a full-text index through the cascade of a DROP: the next was drawn at random', (t) => {

@@ -22,6 +22,9 @@ const { values } = parseArgs({
 /** Without an image, for comparison; and as long before, until what came before is over. */
 const quietMs = 8000;
 
+/** Behind the adoption the old database is removed, and its room given back. */
+const tidyingMs = 4000;
+
 const print = (text: string): void => {
   process.stdout.write(`${text}\n`);
 };
@@ -51,7 +54,8 @@ try {
     );
     print(`while the follower starts: ${await writesUntil(cluster, leader, started)}`);
     const adopted = eventually('it is adopted', () => Promise.resolve(generation() !== before));
-    const writes = await writesUntil(cluster, leader, adopted);
+    const tidied = adopted.then(() => pause(tidyingMs));
+    const writes = await writesUntil(cluster, leader, tidied);
     assert.match(generation(), /^i/, 'it came by an image');
     print(`with an image (${((performance.now() - sinceMs) / 1000).toFixed(1)} s): ${writes}`);
     await ended(node, 'SIGTERM');

@@ -1,11 +1,10 @@
 // Tells a damaged file from one that holds what statements have made. SQLite's checks go through
 // the pages first; then they compute generated columns and look into virtual tables, where a user
 // can make them fail. That must keep no node from catching up and no backup from being restored.
-import { type Engine, noBindings } from '#db/engine.ts';
+import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/engine.ts';
+import { generatedColumnsOf } from '#db/generated-columns.ts';
 import { unlessFailing } from '#db/machine-errors.ts';
 import { columnsOf, type SchemaObject, tablesOf } from '#db/schema-objects.ts';
-import { closeOf } from '#db/schema-rules.ts';
-import { keywordOf, tokensOf } from '#db/tokenizer.ts';
 
 const ofPages = /^(?:\*\*\* in database |wrong # of entries in index )/;
 
@@ -28,12 +27,10 @@ export const computingTables = (engine: Engine): readonly SchemaObject[] =>
 
 /** The text of a table with NULL for what each generated column is made of. */
 const computingNothing = (sql: string): string => {
-  const tokens = tokensOf(sql);
   let [result, copied] = ['', 0];
-  for (const [at, { kind, end }] of tokens.entries()) {
-    if (kind !== 'open' || end <= copied || keywordOf(sql, tokens[at - 1]) !== 'AS') continue;
-    result += `${sql.slice(copied, end)}NULL`;
-    copied = tokens[closeOf(tokens, at)]?.start ?? sql.length;
+  for (const { expression } of generatedColumnsOf(sql)) {
+    result += `${sql.slice(copied, expression[0]?.start)}NULL`;
+    copied = expression.at(-1)?.end ?? sql.length;
   }
   return result + sql.slice(copied);
 };
@@ -60,6 +57,25 @@ export const damagedPagesQuickly = (engine: Engine): string | undefined => {
   } finally {
     if (engine.inTransaction) engine.execute('ROLLBACK');
     engine.execute(reset);
+  }
+};
+
+/**
+ * Whether the trees of a database that is in use are whole, whatever its indexes hold. Reads all of
+ * it, on a connection of its own; nobody may be writing.
+ */
+export const hasSoundPages = (path: string): boolean => {
+  try {
+    const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
+    try {
+      engine.execute('PRAGMA cell_size_check = ON');
+      return damagedPagesQuickly(engine)?.startsWith('***') !== true;
+    } finally {
+      engine.close();
+    }
+  } catch (thrown) {
+    if (sqlErrorFrom(thrown) === undefined) throw thrown;
+    return false;
   }
 };
 

@@ -101,6 +101,8 @@ export class Policy {
 
   /** As a leader that differs, where its database is damaged and one of these is there to lead. */
   giveWay(heirs: readonly string[], index: number): void {
+    // Where all have the same damage, one after the other would stop serving.
+    if (heirs.some((name) => this.#options.comparison.isQuarantined(name))) return;
     if (this.#heirAmong(heirs) === undefined) return;
     this.#ownFault ??= { reason: 'its database is damaged', index, heirs, looks: 0 };
   }

@@ -79,6 +79,9 @@ test('a leader whose database is damaged gives way only where somebody can take 
   const { policy, done } = leader({ down: 'n2' });
   policy.giveWay(['n1', 'n2'], 7);
   assert.equal(policy.differsItself, false);
+  const second = leader({ quarantined: 'n2' }).policy;
+  second.giveWay(['n1', 'n2', 'n3'], 7);
+  assert.equal(second.differsItself, false);
   policy.giveWay(['n1', 'n3'], 7);
   policy.look({ kind: 'agree' }, 7);
   policy.rest();

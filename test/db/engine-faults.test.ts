@@ -1,0 +1,111 @@
+// Faults of SQLite by which statements spoil a sound file, or compute with the wrong functions.
+import assert from 'node:assert/strict';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { type TestContext, test } from 'node:test';
+import { currentDatabaseFiles } from '#db/database-files.ts';
+import {
+  commandEntry,
+  effects,
+  executed,
+  readerIn,
+  temporaryFolder,
+  verdict,
+  writerIn,
+} from './support.ts';
+
+const opened = (t: TestContext, schema: readonly string[]) => {
+  const folder = temporaryFolder(t);
+  const writer = writerIn(t, folder, { foreignKeys: true });
+  for (const text of schema) assert.doesNotMatch(executed(writer, [text]), /error/, text);
+  return { folder, writer, kindOf: (text: string) => verdict(readerIn(t, folder), text).kind };
+};
+
+const upsert = 'INSERT INTO t(a) VALUES (1), (3) ON CONFLICT DO UPDATE SET b = 1';
+const table = 'CREATE TABLE t(id INTEGER PRIMARY KEY, a UNIQUE, b); CREATE TABLE u(a)';
+const trigger = (when: string, body: string): string =>
+  `CREATE TRIGGER "${when}" ${when} BEGIN ${body}; END`;
+
+test('an upsert whose BEFORE trigger may take its row away is refused: it broke the tree', (t) => {
+  for (const body of [
+    'DELETE FROM t WHERE id = old.id',
+    'DELETE FROM t',
+    'UPDATE t SET id = id + 10 WHERE id = old.id',
+  ]) {
+    const fired = trigger('AFTER INSERT ON u', upsert);
+    const { kindOf } = opened(t, [table, trigger('BEFORE UPDATE ON t', body), fired]);
+    const kinds = [upsert, 'INSERT INTO u VALUES (1)', 'UPDATE t SET b = 1'].map(kindOf);
+    assert.deepEqual(kinds, ['refused', 'refused', 'allowed'], body);
+  }
+});
+
+test('not one with triggers that check, stamp and log', (t) => {
+  const { kindOf } = opened(t, [
+    table,
+    trigger('BEFORE UPDATE ON t', "SELECT RAISE(ABORT, 'no') WHERE new.b < 0; DELETE FROM u"),
+    trigger('AFTER UPDATE ON t', 'UPDATE t SET b = 2, a = a WHERE id = new.id'),
+  ]);
+  assert.equal(kindOf(upsert), 'allowed');
+});
+
+test('what SQLite would check with its own functions, or could not fill, is refused', (t) => {
+  const { kindOf } = opened(t, [table, 'CREATE TABLE g(a, e AS (exp(a)))']);
+  for (const text of [
+    'ALTER TABLE t ADD CHECK (random() > 0)',
+    `ALTER TABLE main.t ADD CONSTRAINT c CHECK ("time"(a, 'unixepoch', b) = '')`,
+    'ALTER TABLE g ADD CHECK (e > 1)',
+    'ALTER TABLE g ALTER e SET NOT NULL',
+    "CREATE VIRTUAL TABLE f USING fts5(a, b UNINDEXED, content='', contentless_u=1, l='1')",
+    `CREATE TABLE j(a, g CHECK (0 AND (WITH x AS (SELECT 1) SELECT 1)) AS (json_quote(a)) UNIQUE)`,
+  ]) {
+    assert.equal(kindOf(text), 'refused', text);
+  }
+  for (const text of ['ADD CHECK (abs(a) > 0)', 'ALTER a SET NOT NULL', 'ADD c CHECK (exp(a))']) {
+    assert.equal(kindOf(`ALTER TABLE t ${text}`), 'allowed', text);
+  }
+});
+
+test('the CHECK of an added column has the random numbers of its entry', (t) => {
+  const results = Array.from({ length: 12 }, () => {
+    const { writer } = opened(t, ['CREATE TABLE t(a); INSERT INTO t VALUES (1)']);
+    return executed(writer, ['ALTER TABLE t ADD b CHECK (random() > 0)']);
+  });
+  assert.equal(new Set(results).size, 1);
+});
+
+/** The action of the foreign key changes the row that is updated; its entry outlives it. */
+const staleIndex = [
+  `CREATE TABLE t(id INTEGER PRIMARY KEY, name UNIQUE, parent REFERENCES t ON DELETE SET NULL, x);
+   CREATE INDEX i ON t(x) WHERE parent IS NULL; CREATE TABLE u(a)`,
+  "INSERT INTO t VALUES (1, 'a', NULL, 0), (2, 'b', 1, 0); INSERT INTO u VALUES (0)",
+  "UPDATE OR REPLACE t SET name = 'a' WHERE id = 2",
+  'DELETE FROM t WHERE id = 2',
+];
+const meetsIt = 'INSERT INTO u SELECT name FROM t WHERE x = 0 AND parent IS NULL';
+
+test('a stale index in a sound file fails the request that meets it, alike in a batch and alone', (t) => {
+  const [batched, alone] = [opened(t, staleIndex).writer, opened(t, staleIndex).writer];
+  const entries = [
+    ['INSERT INTO u VALUES (1)'],
+    ['DELETE FROM u', meetsIt],
+    [meetsIt],
+    ['SELECT 1'],
+  ].map((texts, at) => commandEntry(at + 5, texts, { schemaIndex: 1 }));
+  const said = batched
+    .apply(entries)
+    .outcomes.map(({ outcome }) => /REINDEX/.test(String(outcome)));
+  for (const entry of entries) alone.apply([entry]);
+  assert.deepEqual(said, [false, true, true, false]);
+  assert.deepEqual(alone.state, batched.state);
+  const mended = executed(alone, ['REINDEX t', meetsIt, 'DELETE FROM u']);
+  assert.equal(mended, '[{},{},{"rows_affected":2}]');
+});
+
+test('where a page is damaged as well, the writer stops as ever', (t) => {
+  const { folder, writer } = opened(t, [...staleIndex, "CREATE TABLE v AS SELECT 'in ' || 'v'"]);
+  writer.close();
+  const path = currentDatabaseFiles(folder, effects.files).database;
+  const bytes = readFileSync(path);
+  const page = bytes.indexOf('in v') & ~4095;
+  writeFileSync(path, bytes.fill(0xff, page, page + 4096));
+  assert.throws(() => executed(writerIn(t, folder), [meetsIt]), { code: 'storage_failed' });
+});

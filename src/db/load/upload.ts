@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { emptyFolder, uploadsFolder } from '#db/generations.ts';
 import { requireRoom } from '#db/image/require-room.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
+import { dropFile } from '#io/large-file.ts';
 import type { Random } from '#io/random.ts';
 import { loadFileBytesMax } from '#limits.ts';
 import { type ConvertedFile, convertFile } from './convert-file.ts';
@@ -59,8 +60,10 @@ export class Upload {
   finish(): ConvertedFile {
     this.#file.close();
     const converted = convertFile(this.#sent, this.#made, this.#files);
-    this.#converted = this.#files.open(this.#made, 'read');
+    this.#converted = this.#files.open(this.#made, 'write');
+    const sent = this.#files.open(this.#sent, 'write');
     this.clear();
+    dropFile(sent);
     return converted;
   }
 
@@ -76,6 +79,13 @@ export class Upload {
         if (this.#files.status(path + suffix) !== undefined) this.#files.remove(path + suffix);
       }
     }
+  }
+
+  /** Gives all its room back. */
+  close(): void {
+    this.clear();
+    if (this.#converted !== undefined) dropFile(this.#converted);
+    this.#converted = undefined;
   }
 
   #requireRoom(bytes: number): void {

@@ -23,7 +23,7 @@ let upload: Upload | undefined;
 const seam = new Seam(pipeToParent(), {
   frameBytesMax,
   onClose: () => {
-    upload?.clear();
+    upload?.close();
     exitNow(0);
   },
 });

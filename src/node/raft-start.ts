@@ -102,7 +102,9 @@ export const requireLogOfDatabase = (
   throw new CodedError(
     'log_damaged',
     `the log ends at entry ${log.lastIndex}, but the database has ${appliedIndex}: this node has forgotten what it acknowledged`,
-    { hint: 'Remove this node from the cluster and let it join anew with an empty folder.' },
+    {
+      hint: 'Where others go on, remove this node and let it join anew with an empty folder. Where none does, keep its database: "A log or a database cannot be read" in docs/DISASTERS.md.',
+    },
   );
 };
 

@@ -83,7 +83,9 @@ const settleCopy = (
   try {
     engine.execute('PRAGMA journal_mode = DELETE');
     const message = checks ? damagedPagesQuickly(engine) : undefined;
-    if (message !== undefined) throw new MachineError({ code: 'SQLITE_CORRUPT', message });
+    // An index that does not fit its table may be the same on all nodes: no damage of this one.
+    const code = message?.startsWith('***') === true ? 'SQLITE_CORRUPT' : 'SQLITE_CORRUPT_INDEX';
+    if (message !== undefined) throw new MachineError({ code, message });
     return new PositionStore(engine).read();
   } catch (thrown) {
     const error = thrown instanceof MachineError ? thrown : sqlErrorFrom(thrown);

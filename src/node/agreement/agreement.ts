@@ -106,7 +106,7 @@ export class Agreement {
     this.quarantine = new Quarantine({ folder, ...effects, wallMs, alarms, log });
     const { quarantine } = this;
     const members = (): readonly string[] => this.#names().all;
-    this.history = new LostHistory({ self, raft, alarms, members });
+    this.history = new LostHistory({ self, raft, alarms, members, memory: quarantine });
     this.#hasher = new ContentHasher(folder, effects.files);
     const comparison = this.#comparison;
     this.#policy = new Policy({ self, raft, transport, comparison, quarantine, alarms, drain });
@@ -253,10 +253,7 @@ export class Agreement {
 
   /** This node leads and has found its database damaged: it gives way, if anybody can take over. */
   damaged(needy: string): void {
-    this.#policy.giveWay(
-      this.#names().voters.filter((name) => name !== needy),
-      this.outcomes.index,
-    );
+    this.#policy.giveWay(this.#names().voters, needy, this.outcomes.index);
   }
 
   /** Gives up what is under way. */

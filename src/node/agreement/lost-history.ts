@@ -13,9 +13,12 @@ export interface LostHistoryOptions {
   readonly alarms: Alarms;
   /** The names of all members. */
   readonly members: () => readonly string[];
+  /** Outlives a restart, behind which a leader that has trimmed its log contradicts nothing. */
+  readonly memory: { missingIndex: number };
 }
 
 const advice = 'see "A data folder was put back from a copy" in docs/DISASTERS.md';
+const undecided = `this node serves no more until somebody has decided which history counts: ${advice}`;
 
 /** See the head of this file. */
 export class LostHistory {
@@ -27,6 +30,12 @@ export class LostHistory {
 
   constructor(options: LostHistoryOptions) {
     this.#options = options;
+    if (options.memory.missingIndex === 0) return;
+    this.#missing = options.memory.missingIndex;
+    options.alarms.raise(
+      'history_lost',
+      `what is committed here was found to be another history than the leader's; ${undecided}`,
+    );
   }
 
   /** Whether this node's own data is not what the cluster goes on from. */
@@ -40,9 +49,10 @@ export class LostHistory {
     if (alarm.kind === 'committed-entry-contradicted') {
       if (this.#missing !== undefined) return true;
       this.#missing = raft.commitIndex + 1;
+      this.#options.memory.missingIndex = this.#missing;
       alarms.raise(
         'history_lost',
-        `entry ${alarm.index} is committed here and is another one at ${alarm.node}, which leads: data folders were put back, here or there; this node serves no more until somebody has decided which history counts: ${advice}`,
+        `entry ${alarm.index} is committed here and is another one at ${alarm.node}, which leads: data folders were put back, here or there, or a recovery went on without these entries; ${undecided}`,
       );
       return true;
     }
@@ -65,6 +75,7 @@ export class LostHistory {
     const leads = raft.softState.role === 'leader';
     // What a leader has is the history from now on; without its service nothing could be committed.
     if (leads || raft.commitIndex >= (this.#missing ?? 0)) this.#missing = undefined;
+    if (this.#missing === undefined) this.#options.memory.missingIndex = 0;
     const names = leads ? members() : [];
     for (const name of this.#forgetful) if (!names.includes(name)) this.#forgetful.delete(name);
     if (this.#missing === undefined && this.#forgetful.size === 0) alarms.clear('history_lost');

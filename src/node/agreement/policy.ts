@@ -99,10 +99,13 @@ export class Policy {
     }
   }
 
-  /** As a leader that differs, where its database is damaged and one of these is there to lead. */
-  giveWay(heirs: readonly string[], index: number): void {
+  /** As a leader that differs, where its database is damaged and a voter is fit to lead. */
+  giveWay(voters: readonly string[], needy: string, index: number): void {
+    const { raft, comparison } = this.#options;
     // Where all have the same damage, one after the other would stop serving.
-    if (heirs.some((name) => this.#options.comparison.isQuarantined(name))) return;
+    if ([needy, ...voters].some((name) => comparison.isQuarantined(name))) return;
+    const fit = raft.followers.filter(({ node, needsImage }) => node !== needy && !needsImage);
+    const heirs = voters.filter((name) => fit.some(({ node }) => node === name));
     if (this.#heirAmong(heirs) === undefined) return;
     this.#ownFault ??= { reason: 'its database is damaged', index, heirs, looks: 0 };
   }

@@ -34,6 +34,8 @@ interface Remembered {
   readonly imagedIndex: number;
   /** When the last content check ended that it knows of. */
   readonly checkedMs: number;
+  /** A leader has contradicted what is committed here: see lost-history.ts. 0: none has. */
+  readonly missingIndex: number;
 }
 
 /** See the head of this file. */
@@ -116,6 +118,15 @@ export class Quarantine {
     this.#tell();
   }
 
+  /** What a node with another history has to have committed to be well again; 0: it is. */
+  get missingIndex(): number {
+    return this.#remembered.missingIndex;
+  }
+
+  set missingIndex(missingIndex: number) {
+    if (missingIndex !== this.missingIndex) this.#remember({ missingIndex });
+  }
+
   /** A content check ended. */
   checked(): void {
     this.#remember({ checkedMs: this.#options.wallMs() });
@@ -177,7 +188,7 @@ export class Quarantine {
 /** Without the file, or with one that cannot be read: nothing was ever done. */
 const rememberedIn = ({ folder, files }: QuarantineOptions): Remembered => {
   const path = join(folder, fileName);
-  const nothing = { imagedMs: 0, imagedIndex: 0, checkedMs: 0 };
+  const nothing = { imagedMs: 0, imagedIndex: 0, checkedMs: 0, missingIndex: 0 };
   if (files.status(path) === undefined) return nothing;
   const file = files.open(path, 'read');
   try {
@@ -188,6 +199,7 @@ const rememberedIn = ({ folder, files }: QuarantineOptions): Remembered => {
         imagedMs: fields.count('imagedMs'),
         imagedIndex: fields.count('imagedIndex', 0),
         checkedMs: fields.count('checkedMs'),
+        missingIndex: fields.count('missingIndex', 0),
       })) ?? nothing
     );
   } finally {

@@ -7,12 +7,16 @@ import { createLogger } from '#node/logger.ts';
 import { logIndex } from '#raft/log-index.ts';
 import { nodeId } from '#raft/node-id.ts';
 
-const nodeWith = (role: 'leader' | 'follower', commitIndex: number) => {
+const nodeWith = (
+  role: 'leader' | 'follower',
+  commitIndex: number,
+  memory = { missingIndex: 0 },
+) => {
   const log = createLogger('fatal', 'json', { node: 'n1', part: 'test' });
   const alarms = new Alarms(log, () => 0);
   const raft = { softState: { role: role as string }, commitIndex };
   const members = ['n1', 'n2', 'n3'];
-  const options = { self: 'n1', raft, alarms, members: () => members };
+  const options = { self: 'n1', raft, alarms, memory, members: () => members };
   const history = new LostHistory(options as unknown as LostHistoryOptions);
   return { history, raft, members, told: () => alarms.standing.map(({ message }) => message) };
 };
@@ -74,4 +78,20 @@ test('what else the core sees is told by others', () => {
   const { history } = nodeWith('leader', 9);
   const alarm = { kind: 'malformed-message', node: nodeId('n2'), reason: 'x' } as const;
   assert.equal(history.heard(alarm), false);
+});
+
+test('a contradiction is remembered behind a restart, until this node leads', () => {
+  const memory = { missingIndex: 0 };
+  const alarm = {
+    kind: 'committed-entry-contradicted',
+    node: nodeId('n2'),
+    index: logIndex(4),
+  } as const;
+  nodeWith('follower', 4, memory).history.heard(alarm);
+  const { history, raft, told } = nodeWith('follower', 4, memory);
+  history.look();
+  assert.deepEqual([history.isHere, told().length], [true, 1]);
+  raft.softState.role = 'leader';
+  history.look();
+  assert.deepEqual([nodeWith('follower', 4, memory).history.isHere, told()], [false, []]);
 });

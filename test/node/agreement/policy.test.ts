@@ -7,12 +7,13 @@ import { logIndex } from '#raft/log-index.ts';
 import { nodeId } from '#raft/node-id.ts';
 
 /** The policy of leader n1, of voters n2 to n4 with logs that grow by name, and what it does. */
-const leader = ({ stalled = '', quarantined = '', down = '' } = {}) => {
+const leader = ({ stalled = '', quarantined = '', down = '', behind = '' } = {}) => {
   const done: string[] = [];
   const followers = ['n2', 'n3', 'n4'].map((name, at) => ({
     node: nodeId(name),
     match: logIndex(at + 1),
     isStalled: name === stalled,
+    needsImage: name === behind,
   }));
   const options = {
     self: 'n1',
@@ -75,15 +76,16 @@ test('without a majority there is an alarm, and nobody stops', () => {
   assert.deepEqual(done, ['content_differs']);
 });
 
-test('a leader whose database is damaged gives way only where somebody can take over', () => {
-  const { policy, done } = leader({ down: 'n2' });
-  policy.giveWay(['n1', 'n2'], 7);
-  assert.equal(policy.differsItself, false);
-  const second = leader({ quarantined: 'n2' }).policy;
-  second.giveWay(['n1', 'n2', 'n3'], 7);
-  assert.equal(second.differsItself, false);
-  policy.giveWay(['n1', 'n3'], 7);
-  policy.look({ kind: 'agree' }, 7);
-  policy.rest();
-  assert.deepEqual(done, ['n3', 'quarantine']);
+test('a leader whose database is damaged gives way once, and only to one who can take over', () => {
+  const givesWay = (how: Parameters<typeof leader>[0]): readonly string[] => {
+    const { policy, done } = leader(how);
+    policy.giveWay(['n1', 'n2', 'n3'], 'n2', 7);
+    policy.look({ kind: 'agree' }, 7);
+    policy.rest();
+    return done;
+  };
+  assert.deepEqual(givesWay({}), ['n3', 'quarantine']);
+  for (const how of [{ down: 'n3' }, { behind: 'n3' }, { quarantined: 'n2' }]) {
+    assert.deepEqual(givesWay(how), [], JSON.stringify(how));
+  }
 });

@@ -62,3 +62,41 @@ export const refuseBuiltins = (
     hint: 'make the table anew with this constraint, and copy its rows',
   };
 };
+
+/** It is a REAL while the row is written, and an INTEGER once it is stored. */
+const keepsGeneratedAsAny = (text: string, tokens: readonly Token[]): boolean => {
+  const columns = generatedColumnsOf(text);
+  const names = new Set(columns.map(({ name }) => name));
+  const untyped = new Set(
+    definitionsOf(tokens)
+      .filter(([, type]) => nameOf(text, type) === 'any')
+      .map(([name]) => nameOf(text, name)),
+  );
+  return columns.some(
+    ({ name, expression }) =>
+      untyped.has(name) && expression.some((token) => names.has(nameOf(text, token))),
+  );
+};
+
+/** It becomes a part of the column's type when a constraint in front of it is dropped. */
+const hasCommentBeforeAlways = (text: string, tokens: readonly Token[]): boolean =>
+  tokens.some(
+    (token, at) =>
+      keywordOf(text, token) === 'ALWAYS' &&
+      text.slice(tokens[at - 1]?.end, token.start).trim() !== '',
+  );
+
+/** Of a table with columns that would have one value in an index and another one in the row. */
+export const refuseUnsteady = ({ verb, text, tokens }: Piece): Refusal | undefined => {
+  const makesTable = verb === 'CREATE' && keywordOf(text, tokens[1]) === 'TABLE';
+  if (!makesTable && verb !== 'ALTER') return undefined;
+  if (hasCommentBeforeAlways(text, tokens)) {
+    return { reason: 'a comment stands within GENERATED ALWAYS', hint: 'put it elsewhere' };
+  }
+  if (!makesTable || !keepsGeneratedAsAny(text, tokens)) return undefined;
+  return {
+    reason:
+      'a generated column of type ANY is made of another generated one: SQLite would spoil its indexes',
+    hint: 'give it another type',
+  };
+};

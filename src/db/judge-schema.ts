@@ -2,7 +2,7 @@
 // and pass in an image or a backup, where each object is judged by the text that it has by then.
 import type { Verdict } from '#command/verdict.ts';
 import { statementBytesMax } from '#limits.ts';
-import { refuseBuiltins } from './generated-columns.ts';
+import { refuseBuiltins, refuseUnsteady } from './generated-columns.ts';
 import { commandedIndexes } from './index-commands.ts';
 import { refuseJsonMarks } from './json-marks.ts';
 import { folded, quoted, rowidNames } from './names.ts';
@@ -157,7 +157,9 @@ export const trySchema = (twin: Twin, piece: Piece, origin: Origin): Verdict | u
   const present = origin === 'request' ? () => twin.virtualTables() : undefined;
   const early =
     refuseSchemaText(piece) ??
-    (origin === 'request' ? (refuseZones(piece) ?? refuseJsonMarks(twin, piece)) : undefined) ??
+    (origin === 'request'
+      ? (refuseZones(piece) ?? refuseUnsteady(piece) ?? refuseJsonMarks(twin, piece))
+      : undefined) ??
     refuseBuiltins(piece, (name) => twin.textOfTable(name)) ??
     (origin === 'image' ? undefined : refuseVirtualText(piece, present)) ??
     (selected && refuseFill(twin, selected.select));

@@ -1,6 +1,6 @@
-// An upsert whose BEFORE UPDATE trigger takes the row away leaves SQLite's cursor with the result
-// of a search that failed, and the next row with a rowid of its choice is put in the wrong place:
-// the table's own tree is damaged then, on all replicas, and no image of it passes a check.
+// Faults of SQLite where triggers or foreign keys change a table while a statement is at one of its
+// rows. Its cursor keeps the result of an old search and puts the next row in the wrong place, so
+// that the table's own tree is damaged on all replicas; or an index is left with a stale entry.
 import type { Instruction } from './explain.ts';
 import type { Refusal } from './statement-class.ts';
 
@@ -14,51 +14,92 @@ const programsIn = (code: readonly Instruction[]): readonly (readonly Instructio
   return programs;
 };
 
-const cursorsOf = (
-  program: readonly Instruction[],
-  is: (one: Instruction, at: number) => boolean,
-) => new Set(program.filter(is).map(({ p1 }) => p1));
+type Program = readonly Instruction[];
 
-const rootsOf = (
-  program: readonly Instruction[],
-  cursors: ReadonlySet<number>,
-): readonly number[] =>
-  program.flatMap(({ opcode, p1, p2 }) => (opcode === 'OpenWrite' && cursors.has(p1) ? [p2] : []));
+/** Flags of SQLite's: OPFLAG_ISUPDATE, OPFLAG_USESEEKRESULT, and OPFLAG_ISNOOP for a hook. */
+const [isUpdate, usesSeek, noChange] = [0x04, 0x10, 0x40];
 
-/** Tables that get rowids by the cursor with which a row is looked for again behind a trigger. */
-const exposedIn = (program: readonly Instruction[]): readonly number[] => {
-  const numbering = cursorsOf(program, ({ opcode }) => opcode === 'NewRowid');
-  const again = cursorsOf(
-    program,
-    ({ opcode }, at) => opcode === 'NotExists' && program[at - 1]?.opcode === 'Program',
+const deletes = ({ opcode, p2 }: Instruction): boolean =>
+  opcode === 'Delete' && (p2 & noChange) === 0;
+const inserts =
+  (flags: number) =>
+  ({ opcode, p5 = 0 }: Instruction): boolean =>
+    opcode === 'Insert' && (p5 & flags) === flags;
+
+type Test = (one: Instruction, at: number) => boolean;
+
+/** Tables with a cursor for which each of these holds somewhere. */
+const tablesWith = (program: Program, ...tests: readonly Test[]): readonly number[] => {
+  const cursors = tests.map((test) => new Set(program.filter(test).map(({ p1 }) => p1)));
+  return program.flatMap(({ opcode, p1, p2 }) =>
+    opcode === 'OpenWrite' && cursors.every((found) => found.has(p1)) ? [p2] : [],
   );
-  return rootsOf(program, new Set([...again].filter((cursor) => numbering.has(cursor))));
 };
 
-/** OPFLAG_ISNOOP: it only tells a hook of an UPDATE. */
-const noChange = 0x40;
+const numbers = ({ opcode }: Instruction): boolean => opcode === 'NewRowid';
 
-const deletedIn = (program: readonly Instruction[]): readonly number[] => [
-  ...rootsOf(
-    program,
-    cursorsOf(program, ({ opcode, p2 }) => opcode === 'Delete' && (p2 & noChange) === 0),
-  ),
-  ...program.flatMap(({ opcode, p1 }) => (opcode === 'Clear' ? [p1] : [])),
-];
+/** A write behind a REPLACE by the same cursor, with what foreign keys do between the two. */
+const actsBefore = (writes: (one: Instruction) => boolean): Test => {
+  const deletedAt = new Map<number, number>();
+  let calledAt = -1;
+  return (one, at) => {
+    if (one.opcode === 'Program') calledAt = at;
+    if (deletes(one) && !deletedAt.has(one.p1)) deletedAt.set(one.p1, at);
+    return writes(one) && (deletedAt.get(one.p1) ?? at) < calledAt;
+  };
+};
 
-/** Why a statement with this program may not run. */
-export const refuseStaleCursor = (code: readonly Instruction[]): Refusal | undefined => {
-  const programs = programsIn(code);
-  const deleted = programs.map((program, at) => (at === 0 ? [] : deletedIn(program)));
-  const isUnsafe = programs.some((program, at) =>
-    exposedIn(program).some((root) =>
-      deleted.some((roots, other) => other !== at && roots.includes(root)),
-    ),
-  );
-  if (!isUnsafe) return undefined;
-  return {
+interface Fault extends Refusal {
+  /** Tables that a program is at in such a way; `at` 0 is the statement's own. */
+  readonly exposes: (program: Program, at: number) => readonly number[];
+  /** Those to which another program does what harms then. */
+  readonly harms: (program: Program) => readonly number[];
+}
+
+const faults: readonly Fault[] = [
+  {
     reason:
       'an upsert has a BEFORE UPDATE trigger, and triggers may delete or move rows of its table: SQLite would damage it',
     hint: 'make it an AFTER trigger, or send an UPDATE and an INSERT',
-  };
+    exposes: (program) =>
+      tablesWith(
+        program,
+        numbers,
+        ({ opcode }, at) => opcode === 'NotExists' && program[at - 1]?.opcode === 'Program',
+      ),
+    harms: (program) => [
+      ...tablesWith(program, deletes),
+      ...program.flatMap(({ opcode, p1 }) => (opcode === 'Clear' ? [p1] : [])),
+    ],
+  },
+  {
+    reason:
+      'a trigger replaces rows whose foreign keys may write to the same table: SQLite would damage it',
+    hint: 'have the trigger DELETE, then INSERT',
+    exposes: (program, at) =>
+      at === 0 ? [] : tablesWith(program, numbers, actsBefore(inserts(usesSeek))),
+    harms: (program) => tablesWith(program, inserts(0)),
+  },
+  {
+    reason:
+      'an UPDATE replaces rows whose foreign keys may update the same table: SQLite would spoil its indexes',
+    hint: 'DELETE the row that is in the way, then UPDATE',
+    exposes: (program) => tablesWith(program, actsBefore(inserts(isUpdate))),
+    harms: (program) => tablesWith(program, inserts(isUpdate)),
+  },
+];
+
+/** Why a statement with this program may not run. */
+export const refuseStaleCursor = (code: Program): Refusal | undefined => {
+  const programs = programsIn(code);
+  if (programs.length < 2) return undefined;
+  const fault = faults.find(({ exposes, harms }) => {
+    const harmed = programs.map((program, at) => (at === 0 ? [] : harms(program)));
+    return programs.some((program, at) =>
+      exposes(program, at).some((root) =>
+        harmed.some((roots, other) => other !== at && roots.includes(root)),
+      ),
+    );
+  });
+  return fault && { reason: fault.reason, hint: fault.hint };
 };

@@ -5,9 +5,9 @@ import { loopsOf } from './program-shape.ts';
 
 const writes = new Set(['Insert', 'Delete', 'IdxInsert', 'IdxDelete']);
 
-/** Only the machine can fail these. */
+/** Only the machine can fail these. Not so IdxDelete: a stale index lacks the entry. */
 const harmless = new Set([
-  ...writes,
+  ...['Insert', 'Delete', 'IdxInsert'],
   ...['Column', 'Rowid', 'RealAffinity', 'SCopy', 'IsNull', 'NotExists', 'FinishSeek', 'Close'],
 ]);
 
@@ -20,5 +20,7 @@ export const writesLast = (code: readonly Instruction[]): boolean => {
   // The prologue stands behind the Halt that ends it.
   const end = (code[0]?.p2 ?? 0) - 1;
   const isEnd = code[end]?.opcode === 'Halt' && code[end].p1 === 0;
-  return first >= 0 && isEnd && code.slice(first, end).every(({ opcode }) => harmless.has(opcode));
+  return (
+    first >= 0 && isEnd && code.slice(first + 1, end).every(({ opcode }) => harmless.has(opcode))
+  );
 };

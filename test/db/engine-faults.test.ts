@@ -7,6 +7,7 @@ import {
   commandEntry,
   effects,
   executed,
+  queried,
   readerIn,
   temporaryFolder,
   verdict,
@@ -56,6 +57,8 @@ test('what SQLite would check with its own functions, or could not fill, is refu
     'ALTER TABLE g ALTER e SET NOT NULL',
     "CREATE VIRTUAL TABLE f USING fts5(a, b UNINDEXED, content='', contentless_u=1, l='1')",
     `CREATE TABLE j(a, g CHECK (0 AND (WITH x AS (SELECT 1) SELECT 1)) AS (json_quote(a)) UNIQUE)`,
+    'CREATE TABLE s(a INT, g REAL AS (a), h ANY AS (g) STORED) STRICT',
+    'ALTER TABLE t ADD g NOT NULL GENERATED/**/ALWAYS AS (1)',
   ]) {
     assert.equal(kindOf(text), 'refused', text);
   }
@@ -108,4 +111,37 @@ test('where a page is damaged as well, the writer stops as ever', (t) => {
   const page = bytes.indexOf('in v') & ~4095;
   writeFileSync(path, bytes.fill(0xff, page, page + 4096));
   assert.throws(() => executed(writerIn(t, folder), [meetsIt]), { code: 'storage_failed' });
+});
+
+test('a REPLACE whose foreign keys write to its own table is refused where SQLite cannot do it', (t) => {
+  const schema = [table, 'CREATE TABLE c(p REFERENCES t ON DELETE CASCADE)'];
+  const replace = 'REPLACE INTO t(a) VALUES (1), (2)';
+  const texts = [
+    'INSERT INTO u VALUES (1)',
+    'UPDATE OR REPLACE t SET a = 1',
+    replace,
+    'UPDATE t SET id = 5, a = 1',
+  ];
+  const kindsWith = (body: string): string => {
+    const triggers = [trigger('AFTER DELETE ON c', body), trigger('AFTER INSERT ON u', replace)];
+    return texts.map(opened(t, [...schema, ...triggers]).kindOf).join(' ');
+  };
+  assert.equal(kindsWith('INSERT INTO t VALUES (9, 9, 9)'), 'refused allowed allowed allowed');
+  assert.equal(kindsWith('UPDATE t SET b = 1'), 'refused refused allowed allowed');
+  assert.equal(kindsWith('DELETE FROM u'), 'allowed allowed allowed allowed');
+});
+
+test('a frequent DELETE that misses an entry of an index leaves nothing, as a rare one', (t) => {
+  const { folder, writer } = opened(t, [
+    `${table}; CREATE INDEX i ON t(b); CREATE TABLE c(p REFERENCES t ON DELETE CASCADE)`,
+    trigger('AFTER DELETE ON c', 'UPDATE t SET b = 1'),
+    'INSERT INTO t VALUES (1, 1, 0), (2, 2, 0); INSERT INTO c VALUES (1)',
+    'UPDATE OR REPLACE t SET a = 1 WHERE id = 2',
+    'DROP TABLE c; CREATE INDEX j ON t(a)',
+  ]);
+  const text = 'DELETE FROM t WHERE id = ?';
+  for (let run = 0; run < 20; run++) executed(writer, [[text, 7n]]);
+  assert.match(executed(writer, [[text, 2n]]), /malformed/);
+  const found = queried(readerIn(t, folder), ['SELECT id FROM t INDEXED BY j WHERE a = 1']);
+  assert.match(found, /\[\[2\]\]/);
 });

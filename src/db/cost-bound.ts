@@ -16,6 +16,7 @@ import {
   type Loop,
   loopsOf,
   passedIn,
+  programsOf,
   type Routine,
   repeatsLastTurn,
   type Span,
@@ -257,15 +258,6 @@ class Program {
     return this.#sumOfTimes(({ opcode, p1 }) => fills.has(opcode) && all.has(p1));
   }
 }
-
-const programsOf = (code: readonly Instruction[]): readonly (readonly Instruction[])[] => {
-  const programs: Instruction[][] = [];
-  for (const instruction of code) {
-    if (instruction.address === 0) programs.push([]);
-    programs.at(-1)?.push(instruction);
-  }
-  return programs;
-};
 
 /** Stands for turns that have an end, but none that is worth knowing: never small. */
 const turnsUntold = 2 ** 40;

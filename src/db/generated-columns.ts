@@ -65,13 +65,14 @@ export const refuseBuiltins = (
 
 /** It is a REAL while the row is written, and an INTEGER once it is stored. */
 const keepsGeneratedAsAny = (text: string, tokens: readonly Token[]): boolean => {
-  const columns = generatedColumnsOf(text);
-  const names = new Set(columns.map(({ name }) => name));
   const untyped = new Set(
     definitionsOf(tokens)
       .filter(([, type]) => nameOf(text, type) === 'any')
       .map(([name]) => nameOf(text, name)),
   );
+  if (untyped.size === 0) return false;
+  const columns = generatedColumnsOf(text);
+  const names = new Set(columns.map(({ name }) => name));
   return columns.some(
     ({ name, expression }) =>
       untyped.has(name) && expression.some((token) => names.has(nameOf(text, token))),

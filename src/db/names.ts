@@ -16,5 +16,8 @@ export const asKeyword = (word: string): string =>
 /** For a statement of our own making. */
 export const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
 
+/** A text, for such a statement. */
+export const literal = (text: string): string => `'${text.replaceAll("'", "''")}'`;
+
 /** What a rowid is called, unless a column is. */
 export const rowidNames: readonly string[] = ['rowid', '_rowid_', 'oid'];

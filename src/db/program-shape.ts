@@ -198,3 +198,13 @@ export const passedIn = (code: readonly Instruction[]): ((loop: Loop) => boolean
   const jumps = code.filter(({ opcode, p1 }) => opcode === 'FkIfZero' && p1 === 0);
   return ({ start, end }) => jumps.some(({ address, p2 }) => address < start && end < p2);
 };
+
+/** The statement's own, then those of triggers and foreign keys. */
+export const programsOf = (code: readonly Instruction[]): readonly (readonly Instruction[])[] => {
+  const programs: Instruction[][] = [];
+  for (const instruction of code) {
+    if (instruction.address === 0) programs.push([]);
+    programs.at(-1)?.push(instruction);
+  }
+  return programs;
+};

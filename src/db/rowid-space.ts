@@ -13,7 +13,7 @@ import {
   type SqlValue,
 } from './engine.ts';
 import type { Instruction } from './explain.ts';
-import { folded, quoted, rowidNames } from './names.ts';
+import { folded, literal, quoted, rowidNames } from './names.ts';
 import { hasRowids, type SchemaObject, tablesOf } from './schema-objects.ts';
 import { keywordOf, tokensOf } from './tokenizer.ts';
 
@@ -112,7 +112,7 @@ const guardsOf = (
   };
   // SQLite computes a rowid once for the trigger and once for the row: random() gets one past it.
   const usedUp = ` OR (SELECT seq FROM main.sqlite_sequence
-    WHERE name = '${table.replaceAll("'", "''")}') >= ${rowidEnd}`;
+    WHERE name = ${literal(table)}) >= ${rowidEnd}`;
   return new Map([
     made('AFTER INSERT', 'insert'),
     // Before foreign keys cascade: a trigger behind them could end the statement and keep the row.

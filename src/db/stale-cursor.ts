@@ -2,17 +2,8 @@
 // rows. Its cursor keeps the result of an old search and puts the next row in the wrong place, so
 // that the table's own tree is damaged on all replicas; or an index is left with a stale entry.
 import type { Instruction } from './explain.ts';
+import { programsOf } from './program-shape.ts';
 import type { Refusal } from './statement-class.ts';
-
-/** The statement's own, then those of triggers and foreign keys. */
-const programsIn = (code: readonly Instruction[]): readonly (readonly Instruction[])[] => {
-  const programs: Instruction[][] = [];
-  for (const instruction of code) {
-    if (instruction.address === 0) programs.push([]);
-    programs.at(-1)?.push(instruction);
-  }
-  return programs;
-};
 
 type Program = readonly Instruction[];
 
@@ -91,7 +82,7 @@ const faults: readonly Fault[] = [
 
 /** Why a statement with this program may not run. */
 export const refuseStaleCursor = (code: Program): Refusal | undefined => {
-  const programs = programsIn(code);
+  const programs = programsOf(code);
   if (programs.length < 2) return undefined;
   const fault = faults.find(({ exposes, harms }) => {
     const harmed = programs.map((program, at) => (at === 0 ? [] : harms(program)));

@@ -4,7 +4,7 @@
 // names a rowid is left alone, a common table has none. Of temporary objects there are none to see:
 // Rails and SQLAlchemy look there.
 
-import { rowidNames } from './names.ts';
+import { literal, rowidNames } from './names.ts';
 import type { Piece } from './statement-text.ts';
 import { keywordOf, nameOf, type Token } from './tokenizer.ts';
 
@@ -33,7 +33,7 @@ const pragmaText = ({ text, tokens }: Piece): string => {
   if (name(tokens[at]) !== 'table_list' || (at === 3 && name(tokens[1]) !== 'main')) return text;
   const table = tokens[at + 2];
   if (table === undefined) return tableList;
-  return `${tableList} AND lower(name) = '${name(table).replaceAll("'", "''")}'`;
+  return `${tableList} AND lower(name) = ${literal(name(table))}`;
 };
 
 /** Where the text names one of these tables. */

@@ -1,12 +1,14 @@
 // VACUUM INTO, to the same content hash.
+
 import { type Engine, noBindings, openEngine } from '#db/engine.ts';
+import { literal } from '#db/names.ts';
 
 const hasCounters = (engine: Engine): boolean =>
   engine.value("SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_sequence'") === 1;
 
 /** Writes a database anew to `path`, where nothing is yet. @throws errors of SQLite */
 export const compactCopy = (engine: Engine, path: string): void => {
-  engine.execute(`VACUUM INTO '${path.replaceAll("'", "''")}'`);
+  engine.execute(`VACUUM INTO ${literal(path)}`);
   if (!hasCounters(engine)) return;
   const copy = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
   try {

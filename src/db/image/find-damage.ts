@@ -1,9 +1,11 @@
 // Tells a damaged file from one that holds what statements have made. SQLite's checks go through
 // the pages first; then they compute generated columns and look into virtual tables, where a user
 // can make them fail. That must keep no node from catching up and no backup from being restored.
+
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/engine.ts';
 import { generatedColumnsOf } from '#db/generated-columns.ts';
 import { unlessFailing } from '#db/machine-errors.ts';
+import { literal } from '#db/names.ts';
 import { columnsOf, type SchemaObject, tablesOf } from '#db/schema-objects.ts';
 
 const ofPages = /^(?:\*\*\* in database |wrong # of entries in index )/;
@@ -18,6 +20,9 @@ export const damagedPages = (engine: Engine): string | undefined => {
   const found = String(unlessFailing(() => check.all(noBindings, false)[0]?.[0]));
   return ofPages.test(found) ? found : undefined;
 };
+
+/** Whether what was found is damage of the trees, not an index that does not fit its table. */
+export const isOfTrees = (found: string | undefined): boolean => found?.startsWith('***') === true;
 
 /** Tables with virtual columns, which SQLite's check computes for each row. */
 export const computingTables = (engine: Engine): readonly SchemaObject[] =>
@@ -34,8 +39,6 @@ const computingNothing = (sql: string): string => {
   }
   return result + sql.slice(copied);
 };
-
-const literal = (text: string): string => `'${text.replaceAll("'", "''")}'`;
 
 /**
  * The same in a time that follows from the size of the file, whatever users have made: virtual
@@ -69,7 +72,7 @@ export const hasSoundPages = (path: string): boolean => {
     const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
     try {
       engine.execute('PRAGMA cell_size_check = ON');
-      return damagedPagesQuickly(engine)?.startsWith('***') !== true;
+      return !isOfTrees(damagedPagesQuickly(engine));
     } finally {
       engine.close();
     }

@@ -14,7 +14,7 @@ import type { FileSystem, OpenFile } from '#io/file-system.ts';
 import { dropFile, syncedAsWritten } from '#io/large-file.ts';
 import { compressionLevel, pieceBytes } from './bounds.ts';
 import { copyDatabase } from './copy-database.ts';
-import { damagedPagesQuickly } from './find-damage.ts';
+import { damagedPagesQuickly, isOfTrees } from './find-damage.ts';
 import type { ImageOffer } from './image-offer.ts';
 import { piecesOf } from './pieces.ts';
 
@@ -84,7 +84,7 @@ const settleCopy = (
     engine.execute('PRAGMA journal_mode = DELETE');
     const message = checks ? damagedPagesQuickly(engine) : undefined;
     // An index that does not fit its table may be the same on all nodes: no damage of this one.
-    const code = message?.startsWith('***') === true ? 'SQLITE_CORRUPT' : 'SQLITE_CORRUPT_INDEX';
+    const code = isOfTrees(message) ? 'SQLITE_CORRUPT' : 'SQLITE_CORRUPT_INDEX';
     if (message !== undefined) throw new MachineError({ code, message });
     return new PositionStore(engine).read();
   } catch (thrown) {

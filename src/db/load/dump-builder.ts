@@ -7,7 +7,7 @@ import {
 } from '#db/deterministic-functions.ts';
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/engine.ts';
 import { isMachineError } from '#db/machine-errors.ts';
-import { quoted } from '#db/names.ts';
+import { literal, quoted } from '#db/names.ts';
 import { virtualTableFrom } from '#db/virtual-tables.ts';
 import { CodedError } from '#errors.ts';
 import { unreachable } from '#invariant.ts';
@@ -29,8 +29,6 @@ const sequenceText = `CREATE TABLE _stockade_counted(id INTEGER PRIMARY KEY AUTO
 const saidCharactersMax = 300;
 
 const cutOff = 'it ends here, before its COMMIT or within a statement: it is cut off';
-
-const literal = (text: string): string => `'${text.replaceAll("'", "''")}'`;
 
 const errorAt = (line: number, thrown: unknown): unknown => {
   const error = sqlErrorFrom(thrown);

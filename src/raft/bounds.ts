@@ -22,3 +22,9 @@ export const loadedRunsMax = 4;
 
 /** Alarms kept for one Ready; more of the same add nothing an operator could use. */
 export const alarmsMax = 16;
+
+/**
+ * Recent entries in memory, however small: each is two objects to the collector, which stopped a
+ * node for 70 to 110 ms over 32 MiB of small ones. More than may wait to be applied.
+ */
+export const cachedEntriesMax = 16_384;

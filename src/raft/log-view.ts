@@ -2,7 +2,7 @@
 // that the log holds. The log itself is on disk and belongs to the driver; older entries are asked
 // for with Ready.loads. This file knows nothing of what is durable (persistence.ts does).
 import { invariant } from '#invariant.ts';
-import { entryOverheadBytes } from './bounds.ts';
+import { cachedEntriesMax, entryOverheadBytes } from './bounds.ts';
 import type { Entry } from './entry.ts';
 import { earlierOf, indexAfter, type LogIndex } from './log-index.ts';
 import type { Term } from './term.ts';
@@ -35,7 +35,7 @@ export interface LogView {
   /** The log starts anew, empty, behind an adopted image. */
   restartBehind(index: LogIndex, term: Term): void;
   trimThrough(index: LogIndex): void;
-  /** Drops the oldest entries from memory, none behind `through`, until the bound is kept. */
+  /** Drops the oldest entries from memory, none behind `through`, until the bounds are kept. */
   evict(through: LogIndex): void;
   /** At least one entry from `from`, in memory, up to `through` and about `bytesMax`. */
   slice(from: LogIndex, through: LogIndex, bytesMax: number): readonly Entry[] | undefined;
@@ -185,7 +185,7 @@ export const createLogView = (start: LogViewStart): LogView => {
 
     evict(through) {
       while (
-        window.bytes > start.cachedBytesMax &&
+        (window.bytes > start.cachedBytesMax || window.length > cachedEntriesMax) &&
         window.length > 0 &&
         firstInMemory() <= through
       ) {

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { InvariantError } from '#invariant.ts';
+import { cachedEntriesMax } from '#raft/bounds.ts';
 import type { Entry } from '#raft/entry.ts';
 import { logIndex } from '#raft/log-index.ts';
 import { createLogView, entryBytes, type LogView } from '#raft/log-view.ts';
@@ -100,6 +101,15 @@ test('eviction keeps the bound, the newest entries, and everything behind the li
   const kept = Math.floor(200 / entryBytes(entries[0] ?? assert.fail()));
   assert.equal(view.slice(logIndex(11 - kept), logIndex(10), 10_000)?.length, kept);
   assert.equal(view.slice(logIndex(10 - kept), logIndex(10), 10_000), undefined);
+});
+
+test('small entries are evicted by their number', () => {
+  const view = empty(2 ** 30);
+  const last = logIndex(cachedEntriesMax + 5);
+  view.append(entriesOf(1, ...new Array<number>(last).fill(1)));
+  view.evict(last);
+  assert.equal(view.slice(logIndex(5), last, 1), undefined);
+  assert.equal(view.slice(logIndex(6), last, 2 ** 30)?.length, cachedEntriesMax);
 });
 
 test('a long log is held as a few ranges and a bounded window', () => {

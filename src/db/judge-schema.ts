@@ -22,6 +22,7 @@ import { type Piece, takeApart } from './statement-text.ts';
 import { keywordOf, nameOf } from './tokenizer.ts';
 import { Twin } from './twin.ts';
 import { refuseVirtualText } from './virtual-rules.ts';
+import { refuseWideDefault } from './wide-default.ts';
 
 /**
  * Where statements are from: a `request`, a `file` that is loaded, or an `image` of what the
@@ -158,7 +159,10 @@ export const trySchema = (twin: Twin, piece: Piece, origin: Origin): Verdict | u
   const early =
     refuseSchemaText(piece) ??
     (origin === 'request'
-      ? (refuseZones(piece) ?? refuseUnsteady(piece) ?? refuseJsonMarks(twin, piece))
+      ? (refuseZones(piece) ??
+        refuseUnsteady(piece) ??
+        refuseWideDefault(piece) ??
+        refuseJsonMarks(twin, piece))
       : undefined) ??
     refuseBuiltins(piece, (name) => twin.textOfTable(name)) ??
     (origin === 'image' ? undefined : refuseVirtualText(piece, present)) ??

@@ -77,6 +77,14 @@ const codeOf = (twin: Twin, piece: Piece): readonly Instruction[] => {
   return triggers < 0 ? [] : code.slice(triggers);
 };
 
+/** Actions of foreign keys are no triggers to the authorizer, and may change the row of this. */
+const mayReplace = (twin: Twin, piece: Piece, written: readonly string[]): boolean =>
+  piece.verb === 'UPDATE' &&
+  !piece.explained &&
+  [piece.text, ...written.map((name) => twin.textOfTable(name))].some((sql) =>
+    /replace/i.test(sql),
+  );
+
 /** Of its own text, and of the views and triggers that it runs. */
 const namesIn = (twin: Twin, { text, tokens }: Piece, { through }: Reach): ReadonlySet<string> =>
   new Set([
@@ -100,9 +108,11 @@ export const judgeOpened = (
   if (piece.access === 'unknown') return undefined;
   const read = [...reach.reads, ...reach.bare].map(folded);
   const isPlain = reach.through.size === 0 && !/from/i.test(piece.text);
-  if (isPlain && !read.some(twin.isFullText)) return undefined;
-  const named = namesIn(twin, piece, reach);
   const written = [...reach.writes].map(folded);
+  if (isPlain && !read.some(twin.isFullText)) {
+    return mayReplace(twin, piece, written) ? refuseStaleCursor(codeOf(twin, piece)) : undefined;
+  }
+  const named = namesIn(twin, piece, reach);
   const code = codeOf(twin, piece);
   const stale = piece.explained ? undefined : refuseStaleCursor(code);
   if (stale !== undefined) return stale;

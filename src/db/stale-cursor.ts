@@ -40,6 +40,20 @@ const actsBefore = (writes: (one: Instruction) => boolean): Test => {
   };
 };
 
+/** OPFLAG_NCHANGE: this index is a table without rowids. */
+const insertsKeyed = ({ opcode, p5 = 0 }: Instruction): boolean =>
+  opcode === 'IdxInsert' && (p5 & 0x01) !== 0;
+
+/** No flag tells an UPDATE of such a table: it looks for its row again behind the last call. */
+const updatesKeyed = (): ((one: Instruction) => boolean) => {
+  const sought = new Set<number>();
+  return (one) => {
+    if (one.opcode === 'Program') sought.clear();
+    if (one.opcode === 'NotFound') sought.add(one.p1);
+    return insertsKeyed(one) && sought.has(one.p1);
+  };
+};
+
 interface Fault extends Refusal {
   /** Tables that a program is at in such a way; `at` 0 is the statement's own. */
   readonly exposes: (program: Program, at: number) => readonly number[];
@@ -75,8 +89,14 @@ const faults: readonly Fault[] = [
     reason:
       'an UPDATE replaces rows whose foreign keys may update the same table: SQLite would spoil its indexes',
     hint: 'DELETE the row that is in the way, then UPDATE',
-    exposes: (program) => tablesWith(program, actsBefore(inserts(isUpdate))),
-    harms: (program) => tablesWith(program, inserts(isUpdate)),
+    exposes: (program) => [
+      ...tablesWith(program, actsBefore(inserts(isUpdate))),
+      ...tablesWith(program, actsBefore(updatesKeyed())),
+    ],
+    harms: (program) => [
+      ...tablesWith(program, inserts(isUpdate)),
+      ...tablesWith(program, insertsKeyed),
+    ],
   },
 ];
 

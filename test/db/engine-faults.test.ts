@@ -145,3 +145,47 @@ test('a frequent DELETE that misses an entry of an index leaves nothing, as a ra
   const found = queried(readerIn(t, folder), ['SELECT id FROM t INDEXED BY j WHERE a = 1']);
   assert.match(found, /\[\[2\]\]/);
 });
+
+test('an UPDATE that replaces the parent of its own row is refused, without any trigger too', (t) => {
+  for (const [or, clause, kind] of [
+    ['OR REPLACE', '', ''],
+    ['OR REPLACE', '', 'WITHOUT ROWID'],
+    ['', 'ON CONFLICT REPLACE', ''],
+    ['', 'ON CONFLICT REPLACE', 'WITHOUT ROWID'],
+  ]) {
+    const update = `UPDATE ${or} t SET name = 'a' WHERE id = 2`;
+    const schema = (action: string) => [
+      `CREATE TABLE t(id PRIMARY KEY, name UNIQUE ${clause}, up REFERENCES t ON DELETE ${action})
+       ${kind}; CREATE INDEX i ON t(up)`,
+      "INSERT INTO t VALUES (1, 'a', NULL), (2, 'b', 1)",
+    ];
+    const texts = [update, "REPLACE INTO t VALUES (3, 'a', 2)", 'UPDATE OR ABORT t SET id = 5'];
+    const { folder, writer, kindOf } = opened(t, schema('SET NULL'));
+    assert.deepEqual(texts.map(kindOf), ['refused', 'allowed', 'allowed'], `${or} ${kind}`);
+    assert.equal(opened(t, schema('CASCADE')).kindOf(update), 'allowed');
+    executed(writer, [update]);
+    assert.match(queried(readerIn(t, folder), ['PRAGMA integrity_check']), /missing from index/);
+  }
+});
+
+test('of added columns, those are refused whose index would not survive a DROP COLUMN', (t) => {
+  const wide = '9007199254740993';
+  for (const column of [
+    ...[wide, `-${wide}`, `' ${wide}'`, `"${wide}"`, '0x20000000000001', '9_007_199_254_740_993']
+      .concat(['(CAST(1e30 AS INT))', `(-x'${Buffer.from(wide).toString('hex')}')`])
+      .concat([`${wide}.0`, '3.14159265358979323846', '1e18', '-1', "'none'"])
+      .map((value) => `c REAL DEFAULT ${value}`),
+    `COLUMN c DOUBLE PRECISION NOT NULL DEFAULT ${wide}`,
+    `c INTEGER CONSTRAINT really DEFAULT ${wide}`,
+    `c FLOAT DEFAULT 1 CHECK (c < ${wide})`,
+  ]) {
+    const { folder, writer, kindOf } = opened(t, [
+      'CREATE TABLE t(a, b); INSERT INTO t VALUES (1, 1)',
+    ]);
+    const add = `ALTER TABLE t ADD ${column}`;
+    const kind = kindOf(add);
+    executed(writer, [add, 'CREATE INDEX i ON t(c)', 'ALTER TABLE t DROP b']);
+    const found = queried(readerIn(t, folder), ['PRAGMA integrity_check']);
+    assert.equal(kind, found.includes('missing from index') ? 'refused' : 'allowed', column);
+  }
+});

@@ -376,6 +376,8 @@ export interface Backend {
   kill(id: string): Promise<DoneReply>;
   /** Ends what runs in this front's readers for a request; whether there was something. */
   cancel(requestId: string): boolean;
+  /** Has the leader end a query that was forwarded to it; nobody hears whether it did. */
+  abandon(requestId: string): void;
   /** Readers killed because a read passed its deadline. */
   readonly readersKilled: number;
   /** Readers that run now. */

@@ -182,6 +182,7 @@ export const createFront = async (options: FrontOptions): Promise<Front> => {
     slowMs: options.slowMs ?? 0,
     doubleQuotedStrings: options.doubleQuotedStrings ?? false,
     cancel: (requestId) => backend.cancel(requestId),
+    abandon: (requestId) => backend.abandon(requestId),
     onSlow: options.onSlow ?? (() => {}),
   });
   const data = new DataService(backend, options.reads, nowMs, running, onFault);

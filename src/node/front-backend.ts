@@ -35,7 +35,7 @@ import {
   type WorkKind,
 } from './seams/front-admin-seam.ts';
 import { type FrontStart, forward, propose, readIndex, type ViewPush } from './seams/front-seam.ts';
-import { killQuery, listQueries } from './seams/queries-seam.ts';
+import { abandonQuery, killQuery, listQueries } from './seams/queries-seam.ts';
 import { beginReads, endReads } from './seams/reads-seam.ts';
 import { transact } from './seams/transaction-seam.ts';
 import { reloadAuthFile } from './seams/users-seam.ts';
@@ -285,6 +285,7 @@ export class FrontBackend implements Backend {
 
   queries: Backend['queries'] = oneAtATime(() => this.#seam.ask(listQueries, undefined));
   kill: Backend['kill'] = (id) => this.#seam.ask(killQuery, { id });
+  abandon: Backend['abandon'] = (id) => this.#seam.notify(abandonQuery, { id });
   cancel: Backend['cancel'] = (requestId) =>
     this.#gate.cancel(requestId) || this.#readers.cancel(requestId);
 

@@ -16,17 +16,22 @@ import { votingNames } from './voting-names.ts';
 /**
  * Numbers of the calls on the wire, all of them; never reused. `handOver` asks the leader for its
  * office, `leave` to be removed; what changes the membership answers both. `introduce` asks a
- * member whom it knows.
+ * member whom it knows. `abandon` has the id of a forwarded query that nobody waits for.
  */
 export const peerCalls = {
   ...{ forward: 1, describe: 2, readIndex: 3, handOver: 4 },
   ...{ prepareCheck: 5, collectCheck: 6, orderQuarantine: 7 },
   ...{ askForImage: 8, askForReport: 9, askForDigests: 10 },
-  ...{ leave: 11, vitals: 12, introduce: 13, changesSent: 14 },
+  ...{ leave: 11, vitals: 12, introduce: 13, changesSent: 14, abandon: 15 },
 } as const;
 
 /** A follower asks the leader so long from which index on a read is linearizable. */
 const readIndexMs = 5000;
+
+/** Nothing follows from the answer; its place is held so long at most. */
+const abandonMs = 1000;
+/** More than the id of any request has. */
+const idBytesMax = 256;
 
 /** What a node says of itself; unknown fields are left alone. */
 interface NodeDescription {
@@ -66,6 +71,13 @@ export const forwardToLeader = (
     if (reply.kind === 'reply') done({ kind: 'reply', bytes: reply.payload });
     else done(notForwarded(leader, reply.reason, reply.sent));
   });
+};
+
+/** Has the leader end a query. An earlier version declines, and reads on until its deadline. */
+export const abandonAtLeader = ({ raft, transport, self }: PeerCallsContext, id: string): void => {
+  const { leader } = raft.softState;
+  if (leader === undefined || !isNodeName(leader) || leader === self) return;
+  transport.call(leader, peerCalls.abandon, Buffer.from(id), abandonMs, () => undefined);
 };
 
 /** From which index on a read at this follower is linearizable, by the leader's word. */
@@ -200,5 +212,7 @@ export const answerPeer = (
     context.rounds.request((answer) => reply(encodeReadIndex(answer)));
   } else if (method === peerCalls.forward && fronts !== undefined) {
     fronts.serveForwarded(payload, reply);
+  } else if (method === peerCalls.abandon && fronts !== undefined && payload.length <= idBytesMax) {
+    void fronts.kill(payload.toString()).then(() => reply(Buffer.alloc(0)));
   } else reply('declined');
 };

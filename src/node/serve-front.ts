@@ -8,6 +8,7 @@ import type { LogTrimmer } from './log-trimmer.ts';
 import type { MembershipChanges } from './membership-changes.ts';
 import type { PacedWrites } from './paced-writes.ts';
 import {
+  abandonAtLeader,
   forwardToLeader,
   leaderReadIndex,
   type PeerCallsContext,
@@ -31,7 +32,7 @@ import {
   takeSnapshot,
 } from './seams/front-admin-seam.ts';
 import { type FrontProposal, forward, propose, readIndex } from './seams/front-seam.ts';
-import { killQuery as killQueryMethod, listQueries } from './seams/queries-seam.ts';
+import { abandonQuery, killQuery as killQueryMethod, listQueries } from './seams/queries-seam.ts';
 import { beginReads, endReads } from './seams/reads-seam.ts';
 import { transact } from './seams/transaction-seam.ts';
 import { stepDown } from './step-down.ts';
@@ -91,6 +92,7 @@ export const serveFront = (seam: Seam, context: ServeFrontContext): void => {
   seam.serve(beginReads, (_request, reply) => groups.beginReads(seam, () => reply(undefined)));
   seam.hear(endReads, () => groups.endReads(seam));
   seam.serve(forward, (request, reply) => forwardToLeader(calls, request, reply));
+  seam.hear(abandonQuery, ({ id }) => abandonAtLeader(calls, id));
   seam.serve(probeNodes, ({ replicas, timeoutMs }, reply) => {
     void probeMembers(calls, replicas, timeoutMs).then(reply);
   });

@@ -292,6 +292,8 @@ export class LocalBackend implements Backend {
     return false;
   };
 
+  abandon: Backend['abandon'] = () => undefined;
+
   status: Backend['status'] = () => Promise.resolve(this.statusPart);
 
   #readNow(request: BackendRead): ReturnType<Reader['read']> {

@@ -26,6 +26,8 @@ export interface RunningOptions {
   readonly doubleQuotedStrings: boolean;
   /** Ends what runs in readers for a request; whether there was something. */
   readonly cancel: (requestId: string) => boolean;
+  /** Tells the leader that nobody waits for a query that was forwarded to it. */
+  readonly abandon: (requestId: string) => void;
   readonly onSlow: (slow: SlowRequest) => void;
 }
 
@@ -103,10 +105,12 @@ export class RunningRequests {
   endAbandoned(): void {
     for (const running of this.#all()) {
       const { request, state, startedMs } = running;
-      if (state !== 'reading' || request.client?.readable !== false) continue;
+      const isAtLeader = state === 'forwarded' && request.kind === 'query';
+      if (!(state === 'reading' || isAtLeader) || request.client?.readable !== false) continue;
       if (this.#options.nowMs() - startedMs < halfClosedMs) continue;
       this.#end(running, killedReply(request, abandoned));
-      this.#options.cancel(request.requestId);
+      if (isAtLeader) this.#options.abandon(request.requestId);
+      else this.#options.cancel(request.requestId);
     }
   }
 

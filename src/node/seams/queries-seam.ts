@@ -2,7 +2,7 @@
 // as the rest: its numbers start at 50.
 import type { DoneReply, RunningQuery } from '#http/backend.ts';
 import type { KillVerdict } from '#http/running/running-requests.ts';
-import { emptyCodec, jsonCodec, type Method } from '#process/seam.ts';
+import { emptyCodec, jsonCodec, type Method, type SeamEvent } from '#process/seam.ts';
 
 /** Front to node: what all fronts have under way. */
 export const listQueries: Method<undefined, readonly RunningQuery[]> = {
@@ -31,3 +31,6 @@ export const killInFront: Method<{ readonly id: string }, KillVerdict> = {
   request: jsonCodec(),
   reply: jsonCodec(),
 };
+
+/** Front to node: nobody waits for this query, which the leader has. */
+export const abandonQuery: SeamEvent<{ readonly id: string }> = { kind: 54, value: jsonCodec() };

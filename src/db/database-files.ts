@@ -89,18 +89,24 @@ export const folderInUse = (lock: string): CodedError =>
     hint: 'stop it first, or give this one a data folder of its own',
   });
 
+/** Whether one was made. @throws CodedError `data_folder_foreign` when only CURRENT is gone */
+export const hasDatabase = (dataFolder: string, files: FileSystem): boolean => {
+  const folder = generationsFolder(dataFolder);
+  if (files.status(folder) === undefined) return false;
+  if (files.status(join(folder, 'CURRENT')) !== undefined) return true;
+  const later = files.list(folder).filter((name) => /^[ilv]\d+t\d+$/.test(name));
+  if (later.length === 0) return false;
+  throw new CodedError('data_folder_foreign', `${join(folder, 'CURRENT')} is missing`, {
+    hint: `It has mode 0600 and one line, the name of the folder in use: ${later.join(' or ')}.`,
+  });
+};
+
 /** Paths of the current generation, made if there is none yet. Hold the lock. */
 export const prepareDatabaseFiles = (dataFolder: string, effects: FileEffects): DatabasePaths => {
   const { files } = effects;
   const folder = generationsFolder(dataFolder);
   makeFolder(folder, files);
-  if (files.status(join(folder, 'CURRENT')) === undefined) {
-    const later = files.list(folder).filter((name) => /^[ilv]\d+t\d+$/.test(name));
-    if (later.length > 0) {
-      throw new CodedError('data_folder_foreign', `${join(folder, 'CURRENT')} is missing`, {
-        hint: `It has mode 0600 and one line, the name of the folder in use: ${later.join(' or ')}.`,
-      });
-    }
+  if (!hasDatabase(dataFolder, files)) {
     makeFolder(join(folder, firstGeneration), files);
     makeFile(pathsOf(folder, firstGeneration).database, files);
     files.syncFolder(join(folder, firstGeneration));

@@ -9,8 +9,12 @@ import type { Random } from '#io/random.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import { type FolderIdentity, identityFileName, identityText } from './identity-file.ts';
 
-const hasSegments = (folder: string, files: FileSystem): boolean =>
-  files.status(folder) !== undefined && files.list(folder).some((name) => name.endsWith('.log'));
+/** Whether there is any part of a log in this data folder. */
+export const hasSegments = (dataFolder: string, files: FileSystem): boolean => {
+  const folder = join(dataFolder, 'raft');
+  if (files.status(folder) === undefined) return false;
+  return files.list(folder).some((name) => name.endsWith('.log'));
+};
 
 /** @throws CodedError `log_damaged` when there was a log on this disk and it is gone */
 export const requireLog = (
@@ -18,7 +22,7 @@ export const requireLog = (
   identity: FolderIdentity,
   files: FileSystem,
 ): void => {
-  if (!identity.hasLog || hasSegments(join(dataFolder, 'raft'), files)) return;
+  if (!identity.hasLog || hasSegments(dataFolder, files)) return;
   throw new CodedError(
     'log_damaged',
     `the Raft log of ${dataFolder} is gone: this node forgot its votes and what it acknowledged`,

@@ -1,12 +1,20 @@
 // `stockade check`: all that is wrong is said at once, before anything starts; what it calls wrong
 // the start refuses.
 import assert from 'node:assert/strict';
-import { chmodSync, copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  copyFileSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { type Ended, freePortBase } from './cluster.ts';
+import { type Ended, eventually, freePortBase } from './cluster.ts';
 import { Running } from './running.ts';
 
 let root = '';
@@ -59,6 +67,13 @@ test('a node that may start: every line is ok, the posture is strict, the exit c
   ]) {
     assert.match(stdout, line);
   }
+});
+
+test('recover leaves the folder of a node that has never run as it is', async () => {
+  const before = readdirSync(at('data'));
+  const { stderr } = await stockade(['recover', folder]);
+  assert.match(stderr, /has never run/);
+  assert.deepEqual(readdirSync(at('data')), before);
 });
 
 test('PERM-01 a key that others can read is wrong, with the command that mends it, and run refuses it too', async () => {
@@ -157,4 +172,26 @@ test("CFG-02 a setting that does not exist is wrong usage of the file, and anoth
   );
   writeFileSync(config(), text);
   assert.equal((await check()).code, 0);
+});
+
+test('a log or a database that is damaged is wrong, and run refuses it too', async (t) => {
+  const node = new Running(['run', '--config', config()]);
+  t.after(() => node.stop());
+  await eventually('it runs', async () => (await check()).stdout.includes('this node runs'));
+  await node.stop();
+  assert.match((await check()).stdout, /^ok +stored data +a whole log to entry \d+; a database/m);
+  const segment = readdirSync(at('data', 'raft')).find((name) => name.endsWith('.log')) ?? '';
+  for (const [path, why] of [
+    [at('data', 'raft', segment), /first page cannot be read/],
+    [at('data', 'db', '00000001', 'state.sqlite'), /is no database/],
+    [at('data', 'db', 'CURRENT'), /names no generation/],
+  ] as const) {
+    const bytes = readFileSync(path);
+    writeFileSync(path, Buffer.alloc(bytes.length, 0xff));
+    const { code, stdout } = await check();
+    assert.equal(code, 78);
+    assert.match(/^WRONG +stored data .*/m.exec(stdout)?.[0] ?? stdout, why);
+    assert.notEqual((await stockade(['run', '--config', config()])).code, 0);
+    writeFileSync(path, bytes);
+  }
 });

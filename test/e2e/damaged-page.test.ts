@@ -9,7 +9,7 @@ import { systemFiles } from '#io/file-system.ts';
 import { Cluster, eventually, whenLed } from './cluster.ts';
 import { endedPid, startNode } from './run-node.ts';
 
-/** Overwrites the first page of the table `t` of a node that does not run. */
+/** Overwrites the first page of the table `t` of a node that does not run, or does nothing. */
 const rot = (data: string): void => {
   const path = currentDatabaseFiles(data, systemFiles).database;
   const database = new DatabaseSync(path);
@@ -58,4 +58,28 @@ test('a replica with a damaged page', async (t) => {
     await whenLed(() => cluster.ask(leader, '/db/execute', { body }));
     await reads(at, /\[\[3\]\]/);
   });
+});
+
+test('a leader whose damage keeps a follower from its image gives way, and both are mended', async (t) => {
+  const cluster = await Cluster.startSteady(['--no-restart']);
+  t.after(() => cluster.remove());
+  await cluster.execute(0, ['CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)']);
+  const { at: leader } = await cluster.leading();
+  const away = cluster.file.nodes[(leader + 1) % 3] ?? assert.fail();
+  await endedPid(away.pid, 'SIGTERM');
+  for (const name of 'uvw') await cluster.execute(leader, [`CREATE TABLE ${name} (a)`]);
+  await eventually('the leader lets go of what that one lacks', async () => {
+    await cluster.ask(leader, '/snapshot?trailing_logs=1', { method: 'POST' });
+    const { text } = await cluster.ask(leader, '/status');
+    const indexOf = (name: string) => Number(new RegExp(`"${name}": ?"?(\\d+)`).exec(text)?.[1]);
+    return indexOf('last_snapshot_index') >= indexOf('last_log_index') - 1;
+  });
+  rot(cluster.file.nodes[leader]?.data ?? assert.fail());
+  startNode(t, away.config);
+  const query = '/db/query?level=none&q=SELECT+sum(a),(SELECT+count(*)+FROM+w)+FROM+t';
+  const isWhole = async (at: number): Promise<boolean> =>
+    (await cluster.ask(at, query).catch(() => undefined))?.text.includes('[[1,0]]') === true;
+  await eventually('the follower has all', () => isWhole((leader + 1) % 3));
+  assert.notEqual((await cluster.leading()).at, leader);
+  await eventually('the old leader has an image', () => isWhole(leader));
 });

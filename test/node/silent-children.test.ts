@@ -1,6 +1,7 @@
 // Processes that a node waits for, and that would keep it from the next image, load or checkpoint.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { uploadsFolder } from '#db/generations.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { hashedLogBytesMax, lookEveryMs } from '#node/agreement/bounds.ts';
 import { ContentHasher } from '#node/agreement/content-hasher.ts';
@@ -25,6 +26,18 @@ test('a load whose process does not answer fails', async (t) => {
   const opening = openLoad(temporaryFolder(t));
   t.mock.timers.tick(120_000);
   await assert.rejects(opening, { code: 'storage_failed' });
+});
+
+test('a load whose process is killed leaves no upload', async (t) => {
+  const folder = temporaryFolder(t);
+  const load = await openLoad(folder);
+  await load.write(Buffer.from('SQLite format 3'));
+  assert.equal(systemFiles.list(uploadsFolder(folder)).length, 1);
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  void load.write(Buffer.alloc(1)).catch(() => undefined);
+  t.mock.timers.tick(120_000);
+  await load.ended;
+  assert.deepEqual(systemFiles.list(uploadsFolder(folder)), []);
 });
 
 test('a content check ends where the write-ahead log has outgrown its bound', async (t) => {

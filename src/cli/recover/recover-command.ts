@@ -6,10 +6,12 @@ import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#node/node-effects.ts';
+import { readFolderIdentity } from '#node/node-files.ts';
 import { neutralize, planNeutralize } from '#node/recovery/neutralize.ts';
 import { beginEpoch, type EpochPlan, planEpoch, type Survivor } from '#node/recovery/new-epoch.ts';
 import { finishRewrite } from '#node/recovery/rewrite-log.ts';
 import { openStoppedNode, type StoppedNode } from '#node/recovery/stopped-node.ts';
+import { hasSegments } from '#node/store-memory.ts';
 import { foldersText } from './folders-text.ts';
 
 const say = (text: string): void => {
@@ -27,6 +29,15 @@ const dataFolderOf = (word: string): string => {
   return systemEffects.files.status(config) === undefined ? root : data;
 };
 
+/** To open its folder would make a log and a database there, without the node's settings. */
+const requireStarted = (folder: string): void => {
+  const { files } = systemEffects;
+  if (readFolderIdentity(folder, files).hasLog || hasSegments(folder, files)) return;
+  throw new CodedError('recovery_refused', `the node of ${folder} has never run`, {
+    hint: 'It holds nothing to recover: name the folders of nodes that have run.',
+  });
+};
+
 const run = async (input: CommandInput): Promise<number> => {
   if (input.words.length === 0) {
     throw usage('name the data folders', 'For example: stockade recover /var/lib/stockade/data');
@@ -39,6 +50,7 @@ const run = async (input: CommandInput): Promise<number> => {
     for (const word of input.words) {
       const folder = dataFolderOf(word);
       finishRewrite(folder, systemEffects.files);
+      requireStarted(folder);
       nodes.push(await openStoppedNode(folder, systemEffects));
     }
     requireOneCluster(nodes);

@@ -3,7 +3,7 @@
 
 import { hashContent } from '#db/content-hash.ts';
 import { type Engine, openEngine, sqlErrorFrom } from '#db/engine.ts';
-import { damagedPages } from '#db/image/find-damage.ts';
+import { damagedPages, damagedPagesOfCopy } from '#db/image/find-damage.ts';
 import { PositionStore } from '#db/position.ts';
 import { CodedError } from '#errors.ts';
 
@@ -40,22 +40,29 @@ const refused = (why: string, cause?: unknown): CodedError =>
     ...(cause === undefined ? {} : { cause }),
   });
 
-const checked = (engine: Engine): FileContent => {
+const checked = (engine: Engine, copy: string | undefined): FileContent => {
   engine.execute('PRAGMA query_only = ON');
   engine.execute('PRAGMA cell_size_check = ON');
   engine.execute('PRAGMA trusted_schema = OFF');
-  const found = damagedPages(engine);
+  // Of a file with a write-ahead log a second connection would change the header.
+  const isPlain = copy !== undefined && engine.value('PRAGMA journal_mode') !== 'wal';
+  const found = isPlain ? damagedPagesOfCopy(engine, copy) : damagedPages(engine);
   if (found !== undefined) throw refused(found);
   const { digest, rows } = hashContent(engine, false);
   return { digest, rows };
 };
 
-/** Opens a database file, checks its structure and hashes its content. @throws `backup_invalid` */
-export const contentOfFile = (path: string): FileContent => {
+/**
+ * Opens a database file, checks its structure and hashes its content.
+ *
+ * @param isOwnCopy it may be opened for writing, so that no virtual column need be computed
+ * @throws CodedError `backup_invalid`
+ */
+export const contentOfFile = (path: string, isOwnCopy = false): FileContent => {
   try {
     const engine = openEngine(path, { readonly: true, busyTimeoutMs: 0 });
     try {
-      return checked(engine);
+      return checked(engine, isOwnCopy ? path : undefined);
     } finally {
       engine.close();
     }

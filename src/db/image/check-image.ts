@@ -11,7 +11,7 @@ import type { FileSystem } from '#io/file-system.ts';
 import type { Membership } from '#raft/membership.ts';
 import { checkHeader } from './check-header.ts';
 import { checkSchema } from './check-schema.ts';
-import { computingTables, damagedPages, damagedPagesQuickly } from './find-damage.ts';
+import { damagedPagesOfCopy } from './find-damage.ts';
 import { refuseImage } from './refuse-image.ts';
 
 /** What a checked image holds. */
@@ -48,7 +48,7 @@ export const checkImage = (
     try {
       checkVersion(engine);
       applySettings(engine, readerSettings);
-      const found = computingTables(engine).length > 0 ? damagedIn(path) : damagedPages(engine);
+      const found = damagedPagesOfCopy(engine, path);
       if (found !== undefined) throw refuseImage(`its pages are damaged: ${found}`);
       return checkContent(engine, expected);
     } finally {
@@ -57,18 +57,6 @@ export const checkImage = (
   } catch (thrown) {
     const sql = sqlErrorFrom(thrown);
     throw sql === undefined ? thrown : refuseImage(`SQLite says "${sql.message}"`, thrown);
-  }
-};
-
-/** On a connection that may write, and writes nothing to the disk. */
-const damagedIn = (path: string): string | undefined => {
-  const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
-  try {
-    applySettings(engine, readerSettings);
-    engine.execute('PRAGMA journal_mode = MEMORY');
-    return damagedPagesQuickly(engine);
-  } finally {
-    engine.close();
   }
 };
 

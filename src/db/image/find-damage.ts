@@ -2,6 +2,7 @@
 // the pages first; then they compute generated columns and look into virtual tables, where a user
 // can make them fail. That must keep no node from catching up and no backup from being restored.
 
+import { applySettings, readerSettings } from '#db/connection-settings.ts';
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/engine.ts';
 import { generatedColumnsOf } from '#db/generated-columns.ts';
 import { unlessFailing } from '#db/machine-errors.ts';
@@ -25,7 +26,7 @@ export const damagedPages = (engine: Engine): string | undefined => {
 export const isOfTrees = (found: string | undefined): boolean => found?.startsWith('***') === true;
 
 /** Tables with virtual columns, which SQLite's check computes for each row. */
-export const computingTables = (engine: Engine): readonly SchemaObject[] =>
+const computingTables = (engine: Engine): readonly SchemaObject[] =>
   tablesOf(engine).filter(
     ({ kind, name }) => kind === 'table' && columnsOf(engine, name).computed.length > 0,
   );
@@ -60,6 +61,22 @@ export const damagedPagesQuickly = (engine: Engine): string | undefined => {
   } finally {
     if (engine.inTransaction) engine.execute('ROLLBACK');
     engine.execute(reset);
+  }
+};
+
+/**
+ * As quickly for a file that nobody else uses, and that `reader` has open. A second connection may
+ * write, and writes nothing to the disk.
+ */
+export const damagedPagesOfCopy = (reader: Engine, path: string): string | undefined => {
+  if (computingTables(reader).length === 0) return damagedPages(reader);
+  const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
+  try {
+    applySettings(engine, readerSettings);
+    engine.execute('PRAGMA journal_mode = MEMORY');
+    return damagedPagesQuickly(engine);
+  } finally {
+    engine.close();
   }
 };
 

@@ -109,7 +109,7 @@ export const fetchChunks = async (
   try {
     const source = described === undefined ? chunks : counted(chunks, described);
     const bytes = await written(uncompressed(source), file, path, described?.databaseBytes, files);
-    const content = contentOfFile(path);
+    const content = contentOfFile(path, true);
     if (described !== undefined && content.digest !== described.content) {
       throw invalid('does not hold the state that it was taken from: its content hash differs');
     }

@@ -17,6 +17,7 @@ import { readStoreSettings } from '#store/store-settings.ts';
 import { endsOfHttps, endsOfPeer, type FileEnd } from '#tls/certificate-ends.ts';
 import { refuseAuthorityKeys } from './authority-keys.ts';
 import { refuseWeakening } from './environment.ts';
+import { describeStored } from './stored-data.ts';
 
 /** One line: what was looked at and what came of it. */
 export interface CheckLine {
@@ -123,6 +124,11 @@ export const checkNode = async (options: CheckOptions): Promise<Checked> => {
     ({ name, cluster }) => `node ${name} of cluster ${cluster}`,
   );
   const identity = data.value;
+  // Under a node that runs the log changes while it is read.
+  const stored =
+    identity === undefined || options.isRunning
+      ? []
+      : [lookAt('stored data', () => describeStored(config.node.data, files), String)];
   const peer =
     identity === undefined
       ? undefined
@@ -176,7 +182,7 @@ export const checkNode = async (options: CheckOptions): Promise<Checked> => {
   return {
     users: auth.value,
     lines: [
-      ...[data, ...(peer === undefined ? [] : [peer]), https].map(({ line }) => line),
+      ...[data, ...stored, ...(peer === undefined ? [] : [peer]), https].map(({ line }) => line),
       ...ends.map((end) => endLine(end, nowMs)),
       ...[keys, auth, process, ...stores].map(({ line }) => line),
       ...(await portLines(options)),

@@ -4,8 +4,10 @@
 import { randomBytes } from 'node:crypto';
 import { fileURLToPath } from 'node:url';
 import { loadIdBytes } from '#command/load-step.ts';
+import { clearFolder, uploadsFolder } from '#db/generations.ts';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import type { FileToLoad, LoadableFile } from '#http/backend.ts';
+import { systemErrorCode, systemFiles } from '#io/file-system.ts';
 import { frameBytesMax } from '#limits.ts';
 import { letGo } from '#node/let-go.ts';
 import type { BackupFailed } from '#node/seams/backup-seam.ts';
@@ -40,6 +42,15 @@ const gone = (cause: unknown): CodedError =>
 const errorFrom = ({ code, message, hint }: BackupFailed): CodedError =>
   new CodedError(code as ErrorCode, message, { hint, applied: 'no' });
 
+/** Of a process that was killed. What the disk refuses to remove is tried again by the next. */
+const clearUploads = (folder: string): void => {
+  try {
+    clearFolder(uploadsFolder(folder), systemFiles);
+  } catch (error) {
+    if (systemErrorCode(error) === undefined) throw error;
+  }
+};
+
 /** A file being taken in, with the end of its process. */
 export interface OpenLoad extends FileToLoad {
   readonly ended: Promise<unknown>;
@@ -66,8 +77,9 @@ export const openLoad = async (folder: string): Promise<OpenLoad> => {
       clearTimeout(timer);
     }
   };
+  const ended = child.ended.then(() => clearUploads(folder));
   const load: OpenLoad = {
-    ended: child.ended,
+    ended,
     write: async (bytes) => {
       const { failed } = await asked(seam.ask(takeLoad, bytes));
       if (failed !== undefined) throw errorFrom(failed);
@@ -84,7 +96,7 @@ export const openLoad = async (folder: string): Promise<OpenLoad> => {
     },
     release: async () => {
       release();
-      await child.ended;
+      await ended;
     },
   };
   try {
@@ -92,7 +104,8 @@ export const openLoad = async (folder: string): Promise<OpenLoad> => {
     if (failed !== undefined) throw errorFrom(failed);
     return load;
   } catch (error) {
-    release();
+    // The next one may begin when this is thrown, in the same folder.
+    await load.release();
     throw error;
   }
 };

@@ -151,7 +151,7 @@ const openLocked = async (
     if (recovered.lastIndex < appliedIndex || recovered.trimmedIndex > appliedIndex) {
       await stopped.close();
       throw new CodedError('log_damaged', `log and database of ${folder} are not of one moment`, {
-        hint: 'Start the node once, as an image may be half adopted; then stop it and try again.',
+        hint: 'Start the node once, as an image may be half adopted; then stop it and try again. If it does not start: "A log or a database cannot be read" in docs/DISASTERS.md.',
       });
     }
     const lastTerm = recovered.terms.at(-1)?.term ?? recovered.trimmedTerm;

@@ -2,10 +2,12 @@
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { compactCopy } from '#db/backup/compact-copy.ts';
 import { type MadeBackup, makeBackup } from '#db/backup/make-backup.ts';
+import { contentOfFile } from '#db/backup/taken-state.ts';
 import { hashContent } from '#db/content-hash.ts';
 import { currentDatabaseFiles } from '#db/database-files.ts';
 import { openEngine } from '#db/engine.ts';
@@ -132,4 +134,16 @@ test('a virtual column hides no page that is both free and in use, and stays as 
   bytes.writeUInt32BE(root, trunk + 8);
   writeFileSync(path, bytes);
   await assert.rejects(makeBackup({ dataFolder, ...effects }, false), /2nd reference/);
+});
+
+test('the check of a fetched backup computes no virtual column, and changes no byte', (t) => {
+  const path = join(temporaryFolder(t), 'fetched');
+  const database = new DatabaseSync(path);
+  database.exec(`CREATE TABLE u AS WITH RECURSIVE c(n) AS
+      (SELECT 1 UNION ALL SELECT n + 1 FROM c LIMIT 99999) SELECT 100000000 AS n FROM c;
+    ALTER TABLE u ADD b INTEGER AS (length(hex(zeroblob(n))))`);
+  database.close();
+  const bytes = readFileSync(path);
+  assert.equal(contentOfFile(path, true).rows, 99_999);
+  assert.deepEqual(readFileSync(path), bytes);
 });

@@ -84,6 +84,7 @@ const hasCommentBeforeAlways = (text: string, tokens: readonly Token[]): boolean
   tokens.some(
     (token, at) =>
       keywordOf(text, token) === 'ALWAYS' &&
+      keywordOf(text, tokens[at - 1]) === 'GENERATED' &&
       text.slice(tokens[at - 1]?.end, token.start).trim() !== '',
   );
 

@@ -1,6 +1,7 @@
 // Judges what the authorizer reports about one statement, and keeps what it reaches: the tables for
 // the rules of users, recursion for the bound on cost. Anything that is not on a list is refused.
 
+import { action } from './authorizer-actions.ts';
 import { functionAllowed } from './function-list.ts';
 import { folded } from './names.ts';
 import { variesByNode } from './pragma-list.ts';
@@ -10,7 +11,7 @@ import {
   type Refusal,
   type StatementAccess,
 } from './statement-class.ts';
-import { action, type Report } from './twin.ts';
+import type { Report } from './twin.ts';
 import { isTemporarySchema } from './visible-schema.ts';
 
 const refusal = (reason: string, hint: string): Refusal => ({ reason, hint });

@@ -2,9 +2,10 @@
 // whoever reads what was made longer before makes it longer still.
 
 import type { StoredMove } from '#command/stored-lengths.ts';
+import { action } from './authorizer-actions.ts';
 import { lengthensText } from './function-weights.ts';
 import { folded } from './names.ts';
-import { action, type Report } from './twin.ts';
+import type { Report } from './twin.ts';
 
 /** `table.column`; of a report that names no column the table. */
 const nameIn = ({ first, second }: Report): string =>

@@ -1,5 +1,8 @@
 // What a statement reads by its program. The authorizer does not report a table of which only
 // USING or NATURAL take columns, nor one that `INSERT INTO a SELECT * FROM b` copies as it is.
+
+import { action } from './authorizer-actions.ts';
+import { refuseComputedReplace } from './computed-conditions.ts';
 import { usesCursorNumbers } from './cursor-numbers.ts';
 import type { Instruction } from './explain.ts';
 import type { Reach } from './judge-reports.ts';
@@ -8,7 +11,7 @@ import { refuseStaleCursor } from './stale-cursor.ts';
 import type { Refusal } from './statement-class.ts';
 import { type Piece, takeApart, touchesSchema } from './statement-text.ts';
 import { nameOf, tokensOf } from './tokenizer.ts';
-import { action, type Twin } from './twin.ts';
+import type { Twin } from './twin.ts';
 
 const schemaRoot = 1;
 const tableFunction = /^(?:pragma_|jsonb?_(?:each|tree)$)/;
@@ -77,13 +80,21 @@ const codeOf = (twin: Twin, piece: Piece): readonly Instruction[] => {
   return triggers < 0 ? [] : code.slice(triggers);
 };
 
-/** Actions of foreign keys are no triggers to the authorizer, and may change the row of this. */
-const mayReplace = (twin: Twin, piece: Piece, written: readonly string[]): boolean =>
-  piece.verb === 'UPDATE' &&
-  !piece.explained &&
-  [piece.text, ...written.map((name) => twin.textOfTable(name))].some((sql) =>
-    /replace/i.test(sql),
-  );
+const refuseFaults = (twin: Twin, piece: Piece, code: readonly Instruction[]) =>
+  piece.explained || piece.access === 'read'
+    ? undefined
+    : (refuseStaleCursor(code) ?? refuseComputedReplace(code, twin.computedIndexes()));
+
+/**
+ * Whether a statement without triggers may meet one of these faults. Actions of foreign keys are no
+ * triggers to the authorizer, and may change the row of an UPDATE.
+ */
+const mayReplace = (twin: Twin, piece: Piece, written: readonly string[]): boolean => {
+  if (piece.access !== 'write') return false;
+  if (/replace/i.test(piece.text))
+    return piece.verb === 'UPDATE' || twin.computedIndexes().size > 0;
+  return piece.verb === 'UPDATE' && written.some((name) => /replace/i.test(twin.textOfTable(name)));
+};
 
 /** Of its own text, and of the views and triggers that it runs. */
 const namesIn = (twin: Twin, { text, tokens }: Piece, { through }: Reach): ReadonlySet<string> =>
@@ -110,11 +121,13 @@ export const judgeOpened = (
   const isPlain = reach.through.size === 0 && !/from/i.test(piece.text);
   const written = [...reach.writes].map(folded);
   if (isPlain && !read.some(twin.isFullText)) {
-    return mayReplace(twin, piece, written) ? refuseStaleCursor(codeOf(twin, piece)) : undefined;
+    return mayReplace(twin, piece, written)
+      ? refuseFaults(twin, piece, codeOf(twin, piece))
+      : undefined;
   }
   const named = namesIn(twin, piece, reach);
   const code = codeOf(twin, piece);
-  const stale = piece.explained ? undefined : refuseStaleCursor(code);
+  const stale = refuseFaults(twin, piece, code);
   if (stale !== undefined) return stale;
   const virtual = virtualIn(twin, code, [...read, ...written, ...named]);
   if (virtual === undefined) return unknownTable;

@@ -170,7 +170,8 @@ const pragmaRefusal = (text: string, tokens: readonly Token[], at: number): Refu
   // Tools look into `temp` for tables, where there are none; nothing but a look is open there.
   const there = schema === 'main' || (schema === 'temp' && looksAtSchema(name) && rest.length > 0);
   if (there && form && pragmaAllowed(name, rest.length > 0)) return undefined;
-  const [reason, hint] = pragmaHint;
+  const [reason, usual] = pragmaHint;
+  const hint = there && looksAtSchema(name) ? 'put its argument in parentheses' : usual;
   return refusal(`${reason}: ${name === '' ? '(no name)' : name}`, pragmaHints.get(name) ?? hint);
 };
 

@@ -55,3 +55,8 @@ export const statistics = ['sqlite_stat1', 'sqlite_stat4'].map((name) => ({
 /** The table of a name, if the word CHECK is in its text. */
 export const checkedText = `SELECT 1 FROM sqlite_schema
   WHERE type = 'table' AND name = ? COLLATE NOCASE AND sql LIKE '%check%'`;
+
+/** UNIQUE indexes that may be partial, with the texts of their tables. */
+export const partialText = `SELECT i.rootpage AS root, i.sql,
+    (SELECT sql FROM sqlite_schema WHERE type = 'table' AND name = i.tbl_name) AS tableSql
+  FROM sqlite_schema AS i WHERE i.type = 'index' AND i.sql LIKE 'CREATE UNIQUE %WHERE%'`;

@@ -5,6 +5,7 @@
 
 import { constants, DatabaseSync, type SQLOutputValue } from 'node:sqlite';
 import { statementBytesMax } from '#limits.ts';
+import { computedAmong } from './computed-conditions.ts';
 import { Expansion } from './expansion.ts';
 import { type Instruction, instructionFrom } from './explain.ts';
 import type { TwinTable } from './judge-cost.ts';
@@ -18,6 +19,7 @@ import {
   followersText,
   ownColumns,
   parentsText,
+  partialText,
   rootText,
   statistics,
   textsText,
@@ -40,30 +42,6 @@ export interface Report {
   readonly database: string | null;
   readonly through: string | null;
 }
-
-/** Actions of the authorizer, by SQLite's names. */
-export const action = {
-  read: constants.SQLITE_READ,
-  select: constants.SQLITE_SELECT,
-  insert: constants.SQLITE_INSERT,
-  update: constants.SQLITE_UPDATE,
-  delete: constants.SQLITE_DELETE,
-  function: constants.SQLITE_FUNCTION,
-  recursive: constants.SQLITE_RECURSIVE,
-  createIndex: constants.SQLITE_CREATE_INDEX,
-  createTable: constants.SQLITE_CREATE_TABLE,
-  createTrigger: constants.SQLITE_CREATE_TRIGGER,
-  createView: constants.SQLITE_CREATE_VIEW,
-  createVirtualTable: constants.SQLITE_CREATE_VTABLE,
-  dropIndex: constants.SQLITE_DROP_INDEX,
-  dropTable: constants.SQLITE_DROP_TABLE,
-  dropTrigger: constants.SQLITE_DROP_TRIGGER,
-  dropView: constants.SQLITE_DROP_VIEW,
-  dropVirtualTable: constants.SQLITE_DROP_VTABLE,
-  alterTable: constants.SQLITE_ALTER_TABLE,
-  reindex: constants.SQLITE_REINDEX,
-  analyze: constants.SQLITE_ANALYZE,
-} as const;
 
 /** Decides on one report: undefined lets it pass. */
 export type Judge = (report: Report) => Refusal | undefined;
@@ -104,7 +82,8 @@ export class Twin {
   readonly #database: DatabaseSync;
   #judge: Judge | undefined;
   #refusal: Refusal | undefined;
-  /** Undefined after a change of the schema, all five. */
+  /** Undefined after a change of the schema, all six. */
+  #computed: ReadonlySet<number> | undefined;
   #shadows: ReadonlySet<string> | undefined;
   #expansion: Expansion | undefined;
   #virtuals: ReadonlyMap<string, VirtualTable> | undefined;
@@ -266,6 +245,12 @@ export class Twin {
     return [...columns];
   };
 
+  /** Root pages of the partial UNIQUE indexes whose conditions compute. */
+  computedIndexes(): ReadonlySet<number> {
+    this.#computed ??= computedAmong(this.#database.prepare(partialText).all());
+    return this.#computed;
+  }
+
   /** Whether a view has this name. */
   readonly isView = (name: string): boolean => {
     const text = "SELECT 1 FROM sqlite_schema WHERE type = 'view' AND lower(name) = lower(?)";
@@ -343,11 +328,13 @@ export class Twin {
   #forget(text: string): void {
     this.#roots = undefined;
     if (/\b(?:virtual|view|alter|drop)\b/i.test(text)) this.#forgetSchema();
+    if (/where/i.test(text)) this.#computed = undefined;
     if (/\b(?:as|cascade)\b/i.test(text)) this.#followers = undefined;
   }
 
   #forgetSchema(): void {
     this.#roots = undefined;
+    this.#computed = undefined;
     this.#shadows = undefined;
     this.#expansion = undefined;
     this.#virtuals = undefined;

@@ -62,7 +62,12 @@ test('what SQLite would check with its own functions, or could not fill, is refu
   ]) {
     assert.equal(kindOf(text), 'refused', text);
   }
-  for (const text of ['ADD CHECK (abs(a) > 0)', 'ALTER a SET NOT NULL', 'ADD c CHECK (exp(a))']) {
+  for (const text of [
+    'ADD CHECK (abs(a) > 0)',
+    'ALTER a SET NOT NULL',
+    'ADD c CHECK (exp(a))',
+    'ADD /**/ always',
+  ]) {
     assert.equal(kindOf(`ALTER TABLE t ${text}`), 'allowed', text);
   }
 });
@@ -187,5 +192,49 @@ test('of added columns, those are refused whose index would not survive a DROP C
     executed(writer, [add, 'CREATE INDEX i ON t(c)', 'ALTER TABLE t DROP b']);
     const found = queried(readerIn(t, folder), ['PRAGMA integrity_check']);
     assert.equal(kind, found.includes('missing from index') ? 'refused' : 'allowed', column);
+  }
+});
+
+test('no REPLACE meets what a computed condition has left in a partial UNIQUE index', (t) => {
+  const replace = 'REPLACE INTO s(id, a, u, h) VALUES (2, 7, 9, 0.5)';
+  const texts = [
+    replace,
+    'UPDATE OR REPLACE s SET u = 1',
+    'INSERT INTO u VALUES (1)',
+    'INSERT INTO s(id, u) VALUES (1, 1) ON CONFLICT DO UPDATE SET id = 8',
+    'INSERT OR IGNORE INTO s(id, u) VALUES (1, 1)',
+    "UPDATE s SET t = replace(t, 'a', 'b'), u = 2",
+  ];
+  const computed = [
+    ...[
+      "typeof(h) = 'real'",
+      "h || '' = '1.0'",
+      'h / 2 > 0',
+      'g > 0',
+      'a > 0 AND s."G" > 0',
+      "s.'g'",
+    ],
+    ...['t IN (h)', '+h = t', '-h < 0', "h LIKE '%.0'", 'CAST(h AS TEXT) = t', 'rowid > 1'],
+  ];
+  const plain = [
+    'h IS NOT NULL',
+    "t = 'a' AND (a > -1 OR NOT s.a)",
+    "t NOT IN ('a', 'b')",
+    'a <> u',
+  ];
+  for (const kind of ['STRICT', 'STRICT, WITHOUT ROWID']) {
+    for (const where of [...computed, ...plain]) {
+      if (where.includes('rowid') && kind.includes('ROWID')) continue;
+      const { kindOf } = opened(t, [
+        `CREATE TABLE s(id INTEGER PRIMARY KEY, a INT, g REAL AS (a), u INT, h ANY, t TEXT) ${kind};
+         CREATE TABLE u(a); ${trigger('AFTER INSERT ON u', replace)}`,
+      ]);
+      const kinds = texts.map((text) =>
+        kindOf(`CREATE UNIQUE INDEX i ON s(u) WHERE ${where}; ${text}`),
+      );
+      const replacing = computed.includes(where) ? 'refused' : 'allowed';
+      const expected = texts.map((_text, at) => (at < 3 ? replacing : 'allowed'));
+      assert.deepEqual(kinds, expected, `${where} ${kind}`);
+    }
   }
 });

@@ -148,6 +148,10 @@ class OpenReader implements Reader {
     return true;
   }
 
+  enforcesForeignKeys(): boolean {
+    return this.#connection.engine.value('PRAGMA foreign_keys') === 1;
+  }
+
   tidy(): void {
     this.#garbage.collectWhenMuch();
   }
@@ -199,7 +203,7 @@ class OpenReader implements Reader {
     this.#guard ??= new Guard(
       objectsOf(engine).filter(({ name }) => !isInternalName(name)),
       (piece, known) => costOf(this.#plans, this.#rows, piece, known),
-      { foreignKeys: engine.value('PRAGMA foreign_keys') === 1 },
+      { foreignKeys: this.enforcesForeignKeys() },
     );
     return this.#guard;
   }

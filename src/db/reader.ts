@@ -68,6 +68,8 @@ export interface Reader {
    * @throws CodedError `storage_failed`
    */
   contentHash(onSnapshot?: (appliedIndex: number) => void): ContentHash;
+  /** The cluster's setting. */
+  enforcesForeignKeys(): boolean;
   /** Between requests: gives memory back that has piled up. */
   tidy(): void;
   /** False when a request left the connection in another state: replace this reader. */

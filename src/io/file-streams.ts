@@ -1,7 +1,7 @@
 // Whole files as streams, for commands: what a person saves and sends. And a sync beside the loop.
 import { randomBytes } from 'node:crypto';
 import { createReadStream, createWriteStream, rmdir } from 'node:fs';
-import { open, rename, rm, stat } from 'node:fs/promises';
+import { open, realpath, rename, rm, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
@@ -54,4 +54,20 @@ export const openStream = async (
 ): Promise<{ readonly stream: Readable; readonly bytes: number }> => {
   const { size } = await stat(path);
   return { stream: createReadStream(path), bytes: size };
+};
+
+/**
+ * The first byte of the file whose name is that of `path` and `suffix`, beside where links lead. 0
+ * where there is none; 1 where it has one that may not be read.
+ */
+export const firstByteBeside = async (path: string, suffix: string): Promise<number> => {
+  const beside = (await realpath(path).catch(() => path)) + suffix;
+  const status = await stat(beside).catch(() => undefined);
+  if (status?.isFile() !== true || status.size === 0) return 0;
+  const file = await open(beside, 'r').catch(() => undefined);
+  try {
+    return (await file?.read(Buffer.alloc(1), 0, 1, 0))?.buffer[0] ?? 1;
+  } finally {
+    await file?.close();
+  }
 };

@@ -85,7 +85,7 @@ seam.serve(startReader, (start, reply) => {
 });
 
 seam.serve(splitText, (text, reply) => {
-  turns.take(alone, () => reply(splitDump(text)));
+  turns.take(alone, () => reply(splitDump(text, reader?.enforcesForeignKeys() ?? true)));
 });
 
 seam.serve(judgeTexts, (request, reply) => {

@@ -244,6 +244,19 @@ test('a dump loads where foreign keys are enforced, and they are behind it', asy
   assert.deepEqual(await cluster.query(2, 'SELECT a FROM child'), [[1]]);
   const orphan = await cluster.ask(0, '/db/execute', { body: '["INSERT INTO child VALUES (2)"]' });
   assert.match(orphan.text, /FOREIGN KEY constraint failed/);
+  // As migrations make a table anew, without BEGIN: its DROP must not cascade.
+  await cluster.execute(0, [
+    'DROP TABLE child; CREATE TABLE child(a REFERENCES parent ON DELETE CASCADE)',
+    'INSERT INTO child VALUES (1)',
+  ]);
+  const body = `PRAGMA foreign_keys=OFF; CREATE TABLE p(a PRIMARY KEY, b);
+    INSERT INTO p(a) SELECT a FROM parent; DROP TABLE parent; ALTER TABLE p RENAME TO parent;
+    PRAGMA foreign_keys=ON; INSERT INTO child VALUES (2)`;
+  const migrated = await cluster.ask(1, '/db/load', { body, headers });
+  assert.match(migrated.text, /FOREIGN KEY constraint failed/);
+  assert.deepEqual(await cluster.query(2, 'SELECT a, b FROM child JOIN parent USING (a)'), [
+    [1, null],
+  ]);
 });
 
 test('a dump of very many rows loads', async (t) => {

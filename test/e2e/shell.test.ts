@@ -48,6 +48,41 @@ const shell = (words: readonly string[], input = '') =>
     child.stdin.end(input);
   });
 
+test('nothing is run behind a BEGIN or a PRAGMA foreign_keys=OFF that was refused', async () => {
+  const script = join(folder, 'held.sql');
+  for (const first of [
+    '-- undo\nbegin;\n',
+    'SELECT 1; SAVEPOINT s; ',
+    'PRAGMA foreign_keys = OFF;\n',
+  ]) {
+    const text = `${first}DELETE FROM greeting;\nROLLBACK;\n`;
+    writeFileSync(script, text);
+    for (const ended of [
+      await shell([], text),
+      await shell([`.read ${script}`, 'DELETE FROM greeting']),
+    ]) {
+      assert.equal(ended.code, 1);
+      assert.match(ended.stderr, /nothing more is run/);
+    }
+  }
+  const counted = await shell(
+    ['--mode', 'csv'],
+    'PRAGMA foreign_keys=ON;\nSELECT count(*) n FROM greeting',
+  );
+  assert.match(counted.stdout, /^n\s+2\s*$/);
+});
+
+test('a database file whose write-ahead log lies beside it is not restored without that', async (t) => {
+  const file = join(folder, 'running.db');
+  const database = new DatabaseSync(file);
+  t.after(() => database.close());
+  database.exec('PRAGMA journal_mode = WAL; CREATE TABLE t(a); INSERT INTO t VALUES (1)');
+  const { code, stderr } = await stockade(['restore', file, '--force', '--server', cluster.folder]);
+  assert.notEqual(code, 0);
+  assert.match(stderr, /running\.db-wal.*VACUUM INTO/s);
+  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM greeting'), [[2]]);
+});
+
 test('queries lists a read that runs, without its values; kill ends it for its client', async () => {
   const endless =
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';

@@ -7,6 +7,7 @@ import { openStream } from '#io/file-streams.ts';
 import { systemErrorCode } from '#io/file-system.ts';
 import { loadTextBytesMax } from '#limits.ts';
 import { uncompressed } from '#node/backups/fetch-backup.ts';
+import { requireWholeFile } from '#node/backups/whole-file.ts';
 import { isBeyondTextLoad } from '#node/loads/build-from-dump.ts';
 import { fileError } from './transfer.ts';
 
@@ -60,6 +61,7 @@ export const withLoadSource = async <Value>(
   file: string,
   work: (source: LoadSource) => Promise<Value>,
 ): Promise<Value> => {
+  if (file !== '-') await requireWholeFile(resolve(file));
   const { stream } =
     file === '-'
       ? { stream: process.stdin }

@@ -121,6 +121,7 @@ const read = async (session: Session, words: readonly string[]): Promise<void> =
     // A file that reads itself would never end.
     if (/^\s*\.read\b/.test(line)) throw wrong('.read', 'FILE (files do not read others)');
     await session.line(line);
+    if (session.held) return;
   }
   await session.finish();
 };

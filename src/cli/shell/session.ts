@@ -43,6 +43,15 @@ export interface SessionOptions {
 /** A statement may be as long as the server takes. */
 const pendingCharactersMax = 1024 * 1024;
 
+/** What follows such a statement counts on it: to be undone, or not to cascade. */
+const reliedOn = /^(?:BEGIN|SAVEPOINT|PRAGMA\b.*\bforeign_keys\W*[=(](?!\W*(?:on|yes|true|1)\b))/is;
+
+const heldAdvice =
+  'what follows counts on that statement, so nothing more is run (at a terminal: until Ctrl-C)\n  SQL text with BEGIN or PRAGMA foreign_keys=OFF is run by: .restore FILE';
+
+/** They change nothing. */
+const whileHeld = new Set(['.exit', '.quit', '.help']);
+
 /** See the head of this file. */
 export class Session {
   readonly client: ApiClient;
@@ -53,6 +62,8 @@ export class Session {
   failures = 0;
   /** `.exit` was said. */
   over = false;
+  /** A statement has failed without which the next ones would do harm; until `abandon`. */
+  held = false;
 
   constructor(options: SessionOptions) {
     this.#options = options;
@@ -73,6 +84,7 @@ export class Session {
 
   /** Forgets what is begun. */
   abandon(): void {
+    this.held = false;
     this.#pending = '';
   }
 
@@ -96,8 +108,9 @@ export class Session {
     const statements = splitSql(text).map((statement) => statement.text);
     if (statements.length === 0) return;
     await this.#guarded(async () => {
-      for (const statement of statements) await this.#statement(statement);
+      for (const statement of statements) await this.#unlessHeld(statement);
     });
+    if (this.held) this.#fail(heldAdvice);
   }
 
   /** Data: to the file of `.output`, else to standard output. */
@@ -115,6 +128,15 @@ export class Session {
   async run(statements: readonly string[]): Promise<readonly StatementResult[]> {
     const path = `${this.#options.dataPath}?level=${this.state.level}`;
     return resultsFrom(await this.client.ask({ path, body: JSON.stringify(statements) }));
+  }
+
+  async #unlessHeld(statement: string): Promise<void> {
+    if (this.held) return;
+    const { failures } = this;
+    // It stays so where that throws.
+    this.held = reliedOn.test(statement);
+    await this.#statement(statement);
+    this.held &&= this.failures > failures;
   }
 
   async #statement(statement: string): Promise<void> {
@@ -143,7 +165,8 @@ export class Session {
 
   async #command(line: string): Promise<void> {
     const [name = '', ...words] = wordsOf(line);
-    await this.#options.runCommand(name, this, words);
+    if (this.held && !whileHeld.has(name)) this.#fail(heldAdvice);
+    else await this.#options.runCommand(name, this, words);
   }
 
   async #guarded(work: () => Promise<void>): Promise<void> {

@@ -70,7 +70,8 @@ export const writesSchema = (piece: Piece): boolean =>
 const foreignKeysFrom = (piece: Piece): boolean | undefined => {
   const value = piece.tokens[3];
   if (piece.verb !== 'PRAGMA' || name(piece, 1) !== 'foreign_keys' || !value) return undefined;
-  return !/^\W?(?:off|no|false|0)\W?$/i.test(piece.text.slice(value.start, value.end));
+  // To SQLite all that it does not know is off.
+  return /^\W?(?:on|yes|true|0*[1-9]\d*)\W?$/i.test(piece.text.slice(value.start, value.end));
 };
 
 /** Where the table of INSERT INTO, DELETE FROM stands; quotes of any kind. */
@@ -126,7 +127,12 @@ class Splitter {
   #own: number[] = [];
   #characters = 0;
   #foreignKeys = true;
+  readonly #enforces: boolean;
   open = false;
+
+  constructor(enforces: boolean) {
+    this.#enforces = enforces;
+  }
 
   add(piece: Piece): string | undefined {
     switch (piece.verb) {
@@ -160,7 +166,9 @@ class Splitter {
   }
 
   #statement(piece: Piece): void {
-    if (!this.open) this.#foreignKeys = foreignKeysFrom(piece) ?? this.#foreignKeys;
+    const foreignKeys = (this.open ? undefined : foreignKeysFrom(piece)) ?? this.#foreignKeys;
+    if (this.#enforces && foreignKeys !== this.#foreignKeys) this.#end(true);
+    this.#foreignKeys = foreignKeys;
     if (isSetting(piece) || isStatistics(piece) || makesCounters(piece)) return;
     const counters = counterTexts(piece);
     for (const text of counters ?? [piece.text]) {
@@ -173,8 +181,9 @@ class Splitter {
 
   #end(keep: boolean): void {
     if (keep && this.#texts.length > 0) {
-      const segment = { transaction: this.open, texts: this.#texts, own: this.#own };
-      const isWithout = this.open && !this.#foreignKeys;
+      // Writers turn foreign keys off for transactions only, and with them a DROP would cascade.
+      const isWithout = !this.#foreignKeys && (this.open || this.#enforces);
+      const segment = { transaction: this.open || isWithout, texts: this.#texts, own: this.#own };
       this.segments.push(isWithout ? { ...segment, withoutForeignKeys: true } : segment);
     }
     this.#texts = [];
@@ -188,14 +197,14 @@ const builtElsewhere =
 
 const unfit = (reason: string, hint: string): SplitDump => ({ kind: 'unfit', reason, hint });
 
-/** Takes a dump apart. */
-export const splitDump = (text: string): SplitDump => {
+/** Takes a dump apart. @param enforces the cluster has foreign keys */
+export const splitDump = (text: string, enforces = false): SplitDump => {
   const { pieces, refusal } = takeSentApart(text);
   if (refusal !== undefined) return { kind: 'unfit', ...refusal };
   if (text.trimEnd().endsWith('ROLLBACK; -- due to errors')) {
     return unfit('sqlite3 met an error as it wrote this dump', 'make it again, or use .recover');
   }
-  const splitter = new Splitter();
+  const splitter = new Splitter(enforces);
   for (const piece of pieces) {
     const fault = splitter.add(piece);
     if (fault !== undefined) return unfit(fault, 'a dump holds whole transactions');

@@ -10,6 +10,7 @@ import { standBack } from '#io/stand-back.ts';
 import { frameBytesMax } from '#limits.ts';
 import { failureOf } from '#node/backups/failure.ts';
 import { fetchBackup, fetchChunks } from '#node/backups/fetch-backup.ts';
+import { requireWholeFile } from '#node/backups/whole-file.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import {
   type BackupOrigin,
@@ -45,6 +46,7 @@ const contentFrom = async (
   path: string,
 ): Promise<Omit<Fetched, 'kind' | 'bytes' | 'digest'>> => {
   if (origin.kind === 'file') {
+    await requireWholeFile(origin.path);
     const { stream } = await openStream(origin.path);
     const { rows, digest } = await fetchChunks(stream, undefined, path, files);
     return { name: basename(origin.path), rows, content: digest };

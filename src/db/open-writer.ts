@@ -31,6 +31,7 @@ import { defineDeterministicFunctions } from './deterministic-functions.ts';
 import { EndedTransactions, makeEndedTable } from './ended-transactions.ts';
 import { type Engine, openEngine, sqlErrorFrom } from './engine.ts';
 import { engineFingerprint } from './engine-fingerprint.ts';
+import { reusableBytesOf } from './free-pages.ts';
 import { makeCurrent, removeLeftovers } from './generations.ts';
 import { KeptOutcomes, makeKeptTable } from './kept-outcomes.ts';
 import { LoadStore, makeLoadTable } from './load/load-store.ts';
@@ -115,6 +116,7 @@ interface OpenGeneration {
   /** What computes the data. */
   readonly fingerprint: () => string;
   readonly usedBytes: () => number;
+  readonly reusableBytes: () => number;
   readonly applier: Applier;
   readonly store: PositionStore;
   readonly writeAheadLog: WriteAheadLog;
@@ -173,6 +175,7 @@ const openOn = (
       return engineFingerprint(engine);
     },
     usedBytes: () => usedBytesOf(engine, store),
+    reusableBytes: () => reusableBytesOf(engine),
     applier,
     store,
     writeAheadLog,
@@ -278,6 +281,7 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
       return open.applier.rehearse(commands, onBegin);
     },
     usedBytes: () => open.usedBytes(),
+    reusableBytes: () => open.reusableBytes(),
     maintained: () => ({
       lastMs: maintainedIn(open.store),
       vacuumsSkipped: vacuumsSkipped + open.applier.vacuumsSkipped,

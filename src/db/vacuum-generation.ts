@@ -11,6 +11,7 @@ import { meansNoRoom } from '#io/file-system.ts';
 import { compactCopy } from './backup/compact-copy.ts';
 import { type DatabasePaths, type FileEffects, fileBytes, makeFolder } from './database-files.ts';
 import { type Engine, noBindings, openEngine, type SqlValue, sqlErrorFrom } from './engine.ts';
+import { reusableBytesOf } from './free-pages.ts';
 import {
   addGeneration,
   clearFolder,
@@ -34,6 +35,9 @@ export const vacuumedAt = (databasePath: string): number | undefined => {
 /** More than any file has schema rows: out of the way of those that are still to be moved. */
 const asideBy = 2 ** 40;
 
+/** One that gives back more than it takes may use the room of a low disk, short of critical. */
+const shrinkingShare = 1 / 3;
+
 /** What it is made of. */
 export interface VacuumOptions extends FileEffects {
   readonly dataFolder: string;
@@ -51,12 +55,23 @@ export const vacuumGeneration = (options: VacuumOptions): string | undefined => 
   const { dataFolder, files, paths } = options;
   try {
     const bytes = fileBytes(paths.database, files) + fileBytes(paths.writeAheadLog, files);
-    requireRoom(dataFolder, bytes, files);
+    const reusable = reusableIn(paths.database);
+    const needed = Math.max(0, bytes - reusable);
+    requireRoom(dataFolder, needed, files, reusable > needed ? shrinkingShare : 1);
     return makeGeneration(options);
   } catch (thrown) {
     if (!isLackOfRoom(thrown)) throw thrown;
     clearFolder(loadingFolder(dataFolder), files);
     return undefined;
+  }
+};
+
+const reusableIn = (path: string): number => {
+  const engine = openEngine(path, { readonly: true, busyTimeoutMs: 5000 });
+  try {
+    return reusableBytesOf(engine);
+  } finally {
+    engine.close();
   }
 };
 

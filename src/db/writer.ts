@@ -93,6 +93,8 @@ export interface Writer {
   rehearse(commands: readonly Uint8Array[], onBegin?: () => void): string;
   /** Bytes of the pages in use, less what no user can delete: kept outcomes, pieces of a load. */
   usedBytes(): number;
+  /** Bytes of the free pages: they are filled before the file grows. */
+  reusableBytes(): number;
   /** What became of maintenance. */
   maintained(): Maintained;
   /**

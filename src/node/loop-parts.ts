@@ -267,6 +267,7 @@ export const joinParts = (
       usedBytes: () => hooks.writer()?.usedBytes(),
       log: options.log,
     }),
+    reusableBytes: () => hooks.writer()?.reusableBytes(),
     waitsFor: () => driver.waitsFor,
     whenWritable: (done) => whenWritable(config.node.data, done),
     giveUpLeadership: () => {
@@ -280,6 +281,7 @@ export const joinParts = (
     self: options.identity.name,
     wallMs: () => effects.clock.wallMs(),
     stalledMs: () => feed.stalledMs,
+    disk,
     giveUpLeadership: () => hooks.giveUpLeadership(),
   });
   const { restore } = options;
@@ -298,7 +300,7 @@ export const joinParts = (
       mayRun: () => leads() && hooks.closed(false) === undefined && images.heldIndex === undefined,
       findOlder: () => oldForMaintenance.find(),
       samples: () => keeper.samples(),
-      databaseBytes,
+      databaseBytes: () => databaseBytes() - disk.reusableBytes,
       schemaIndex: () => hooks.schemaIndex(),
       propose: (proposal, done) => {
         proposals.submit(proposal, done);

@@ -1,5 +1,5 @@
-// What a leader asks the other voters every second: what time they have, and whether their database
-// keeps up. Clocks decide nothing in consensus, but the leader's is the time of every entry: one
+// What a leader asks the other voters every second: what time they have, and whether database and
+// log keep up. Clocks decide nothing in consensus, but the leader's is the time of every entry: one
 // that is off shows in the data. So clocks that differ raise an alarm, and a leader whose own runs
 // far ahead gives its office away, before all later entries have to wait for the time it wrote
 // (entries never go back in time).
@@ -11,6 +11,7 @@ import { nodeId } from '#raft/node-id.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Transport } from '#transport/transport.ts';
 import type { Alarms } from './alarms.ts';
+import type { DiskGuard } from './disk/disk-guard.ts';
 import { peerCalls } from './peer-calls.ts';
 
 /** How often a leader asks. */
@@ -28,6 +29,8 @@ const stalledMsMax = 1000;
 
 /** Clock, then for how long its database stood still behind its log: two u64 of milliseconds. */
 const replyBytes = 16;
+/** Asked with this, a later version adds a byte: 1 where its log takes nothing. */
+const askForDisk = Uint8Array.of(1);
 
 /** What the vitals need of the node. */
 export interface VitalsContext {
@@ -39,6 +42,7 @@ export interface VitalsContext {
   readonly monotonicMs: () => number;
   /** For how long this node's database stood still behind its log. */
   readonly stalledMs: () => number;
+  readonly disk: Pick<DiskGuard, 'appends' | 'votersAreFull'>;
   /** Another node should lead. */
   readonly giveUpLeadership: () => void;
 }
@@ -47,6 +51,7 @@ interface Vitals {
   /** The other's clock minus this node's. */
   readonly offsetMs: number;
   readonly atMs: number;
+  readonly isFull: boolean;
 }
 
 /** See the head of this file. */
@@ -60,23 +65,25 @@ export class PeerVitals {
 
   /** Judges what is known and asks anew; called every `askEveryMs`. */
   look(): void {
-    const { raft, transport, alarms, self } = this.#context;
+    const { raft, transport, alarms, self, disk } = this.#context;
     if (raft.softState.role !== 'leader') {
       this.#known.clear();
       alarms.clear('clock_differs');
+      disk.votersAreFull([]);
       return;
     }
     this.#judge();
+    this.#judgeDisks();
     for (const name of raft.membership.voters) {
       if (name !== nodeId(self) && isNodeName(name) && transport.isUp(name)) this.#ask(name);
     }
   }
 
   /** A peer's call; false when it is another one. */
-  answer(method: number, reply: (payload: Uint8Array) => void): boolean {
+  answer(method: number, question: Uint8Array, reply: (payload: Uint8Array) => void): boolean {
     if (method !== peerCalls.vitals) return false;
-    const { wallMs, stalledMs } = this.#context;
-    const payload = Buffer.alloc(replyBytes);
+    const { wallMs, stalledMs, disk } = this.#context;
+    const payload = Buffer.alloc(replyBytes + Math.min(1, question.length), disk.appends ? 0 : 1);
     payload.writeBigUInt64LE(BigInt(wallMs()), 0);
     payload.writeBigUInt64LE(BigInt(Math.round(stalledMs())), 8);
     reply(payload);
@@ -86,15 +93,15 @@ export class PeerVitals {
   #ask(name: NodeName): void {
     const { raft, transport, monotonicMs, wallMs } = this.#context;
     const askedMs = monotonicMs();
-    const nothing = Buffer.alloc(0);
-    transport.call(name, peerCalls.vitals, nothing, roundTripMsMax, (reply) => {
+    transport.call(name, peerCalls.vitals, askForDisk, roundTripMsMax, (reply) => {
       // A node of an earlier version says nothing.
-      if (reply.kind === 'failed' || reply.payload.length !== replyBytes) return;
+      if (reply.kind === 'failed' || reply.payload.length < replyBytes) return;
       const atMs = monotonicMs();
       const halfWayMs = wallMs() - (atMs - askedMs) / 2;
       this.#known.set(name, {
         offsetMs: Number(reply.payload.readBigUInt64LE(0)) - halfWayMs,
         atMs,
+        isFull: reply.payload[replyBytes] === 1,
       });
       const stalledMs = Number(reply.payload.readBigUInt64LE(8));
       raft.reportStalled(nodeId(name), stalledMs >= stalledMsMax);
@@ -106,6 +113,18 @@ export class PeerVitals {
     return vitals !== undefined && this.#context.monotonicMs() - vitals.atMs <= freshMs
       ? vitals
       : undefined;
+  }
+
+  /** They answer heartbeats, so this node stays in office, and each write would wait in vain. */
+  #judgeDisks(): void {
+    const { raft, self, disk, transport } = this.#context;
+    const { voters } = raft.membership;
+    const full = voters.filter((name) => this.#fresh(name)?.isFull === true);
+    const able = voters.filter(
+      (name) =>
+        name === nodeId(self) || (isNodeName(name) && transport.isUp(name) && !full.includes(name)),
+    );
+    disk.votersAreFull(able.length * 2 > voters.length ? [] : full);
   }
 
   /** Nothing is judged by less than a quorum of clocks. */

@@ -31,6 +31,7 @@ import {
   rehearsalStarted,
   rehearseCommands,
   removeLeftovers,
+  reusableBytesOf,
   startedFrom,
   startWriter,
   stopWriter,
@@ -201,6 +202,12 @@ seam.serve(durableIndexOf, (_request, reply) => {
 seam.serve(usedBytesOf, (_request, reply) => {
   guarded(() => {
     if (writer !== undefined) reply(writer.usedBytes());
+  });
+});
+
+seam.serve(reusableBytesOf, (_request, reply) => {
+  guarded(() => {
+    if (writer !== undefined) reply(writer.reusableBytes());
   });
 });
 

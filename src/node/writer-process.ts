@@ -23,6 +23,7 @@ import {
   rehearsalStarted,
   rehearseCommands,
   removeLeftovers,
+  reusableBytesOf,
   startWriter,
   stopWriter,
   trialStarted,
@@ -169,6 +170,11 @@ export class WriterProcess implements GroupingWriter {
   /** Bytes of the database that are in use. */
   usedBytes(): Promise<number> {
     return this.#seam.ask(usedBytesOf, undefined);
+  }
+
+  /** See `Writer.reusableBytes`. */
+  reusableBytes(): Promise<number> {
+    return this.#seam.ask(reusableBytesOf, undefined);
   }
 
   /** The fingerprint of what computes the data. */

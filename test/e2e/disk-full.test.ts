@@ -1,10 +1,18 @@
 // A disk that others fill up, for real: a small file system of its own, which only root can mount.
 import assert from 'node:assert/strict';
-import { existsSync, readFileSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  existsSync,
+  readFileSync,
+  rmSync,
+  statfsSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { mountSmallDisk } from '../small-disk.ts';
 import { Cluster, eventually } from './cluster.ts';
+import { ended, startNode } from './run-node.ts';
 
 const mib = 1024 * 1024;
 
@@ -70,4 +78,34 @@ test('DOS-20 a disk that fills up: writes are refused, rows can be deleted, read
   await level('ample');
   await cluster.execute(0, ["INSERT INTO t(v) VALUES('d')"]);
   assert.deepEqual(await cluster.query(0, 'SELECT COUNT(*) FROM t'), [[3]]);
+});
+
+test('a database that has filled its disk takes writes again when its rows are gone, and shrinks', async (t) => {
+  const disk = mountSmallDisk(t, 400 * mib);
+  if (disk === undefined) return t.skip('mounting a small file system needs root');
+  const cluster = await Cluster.start(1, [], disk);
+  t.after(() => cluster.stop());
+  const status = async (sql: string): Promise<number> =>
+    (await cluster.ask(0, '/db/execute', { body: JSON.stringify([sql]) })).status;
+  const { auth } = cluster.file;
+  writeFileSync(auth, readFileSync(auth, 'utf8').replace('"all"', '"all", "heavy"'));
+  const { pid, config } = cluster.file.nodes[0] ?? assert.fail();
+  process.kill(pid, 'SIGHUP');
+  await cluster.execute(0, ['CREATE TABLE t(v); CREATE TABLE kept(v)']);
+  for (let row = 0; row < 60; row += 1)
+    await cluster.execute(0, ['INSERT INTO t VALUES (zeroblob(1000000))']);
+  leave(disk, 30 * mib);
+  const insert = 'INSERT INTO kept VALUES (1)';
+  await eventually('writes are refused', async () => (await status(insert)) === 507);
+  await eventually('it is dropped', async () => (await status('DROP TABLE t')) === 200);
+  await eventually('writes are taken', async () => (await status(insert)) === 200);
+  assert.equal(await levelOf(cluster), 'low');
+  assert.equal(await cluster.stop(), 0);
+  appendFileSync(config, 'db:\n  autoVacuum: 24h\n');
+  const node = startNode(t, config);
+  await eventually(
+    'the room is back',
+    async () => (await levelOf(cluster).catch(() => '')) === 'ample',
+  );
+  await ended(node, 'SIGTERM');
 });

@@ -15,6 +15,7 @@ interface Peer {
   /** Its clock minus that of n1. */
   offsetMs: number;
   stalledMs?: number;
+  isFull?: boolean;
   isUp?: boolean;
   /** How long its answer takes. */
   tripMs?: number;
@@ -24,7 +25,7 @@ interface Peer {
 const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
   const names = ['n1', ...Object.keys(peers)];
   const stalled = new Set<string>();
-  const state = { nowMs: 1000, role: 'leader' as Role, alarm: '', givenUp: 0 };
+  const state = { nowMs: 1000, role: 'leader' as Role, alarm: '', givenUp: 0, full: '' };
   const wallMs = (): number => 1_700_000_000_000 + Math.round(state.nowMs);
   const membership = membershipFrom({
     voters: names,
@@ -63,6 +64,12 @@ const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
     },
     monotonicMs: () => state.nowMs,
     stalledMs: () => 0,
+    disk: {
+      appends: true,
+      votersAreFull: (full: readonly string[]) => {
+        state.full = full.join();
+      },
+    },
     giveUpLeadership: () => {
       state.givenUp += 1;
     },
@@ -75,7 +82,7 @@ const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
     wallMs,
     transport: {
       isUp,
-      call: (to, method, _payload, _deadlineMs, done) => {
+      call: (to, method, question, _deadlineMs, done) => {
         const { offsetMs = 0, stalledMs = 0, tripMs = 0 } = peers[to] ?? {};
         // The other side's own answer, half way of the trip.
         const other = new PeerVitals({
@@ -85,11 +92,12 @@ const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
           transport: { isUp, call: () => undefined },
           wallMs: () => wallMs() + offsetMs,
           stalledMs: () => stalledMs,
+          disk: { ...effects.disk, appends: peers[to]?.isFull !== true },
         });
         state.nowMs += tripMs / 2;
         let payload = Buffer.alloc(0);
         assert.ok(
-          other.answer(method, (bytes) => {
+          other.answer(method, question, (bytes) => {
             payload = Buffer.from(bytes);
           }),
         );
@@ -191,4 +199,18 @@ test('leadership goes to nobody whose database stood still for a second, and to 
 test('every call between peers has a number of its own', () => {
   const numbers = Object.values(peerCalls);
   assert.equal(new Set(numbers).size, numbers.length);
+});
+
+test('voters whose logs take nothing are named where no quorum is left without them', () => {
+  const [n2, n3]: [Peer, Peer] = [{ offsetMs: 0, isFull: true }, { offsetMs: 0 }];
+  const { look, state } = leaderOf({ n2, n3 });
+  const seen = [{}, { isFull: true }, { isFull: false }, { isUp: false }].map((change) => {
+    Object.assign(n3, change);
+    look();
+    return state.full;
+  });
+  assert.deepEqual(seen, ['', 'n2,n3', '', 'n2']);
+  state.role = 'follower';
+  look();
+  assert.equal(state.full, '');
 });

@@ -4,10 +4,13 @@ import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { freeBytesKept, freeShareKept } from './bounds.ts';
 
-/** @throws CodedError `disk_full` when `bytes` more would leave too little room */
-export const requireRoom = (folder: string, bytes: number, files: FileSystem): void => {
+/**
+ * @param share of the room that is kept free otherwise
+ * @throws CodedError `disk_full` when `bytes` more would leave too little room
+ */
+export const requireRoom = (folder: string, bytes: number, files: FileSystem, share = 1): void => {
   const { freeBytes, totalBytes } = files.space(folder);
-  const kept = Math.min(freeBytesKept, Math.floor(totalBytes * freeShareKept));
+  const kept = Math.floor(share * Math.min(freeBytesKept, totalBytes * freeShareKept));
   if (freeBytes - bytes >= kept) return;
   throw new CodedError(
     'disk_full',

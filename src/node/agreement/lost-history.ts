@@ -47,8 +47,8 @@ export class LostHistory {
   heard(alarm: CoreAlarm): boolean {
     const { self, raft, alarms } = this.#options;
     if (alarm.kind === 'committed-entry-contradicted') {
-      if (this.#missing !== undefined) return true;
-      this.#missing = raft.commitIndex + 1;
+      if (this.#options.memory.missingIndex > 0) return true;
+      this.#missing = Math.max(this.#missing ?? 0, raft.commitIndex + 1);
       this.#options.memory.missingIndex = this.#missing;
       alarms.raise(
         'history_lost',

@@ -1,5 +1,6 @@
 // What a start would find on the disk of a node that does not run. The whole Raft log is read; of
-// the database only its beginning. Nothing is changed, and no lock is taken.
+// the database only its beginning, so the two are not compared. Nothing is changed, and no
+// lock is taken.
 import { join } from 'node:path';
 import { damageAdvice } from '#db/damage.ts';
 import { currentDatabaseFiles, hasDatabase } from '#db/database-files.ts';
@@ -11,14 +12,19 @@ import { hasSegments } from '#node/store-memory.ts';
 
 const magic = 'SQLite format 3\0';
 
-const databaseText = (dataFolder: string, files: FileSystem): string => {
-  if (!hasDatabase(dataFolder, files)) return 'no database yet';
+/** The smallest page of SQLite; a file has whole ones, whatever crash it has met. */
+const sectorBytes = 512;
+
+/** Whether there is one that has anything in it. */
+const isFilled = (dataFolder: string, files: FileSystem): boolean => {
+  if (!hasDatabase(dataFolder, files)) return false;
   const { database } = currentDatabaseFiles(dataFolder, files);
   const file = files.open(database, 'write');
   try {
-    const head = Buffer.alloc(magic.length);
-    if (file.read(head, 0) === 0) return 'an empty database';
-    if (head.toString('latin1') === magic) return 'a database, whose pages were not read';
+    const head = Buffer.alloc(sectorBytes);
+    const bytes = file.read(head, 0);
+    if (bytes === 0) return false;
+    if (bytes === sectorBytes && head.toString('latin1').startsWith(magic)) return true;
   } finally {
     file.close();
   }
@@ -27,11 +33,16 @@ const databaseText = (dataFolder: string, files: FileSystem): string => {
   });
 };
 
-const logText = (dataFolder: string, files: FileSystem): string => {
-  const found = hasSegments(dataFolder, files)
-    ? recoverSegments(files, join(dataFolder, 'raft'))
+const storedText = (dataFolder: string, files: FileSystem): string => {
+  const log = hasSegments(dataFolder, files)
+    ? recoverSegments(files, join(dataFolder, 'raft'))?.state
     : undefined;
-  return found === undefined ? 'no log yet' : `a whole log to entry ${found.state.terms.lastIndex}`;
+  const logText = log === undefined ? 'no log yet' : `a whole log to entry ${log.terms.lastIndex}`;
+  if (isFilled(dataFolder, files)) return `${logText}; a database, which was not read`;
+  if (log === undefined || log.terms.trimmedIndex === 0) return `${logText}; no database yet`;
+  throw new CodedError('storage_failed', `the database of ${dataFolder} is missing or empty`, {
+    hint: `The log has no more all that it held; ${damageAdvice}.`,
+  });
 };
 
 /**
@@ -43,7 +54,7 @@ export const describeStored = (dataFolder: string, files: FileSystem): string =>
   try {
     // Fails on a file system that is read-only.
     files.open(join(dataFolder, identityFileName), 'write').close();
-    return `${logText(dataFolder, files)}; ${databaseText(dataFolder, files)}`;
+    return storedText(dataFolder, files);
   } catch (cause) {
     if (cause instanceof CodedError || systemErrorCode(cause) === undefined) throw cause;
     const why = cause instanceof Error ? cause.message : '';

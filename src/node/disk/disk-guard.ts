@@ -7,7 +7,7 @@ import type { Alarms } from '#node/alarms.ts';
 import type { Logger } from '#node/logger.ts';
 import { refused } from '#node/proposals.ts';
 import { handOverEveryMs, lookEveryMs } from './bounds.ts';
-import { type DiskState, DiskWatch } from './disk-watch.ts';
+import { type DiskState, DiskWatch, levelOf } from './disk-watch.ts';
 import { LogStall } from './log-stall.ts';
 import type { Quota } from './quota.ts';
 import { ReserveFile, reserveBytesOf } from './reserve-file.ts';
@@ -20,6 +20,8 @@ export interface DiskGuardOptions {
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
   readonly raftLog: Pick<DurableLog, 'hold'>;
   readonly quota: Pick<Quota, 'look' | 'closed'>;
+  /** Of the database's free pages. Undefined, or rejected, while there is no writer. */
+  readonly reusableBytes: () => Promise<number> | undefined;
   /** The oldest append to the log that is not durable yet; undefined: all are. */
   readonly waitsFor: () => number | undefined;
   /** Calls back when the file system takes changes. */
@@ -30,7 +32,7 @@ export interface DiskGuardOptions {
 
 const words: Readonly<Record<DiskState['level'], string>> = {
   ample: 'the disk has room again: writes are taken',
-  low: 'the disk is nearly full: new writes are refused until there is room',
+  low: 'the disk is nearly full: new writes are refused, unless the free pages of the database make up for it',
   critical: 'the disk is full but for a rest: this node appends nothing and does not lead',
 };
 
@@ -41,6 +43,11 @@ const stalledBecause = {
   silent: 'The disk does not answer: look into the kernel log and at its health',
 } as const;
 
+const tooLittle = 'the disk of the leader has too little room left';
+
+const noQuorum = (names: string): string =>
+  `the disks of ${names} are full or do not answer, and without them no write is committed`;
+
 /** Watches the disk of one node. */
 export class DiskGuard {
   readonly #options: DiskGuardOptions;
@@ -50,6 +57,11 @@ export class DiskGuard {
   /** Where readers hang in a frozen file system no write gets as far as the log. */
   readonly #frozen = new LogStall(() => (this.#isProbing ? this.#probes : undefined));
   #probes = 0;
+  /** Known only while the disk is short of room. */
+  #reusableBytes = 0;
+  #isCounting = false;
+  /** This node leads, and without these voters, whose logs take nothing, it has no quorum. */
+  #fullVoters = '';
   #isProbing = false;
   /** The log was refused room, whatever the file system says that there is. */
   #isLogFull = false;
@@ -76,6 +88,11 @@ export class DiskGuard {
     return this.#reserve.bytes;
   }
 
+  /** Bytes of the database's free pages; 0 while the disk has room. */
+  get reusableBytes(): number {
+    return this.#reusableBytes;
+  }
+
   /** Whether the log does not get to the disk. */
   get isStalled(): boolean {
     return this.#stall.isStalled || this.#frozen.isStalled;
@@ -94,8 +111,13 @@ export class DiskGuard {
   /** Why no proposal is taken, of those that only make room (`frees`) or any other. */
   closed(frees: boolean): BackendRefusal | undefined {
     const { level } = this.#watch.state;
-    if (this.#isLogFull || (level !== 'ample' && !(level === 'low' && frees))) {
-      return refused('disk_full', 'the disk of the leader has too little room left');
+    if (this.#isLogFull || level === 'critical') return refused('disk_full', tooLittle);
+    if (this.#fullVoters !== '') return refused('disk_full', noQuorum(this.#fullVoters));
+    if (level === 'low' && !frees && !this.#hasRoomWithin()) {
+      return refused(
+        'disk_full',
+        `${tooLittle}; a user with the permission heavy may DELETE and DROP`,
+      );
     }
     if (!this.isStalled) return frees ? undefined : this.#options.quota.closed;
     return refused('not_ready', 'the disk of the leader does not answer; try again later');
@@ -107,6 +129,13 @@ export class DiskGuard {
     const what = full ? 'the disk is full: writes wait, new ones are refused' : 'the disk has room';
     this.#options.log.warn(what);
     if (full) this.#handOver();
+  }
+
+  /** The voters whose logs take nothing, where that leaves this leader no quorum; else none. */
+  votersAreFull(names: readonly string[]): void {
+    if (names.join(', ') === this.#fullVoters) return;
+    this.#fullVoters = names.join(', ');
+    this.#alarm();
   }
 
   /** Begins to look; what the first look saw is acted on at once. */
@@ -121,6 +150,7 @@ export class DiskGuard {
     void this.#options.quota.look();
     if (this.#tried(() => this.#watch.look(), 'the room on the disk cannot be looked at'))
       this.#act();
+    void this.#countReusable();
     const isCritical = this.#watch.state.level === 'critical';
     if (isCritical) this.#releaseWhenNothingIsLeft();
     this.#lookAtLog(isCritical);
@@ -139,15 +169,40 @@ export class DiskGuard {
 
   #act(): void {
     const { level, freeBytes, totalBytes } = this.#watch.state;
-    const { log, raftLog, alarms } = this.#options;
+    const { log, raftLog } = this.#options;
     if (level === 'ample') {
       if (this.#timer !== undefined) log.warn({ freeBytes, totalBytes }, words.ample);
     } else log.error({ freeBytes, totalBytes, room: level }, words[level]);
-    if (level === 'ample') alarms.clear('disk_full');
-    else alarms.raise('disk_full', `${words[level]}; see "A disk is full" in docs/DISASTERS.md`);
+    this.#alarm();
     raftLog.hold(level === 'critical');
     if (level === 'critical') this.#handOver();
     if (level === 'ample') this.#fill();
+  }
+
+  #alarm(): void {
+    const { level } = this.#watch.state;
+    const { alarms } = this.#options;
+    if (level === 'ample' && this.#fullVoters === '') {
+      alarms.clear('disk_full');
+      return;
+    }
+    const what = level === 'ample' ? noQuorum(this.#fullVoters) : words[level];
+    alarms.raise('disk_full', `${what}; see "A disk is full" in docs/DISASTERS.md`);
+  }
+
+  /** A database that has filled its disk gives nothing back when its rows are deleted. */
+  #hasRoomWithin(): boolean {
+    const { freeBytes, totalBytes } = this.#watch.state;
+    return levelOf({ freeBytes: freeBytes + this.#reusableBytes, totalBytes }, 'low') === 'ample';
+  }
+
+  async #countReusable(): Promise<void> {
+    if (this.#watch.state.level === 'ample') this.#reusableBytes = 0;
+    else if (!this.#isCounting) {
+      this.#isCounting = true;
+      this.#reusableBytes = (await this.#options.reusableBytes()?.catch(() => 0)) ?? 0;
+      this.#isCounting = false;
+    }
   }
 
   #lookAtLog(held: boolean): void {

@@ -26,7 +26,7 @@ export interface MaintenanceOptions {
   readonly findOlder: () => Promise<string | undefined>;
   /** What the writer counts: among it when maintenance was done last. */
   readonly samples: () => Promise<readonly Sample[]>;
-  /** Size of the database file. */
+  /** Size of the database file; on a disk that is short of room, less its free pages. */
   readonly databaseBytes: () => number;
   readonly schemaIndex: () => number;
   readonly propose: (proposal: FrontProposal, done: (reply: ProposeReply) => void) => void;

@@ -205,6 +205,9 @@ export const usedBytesOf: Method<undefined, number> = {
   reply: jsonCodec(),
 };
 
+/** See `Writer.reusableBytes`. */
+export const reusableBytesOf: Method<undefined, number> = { ...usedBytesOf, kind: 20 };
+
 /** Runs commands (`data` of entries) between batches and undoes them; see `Writer.rehearse`. */
 export const rehearseCommands: Method<readonly Uint8Array[], string> = {
   kind: 6,

@@ -97,6 +97,7 @@ const guardOf = (
     alarms: new Alarms(log, () => 0),
     raftLog: { hold: () => undefined },
     quota: new Quota({ bytesMax: 0, usedBytes: () => undefined, log }),
+    reusableBytes: () => undefined,
     waitsFor: () => undefined,
     whenWritable: (done) => done(),
     giveUpLeadership: () => undefined,

@@ -27,7 +27,7 @@ after(async () => {
   rmSync(folder, { recursive: true });
 });
 
-const shell = (words: readonly string[], input = '') =>
+const shell = (words: readonly string[], input: string | Buffer = '') =>
   new Promise<{ code: number | null; stdout: string; stderr: string }>((resolve) => {
     const child = spawn(process.execPath, [
       stockadeProgram,
@@ -45,6 +45,7 @@ const shell = (words: readonly string[], input = '') =>
       stderr += chunk.toString();
     });
     child.on('close', (code) => resolve({ code, stdout, stderr }));
+    child.stdin.on('error', () => undefined);
     child.stdin.end(input);
   });
 
@@ -53,7 +54,10 @@ test('nothing is run behind a BEGIN or a PRAGMA foreign_keys=OFF that was refuse
   for (const first of [
     '-- undo\nbegin;\n',
     'SELECT 1; SAVEPOINT s; ',
-    'PRAGMA foreign_keys = OFF;\n',
+    'PRAGMA foreign_keys /* y */ = OFF;\n',
+    'INSERT INTO greeting VALUES (9, last_insert_rowid());\n',
+    '.bail on\nSELECT nothing;\n',
+    `SELECT '${'x'.repeat(2 ** 20)}\n`,
   ]) {
     const text = `${first}DELETE FROM greeting;\nROLLBACK;\n`;
     writeFileSync(script, text);
@@ -70,6 +74,17 @@ test('nothing is run behind a BEGIN or a PRAGMA foreign_keys=OFF that was refuse
     'PRAGMA foreign_keys=ON;\nSELECT count(*) n FROM greeting',
   );
   assert.match(counted.stdout, /^n\s+2\s*$/);
+});
+
+test('a script keeps every character of its strings, and ends at what is no UTF-8', async () => {
+  const kept = await shell(['--mode', 'csv'], "SELECT hex('a\rb\u2028\r\n') h;\r\n.timer off\r\n");
+  assert.deepEqual([kept.code, kept.stdout.split(/\s+/)[1]], [0, '610D62E280A80D0A']);
+  const latin = Buffer.from("INSERT INTO greeting(text) VALUES ('M\xfcller');", 'latin1');
+  writeFileSync(join(folder, 'latin.sql'), latin);
+  for (const { stderr } of [await shell([], latin), await shell([`.read ${folder}/latin.sql`])]) {
+    assert.match(stderr, /line 1 is no UTF-8/);
+  }
+  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM greeting'), [[2]]);
 });
 
 test('a database file whose write-ahead log lies beside it is not restored without that', async (t) => {

@@ -4,10 +4,12 @@ import { reap, takeSnapshot } from '#cli/client/disk-commands.ts';
 import { loadUnpacked } from '#cli/client/file-commands.ts';
 import { saveBackup } from '#cli/client/transfer.ts';
 import { CodedError } from '#errors.ts';
-import { appendText, readTextFile } from '#io/text-files.ts';
+import { openStream } from '#io/file-streams.ts';
+import { appendText } from '#io/text-files.ts';
 import { nearestOf } from '#node/nearest.ts';
 import { levels } from './levels.ts';
 import { modes, safeText } from './render.ts';
+import { scriptLines } from './script-lines.ts';
 import type { RunCommand, Session } from './session.ts';
 
 /** One command. */
@@ -77,7 +79,7 @@ const shownJson =
 const onOff = ['on', 'off'] as const;
 
 const switched =
-  (name: string, key: 'timer' | 'changes') =>
+  (name: string, key: 'timer' | 'changes' | 'bail') =>
   (session: Session, words: readonly string[]): Promise<void> => {
     const now = session.state[key] ? 'on' : 'off';
     session.state[key] = choose(session, words, name, onOff, now) === 'on';
@@ -110,20 +112,39 @@ const dump = async (session: Session, words: readonly string[]): Promise<void> =
 /** Larger ones are for /db/load, which does not go through statements one by one. */
 const scriptBytesMax = 16 * 1024 * 1024;
 
-const read = async (session: Session, words: readonly string[]): Promise<void> => {
-  const path = resolve(one(words, '.read', 'FILE'));
-  const text = await readTextFile(path, scriptBytesMax).catch((error: unknown) => {
-    throw new CodedError('usage', `${path} cannot be read: ${(error as Error).message}`, {
-      hint: 'A file of statements has 16 MiB at most; .restore takes larger ones.',
-    });
-  });
-  for (const line of text.split('\n')) {
+const readLines = async (session: Session, chunks: AsyncIterable<Buffer>): Promise<void> => {
+  const lines: string[] = [];
+  // All of it first: nothing is run of a file that cannot be read.
+  try {
+    for await (const line of scriptLines(chunks)) lines.push(line);
+  } catch (error) {
+    if (error instanceof CodedError) throw error;
+    throw new CodedError('usage', `it cannot be read: ${(error as Error).message}`);
+  }
+  for (const line of lines) {
     // A file that reads itself would never end.
     if (/^\s*\.read\b/.test(line)) throw wrong('.read', 'FILE (files do not read others)');
     await session.line(line);
     if (session.held) return;
   }
   await session.finish();
+};
+
+const read = async (session: Session, words: readonly string[]): Promise<void> => {
+  const path = resolve(one(words, '.read', 'FILE'));
+  const { stream, bytes } = await openStream(path).catch((error: unknown) => {
+    throw new CodedError('usage', `${path} cannot be read: ${(error as Error).message}`);
+  });
+  try {
+    if (bytes > scriptBytesMax) {
+      throw new CodedError('usage', `${path} is larger than ${scriptBytesMax} bytes`, {
+        hint: 'A file of statements has 16 MiB at most; .restore takes larger ones.',
+      });
+    }
+    await readLines(session, stream);
+  } finally {
+    stream.destroy();
+  }
 };
 
 const output = async (session: Session, words: readonly string[]): Promise<void> => {
@@ -184,6 +205,7 @@ const command = (
 /** Every command, in the order of `.help`. */
 export const dotCommands: readonly DotCommand[] = [
   command('.backup', 'FILE', 'save the database as a SQLite file', backup),
+  command('.bail', 'on|off', 'run nothing behind an error', switched('.bail', 'bail')),
   command(
     '.changes',
     'on|off',

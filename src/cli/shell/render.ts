@@ -23,7 +23,11 @@ const shown = (text: string): string =>
     return `\\u${character.codePointAt(0)?.toString(16).padStart(4, '0') ?? ''}`;
   });
 
-const hexOf = (base64: string): string => `x'${Buffer.from(base64, 'base64').toString('hex')}'`;
+/** A column of BLOBs may hold a text; one that reads as base64 cannot be told from a BLOB. */
+const hexOf = (cell: string): string => {
+  const bytes = Buffer.from(cell, 'base64');
+  return bytes.toString('base64') === cell ? `x'${bytes.toString('hex')}'` : cell;
+};
 
 const plain = (cell: Cell, type: string): string => {
   if (cell === null) return '';

@@ -6,6 +6,7 @@ import type { DataPath } from './data-path.ts';
 import type { Level } from './levels.ts';
 import { type Mode, rowsText, safeText } from './render.ts';
 import { resultsFrom, type StatementResult } from './results.ts';
+import { isReliedOn, looksBack } from './script-hazards.ts';
 import { isComplete, splitSql } from './split-sql.ts';
 
 /** What a session can be told to do otherwise. */
@@ -14,6 +15,8 @@ export interface SessionState {
   level: Level;
   timer: boolean;
   changes: boolean;
+  /** Nothing is run behind an error. */
+  bail: boolean;
   /** Where data goes while `.output` names a file. */
   output: ((text: string) => Promise<void>) | undefined;
 }
@@ -43,11 +46,11 @@ export interface SessionOptions {
 /** A statement may be as long as the server takes. */
 const pendingCharactersMax = 1024 * 1024;
 
-/** What follows such a statement counts on it: to be undone, or not to cascade. */
-const reliedOn = /^(?:BEGIN|SAVEPOINT|PRAGMA\b.*\bforeign_keys\W*[=(](?!\W*(?:on|yes|true|1)\b))/is;
-
 const heldAdvice =
-  'what follows counts on that statement, so nothing more is run (at a terminal: until Ctrl-C)\n  SQL text with BEGIN or PRAGMA foreign_keys=OFF is run by: .restore FILE';
+  'what follows may count on that, so nothing more is run (at a terminal: until Ctrl-C)\n  A script that needs one connection (BEGIN, PRAGMA foreign_keys=OFF, last_insert_rowid) is run by: .restore FILE';
+
+const noneBefore =
+  'last_insert_rowid() and changes() know nothing of the statement before: each is a request of its own\n  RETURNING shows what a write has done';
 
 /** They change nothing. */
 const whileHeld = new Set(['.exit', '.quit', '.help']);
@@ -73,6 +76,7 @@ export class Session {
       level: options.level,
       timer: false,
       changes: true,
+      bail: false,
       output: undefined,
     };
   }
@@ -97,7 +101,9 @@ export class Session {
     this.#pending += `${line}\n`;
     if (this.#pending.length > pendingCharactersMax) {
       this.#pending = '';
-      this.#fail('a statement is longer than 1 MiB; it was dropped');
+      // Its rest would be taken for statements.
+      this.held = true;
+      this.#fail('a statement is longer than 1 MiB; it was dropped, and nothing more is run');
     } else if (isComplete(this.#pending)) await this.finish();
   }
 
@@ -132,9 +138,14 @@ export class Session {
 
   async #unlessHeld(statement: string): Promise<void> {
     if (this.held) return;
+    if (looksBack(statement)) {
+      this.held = !/^SELECT\b/i.test(statement);
+      this.#fail(noneBefore);
+      return;
+    }
     const { failures } = this;
     // It stays so where that throws.
-    this.held = reliedOn.test(statement);
+    this.held = isReliedOn(statement);
     await this.#statement(statement);
     this.held &&= this.failures > failures;
   }
@@ -181,6 +192,7 @@ export class Session {
 
   #fail(message: string): void {
     this.failures += 1;
+    this.held ||= this.state.bail;
     const lines = message.split('\n').map(safeText);
     this.say(`Error: ${lines.join('\n')}\n`);
   }

@@ -1,5 +1,4 @@
 // `stockade shell`: SQL at the terminal, or from a pipe for programs.
-import { createInterface } from 'node:readline';
 import { ApiClient } from '#cli/client/api-client.ts';
 import { placeOptions, serverPlaceFrom } from '#cli/client/server-place.ts';
 import type { Command, CommandInput, CommandOption } from '#cli/command.ts';
@@ -10,6 +9,7 @@ import { runDotCommand } from './dot-commands.ts';
 import { historyPath } from './history.ts';
 import { type Level, levels } from './levels.ts';
 import { type Mode, modes } from './render.ts';
+import { scriptLines } from './script-lines.ts';
 import { Session } from './session.ts';
 import { runTerminal } from './terminal.ts';
 
@@ -43,7 +43,7 @@ const shellInput = (input: CommandInput): { readonly mode: Mode; readonly level:
 
 /** Every line of standard input; a statement without its semicolon counts at the end. */
 const runPipe = async (session: Session): Promise<void> => {
-  for await (const line of createInterface({ input: process.stdin })) {
+  for await (const line of scriptLines(process.stdin)) {
     await session.line(line);
     if (session.over || session.held) return;
   }

@@ -91,3 +91,7 @@ export const isComplete = (sql: string): boolean => {
   const probe = splitSql(`${sql}\nprobe`).at(-1);
   return probe?.text === 'probe';
 };
+
+/** Words, strings and signs of a statement, without blanks and comments. */
+export const piecesOf = (sql: string): readonly string[] =>
+  (sql.match(piece) ?? []).filter((text) => !isBlank(text));

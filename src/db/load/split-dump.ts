@@ -3,6 +3,7 @@
 // the statistics is left out; counters of AUTOINCREMENT are set by statements of our own making.
 import { type Piece, takeSentApart } from '#db/statement-text.ts';
 import { keywordOf, nameOf, type Token } from '#db/tokenizer.ts';
+import { areCountersSet, countersLost, looksBack, refuseReset } from './script-rules.ts';
 
 /** Statements that stand or fall together, or one behind the other. */
 export interface DumpSegment {
@@ -25,6 +26,8 @@ const segmentsMax = 1000;
 
 /** Bytes of a stretch without a transaction: each becomes one entry of the log. */
 const loosePartCharacters = 64 * 1024;
+/** Where statements look back at those before them: as much as one request may have. */
+const linkedPartCharacters = 1024 * 1024;
 
 /** Token `at` as a keyword; see `keywordOf`. */
 export const word = (piece: Piece, at: number): string => keywordOf(piece.text, piece.tokens[at]);
@@ -99,7 +102,9 @@ const withoutCounters = (piece: Piece): readonly string[] | undefined => {
   if (tokens.length === 3) return [];
   const literal = tokens.length === 7 ? stringOf(piece, tokens[6]) : undefined;
   const condition = text.slice(tokens[3]?.start, tokens[6]?.start);
-  return literal !== undefined && condition === 'WHERE name = ' ? [removalOf(literal)] : undefined;
+  return literal !== undefined && /^where\s+name\s*=\s*$/i.test(condition)
+    ? [removalOf(literal)]
+    : undefined;
 };
 
 /** `INSERT INTO sqlite_sequence VALUES('table', number)`, as two statements that do just that. */
@@ -128,10 +133,17 @@ class Splitter {
   #characters = 0;
   #foreignKeys = true;
   readonly #enforces: boolean;
+  readonly #isLinked: boolean;
+  /** Of the statements of this stretch. */
+  readonly #verbs = new Set<string>();
+  /** Some statement has asked for what one of an earlier stretch has left. */
+  hasLostCounters = false;
   open = false;
 
-  constructor(enforces: boolean) {
+  /** @param isLinked some statement looks back at those before it */
+  constructor(enforces: boolean, isLinked: boolean) {
     this.#enforces = enforces;
+    this.#isLinked = isLinked;
   }
 
   add(piece: Piece): string | undefined {
@@ -170,13 +182,19 @@ class Splitter {
     if (this.#enforces && foreignKeys !== this.#foreignKeys) this.#end(true);
     this.#foreignKeys = foreignKeys;
     if (isSetting(piece) || isStatistics(piece) || makesCounters(piece)) return;
+    if (this.#isLinked && this.segments.length > 0 && looksBack(piece)) {
+      this.hasLostCounters ||= !areCountersSet(piece, this.#verbs);
+    }
+    this.#verbs.add(piece.verb);
     const counters = counterTexts(piece);
     for (const text of counters ?? [piece.text]) {
       if (counters !== undefined) this.#own.push(this.#texts.length);
       this.#texts.push(text);
       this.#characters += text.length;
     }
-    if (!this.open && this.#characters >= loosePartCharacters) this.#end(true);
+    if (this.open) return;
+    if (!this.#isLinked && this.#characters >= loosePartCharacters) this.#end(true);
+    this.hasLostCounters ||= this.#characters > linkedPartCharacters && this.#isLinked;
   }
 
   #end(keep: boolean): void {
@@ -188,6 +206,7 @@ class Splitter {
     }
     this.#texts = [];
     this.#own = [];
+    this.#verbs.clear();
     this.#characters = 0;
   }
 }
@@ -204,7 +223,9 @@ export const splitDump = (text: string, enforces = false): SplitDump => {
   if (text.trimEnd().endsWith('ROLLBACK; -- due to errors')) {
     return unfit('sqlite3 met an error as it wrote this dump', 'make it again, or use .recover');
   }
-  const splitter = new Splitter(enforces);
+  const reset = refuseReset(pieces);
+  if (reset !== undefined) return { kind: 'unfit', ...reset };
+  const splitter = new Splitter(enforces, pieces.some(looksBack));
   for (const piece of pieces) {
     const fault = splitter.add(piece);
     if (fault !== undefined) return unfit(fault, 'a dump holds whole transactions');
@@ -217,6 +238,7 @@ export const splitDump = (text: string, enforces = false): SplitDump => {
   if (splitter.open) {
     return unfit('the text ends within a transaction', 'end it with COMMIT; it may be cut off');
   }
+  if (splitter.hasLostCounters) return { kind: 'unfit', ...countersLost };
   splitter.finish();
   return { kind: 'segments', segments: splitter.segments };
 };

@@ -93,4 +93,4 @@ export const judgedSegment = (
 };
 
 const endless =
-  'Nothing bounds how long a query in this text may run, and it would run on every node';
+  'Nothing bounds how long a query in this text may run, and it would run on every node; send it, or PRAGMA foreign_key_check, as a query of its own';

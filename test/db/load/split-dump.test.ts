@@ -121,3 +121,30 @@ test('the counter of one table is removed as before it is set, by a text of our 
     segments: [{ transaction: false, texts, own: [0] }],
   });
 });
+
+test('statements that look back stay with those before them, or the text is refused', () => {
+  const parent = `INSERT INTO p VALUES('${'x'.repeat(1000)}');`;
+  const child = 'INSERT INTO c VALUES(last_insert_rowid());';
+  assert.equal(segments((parent + child).repeat(200)).length, 1);
+  assert.equal(segments(`BEGIN; ${(parent + child).repeat(2000)} COMMIT`).length, 1);
+  assert.equal(segments(`SELECT 1; BEGIN; DELETE FROM p; SELECT changes(); COMMIT`).length, 2);
+  const trigger = `CREATE TRIGGER g AFTER INSERT ON p BEGIN ${child} END;`;
+  assert.ok(segments(trigger + parent.repeat(200)).length > 2);
+  for (const text of [
+    (parent + child).repeat(2000),
+    `${parent} BEGIN; DELETE FROM c; ${child} COMMIT`,
+    `BEGIN; ${parent} COMMIT; INSERT INTO c VALUES(changes())`,
+    `${parent} PRAGMA foreign_keys=OFF; ${child}`,
+  ]) {
+    assert.match(reasonOf(splitDump(text, true)), /reach over no BEGIN/, text.slice(-60));
+  }
+});
+
+test('a script that means to reset all counters is refused, not passed over', () => {
+  for (const before of ['', 'CREATE TABLE p(a); DELETE FROM p;']) {
+    assert.match(reasonOf(splitDump(`${before} DELETE FROM sqlite_sequence`)), /all tables/);
+  }
+  assert.deepEqual(segments("delete from sqlite_sequence where name='p'"), [
+    [false, ["DELETE FROM sqlite_sequence WHERE name = 'p'"]],
+  ]);
+});

@@ -50,14 +50,16 @@ export const computedAmong = (
       .map(({ root }) => Number(root)),
   );
 
-/** At a conflict a row is deleted, and none is written as an upsert would. */
+/** At a conflict a row is deleted, and none is stored as by an upsert; lists of IN are filled. */
 const replacesBy = (program: readonly Instruction[], roots: ReadonlySet<number>): boolean => {
-  const cursors = new Set(
-    program.flatMap(({ opcode, p1, p2 }) => (opcode === 'OpenWrite' && roots.has(p2) ? [p1] : [])),
-  );
+  const opened = program.filter(({ opcode }) => opcode === 'OpenWrite');
+  const stored = new Set(opened.map(({ p1 }) => p1));
+  const cursors = new Set(opened.filter(({ p2 }) => roots.has(p2)).map(({ p1 }) => p1));
   return program.some(({ opcode, p1, p2 }, at) => {
     if (opcode !== 'NoConflict' || !cursors.has(p1)) return false;
-    const done = new Set(program.slice(at, p2).map((one) => one.opcode));
+    const done = new Set(
+      program.slice(at, p2).flatMap((one) => (stored.has(one.p1) ? [one.opcode] : [])),
+    );
     return done.has('Delete') && !done.has('Insert') && !done.has('IdxInsert');
   });
 };

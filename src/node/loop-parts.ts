@@ -267,6 +267,7 @@ export const joinParts = (
       usedBytes: () => hooks.writer()?.usedBytes(),
       log: options.log,
     }),
+    segmentBytes: config.raft.segmentBytes,
     reusableBytes: () => hooks.writer()?.reusableBytes(),
     waitsFor: () => driver.waitsFor,
     whenWritable: (done) => whenWritable(config.node.data, done),
@@ -297,7 +298,10 @@ export const joinParts = (
     maintenance: new Maintenance({
       intervals: config.db.maintenance,
       log: options.log,
-      mayRun: () => leads() && hooks.closed(false) === undefined && images.heldIndex === undefined,
+      mayRun: () =>
+        leads() &&
+        hooks.closed(disk.reusableBytes > 0) === undefined &&
+        images.heldIndex === undefined,
       findOlder: () => oldForMaintenance.find(),
       samples: () => keeper.samples(),
       databaseBytes: () => databaseBytes() - disk.reusableBytes,

@@ -227,6 +227,7 @@ test('no REPLACE meets what a computed condition has left in a partial UNIQUE in
       if (where.includes('rowid') && kind.includes('ROWID')) continue;
       const { kindOf } = opened(t, [
         `CREATE TABLE s(id INTEGER PRIMARY KEY, a INT, g REAL AS (a), u INT, h ANY, t TEXT) ${kind};
+         CREATE INDEX listed ON s(a) WHERE a IN (101, 102, 103);
          CREATE TABLE u(a); ${trigger('AFTER INSERT ON u', replace)}`,
       ]);
       const kinds = texts.map((text) =>

@@ -144,10 +144,13 @@ export class Session {
       return;
     }
     const { failures } = this;
-    // It stays so where that throws.
-    this.held = isReliedOn(statement);
-    await this.#statement(statement);
-    this.held &&= this.failures > failures;
+    let isDone = false;
+    try {
+      await this.#statement(statement);
+      isDone = this.failures === failures;
+    } finally {
+      this.held ||= !isDone && isReliedOn(statement);
+    }
   }
 
   async #statement(statement: string): Promise<void> {

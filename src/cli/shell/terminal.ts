@@ -33,16 +33,19 @@ export const runTerminal = async (
   };
   await new Promise<void>((resolve) => {
     let work: Promise<void> = Promise.resolve();
+    let interrupts = 0;
     terminal.on('line', (line) => {
-      // Pasted lines come together; each waits for the one before.
+      const before = interrupts;
+      // Pasted lines come together; each waits for the one before, and Ctrl-C drops the rest.
       work = work.then(async () => {
-        if (session.over) return;
+        if (session.over || interrupts > before) return;
         await session.line(line);
         if (session.over) terminal.close();
         else ask();
       });
     });
     terminal.on('SIGINT', () => {
+      interrupts += 1;
       session.abandon();
       process.stdout.write('\n');
       ask();

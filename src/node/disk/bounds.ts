@@ -11,6 +11,9 @@ export const lowShare = 0.1;
 export const criticalBytesMax = 256 * mib;
 export const criticalShare = 0.025;
 
+/** Room for so many segments above critical: the next, its spare, SQLite's log, one second more. */
+export const segmentsAhead = 4;
+
 /** A level is left only with this much more room than where it begins: it does not flutter. */
 export const hysteresisShare = 0.05;
 

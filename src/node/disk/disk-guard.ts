@@ -6,7 +6,7 @@ import type { DurableLog } from '#log/durable-log.ts';
 import type { Alarms } from '#node/alarms.ts';
 import type { Logger } from '#node/logger.ts';
 import { refused } from '#node/proposals.ts';
-import { handOverEveryMs, lookEveryMs } from './bounds.ts';
+import { handOverEveryMs, lookEveryMs, segmentsAhead } from './bounds.ts';
 import { type DiskState, DiskWatch, levelOf } from './disk-watch.ts';
 import { LogStall } from './log-stall.ts';
 import type { Quota } from './quota.ts';
@@ -20,6 +20,8 @@ export interface DiskGuardOptions {
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
   readonly raftLog: Pick<DurableLog, 'hold'>;
   readonly quota: Pick<Quota, 'look' | 'closed'>;
+  /** By so much the Raft log grows at a time. */
+  readonly segmentBytes: number;
   /** Of the database's free pages. Undefined, or rejected, while there is no writer. */
   readonly reusableBytes: () => Promise<number> | undefined;
   /** The oldest append to the log that is not durable yet; undefined: all are. */
@@ -190,9 +192,14 @@ export class DiskGuard {
     alarms.raise('disk_full', `${what}; see "A disk is full" in docs/DISASTERS.md`);
   }
 
-  /** A database that has filled its disk gives nothing back when its rows are deleted. */
+  /**
+   * A database that has filled its disk gives nothing back when its rows are deleted. Its free
+   * pages are no room for the logs: at critical all nodes would stop together, for good.
+   */
   #hasRoomWithin(): boolean {
     const { freeBytes, totalBytes } = this.#watch.state;
+    const behindLogs = freeBytes - segmentsAhead * this.#options.segmentBytes;
+    if (levelOf({ freeBytes: behindLogs, totalBytes }, 'critical') === 'critical') return false;
     return levelOf({ freeBytes: freeBytes + this.#reusableBytes, totalBytes }, 'low') === 'ample';
   }
 

@@ -103,7 +103,7 @@ export class Maintenance {
       schemaIndex: schemaIndex(),
       changesSchema: false,
       rehearse: false,
-      frees: false,
+      frees: kind === 'vacuum',
     };
     const reply = await new Promise<ProposeReply>((resolve) => {
       propose(proposal, resolve);

@@ -97,6 +97,7 @@ const guardOf = (
     alarms: new Alarms(log, () => 0),
     raftLog: { hold: () => undefined },
     quota: new Quota({ bytesMax: 0, usedBytes: () => undefined, log }),
+    segmentBytes: 16 * mib,
     reusableBytes: () => undefined,
     waitsFor: () => undefined,
     whenWritable: (done) => done(),
@@ -261,4 +262,29 @@ test('a disk that is short of room is an alarm, and one that takes no appends ma
     const seen = [500 * mib, 100 * mib, 100 * gib].map(at);
     guard.stop();
     assert.deepEqual(seen, ['disk_full true', 'disk_full false', ' true']);
+  }));
+
+test('free pages count on a low disk only while the logs have real room above critical', () =>
+  inFolder(async (folder) => {
+    const space = { freeBytes: gib - mib };
+    let reusable = 0;
+    const guard = guardOf({
+      files: diskOf(space),
+      folder,
+      reusableBytes: () => Promise.resolve(reusable),
+    });
+    const takesWrites = async (): Promise<boolean> => {
+      guard.look();
+      await new Promise((resolve) => setImmediate(resolve));
+      return guard.closed(false) === undefined;
+    };
+    assert.equal(await takesWrites(), false);
+    reusable = 50 * gib;
+    assert.equal(await takesWrites(), true);
+    space.freeBytes = 300 * mib;
+    assert.equal(await takesWrites(), false);
+    assert.equal(guard.closed(true), undefined);
+    guard.votersAreFull(['n2', 'n3']);
+    assert.match(guard.closed(true)?.message ?? '', /n2, n3 are full/);
+    guard.stop();
   }));

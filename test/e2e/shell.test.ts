@@ -56,10 +56,10 @@ test('nothing is run behind a BEGIN or a PRAGMA foreign_keys=OFF that was refuse
     'SELECT 1; SAVEPOINT s; ',
     'PRAGMA foreign_keys /* y */ = OFF;\n',
     'INSERT INTO greeting VALUES (9, last_insert_rowid());\n',
-    '.bail on\nSELECT nothing;\n',
+    'PRAGMA foreign_keys=ON; BEGIN;\n',
     `SELECT '${'x'.repeat(2 ** 20)}\n`,
   ]) {
-    const text = `${first}DELETE FROM greeting;\nROLLBACK;\n`;
+    const text = `.bail off\n${first}DELETE FROM greeting;\nROLLBACK;\n`;
     writeFileSync(script, text);
     for (const ended of [
       await shell([], text),
@@ -71,9 +71,19 @@ test('nothing is run behind a BEGIN or a PRAGMA foreign_keys=OFF that was refuse
   }
   const counted = await shell(
     ['--mode', 'csv'],
-    'PRAGMA foreign_keys=ON;\nSELECT count(*) n FROM greeting',
+    '.bail off\nPRAGMA foreign_keys=ON;\nSELECT count(*) n FROM greeting',
   );
   assert.match(counted.stdout, /^n\s+2\s*$/);
+});
+
+test('a script ends at its first error: a copy that was refused is followed by no DROP', async () => {
+  const copy = 'CREATE TEMP TABLE kept AS SELECT * FROM greeting;';
+  for (const between of ['\n', ' ']) {
+    const { code, stderr } = await shell([], `${copy}${between}DROP TABLE greeting;\n`);
+    assert.equal(code, 1);
+    assert.match(stderr, /temporary objects.*nothing more is run behind that error/s);
+  }
+  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM greeting'), [[2]]);
 });
 
 test('a script keeps every character of its strings, and ends at what is no UTF-8', async () => {
@@ -127,7 +137,7 @@ test('queries lists a read that runs, without its values; kill ends it for its c
 test('words are run and answered, in the mode that was asked for; a failed one is exit code 1', async () => {
   const good = await shell(['--mode', 'csv', 'SELECT id, text FROM greeting ORDER BY id']);
   assert.deepEqual(good, { code: 0, stdout: "id,text\r\n1,hello\r\n2,it's me\r\n", stderr: '' });
-  const bad = await shell(['SELECT nope', 'SELECT 1']);
+  const bad = await shell(['.bail off', 'SELECT nope', 'SELECT 1']);
   assert.equal(bad.code, 1);
   assert.match(bad.stderr, /Error: no such column: nope/);
   assert.equal(bad.stdout, '1\n-\n1\n');
@@ -180,13 +190,13 @@ test("commands of rqlite's shell are there, or say what to do in their place", a
   assert.equal(done.code, 0, done.stderr);
   assert.match(done.stderr, /^(?:what was applied is durable|nothing was applied since)/);
   assert.match(done.stdout, /^\{"snapshots_reaped":\d+,"wals_checkpointed":\d+\}\n$/);
-  const elsewhere = await shell([], '.boot file\n.snapshot many\n');
+  const elsewhere = await shell([], '.bail off\n.boot file\n.snapshot many\n');
   assert.match(elsewhere.stderr, /no command \.boot\n {2}\.restore FILE does it/);
   assert.match(elsewhere.stderr, /usage: \.snapshot \[N\]/);
 });
 
 test('mistakes are one sentence with what to do, and tell themselves apart by the exit code', async () => {
-  const unknown = await shell([], '.tabels\n.mode tabular\n.read nowhere.sql\n');
+  const unknown = await shell([], '.bail off\n.tabels\n.mode tabular\n.read nowhere.sql\n');
   assert.equal(unknown.code, 1);
   assert.match(unknown.stderr, /there is no command \.tabels\n {2}Did you mean \.tables\?/);
   assert.match(unknown.stderr, /usage: \.mode column\|csv\|json\|line/);
@@ -345,12 +355,14 @@ test('at a terminal: prompt, completion, continued lines, Ctrl-C, history, Ctrl-
   await says(/\.\.\.> /);
   terminal.stdin.write("'lines' AS v;\n");
   await says(/two lines[\s\S]*stockade> /);
+  // What is pasted ends at its error; what is typed then is run, also with Ctrl-D right behind it.
+  terminal.stdin.write('SELECT nope; DROP TABLE greeting;\n');
+  await says(/nothing more is run[\s\S]*stockade> /);
   said = '';
-  terminal.stdin.write("INSERT INTO greeting(text) VALUES('typed');\n");
-  await says(/1 row changed[\s\S]*stockade> /);
-  const ended = new Promise<number | null>((resolve) => terminal.once('exit', resolve));
-  terminal.stdin.write('\x04');
+  const ended = new Promise<number | null>((resolve) => terminal.once('close', resolve));
+  terminal.stdin.write("SELECT 1;\nINSERT INTO greeting(text) VALUES('typed');\n\x04");
   assert.equal(await ended, 0);
+  assert.match(said, /1 row changed/);
   const history = join(folder, '.stockade_history');
   assert.equal(statSync(history).mode & 0o777, 0o600);
   assert.match(readFileSync(history, 'utf8'), /VALUES\('typed'\);\n$/);
@@ -371,7 +383,7 @@ test('a dump with a row that is too long for a text replaces the database, by re
   const refused = await stockade(['import', '--database', cut, ...to]);
   assert.equal(refused.code, 1);
   assert.match(refused.stderr, /line 3 of the dump: .*cut off/);
-  const asked = await shell([], `.restore ${whole}\n.tables\n`);
+  const asked = await shell([], `.bail off\n.restore ${whole}\n.tables\n`);
   assert.match(asked.stderr, /stockade restore \S+large\.sql\.gz --force/);
   assert.match(asked.stdout, /greeting/);
   const restored = await stockade(['restore', whole, ...to]);

@@ -65,7 +65,7 @@ export const saveBackup = async (
   if (file === '-') {
     await pipeline(answer.body, process.stdout, { end: false }).catch((error: unknown) => {
       // Whoever read it has seen enough.
-      if (systemErrorCode(error) !== 'EPIPE') throw error;
+      if (systemErrorCode(error) !== 'EPIPE') throw fileError('the backup', error);
     });
     return;
   }

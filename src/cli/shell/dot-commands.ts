@@ -125,7 +125,7 @@ const readLines = async (session: Session, chunks: AsyncIterable<Buffer>): Promi
     // A file that reads itself would never end.
     if (/^\s*\.read\b/.test(line)) throw wrong('.read', 'FILE (files do not read others)');
     await session.line(line);
-    if (session.held) return;
+    if (session.hasStopped) return;
   }
   await session.finish();
 };
@@ -205,7 +205,12 @@ const command = (
 /** Every command, in the order of `.help`. */
 export const dotCommands: readonly DotCommand[] = [
   command('.backup', 'FILE', 'save the database as a SQLite file', backup),
-  command('.bail', 'on|off', 'run nothing behind an error', switched('.bail', 'bail')),
+  command(
+    '.bail',
+    'on|off',
+    'end a script, or what was pasted, at its first error',
+    switched('.bail', 'bail'),
+  ),
   command(
     '.changes',
     'on|off',

@@ -14,7 +14,7 @@ const counter = /^["`[]?(?:last_insert_rowid|changes)["`\]]?$/i;
 /** Whether it asks what the statement before it has done. */
 export const looksBack = (statement: string): boolean =>
   /last_insert_rowid|changes/i.test(statement) &&
-  !/^CREATE\b/i.test(statement) &&
+  !/^CREATE\s+(?:TRIGGER|VIEW)\b/i.test(statement) &&
   piecesOf(statement).some(
     (text, at, all) => counter.test(text) && all[at + 1] === '(' && all[at + 2] === ')',
   );

@@ -15,7 +15,7 @@ export interface SessionState {
   level: Level;
   timer: boolean;
   changes: boolean;
-  /** Nothing is run behind an error. */
+  /** Nothing is run behind an error, of a script or of what was pasted with it. */
   bail: boolean;
   /** Where data goes while `.output` names a file. */
   output: ((text: string) => Promise<void>) | undefined;
@@ -46,8 +46,14 @@ export interface SessionOptions {
 /** A statement may be as long as the server takes. */
 const pendingCharactersMax = 1024 * 1024;
 
-const heldAdvice =
-  'what follows may count on that, so nothing more is run (at a terminal: until Ctrl-C)\n  A script that needs one connection (BEGIN, PRAGMA foreign_keys=OFF, last_insert_rowid) is run by: .restore FILE';
+/** Why nothing is run: an error, or one without which what follows would do harm. */
+type Hold = 'error' | 'relied-on';
+
+const heldAdvice: Readonly<Record<Hold, string>> = {
+  error: 'nothing more is run behind that error\n  With .bail off a script goes on, as in sqlite3',
+  'relied-on':
+    'this may count on what has failed, so nothing more is run (at a terminal: until Ctrl-C)\n  A script that needs one connection (BEGIN, PRAGMA foreign_keys=OFF, last_insert_rowid) is run by: .restore FILE',
+};
 
 const noneBefore =
   'last_insert_rowid() and changes() know nothing of the statement before: each is a request of its own\n  RETURNING shows what a write has done';
@@ -65,8 +71,9 @@ export class Session {
   failures = 0;
   /** `.exit` was said. */
   over = false;
-  /** A statement has failed without which the next ones would do harm; until `abandon`. */
-  held = false;
+  /** Something was left out because of an error: a script ends. */
+  hasStopped = false;
+  #hold: Hold | undefined;
 
   constructor(options: SessionOptions) {
     this.#options = options;
@@ -76,7 +83,7 @@ export class Session {
       level: options.level,
       timer: false,
       changes: true,
-      bail: false,
+      bail: true,
       output: undefined,
     };
   }
@@ -88,8 +95,14 @@ export class Session {
 
   /** Forgets what is begun. */
   abandon(): void {
-    this.held = false;
+    this.#hold = undefined;
+    this.hasStopped = false;
     this.#pending = '';
+  }
+
+  /** All that a person has typed or pasted is through: they have seen its errors. */
+  caughtUp(): void {
+    if (this.#hold === 'error' && !this.pending) this.abandon();
   }
 
   /** Takes a line; resolves when all that it ended is done. */
@@ -102,8 +115,8 @@ export class Session {
     if (this.#pending.length > pendingCharactersMax) {
       this.#pending = '';
       // Its rest would be taken for statements.
-      this.held = true;
-      this.#fail('a statement is longer than 1 MiB; it was dropped, and nothing more is run');
+      this.#hold = 'relied-on';
+      this.#fail('a statement is longer than 1 MiB; it was dropped');
     } else if (isComplete(this.#pending)) await this.finish();
   }
 
@@ -112,11 +125,10 @@ export class Session {
     const text = this.#pending;
     this.#pending = '';
     const statements = splitSql(text).map((statement) => statement.text);
-    if (statements.length === 0) return;
-    await this.#guarded(async () => {
-      for (const statement of statements) await this.#unlessHeld(statement);
-    });
-    if (this.held) this.#fail(heldAdvice);
+    for (const statement of statements) {
+      if (this.#isHeld()) return;
+      await this.#attempt(statement);
+    }
   }
 
   /** Data: to the file of `.output`, else to standard output. */
@@ -136,21 +148,23 @@ export class Session {
     return resultsFrom(await this.client.ask({ path, body: JSON.stringify(statements) }));
   }
 
-  async #unlessHeld(statement: string): Promise<void> {
-    if (this.held) return;
+  async #attempt(statement: string): Promise<void> {
     if (looksBack(statement)) {
-      this.held = !/^SELECT\b/i.test(statement);
       this.#fail(noneBefore);
+      if (!/^SELECT\b/i.test(statement)) this.#hold = 'relied-on';
       return;
     }
     const { failures } = this;
-    let isDone = false;
-    try {
-      await this.#statement(statement);
-      isDone = this.failures === failures;
-    } finally {
-      this.held ||= !isDone && isReliedOn(statement);
-    }
+    await this.#guarded(() => this.#statement(statement));
+    if (this.failures > failures && isReliedOn(statement)) this.#hold = 'relied-on';
+  }
+
+  /** Whether what comes now is left out. */
+  #isHeld(): boolean {
+    if (this.#hold === undefined) return false;
+    if (!this.hasStopped || this.#hold === 'relied-on') this.#fail(heldAdvice[this.#hold]);
+    this.hasStopped = true;
+    return true;
   }
 
   async #statement(statement: string): Promise<void> {
@@ -179,8 +193,7 @@ export class Session {
 
   async #command(line: string): Promise<void> {
     const [name = '', ...words] = wordsOf(line);
-    if (this.held && !whileHeld.has(name)) this.#fail(heldAdvice);
-    else await this.#options.runCommand(name, this, words);
+    if (whileHeld.has(name) || !this.#isHeld()) await this.#options.runCommand(name, this, words);
   }
 
   async #guarded(work: () => Promise<void>): Promise<void> {
@@ -195,7 +208,7 @@ export class Session {
 
   #fail(message: string): void {
     this.failures += 1;
-    this.held ||= this.state.bail;
+    if (this.state.bail) this.#hold ??= 'error';
     const lines = message.split('\n').map(safeText);
     this.say(`Error: ${lines.join('\n')}\n`);
   }

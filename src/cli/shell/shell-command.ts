@@ -45,7 +45,7 @@ const shellInput = (input: CommandInput): { readonly mode: Mode; readonly level:
 const runPipe = async (session: Session): Promise<void> => {
   for await (const line of scriptLines(process.stdin)) {
     await session.line(line);
-    if (session.over || session.held) return;
+    if (session.over || session.hasStopped) return;
   }
   await session.finish();
 };

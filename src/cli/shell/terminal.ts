@@ -33,15 +33,18 @@ export const runTerminal = async (
   };
   await new Promise<void>((resolve) => {
     let work: Promise<void> = Promise.resolve();
-    let interrupts = 0;
+    let [interrupts, waiting, isClosed] = [0, 0, false];
     terminal.on('line', (line) => {
       const before = interrupts;
+      waiting += 1;
       // Pasted lines come together; each waits for the one before, and Ctrl-C drops the rest.
       work = work.then(async () => {
+        waiting -= 1;
         if (session.over || interrupts > before) return;
         await session.line(line);
+        if (waiting === 0) session.caughtUp();
         if (session.over) terminal.close();
-        else ask();
+        else if (!isClosed) ask();
       });
     });
     terminal.on('SIGINT', () => {
@@ -51,6 +54,7 @@ export const runTerminal = async (
       ask();
     });
     terminal.on('close', () => {
+      isClosed = true;
       void work.then(resolve);
     });
     ask();

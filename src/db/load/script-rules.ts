@@ -1,13 +1,28 @@
 // SQL text that is no dump but a script: what would come out otherwise than with sqlite3, without
 // any error, because each stretch of it is a command of its own.
-import { pieceAsksForCounters } from '#db/leftover-counters.ts';
 import type { Refusal } from '#db/statement-class.ts';
 import type { Piece } from '#db/statement-text.ts';
 import { keywordOf, nameOf } from '#db/tokenizer.ts';
 
+const counter = /last_insert_rowid|changes/i;
+
 /** Whether it goes by `last_insert_rowid()` or `changes()` of a statement before it. */
-export const looksBack = (piece: Piece): boolean =>
-  piece.verb !== 'CREATE' && pieceAsksForCounters(piece);
+export const looksBack = ({ verb, text, tokens }: Piece): boolean =>
+  verb !== 'CREATE' &&
+  counter.test(text) &&
+  tokens.some(
+    (token, at) =>
+      tokens[at + 1]?.kind === 'open' &&
+      tokens[at + 2]?.kind === 'close' &&
+      counter.test(nameOf(text, token)),
+  );
+
+/** Its verb; an INSERT that may leave its row out sets no more than an UPDATE does. */
+export const countingVerbOf = ({ verb, text, tokens }: Piece): string =>
+  verb === 'INSERT' &&
+  tokens.some((token) => ['IGNORE', 'CONFLICT'].includes(keywordOf(text, token)))
+    ? 'UPDATE'
+    : verb;
 
 /** Whether these are set for `piece` behind statements with these verbs. */
 export const areCountersSet = ({ text }: Piece, verbs: ReadonlySet<string>): boolean =>
@@ -36,7 +51,8 @@ export const refuseReset = (pieces: readonly Piece[]): Refusal | undefined => {
     piece.verb === 'INSERT'
       ? isOfCounters(piece)
       : piece.verb === 'CREATE' && keywordOf(piece.text, piece.tokens[1]) === 'TABLE';
-  if (deletes.every(isOfCounters) && pieces.some(fills)) return undefined;
+  const changes = pieces.some(({ verb }) => ['UPDATE', 'REPLACE', 'ALTER'].includes(verb));
+  if (!changes && deletes.every(isOfCounters) && pieces.some(fills)) return undefined;
   return {
     reason: 'it resets the counters of all tables',
     hint: "name each: DELETE FROM sqlite_sequence WHERE name = 'table'",

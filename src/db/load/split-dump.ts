@@ -3,7 +3,13 @@
 // the statistics is left out; counters of AUTOINCREMENT are set by statements of our own making.
 import { type Piece, takeSentApart } from '#db/statement-text.ts';
 import { keywordOf, nameOf, type Token } from '#db/tokenizer.ts';
-import { areCountersSet, countersLost, looksBack, refuseReset } from './script-rules.ts';
+import {
+  areCountersSet,
+  countersLost,
+  countingVerbOf,
+  looksBack,
+  refuseReset,
+} from './script-rules.ts';
 
 /** Statements that stand or fall together, or one behind the other. */
 export interface DumpSegment {
@@ -185,7 +191,7 @@ class Splitter {
     if (this.#isLinked && this.segments.length > 0 && looksBack(piece)) {
       this.hasLostCounters ||= !areCountersSet(piece, this.#verbs);
     }
-    this.#verbs.add(piece.verb);
+    if (this.#isLinked) this.#verbs.add(countingVerbOf(piece));
     const counters = counterTexts(piece);
     for (const text of counters ?? [piece.text]) {
       if (counters !== undefined) this.#own.push(this.#texts.length);

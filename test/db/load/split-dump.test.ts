@@ -128,6 +128,7 @@ test('statements that look back stay with those before them, or the text is refu
   assert.equal(segments((parent + child).repeat(200)).length, 1);
   assert.equal(segments(`BEGIN; ${(parent + child).repeat(2000)} COMMIT`).length, 1);
   assert.equal(segments(`SELECT 1; BEGIN; DELETE FROM p; SELECT changes(); COMMIT`).length, 2);
+  assert.equal(segments('SELECT 1; BEGIN; INSERT INTO changes(a) VALUES(1); COMMIT').length, 2);
   const trigger = `CREATE TRIGGER g AFTER INSERT ON p BEGIN ${child} END;`;
   assert.ok(segments(trigger + parent.repeat(200)).length > 2);
   for (const text of [
@@ -135,13 +136,18 @@ test('statements that look back stay with those before them, or the text is refu
     `${parent} BEGIN; DELETE FROM c; ${child} COMMIT`,
     `BEGIN; ${parent} COMMIT; INSERT INTO c VALUES(changes())`,
     `${parent} PRAGMA foreign_keys=OFF; ${child}`,
+    `${parent} BEGIN; INSERT OR IGNORE INTO p VALUES(1); ${child} COMMIT`,
   ]) {
     assert.match(reasonOf(splitDump(text, true)), /reach over no BEGIN/, text.slice(-60));
   }
 });
 
 test('a script that means to reset all counters is refused, not passed over', () => {
-  for (const before of ['', 'CREATE TABLE p(a); DELETE FROM p;']) {
+  for (const before of [
+    '',
+    'CREATE TABLE p(a); DELETE FROM p;',
+    'CREATE TABLE p(a); UPDATE p SET a=1;',
+  ]) {
     assert.match(reasonOf(splitDump(`${before} DELETE FROM sqlite_sequence`)), /all tables/);
   }
   assert.deepEqual(segments("delete from sqlite_sequence where name='p'"), [

@@ -40,6 +40,7 @@ import { maintainedIn } from './maintained.ts';
 import { clusterKey, makeTables, PositionStore } from './position.ts';
 import { readQuarantine } from './quarantine-mark.ts';
 import { RetiredDatabases } from './retired-databases.ts';
+import { refuseRottedLog } from './rotted-log.ts';
 import { storedConfiguration } from './stored-configuration.ts';
 import { forgetWalIndex } from './wal-index.ts';
 import {
@@ -201,6 +202,7 @@ const openCurrent = (options: WriterOptions): OpenGeneration => {
   options.files.syncFolder(generationsFolder(options.dataFolder));
   refuseCutFile(paths, basename(dirname(paths.database)) === firstGeneration, options.files);
   secureLeftLog(paths.writeAheadLog, options.files);
+  refuseRottedLog(paths, options.files);
   forgetWalIndex(paths.database, options.files);
   const engine = openEngine(paths.database, { readonly: false, busyTimeoutMs });
   const nowMs = (): number => options.clock.monotonicMs();

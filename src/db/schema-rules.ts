@@ -242,6 +242,6 @@ export const refuseSchemaText = (piece: Piece): Refusal | undefined => {
   if (time === undefined) return undefined;
   return refusal(
     `${time} could mean the current time in an index, a check or a generated column`,
-    "add the modifier 'unixepoch' or 'julianday', or store the value in a column",
+    "of a text take substr(x, 1, 10); for a number add the modifier 'unixepoch' or 'julianday'; or store the value in a column",
   );
 };

@@ -153,11 +153,13 @@ const output = async (session: Session, words: readonly string[]): Promise<void>
   if (file === 'stdout') session.state.output = undefined;
   else {
     const path = resolve(file);
+    const append = (text: string): Promise<void> =>
+      appendText(path, text).catch((error: unknown) => {
+        throw new CodedError('usage', `${path} cannot be written: ${(error as Error).message}`);
+      });
     // A name that cannot be written is told now and not in the middle of the data.
-    await appendText(path, '').catch((error: unknown) => {
-      throw new CodedError('usage', `${path} cannot be written: ${(error as Error).message}`);
-    });
-    session.state.output = (text) => appendText(path, text);
+    await append('');
+    session.state.output = append;
   }
 };
 

@@ -162,7 +162,7 @@ export class Session {
   /** Whether what comes now is left out. */
   #isHeld(): boolean {
     if (this.#hold === undefined) return false;
-    if (!this.hasStopped || this.#hold === 'relied-on') this.#fail(heldAdvice[this.#hold]);
+    this.#fail(heldAdvice[this.#hold]);
     this.hasStopped = true;
     return true;
   }

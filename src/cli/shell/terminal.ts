@@ -42,7 +42,8 @@ export const runTerminal = async (
         waiting -= 1;
         if (session.over || interrupts > before) return;
         await session.line(line);
-        if (waiting === 0) session.caughtUp();
+        // The last line of a paste may lack its end, and wait for Enter.
+        if (waiting === 0 && terminal.line === '') session.caughtUp();
         if (session.over) terminal.close();
         else if (!isClosed) ask();
       });

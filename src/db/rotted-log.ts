@@ -4,10 +4,11 @@
 // other pages are not, and entries would be applied twice without any error. The index of the log
 // says how many frames were written back (sqlite.org/walformat.html; fileformat.html, 4.1).
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
+import { WalTail } from './changes/wal-tail.ts';
 import { type DatabasePaths, fileBytes } from './database-files.ts';
 import { machineFault } from './machine-errors.ts';
 
-const [logHeaderBytes, frameHeaderBytes, saltBytes] = [32, 24, 8];
+const saltBytes = 8;
 const [saltInIndex, saltInLog, writtenInIndex] = [32, 16, 96];
 
 const readAt = (file: OpenFile, bytes: number, position: number): Buffer => {
@@ -16,39 +17,18 @@ const readAt = (file: OpenFile, bytes: number, position: number): Buffer => {
   return read;
 };
 
-/** Each call goes on with the checksum over more bytes, and says whether `stored` is it by then. */
-const checksumOf = (isLittleEndian: boolean) => {
-  let [first, second] = [0, 0];
-  return (parts: readonly Buffer[], stored: Buffer): boolean => {
-    for (const part of parts) {
-      const words = new DataView(part.buffer, part.byteOffset, part.length);
-      for (let at = 0; at < part.length; at += 8) {
-        first = (first + words.getInt32(at, isLittleEndian) + second) | 0;
-        second = (second + words.getInt32(at + 4, isLittleEndian) + first) | 0;
-      }
-    }
-    return stored.readInt32BE(0) === first && stored.readInt32BE(4) === second;
-  };
-};
-
 /** True also for an index of another log: one of the two may be older behind a cut of power. */
 const hasWrittenFrames = (log: OpenFile, index: Buffer): boolean => {
-  const header = readAt(log, logHeaderBytes, 0);
-  const salt = header.subarray(saltInLog, saltInLog + saltBytes);
+  const salt = readAt(log, saltBytes, saltInLog);
   // The index has the byte order of this machine.
   const [written = 0] = new Uint32Array(Uint8Array.from(index.subarray(writtenInIndex)).buffer);
   const isOfThisLog =
     index.readUInt32BE(0) !== 0 &&
     salt.equals(index.subarray(saltInIndex, saltInIndex + saltBytes));
   if (written === 0 || !isOfThisLog) return true;
-  const holds = checksumOf(header.readUInt32BE(0) % 2 === 0);
-  if (!holds([header.subarray(0, 24)], header.subarray(24))) return false;
-  const frame = Buffer.alloc(frameHeaderBytes + header.readUInt32BE(8));
-  const summed = [frame.subarray(0, 8), frame.subarray(frameHeaderBytes)];
-  for (let at = 0; at < written; at += 1) {
-    if (log.read(frame, logHeaderBytes + at * frame.length) < frame.length) return false;
-    if (!salt.equals(frame.subarray(8, 16)) || !holds(summed, frame.subarray(16))) return false;
-  }
+  // Only whole transactions are written back.
+  const tail = new WalTail(log);
+  while (tail.position.frames < written) if (tail.next() === undefined) return false;
   return true;
 };
 

@@ -6,6 +6,8 @@ import {
   readFileSync,
   rmSync,
   statfsSync,
+  statSync,
+  truncateSync,
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
@@ -18,9 +20,11 @@ const mib = 1024 * 1024;
 
 /** Leaves so many bytes free, with a file that is not ours. */
 const leave = (folder: string, freeBytes: number): void => {
-  rmSync(join(folder, 'ballast'), { force: true });
+  const ballast = join(folder, 'ballast');
   const { bavail, bsize } = statfsSync(folder);
-  writeFileSync(join(folder, 'ballast'), Buffer.alloc(Math.max(0, bavail * bsize - freeBytes)));
+  const more = bavail * bsize - freeBytes;
+  appendFileSync(ballast, Buffer.alloc(Math.max(0, more)));
+  if (more < 0) truncateSync(ballast, Math.max(0, statSync(ballast).size + more));
 };
 
 const levelOf = async (cluster: Cluster): Promise<string> => {
@@ -94,17 +98,23 @@ test('a database that has filled its disk takes writes again when its rows are g
   await cluster.execute(0, ['CREATE TABLE t(v); CREATE TABLE kept(v)']);
   for (let row = 0; row < 60; row += 1)
     await cluster.execute(0, ['INSERT INTO t VALUES (zeroblob(1000000))']);
-  leave(disk, 30 * mib);
   const insert = 'INSERT INTO kept VALUES (1)';
-  await eventually('writes are refused', async () => (await status(insert)) === 507);
-  await eventually('it is dropped', async () => (await status('DROP TABLE t')) === 200);
+  // The node gives back and takes tens of MiB meanwhile: SQLite's log is cut, a segment is made.
+  const statusWhenLow = (sql: string): Promise<number> => {
+    leave(disk, 30 * mib);
+    return status(sql).catch(() => 0);
+  };
+  await eventually('writes are refused', async () => (await statusWhenLow(insert)) === 507);
+  await eventually('it is dropped', async () => (await statusWhenLow('DROP TABLE t')) === 200);
   assert.equal(await cluster.stop(), 0);
   // So small a disk has no room for more of the usual segments.
   appendFileSync(config, `raft:\n  segmentBytes: ${mib}\n`);
   leave(disk, 30 * mib);
   const first = startNode(t, config);
-  await eventually('writes are taken', async () => (await status(insert).catch(() => 0)) === 200);
-  assert.equal(await levelOf(cluster), 'low');
+  await eventually(
+    'writes are taken on a disk that is low',
+    async () => (await statusWhenLow(insert)) === 200 && (await levelOf(cluster)) === 'low',
+  );
   await ended(first, 'SIGTERM');
   writeFileSync(
     config,

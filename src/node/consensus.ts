@@ -11,6 +11,7 @@ import type { Random } from '#io/random.ts';
 import { uncommittedBytesMax } from '#limits.ts';
 import type { DurableLog, RecoveredLog } from '#log/durable-log.ts';
 import { openDurableLog } from '#log/open-durable-log.ts';
+import { membersOf } from '#raft/configuration.ts';
 import type { Entry } from '#raft/entry.ts';
 import { indexZero, logIndex } from '#raft/log-index.ts';
 import { nodeId } from '#raft/node-id.ts';
@@ -22,6 +23,7 @@ import type { NodeConfig } from './config.ts';
 import type { FolderIdentity } from './identity-file.ts';
 import { configurationCodec, membershipFrom } from './membership-codec.ts';
 import { requireLogOfDatabase, startPlanOf } from './raft-start.ts';
+import { termFloorAt } from './recovery/epoch.ts';
 import { rememberLog, requireLog } from './store-memory.ts';
 import type { OpenWriter } from './writer-process.ts';
 
@@ -141,11 +143,18 @@ const openCore = async (
       cachedBytesMax,
       configurationCodec,
       random: (below) => random.below(below),
+      ...(mayBeBehind(plan.start) && {
+        termFloor: termFloorAt(start.hardState.term, options.clock.wallMs()),
+      }),
     },
     start,
   );
   return { log, raft, tickMs, records, database };
 };
+
+/** Whether others can have gone on from what this folder holds, had it been a copy. */
+const mayBeBehind = ({ membership, configurationEntries }: RaftStart): boolean =>
+  membersOf(membership).length > 1 || configurationEntries.length > 0;
 
 /** The first entry of a new cluster: its members and settings, in the term of its creation. */
 const firstEntry = (members: readonly MemberRecord[], { db }: NodeConfig): Entry => ({

@@ -65,6 +65,8 @@ export interface RaftState {
   readonly persistence: Persistence;
   readonly outbox: Outbox;
   term: Term;
+  /** See {@link RaftOptions.termFloor}; undefined once a leader was followed. */
+  termFloor: Term | undefined;
   votedFor: NodeId | undefined;
   commitIndex: LogIndex;
   appliedIndex: LogIndex;
@@ -134,6 +136,7 @@ export const createRaftState = (options: RaftOptions, start: RaftStart): RaftSta
     persistence: createPersistence(start.lastIndex, { ...hardState, commitIndex }),
     outbox: createOutbox(),
     term: isTorn ? log.lastTerm : hardState.term,
+    termFloor: options.termFloor,
     votedFor: isTorn ? undefined : hardState.votedFor,
     commitIndex,
     appliedIndex: start.appliedIndex,

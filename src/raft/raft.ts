@@ -44,6 +44,11 @@ export interface RaftOptions {
   readonly configurationCodec: ConfigurationCodec;
   /** A whole number from 0 to `below - 1`, from a generator that the caller seeds. */
   readonly random: (below: number) => number;
+  /**
+   * Until it has followed somebody this node campaigns in no earlier term: one that started from a
+   * copy of its disk does not know which terms were used since. Terms may be skipped (3.3).
+   */
+  readonly termFloor?: Term;
 }
 
 /** The state a node starts from: what its log and its database hold. */

@@ -28,6 +28,7 @@ export const becomeFollower = (state: RaftState, term: Term, leader: NodeId | un
   invariant(leader !== state.self, 'a node does not follow itself');
   leaveRole(state);
   if (term !== state.term) enterTerm(state, term);
+  if (leader !== undefined) state.termFloor = undefined;
   state.role = { kind: 'follower', leader };
 };
 
@@ -45,7 +46,7 @@ export const becomePreCandidate = (state: RaftState): void => {
 export const becomeCandidate = (state: RaftState): void => {
   invariant(state.role.kind !== 'leader', 'a leader does not campaign');
   leaveRole(state);
-  enterTerm(state, termOf(state.term + 1));
+  enterTerm(state, termOf(Math.max(state.term + 1, state.termFloor ?? 0)));
   state.votedFor = state.self;
   state.role = { kind: 'candidate', votes: new Map() };
 };

@@ -5,7 +5,9 @@ import { execFileSync } from 'node:child_process';
 import { renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { eventually, stockade } from './cluster.ts';
+import { termFloorAt } from '#node/recovery/epoch.ts';
+import { term } from '#raft/term.ts';
+import { eventually, removeFolder, stockade } from './cluster.ts';
 import { FormedCluster } from './formed-cluster.ts';
 
 test('a node whose folder was put back is not ready, and both it and its leader say why', async (t) => {
@@ -55,22 +57,31 @@ test('a node that alone has what the others forgot is not overwritten by their l
     cluster.start(['run', '--config', join(cluster.data(at), 'node.yaml')]);
   const serving = (...all: readonly number[]) =>
     Promise.all(all.map((at) => start(at).says(/"msg":"serving"/)));
+  const holds = (at: number, what: string) =>
+    eventually(`n${at + 1} holds ${what}`, async () =>
+      (await cluster.query(at, 'SELECT count(*), max(a) FROM t', 'none')).includes(what),
+    );
+  for (const at of [0, 1, 2]) await holds(at, '[0,null]');
   const forgetful = [1, 2].map((at) => cluster.data(at));
-  // One at a time: the leader stays, and the term of its next entry is not given again.
-  for (const [at, folder] of forgetful.entries()) {
-    await joining[at]?.stop();
-    execFileSync('cp', ['-a', folder, `${folder}.copy`]);
-    await serving(at + 1);
-  }
-  await cluster.execute(0, "INSERT INTO t VALUES ('promised')");
-  assert.match(await cluster.query(0, 'SELECT a FROM t'), /promised/);
+  // Both histories begin with an election behind the same term.
   await cluster.stopAll();
+  for (const folder of forgetful) execFileSync('cp', ['-a', folder, `${folder}.copy`]);
+  await serving(0, 1, 2);
+  await cluster.execute(0, "INSERT INTO t VALUES ('promised'), ('as well')");
+  await holds(0, 'promised');
+  const used = term((await cluster.status(0)).store.raft.term);
+  await cluster.stopAll();
+  // Hand-overs at the stop are quicker than the clock; nobody puts folders back as quickly.
+  await eventually('the clock is beyond the terms that were used', () =>
+    Promise.resolve(termFloorAt(used, Date.now()) > used + 4),
+  );
   for (const folder of forgetful) {
-    rmSync(folder, { recursive: true });
+    removeFolder(folder);
     renameSync(`${folder}.copy`, folder);
   }
   await serving(1, 2);
   for (let row = 0; row < 9; row++) await cluster.execute(1, `INSERT INTO t VALUES (${row})`);
+  assert.ok((await cluster.status(1)).store.raft.term > used + 4, 'no term is used again');
   start(0);
 
   const alarmsAt = async (at: number): Promise<string> =>

@@ -289,3 +289,14 @@ test('an acknowledgement of an earlier office does not count in the present one'
   node.hear(acceptedBy(b, 1, 2));
   assert.equal(node.raft.commitIndex, 0);
 });
+
+test('3.3 a node that met no leader since its start skips the terms below its floor', () => {
+  const termWon = (floor: number, meets: boolean): number => {
+    const node = createLoneNode(contentsWith(['a', 'b', 'c'], [5]), { termFloor: term(floor) });
+    if (meets) node.hear(heartbeatTo(5));
+    node.lead();
+    assert.equal(node.raft.softState.role, 'leader');
+    return node.raft.softState.term;
+  };
+  assert.deepEqual([termWon(900, false), termWon(900, true), termWon(3, false)], [900, 6, 6]);
+});

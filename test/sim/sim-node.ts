@@ -13,7 +13,7 @@ import { earlierOf } from '#raft/log-index.ts';
 import type { Message } from '#raft/message.ts';
 import { type NodeId, nodeId } from '#raft/node-id.ts';
 import type { LoadRequest, ReadState, Ready, SnapshotRequest } from '#raft/ready.ts';
-import { termZero } from '#raft/term.ts';
+import { term, termZero } from '#raft/term.ts';
 import { SimulatedDisk } from '../log/simulated-disk.ts';
 import type { DiskContents } from '../raft/memory-disk.ts';
 import {
@@ -317,6 +317,9 @@ export const start = (world: World, sim: SimNode): void => {
   const plan = startPlanOf(recovered, { appliedIndex, appliedTerm, membership });
   if (plan.append !== undefined) world.fail(`${sim.id} has a database that is ahead of its log`);
   world.trace(() => `${sim.id} starts`);
+  // Not at every start: two candidates of one term must stay common.
+  const nowMs = Math.floor(world.queue.now);
+  const termFloor = nowMs % 3 === 0 ? term(Math.floor(nowMs / 100)) : termZero;
   const life: Life = {
     node: createTestNode({
       id: sim.id,
@@ -324,7 +327,7 @@ export const start = (world: World, sim: SimNode): void => {
       raftStart: plan.start,
       codec: configurationCodec,
       database: sim.checkpoint,
-      options: world.raftOptions,
+      options: { ...world.raftOptions, termFloor },
       random: world.random.below,
       hooks: hooksOf(world, sim, () => life),
     }),

@@ -43,3 +43,21 @@ export const recoveryTermAfter = (lastTerm: Term): Term | undefined => {
 /** The term that a node of a recovered cluster is in before its first election. */
 export const firstTermOf = (recoveryTerm: Term): Term =>
   term(epochOf(recoveryTerm) * epochTerms + electedFrom);
+
+/** Terms of a cold start count the seconds since then: 1 January 2026 UTC. */
+const originMs = Date.UTC(2026, 0, 1);
+
+/** Until 2057. A clock that says later is not believed: elections need the rest of the ranks. */
+const clockedTermsMax = ranksOfElected - 2 ** 26;
+
+/**
+ * The earliest term in which a node campaigns that starts in `ownTerm` and meets no leader. Folders
+ * that were put back from copies would else use the terms again that the cluster has used since,
+ * and Raft takes entries of one index and term for the same. Only the clock is not put back. A
+ * wrong one costs nothing but this protection.
+ */
+export const termFloorAt = (ownTerm: Term, wallMs: number): Term => {
+  const seconds = Math.floor((wallMs - originMs) / 1000);
+  if (seconds < 0 || seconds > clockedTermsMax) return ownTerm;
+  return term((epochOf(ownTerm) === 0 ? 0 : firstTermOf(ownTerm)) + seconds);
+};

@@ -2,7 +2,13 @@
 // two entries that differ.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { epochOf, firstTermOf, isRecoveryTerm, recoveryTermAfter } from '#node/recovery/epoch.ts';
+import {
+  epochOf,
+  firstTermOf,
+  isRecoveryTerm,
+  recoveryTermAfter,
+  termFloorAt,
+} from '#node/recovery/epoch.ts';
 import { type Term, term } from '#raft/term.ts';
 
 const after = (last: number): Term => {
@@ -43,4 +49,16 @@ test('a recovery after a recovery after a recovery, with no leader in between, i
   const twice = after(led);
   assert.equal(recoveryTermAfter(twice), undefined);
   assert.ok(recoveryTermAfter(term(firstTermOf(twice) + 1)) !== undefined);
+});
+
+test('the term of a cold start follows the clock, stays in its epoch and can be recovered from', () => {
+  for (const own of [term(7), firstTermOf(after(7))]) {
+    const at = (year: number, second = 0) => termFloorAt(own, Date.UTC(year, 5, 1, 0, 0, second));
+    assert.equal(at(2027, 1), at(2027) + 1);
+    for (const floor of [at(2026), at(2057)]) {
+      assert.ok(floor > own && epochOf(floor) === epochOf(own) && !isRecoveryTerm(floor));
+      assert.equal(epochOf(after(floor + 50_000_000)), epochOf(own) + 1);
+    }
+    assert.deepEqual([at(1970), at(2060)], [own, own], 'clocks that are not believed');
+  }
 });

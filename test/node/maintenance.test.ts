@@ -6,7 +6,6 @@ import type { MaintenanceKind } from '#command/maintenance-codec.ts';
 import { encodeOutcome } from '#command/outcome-codec.ts';
 import { newSchemaIndex } from '#db/statement-text.ts';
 import type { Sample } from '#http/metrics/exposition.ts';
-import { createLogger } from '#node/logger.ts';
 import { againMs, maintainedBytesMax } from '#node/maintenance/bounds.ts';
 import { maintainedSamples } from '#node/maintenance/maintained-samples.ts';
 import { Maintenance } from '#node/maintenance/maintenance.ts';
@@ -28,13 +27,17 @@ const leader = (t: TestContext, kind: MaintenanceKind = 'vacuum') => {
     error: '',
     asked: 0,
     isLost: false,
+    hasRoom: true,
+    skipped: 0,
+    said: [] as unknown[],
     last: undefined as Uint8Array | undefined,
   };
   const samples = (): Promise<readonly Sample[]> =>
-    Promise.resolve(maintainedSamples({ lastMs: world.lastMs, vacuumsSkipped: 0 }));
+    Promise.resolve(maintainedSamples({ lastMs: world.lastMs, vacuumsSkipped: world.skipped }));
+  const say = (...parts: unknown[]): void => void world.said.push(parts.at(-1));
   const maintenance = new Maintenance({
     intervals: { vacuum: undefined, optimize: undefined, [kind]: dayMs },
-    log: createLogger('fatal', 'json', { node: 'n1', part: 'node' }),
+    log: { info: say, warn: say },
     mayRun: () => world.leads,
     findOlder: () => Promise.resolve(world.older),
     samples,
@@ -43,6 +46,7 @@ const leader = (t: TestContext, kind: MaintenanceKind = 'vacuum') => {
     propose: ({ command }, done) => {
       world.asked += 1;
       world.last = command;
+      if (!world.hasRoom) world.skipped += 1;
       if (world.isLost) done({ kind: 'refused', code: 'result_lost', message: '', applied: 'yes' });
       else done({ kind: 'outcome', index: 1, outcome: applied(world.error) });
     },
@@ -109,4 +113,14 @@ test('an ANALYZE is followed by what outdates all verdicts, whatever comes of it
   await look();
   const { texts, changesSchema } = decodeCommand(world.last ?? assert.fail());
   assert.deepEqual([world.asked, texts, changesSchema], [2, [newSchemaIndex], true]);
+});
+
+test('a VACUUM for which this disk had no room is not said to be done', async (t) => {
+  const { world, look } = leader(t);
+  for (const hasRoom of [false, true]) {
+    world.hasRoom = hasRoom;
+    await look();
+    world.nowMs += dayMs;
+  }
+  assert.match(world.said.join('\n'), /^maintenance was skipped here: .*\nmaintenance is done$/);
 });

@@ -5,6 +5,12 @@ import type { Sample } from '#http/metrics/exposition.ts';
 /** Seconds since 1970, by the log's time; labelled with the kind. */
 export const maintainedMetric = 'stockade_maintenance_last_timestamp_seconds';
 
+const skippedMetric = 'stockade_maintenance_skipped_total';
+
+/** How often there was no room for a VACUUM, by these numbers of a writer. */
+export const vacuumsSkippedIn = (samples: readonly Sample[]): number =>
+  samples.find(({ name }) => name === skippedMetric)?.value ?? 0;
+
 /** For `/metrics`. */
 export const maintainedSamples = ({ lastMs, vacuumsSkipped }: Maintained): readonly Sample[] => [
   ...Object.entries(lastMs).map(([kind, timeMs]) => ({
@@ -12,5 +18,5 @@ export const maintainedSamples = ({ lastMs, vacuumsSkipped }: Maintained): reado
     labels: { kind },
     value: timeMs / 1000,
   })),
-  { name: 'stockade_maintenance_skipped_total', labels: {}, value: vacuumsSkipped },
+  { name: skippedMetric, labels: {}, value: vacuumsSkipped },
 ];

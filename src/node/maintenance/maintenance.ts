@@ -11,7 +11,7 @@ import type { Sample } from '#http/metrics/exposition.ts';
 import type { Logger } from '#node/logger.ts';
 import type { FrontProposal } from '#node/seams/front-seam.ts';
 import { againMs, lookEveryMs, maintainedBytesMax } from './bounds.ts';
-import { maintainedMetric } from './maintained-samples.ts';
+import { maintainedMetric, vacuumsSkippedIn } from './maintained-samples.ts';
 
 /** Between two of a kind, milliseconds; undefined: never. */
 export type MaintenanceIntervals = Readonly<Record<MaintenanceKind, number | undefined>>;
@@ -19,7 +19,7 @@ export type MaintenanceIntervals = Readonly<Record<MaintenanceKind, number | und
 /** What it needs of the node. */
 export interface MaintenanceOptions {
   readonly intervals: MaintenanceIntervals;
-  readonly log: Logger;
+  readonly log: Pick<Logger, 'info' | 'warn'>;
   /** This node leads, and neither sends nor takes a copy of the database. */
   readonly mayRun: () => boolean;
   /** A member in reach that cannot read such an entry, if there is one. */
@@ -33,6 +33,9 @@ export interface MaintenanceOptions {
   readonly wallMs: () => number;
   readonly monotonicMs: () => number;
 }
+
+const noRoom =
+  'maintenance was skipped here: the disk has no room for a second copy of the database';
 
 /** See the head of this file. */
 export class Maintenance {
@@ -70,7 +73,8 @@ export class Maintenance {
     if (this.#isBusy || monotonicMs() < this.#notBeforeMs || !mayRun()) return;
     this.#isBusy = true;
     try {
-      const kind = this.#dueKind(intervals, await samples(), wallMs());
+      const before = await samples();
+      const kind = this.#dueKind(intervals, before, wallMs());
       if (kind === undefined || !mayRun()) return;
       const bytes = databaseBytes();
       if (bytes > maintainedBytesMax) {
@@ -83,7 +87,7 @@ export class Maintenance {
         this.#notBeforeMs = monotonicMs() + againMs;
         log.warn({ kind, older }, 'no maintenance before that node is upgraded');
       } else if (mayRun()) {
-        await this.#run(kind);
+        await this.#run(kind, vacuumsSkippedIn(before));
       }
     } catch (error) {
       // A writer that is replaced meanwhile gives no numbers, for instance.
@@ -94,7 +98,7 @@ export class Maintenance {
     }
   }
 
-  async #run(kind: MaintenanceKind): Promise<void> {
+  async #run(kind: MaintenanceKind, skippedBefore: number): Promise<void> {
     const { propose, schemaIndex, monotonicMs, log } = this.#options;
     const sinceMs = monotonicMs();
     const proposal: FrontProposal = {
@@ -114,7 +118,10 @@ export class Maintenance {
     if (problem === undefined) {
       this.#lastSeconds.set(kind, tookMs / 1000);
       this.#doneMs.set(kind, this.#options.wallMs());
-      log.info({ kind, tookMs }, 'maintenance is done');
+      // The outcome is the same on all nodes; only the writer's numbers tell of this disk.
+      const skipped = await this.#options.samples().then(vacuumsSkippedIn, () => 0);
+      if (skipped > skippedBefore) log.warn({ kind }, noRoom);
+      else log.info({ kind, tookMs }, 'maintenance is done');
       return;
     }
     this.#notBeforeMs = monotonicMs() + againMs;

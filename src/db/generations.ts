@@ -5,6 +5,7 @@ import { dirname, join } from 'node:path';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { removeAll } from '#io/remove-all.ts';
+import { rejoinAdvice } from './damage.ts';
 import {
   type FileEffects,
   generationsFolder,
@@ -96,9 +97,7 @@ export const makeCurrent = (dataFolder: string, generation: string, effects: Fil
     throw new CodedError(
       'data_folder_foreign',
       `there is no generation ${generation} in ${folder}`,
-      {
-        hint: 'Remove this node from the cluster and let it join anew with an empty folder.',
-      },
+      { hint: rejoinAdvice },
     );
   }
   writeCurrent(folder, generation, effects);

@@ -128,12 +128,11 @@ interface OpenGeneration {
 
 const usedBytesOf = (engine: Engine, store: PositionStore): number => {
   const pragma = (name: string): number => Number(engine.value(`PRAGMA ${name}`));
-  const pages = pragma('page_count') - pragma('freelist_count');
   const own = [LoadStore, KeptOutcomes, EndedTransactions].reduce(
     (sum, Table) => sum + new Table(engine, store).bytes,
     0,
   );
-  return Math.max(0, pages * pragma('page_size') - own);
+  return Math.max(0, pragma('page_count') * pragma('page_size') - reusableBytesOf(engine) - own);
 };
 
 const openOn = (

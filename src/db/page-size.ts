@@ -1,5 +1,8 @@
 // The size of a database's pages, as its header has it (sqlite.org/fileformat.html, 1.3.2).
 
+/** What stands before it in every database file. */
+export const headerMagic = 'SQLite format 3\0';
+
 /** A header is known so far. */
 export const pageSizeEnd = 18;
 

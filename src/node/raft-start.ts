@@ -1,6 +1,7 @@
 // Brings log and database together at a start: which state the consensus core begins with, what the
 // log must be told first, and when a folder is refused because the two cannot belong together.
 import { decodeProposal } from '#command/proposal-codec.ts';
+import { rejoinAdvice } from '#db/damage.ts';
 import { imageGeneration } from '#db/generations.ts';
 import { CodedError } from '#errors.ts';
 import type { LogAppend, RecoveredLog } from '#log/durable-log.ts';
@@ -37,7 +38,7 @@ export const startPlanOf = (
     throw new CodedError(
       'log_damaged',
       `the log begins behind entry ${log.trimmedIndex}, but the database ends at ${appliedIndex}`,
-      { hint: 'Remove this node from the cluster and let it join anew with an empty folder.' },
+      { hint: rejoinAdvice },
     );
   }
   if (termAt(log, appliedIndex) === database.appliedTerm) {
@@ -102,9 +103,7 @@ export const requireLogOfDatabase = (
   throw new CodedError(
     'log_damaged',
     `the log ends at entry ${log.lastIndex}, but the database has ${appliedIndex}: this node has forgotten what it acknowledged`,
-    {
-      hint: 'Where others go on, remove this node and let it join anew with an empty folder. Where none does, keep its database: "A log or a database cannot be read" in docs/DISASTERS.md.',
-    },
+    { hint: rejoinAdvice },
   );
 };
 

@@ -3,6 +3,7 @@
 // for entries that it does not have. So the identity says, from the first log on, that there is
 // one.
 import { join } from 'node:path';
+import { rejoinAdvice } from '#db/damage.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
@@ -26,7 +27,7 @@ export const requireLog = (
   throw new CodedError(
     'log_damaged',
     `the Raft log of ${dataFolder} is gone: this node forgot its votes and what it acknowledged`,
-    { hint: 'Remove this node from the cluster and let it join anew with an empty folder.' },
+    { hint: rejoinAdvice },
   );
 };
 

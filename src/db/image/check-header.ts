@@ -1,10 +1,9 @@
 // The first hundred bytes of a database file, before SQLite sees it (sqlite.org/fileformat2.html).
-import { pageBytesFrom } from '#db/page-size.ts';
+import { headerMagic, pageBytesFrom } from '#db/page-size.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Refuse } from './check-schema.ts';
 
 const headerBytes = 100;
-const magic = 'SQLite format 3\0';
 
 /** @throws what `refuse` makes when this is no whole database file that needs no other */
 export const checkHeader = (path: string, files: FileSystem, refuse: Refuse): void => {
@@ -17,7 +16,8 @@ export const checkHeader = (path: string, files: FileSystem, refuse: Refuse): vo
   } finally {
     file.close();
   }
-  if (header.toString('latin1', 0, magic.length) !== magic) throw refuse('it is no database');
+  if (header.toString('latin1', 0, headerMagic.length) !== headerMagic)
+    throw refuse('it is no database');
   const pageBytes = pageBytesFrom(header);
   const isPower = pageBytes >= 512 && (pageBytes & (pageBytes - 1)) === 0;
   if (!isPower) throw refuse(`its pages have ${pageBytes} bytes`);

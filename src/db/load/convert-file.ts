@@ -11,7 +11,7 @@ import { checkSchema } from '#db/image/check-schema.ts';
 import { checkTables, damagedPages } from '#db/image/find-damage.ts';
 import { piecesOf } from '#db/image/pieces.ts';
 import { quoted } from '#db/names.ts';
-import { pageBytesFrom } from '#db/page-size.ts';
+import { headerMagic, pageBytesFrom } from '#db/page-size.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { loadFileBytesMax } from '#limits.ts';
 import { checkFile, refusingFile } from './check-file.ts';
@@ -20,7 +20,6 @@ import { pageBytes } from './load-bounds.ts';
 import { refuseFile } from './refuse-file.ts';
 
 const headerBytes = 100;
-const magic = 'SQLite format 3\0';
 
 /** Read and hashed at a time. */
 const hashedBytes = 1024 * 1024;
@@ -53,7 +52,7 @@ const settleHeader = (path: string, files: FileSystem): void => {
   const file = files.open(path, 'write');
   try {
     const header = Buffer.alloc(headerBytes);
-    if (file.read(header, 0) < headerBytes || header.toString('latin1', 0, 16) !== magic) {
+    if (file.read(header, 0) < headerBytes || header.toString('latin1', 0, 16) !== headerMagic) {
       throw refuseFile('it is no database');
     }
     checkLength(header, file.status().bytes);

@@ -4,13 +4,12 @@
 import { join } from 'node:path';
 import { damageAdvice } from '#db/damage.ts';
 import { currentDatabaseFiles, hasDatabase } from '#db/database-files.ts';
+import { headerMagic } from '#db/page-size.ts';
 import { CodedError } from '#errors.ts';
 import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
 import { recoverSegments } from '#log/recover-log.ts';
 import { identityFileName } from '#node/identity-file.ts';
 import { hasSegments } from '#node/store-memory.ts';
-
-const magic = 'SQLite format 3\0';
 
 /** The smallest page of SQLite; a file has whole ones, whatever crash it has met. */
 const sectorBytes = 512;
@@ -24,7 +23,7 @@ const isFilled = (dataFolder: string, files: FileSystem): boolean => {
     const head = Buffer.alloc(sectorBytes);
     const bytes = file.read(head, 0);
     if (bytes === 0) return false;
-    if (bytes === sectorBytes && head.toString('latin1').startsWith(magic)) return true;
+    if (bytes === sectorBytes && head.toString('latin1').startsWith(headerMagic)) return true;
   } finally {
     file.close();
   }

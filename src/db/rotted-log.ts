@@ -9,7 +9,7 @@ import { type DatabasePaths, fileBytes } from './database-files.ts';
 import { machineFault } from './machine-errors.ts';
 
 const saltBytes = 8;
-const [saltInIndex, saltInLog, writtenInIndex] = [32, 16, 96];
+const [saltInIndex, saltInLog, saltInFirstFrame, writtenInIndex] = [32, 16, 40, 96];
 
 const readAt = (file: OpenFile, bytes: number, position: number): Buffer => {
   const read = Buffer.alloc(bytes);
@@ -19,7 +19,9 @@ const readAt = (file: OpenFile, bytes: number, position: number): Buffer => {
 
 /** True also for an index of another log: one of the two may be older behind a cut of power. */
 const hasWrittenFrames = (log: OpenFile, index: Buffer): boolean => {
-  const salt = readAt(log, saltBytes, saltInLog);
+  const tail = new WalTail(log);
+  // A header that is damaged does not tell whose it is; the frame in the same sector does.
+  const salt = readAt(log, saltBytes, tail.position.salts === '' ? saltInFirstFrame : saltInLog);
   // The index has the byte order of this machine.
   const [written = 0] = new Uint32Array(Uint8Array.from(index.subarray(writtenInIndex)).buffer);
   const isOfThisLog =
@@ -27,7 +29,6 @@ const hasWrittenFrames = (log: OpenFile, index: Buffer): boolean => {
     salt.equals(index.subarray(saltInIndex, saltInIndex + saltBytes));
   if (written === 0 || !isOfThisLog) return true;
   // Only whole transactions are written back.
-  const tail = new WalTail(log);
   while (tail.position.frames < written) if (tail.next() === undefined) return false;
   return true;
 };

@@ -34,6 +34,7 @@ test('damage among the frames that were written back refuses the start; behind t
   assert.equal(startedWith(flipped(written + 100)), 4);
   for (const damage of [
     flipped(9),
+    flipped(17),
     flipped(42),
     flipped(written - 1),
     (log: Buffer) => log.subarray(0, written - 1),

@@ -2,17 +2,19 @@
 import { invariant } from '#invariant.ts';
 import { adoptConfigurations } from './adopt-configuration.ts';
 import { advanceCommit } from './commit.ts';
+import { isContradiction } from './contradiction.ts';
 import type { Entry } from './entry.ts';
 import { followLeader } from './follow-leader.ts';
 import { earlierOf, indexAfter, type LogIndex, laterOf } from './log-index.ts';
 import type { Append } from './message.ts';
-import { raise, retractAcknowledgements } from './outbox.ts';
+import { retractAcknowledgements } from './outbox.ts';
 import { type RaftState, send } from './raft-state.ts';
 import { termZero } from './term.ts';
 
 /** Takes the entries if they fit the log, and answers; the answer waits for the disk. */
 export const receiveAppend = (state: RaftState, message: Append): void => {
   if (!followLeader(state, message)) return;
+  if (isContradiction(state, message.from, message.prevIndex, message.prevTerm)) return;
   if (message.prevIndex < state.commitIndex) {
     receiveBelowCommit(state, message);
     return;
@@ -30,23 +32,11 @@ export const receiveAppend = (state: RaftState, message: Append): void => {
  * leader's too (leader completeness, 3.6.3), so only what is behind them is looked at.
  */
 const receiveBelowCommit = (state: RaftState, message: Append): void => {
-  const contradicted = message.entries.find(
-    (entry) =>
-      entry.index <= state.commitIndex &&
-      entry.index >= state.log.trimmedIndex &&
-      !state.log.matches(entry.index, entry.term),
-  );
-  if (contradicted !== undefined) {
-    contradiction(state, message, contradicted.index);
+  if (message.entries.some(({ index, term }) => isContradiction(state, message.from, index, term)))
     return;
-  }
   const behind = message.entries.filter((entry) => entry.index > state.commitIndex);
   appendFromLeader(state, behind);
   acceptUpTo(state, message, behind.at(-1)?.index ?? state.commitIndex);
-};
-
-const contradiction = (state: RaftState, message: Append, index: LogIndex): void => {
-  raise(state.outbox, { kind: 'committed-entry-contradicted', node: message.from, index });
 };
 
 /**

@@ -1,6 +1,7 @@
 // InstallSnapshot at the receiver (dissertation 5). The image is already on this node's disk,
 // beside the database in use; here it is decided whether the log starts anew behind it.
 import { invariant } from '#invariant.ts';
+import { isContradiction } from './contradiction.ts';
 import { followLeader } from './follow-leader.ts';
 import { indexAfter } from './log-index.ts';
 import type { Snapshot } from './message.ts';
@@ -16,6 +17,7 @@ export const receiveSnapshot = (state: RaftState, message: Snapshot): void => {
   invariant(message.term <= state.term, 'a later term was entered before');
   const isLate = message.term < state.term;
   if (isLate ? state.role.kind !== 'follower' : !followLeader(state, message)) return;
+  if (!isLate && isContradiction(state, message.from, message.index, message.indexTerm)) return;
   adoptImage(state, message);
   send(state, {
     kind: 'append-reply',

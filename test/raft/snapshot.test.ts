@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { describeMembership } from '#raft/describe.ts';
 import { logIndex } from '#raft/log-index.ts';
+import type { Message } from '#raft/message.ts';
 import { nodeId } from '#raft/node-id.ts';
 import { type Cluster, command, createLedCluster } from './cluster.ts';
 import { appendTo, c, contentsWith, createLoneNode, entriesOf, snapshotTo } from './lone-node.ts';
@@ -196,4 +197,30 @@ test('a database that is being replaced may report what it applied before', () =
   node.hear(snapshotTo(3, 9, 3));
   node.raft.applied(logIndex(1));
   assert.match(node.raft.describe(), / applied=9 /);
+});
+
+test('a leader of another history is found out also where the log is trimmed', () => {
+  const heard = (message: Message) => {
+    const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2, 3, 3, 3]));
+    node.hear(appendTo({ term: 3, prev: [6, 3], commit: 6 }));
+    node.member.node.trim(logIndex(5));
+    const answers = node.hear(message).length;
+    return [answers, ...node.member.alarms.map(({ kind }) => kind)];
+  };
+  for (const other of [
+    appendTo({ term: 9, prev: [2, 2], entries: entriesOf(3, 9) }),
+    appendTo({ term: 9, prev: [3, 9] }),
+    appendTo({ term: 9, prev: [6, 9] }),
+    snapshotTo(9, 3, 9),
+    snapshotTo(9, 6, 2),
+  ]) {
+    assert.deepEqual(heard(other), [0, 'committed-entry-contradicted']);
+  }
+  for (const same of [
+    appendTo({ term: 9, prev: [0, 0], entries: entriesOf(1, 1, 2, 2, 3) }),
+    appendTo({ term: 9, prev: [6, 3], entries: entriesOf(7, 9) }),
+    snapshotTo(9, 3, 2),
+  ]) {
+    assert.deepEqual(heard(same), [1]);
+  }
 });

@@ -43,6 +43,7 @@ export const damaged = (where: string, why: string): CodedError =>
       'Nothing was changed. While other nodes go on, remove this one there and let it join anew ' +
       'with an empty folder: "A node under its old name" in docs/DISASTERS.md. Never put an older ' +
       'copy of the folder in its place: the node would vote a second time in terms it has voted in. ' +
+      'Keep its authority folder, if it has one. ' +
       'Where no other goes on, keep this folder: "A log or a database cannot be read" there.',
   });
 

@@ -110,7 +110,7 @@ export class NodeLoop {
       appliedIndex: feed.appliedIndex,
       schemaIndex: this.#schemaIndex,
       ready: this.#ready && agreement.isFit && disk.appends && !removal.removed && !own.isRestoring,
-      quarantined: agreement.quarantine.mark !== undefined,
+      quarantined: agreement.quarantine.mark !== undefined || agreement.history.isHere,
       catchingUp: this.#parts.catchUp.isBehind,
       generation: this.#options.keeper.adoptions,
     });

@@ -93,4 +93,8 @@ test('a node that alone has what the others forgot is not overwritten by their l
   const said = await alarmsAt(0);
   assert.match(said, /^ALARM +history_lost: entry \d+ is committed here/m);
   assert.doesNotMatch(said, /quarantined/);
+  await eventually('its history is not read as that of the cluster', async () => {
+    const { text } = await cluster.ask(0, '/db/query?level=none&q=SELECT+a+FROM+t');
+    return text.includes('replica_differs');
+  });
 });

@@ -29,7 +29,7 @@ export const errorMeanings = {
   killed: 'Somebody with the permission kill ended the request; nothing of it was applied.',
   not_killable: 'The request cannot be ended here: the log has it, or another node runs it.',
   queue_full: 'Too much work is waiting; nothing was done.',
-  replica_differs: 'The data of this node is not what the others have; it is being replaced.',
+  replica_differs: 'The data of this node is not what the others have.',
   timeout: 'The time for this request is over.',
   audit_failed: 'The audit log cannot be written, and what it does not hold is not done.',
   shutting_down: 'This node is stopping and takes no new requests.',

@@ -1,6 +1,6 @@
 // A cluster that lost its quorum for good goes on with those who are left: a new configuration, in
 // a new epoch, at the end of every survivor's log. Nothing is committed by this: the survivors
-// elect a leader as always, the one with the best log wins, and what it has is what the cluster
+// elect a leader as always, the best log of a majority wins, and what it has is what the cluster
 // has. What was not committed before may be committed then; what only the lost nodes had is lost.
 import { encodeClusterRecord } from '#command/cluster-record-codec.ts';
 import type { ClusterRecord, DeniedRecord, MemberRecord } from '#command/member.ts';

@@ -1,7 +1,21 @@
-// What the node and its writer say to each other.
+// The IPC messages between the node and its writer process, which handles them in order.
+import { deserialize, serialize } from 'node:v8';
 import { WireReader, WireWriter, wireType } from '#command/wire.ts';
-import type { Trial, TrialResult, TrialStep } from '#db/try-transaction.ts';
-import type { AppliedBatch, CommittedEntry, Reaped, Writer } from '#db/writer.ts';
+import type {
+  AppliedBatch,
+  CommittedEntry,
+  Executed,
+  HeldBegin,
+  HeldFinish,
+  HeldStep,
+  Reaped,
+  Refused,
+  RequestResult,
+  StepResult,
+  WriteBatch,
+  WriteRequest,
+  Writer,
+} from '#db/writer.ts';
 import type { Sample } from '#http/metrics/exposition.ts';
 import { invariant } from '#invariant.ts';
 import {
@@ -61,16 +75,9 @@ export interface WriterFailure {
 
 const kinds: readonly EntryKind[] = ['command', 'configuration', 'barrier'];
 
-/** A batch for the writer; see `Writer.apply`. */
-interface EntriesFrame {
-  readonly entries: readonly CommittedEntry[];
-  readonly mayGroup: boolean;
-}
-
-const entriesCodec: SeamCodec<EntriesFrame> = {
-  encode: ({ entries, mayGroup }) => {
+const entriesCodec: SeamCodec<readonly CommittedEntry[]> = {
+  encode: (entries) => {
     const out = scratch;
-    out.varintField(6, mayGroup ? 1 : 0);
     for (const entry of entries) {
       out.varintField(1, entry.index);
       out.varintField(2, entry.term);
@@ -83,7 +90,6 @@ const entriesCodec: SeamCodec<EntriesFrame> = {
   decode: (bytes) => {
     // One copy for the whole batch: entries outlive the frame they came in.
     const input = new WireReader(Buffer.from(bytes));
-    const mayGroup = number(input, 6) === 1;
     const entries: CommittedEntry[] = [];
     while (!input.done) {
       const index = number(input, 1);
@@ -94,7 +100,7 @@ const entriesCodec: SeamCodec<EntriesFrame> = {
       field(input, 5, wireType.bytes);
       entries.push({ index, term, kind, render, data: input.bytes() });
     }
-    return { entries, mayGroup };
+    return entries;
   },
 };
 
@@ -111,12 +117,8 @@ const appliedCodec: SeamCodec<AppliedBatch> = {
       out.bytesField(9, chain);
     }
     out.varintField(10, batch.replaced ? 1 : 0);
-    out.varintField(14, batch.grouped ? 1 : 0);
-    out.varintField(11, batch.slow.length);
-    for (const { index, processorMs } of batch.slow) {
-      out.varintField(12, index);
-      out.varintField(13, Math.round(processorMs));
-    }
+    out.varintField(11, batch.mismatches.length);
+    for (const index of batch.mismatches) out.varintField(12, index);
     for (const { index, outcome } of batch.outcomes) {
       out.varintField(5, index);
       out.bytesField(6, outcome);
@@ -136,11 +138,7 @@ const appliedCodec: SeamCodec<AppliedBatch> = {
       return { index, chain: input.bytes() };
     });
     const replaced = number(input, 10) === 1;
-    const grouped = number(input, 14) === 1;
-    const slow = Array.from({ length: number(input, 11) }, () => ({
-      index: number(input, 12),
-      processorMs: number(input, 13),
-    }));
+    const mismatches = Array.from({ length: number(input, 11) }, () => number(input, 12));
     const outcomes: { index: number; outcome: Buffer }[] = [];
     while (!input.done) {
       const index = number(input, 5);
@@ -155,10 +153,76 @@ const appliedCodec: SeamCodec<AppliedBatch> = {
       marks,
       outcomes,
       replaced,
-      grouped,
-      slow,
+      mismatches,
     };
   },
+};
+
+const batchCodec: SeamCodec<WriteBatch> = {
+  encode: ({ term, firstIndex, requests }) => {
+    scratch.varintField(1, term);
+    scratch.varintField(2, firstIndex);
+    for (const request of requests) {
+      scratch.varintField(3, request.ticket);
+      scratch.varintField(4, request.timeMs);
+      scratch.varintField(5, request.render);
+      scratch.bytesField(6, request.seed);
+      scratch.bytesField(7, request.command);
+    }
+    return scratch.lend();
+  },
+  decode: (bytes) => {
+    const input = new WireReader(Buffer.from(bytes));
+    const term = number(input, 1);
+    const firstIndex = number(input, 2);
+    const requests: WriteRequest[] = [];
+    while (!input.done) {
+      requests.push({
+        ticket: number(input, 3),
+        timeMs: number(input, 4),
+        render: number(input, 5),
+        seed: buffer(input, 6),
+        command: buffer(input, 7),
+      });
+    }
+    return { term, firstIndex, requests };
+  },
+};
+
+const resultsCodec: SeamCodec<readonly RequestResult[]> = {
+  encode: (results) => {
+    for (const result of results) {
+      scratch.varintField(1, result.kind === 'executed' ? 1 : 0);
+      if (result.kind === 'executed') {
+        scratch.bytesField(2, result.data);
+        scratch.bytesField(3, result.outcome);
+      } else scratch.bytesField(4, serialize(result));
+    }
+    return scratch.lend();
+  },
+  decode: (bytes) => {
+    const input = new WireReader(Buffer.from(bytes));
+    const results: RequestResult[] = [];
+    while (!input.done) {
+      results.push(
+        number(input, 1) === 1
+          ? { kind: 'executed', data: buffer(input, 2), outcome: buffer(input, 3) }
+          : (deserialize(buffer(input, 4)) as RequestResult),
+      );
+    }
+    return results;
+  },
+};
+
+/** For messages that contain bytes and are not on the path of every write. */
+const cloneCodec = <Value>(): SeamCodec<Value> => ({
+  encode: serialize,
+  decode: (bytes) => deserialize(Buffer.from(bytes)) as Value,
+});
+
+const buffer = (input: WireReader, wanted: number): Buffer => {
+  field(input, wanted, wireType.bytes);
+  return input.bytes();
 };
 
 const field = (input: WireReader, wanted: number, type: number): void => {
@@ -179,17 +243,11 @@ export const startWriter: Method<WriterStart, WriterStarted> = {
 };
 
 /** Applies entries in order; several frames may be under way, answered in order. */
-export const applyEntries: Method<EntriesFrame, AppliedBatch> = {
+export const applyEntries: Method<readonly CommittedEntry[], AppliedBatch> = {
   kind: 2,
   request: entriesCodec,
   reply: appliedCodec,
 };
-
-/** An open group is to be committed. */
-export const commitGroup: SeamEvent<undefined> = { kind: 17, value: emptyCodec };
-
-/** A group was committed: the file has everything up to this entry. */
-export const groupCommitted: SeamEvent<number> = { kind: 18, value: jsonCodec() };
 
 /** The highest applied index that survives a power cut. */
 export const durableIndexOf: Method<undefined, { readonly index: number }> = {
@@ -208,98 +266,39 @@ export const usedBytesOf: Method<undefined, number> = {
 /** See `Writer.reusableBytes`. */
 export const reusableBytesOf: Method<undefined, number> = { ...usedBytesOf, kind: 20 };
 
-/** Runs commands (`data` of entries) between batches and undoes them; see `Writer.rehearse`. */
-export const rehearseCommands: Method<readonly Uint8Array[], string> = {
+/** See `Writer.execute`. It may be sent right after `commitBatch`, without awaiting that reply. */
+export const executeBatch: Method<WriteBatch, readonly RequestResult[]> = {
   kind: 6,
-  request: {
-    encode: (commands) => {
-      for (const data of commands) scratch.bytesField(1, data);
-      return scratch.lend();
-    },
-    decode: (bytes) => {
-      const input = new WireReader(bytes);
-      const commands: Uint8Array[] = [];
-      while (!input.done) {
-        field(input, 1, wireType.bytes);
-        commands.push(input.bytes());
-      }
-      return commands;
-    },
-  },
-  reply: jsonCodec(),
+  request: batchCodec,
+  reply: resultsCodec,
 };
 
-/** The next command of a rehearsal begins now: from here on its deadline counts. */
-export const rehearsalStarted: SeamEvent<undefined> = { kind: 7, value: emptyCodec };
-
-const trialCodec: SeamCodec<Trial> = {
-  encode: ({ data, steps }) => {
-    const out = scratch;
-    out.bytesField(1, data);
-    for (const { statements, render, digest } of steps) {
-      out.varintField(2, statements);
-      out.varintField(3, render);
-      out.bytesField(4, digest);
-    }
-    return out.lend();
-  },
-  decode: (bytes) => {
-    const input = new WireReader(Buffer.from(bytes));
-    field(input, 1, wireType.bytes);
-    const data = input.bytes();
-    const steps: TrialStep[] = [];
-    while (!input.done) {
-      const statements = number(input, 2);
-      const render = number(input, 3);
-      field(input, 4, wireType.bytes);
-      steps.push({ statements, render, digest: input.bytes() });
-    }
-    return { data, steps };
-  },
+/** See `Writer.commit`. */
+export const commitBatch: Method<undefined, AppliedBatch> = {
+  kind: 7,
+  request: emptyCodec,
+  reply: appliedCodec,
 };
 
-const trialKinds: readonly TrialResult['kind'][] = ['ran', 'differs', 'schema-changed', 'trouble'];
+/** See `Writer.rollback`. */
+export const rollbackBatch: SeamEvent<undefined> = { kind: 12, value: emptyCodec };
 
-const trialResultCodec: SeamCodec<TrialResult> = {
-  encode: (result) => {
-    const out = scratch;
-    out.varintField(1, trialKinds.indexOf(result.kind));
-    if (result.kind === 'ran') {
-      out.varintField(2, result.failed ? 1 : 0);
-      out.bytesField(3, result.digest);
-      out.bytesField(4, result.json);
-      out.varintField(5, result.index);
-    } else if (result.kind === 'schema-changed') out.varintField(2, result.schemaIndex);
-    else if (result.kind === 'trouble') out.stringField(2, result.reason);
-    return out.lend();
-  },
-  decode: (bytes) => {
-    const input = new WireReader(Buffer.from(bytes));
-    const kind = trialKinds[number(input, 1)];
-    if (kind === 'schema-changed') return { kind, schemaIndex: number(input, 2) };
-    if (kind === 'differs') return { kind };
-    if (kind === 'trouble') {
-      field(input, 2, wireType.bytes);
-      return { kind, reason: input.string() };
-    }
-    const failed = number(input, 2) === 1;
-    field(input, 3, wireType.bytes);
-    const digest = Buffer.from(input.bytes());
-    field(input, 4, wireType.bytes);
-    const json = Buffer.from(input.bytes());
-    return { kind: 'ran', failed, digest, json, index: number(input, 5) };
-  },
+/** See `Writer.beginHeld`. */
+export const beginHeld: SeamEvent<HeldBegin> = { kind: 13, value: cloneCodec() };
+
+/** See `Writer.stepHeld`. */
+export const stepHeld: Method<HeldStep, StepResult> = {
+  kind: 17,
+  request: cloneCodec(),
+  reply: cloneCodec(),
 };
 
-/** Runs an interactive transaction between batches and undoes it. */
-export const tryTransaction: Method<Trial, TrialResult> = {
-  kind: 12,
-  request: trialCodec,
-  reply: trialResultCodec,
+/** See `Writer.finishHeld`. */
+export const finishHeld: Method<HeldFinish, Executed | Refused> = {
+  kind: 18,
+  request: cloneCodec(),
+  reply: cloneCodec(),
 };
-
-/** A transaction is run from here on. */
-export const trialStarted: SeamEvent<undefined> = { kind: 13, value: emptyCodec };
 
 /** Closes the database; the writer exits after its answer. */
 export const stopWriter: Method<undefined, undefined> = {

@@ -27,6 +27,7 @@ export const layers: Readonly<Record<string, readonly string[]>> = {
   audit: ring,
   process: ring,
   store: ring,
+  replication: pure,
   transport: [...ring, 'tls'],
   cluster: [...ring, 'tls', 'transport'],
   http: ['auth', 'audit', 'command'],
@@ -48,6 +49,7 @@ export const layers: Readonly<Record<string, readonly string[]>> = {
     'cluster',
     'store',
     'http',
+    'replication',
     'certs-tool',
   ],
 };

@@ -38,6 +38,18 @@ export const propose = (
   return role.kind === 'leader' ? append(state, role, kind, data) : refuse(role);
 };
 
+/** Appends all commands or none; the result names the first. Only that one has to fit. */
+export const proposeAll = (state: RaftState, commands: readonly Uint8Array[]): Proposed => {
+  const role = officeThatAppends(state);
+  if (role.kind !== 'leader') return refuse(role);
+  const [first, ...rest] = commands;
+  if (first === undefined) return refuse({ kind: 'invalid', reason: 'the batch is empty' });
+  const proposed = append(state, role, 'command', first);
+  if (proposed.kind === 'accepted')
+    for (const data of rest) appendOwn(state, role, 'command', data);
+  return proposed;
+};
+
 /**
  * Appends a configuration. One change at a time (4.1), and none before an entry of the own term is
  * committed: without it two leaders' changes could be in force with majorities that do not meet.

@@ -8,7 +8,7 @@ import type { LogIndex } from './log-index.ts';
 import type { ConfigurationCodec, Membership, MembershipChange } from './membership.ts';
 import type { Message } from './message.ts';
 import type { NodeId } from './node-id.ts';
-import { propose, proposeConfiguration } from './propose.ts';
+import { propose, proposeAll, proposeConfiguration } from './propose.ts';
 import { createRaftState, currentSoftState, membershipOf, type RaftState } from './raft-state.ts';
 import { readIndex } from './read-index.ts';
 import type { Proposed, Ready, Refusal, SoftState } from './ready.ts';
@@ -98,6 +98,8 @@ export interface Raft {
   step(message: Message): void;
   /** `data` belongs to the core from here on. */
   propose(data: Uint8Array): Proposed;
+  /** Appends all commands as consecutive entries, or none. The result names the first entry. */
+  proposeAll(commands: readonly Uint8Array[]): Proposed;
   /** `data` is for drivers, empty unless given: an entry that changes nothing may carry a mark. */
   proposeBarrier(data?: Uint8Array): Proposed;
   /**
@@ -180,6 +182,7 @@ export const createRaft = (options: RaftOptions, start: RaftStart): Raft => {
     },
     step: (message) => step(state, message),
     propose: (data) => propose(state, 'command', data),
+    proposeAll: (commands) => proposeAll(state, commands),
     proposeBarrier: (data = new Uint8Array(0)) => propose(state, 'barrier', data),
     proposeConfiguration: (changes, context) => proposeConfiguration(state, changes, context),
     readIndex: (context) => readIndex(state, context),

@@ -1,0 +1,204 @@
+// The leader's write queue: one queue per user, served in turns.
+//
+// Writer time above `freeMs` for one request is that user's debt. While other users are writing, a
+// user waits three times the debt, and so takes at most a quarter of the writer with slow writes.
+// SQL that was killed is refused for a while without being run, which stops retry storms.
+import { type Respond, refused, type WriteRefusal, type WriteRequest } from './write-request.ts';
+
+const freeMs = 20;
+const debtFactor = 3;
+/** Less than a request may wait in the queue, so that a long migration does not lock a user out. */
+const pauseMsMax = 20_000;
+/** A user counts as writing for this long after a request. */
+const activeMs = 10_000;
+
+const userRequestsMax = 4096;
+const userBytesMax = 32 * 1024 * 1024;
+const totalBytesMax = 4 * userBytesMax;
+
+const batchRequestsMax = 512;
+const batchBytesMax = 1024 * 1024;
+
+const blockMsMin = 10_000;
+const blockMsMax = 600_000;
+const blocksPerUserMax = 64;
+
+/** A request that has not been proposed yet. */
+export interface QueuedWrite {
+  readonly request: WriteRequest;
+  readonly respond: Respond;
+  readonly queuedMs: number;
+  /** Set if the request begins a held transaction; told if that ends without a commit. */
+  readonly onLost?: (reason: WriteRefusal) => void;
+  /** The writer has died while executing it before. */
+  crashed?: boolean;
+}
+
+interface Block {
+  readonly untilMs: number;
+  readonly lengthMs: number;
+  readonly reason: string;
+}
+
+interface UserQueue {
+  writes: QueuedWrite[];
+  bytes: number;
+  lastWriteMs: number;
+  pausedUntilMs: number;
+  /** By fingerprint of the SQL, oldest first. */
+  readonly blocks: Map<string, Block>;
+}
+
+/** Whether two requests can share a batch. */
+const canShare = (first: QueuedWrite, next: QueuedWrite): boolean =>
+  first.request.mode === next.request.mode &&
+  first.onLost === undefined &&
+  next.onLost === undefined;
+
+/** Requests that wait for the writer. All times are of one monotonic clock. */
+export class FairQueue {
+  /** Bounded by the users of the auth file. */
+  readonly #users = new Map<string, UserQueue>();
+  /** Users with requests, in the order of their turns. */
+  readonly #turns = new Set<UserQueue>();
+  readonly #fingerprint: (request: WriteRequest) => string;
+  #size = 0;
+  #bytes = 0;
+
+  /** @param fingerprint equal for requests with the same SQL text */
+  constructor(fingerprint: (request: WriteRequest) => string) {
+    this.#fingerprint = fingerprint;
+  }
+
+  get size(): number {
+    return this.#size;
+  }
+
+  /** Adds a request at the end of its user's queue; false if that is full. */
+  push(write: QueuedWrite): boolean {
+    const user = this.#user(write.request.user);
+    const full =
+      user.writes.length >= userRequestsMax ||
+      user.bytes >= userBytesMax ||
+      this.#bytes >= totalBytesMax;
+    if (full) return false;
+    user.lastWriteMs = write.queuedMs;
+    user.writes.push(write);
+    this.#count(user, write, 1);
+    return true;
+  }
+
+  /** Returns requests to the heads of their queues. Their users keep the turns they had. */
+  putBack(writes: readonly QueuedWrite[]): void {
+    if (writes.length === 0) return;
+    const others = [...this.#turns];
+    this.#turns.clear();
+    for (const { request } of writes) this.#turns.add(this.#user(request.user));
+    for (const user of others) this.#turns.add(user);
+    for (const write of writes.toReversed()) {
+      const user = this.#user(write.request.user);
+      user.writes.unshift(write);
+      this.#count(user, write, 1);
+    }
+  }
+
+  /** Takes the next batch: requests of one mode, or one that begins a transaction. May be empty. */
+  takeBatch(nowMs: number): QueuedWrite[] {
+    const batch: QueuedWrite[] = [];
+    let bytes = 0;
+    // A user that is added again is visited again, after the others.
+    for (const user of this.#turns) {
+      const write = user.writes[0];
+      if (write === undefined || this.#isPaused(user, nowMs)) continue;
+      if (batch[0] !== undefined && !canShare(batch[0], write)) break;
+      user.writes.shift();
+      this.#turns.delete(user);
+      this.#count(user, write, -1);
+      batch.push(write);
+      bytes += write.request.command.length;
+      if (batch.length >= batchRequestsMax || bytes >= batchBytesMax) break;
+    }
+    return batch;
+  }
+
+  /** Removes and returns the requests that match. */
+  remove(matches: (write: QueuedWrite) => boolean): QueuedWrite[] {
+    return [...this.#turns].flatMap((user) => {
+      const removed = user.writes.filter(matches);
+      if (removed.length > 0) user.writes = user.writes.filter((write) => !matches(write));
+      for (const write of removed) this.#count(user, write, -1);
+      return removed;
+    });
+  }
+
+  /** Ends a user's turn, in which one request has occupied the writer for `wallMs`. */
+  charge(name: string, wallMs: number, nowMs: number): void {
+    if (wallMs <= freeMs || name === '') return;
+    const user = this.#user(name);
+    const untilMs = Math.max(user.pausedUntilMs, nowMs) + debtFactor * (wallMs - freeMs);
+    user.pausedUntilMs = Math.min(untilMs, nowMs + pauseMsMax);
+    if (this.#turns.delete(user)) this.#turns.add(user);
+  }
+
+  /** Refuses this SQL for its user for 10 s, and twice as long each time it is killed again. */
+  block(request: WriteRequest, reason: string, nowMs: number): void {
+    const { blocks } = this.#user(request.user);
+    const key = this.#keyOf(request);
+    const lengthMs = Math.min(2 * (blocks.get(key)?.lengthMs ?? blockMsMin / 2), blockMsMax);
+    blocks.delete(key);
+    blocks.set(key, { untilMs: nowMs + lengthMs, lengthMs, reason });
+    const [oldest = ''] = blocks.keys();
+    if (blocks.size > blocksPerUserMax) blocks.delete(oldest);
+  }
+
+  /** The refusal for SQL that is blocked now. */
+  blocked(request: WriteRequest, nowMs: number): WriteRefusal | undefined {
+    const { blocks } = this.#user(request.user);
+    if (blocks.size === 0 || request.mode !== 'execute') return undefined;
+    let anyInForce = false;
+    for (const [key, { untilMs }] of blocks) {
+      anyInForce ||= untilMs > nowMs;
+      if (nowMs > untilMs + blockMsMax) blocks.delete(key);
+    }
+    const block = anyInForce ? blocks.get(this.#keyOf(request)) : undefined;
+    if (block === undefined || block.untilMs <= nowMs) return undefined;
+    const seconds = Math.ceil((block.untilMs - nowMs) / 1000);
+    return refused(
+      'statement_too_expensive',
+      `the same SQL was stopped recently and is refused for another ${seconds} s: ${block.reason}`,
+    );
+  }
+
+  /** The limit is part of the key, so that raising it takes effect at once. */
+  #keyOf(request: WriteRequest): string {
+    return `${request.limit.ms} ${this.#fingerprint(request)}`;
+  }
+
+  #isPaused(user: UserQueue, nowMs: number): boolean {
+    if (user.pausedUntilMs <= nowMs) return false;
+    for (const [name, other] of this.#users) {
+      if (other !== user && name !== '' && nowMs - other.lastWriteMs < activeMs) return true;
+    }
+    // Debt does not pile up while a user is alone.
+    user.pausedUntilMs = 0;
+    return false;
+  }
+
+  #count(user: UserQueue, { request }: QueuedWrite, sign: 1 | -1): void {
+    this.#size += sign;
+    this.#bytes += sign * request.command.length;
+    user.bytes += sign * request.command.length;
+    if (user.writes.length > 0) this.#turns.add(user);
+    else this.#turns.delete(user);
+  }
+
+  #user(name: string): UserQueue {
+    let user = this.#users.get(name);
+    if (user === undefined) {
+      const lastWriteMs = Number.NEGATIVE_INFINITY;
+      user = { writes: [], bytes: 0, lastWriteMs, pausedUntilMs: 0, blocks: new Map() };
+      this.#users.set(name, user);
+    }
+    return user;
+  }
+}

@@ -1,0 +1,102 @@
+// Requests whose entries are in the log. Each is answered by what is applied at its index: with its
+// outcome if that entry has its term, and with `applied: no` if it has another (Raft's log matching).
+import { type Respond, refused, type WriteRefusal, type WriteReply } from './write-request.ts';
+
+/** Identifies a log entry. */
+export interface EntryId {
+  readonly index: number;
+  readonly term: number;
+}
+
+/** The encoded outcome of an entry that was applied from the log. */
+export interface EntryOutcome {
+  readonly index: number;
+  readonly outcome: Uint8Array;
+}
+
+interface ProposedWrite extends EntryId {
+  readonly respond: Respond;
+  /** From the leader's execution. Undefined if the outcome comes from applying the entry. */
+  readonly outcome: Uint8Array | undefined;
+  readonly render: number;
+  readonly expiresMs: number;
+}
+
+const replaced = refused('leadership_lost', 'another leader took over; nothing was applied');
+
+const unknown: WriteRefusal = {
+  ...replaced,
+  message: 'another leader took over; whether the write was applied is not known',
+  applied: 'unknown',
+};
+
+const expired: WriteRefusal = {
+  ...refused('timeout', 'the time for this request is over; whether it is applied is not known'),
+  applied: 'unknown',
+};
+
+const resultLost: WriteRefusal = {
+  ...refused('result_lost', 'the write was applied, but its result was lost with the writer'),
+  applied: 'yes',
+};
+
+const replyWith = (index: number, outcome: Uint8Array | undefined): WriteReply =>
+  outcome === undefined ? resultLost : { kind: 'outcome', index, outcome };
+
+/** Usually one batch; more after leadership was lost and regained. */
+export class ProposedWrites {
+  #writes: ProposedWrite[] = [];
+
+  get size(): number {
+    return this.#writes.length;
+  }
+
+  add(write: ProposedWrite): void {
+    this.#writes.push(write);
+  }
+
+  /** `renderBits` for an entry that is applied from the log; 0 if its outcome is not needed. */
+  renderOf({ index, term }: EntryId): number {
+    const write = this.#writes.find((one) => one.index === index && one.term === term);
+    return write === undefined || write.outcome !== undefined ? 0 : write.render;
+  }
+
+  /** These consecutive entries are now committed in the database. */
+  applied(entries: readonly EntryId[], outcomes: readonly EntryOutcome[]): void {
+    const [first, last] = [entries[0], entries.at(-1)];
+    if (first === undefined || last === undefined) return;
+    this.#settle(({ index, term, outcome }) => {
+      // Terms never decrease along the log.
+      if (index > last.index) return term < last.term ? replaced : undefined;
+      const entry = entries[index - first.index];
+      if (entry === undefined) return unknown;
+      if (entry.term !== term) return replaced;
+      return replyWith(index, outcome ?? outcomes.find((one) => one.index === index)?.outcome);
+    });
+  }
+
+  /** A new writer has found the database at this entry. */
+  reopened(last: EntryId): void {
+    this.#settle(({ index, term, outcome }) => {
+      if (index > last.index) return undefined;
+      return term === last.term ? replyWith(index, outcome) : unknown;
+    });
+  }
+
+  /** This node will not apply the entries up to `index`, or not in time. */
+  giveUp(index: number): void {
+    this.#settle((write) => (write.index <= index ? unknown : undefined));
+  }
+
+  expire(nowMs: number): void {
+    this.#settle(({ expiresMs }) => (nowMs > expiresMs ? expired : undefined));
+  }
+
+  #settle(replyTo: (write: ProposedWrite) => WriteReply | undefined): void {
+    for (const write of this.#writes.splice(0)) {
+      const reply = replyTo(write);
+      if (reply === undefined) this.#writes.push(write);
+      else write.respond(reply);
+    }
+  }
+}

@@ -1,0 +1,625 @@
+// The sequencer decides what the writer does. On the leader a write is executed first, in an open
+// SQLite transaction, and proposed only when it has finished. COMMIT follows Raft's commit. A write
+// that never ends therefore never enters the log. See "A write" in docs/ARCHITECTURE.md.
+//
+//   following -> executing -> replicating -> following
+//       |            ^
+//       +-> holding -+
+//
+// There is one recovery path. Whatever goes wrong, the open transaction is rolled back or dies with
+// its process, the state returns to `following`, and committed entries are applied from the log.
+//
+// This module has no I/O and no clock of its own, so the simulator runs it.
+import { invariant } from '#invariant.ts';
+import type { Entry } from '#raft/entry.ts';
+import { type LogIndex, logIndex } from '#raft/log-index.ts';
+import type { Raft } from '#raft/raft.ts';
+import { FairQueue, type QueuedWrite } from './fair-queue.ts';
+import { type EntryId, type EntryOutcome, ProposedWrites } from './proposed-writes.ts';
+import { checkWallTime, Watchdog, type WriterUsage } from './watchdog.ts';
+import {
+  backendRefusalOf,
+  notLeader,
+  type Respond,
+  refused,
+  type WriteRefusal,
+  type WriteReply,
+  type WriteRequest,
+} from './write-request.ts';
+
+/** Requests to execute as the entries from `firstIndex` on. */
+export interface Batch {
+  readonly term: number;
+  readonly firstIndex: number;
+  /** The writer marks request `n` with `firstTicket + n`. Tickets are never used twice. */
+  readonly firstTicket: number;
+  readonly requests: readonly WriteRequest[];
+}
+
+/** What became of one request of a batch. An `unlogged` one changed nothing and takes no index. */
+export type Execution = { readonly wallMs: number } & (
+  | { readonly kind: 'entry'; readonly data: Uint8Array; readonly outcome: Uint8Array }
+  | { readonly kind: 'unlogged'; readonly reply: WriteReply }
+);
+
+/** The reply to a step of a held transaction, and why the transaction is lost, if it is. */
+export type StepDone = (reply: WriteReply, lost?: WriteRefusal) => void;
+
+/**
+ * The writer, whichever process it is. Calls are carried out in order. A callback is never called
+ * before its call returns, and never if the process dies first.
+ */
+export interface SequencedWriter {
+  /** Applies the log up to `index`, in this process or the next. Reports `applied`. */
+  applyThrough(index: LogIndex): void;
+  /** Executes at least the first request, and leaves the transaction open. */
+  execute(batch: Batch, done: (executions: readonly Execution[]) => void): void;
+  /** Opens a held transaction. */
+  begin(request: WriteRequest, done: StepDone): void;
+  /** Executes statements in the held transaction. */
+  run(request: WriteRequest, done: StepDone): void;
+  /** Turns the held transaction into an executed batch of one request. */
+  finish(batch: Batch, done: (executions: readonly Execution[]) => void): void;
+  /** Commits the open transaction, which holds exactly these entries. Reports `applied`. */
+  commit(entries: readonly Entry[]): void;
+  /** Harmless if no transaction is open. */
+  rollback(): void;
+  /** Kills the process. `writerReady` follows for the next one. */
+  kill(request: WriteRequest, reason: WriteRefusal): void;
+  /** The ticket is still valid after the process has died. */
+  usage(): WriterUsage;
+  /** The entry data for a request of mode `append`. */
+  entryOf(request: WriteRequest): Uint8Array;
+}
+
+export interface SequencerOptions {
+  readonly raft: Pick<Raft, 'softState' | 'lastIndex' | 'proposeAll' | 'proposeBarrier'>;
+  readonly writer: SequencedWriter;
+  readonly clock: { monotonicMs(): number };
+  /** Asks for `advance` to be called soon, and for Raft's output to be processed after it. */
+  readonly wake: () => void;
+  /** Equal for requests with the same SQL text. */
+  readonly fingerprint: (request: WriteRequest) => string;
+  /** `db.writeMemoryBytes`. */
+  readonly residentBytesMax: number;
+  /** `db.transactionBlockMs`: how long a holder's pauses may keep other writes waiting, in total. */
+  readonly blockMsMax: number;
+}
+
+/** No transaction is open. A leader whose log is fully applied may begin one. */
+interface Following {
+  readonly kind: 'following';
+}
+
+/** The writer runs a batch; nothing of it is in the log. */
+interface Executing {
+  readonly kind: 'executing';
+  readonly term: number;
+  /** The last entry in the database. */
+  readonly baseIndex: number;
+  readonly firstTicket: number;
+  readonly writes: readonly QueuedWrite[];
+  /** It is the end of a held transaction, which cannot be executed again. */
+  readonly held: boolean;
+  /** The request that was running at the last tick, and since when. */
+  running: QueuedWrite | undefined;
+  sinceMs: number;
+  watchdog: Watchdog;
+}
+
+/** A client holds the writer for an interactive transaction. */
+interface Holding {
+  readonly kind: 'holding';
+  readonly term: number;
+  readonly baseIndex: number;
+  readonly holder: QueuedWrite;
+  readonly sinceMs: number;
+  readonly watchdog: Watchdog;
+  step: QueuedWrite | undefined;
+  tickMs: number;
+  runningMs: number;
+  blockingMs: number;
+}
+
+/** The batch is in the log, and its transaction is open. */
+interface Replicating {
+  readonly kind: 'replicating';
+  readonly term: number;
+  readonly lastIndex: number;
+  readonly entries: readonly Entry[];
+}
+
+type State = Following | Executing | Holding | Replicating;
+
+const following: Following = { kind: 'following' };
+const noOutcome = new Uint8Array(0);
+const expireEveryMs = 100;
+const barriersMax = 16_384;
+const barrierDeadlineMs = 30_000;
+/** A deposed leader lets a request finish within this time, which is cheaper than a new writer. */
+const deposedGraceMs = 100;
+
+const queueFull = refused('queue_full', 'too many writes are waiting; try again');
+const waitedTooLong = refused('timeout', 'the writer was busy for too long; try again');
+const writerDied = refused('not_ready', 'the writer process of the leader ended; try again');
+const crashedTwice = refused(
+  'statement_too_expensive',
+  'the writer process died twice while executing this write, probably for lack of memory; split it',
+);
+
+/** One per node. */
+export class Sequencer {
+  readonly #options: SequencerOptions;
+  readonly #raft: SequencerOptions['raft'];
+  readonly #writer: SequencedWriter;
+  readonly #queue: FairQueue;
+  readonly #proposed = new ProposedWrites();
+  /** Strong reads. Any entry that is proposed after their arrival serves as their barrier. */
+  readonly #barriers: Respond[] = [];
+  /** They have waited for a batch that proposed nothing. */
+  #barriersOverdue = false;
+  #state: State = following;
+  /** Undefined while there is no writer. */
+  #appliedIndex: number | undefined;
+  #commitIndex = logIndex(0);
+  #nextTicket = 1;
+  #expiredMs = 0;
+  /** The user whose request cost the last writer its life pays for the recovery too. */
+  #recovery: { readonly user: string; readonly sinceMs: number } | undefined;
+
+  constructor(options: SequencerOptions) {
+    this.#options = options;
+    this.#raft = options.raft;
+    this.#writer = options.writer;
+    this.#queue = new FairQueue(options.fingerprint);
+  }
+
+  get state(): State['kind'] {
+    return this.#state.kind;
+  }
+
+  /** Unanswered requests, and the held transaction. While it is 0, `tick` has nothing to do. */
+  get size(): number {
+    const state = this.#state;
+    const open = state.kind === 'executing' ? state.writes.length : state === following ? 0 : 1;
+    return this.#queue.size + this.#barriers.length + this.#proposed.size + open;
+  }
+
+  /** The request that the writer was executing at the last tick. */
+  get running(): WriteRequest | undefined {
+    const state = this.#state;
+    if (state.kind === 'holding') return state.step?.request;
+    return state.kind === 'executing' ? state.running?.request : undefined;
+  }
+
+  /** Queues a write. `respond` is called after this node's COMMIT, or with a refusal. */
+  submit(request: WriteRequest, respond: Respond): void {
+    this.#enqueue({ request, respond, queuedMs: this.#now() });
+  }
+
+  /** For a strong read: responds when an entry proposed after this call has been applied. */
+  submitBarrier(respond: Respond): void {
+    if (this.#barriers.length >= barriersMax) respond(queueFull);
+    else this.#barriers.push(respond);
+    this.#options.wake();
+  }
+
+  /**
+   * Queues the start of an interactive transaction. Once `respond` gets an outcome, the caller holds
+   * the writer until it calls `commitHeld` or `onLost` is called. It sends one step at a time.
+   */
+  hold(request: WriteRequest, respond: Respond, onLost: (reason: WriteRefusal) => void): void {
+    this.#enqueue({ request, respond, onLost, queuedMs: this.#now() });
+  }
+
+  /** Executes statements in the held transaction. Their limit applies to all its steps together. */
+  runHeld(request: WriteRequest, respond: Respond): void {
+    const state = this.#pausedHold();
+    const blocked = this.#queue.blocked(request, this.#now());
+    if (blocked !== undefined) {
+      respond(blocked);
+      return;
+    }
+    this.#writer.run(request, this.#beginStep(state, { request, respond, queuedMs: this.#now() }));
+  }
+
+  /** Proposes the held transaction as one entry. It is over, whatever the reply. */
+  commitHeld(request: WriteRequest, respond: Respond): void {
+    const state = this.#pausedHold();
+    const nowMs = this.#now();
+    this.#queue.charge(request.user, nowMs - state.sinceMs, nowMs);
+    this.#execute([{ request, respond, queuedMs: nowMs }], state.term, state.baseIndex, true);
+  }
+
+  /** Rolls the held transaction back, killing a step that runs. Its `onLost` gets `reason`. */
+  rollBackHeld(reason: WriteRefusal): void {
+    const state = this.#state;
+    invariant(state.kind === 'holding', 'only the holder rolls back');
+    if (state.step === undefined) this.#writer.rollback();
+    else this.#killWriter(state.step.request, reason);
+    this.#endHold(state, reason);
+  }
+
+  /** Refuses a request that is not in the log yet, killing it if it runs. False if there is none. */
+  cancel(requestId: string, reason: WriteRefusal): boolean {
+    const matches = ({ request }: QueuedWrite): boolean => request.requestId === requestId;
+    const queued = this.#queue.remove(matches);
+    for (const { respond } of queued) respond(reason);
+    const state = this.#state;
+    if (state.kind === 'holding' && state.step !== undefined && matches(state.step)) {
+      this.rollBackHeld(reason);
+      return true;
+    }
+    const write = state.kind === 'executing' ? state.writes.find(matches) : undefined;
+    if (state.kind !== 'executing' || write === undefined) return queued.length > 0;
+    this.#killWriter(write.request, reason);
+    this.#abortBatch(state, write, reason);
+    return true;
+  }
+
+  /**
+   * The applied index that a read at `index` has to wait for. Entries that are appended while a
+   * write executes change no data, so reads do not wait for them.
+   */
+  readableIndex(index: number): number {
+    const state = this.#state;
+    const unproposed = state.kind === 'executing' || state.kind === 'holding';
+    return unproposed && this.#leadsIn(state.term) ? Math.min(index, state.baseIndex) : index;
+  }
+
+  /** `renderBits` for an entry that is applied from the log; 0 if its outcome is not needed. */
+  renderOf(entry: EntryId): number {
+    return this.#proposed.renderOf(entry);
+  }
+
+  /** Entries up to `index` are committed and on this node's disk (`Ready.commitIndex`). */
+  committed(index: LogIndex): void {
+    this.#commitIndex = index;
+    this.#checkLeadership();
+    const state = this.#state;
+    if (state.kind === 'replicating' && index >= state.lastIndex) {
+      this.#state = following;
+      this.#writer.commit(state.entries);
+    }
+    if (this.#state === following) this.#writer.applyThrough(index);
+  }
+
+  /** The writer has committed these consecutive entries to the database. */
+  applied(entries: readonly EntryId[], outcomes: readonly EntryOutcome[]): void {
+    if (this.#appliedIndex !== undefined) this.#appliedIndex = entries.at(-1)?.index;
+    this.#proposed.applied(entries, outcomes);
+    if (this.size > 0) this.#options.wake();
+  }
+
+  /** Entries up to `index` will not be applied here: a snapshot covers them, or the disk hangs. */
+  outcomesUnknown(index: number): void {
+    this.#proposed.giveUp(index);
+  }
+
+  /** A new writer process has opened the database, whose last entry is `last`. */
+  writerReady(last: EntryId): void {
+    invariant(this.#state === following, 'a transaction ends with its writer');
+    this.#appliedIndex = last.index;
+    if (this.#recovery !== undefined) {
+      const nowMs = this.#now();
+      this.#queue.charge(this.#recovery.user, nowMs - this.#recovery.sinceMs, nowMs);
+      this.#recovery = undefined;
+    }
+    this.#proposed.reopened(last);
+    this.#options.wake();
+  }
+
+  /** The writer process is gone. `fault` is the error of the machine that it reported, if any. */
+  writerLost(fault?: WriteRefusal): void {
+    this.#appliedIndex = undefined;
+    const state = this.#state;
+    if (state.kind === 'holding') this.#endHold(state, fault ?? writerDied);
+    else if (state.kind !== 'executing') this.#follow();
+    else {
+      const write = this.#runningIn(state, this.#writer.usage());
+      if (fault !== undefined || state.held) {
+        this.#abortBatch(state, write ?? state.writes[0], fault ?? writerDied);
+      } else if (write?.crashed === true) {
+        this.#recovery = { user: write.request.user, sinceMs: this.#now() };
+        this.#abortBatch(state, write, crashedTwice);
+      } else {
+        // One death may have an outside cause, so the request gets a second try.
+        if (write !== undefined) write.crashed = true;
+        this.#abortBatch(state, undefined, writerDied);
+      }
+    }
+  }
+
+  /** Begins the next batch if it can. Call it after `wake` and whenever Raft's role changes. */
+  advance(): void {
+    this.#checkLeadership();
+    const { role, term } = this.#raft.softState;
+    const { lastIndex } = this.#raft;
+    // A leader's log ends with an entry of its own term, so that entry is committed too.
+    if (this.#state !== following || role !== 'leader' || this.#appliedIndex !== lastIndex) return;
+    const writes = this.#barriersOverdue ? [] : this.#takeBatch();
+    this.#barriersOverdue = this.#barriers.length > 0;
+    const [first] = writes;
+    if (first === undefined) this.#proposeBarrier();
+    else if (first.onLost !== undefined) this.#beginHold(first, term, lastIndex);
+    else if (first.request.mode === 'execute') this.#execute(writes, term, lastIndex, false);
+    else
+      this.#propose(writes.map((write) => ({ write, data: this.#writer.entryOf(write.request) })));
+  }
+
+  /** Enforces limits and deadlines. Call it every 10 ms or so. */
+  tick(): void {
+    const nowMs = this.#now();
+    const state = this.#state;
+    if (state.kind === 'executing') this.#watchBatch(state, nowMs);
+    else if (state.kind === 'holding') this.#watchHold(state, nowMs);
+    if (nowMs - this.#expiredMs >= expireEveryMs) {
+      this.#expiredMs = nowMs;
+      this.#proposed.expire(nowMs);
+      const late = this.#queue.remove((one) => nowMs - one.queuedMs > one.request.deadlineMs);
+      for (const { respond } of late) respond(waitedTooLong);
+    }
+    if (this.#state === following && this.#queue.size > 0) this.#options.wake();
+  }
+
+  #enqueue(write: QueuedWrite): void {
+    if (this.#raft.softState.role !== 'leader') write.respond(notLeader);
+    else if (this.#queue.push(write)) this.#options.wake();
+    else write.respond(queueFull);
+  }
+
+  #takeBatch(): readonly QueuedWrite[] {
+    if (this.#queue.size === 0) return [];
+    const nowMs = this.#now();
+    return this.#queue.takeBatch(nowMs).filter(({ request, respond }) => {
+      const blocked = this.#queue.blocked(request, nowMs);
+      if (blocked !== undefined) respond(blocked);
+      return blocked === undefined;
+    });
+  }
+
+  #execute(writes: readonly QueuedWrite[], term: number, baseIndex: number, held: boolean): void {
+    const firstTicket = this.#nextTicket;
+    this.#nextTicket += writes.length;
+    const state: Executing = {
+      kind: 'executing',
+      term,
+      baseIndex,
+      firstTicket,
+      writes,
+      held,
+      running: undefined,
+      sinceMs: this.#now(),
+      watchdog: new Watchdog(this.#options.residentBytesMax),
+    };
+    this.#state = state;
+    const requests = writes.map(({ request }) => request);
+    const batch = { term, firstIndex: baseIndex + 1, firstTicket, requests };
+    const done = (executions: readonly Execution[]): void => {
+      if (this.#state === state) this.#executed(state, executions);
+    };
+    if (held) this.#writer.finish(batch, done);
+    else this.#writer.execute(batch, done);
+  }
+
+  #executed(state: Executing, executions: readonly Execution[]): void {
+    const { term, writes } = state;
+    if (!this.#leadsIn(term)) {
+      this.#rollBack();
+      for (const { respond } of writes) respond(notLeader);
+      return;
+    }
+    // Configuration entries and content checks do not wait for the writer.
+    const displaced = this.#raft.lastIndex !== state.baseIndex;
+    if (displaced && !state.held) {
+      this.#queue.putBack(writes);
+      this.#rollBack();
+      return;
+    }
+    this.#queue.putBack(writes.slice(executions.length));
+    const nowMs = this.#now();
+    const finished: Finished[] = [];
+    for (const [at, execution] of executions.entries()) {
+      const write = writes[at];
+      invariant(write !== undefined, 'the writer executes only what it was sent');
+      this.#queue.charge(write.request.user, execution.wallMs, nowMs);
+      if (execution.kind === 'unlogged') write.respond(execution.reply);
+      else finished.push({ write, data: execution.data, outcome: execution.outcome });
+    }
+    const entries = finished.length === 0 ? [] : this.#propose(finished);
+    // What displaced a held transaction changed no data: it has the same effect from the log.
+    if (entries.length === 0 || displaced) this.#rollBack();
+    else this.#state = { kind: 'replicating', term, lastIndex: this.#raft.lastIndex, entries };
+  }
+
+  /** Appends all of the entries, or none and refuses their requests. */
+  #propose(finished: readonly Finished[]): readonly Entry[] {
+    const proposed = this.#raft.proposeAll(finished.map(({ data }) => data));
+    this.#options.wake();
+    if (proposed.kind === 'refused') {
+      for (const { write } of finished) write.respond(backendRefusalOf(proposed.refusal));
+      return [];
+    }
+    const { term } = proposed;
+    const nowMs = this.#now();
+    const entries = finished.map(({ write: { request, respond }, data, outcome }, at): Entry => {
+      const index = logIndex(proposed.index + at);
+      const expiresMs = nowMs + request.deadlineMs;
+      this.#proposed.add({ index, term, respond, outcome, render: request.render, expiresMs });
+      return { index, term, kind: 'command', data };
+    });
+    this.#attachBarriers(proposed);
+    return entries;
+  }
+
+  #proposeBarrier(): void {
+    if (this.#barriers.length === 0) return;
+    const proposed = this.#raft.proposeBarrier();
+    if (proposed.kind === 'accepted') this.#attachBarriers(proposed);
+    else this.#refuseBarriers(backendRefusalOf(proposed.refusal));
+  }
+
+  #attachBarriers({ index, term }: EntryId): void {
+    this.#barriersOverdue = false;
+    for (const respond of this.#barriers.splice(0)) {
+      const expiresMs = this.#now() + barrierDeadlineMs;
+      this.#proposed.add({ index, term, respond, outcome: noOutcome, render: 0, expiresMs });
+    }
+  }
+
+  #refuseBarriers(reason: WriteRefusal): void {
+    this.#barriersOverdue = false;
+    for (const respond of this.#barriers.splice(0)) respond(reason);
+  }
+
+  /** Undefined if the writer has not begun the batch: it may still be at a checkpoint. */
+  #runningIn(state: Executing, { ticket }: WriterUsage): QueuedWrite | undefined {
+    return state.writes[state.held ? 0 : ticket - state.firstTicket];
+  }
+
+  #watchBatch(state: Executing, nowMs: number): void {
+    const usage = this.#writer.usage();
+    const running = this.#runningIn(state, usage);
+    if (running !== state.running) {
+      state.running = running;
+      state.sinceMs = nowMs;
+      state.watchdog = new Watchdog(this.#options.residentBytesMax);
+    }
+    const write = running ?? state.writes[0];
+    invariant(write !== undefined, 'a batch is not empty');
+    const wallMs = nowMs - state.sinceMs;
+    let reason =
+      running === undefined
+        ? checkWallTime(wallMs, write.request.limit)
+        : state.watchdog.check(usage, wallMs, write.request.limit);
+    if (!this.#leadsIn(state.term) && wallMs > deposedGraceMs) reason ??= notLeader;
+    if (reason === undefined) return;
+    this.#killWriter(write.request, reason);
+    this.#abortBatch(state, write, reason);
+  }
+
+  /** The batch has died with the writer. Refuses `culprit` and queues the others again. */
+  #abortBatch(state: Executing, culprit: QueuedWrite | undefined, reason: WriteRefusal): void {
+    const nowMs = this.#now();
+    this.#queue.putBack(state.writes.filter((write) => write !== culprit));
+    if (state.running !== undefined) {
+      this.#queue.charge(state.running.request.user, nowMs - state.sinceMs, nowMs);
+    }
+    this.#follow();
+    if (culprit !== undefined && !state.held) this.#blockIfExpensive(culprit.request, reason);
+    culprit?.respond(reason);
+  }
+
+  #blockIfExpensive(request: WriteRequest, { code, message }: WriteRefusal): void {
+    if (code === 'statement_too_expensive') this.#queue.block(request, message, this.#now());
+  }
+
+  #killWriter(request: WriteRequest, reason: WriteRefusal): void {
+    this.#appliedIndex = undefined;
+    this.#recovery = { user: request.user, sinceMs: this.#now() };
+    this.#writer.kill(request, reason);
+  }
+
+  #beginHold(holder: QueuedWrite, term: number, baseIndex: number): void {
+    const nowMs = this.#now();
+    const state: Holding = {
+      kind: 'holding',
+      term,
+      baseIndex,
+      holder,
+      sinceMs: nowMs,
+      watchdog: new Watchdog(this.#options.residentBytesMax),
+      step: undefined,
+      tickMs: nowMs,
+      runningMs: 0,
+      blockingMs: 0,
+    };
+    this.#state = state;
+    this.#writer.begin(holder.request, this.#beginStep(state, holder));
+  }
+
+  #pausedHold(): Holding {
+    const state = this.#state;
+    invariant(state.kind === 'holding' && state.step === undefined, 'one step at a time');
+    return state;
+  }
+
+  #beginStep(state: Holding, step: QueuedWrite): StepDone {
+    state.step = step;
+    return (reply, lost) => {
+      if (this.#state !== state) return;
+      state.step = undefined;
+      if (lost !== undefined) this.rollBackHeld(lost);
+      step.respond(reply);
+    };
+  }
+
+  #watchHold(state: Holding, nowMs: number): void {
+    const elapsedMs = nowMs - state.tickMs;
+    state.tickMs = nowMs;
+    if (state.step !== undefined) {
+      state.runningMs += elapsedMs;
+      const { request } = state.step;
+      const reason =
+        state.step === state.holder
+          ? checkWallTime(state.runningMs, request.limit)
+          : state.watchdog.check(this.#writer.usage(), state.runningMs, request.limit);
+      if (reason === undefined) return;
+      // The limit covers all steps: the one that happens to cross it may be a harmless one.
+      const isMainCost = nowMs - state.step.queuedMs > state.runningMs / 2;
+      if (isMainCost) this.#blockIfExpensive(request, reason);
+      this.rollBackHeld(reason);
+      return;
+    }
+    if (this.#queue.size > 0 || this.#barriers.length > 0) state.blockingMs += elapsedMs;
+    const { blockMsMax } = this.#options;
+    if (state.blockingMs <= blockMsMax) return;
+    const message = `it kept other writes waiting for more than ${blockMsMax} ms (db.transactionBlockMs)`;
+    this.rollBackHeld(refused('timeout', message));
+  }
+
+  #endHold({ holder, step, sinceMs }: Holding, reason: WriteRefusal): void {
+    const nowMs = this.#now();
+    this.#queue.charge(holder.request.user, nowMs - sinceMs, nowMs);
+    this.#follow();
+    holder.onLost?.(reason);
+    step?.respond(reason);
+  }
+
+  /** A batch that is executing ends in `#executed` or `#watchBatch`. */
+  #checkLeadership(): void {
+    const state = this.#state;
+    if (state.kind === 'replicating' && !this.#leadsIn(state.term)) this.#rollBack();
+    if (state.kind === 'holding' && !this.#leadsIn(state.term)) this.rollBackHeld(notLeader);
+    if (this.#raft.softState.role === 'leader' || this.size === 0) return;
+    for (const { respond } of this.#queue.remove(() => true)) respond(notLeader);
+    this.#refuseBarriers(notLeader);
+  }
+
+  #leadsIn(term: number): boolean {
+    const { softState } = this.#raft;
+    return softState.role === 'leader' && softState.term === term;
+  }
+
+  #rollBack(): void {
+    this.#writer.rollback();
+    this.#follow();
+  }
+
+  #follow(): void {
+    this.#state = following;
+    if (this.#commitIndex > 0) this.#writer.applyThrough(this.#commitIndex);
+    this.#options.wake();
+  }
+
+  #now(): number {
+    return this.#options.clock.monotonicMs();
+  }
+}
+
+/** A request with the data of its entry, and its outcome if it was executed. */
+interface Finished {
+  readonly write: QueuedWrite;
+  readonly data: Uint8Array;
+  readonly outcome?: Uint8Array;
+}

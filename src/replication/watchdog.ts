@@ -1,0 +1,53 @@
+// Decides from samples of the writer process whether a request has exceeded its limits.
+import { refused, type TimeLimit, type WriteRefusal } from './write-request.ts';
+
+const wallFactor = 5;
+/** A short CPU limit says nothing about how long the disk may take. */
+const wallMsMin = 25_000;
+
+/** A sample of the writer process. */
+export interface WriterUsage {
+  /** The ticket of the request that the writer began last. */
+  readonly ticket: number;
+  /** Undefined where the system does not tell; wall time counts instead. */
+  readonly cpuMs: number | undefined;
+  readonly residentBytes: number;
+}
+
+/** Measures one request or one held transaction, from the first sample that shows it running. */
+export class Watchdog {
+  readonly #residentBytesMax: number;
+  #startCpuMs: number | undefined;
+
+  constructor(residentBytesMax: number) {
+    this.#residentBytesMax = residentBytesMax;
+  }
+
+  /** The limit that is exceeded after running for `wallMs`, if any. */
+  check(usage: WriterUsage, wallMs: number, limit: TimeLimit): WriteRefusal | undefined {
+    if (usage.residentBytes > this.#residentBytesMax) {
+      return refused(
+        'statement_too_expensive',
+        `the write exceeded the memory limit of ${this.#residentBytesMax} bytes (db.writeMemoryBytes) and was rolled back; split it or raise the limit`,
+      );
+    }
+    this.#startCpuMs ??= usage.cpuMs;
+    const cpuMs = usage.cpuMs === undefined ? wallMs : usage.cpuMs - (this.#startCpuMs ?? 0);
+    if (cpuMs > limit.ms) {
+      return refused(
+        'statement_too_expensive',
+        `the write exceeded the time limit of ${limit.ms} ms (${limit.name}) and was rolled back; split it or raise the limit`,
+      );
+    }
+    return checkWallTime(wallMs, limit);
+  }
+}
+
+/** Running out of wall time alone is the machine's fault: a slow disk, a paused VM. */
+export const checkWallTime = (wallMs: number, limit: TimeLimit): WriteRefusal | undefined =>
+  wallMs > Math.max(wallFactor * limit.ms, wallMsMin)
+    ? refused(
+        'not_ready',
+        `the write was rolled back after ${Math.round(wallMs)} ms because the leader's disk or CPU is too slow; try again`,
+      )
+    : undefined;

@@ -1,0 +1,80 @@
+// The requests that the sequencer accepts, and its replies.
+import type { Applied, ErrorCode } from '#errors.ts';
+import { unreachable } from '#invariant.ts';
+import type { Refusal } from '#raft/ready.ts';
+
+/** The writer's CPU time that a request may use, and where that number comes from. */
+export interface TimeLimit {
+  readonly ms: number;
+  /** The setting or parameter to name in the error, such as `db.writeTimeoutMs`. */
+  readonly name: string;
+}
+
+/** A request for the leader's writer. */
+export interface WriteRequest {
+  /**
+   * `execute`: user SQL, executed before it is proposed. `append`: a command without user SQL (a
+   * step of a load, maintenance), proposed as it is and applied after commit.
+   */
+  readonly mode: 'execute' | 'append';
+  /** Empty for the node's own requests. */
+  readonly user: string;
+  readonly requestId: string;
+  /** An encoded command; the sequencer does not look into it. */
+  readonly command: Uint8Array;
+  /** `renderBits` of the outcome. */
+  readonly render: number;
+  /** The schema under which the statements were authorized. */
+  readonly schemaIndex: number;
+  readonly limit: TimeLimit;
+  /** How long it may wait in the queue, and how long for its commit once it is proposed. */
+  readonly deadlineMs: number;
+}
+
+/** Why a request has no outcome, and whether it took effect nevertheless. */
+export interface WriteRefusal {
+  readonly kind: 'refused';
+  readonly code: ErrorCode;
+  readonly message: string;
+  readonly applied: Applied;
+}
+
+/** An encoded Outcome with the index of its entry (0 if it was not logged), or a refusal. */
+export type WriteReply =
+  | { readonly kind: 'outcome'; readonly index: number; readonly outcome: Uint8Array }
+  | WriteRefusal;
+
+/** Receives a reply, exactly once. */
+export type Respond = (reply: WriteReply) => void;
+
+/** A refusal of something that is not in the log. */
+export const refused = (code: ErrorCode, message: string): WriteRefusal => ({
+  kind: 'refused',
+  code,
+  message,
+  applied: 'no',
+});
+
+export const notLeader = refused('not_leader', 'this node does not lead');
+
+/** Translates a refusal of the Raft core into an API error. */
+export const backendRefusalOf = (refusal: Refusal): WriteRefusal => {
+  switch (refusal.kind) {
+    case 'not-leader':
+      return notLeader;
+    case 'too-much-uncommitted':
+      return refused('queue_full', 'too many writes wait for a quorum; try again');
+    case 'transfer-in-progress':
+      return refused('no_leader', 'leadership is being handed over; try again');
+    case 'configuration-in-progress':
+      return refused('queue_full', 'a change of the cluster is under way; try again');
+    case 'no-entry-of-own-term-committed':
+      return refused('no_leader', 'the new leader is not ready yet; try again');
+    case 'target-stalled':
+      return refused('not_ready', 'the database of that node does not keep up with its log');
+    case 'invalid':
+      return refused('bad_request', refusal.reason);
+    default:
+      return unreachable(refusal);
+  }
+};

@@ -51,9 +51,7 @@ interface UserQueue {
 
 /** Whether two requests can share a batch. */
 const canShare = (first: QueuedWrite, next: QueuedWrite): boolean =>
-  first.request.mode === next.request.mode &&
-  first.onLost === undefined &&
-  next.onLost === undefined;
+  first.onLost === undefined && next.onLost === undefined;
 
 /** Requests that wait for the writer. All times are of one monotonic clock. */
 export class FairQueue {
@@ -102,7 +100,7 @@ export class FairQueue {
     }
   }
 
-  /** Takes the next batch: requests of one mode, or one that begins a transaction. May be empty. */
+  /** Takes the next batch: requests, or a single one that begins a transaction. May be empty. */
   takeBatch(nowMs: number): QueuedWrite[] {
     const batch: QueuedWrite[] = [];
     let bytes = 0;
@@ -154,7 +152,7 @@ export class FairQueue {
   /** The refusal for SQL that is blocked now. */
   blocked(request: WriteRequest, nowMs: number): WriteRefusal | undefined {
     const { blocks } = this.#user(request.user);
-    if (blocks.size === 0 || request.mode !== 'execute') return undefined;
+    if (blocks.size === 0) return undefined;
     let anyInForce = false;
     for (const [key, { untilMs }] of blocks) {
       anyInForce ||= untilMs > nowMs;

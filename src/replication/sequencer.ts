@@ -38,7 +38,12 @@ export interface Batch {
 
 /** What became of one request of a batch. An `unlogged` one changed nothing and takes no index. */
 export type Execution = { readonly wallMs: number } & (
-  | { readonly kind: 'entry'; readonly data: Uint8Array; readonly outcome: Uint8Array }
+  | {
+      readonly kind: 'entry';
+      readonly data: Uint8Array;
+      /** Undefined for work that is done at commit (VACUUM, a load): `applied` brings it. */
+      readonly outcome: Uint8Array | undefined;
+    }
   | { readonly kind: 'unlogged'; readonly reply: WriteReply }
 );
 
@@ -68,8 +73,6 @@ export interface SequencedWriter {
   kill(request: WriteRequest, reason: WriteRefusal): void;
   /** The ticket is still valid after the process has died. */
   usage(): WriterUsage;
-  /** The entry data for a request of mode `append`. */
-  entryOf(request: WriteRequest): Uint8Array;
 }
 
 export interface SequencerOptions {
@@ -342,9 +345,7 @@ export class Sequencer {
     const [first] = writes;
     if (first === undefined) this.#proposeBarrier();
     else if (first.onLost !== undefined) this.#beginHold(first, term, lastIndex);
-    else if (first.request.mode === 'execute') this.#execute(writes, term, lastIndex, false);
-    else
-      this.#propose(writes.map((write) => ({ write, data: this.#writer.entryOf(write.request) })));
+    else this.#execute(writes, term, lastIndex, false);
   }
 
   /** Enforces limits and deadlines. Call it every 10 ms or so. */
@@ -617,9 +618,9 @@ export class Sequencer {
   }
 }
 
-/** A request with the data of its entry, and its outcome if it was executed. */
+/** A request with the data of its entry. */
 interface Finished {
   readonly write: QueuedWrite;
   readonly data: Uint8Array;
-  readonly outcome?: Uint8Array;
+  readonly outcome: Uint8Array | undefined;
 }

@@ -12,11 +12,6 @@ export interface TimeLimit {
 
 /** A request for the leader's writer. */
 export interface WriteRequest {
-  /**
-   * `execute`: user SQL, executed before it is proposed. `append`: a command without user SQL (a
-   * step of a load, maintenance), proposed as it is and applied after commit.
-   */
-  readonly mode: 'execute' | 'append';
   /** Empty for the node's own requests. */
   readonly user: string;
   readonly requestId: string;
@@ -24,8 +19,6 @@ export interface WriteRequest {
   readonly command: Uint8Array;
   /** `renderBits` of the outcome. */
   readonly render: number;
-  /** The schema under which the statements were authorized. */
-  readonly schemaIndex: number;
   readonly limit: TimeLimit;
   /** How long it may wait in the queue, and how long for its commit once it is proposed. */
   readonly deadlineMs: number;

@@ -1,24 +1,25 @@
-// Runs a program of this project with a Node.js that is new enough, after installing what the lock
-// file names if that has not happened yet. `npm start` and `npm test` go through this file, so each
-// works as the only command on a fresh clone. Plain JavaScript: Node 20 must be able to run it.
+// Installs the locked dependencies if necessary, then runs a program with a supported Node.js. This
+// makes `npm start` and `npm test` work on a fresh clone. The file itself must run on Node.js 20.
 //
 //   node tools/run.mjs FILE [ARGUMENT ...]        run a source file of the project
 //   node tools/run.mjs --bin NAME [ARGUMENT ...]  run a command of an installed package
 import { spawnSync } from 'node:child_process';
-import { createHash } from 'node:crypto';
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { root } from './find-node.mjs';
 import { requireNode, runInPlace, runtimeOptions } from './run-program.mjs';
 
-const stamp = join(root, 'node_modules', '.stockade-installed');
+const packagesIn = (lockFile) => JSON.parse(readFileSync(lockFile, 'utf8')).packages;
 
-const lockDigest = () =>
-  createHash('sha256')
-    .update(readFileSync(join(root, 'package-lock.json')))
-    .digest('hex');
-
-const installed = () => existsSync(stamp) && readFileSync(stamp, 'utf8') === lockDigest();
+/** Compares the lock file with the record that npm writes at the end of every installation. */
+const installed = () => {
+  const record = join(root, 'node_modules', '.package-lock.json');
+  if (!existsSync(record)) return false;
+  const present = packagesIn(record);
+  return Object.entries(packagesIn(join(root, 'package-lock.json'))).every(([path, wanted]) =>
+    path in present ? present[path].version === wanted.version : path === '' || wanted.optional,
+  );
+};
 
 const install = () => {
   process.stderr.write('stockade: installing dependencies (once; `npm ci`) ...\n');
@@ -32,7 +33,6 @@ const install = () => {
     );
     process.exit(1);
   }
-  writeFileSync(stamp, lockDigest());
 };
 
 const binOf = (name) => {

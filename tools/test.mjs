@@ -1,11 +1,11 @@
-// Runs the test suite with node's own runner and prints its counts last.
+// Runs tests with Node's test runner.
 //
-//   npm test                       everything
-//   npm test -- test/raft          one folder
-//   npm test -- FILE [FILE ...]    single files
+//   npm test                       the fast suite
+//   npm run test:long              fault, fuzz and multi-node tests: files named *.long.test.ts
+//   npm test -- PATH [PATH ...]    the given files, or all tests in the given directories
 //
-// Tests that run a program run it as it is shipped: bundled, which starts with two thirds of the
-// CPU. With STOCKADE_TEST_SOURCES=1 they run the sources.
+// Tests start the bundled programs, as they are shipped. Set STOCKADE_TEST_SOURCES=1 to start them
+// from their sources instead.
 import { spawn } from 'node:child_process';
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join, relative } from 'node:path';
@@ -19,15 +19,19 @@ const filesIn = (path) =>
         .filter((file) => file.endsWith('.test.ts'))
     : [path];
 
-const options = process.argv.slice(2).filter((argument) => argument.startsWith('--'));
+const long = process.argv.includes('--long');
+const options = process.argv
+  .slice(2)
+  .filter((argument) => argument.startsWith('--') && argument !== '--long');
 const wanted = process.argv.slice(2).filter((argument) => !argument.startsWith('--'));
 const missing = wanted.find((path) => !existsSync(path));
 if (missing !== undefined) {
-  process.stderr.write(`test: there is no ${missing}\n`);
+  process.stderr.write(`test: ${missing} does not exist\n`);
   process.exit(2);
 }
-const files = (wanted.length === 0 ? [join(root, 'test')] : wanted)
-  .flatMap(filesIn)
+const suite = () =>
+  filesIn(join(root, 'test')).filter((file) => file.endsWith('.long.test.ts') === long);
+const files = (wanted.length === 0 ? suite() : wanted.flatMap(filesIn))
   .map((file) => relative(process.cwd(), file))
   .sort();
 
@@ -35,8 +39,8 @@ const programs = join(root, 'build', 'programs');
 const fromSources = process.env.STOCKADE_TEST_SOURCES === '1';
 if (!fromSources) await bundlePrograms(programs);
 
-// Without it each test, and each process of one, strips the types of all its sources anew. It is
-// the programs' own, because a node starts with no other.
+// The cache saves every test process from stripping types again. It must be the programs' own
+// cache directory, because a node refuses to start with any other.
 const codeCache = join(fromSources ? root : programs, 'build', 'code-cache');
 const env = { ...process.env, NODE_COMPILE_CACHE: codeCache };
 

@@ -16,8 +16,6 @@ const superuser = 0;
 
 /** The rest of a name behind that of its target: process, its place, random. */
 const suffix = /^\.(\d{1,10})-([0-9a-f]{8})-[0-9a-f]{8}\.tmp$/;
-/** What earlier versions wrote: it does not tell the process. */
-const formerSuffix = /^\.[0-9a-f]{8}\.tmp$/;
 
 /**
  * Where process ids mean what they mean here: this machine since its start, and this container
@@ -63,7 +61,7 @@ export const clearUnfinished = (root: string, files: FileSystem): void => {
     const rest = name.slice(start.length);
     const [, pid = '', place = ''] = suffix.exec(rest) ?? [];
     const path = join(parent, name);
-    if ((pid === '' && !formerSuffix.test(rest)) || !isOwn(path, files)) continue;
+    if (pid === '' || !isOwn(path, files)) continue;
     const fromHere = place === placeOf(files);
     if (fromHere && isAlive(Number(pid))) {
       say(`${path} is being made by process ${pid}`);

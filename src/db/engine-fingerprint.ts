@@ -14,14 +14,11 @@ const argumentCount = 250;
  * and SQLite's own arithmetic, conversions and rounding.
  */
 const expressions = [
-  ...['exp(x / 50)', 'ln(x)', 'ln(x) / ln(10)', 'ln(x) / ln(2)', 'pow(x, y)', 'pow(y, x / 90)'],
+  ...['exp(x / 50)', 'ln(x)', 'log10(x)', 'log2(x)', 'pow(x, y)', 'pow(y, x / 90)'],
   ...['sin(x)', 'cos(x)', 'tan(x)', 'asin(y / 9)', 'acos(y / 9)', 'atan(x)', 'atan2(x, y)'],
   ...['sinh(y)', 'tanh(y)', 'sqrt(x)', 'x / y', 'round(x * y, 3)'],
   ...["CAST(printf('%!.17g', x / y) AS REAL)", 'avg(x * 0.1) OVER ()'],
 ];
-
-/** Apart from the others: versions of the first feature level take those quotients for them. */
-const logarithms = ['log10(x)', 'log2(x)'];
 
 const sha256 = (text: string): string =>
   createHash('sha256').update(text).digest('hex').slice(0, digestDigits);
@@ -33,8 +30,8 @@ const argumentsAt = (at: number): readonly [x: number, y: number] => [
 ];
 
 /** Digest of their results, bit for bit. */
-const floatDigest = (engine: Engine, computed: readonly string[]): string => {
-  const statement = engine.prepare(`SELECT ${computed.join(', ')} FROM (SELECT ? AS x, ? AS y)`);
+const floatDigest = (engine: Engine): string => {
+  const statement = engine.prepare(`SELECT ${expressions.join(', ')} FROM (SELECT ? AS x, ? AS y)`);
   const hash = createHash('sha256');
   const bits = Buffer.alloc(8);
   for (let at = 1; at <= argumentCount; at++) {
@@ -48,7 +45,7 @@ const floatDigest = (engine: Engine, computed: readonly string[]): string => {
 
 /**
  * The line: `name=value` pairs with a space between, printable ASCII, below 200 characters.
- * `floats`, `logs` and `arch` decide whether two nodes may be of one cluster; the rest tells which
+ * `floats` and `arch` decide whether two nodes may be of one cluster; the rest tells which
  * build it is. The deterministic functions must be defined on the connection.
  */
 export const engineFingerprint = (engine: Engine): string => {
@@ -63,7 +60,6 @@ export const engineFingerprint = (engine: Engine): string => {
     `source=${sha256(String(engine.value('SELECT sqlite_source_id()')))}`,
     `options=${sha256(options.join('\n'))}`,
     `arch=${process.arch}`,
-    `floats=${floatDigest(engine, expressions)}`,
-    `logs=${floatDigest(engine, logarithms)}`,
+    `floats=${floatDigest(engine)}`,
   ].join(' ');
 };

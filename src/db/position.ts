@@ -97,27 +97,11 @@ const ownTablesText = `SELECT count(*) FROM sqlite_schema WHERE type = 'table'
 /** Whether the tables are there, as tables. */
 export const hasOwnTables = (engine: Engine): boolean => engine.value(ownTablesText) === 2;
 
-/** Format 1 had the row in two tables. */
-const fromFormatOne = `
-  ALTER TABLE _stockade_meta RENAME TO _stockade_meta_1;
-  ${createMeta}
-  INSERT INTO _stockade_meta SELECT 0, applied_index, applied_term, time_ms, schema_index, chain,
-    statements_done, pending FROM _stockade_meta_1, _stockade_state;
-  DROP TABLE _stockade_meta_1;
-  DROP TABLE _stockade_state;
-  UPDATE _stockade_values SET value = 2 WHERE name = 'format';`;
-
 const formatText = "SELECT value FROM _stockade_values WHERE name = 'format'";
 
-/**
- * Makes the tables in a new file, and brings those of an older format to this one; within a
- * transaction. A newer format is left alone: PositionStore refuses it.
- */
+/** Creates the tables in a new database. Must run inside a transaction. */
 export const makeTables = (engine: Engine): void => {
-  if (hasOwnTables(engine)) {
-    if (engine.value(formatText) === 1) engine.execute(fromFormatOne);
-    return;
-  }
+  if (hasOwnTables(engine)) return;
   engine.execute(createMeta + createValues);
   engine.execute(`INSERT INTO _stockade_values VALUES ('format', ${formatVersion}), ('epoch', 0)`);
 };

@@ -40,7 +40,7 @@ export interface SegmentHeader {
   /** The last entry before this segment; (0, 0) when there was none. */
   readonly previousIndex: LogIndex;
   readonly previousTerm: Term;
-  /** The size of the file; 0: an older version has not said. */
+  /** The size of the file when it was created. */
   readonly bytes: number;
 }
 
@@ -81,7 +81,7 @@ export const segmentHeaderFrom = (page: Buffer, path: string): SegmentHeader | u
     throw new CodedError(
       'data_folder_foreign',
       `${path} has version ${version} of the log format; this program knows version ${formatVersion}.`,
-      { hint: 'Start the version of Stockade that wrote this folder, or one that is newer.' },
+      { hint: 'Start the version of Stockade that wrote this folder.' },
     );
   }
   const length = page.readUInt32LE(12);

@@ -94,8 +94,6 @@ export interface NodeConfig {
   readonly consistency: { readonly checkHours: number };
   readonly queue: QueueSettings;
   readonly compat: {
-    /** The highest that this node tells and writes; 0: that of this version. */
-    readonly featureLevel: number;
     readonly statusCodes: boolean;
     readonly doubleQuotedStrings: boolean;
     readonly plaintextPasswords: boolean;
@@ -204,7 +202,6 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
       transaction: text('queue.transaction') === 'true',
     },
     compat: {
-      featureLevel: whole('compat.featureLevel'),
       statusCodes: text('compat.statusCodes') === 'true',
       doubleQuotedStrings: text('compat.doubleQuotedStrings') === 'true',
       plaintextPasswords: text('compat.plaintextPasswords') === 'true',

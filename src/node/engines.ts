@@ -1,13 +1,11 @@
-// Which engine each node computes with (src/db/engine-fingerprint.ts). Nodes of another
-// architecture, or whose arithmetic gives other bits, would end with other data: they are not
-// heard. Another version of the engine is shown and allowed, or no cluster could ever be upgraded.
-import { featureLevel, firstLevel } from '#command/feature-level.ts';
+// Compares the SQLite engine fingerprints of peers (src/db/engine-fingerprint.ts). A peer with a
+// different architecture or floating-point results would diverge, so it is refused. A different
+// SQLite version is only reported, because rolling upgrades need it.
 import type { Admission, PeerIdentity } from '#transport/transport.ts';
 
-/** What two nodes must have in common. */
-const deciding = ['arch', 'floats', 'logs'] as const;
+const requiredEqual = ['arch', 'floats'] as const;
 
-const valuesOf = (engine: string): ReadonlyMap<string, string> =>
+const parseFingerprint = (engine: string): ReadonlyMap<string, string> =>
   new Map(
     engine.split(' ').map((pair) => {
       const at = pair.indexOf('=');
@@ -15,10 +13,10 @@ const valuesOf = (engine: string): ReadonlyMap<string, string> =>
     }),
   );
 
-/** Why a node with this engine is not heard; undefined: it is. A node that tells nothing is old. */
+/** Why two engines are incompatible, or undefined. Compares the fields that both report. */
 export const engineRefusal = (own: string, other: string): string | undefined => {
-  const [ours, theirs] = [valuesOf(own), valuesOf(other)];
-  for (const name of deciding) {
+  const [ours, theirs] = [parseFingerprint(own), parseFingerprint(other)];
+  for (const name of requiredEqual) {
     const [here, there] = [ours.get(name), theirs.get(name)];
     if (here === undefined || there === undefined || here === there) continue;
     return `its engine has ${name} ${there}, this node's ${here}: they would compute different data`;
@@ -26,42 +24,26 @@ export const engineRefusal = (own: string, other: string): string | undefined =>
   return undefined;
 };
 
-/** The engines of a node and its peers. */
+/** The engine fingerprints of this node and its peers. */
 export class Engines {
-  /** This node's. */
   readonly own: string;
-  /** The highest feature level that it tells and writes. */
-  readonly level: number;
-  readonly #heard = new Map<string, string>();
-  /** Feature levels below this node's, as peers told them last. */
-  readonly #lower = new Map<string, number>();
+  readonly #peers = new Map<string, string>();
 
-  /** @param heldAt `compat.featureLevel` */
-  constructor(own: string, heldAt = 0) {
+  constructor(own: string) {
     this.own = own;
-    this.level = heldAt === 0 ? featureLevel : heldAt;
   }
 
-  /** What peers told, by name, as far as it is another one than here. */
+  /** Fingerprints that differ from this node's, by peer name. */
   get others(): ReadonlyMap<string, string> {
-    return new Map([...this.#heard].filter(([, engine]) => engine !== this.own));
+    return new Map([...this.#peers].filter(([, engine]) => engine !== this.own));
   }
 
-  /** The highest feature level that all members know; one that was never heard counts as able. */
-  commonLevel(isMember: (name: string) => boolean): number {
-    let { level } = this;
-    for (const [name, told] of this.#lower) if (told < level && isMember(name)) level = told;
-    return level;
-  }
-
-  /** What a peer's engine makes of its admission. */
-  admit({ name, engine, featureLevel: told }: PeerIdentity, admission: Admission): Admission {
+  /** Refuses an otherwise admitted peer if its engine is incompatible. */
+  admit({ name, engine }: PeerIdentity, admission: Admission): Admission {
     if (admission.kind === 'refused') return admission;
     const reason = engineRefusal(this.own, engine);
     if (reason !== undefined) return { kind: 'refused', reason };
-    if (engine !== '') this.#heard.set(name, engine);
-    if (told < featureLevel) this.#lower.set(name, Math.max(firstLevel, told));
-    else this.#lower.delete(name);
+    if (engine !== '') this.#peers.set(name, engine);
     return admission;
   }
 }

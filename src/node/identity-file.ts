@@ -7,8 +7,11 @@ import { type ClusterId, clusterIdFrom } from '#identity/cluster-id.ts';
 import { type NodeName, nodeNameFrom } from '#identity/node-name.ts';
 import { type StoreId, storeIdFrom } from '#identity/store-id.ts';
 
-/** Version of both files. */
-const formatVersion = 1;
+/**
+ * Version of the data directory as a whole. It is checked before any other file there is opened,
+ * so increase it whenever the meaning of log entries or of the database changes.
+ */
+const formatVersion = 2;
 
 /** Names of the files in the data folder. */
 export const identityFileName = 'identity.json';
@@ -38,9 +41,12 @@ const objectFrom = (path: string, text: string): Record<string, unknown> => {
   if (typeof value !== 'object' || value === null) throw foreign(path, 'it is not an object');
   const fields: Record<string, unknown> = { ...value };
   if (fields['version'] !== formatVersion) {
-    throw foreign(
-      path,
-      `its version is ${String(fields['version'])}, this program reads ${formatVersion}`,
+    throw new CodedError(
+      'data_folder_foreign',
+      `${path} has format version ${String(fields['version'])}, but this build of Stockade supports only version ${formatVersion}`,
+      {
+        hint: 'Nothing was modified. Take a backup with the build that created this data directory, and restore it into a new cluster.',
+      },
     );
   }
   return fields;

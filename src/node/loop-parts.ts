@@ -107,13 +107,12 @@ export const joinParts = (
     leads: () => raft.softState.role === 'leader',
     afterwards: () => driver.schedule(),
   });
-  const isMember = (name: string): boolean => opened.members.record(name) !== undefined;
   const proposals: Proposals = new Proposals(
     {
       raft,
       now: () => effects.clock.wallMs(),
       seed,
-      featureLevel: () => opened.engines.commonLevel(isMember),
+      featureLevel: () => 3,
       schemaIndex: () => hooks.schemaIndex(),
       appliedIndex: () => feed.appliedIndex,
       closed: (frees) => hooks.closed(frees),

@@ -362,7 +362,7 @@ export class NodeLoop {
   /** A peer asks something. */
   onCall(...[from, method, payload, reply]: Parameters<TransportOptions['onCall']>): void {
     if (this.#parts.agreement.answer(from, method, payload, reply)) return;
-    if (this.#parts.vitals.answer(method, payload, reply)) return;
+    if (this.#parts.vitals.answer(method, reply)) return;
     if (this.#parts.own.answer(from, method, payload, reply)) return;
     answerPeer(this.#callsContext(), this.#fronts, method, payload, reply);
   }

@@ -66,9 +66,6 @@ export interface NodeOptions {
 /** @throws CodedError with what is wrong and what to do, before anything is served */
 export const startNode = async (options: NodeOptions): Promise<RunningNode> => {
   const { config, effects, log } = options;
-  if (config.compat.featureLevel > 0) {
-    log.warn('compat.featureLevel is set: what later levels mend stays as it was, on all nodes');
-  }
   if (config.compat.statusCodes) {
     log.warn('compat.statusCodes is on: every refusal is a 401, whatever its reason');
   }

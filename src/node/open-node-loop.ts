@@ -62,10 +62,7 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
         monotonicMs: () => effects.clock.monotonicMs(),
         onTold: () => loop?.setPeersLater(),
       });
-      const engines = new Engines(
-        (await early) ?? (await keeper.engine()),
-        config.compat.featureLevel,
-      );
+      const engines = new Engines((await early) ?? (await keeper.engine()));
       const gate = openGate(options, consensus, members, introductions);
       let changes: MembershipChanges | undefined;
       let acquaintances: Acquaintances | undefined;
@@ -73,7 +70,6 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
         cluster: identity.cluster,
         self: identity.name,
         storeId: identity.store,
-        featureLevel: engines.level,
         engine: engines.own,
         advertise: addressText(config.peer.advertise),
         listenHost: config.peer.listen.host,

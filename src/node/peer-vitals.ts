@@ -27,10 +27,8 @@ const aheadMsMax = 10_000;
 /** Whose database stood still this long would lead without serving anybody. */
 const stalledMsMax = 1000;
 
-/** Clock, then for how long its database stood still behind its log: two u64 of milliseconds. */
-const replyBytes = 16;
-/** Asked with this, a later version adds a byte: 1 where its log takes nothing. */
-const askForDisk = Uint8Array.of(1);
+/** Wall clock in ms (u64), time the database has been stalled in ms (u64), disk full (u8). */
+const replyBytes = 17;
 
 /** What the vitals need of the node. */
 export interface VitalsContext {
@@ -80,12 +78,13 @@ export class PeerVitals {
   }
 
   /** A peer's call; false when it is another one. */
-  answer(method: number, question: Uint8Array, reply: (payload: Uint8Array) => void): boolean {
+  answer(method: number, reply: (payload: Uint8Array) => void): boolean {
     if (method !== peerCalls.vitals) return false;
     const { wallMs, stalledMs, disk } = this.#context;
-    const payload = Buffer.alloc(replyBytes + Math.min(1, question.length), disk.appends ? 0 : 1);
+    const payload = Buffer.alloc(replyBytes);
     payload.writeBigUInt64LE(BigInt(wallMs()), 0);
     payload.writeBigUInt64LE(BigInt(Math.round(stalledMs())), 8);
+    payload.writeUInt8(disk.appends ? 0 : 1, 16);
     reply(payload);
     return true;
   }
@@ -93,15 +92,14 @@ export class PeerVitals {
   #ask(name: NodeName): void {
     const { raft, transport, monotonicMs, wallMs } = this.#context;
     const askedMs = monotonicMs();
-    transport.call(name, peerCalls.vitals, askForDisk, roundTripMsMax, (reply) => {
-      // A node of an earlier version says nothing.
+    transport.call(name, peerCalls.vitals, new Uint8Array(), roundTripMsMax, (reply) => {
       if (reply.kind === 'failed' || reply.payload.length < replyBytes) return;
       const atMs = monotonicMs();
       const halfWayMs = wallMs() - (atMs - askedMs) / 2;
       this.#known.set(name, {
         offsetMs: Number(reply.payload.readBigUInt64LE(0)) - halfWayMs,
         atMs,
-        isFull: reply.payload[replyBytes] === 1,
+        isFull: reply.payload[16] === 1,
       });
       const stalledMs = Number(reply.payload.readBigUInt64LE(8));
       raft.reportStalled(nodeId(name), stalledMs >= stalledMsMax);

@@ -1,6 +1,5 @@
 // The table of settings: the one source of the configuration file's keys, the flags, the names in
 // the environment, the help text and docs/CONFIGURATION.md.
-import { featureLevel } from '#command/feature-level.ts';
 import { queueStandard } from '#http/queue/write-queue.ts';
 import {
   resultBytesMax,
@@ -359,13 +358,6 @@ export const settings: readonly Setting[] = [
     standard: String(queueStandard.transaction),
     meaning: 'Write what goes together as a whole or not at all.',
   },
-  whole(
-    'compat.featureLevel',
-    0,
-    0,
-    featureLevel,
-    'Entries keep the rules, and the faults, of this feature level: to go back to a version that knows no higher one; 0: off.',
-  ),
   flag(
     'compat.statusCodes',
     false,

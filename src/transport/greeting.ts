@@ -40,7 +40,6 @@ export const greetedBy = (hello: Hello, context: GreetingContext): Greeted => {
     issuer: proved.issuer,
     notAfterMs: proved.notAfterMs,
     storeId: hello.storeId,
-    featureLevel: hello.featureLevel,
     engine: hello.engine,
     address: hello.address,
   };

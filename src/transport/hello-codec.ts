@@ -8,8 +8,8 @@ import { addressBytesMax, engineBytesMax, reasonBytesMax } from './bounds.ts';
 import type { ConnectionKind } from './frame-kind.ts';
 import { broken, type Decoded, decoded, type FieldType, WireFields } from './wire-fields.ts';
 
-/** The version of frames and of the greeting. */
-export const protocolVersion = 1;
+/** Version of everything that nodes exchange, log entries included. Peers must have the same. */
+export const protocolVersion = 2;
 
 /** What a node says of itself. */
 export interface Hello {
@@ -20,7 +20,6 @@ export interface Hello {
   /** 16 random bytes of this run of the node, hexadecimal. */
   readonly boot: string;
   readonly connection: ConnectionKind;
-  readonly featureLevel: number;
   readonly engine: string;
   /** host:port under which the node's peer port is reached; may be empty. */
   readonly address: string;
@@ -42,7 +41,6 @@ const helloFields: Readonly<Record<number, FieldType>> = {
   4: 'bytes',
   5: 'bytes',
   6: 'varint',
-  7: 'varint',
   8: 'bytes',
   9: 'bytes',
 };
@@ -56,7 +54,6 @@ export const encodeHello = (hello: Hello): Buffer => {
   writer.bytesField(4, Buffer.from(hello.storeId, 'hex'));
   writer.bytesField(5, Buffer.from(hello.boot, 'hex'));
   writer.varintField(6, connectionNumbers[hello.connection]);
-  writer.varintField(7, hello.featureLevel);
   writer.stringField(8, hello.engine);
   writer.stringField(9, hello.address);
   return writer.finish();
@@ -92,7 +89,6 @@ export const decodeHello = (payload: Buffer): Decoded<Hello> =>
       storeId: storeIdFrom(idOf(fields.bytes(4))),
       boot: idOf(fields.bytes(5)),
       connection: connectionKindOf(fields.varint(6)),
-      featureLevel: fields.varint(7),
       engine: fields.text(8, engineBytesMax),
       address: fields.text(9, addressBytesMax),
     };

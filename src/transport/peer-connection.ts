@@ -253,7 +253,7 @@ export class PeerConnection {
   }
 
   #sendHello(connection: ConnectionKind): void {
-    const { cluster, self, storeId, featureLevel, engine, advertise } = this.#owner.options;
+    const { cluster, self, storeId, engine, advertise } = this.#owner.options;
     this.#link.send(
       frameKind.hello,
       encodeHello({
@@ -263,7 +263,6 @@ export class PeerConnection {
         storeId,
         boot: this.#owner.boot,
         connection,
-        featureLevel,
         address: advertise,
         engine,
       }),

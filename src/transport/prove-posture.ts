@@ -63,7 +63,6 @@ const helloOf = ({ cluster, self }: PostureOptions): Buffer =>
       storeId: storeIdFrom('0'.repeat(32)),
       boot: '0'.repeat(32),
       connection: 'heartbeat',
-      featureLevel: 0,
       engine: '',
       address: '',
     }),

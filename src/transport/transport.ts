@@ -21,8 +21,6 @@ export interface PeerIdentity {
   /** End of the certificate's validity, milliseconds since 1970. */
   readonly notAfterMs: number;
   readonly storeId: StoreId;
-  /** Which replicated formats the node understands; grows with releases. */
-  readonly featureLevel: number;
   /** What computes the node's data (SQLite and its build), opaque here; may be empty. */
   readonly engine: string;
   /** host:port where the node says it can be dialled; empty when it says nothing. A claim. */
@@ -92,7 +90,6 @@ export interface TransportOptions {
   readonly cluster: ClusterId;
   readonly self: NodeName;
   readonly storeId: StoreId;
-  readonly featureLevel: number;
   /** At most 512 bytes; told to every peer. */
   readonly engine: string;
   /** host:port of this node's peer port as others reach it; told to every peer. */

@@ -1,14 +1,11 @@
 // What every command of `stockade` does with words it does not know, and with a pipe that closes.
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
-import { existsSync, openSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { existsSync, openSync } from 'node:fs';
 import { test } from 'node:test';
 import { commandInputFrom } from '#cli/arguments.ts';
 import { commands } from '#cli/commands.ts';
 import { CodedError } from '#errors.ts';
-import { olderFolder } from '../db/older/older-files.ts';
-import { temporaryFolder } from '../db/support.ts';
 import { stockadeProgram } from '../programs.ts';
 
 const options = ['--disable-warning=ExperimentalWarning', stockadeProgram];
@@ -43,16 +40,6 @@ test('a node name that cannot be one is wrong usage', async () => {
       name,
     );
   }
-});
-
-test('`recover` takes the folder of a node as other commands do, and that of an older version', (t) => {
-  const root = temporaryFolder(t);
-  olderFolder(join(root, 'data'));
-  writeFileSync(join(root, 'node.yaml'), '');
-  const { status, stdout, stderr } = run('recover', root);
-  assert.equal(status, 0, stderr);
-  assert.match(stdout, /\bn1\b/);
-  assert.equal(run('recover', join(root, 'data')).stdout, stdout);
 });
 
 test('help is there under every name that people try, the version too', () => {

@@ -8,7 +8,7 @@ test('the fingerprint names version, source, options, architecture and arithmeti
   const line = engine();
   assert.match(
     line,
-    /^sqlite=3\.\d+\.\d+ source=[0-9a-f]{16} options=[0-9a-f]{16} arch=\w+ floats=[0-9a-f]{16} logs=[0-9a-f]{16}$/,
+    /^sqlite=3\.\d+\.\d+ source=[0-9a-f]{16} options=[0-9a-f]{16} arch=\w+ floats=[0-9a-f]{16}$/,
   );
   assert.ok(line.length < 200, 'a hello has room for 512');
   assert.equal(engine(), line);
@@ -17,5 +17,5 @@ test('the fingerprint names version, source, options, architecture and arithmeti
 test('the arithmetic of this build is this one, to the last bit', (t) => {
   const floats = /floats=(\w+)/.exec(writerIn(t, temporaryFolder(t)).engine())?.[1];
   // A change of it is a change of what replicas store: nodes with two of them refuse each other.
-  assert.equal(floats, '8cd87f361d225baa');
+  assert.equal(floats, 'fa8fdd762889589d');
 });

@@ -349,42 +349,6 @@ test('what durableIndex reports is in the files: a copy of them holds it', (t) =
   database.close();
 });
 
-test('a database of format 1 is brought to format 2 with all that it says of itself', (t) => {
-  const folder = temporaryFolder(t);
-  const first = writerIn(t, folder);
-  executed(first, ['CREATE TABLE t(a)', "INSERT INTO t VALUES('x')"]);
-  const before = first.state;
-  first.close();
-  const old = new Database(databaseIn(folder));
-  old.exec(`
-    ALTER TABLE _stockade_meta RENAME TO new_meta;
-    CREATE TABLE _stockade_meta (key INTEGER PRIMARY KEY CHECK (key = 0),
-      applied_index INTEGER NOT NULL, applied_term INTEGER NOT NULL) STRICT;
-    CREATE TABLE _stockade_state (key INTEGER PRIMARY KEY CHECK (key = 0), time_ms INTEGER NOT NULL,
-      schema_index INTEGER NOT NULL, chain BLOB NOT NULL, statements_done INTEGER NOT NULL,
-      pending BLOB NOT NULL) STRICT;
-    INSERT INTO _stockade_meta SELECT key, applied_index, applied_term FROM new_meta;
-    INSERT INTO _stockade_state
-      SELECT key, time_ms, schema_index, chain, statements_done, pending FROM new_meta;
-    DROP TABLE new_meta;
-    UPDATE _stockade_values SET value = 1 WHERE name = 'format';`);
-  old.close();
-  const second = writerIn(t, folder);
-  assert.deepEqual(second.state, before);
-  const names = new Database(databaseIn(folder), { readonly: true })
-    .prepare("SELECT name FROM sqlite_schema WHERE name GLOB '_stockade_*' ORDER BY name")
-    .pluck()
-    .all();
-  assert.deepEqual(names, [
-    '_stockade_kept',
-    '_stockade_load',
-    '_stockade_meta',
-    '_stockade_transactions',
-    '_stockade_values',
-  ]);
-  assert.equal(execute(second, ["INSERT INTO t VALUES('y')"]).kind, 'results');
-});
-
 test('a rehearsal runs a command and leaves no trace of it, whatever it does', (t) => {
   const folder = temporaryFolder(t);
   const writer = writerIn(t, folder);

@@ -364,7 +364,6 @@ test('ID-04 a valid certificate of a name that never joined leads nobody, depose
     cluster: token.cluster,
     self: nodeNameFrom('n7'),
     storeId: storeIdFrom('7'.repeat(32)),
-    featureLevel: 1,
     engine: '',
     advertise: '',
     listenHost: '127.0.0.1',

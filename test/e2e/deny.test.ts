@@ -130,7 +130,6 @@ const thiefOfThird = async (heard: string[]): Promise<Transport> => {
     cluster: clusterIdFrom(identity.cluster),
     self: nodeNameFrom('n3'),
     storeId: storeIdFrom(identity.store),
-    featureLevel: 1,
     engine: '',
     advertise: '',
     listenHost: '127.0.0.1',

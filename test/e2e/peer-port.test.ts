@@ -141,7 +141,6 @@ test("a member's certificate with everything right is let in: the refusals above
         storeId: storeOf('n2'),
         boot: '0'.repeat(32),
         connection: 'heartbeat',
-        featureLevel: 1,
         engine: '',
         address: '',
       }),

@@ -61,7 +61,7 @@ test('a last frame torn at any byte is dropped and the one before is kept', () =
   }
 });
 
-test('a last segment that was cut short refuses to start, unless an older version made it', () => {
+test('a last segment that was cut short refuses to start', () => {
   const { disk, ends } = threeAppends();
   const cut = Buffer.from(disk.bytesOf(pathOf(1)).subarray(0, (ends[1] ?? 0) + 20));
   disk.replace(pathOf(1), cut);
@@ -70,10 +70,6 @@ test('a last segment that was cut short refuses to start, unless an older versio
     'log_damaged',
     new RegExp(`${cut.length} bytes, and was made with ${segmentBytes}`),
   );
-  const header = segmentHeaderFrom(cut, pathOf(1)) ?? assert.fail();
-  encodeSegmentHeader({ ...header, bytes: 0 }).copy(cut);
-  disk.replace(pathOf(1), cut);
-  assert.equal(openOn(disk).log.recovered.lastIndex, 1);
 });
 
 test('a last frame that survived in any of its sectors but not all is dropped', () => {

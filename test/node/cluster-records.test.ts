@@ -48,7 +48,6 @@ const peer = {
   issuer: '',
   notAfterMs: 0,
   storeId,
-  featureLevel: 1,
   engine: '',
   address: '',
 };

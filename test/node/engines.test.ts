@@ -2,7 +2,6 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { featureLevel } from '#command/feature-level.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { storeIdFrom } from '#identity/store-id.ts';
 import { Engines, engineRefusal } from '#node/engines.ts';
@@ -17,7 +16,6 @@ const peer = (engine: string): PeerIdentity => ({
   issuer: '',
   notAfterMs: 0,
   storeId: storeIdFrom('0'.repeat(32)),
-  featureLevel: 1,
   engine,
   address: '',
 });
@@ -48,24 +46,4 @@ test('engines that differ are shown; a refusal for another reason stays what it 
   const refused = { kind: 'refused', reason: 'removed' } as const;
   assert.equal(engines.admit(peer(own.replace('x64', 'arm64')), refused), refused);
   assert.equal(engines.admit(peer(own.replace('x64', 'arm64')), heard).kind, 'refused');
-});
-
-test('the feature level of entries is the lowest of the members, as each told it last', () => {
-  const engines = new Engines(own);
-  const level = (): number => engines.commonLevel(() => true);
-  assert.equal(level(), featureLevel);
-  engines.admit(peer(own), heard);
-  assert.equal(level(), 1);
-  assert.equal(
-    engines.commonLevel((name) => name !== 'n2'),
-    featureLevel,
-  );
-  engines.admit({ ...peer(own), featureLevel: featureLevel + 1 }, heard);
-  assert.equal(level(), featureLevel);
-});
-
-test('a node that is held at a feature level tells and writes no higher one', () => {
-  const engines = new Engines(own, 2);
-  engines.admit({ ...peer(own), featureLevel }, heard);
-  assert.deepEqual([engines.level, engines.commonLevel(() => true)], [2, 2]);
 });

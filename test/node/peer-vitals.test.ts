@@ -82,7 +82,7 @@ const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
     wallMs,
     transport: {
       isUp,
-      call: (to, method, question, _deadlineMs, done) => {
+      call: (to, method, _question, _deadlineMs, done) => {
         const { offsetMs = 0, stalledMs = 0, tripMs = 0 } = peers[to] ?? {};
         // The other side's own answer, half way of the trip.
         const other = new PeerVitals({
@@ -97,7 +97,7 @@ const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
         state.nowMs += tripMs / 2;
         let payload = Buffer.alloc(0);
         assert.ok(
-          other.answer(method, question, (bytes) => {
+          other.answer(method, (bytes) => {
             payload = Buffer.from(bytes);
           }),
         );

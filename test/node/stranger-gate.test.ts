@@ -118,7 +118,6 @@ test('ID-04 who uses the name of a node that was introduced, with another key or
       serial: '1',
       issuer: '',
       notAfterMs: 0,
-      featureLevel: 1,
       engine: '',
       address: '',
     }).kind;

@@ -27,13 +27,12 @@ export interface FakePeer {
 }
 
 export const helloOf = (name: string, changes: Partial<Hello> = {}): Hello => ({
-  version: 1,
+  version: 2,
   cluster,
   name: nodeNameFrom(name),
   storeId: storeIdOf(name),
   boot: 'ab'.repeat(16),
   connection: 'bulk',
-  featureLevel: 1,
   engine: 'test',
   address: '',
   ...changes,

@@ -53,7 +53,8 @@ test('a peer is greeted with our own hello and is heard', () =>
 const badHellos: readonly (readonly [string, Parameters<typeof helloOf>[1], RegExp])[] = [
   ['ID-09 of another cluster', { cluster: 'f'.repeat(32) as never }, /^other_cluster$/],
   ['ID-01 of another node', { name: 'n3' as never }, /^identity_mismatch$/],
-  ['of a later protocol', { version: 2 }, /speaks version 2 of the protocol, this node 1/],
+  ['of a later protocol', { version: 3 }, /speaks version 3 of the protocol, this node 2/],
+  ['of an earlier protocol', { version: 1 }, /speaks version 1 of the protocol, this node 2/],
 ];
 
 for (const [what, changes, reason] of badHellos) {

@@ -51,7 +51,6 @@ export const openNode = async (
     cluster,
     self: nodeNameFrom(name),
     storeId: storeIdOf(name),
-    featureLevel: 1,
     advertise: '',
     engine: 'test',
     listenHost: '127.0.0.1',

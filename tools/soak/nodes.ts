@@ -144,11 +144,11 @@ export class Nodes {
   }
 
   /** Starts node `at`; what it says goes to a file beside its data. */
-  start(at: number, build = this.#build): void {
+  start(at: number): void {
     const node = this.#node(at);
     const log = openSync(join(node.folder, 'soak.log'), 'a');
     const words = ['run', '--config', join(node.folder, 'node.yaml')];
-    node.child = spawn(process.execPath, [...nodeOptions, build.stockade, ...words], {
+    node.child = spawn(process.execPath, [...nodeOptions, this.#build.stockade, ...words], {
       stdio: ['ignore', log, log],
       env: { PATH: '/usr/bin:/bin' },
     });

@@ -232,7 +232,7 @@ export declare type SegmentHeader = Message<"stockade.log.v1.SegmentHeader"> & {
   previousTerm: bigint;
 
   /**
-   * The size of the file: one that is shorter has lost its end. Older versions leave it out.
+   * The size of the file: one that is shorter has lost its end.
    *
    * @generated from field: uint64 bytes = 7;
    */

@@ -51,7 +51,7 @@ export declare const file_peer: GenFile;
  */
 export declare type Hello = Message<"stockade.peer.v1.Hello"> & {
   /**
-   * 1. Of another version nothing else is read.
+   * 2. Of another version nothing else is read.
    *
    * @generated from field: uint32 version = 1;
    */
@@ -89,13 +89,6 @@ export declare type Hello = Message<"stockade.peer.v1.Hello"> & {
    * @generated from field: stockade.peer.v1.ConnectionKind connection = 6;
    */
   connection: ConnectionKind;
-
-  /**
-   * Which replicated formats the sender understands.
-   *
-   * @generated from field: uint64 feature_level = 7;
-   */
-  featureLevel: bigint;
 
   /**
    * What computes the sender's data; printable ASCII, at most 512 bytes.

@@ -126,7 +126,7 @@ export const askForDigests: AgreementCall<
       index: entry.count('index'),
       digest: entry.text('digest', digestLength),
     })),
-    appliedIndex: fields.count('appliedIndex', 0),
+    appliedIndex: fields.count('appliedIndex'),
   }),
 };
 

@@ -31,9 +31,9 @@ export class JsonFields {
     return value;
   }
 
-  /** A number that counts something; `missing` stands for one that an older version left out. */
-  count(key: string, missing?: number): number {
-    const value = this.#fields[key] ?? missing;
+  /** A non-negative integer. */
+  count(key: string): number {
+    const value = this.#fields[key];
     if (typeof value !== 'number' || !Number.isSafeInteger(value) || value < 0) {
       throw new Unreadable();
     }

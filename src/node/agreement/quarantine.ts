@@ -197,9 +197,9 @@ const rememberedIn = ({ folder, files }: QuarantineOptions): Remembered => {
     return (
       JsonFields.from(content, (fields) => ({
         imagedMs: fields.count('imagedMs'),
-        imagedIndex: fields.count('imagedIndex', 0),
+        imagedIndex: fields.count('imagedIndex'),
         checkedMs: fields.count('checkedMs'),
-        missingIndex: fields.count('missingIndex', 0),
+        missingIndex: fields.count('missingIndex'),
       })) ?? nothing
     );
   } finally {

@@ -119,9 +119,3 @@ test('the check of all content is due after its hours, and never with 0', () => 
   assert.equal(checkIsDue(1000, 1000 + 168 * hour, 168), true);
   assert.equal(checkIsDue(0, Number.MAX_SAFE_INTEGER, 0), false);
 });
-
-test('what an older version remembered is read', (t) => {
-  const { folder, start } = open(t);
-  writeFileSync(join(folder, 'agreement.json'), '{"version":1,"imagedMs":1,"checkedMs":2}');
-  assert.deepEqual([start().checkedMs, start().doubtedIndex], [2, 0]);
-});

@@ -6,7 +6,7 @@
 export const common: readonly string[] = ['invariant', 'errors', 'limits', 'places'];
 
 /** Folders without effects: no clock, disk, network, randomness, process. */
-export const pure: readonly string[] = ['identity', 'raft', 'command'];
+export const pure: readonly string[] = ['identity', 'raft', 'command', 'sql'];
 
 const ring = [...pure, 'io'];
 
@@ -19,6 +19,7 @@ export const layers: Readonly<Record<string, readonly string[]>> = {
   identity: [],
   raft: [],
   command: [],
+  sql: [],
   io: [],
   log: ring,
   tls: ring,

@@ -53,6 +53,7 @@ const accessOf = (piece: Piece): Allowed['access'] | undefined => {
     case 'read':
       return 'read';
     case 'write':
+    case 'connection':
       return 'write';
     case 'schema':
     case 'maintenance':

@@ -1,6 +1,7 @@
 // What kind of statement a text is, from its tokens alone: an allow-list on the verb, before any
 // SQLite library sees the text (preparing a PRAGMA already executes it). What is on no list is
 // `unknown`: SQLite itself has to refuse it, and when it does not, we do.
+import { classifyPragma, type Pragma } from '#sql/pragmas.ts';
 import { looksAtSchema, pragmaAllowed } from './pragma-list.ts';
 import { keywordOf, nameOf, type Token } from './tokenizer.ts';
 
@@ -8,7 +9,13 @@ import { keywordOf, nameOf, type Token } from './tokenizer.ts';
  * `read` changes nothing, `write` changes rows, `schema` changes the schema, `maintenance` rewrites
  * what is there (ANALYZE, REINDEX), `unknown` is a syntax error.
  */
-export type StatementAccess = 'read' | 'write' | 'schema' | 'maintenance' | 'unknown';
+export type StatementAccess =
+  | 'read'
+  | 'write'
+  | 'schema'
+  | 'maintenance'
+  | 'connection'
+  | 'unknown';
 
 /** Why a statement may not run, and what to do instead. */
 export interface Refusal {
@@ -24,6 +31,8 @@ export interface StatementClass {
   /** EXPLAIN or EXPLAIN QUERY PLAN stands before it. */
   readonly explained: boolean;
   readonly refusal: Refusal | undefined;
+  /** Set for a well-formed PRAGMA. */
+  readonly pragma?: Pragma | undefined;
 }
 
 type ReasonAndHint = readonly [reason: string, hint: string];
@@ -159,6 +168,24 @@ const deniedNameIn = (text: string, tokens: readonly Token[]): string | undefine
   return undefined;
 };
 
+/** Parses `PRAGMA [schema.]name [= value | (value)]`; `tokens` begin after the keyword. */
+const pragmaFrom = (text: string, tokens: readonly Token[]): Pragma | undefined => {
+  const raw = (token: Token | undefined): string =>
+    token ? text.slice(token.start, token.end) : '';
+  const [first, opener, ...rest] = tokens.slice(tokens[1]?.kind === 'dot' ? 2 : 0);
+  const name = nameOf(text, first);
+  if (name === '') return undefined;
+  if (opener === undefined) return classifyPragma(name, undefined);
+  if (opener.kind === 'open' ? rest.pop()?.kind !== 'close' : raw(opener) !== '=') return undefined;
+  const value = rest.pop();
+  const sign = rest.map(raw).join('');
+  if (value?.kind === 'number' && ['', '+', '-'].includes(sign)) {
+    return classifyPragma(name, `${sign === '-' ? sign : ''}${raw(value).toLowerCase()}`);
+  }
+  const isName = value?.kind === 'word' || value?.kind === 'name' || value?.kind === 'string';
+  return isName && sign === '' ? classifyPragma(name, nameOf(text, value)) : undefined;
+};
+
 const pragmaRefusal = (text: string, tokens: readonly Token[], at: number): Refusal | undefined => {
   // PRAGMA [schema .] name [= value | (value)]: the name is what decides, in any quotes.
   const qualified = tokens[at + 2]?.kind === 'dot';
@@ -221,5 +248,6 @@ export const classify = (text: string, tokens: readonly Token[]): StatementClass
   }
   const refused = refusalOf(text, tokens, at, verb);
   const effective = explained && access !== 'unknown' ? 'read' : access;
-  return { access: effective, verb, explained, refusal: refused };
+  const pragma = verb === 'PRAGMA' ? pragmaFrom(text, tokens.slice(at + 1)) : undefined;
+  return { access: effective, verb, explained, refusal: refused, pragma };
 };

@@ -22,6 +22,14 @@ export interface Piece extends StatementClass {
 export const touchesSchema = ({ access, explained }: Piece): boolean =>
   !explained && (access === 'schema' || access === 'maintenance');
 
+/**
+ * Whether later statements were authorized on the assumption that this one succeeds: DDL,
+ * transaction control and request-scoped pragmas. A held transaction passes those that did
+ * succeed to the authorizer, as `JudgeRequest.prefix`.
+ */
+export const affectsAuthorization = ({ access }: Piece): boolean =>
+  access === 'schema' || access === 'connection';
+
 /** A text, taken apart. */
 export interface StatementText {
   /** Its statements; none for a text of comments and white space only. */

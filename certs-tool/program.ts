@@ -1,12 +1,14 @@
 // Runs one command line: finds the command, prints what it reports, turns its errors into three
 // sentences (what happened, why, what to do) and an exit status.
+
+import type { Command as Parser } from 'commander';
+import { addCommand, createProgram, parseCommandLine } from '#command-line.ts';
 import { CodedError, type ErrorCode } from '#errors.ts';
-import type { Command, Machine, Report } from './command.ts';
+import type { Command, Machine, Report, Typed } from './command.ts';
 import { caNew } from './command-ca-new.ts';
 import { check } from './command-check.ts';
 import { inspect } from './command-inspect.ts';
 import { client, https, node } from './command-issue.ts';
-import { commandHelp, programHelp, programName, typedFrom, usageError } from './command-line.ts';
 import { list } from './command-list.ts';
 import { renew } from './command-renew.ts';
 import { csr, sign } from './command-request.ts';
@@ -14,6 +16,8 @@ import { crl, revoke } from './command-revoke.ts';
 import { rotate } from './command-rotate.ts';
 import { verify } from './command-verify.ts';
 import { GuardRefusal } from './guard-refusal.ts';
+
+const programName = 'stockade-certs';
 
 /** Every command, in the order of a cluster's life. */
 const commands: readonly Command[] = [
@@ -84,45 +88,70 @@ const print = (report: Report, json: boolean, { out, err }: Surroundings): numbe
   return report.exit ?? 0;
 };
 
-const runCommand = (command: Command, words: readonly string[], around: Surroundings): number => {
-  const json = words.includes('--json');
+/** Declares the help text and options, and returns a function that reads the parsed input. */
+const declareCommand = (parser: Parser, command: Command): (() => Typed) => {
+  parser
+    .description(command.summary)
+    .usage(`${command.parameters} [options]`.trim())
+    .addHelpText('after', `\nExample: ${programName} ${command.example}`);
+  const { min, max } = command.words;
+  const argument = `${/[A-Z|]+/.exec(command.parameters)?.[0]}${max > 1 ? '...' : ''}`;
+  if (max > 0) parser.argument(min > 0 ? `<${argument}>` : `[${argument}]`);
+
+  const given = new Map<string, string[]>();
+  for (const [name, { value, help, multiple }] of Object.entries(command.options)) {
+    parser.option(value === undefined ? `--${name}` : `--${name} <${value}>`, help);
+    parser.on(`option:${name}`, (text: string = 'true') => {
+      // Commander would take the next option for the value, and `--out --force` would write keys
+      // to a directory of that name.
+      if (text === '' || text.startsWith('--')) parser.error(`--${name} requires a value`);
+      if (given.has(name) && multiple !== true) parser.error(`--${name} is given twice`);
+      given.set(name, [...(given.get(name) ?? []), text]);
+    });
+  }
+  parser.option('--json', 'print results and errors as JSON');
+  return () => ({
+    command: command.name,
+    words: parser.args,
+    text: (name) => given.get(name)?.[0],
+    texts: (name) => given.get(name) ?? [],
+    flag: (name) => given.has(name),
+  });
+};
+
+const lineByLine =
+  (write: (line: string) => void) =>
+  (text: string): void => {
+    for (const line of text.trimEnd().split('\n')) write(line);
+  };
+
+/** Runs the command line and returns the exit code. */
+export const runProgram = (args: readonly string[], around: Surroundings): number => {
+  const program = createProgram({
+    name: programName,
+    description: 'Manage the CAs and certificates of a cluster. No running node is required.',
+    version: around.version,
+    footer:
+      'Exit codes: 0 success, 1 failure or problems found, 2 usage error,\n' +
+      '            5 stopped by a safety check (nothing changed), 78 invalid configuration',
+    writeOut: lineByLine(around.out),
+    writeErr: lineByLine(around.err),
+  });
+  const json = args.includes('--json');
+  let failureSummary = 'invalid command line';
+  let report: Report | undefined;
+  for (const command of commands) {
+    const parser = addCommand(program, command.name);
+    const readInput = declareCommand(parser, command);
+    parser.action(() => {
+      failureSummary = command.failure;
+      report = command.run(readInput(), around.machine);
+    });
+  }
   try {
-    const typed = typedFrom(command, words);
-    if (typed.flag('help')) {
-      for (const line of commandHelp(command)) around.out(line);
-      return 0;
-    }
-    return print(command.run(typed, around.machine), json, around);
+    const parseStatus = parseCommandLine(program, args);
+    return report === undefined ? parseStatus : print(report, json, around);
   } catch (error) {
-    return tell(command.failure, failureFrom(error), json, around);
+    return tell(failureSummary, failureFrom(error), json, around);
   }
-};
-
-const showHelp = (shown: readonly Command[], show: (line: string) => void): void => {
-  for (const line of programHelp(shown)) show(line);
-};
-
-/** Runs the words after the program's name and returns the exit status. */
-export const runProgram = (words: readonly string[], around: Surroundings): number => {
-  const [first, second] = words;
-  const command = commands.find(({ name }) => name === first || name === `${first} ${second}`);
-  if (command !== undefined) {
-    return runCommand(command, words.slice(command.name.split(' ').length), around);
-  }
-  if (first === '--version') {
-    around.out(`${programName} ${around.version}`);
-    return 0;
-  }
-  const group = commands.filter(({ name }) => name.startsWith(`${first} `));
-  if (first === '--help' || (group.length > 0 && second === '--help')) {
-    showHelp(group.length > 0 ? group : commands, around.out);
-    return 0;
-  }
-  if (first === undefined) {
-    showHelp(commands, around.err);
-    return 2;
-  }
-  const typed = group.length > 0 ? [first, second].filter(Boolean).join(' ') : first;
-  const failure = failureFrom(usageError(`there is no command ${JSON.stringify(typed)}`));
-  return tell('nothing was done', failure, words.includes('--json'), around);
 };

@@ -3,7 +3,14 @@
 // certs-tool.
 
 /** Files of src that every layer may import. */
-export const common: readonly string[] = ['invariant', 'errors', 'limits', 'places'];
+export const common: readonly string[] = [
+  'invariant',
+  'errors',
+  'limits',
+  'places',
+  'duration',
+  'table',
+];
 
 /** Folders without effects: no clock, disk, network, randomness, process. */
 export const pure: readonly string[] = ['identity', 'raft', 'command', 'sql'];
@@ -16,6 +23,9 @@ export const layers: Readonly<Record<string, readonly string[]>> = {
   errors: [],
   limits: [],
   places: [],
+  duration: [],
+  table: [],
+  'command-line': [],
   identity: [],
   raft: [],
   command: [],
@@ -34,9 +44,9 @@ export const layers: Readonly<Record<string, readonly string[]>> = {
   // `join` is a newcomer without a node yet: it dials, checks and writes by itself.
   cli: [
     ...['certs-tool', 'command', 'io', 'identity', 'auth', 'audit', 'node', 'process'],
-    ...['cluster', 'tls', 'transport', 'store'],
+    ...['cluster', 'tls', 'transport', 'store', 'command-line'],
   ],
-  'certs-tool': ['identity'],
+  'certs-tool': ['identity', 'command-line'],
   node: [
     ...ring,
     'log',
@@ -92,6 +102,7 @@ export const doors: readonly Door[] = [
   { module: '@fastify/', only: ['http/'] },
   { module: 'node-forge', only: ['certs-tool/'] },
   { module: 'bcryptjs', only: ['auth/'] },
+  { module: 'commander', only: ['command-line.ts', 'cli/', 'certs-tool/'] },
   { module: 'pino', only: ['node/'] },
   { module: 'js-yaml', only: ['io/yaml-text.ts'] },
   // The disk. certs-tool runs without a node and has one file of its own for it.

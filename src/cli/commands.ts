@@ -14,7 +14,7 @@ import { removeCommand } from './cluster/remove-command.ts';
 import { nodesCommand, readyCommand, statusCommand } from './cluster/status-commands.ts';
 import { transferCommand } from './cluster/transfer-command.ts';
 import type { Command } from './command.ts';
-import { importCommand } from './import/import-command.ts';
+import { importCommand } from './import-command.ts';
 import { recoverCommand } from './recover/recover-command.ts';
 import { runCommand } from './run-command.ts';
 import { shellCommand } from './shell/shell-command.ts';

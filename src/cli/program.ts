@@ -1,32 +1,55 @@
-// The program `stockade`: finds the command, runs it, prints what went wrong as what happened, why,
-// and what to do.
+// The `stockade` program: registers the commands with commander, runs one and reports its errors.
+import { Option, type Command as Parser } from 'commander';
+import { addCommand, createProgram, parseCommandLine } from '#command-line.ts';
 import { CodedError } from '#errors.ts';
+import { environmentNameOf, settings } from '#node/settings.ts';
 import { version } from '#node/version.ts';
-import { commandInputFrom } from './arguments.ts';
-import type { Command } from './command.ts';
+import type { Command, CommandInput, CommandOption } from './command.ts';
 import { exitCodeOf, exitCodes } from './exit-code.ts';
-import { findCommand } from './find-command.ts';
-import { commandHelp, groupHelp, programHelp } from './help.ts';
 import { surviveEndsOfOutput } from './output-ends.ts';
 
-const fail = (error: unknown): number => {
-  if (error instanceof CodedError) {
-    const hint = error.details.hint === undefined ? '' : `\n  ${error.details.hint}`;
-    process.stderr.write(`stockade: ${error.message}${hint}\n`);
-    return exitCodeOf(error.code);
+/** Runs the command line and resolves to the exit code. */
+export const runProgram = async (args: readonly string[]): Promise<number> => {
+  surviveEndsOfOutput();
+  try {
+    return await dispatch(await loadCommands(args[0]), args);
+  } catch (error) {
+    return reportError(error);
   }
-  const text = error instanceof Error ? (error.stack ?? error.message) : String(error);
-  process.stderr.write(`stockade: a fault of this program; please report it\n${text}\n`);
-  return exitCodes.failed;
 };
 
-/**
- * A node starts without loading what it will not do: it is waited for. What tells how it is, is
- * asked every few seconds for as long as a container runs, at the expense of the node.
- */
-const commandsFor = async (first: string | undefined): Promise<readonly Command[]> => {
-  if (first === 'run') return [(await import('./run-command.ts')).runCommand];
-  if (first === 'ready' || first === 'status' || first === 'nodes') {
+/** Runs the command that `args` selects and resolves to its exit code. @throws CodedError */
+export const dispatch = async (
+  commands: readonly Command[],
+  args: readonly string[],
+): Promise<number> => {
+  const write = (text: string): void => void process.stdout.write(text);
+  const program = createProgram({
+    name: 'stockade',
+    description: 'A replicated SQLite server that is secure by default.',
+    version,
+    footer:
+      'Exit codes: 0 success, 1 failure, 2 usage error, 3 access denied, 4 unreachable,\n' +
+      '            5 stopped by a safety check (nothing changed), 78 invalid configuration',
+    writeOut: write,
+    writeErr: write,
+  }).addHelpText('after', '\nExample: stockade up --nodes 3');
+  let result: Promise<number> | undefined;
+  for (const command of commands) {
+    const parser = addCommand(program, command.name);
+    const readInput = declareCommand(parser, command);
+    parser.action(() => {
+      result = command.run(readInput());
+    });
+  }
+  const parseStatus = parseCommandLine(program, args);
+  return result ?? parseStatus;
+};
+
+/** `run` stays resident and health checks run often, so these load only their own code. */
+const loadCommands = async (name: string | undefined): Promise<readonly Command[]> => {
+  if (name === 'run') return [(await import('./run-command.ts')).runCommand];
+  if (name === 'ready' || name === 'status' || name === 'nodes') {
     const { readyCommand, statusCommand, nodesCommand } = await import(
       './cluster/status-commands.ts'
     );
@@ -35,39 +58,59 @@ const commandsFor = async (first: string | undefined): Promise<readonly Command[
   return (await import('./commands.ts')).commands;
 };
 
-const isHelp = (word: string): boolean => word === '--help' || word === '-h';
+/** Declares the help text and options, and returns a function that reads the parsed input. */
+const declareCommand = (parser: Parser, command: Command): (() => CommandInput) => {
+  parser
+    .description(command.summary)
+    .usage(command.usage.replace(`stockade ${command.name} `, ''))
+    .allowExcessArguments(command.takesNoWords !== true)
+    .addHelpText('after', `\nExample: ${command.example}`);
 
-/** `help status` is `status --help`. */
-const inOneForm = (words: readonly string[]): readonly string[] =>
-  words[0] === 'help' && words.length > 1 ? [...words.slice(1), '--help'] : words;
+  const given = new Map<string, string>();
+  for (const { name, kind, value, standard, meaning } of command.options) {
+    if (kind === 'switch') parser.option(`--${name}`, meaning);
+    else parser.option(`--${name} <${value}>`, meaning, standard === '' ? undefined : standard);
+    parser.on(`option:${name}`, (text?: string) => given.set(name, text ?? 'true'));
+  }
 
-const perform = async (given: readonly string[]): Promise<number> => {
-  const words = inOneForm(given);
-  const [first] = words;
-  if (first === '--version' || first === '-v') {
-    process.stdout.write(`stockade ${version}\n`);
-    return exitCodes.done;
+  const givenSettings = new Map<string, string>();
+  for (const { key, meaning } of command.takesSettings ? settings : []) {
+    const description = `${meaning} (${environmentNameOf(key)})`;
+    parser.addOption(new Option(`--${key} <VALUE>`, description).helpGroup('Settings:'));
+    parser.on(`option:${key}`, (text: string) => givenSettings.set(key, text));
   }
-  const commands = await commandsFor(first);
-  if (first === undefined || isHelp(first) || first === 'help') {
-    process.stdout.write(programHelp(commands));
-    return first === undefined ? exitCodes.usage : exitCodes.done;
-  }
-  const found = findCommand(commands, words);
-  if (found.kind === 'group') {
-    process.stdout.write(groupHelp(found.words, found.commands));
-    return words.some(isHelp) ? exitCodes.done : exitCodes.usage;
-  }
-  const { command, rest } = found;
-  if (rest.some(isHelp)) {
-    process.stdout.write(commandHelp(command));
-    return exitCodes.done;
-  }
-  return command.run(commandInputFrom(command, rest));
+
+  const text = (name: string): string =>
+    given.get(name) ?? command.options.find((option) => option.name === name)?.standard ?? '';
+  return () => {
+    for (const option of command.options) checkRange(option, text(option.name));
+    return {
+      text,
+      whole: (name) => Number(text(name)),
+      on: (name) => text(name) === 'true',
+      given: (name) => given.has(name),
+      words: parser.args,
+      settings: givenSettings,
+    };
+  };
 };
 
-/** What the command line asks for; resolves to the exit code. */
-export const runProgram = (words: readonly string[]): Promise<number> => {
-  surviveEndsOfOutput();
-  return perform(words).catch(fail);
+const checkRange = (option: CommandOption, text: string): void => {
+  const { name, kind, min = 0, max = Number.MAX_SAFE_INTEGER } = option;
+  if (kind !== 'whole' || text === '') return;
+  if (/^\d{1,15}$/.test(text) && Number(text) >= min && Number(text) <= max) return;
+  throw new CodedError('usage', `--${name} is ${JSON.stringify(text)}`, {
+    hint: `Use ${min} to ${max}.`,
+  });
+};
+
+const reportError = (error: unknown): number => {
+  if (error instanceof CodedError) {
+    const hint = error.details.hint === undefined ? '' : `\n  ${error.details.hint}`;
+    process.stderr.write(`stockade: ${error.message}${hint}\n`);
+    return exitCodeOf(error.code);
+  }
+  const text = error instanceof Error ? (error.stack ?? error.message) : String(error);
+  process.stderr.write(`stockade: internal error; please report it\n${text}\n`);
+  return exitCodes.failed;
 };

@@ -2,8 +2,8 @@
 // counts, flags are true by being there (`?pretty=false` too), durations are Go's, unknown keys are
 // ignored. Every known parameter is checked on every route, as rqlite does.
 import type { Level } from '#command/forward.ts';
+import { goDurationMsFrom } from '#duration.ts';
 import { queryKeysMax } from './front-limits.ts';
-import { goDurationMsFrom } from './go-duration.ts';
 
 /** What the query string says; defaults where it says nothing. */
 export interface Parameters {

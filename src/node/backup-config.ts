@@ -1,6 +1,7 @@
 // The settings of scheduled backups and of a first restore, checked together.
+
+import { durationMsOf } from '#duration.ts';
 import { CodedError } from '#errors.ts';
-import { durationMsOf } from './cluster-config.ts';
 
 /** Scheduled backups. */
 export interface BackupConfig {

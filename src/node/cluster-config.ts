@@ -1,4 +1,5 @@
 // The settings of how a node finds and belongs to its cluster, checked together.
+import { durationMsOf } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { hostPortFrom } from '#transport/peer-address.ts';
 import { isEverywhere } from './own-addresses.ts';
@@ -26,15 +27,6 @@ export interface ClusterConfig {
     readonly readReplicaMs: number | undefined;
   };
 }
-
-const durationUnits: Readonly<Record<string, number>> = { s: 1000, m: 60_000, h: 3_600_000 };
-
-/** Milliseconds of a duration; undefined for `off` and for what is none. */
-export const durationMsOf = (text: string): number | undefined => {
-  const [, digits = '', unit = ''] = /^(\d{1,9})([smh])$/.exec(text) ?? [];
-  const factor = durationUnits[unit];
-  return factor === undefined ? undefined : Number(digits) * factor;
-};
 
 const invalid = (message: string, hint: string): CodedError =>
   new CodedError('config_invalid', message, { hint });

@@ -4,6 +4,7 @@
 import { isIPv6 } from 'node:net';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
 import { isPermission, type Permission, permissionNames } from '#auth/permission.ts';
+import { durationMsOf } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import type { QueueSettings } from '#http/queue/write-queue.ts';
 import { isLoopbackAddress } from '#identity/loopback.ts';
@@ -16,7 +17,7 @@ import {
   restoreConfigFrom,
 } from './backup-config.ts';
 import { type CdcConfig, cdcConfigFrom } from './cdc/cdc-config.ts';
-import { type ClusterConfig, clusterConfigFrom, durationMsOf } from './cluster-config.ts';
+import { type ClusterConfig, clusterConfigFrom } from './cluster-config.ts';
 import type { MaintenanceIntervals } from './maintenance/maintenance.ts';
 import { nearestOf } from './nearest.ts';
 import { portBehind, requireApart } from './own-addresses.ts';

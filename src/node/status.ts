@@ -1,13 +1,12 @@
 // The node's part of `/status`: the keys that rqlite's clients and operators read, and our own.
 import { databaseSizes } from '#db/database-files.ts';
-import { goDurationText } from '#http/go-duration.ts';
+import { goDurationText } from '#duration.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { AppliedOutcomes } from './agreement/agreement.ts';
 import type { Alarm } from './alarms.ts';
 import type { AuditState } from './audit-log.ts';
-import type { NodeConfig } from './config.ts';
-import { addressText } from './config.ts';
+import { addressText, type NodeConfig } from './config.ts';
 import type { DiskState } from './disk/disk-watch.ts';
 import type { Engines } from './engines.ts';
 import type { Members } from './members.ts';

@@ -12,6 +12,7 @@ test('a duration is a number and a unit within its bounds, else usage with an ex
   const of = (text: string) => durationMsFrom('ttl', text, 1000, 3_600_000);
   assert.equal(of('15m'), 900_000);
   assert.equal(of('1s'), 1000);
+  assert.equal(of('1m30.5s'), 90_500);
   assert.equal(of('1h'), 3_600_000);
   for (const wrong of ['', '15', 'm', '0s', '61m', '2h', '1d', '-1m', '1.5h', ' 1m']) {
     assert.throws(() => of(wrong), { code: 'usage', message: /--ttl is/ }, wrong);

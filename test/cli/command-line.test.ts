@@ -1,10 +1,12 @@
 // What every command of `stockade` does with words it does not know, and with a pipe that closes.
+
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { existsSync, openSync } from 'node:fs';
 import { test } from 'node:test';
-import { commandInputFrom } from '#cli/arguments.ts';
+import type { CommandInput } from '#cli/command.ts';
 import { commands } from '#cli/commands.ts';
+import { dispatch } from '#cli/program.ts';
 import { CodedError } from '#errors.ts';
 import { stockadeProgram } from '../programs.ts';
 
@@ -14,15 +16,15 @@ const environment = { PATH: '/usr/bin:/bin' };
 const run = (...words: readonly string[]) =>
   spawnSync(process.execPath, [...options, ...words], { encoding: 'utf8', env: environment });
 
-test('a command that takes no words refuses one: `ready n2` would tell of another node', () => {
+test('a command that takes no words refuses one: `ready n2` would tell of another node', async () => {
   const strict = commands.filter(({ takesNoWords }) => takesNoWords);
   assert.deepEqual(strict.map(({ name }) => name).toSorted(), [
     ...['backups', 'check', 'init', 'nodes', 'queries', 'ready', 'reap', 'run', 'snapshot'],
     ...['status', 'up', 'user check', 'user list'],
   ]);
   for (const command of strict) {
-    assert.throws(
-      () => commandInputFrom(command, ['n2']),
+    await assert.rejects(
+      dispatch(commands, [...command.name.split(' '), 'n2']),
       (error) => error instanceof CodedError && error.code === 'usage',
       command.name,
     );
@@ -31,10 +33,8 @@ test('a command that takes no words refuses one: `ready n2` would tell of anothe
 
 test('a node name that cannot be one is wrong usage', async () => {
   for (const name of ['remove', 'promote', 'transfer', 'deny']) {
-    const command = commands.find((one) => one.name === name);
-    assert.ok(command !== undefined);
     await assert.rejects(
-      async () => command.run(commandInputFrom(command, ['../n2'])),
+      dispatch(commands, [name, '../n2']),
       (error) =>
         error instanceof CodedError && error.code === 'usage' && /"\.\.\/n2"/.test(error.message),
       name,
@@ -42,9 +42,38 @@ test('a node name that cannot be one is wrong usage', async () => {
   }
 });
 
+test('an unknown option is reported without its value, which may be a secret', async () => {
+  await assert.rejects(dispatch(commands, ['status', "--password=it's=secret"]), {
+    code: 'usage',
+    message: "unknown option '--password'",
+  });
+});
+
+test('commands receive --no-* switches, defaults, settings and arguments', async () => {
+  const read = async (args: string[], pick: (input: CommandInput) => unknown): Promise<unknown> => {
+    let picked: unknown;
+    const capture = (input: CommandInput): Promise<number> => {
+      picked = pick(input);
+      return Promise.resolve(0);
+    };
+    await dispatch(
+      commands.map((command) => ({ ...command, run: capture })),
+      args,
+    );
+    return picked;
+  };
+  assert.equal(await read(['up', '--no-restart'], (input) => input.on('no-restart')), true);
+  assert.equal(await read(['up'], (input) => input.on('no-restart')), false);
+  assert.equal(await read(['up'], (input) => input.whole('port-base')), 4001);
+  assert.deepEqual(await read(['run', '--db.foreignKeys=true'], (input) => [...input.settings]), [
+    ['db.foreignKeys', 'true'],
+  ]);
+  assert.deepEqual(await read(['join', '-', '--data', 'x'], (input) => input.words), ['-']);
+});
+
 test('help is there under every name that people try, the version too', () => {
   const help = run('status', '--help').stdout;
-  assert.match(help, /^how the node of this machine/);
+  assert.match(help, /^how the node of this machine/m);
   assert.equal(run('status', '-h').stdout, help);
   assert.equal(run('help', 'status').stdout, help);
   assert.equal(run('-h').stdout, run('--help').stdout);

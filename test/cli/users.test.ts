@@ -9,9 +9,8 @@ import { mock, type TestContext, test } from 'node:test';
 import { compareSync } from 'bcryptjs';
 import { authFileFrom } from '#auth/auth-file.ts';
 import { hashPassword } from '#auth/hash-password.ts';
-import { commandInputFrom } from '#cli/arguments.ts';
 import { exitCodeOf } from '#cli/exit-code.ts';
-import { findCommand } from '#cli/find-command.ts';
+import { dispatch } from '#cli/program.ts';
 import { userEditCommands } from '#cli/users/edit-commands.ts';
 import { userImportCommand } from '#cli/users/import-command.ts';
 import { userListCommands } from '#cli/users/list-commands.ts';
@@ -50,9 +49,7 @@ const run = async (words: readonly string[]): Promise<Ended> => {
     }),
   );
   try {
-    const found = findCommand(userCommands, words);
-    assert.ok(found.kind === 'command');
-    const code = await found.command.run(commandInputFrom(found.command, found.rest));
+    const code = await dispatch(userCommands, words);
     return { code, ...written };
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
@@ -169,7 +166,7 @@ test('a password is never taken from the command line, and asked for only on a t
   const before = text();
   const argv = spawned(['user', 'add', 'app', '--password', 'x'.repeat(20), '--file', file]);
   assert.equal(argv.code, 2);
-  assert.match(argv.stderr, /no option --password\b/);
+  assert.match(argv.stderr, /unknown option '--password'/);
   const nowhere = spawned(['user', 'add', 'app', '--file', file]);
   assert.equal(nowhere.code, 2);
   assert.match(nowhere.stderr, /no terminal to ask/);
@@ -283,7 +280,7 @@ test('a token is shown once, kept as a digest, listed by its id and revoked alon
   assert.doesNotMatch(text(), new RegExp(id));
   assert.match(text(), new RegExp(two.stdout.slice(4, 20)));
   assert.equal((await user(`token revoke ${id}`)).code, 2);
-  for (const ttl of ['0d', '367d', '1y', '30', '1.5h']) {
+  for (const ttl of ['0d', '367d', '1y', '30', '59s']) {
     assert.match((await user(`token add ci --ttl ${ttl}`)).stderr, /--ttl is/, ttl);
   }
 });
@@ -348,14 +345,14 @@ test('check reads the file as a server does and says the line', async (context) 
 });
 
 test('help is there for the group and for each command; a mistyped command has its nearest', () => {
-  assert.match(spawned(['user', '--help']).stdout, /user token revoke/);
-  assert.match(spawned(['user', 'add', '--help']).stdout, /usage: stockade user add NAME/);
+  assert.match(spawned(['user', '--help']).stdout, /token +subcommands: add, list, revoke/);
+  assert.match(spawned(['user', 'add', '--help']).stdout, /Usage: stockade user add NAME/);
   const group = spawned(['user', 'token']);
-  assert.match(group.stdout, /user token add/);
+  assert.match(group.stdout, /^ {2}add /m);
   assert.equal(group.code, 2);
   const wrong = spawned(['user', 'ad', 'app']);
   assert.equal(wrong.code, 2);
-  assert.match(wrong.stderr, /no command "user ad app"/);
+  assert.match(wrong.stderr, /unknown command 'ad' \(Did you mean add\?\)/);
 });
 
 /** Types what is asked for at a terminal of its own, and prints all that the terminal showed. */

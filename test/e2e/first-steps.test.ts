@@ -179,7 +179,7 @@ test('a folder that cannot be written is one sentence', async () => {
 test('wrong words are answered with the nearest right ones', async () => {
   const command = await stockade(['upp']);
   assert.equal(command.code, 2);
-  assert.match(command.stderr, /there is no command "upp"\n {2}Did you mean up\?/);
+  assert.match(command.stderr, /unknown command 'upp' \(Did you mean up\?/);
   const option = await stockade(['up', '--node', '3']);
   assert.equal(option.code, 2);
   assert.match(option.stderr, /Did you mean --nodes\?/);
@@ -188,7 +188,7 @@ test('wrong words are answered with the nearest right ones', async () => {
   assert.match(number.stderr, /--nodes is "three"\n {2}Use 1 to 9\./);
   const help = await stockade(['up', '--help']);
   assert.equal(help.code, 0);
-  assert.match(help.stdout, /usage: stockade up/);
+  assert.match(help.stdout, /Usage: stockade up/);
   const version = await stockade(['--version']);
   assert.match(version.stdout, /^stockade \d+\.\d+\.\d+\n$/);
 });

@@ -1,7 +1,7 @@
 // Query strings, Go's durations, Go's way to lay out JSON.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { goDurationMsFrom, goDurationText } from '#http/go-duration.ts';
+import { goDurationMsFrom, goDurationText } from '#duration.ts';
 import { goJsonString, prettyJson } from '#http/go-json.ts';
 import { type Parameters, parametersFrom } from '#http/query-parameters.ts';
 import { fc } from '../steady-draws.ts';

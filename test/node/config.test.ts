@@ -164,7 +164,7 @@ test('durations are off, or a number with its unit within their bounds', () => {
     [voterMs('off'), voterMs('90s'), voterMs('24h')],
     [undefined, 90_000, 86_400_000],
   );
-  for (const wrong of ['0', '0h', '4s', '30', '1d', '10000h', '']) {
+  for (const wrong of ['0', '0h', '4s', '30', '1y', '10000h', '']) {
     const { message } = refusal({ flags: new Map([['cluster.reap.voter', wrong]]) });
     assert.match(message, /cluster\.reap\.voter is/, wrong);
   }

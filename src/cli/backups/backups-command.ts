@@ -1,8 +1,10 @@
 // `stockade backups`: which backups a store holds, the newest first.
+
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError } from '#errors.ts';
 import { backupsIn, type ListedBackup } from '#store/catalogue.ts';
+import { tableText } from '#table.ts';
 import { storeOption, withStore } from './open-store-file.ts';
 
 const example = 'stockade backups --store backups.json';
@@ -17,20 +19,15 @@ const cellsOf = ({ takenMs, cluster, index, bytes, name }: ListedBackup): readon
   name,
 ];
 
-const tableOf = (backups: readonly ListedBackup[]): string => {
-  const rows = [heads, ...backups.map(cellsOf)];
-  const widths = heads.map((_, at) => Math.max(...rows.map((row) => row[at]?.length ?? 0)));
-  const lines = rows.map((row) => row.map((cell, at) => cell.padEnd(widths[at] ?? 0)).join('  '));
-  return lines.map((line) => `${line.trimEnd()}\n`).join('');
-};
-
 const run = async (input: CommandInput): Promise<number> => {
   if (!input.given('store')) {
     throw new CodedError('usage', '--store is missing', { hint: `For example: ${example}` });
   }
   const backups = backupsIn(await withStore(input, (store) => store.list()));
   process.stdout.write(
-    input.on('json') ? `${JSON.stringify(backups, undefined, 2)}\n` : tableOf(backups),
+    input.on('json')
+      ? `${JSON.stringify(backups, undefined, 2)}\n`
+      : tableText([heads, ...backups.map(cellsOf)]),
   );
   return exitCodes.done;
 };

@@ -1,8 +1,10 @@
 // `stockade queries` and `stockade kill`: what a node has under way, and the end of one of it, over
 // the API like any client.
+
 import { jsonOption } from '#cli/cluster/options.ts';
 import type { Command } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
+import { tableText } from '#table.ts';
 import { placeOptions } from './server-place.ts';
 import { withClient } from './with-client.ts';
 
@@ -49,17 +51,7 @@ const tableOf = (running: readonly Running[]): string => {
       ...[id, user, address, state, (ms / 1000).toFixed(1), String(statements), text].map(shown),
     ]),
   ];
-  const widths =
-    rows[0]?.map((_, at) => Math.max(...rows.map((row) => row[at]?.length ?? 0))) ?? [];
-  return rows
-    .map((row) =>
-      row
-        .map((cell, at) => cell.padEnd(widths[at] ?? 0))
-        .join('  ')
-        .trimEnd(),
-    )
-    .map((line) => `${line}\n`)
-    .join('');
+  return tableText(rows);
 };
 
 /** What is under way. */

@@ -1,14 +1,9 @@
 // How a node and its cluster stand, as people read it.
+
 import type { AdminMember, AdminStatus } from '#node/seams/admin-seam.ts';
+import { tableText } from '#table.ts';
 
 const heads = ['NAME', 'ROLE', 'STATE', 'BEHIND', 'PEER', 'API'] as const;
-
-/** Rows of cells, aligned; no spaces at the ends of lines. */
-const aligned = (rows: readonly (readonly string[])[]): string => {
-  const widths = heads.map((_, at) => Math.max(...rows.map((row) => row[at]?.length ?? 0)));
-  const lines = rows.map((row) => row.map((cell, at) => cell.padEnd(widths[at] ?? 0)).join('  '));
-  return lines.map((line) => `${line.trimEnd()}\n`).join('');
-};
 
 const stateOf = ({ name, up, denied, silentMs }: AdminMember, leader: string): string => {
   if (denied === true) return 'denied';
@@ -26,7 +21,7 @@ const secondsText = (ms: number): string => {
 
 /** The members as one node sees them. How far they are behind only the leader knows. */
 export const nodesText = ({ members, leader }: AdminStatus): string =>
-  aligned([
+  tableText([
     heads,
     ...members.map((member) => [
       member.name,
@@ -50,7 +45,7 @@ export const statusText = (status: AdminStatus): string => {
     ['version', status.version],
     ...(status.alarms ?? []).map((alarm) => ['ALARM', alarm] as const),
   ];
-  return `${facts.map(([what, value]) => `${what.padEnd(8)} ${value}\n`).join('')}\n${nodesText(status)}`;
+  return `${tableText(facts)}\n${nodesText(status)}`;
 };
 
 const readyText = (ready: boolean): string => (ready ? 'ready' : 'not ready');

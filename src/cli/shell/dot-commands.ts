@@ -1,4 +1,5 @@
 // The shell's own commands: a table of names, words and work, from which `.help` is made.
+
 import { resolve } from 'node:path';
 import { reap, takeSnapshot } from '#cli/client/disk-commands.ts';
 import { loadUnpacked } from '#cli/client/file-commands.ts';
@@ -7,6 +8,7 @@ import { CodedError } from '#errors.ts';
 import { openStream } from '#io/file-streams.ts';
 import { appendText } from '#io/text-files.ts';
 import { nearestOf } from '#node/nearest.ts';
+import { tableText } from '#table.ts';
 import { levels } from './levels.ts';
 import { modes, safeText } from './render.ts';
 import { scriptLines } from './script-lines.ts';
@@ -191,10 +193,7 @@ const snapshot = async (session: Session, words: readonly string[]): Promise<voi
 
 const help = async (session: Session): Promise<void> => {
   const rows = dotCommands.map(({ name, words, meaning }) => [`${name} ${words}`.trim(), meaning]);
-  const width = Math.max(...rows.map(([left = '']) => left.length));
-  for (const [left = '', meaning = ''] of rows) {
-    await session.write(`${left.padEnd(width)}  ${meaning}\n`);
-  }
+  await session.write(tableText(rows));
 };
 
 const command = (

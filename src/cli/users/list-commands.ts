@@ -1,4 +1,5 @@
 // `stockade user list` and `check`: what is in the auth file, and whether a server would take it.
+
 import { authFileFrom } from '#auth/auth-file.ts';
 import type { AuthFileRules, FileUser } from '#auth/file-user.ts';
 import { bcryptCostDefault } from '#auth/password.ts';
@@ -6,6 +7,7 @@ import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import { readPrivateText } from '#node/node-files.ts';
+import { tableText } from '#table.ts';
 import { authFileOf, fileOptions, type RawUser, readUsers } from './auth-file-edit.ts';
 import { jsonOption } from './user-options.ts';
 
@@ -27,19 +29,6 @@ const shown = (user: RawUser) => ({
   write: user.tables === undefined ? ['*'] : (user.tables.write ?? []),
   statement_deadline_ms: user.statement_deadline_ms ?? null,
 });
-
-/** Rows in columns as wide as they must be. */
-export const tableText = (rows: readonly (readonly string[])[]): string => {
-  const widths = (rows[0] ?? []).map((_cell, at) =>
-    Math.max(...rows.map((row) => (row[at] ?? '').length)),
-  );
-  const line = (row: readonly string[]): string =>
-    row
-      .map((cell, at) => cell.padEnd(widths[at] ?? 0))
-      .join('  ')
-      .trimEnd();
-  return rows.map((row) => `${line(row)}\n`).join('');
-};
 
 const list = async (input: CommandInput): Promise<number> => {
   const users = readUsers(authFileOf(input).path).map(shown);

@@ -1,10 +1,13 @@
 // `stockade user token add`, `list`, `revoke`: bearer tokens. A token is shown once, when it is
 // made; the auth file holds its digest only.
+
 import { newToken } from '#auth/bearer-token.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
+import { durationMsOf } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#node/node-effects.ts';
+import { tableText } from '#table.ts';
 import {
   authFileOf,
   editUsers,
@@ -14,18 +17,15 @@ import {
   userNamed,
   withUser,
 } from './auth-file-edit.ts';
-import { tableText } from './list-commands.ts';
 import { jsonOption, listFrom, oneName, permissionsFrom } from './user-options.ts';
 
-const unitsMs: Readonly<Record<string, number>> = { m: 60_000, h: 3_600_000, d: 86_400_000 };
 /** Longer than a year is for ever to those who hand tokens out. */
 const lifeMsMax = 366 * 86_400_000;
 
 /** How long a token lives: 30d, 12h, 90m. @throws CodedError `usage` */
 export const lifeMsFrom = (text: string): number => {
-  const [, digits = '', unit = ''] = /^(\d{1,6})([mhd])$/.exec(text) ?? [];
-  const ms = Number(digits) * (unitsMs[unit] ?? 0);
-  if (ms > 0 && ms <= lifeMsMax) return ms;
+  const ms = durationMsOf(text) ?? 0;
+  if (ms >= 60_000 && ms <= lifeMsMax) return ms;
   throw new CodedError('usage', `--ttl is ${JSON.stringify(text)}`, {
     hint: 'Use 1m to 366d, for example 30d.',
   });

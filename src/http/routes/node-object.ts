@@ -1,6 +1,7 @@
 // One node as /nodes and /leader show it: rqlite's keys, empty ones left out as rqlite does.
+
+import { goDurationText } from '#duration.ts';
 import type { ClusterNode } from '#http/backend.ts';
-import { goDurationText } from '#http/go-duration.ts';
 
 /** The JSON object of a node. */
 export const nodeObject = (node: ClusterNode): Record<string, unknown> => ({

@@ -1,6 +1,7 @@
 // GET /status: what this node says of itself: the backend's part and the front's own under `http`.
+
+import { goDurationText } from '#duration.ts';
 import { statusOfEnds } from '#http/certificate-ends.ts';
-import { goDurationText } from '#http/go-duration.ts';
 import type { WriteQueue } from '#http/queue/write-queue.ts';
 import { jsonAnswer, type OrdinaryRoute } from '#http/route.ts';
 import type { Services } from '#http/services.ts';

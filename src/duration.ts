@@ -1,5 +1,4 @@
-// Durations in Go's notation, as rqlite's query parameters have them: `1h30m`, `250ms`, `-1.5s`,
-// `0`.
+// Durations in the notation of Go's time.ParseDuration, which rqlite uses: `1h30m`, `250ms`.
 
 const unitsMs: ReadonlyMap<string, number> = new Map([
   ['ns', 1e-6],
@@ -10,15 +9,15 @@ const unitsMs: ReadonlyMap<string, number> = new Map([
   ['s', 1000],
   ['m', 60_000],
   ['h', 3_600_000],
+  ['d', 86_400_000],
 ]);
 
-/** Go counts nanoseconds in 63 bits; a longer duration is not one. */
+/** Go counts nanoseconds in 63 bits. */
 const durationMsMax = 2 ** 63 / 1e6;
 const textLengthMax = 64;
 const part = /(\d+\.?\d*|\.\d+)([a-zµμ]+)/y;
 
-/** Milliseconds, perhaps negative, perhaps with a fraction; undefined for what Go refuses. */
-export const goDurationMsFrom = (text: string): number | undefined => {
+const parse = (text: string): number | undefined => {
   if (text.length > textLengthMax) return undefined;
   const sign = text.startsWith('-') ? -1 : 1;
   const unsigned = /^[+-]/.test(text) ? text.slice(1) : text;
@@ -36,7 +35,17 @@ export const goDurationMsFrom = (text: string): number | undefined => {
   return at === 0 || totalMs >= durationMsMax ? undefined : sign * totalMs;
 };
 
-/** A duration of some milliseconds as Go prints it, to the microsecond: `1.5s`, `250ms`, `80µs`. */
+/** Parses a setting or flag to whole milliseconds; undefined if invalid. Accepts days: `30d`. */
+export const durationMsOf = (text: string): number | undefined => {
+  const ms = parse(text);
+  return ms === undefined || ms < 0 ? undefined : Math.round(ms);
+};
+
+/** Parses exactly what Go accepts, to milliseconds that may be negative or fractional. */
+export const goDurationMsFrom = (text: string): number | undefined =>
+  text.includes('d') ? undefined : parse(text);
+
+/** Formats milliseconds as Go does, to the microsecond: `1.5s`, `250ms`, `80µs`. */
 export const goDurationText = (ms: number): string => {
   const microseconds = Math.round(ms * 1000);
   if (microseconds === 0) return '0s';

@@ -18,16 +18,8 @@ export const resultFrameBytesMax = 96 * mib;
 /** Largest frame before the other side is known to be a node of this cluster: a hello is small. */
 export const helloBytesMax = 4 * kib;
 
-/** Proposals waiting for the log in the node: beyond it `queue_full`, nothing applied. */
-export const proposalQueueBytesMax = 8 * mib;
-export const proposalQueueCommandsMax = 4096;
-
 /** Appended but uncommitted bytes a leader holds before it refuses proposals. */
 export const uncommittedBytesMax = 16 * mib;
-
-/** In the log but not yet applied: beyond either the leader takes no proposals. */
-export const unappliedBytesMax = 64 * mib;
-export const unappliedEntriesMax = 10_000;
 
 /** Memory of a reader's process: beyond it the read that it is at is killed. */
 export const readerResidentBytesMax = 1024 * mib;
@@ -56,8 +48,6 @@ export const growthMax = 16;
  * values are no verdict knows, and each may take a millisecond for each megabyte of them.
  */
 export const storedWritesMax = 1000;
-/** The same of all such requests that are on their way at once: sixteen bulks of a hundred fit. */
-export const storedWritesUnderWayMax = 2000;
 
 /** Steps (turns of loops) of a write that need no second thought: 50 ms at worst. */
 export const stepsSmallMax = 50_000;
@@ -145,72 +135,14 @@ export const keptRowsMax = 1_000_000;
 /** About 200,000 requests of one statement. */
 export const keptBytesMax = 64 * mib;
 
-/**
- * Interactive transactions. One holds no lock and blocks nobody, so it may stay open while a person
- * or a slow client thinks; what it costs is memory of the leader and the work to run it again.
- */
+/** An interactive transaction that keeps no other write waiting may be idle, and open, this long. */
 export const transactionIdleMs = 30_000;
 export const transactionTotalMs = 120_000;
-export const transactionStatementsMax = 100;
-/** Time of the leader's writer that all statements of one may take, each time they are run. */
-export const transactionWriterMs = 250;
-/** A run that takes longer ends the writer's process: nothing else stops a statement. */
-export const transactionRunMs = 500;
-/** Share of the writer's time, in hundredths, and of its own time that may be used at once. */
-export const transactionSharePercent = 30;
-export const transactionBurstMs = 250;
-/** Open at once: of one user, and at a leader. */
-export const transactionsPerUserMax = 64;
-export const transactionsMax = 256;
-/** Encoded statements of one, and of all; they are run again and become one entry of the log. */
-export const transactionBytesMax = mib;
-export const transactionsBytesMax = 32 * mib;
-/** Results of one request in a transaction. */
-export const transactionResultBytesMax = mib;
-/** Requests whose failure its client saw; each is tried again at the commit. */
-export const transactionFailuresMax = 10;
-/** How long a commit may hold up proposals before it gives way; it may be sent again. */
-export const transactionHoldMs = 1000;
-/**
- * A writer that hangs, in its disk for instance, is noticed only by entries that wait for it: so
- * long may a trial that it does not answer keep them from the log.
- */
-export const writerSilenceMs = 5000;
-/** Runs and commits that wait for a turn at a leader; and how long, less than a front waits. */
-export const transactionTurnsMax = 256;
-export const transactionTurnMs = 10_000;
-/**
- * An exclusive turn: whoever met so many conflicts opens a transaction during which nobody else
- * writes. All writes of the cluster wait for it, so it is short, and turns have no more than their
- * share of the time, in hundredths.
- */
-export const exclusiveConflictsMin = 2;
-export const exclusiveIdleMs = 1000;
-export const exclusiveTotalMs = 5000;
-export const exclusiveSharePercent = 30;
-/** Openings that wait for such a turn, of one user and in all; and how long they do. */
-export const exclusivePerUserMax = 64;
-export const exclusiveWaitingMax = 256;
-export const exclusiveWaitMs = 10_000;
-/** Transactions that ended in conflict and are remembered for whoever begins one anew. */
-export const conflictsMax = 4096;
 /**
  * Committed transactions that are remembered, so that a commit may be sent again: for `keptMs` by
  * the time of the log, and so many (about 12 MiB). Part of what a command does: see `keptMs`.
  */
 export const endedTransactionsMax = 100_000;
-
-/** Entries that are answered before SQLite commits them: what a crash has applied anew. */
-export const groupEntriesMax = 512;
-
-/** The writer's work on them, milliseconds: their COMMIT, for which a read waits, grows with it. */
-export const groupWorkMsMax = 10;
-
-/** They are committed this often whatever happens, milliseconds. */
-export const groupCommitEveryMs = 250;
-
-/** Commits are grouped behind so many batches without a read: where reads come, none waits. */
-export const unreadBatchesMax = 8;
 
 /** How long reads wait for a database file that lacks answered writes, milliseconds. */
 export const visibleWaitMs = 5000;

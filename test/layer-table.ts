@@ -38,10 +38,11 @@ export const layers: Readonly<Record<string, readonly string[]>> = {
   audit: ring,
   process: ring,
   store: ring,
-  replication: pure,
+  replication: [...ring, 'db'],
+  transactions: [...ring, 'replication'],
   transport: [...ring, 'tls'],
   cluster: [...ring, 'tls', 'transport'],
-  http: ['auth', 'audit', 'command'],
+  http: ['replication', 'transactions', 'auth', 'audit', 'command'],
   // `join` is a newcomer without a node yet: it dials, checks and writes by itself.
   cli: [
     ...['certs-tool', 'command', 'io', 'identity', 'auth', 'audit', 'node', 'process'],
@@ -61,6 +62,7 @@ export const layers: Readonly<Record<string, readonly string[]>> = {
     'store',
     'http',
     'replication',
+    'transactions',
     'certs-tool',
   ],
 };
@@ -86,6 +88,8 @@ const effects = [
   'store/',
   'http/',
   'process/',
+  'replication/write-path.ts',
+  'transactions/',
   'node/',
   'cli/',
   'certs-tool/',
@@ -129,7 +133,7 @@ export const doors: readonly Door[] = [
   // Standard streams, exit status, signals; the environment has a test of its own.
   { module: 'node:process', only: ['node/', 'cli/', 'certs-tool/'] },
   { module: 'node:os', only: ['io/', 'node/', 'cli/'] },
-  { module: 'node:v8', only: ['node/'] },
+  { module: 'node:v8', only: ['process/', 'node/'] },
   { module: 'node:vm', only: ['node/collector.ts'] },
   { module: 'node:readline', only: ['cli/', 'certs-tool/'] },
   { module: 'node:readline/promises', only: ['cli/', 'certs-tool/'] },

@@ -68,13 +68,11 @@ export const schemas: Json = {
     },
     time: { type: 'number' },
   }),
-  transaction: exactly(['id', 'exclusive', 'idle_ms', 'total_ms', 'statements', 'writer_ms'], {
+  transaction: exactly(['id', 'idle_ms', 'total_ms', 'block_ms'], {
     id: string,
-    exclusive: { type: 'boolean', description: 'Nobody else writes until it ends.' },
     idle_ms: { ...count, description: 'It ends when nothing was asked of it for so long.' },
     total_ms: { ...count, description: 'It ends so long after it was opened.' },
-    statements: { ...count, description: 'As many it may have.' },
-    writer_ms: { ...count, description: 'Time of the writer that it may use.' },
+    block_ms: { ...count, description: 'It ends when it has kept other writes waiting this long.' },
   }),
   transactionEnd: exactly(['state'], {
     state: { enum: ['committed', 'rolled_back'] },
@@ -111,7 +109,7 @@ export const schemas: Json = {
         text: string,
         statements: count,
         ms: count,
-        state: { enum: ['waiting', 'judging', 'reading', 'rehearsing', 'proposed', 'forwarded'] },
+        state: { enum: ['waiting', 'judging', 'reading', 'executing', 'proposed', 'forwarded'] },
       }),
     },
   }),

@@ -4,7 +4,10 @@ import type { AuthReload } from '#auth/auth-reload.ts';
 import type { ForwardKind, ForwardReply, ForwardRequest } from '#command/forward.ts';
 import type { SeenSchema } from '#command/seen-schema.ts';
 import type { Verdict } from '#command/verdict.ts';
-import type { Applied, ErrorCode } from '#errors.ts';
+import type { ErrorCode } from '#errors.ts';
+import type { SubmittedWrite } from '#replication/write-path.ts';
+import type { WriteRefusal, WriteReply } from '#replication/write-request.ts';
+import type { TransactionReply, TransactionStep } from '#transactions/transactions.ts';
 import type { BackendChanges, ChangesReply } from './changes/backend-changes.ts';
 import type { Sample } from './metrics/exposition.ts';
 
@@ -44,17 +47,10 @@ export interface LeaderView {
 }
 
 /** Why something was not done; becomes a coded error. */
-export interface BackendRefusal {
-  readonly kind: 'refused';
-  readonly code: ErrorCode;
-  readonly message: string;
-  readonly applied: Applied;
-}
+export type BackendRefusal = WriteRefusal;
 
 /** What a proposal became: an encoded Outcome, or a refusal. */
-export type ProposeReply =
-  | { readonly kind: 'outcome'; readonly index: number; readonly outcome: Buffer }
-  | BackendRefusal;
+export type ProposeReply = WriteReply;
 
 /** From which applied index on a read is allowed. */
 export type ReadIndexReply = { readonly kind: 'index'; readonly index: number } | BackendRefusal;
@@ -73,60 +69,11 @@ export interface StoredWork {
   readonly turns: number;
 }
 
-/** A write to put into the log. */
-export interface BackendProposal {
-  /** An encoded Command. */
-  readonly command: Uint8Array;
-  /** `renderBits`. */
-  readonly render: number;
-  /** The command's own, told apart because the node does not look into the command. */
-  readonly schemaIndex: number;
-  readonly changesSchema: boolean;
-  /** It may take long on every node: it is tried out first and refused when it does. */
-  readonly rehearse: boolean;
-  /** It only makes room and its user is trusted with that: a nearly full disk takes it. */
+/** A write for the leader to execute and replicate. */
+export interface BackendProposal extends SubmittedWrite {
+  /** It only frees space, so a nearly full disk takes it. */
   readonly frees: boolean;
-  /** Of one that was judged small; left out: nothing. */
-  readonly stored?: StoredWork;
-  readonly deadlineMs: number;
 }
-
-/** A step of an interactive transaction, for the node that leads. */
-export type BackendTransaction = {
-  readonly user: string;
-  readonly requestId: string;
-  readonly deadlineMs: number;
-} /** `after`: the transaction that this one begins anew; '': none. */ & (
-  | { readonly kind: 'open'; readonly after: string }
-  | {
-      readonly kind: 'run';
-      readonly id: string;
-      /** An encoded Command: the statements of this step, judged. */
-      readonly command: Uint8Array;
-      /** `renderBits`. */
-      readonly render: number;
-    }
-  | {
-      readonly kind: 'commit';
-      readonly id: string;
-      /** The client's Idempotency-Key; '': none. */
-      readonly key: string;
-    }
-  | { readonly kind: 'rollback'; readonly id: string }
-);
-
-/** What became of it. */
-export type TransactionReply =
-  /** `exclusive`: nobody else writes until it ends. */
-  | { readonly kind: 'opened'; readonly id: string; readonly exclusive: boolean }
-  /** Elements of `results`. */
-  | { readonly kind: 'ran'; readonly json: Buffer }
-  /** By the entry of this index, now or when it was committed first. */
-  | { readonly kind: 'committed'; readonly index: number }
-  | { readonly kind: 'rolled-back' }
-  /** The statements were judged under another schema than this one; nothing was run. */
-  | { readonly kind: 'schema-changed'; readonly schemaIndex: number }
-  | BackendRefusal;
 
 /** A request for data that is under way at a node. */
 export interface RunningQuery {
@@ -137,10 +84,10 @@ export interface RunningQuery {
   readonly address: string;
   readonly kind: ForwardKind;
   /**
-   * `rehearsing`: a long write is tried out, or waits for that. `proposed`: it is in the log, or
-   * waits for a change of the schema. `forwarded`: the leader has it.
+   * `executing`: the writer runs it. `proposed`: it waits for the writer, or is in the log.
+   * `forwarded`: the leader has it.
    */
-  readonly state: 'waiting' | 'judging' | 'reading' | 'rehearsing' | 'proposed' | 'forwarded';
+  readonly state: 'waiting' | 'judging' | 'reading' | 'executing' | 'proposed' | 'forwarded';
   /** Its first text, cut, without the values in it. */
   readonly text: string;
   readonly statements: number;
@@ -316,7 +263,7 @@ export interface Backend {
   readonly electionMs: number;
   propose(proposal: BackendProposal, done: (reply: ProposeReply) => void): void;
   /** A step of an interactive transaction, at the leader. */
-  transact(step: BackendTransaction, done: (reply: TransactionReply) => void): void;
+  transact(step: TransactionStep, done: (reply: TransactionReply) => void): void;
   /** `linearizable`: a quorum confirmed the leader. `strong`: a barrier entry was committed. */
   readIndex(
     kind: 'linearizable' | 'strong',

@@ -39,7 +39,7 @@ export const judgeDeadlineMs = 10_000;
 /** Proposals of one request while the schema keeps changing under it, then 409. */
 export const schemaAttemptsMax = 4;
 
-/** How long a write may take from proposal to result before its fate is called unknown. */
+/** How long a write may wait for the writer, and then for its commit. */
 export const proposeDeadlineMs = 30_000;
 
 /** Seconds after which a client that was turned away for load should try again. */

@@ -40,8 +40,6 @@ export interface Parameters {
   readonly vacuum: boolean;
   /** Of a backup as SQL: only these tables; none: all. */
   readonly tables: readonly string[];
-  /** Of an interactive transaction: the one that it begins anew; '': none. */
-  readonly after: string;
   /** Of changes: the first index that is wanted; undefined: the next; NaN: no integer. */
   readonly from: number | undefined;
   /** Entries of the log that a snapshot leaves; 0: as many as always. */
@@ -83,7 +81,6 @@ export const parametersDefault: Parameters = Object.freeze({
   compress: false,
   vacuum: false,
   tables: [],
-  after: '',
   from: undefined,
   trailingLogs: 0,
 });
@@ -99,7 +96,7 @@ export const parametersFrom = (query: string): Parameters | string => {
   const known = kept.get(query);
   if (known !== undefined) return known;
   const read = readParameters(query);
-  if (typeof read === 'string' || read.q !== undefined || read.after !== '') return read;
+  if (typeof read === 'string' || read.q !== undefined) return read;
   if (kept.size >= keptMax) kept.clear();
   // A part of a text keeps the whole alive, and that is a head with its credentials.
   const own = structuredClone(query);
@@ -153,7 +150,6 @@ const readParameters = (query: string): Parameters | string => {
     compress: values.has('compress'),
     vacuum: values.has('vacuum'),
     tables: tablesFrom(values.get('tables')),
-    after: values.get('after') ?? '',
     from: ownIntegerFrom(values.get('from')),
     trailingLogs: wholeFrom(values.get('trailing_logs')),
   };

@@ -41,3 +41,10 @@ export const processorMsOf = (pid: number, files: FileSystem): number | undefine
   if (user === undefined || system === undefined) return undefined;
   return ((user + system) * 1000) / ticksPerSecond;
 };
+
+/** Resident memory of a process that is not backed by files; 0 where the system does not tell. */
+export const residentBytesOf = (pid: number, files: FileSystem): number => {
+  const status = procText(`/proc/${pid}/status`, files);
+  const kib = /^RssAnon:\s*(\d+)/m.exec(status) ?? /^VmRSS:\s*(\d+)/m.exec(status);
+  return 1024 * Number(kib?.[1] ?? 0);
+};

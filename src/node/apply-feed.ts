@@ -1,8 +1,9 @@
 // Feeds committed entries to the writer, in order and no faster than it applies, and hands its
 // outcomes to whoever waits. Entries come from the core's memory, older ones from the log.
+import { decodeProposal } from '#command/proposal-codec.ts';
 import type { AppliedBatch, CommittedEntry } from '#db/writer.ts';
 import { invariant } from '#invariant.ts';
-import { groupEntriesMax, writerBytesInFlightMax, writerFramesInFlightMax } from '#limits.ts';
+import { writerBytesInFlightMax, writerFramesInFlightMax } from '#limits.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import type { Entry } from '#raft/entry.ts';
 import { indexAfter, type LogIndex, logIndex } from '#raft/log-index.ts';
@@ -14,9 +15,11 @@ const frameEntriesBytesMax = 1024 * 1024;
 const frameEntriesMax = 1024;
 /**
  * A writer that begins gets as many entries one a frame: should one of them never end, what takes
- * so long is known by its index. Those before its frame and its group were committed.
+ * so long is known by its index. Those before its frame were committed.
  */
-const singleEntries = frameEntriesMax + groupEntriesMax;
+const singleEntries = frameEntriesMax;
+/** Applying an entry may take this many times the leader's CPU time before it counts as late. */
+const slownessFactor = 5;
 
 /** What the feed needs of the node. */
 export interface ApplyFeedEvents {
@@ -30,11 +33,11 @@ export interface ApplyFeedEvents {
   readonly onFailed: (error: Error) => void;
 }
 
-/** Sends a frame to the writer; `done` gets undefined when the writer is gone. */
-export type SendToWriter = (
-  entries: readonly CommittedEntry[],
-  done: (batch: AppliedBatch | undefined) => void,
-) => void;
+/** What the feed needs of a writer. `done` is not called if the process dies. */
+export interface ApplyingWriter {
+  apply(entries: readonly CommittedEntry[], done: (batch: AppliedBatch) => void): void;
+  commit(done: (batch: AppliedBatch) => void): void;
+}
 
 /** Entries that the writer works on. */
 export interface StuckEntries {
@@ -44,23 +47,21 @@ export interface StuckEntries {
   readonly suspects: readonly LogIndex[];
 }
 
-const lastCommandIn = (entries: readonly Entry[]): LogIndex | undefined =>
-  entries.findLast(({ kind }) => kind === 'command')?.index;
-
 /** The way from commit to apply. */
 export class ApplyFeed {
   readonly #raft: Raft;
   readonly #log: DurableLog;
   readonly #events: ApplyFeedEvents;
-  #send: SendToWriter | undefined;
+  #writer: ApplyingWriter | undefined;
   #appliedIndex: LogIndex;
-  #lastChange: LogIndex;
   /** The last entry that was sent to the writer. */
   #sentIndex: LogIndex;
   #commitIndex: LogIndex;
   /** The frames under way, oldest first. */
   #frames: (readonly Entry[])[] = [];
   #bytesInFlight = 0;
+  /** Committed entries that the writer holds in its open transaction. */
+  #executed: readonly Entry[] | undefined;
   #loading = false;
   /** Answers of a writer that is gone are not mistaken for the new one's. */
   #writerNumber = 0;
@@ -86,7 +87,6 @@ export class ApplyFeed {
     this.#log = log;
     this.#events = events;
     this.#appliedIndex = appliedIndex;
-    this.#lastChange = appliedIndex;
     this.#sentIndex = appliedIndex;
     this.#commitIndex = raft.commitIndex;
   }
@@ -94,14 +94,6 @@ export class ApplyFeed {
   /** The last entry the writer reported as applied. */
   get appliedIndex(): LogIndex {
     return this.#appliedIndex;
-  }
-
-  /**
-   * The last applied entry that may have changed data, as far as this node knows: all that a writer
-   * held when it began may have.
-   */
-  get lastChange(): LogIndex {
-    return this.#lastChange;
   }
 
   /** The last applied entry that is durable in the log: an image may have brought more. */
@@ -120,6 +112,25 @@ export class ApplyFeed {
   }
 
   /**
+   * The CPU time that the entries now being applied took on their leader, in milliseconds.
+   * Undefined if one was not executed first (a load, VACUUM), and so may take any time.
+   */
+  get leaderCpuMs(): number | undefined {
+    let sumMs = 0;
+    for (const { kind, data } of this.#frames[0] ?? []) {
+      const cpuMs = kind === 'command' ? decodeProposal(data).execution?.cpuMs : 0;
+      if (cpuMs === undefined) return undefined;
+      sumMs += cpuMs;
+    }
+    return sumMs;
+  }
+
+  /** `stalledMs` less the time that the entries now being applied are expected to take. */
+  get overdueMs(): number {
+    return Math.max(0, this.stalledMs - slownessFactor * (this.leaderCpuMs ?? 0));
+  }
+
+  /**
    * The entries that are to be applied next: those of the frame that the writer works on. One of
    * them it is that takes so long. Undefined: everything is applied.
    */
@@ -134,33 +145,39 @@ export class ApplyFeed {
   /** Entries up to `index` are committed. */
   committed(index: LogIndex): void {
     if (this.lagEntries === 0) this.#progressMs = this.#nowMs();
-    this.#commitIndex = index;
+    if (index > this.#commitIndex) this.#commitIndex = index;
     this.pump();
   }
 
+  /** The next entries were executed here: the writer only has to commit them. `committed` follows. */
+  commitExecuted(entries: readonly Entry[]): void {
+    invariant(entries[0]?.index === this.#sentIndex + 1, 'a batch is executed on the applied log');
+    this.#executed = entries;
+  }
+
   /** A writer is ready and holds everything up to `appliedIndex`. */
-  attach(send: SendToWriter, appliedIndex: LogIndex): void {
+  attach(writer: ApplyingWriter, appliedIndex: LogIndex): void {
     this.#writerNumber += 1;
-    this.#send = send;
+    this.#writer = writer;
     this.#frames = [];
     this.#sentToWriter = 0;
     this.#bytesInFlight = 0;
     this.#pausedBehind = undefined;
     this.#appliedIndex = appliedIndex;
-    this.#lastChange = appliedIndex;
     this.#sentIndex = appliedIndex;
     this.pump();
   }
 
   /** The writer is gone; nothing is sent until the next `attach`. */
   detach(): void {
-    this.#send = undefined;
+    this.#writer = undefined;
+    this.#executed = undefined;
   }
 
   /** Sends what may be sent. */
   pump(): void {
     while (
-      this.#send !== undefined &&
+      this.#writer !== undefined &&
       this.#pausedBehind === undefined &&
       this.#sentIndex < this.#commitIndex &&
       this.#frames.length < writerFramesInFlightMax &&
@@ -169,43 +186,47 @@ export class ApplyFeed {
       const from = indexAfter(this.#sentIndex);
       const last = this.#sendsSingly ? from : this.#sentIndex + frameEntriesMax;
       const through = logIndex(Math.min(this.#commitIndex, last));
-      const entries = this.#raft.cachedEntries(from, through, frameEntriesBytesMax);
+      const entries = this.#executed ?? this.#raft.cachedEntries(from, through, frameEntriesBytesMax);
       if (entries === undefined) {
         this.#loadFrom(from);
         return;
       }
-      this.#sendFrame(this.#send, entries);
+      this.#sendFrame(this.#writer, entries);
     }
   }
 
-  #sendFrame(send: SendToWriter, found: readonly Entry[]): void {
+  #sendFrame(writer: ApplyingWriter, found: readonly Entry[]): void {
     const pause = found.findIndex((entry) => this.#events.pausesBehind(entry));
     const entries = pause < 0 ? found : found.slice(0, pause + 1);
     if (pause >= 0) this.#pausedBehind = found[pause]?.index;
     this.#sentToWriter += entries.length;
     const last = entries.at(-1);
     if (last === undefined) return;
-    let bytes = 0;
-    const frame = entries.map((entry): CommittedEntry => {
-      const { index, term, kind, data } = entry;
-      bytes += data.length;
-      return { index, term, kind, data, render: this.#events.renderOf(entry) };
-    });
+    const bytes = entries.reduce((sum, { data }) => sum + data.length, 0);
     this.#sentIndex = last.index;
     this.#frames.push(entries);
     this.#bytesInFlight += bytes;
     const writerNumber = this.#writerNumber;
-    send(frame, (batch) => {
-      if (batch === undefined || writerNumber !== this.#writerNumber) return;
+    const done = (batch: AppliedBatch): void => {
+      if (writerNumber !== this.#writerNumber) return;
       this.#frames.shift();
       this.#bytesInFlight -= bytes;
       this.#appliedIndex = logIndex(batch.appliedIndex);
-      this.#lastChange = lastCommandIn(entries) ?? this.#lastChange;
       this.#progressMs = this.#nowMs();
       this.#events.onApplied(batch, entries);
       if (this.#appliedIndex === this.#pausedBehind) this.#reportPause(this.#pausedBehind);
       this.pump();
+    };
+    if (found === this.#executed) {
+      this.#executed = undefined;
+      writer.commit(done);
+      return;
+    }
+    const frame = entries.map((entry): CommittedEntry => {
+      const { index, term, kind, data } = entry;
+      return { index, term, kind, data, render: this.#events.renderOf(entry) };
     });
+    writer.apply(frame, done);
   }
 
   get #sendsSingly(): boolean {
@@ -213,10 +234,10 @@ export class ApplyFeed {
   }
 
   /** What was read from the log is sent whole, or it would have to be read again. */
-  #sendLoaded(send: SendToWriter, entries: readonly Entry[]): void {
+  #sendLoaded(writer: ApplyingWriter, entries: readonly Entry[]): void {
     for (let at = 0; at < entries.length && this.#pausedBehind === undefined; ) {
       const count = this.#sendsSingly ? 1 : entries.length - at;
-      this.#sendFrame(send, entries.slice(at, at + count));
+      this.#sendFrame(writer, entries.slice(at, at + count));
       at += count;
     }
   }
@@ -237,12 +258,12 @@ export class ApplyFeed {
       this.#loading = false;
       const next = indexAfter(this.#sentIndex);
       // Meanwhile there may be another writer, or the core may have found the entries itself.
-      if (writerNumber === this.#writerNumber && next === from && this.#send !== undefined) {
+      if (writerNumber === this.#writerNumber && next === from && this.#writer !== undefined) {
         const wanted = entries.filter(
           (entry) => entry.index >= next && entry.index <= this.#commitIndex,
         );
         invariant(wanted[0]?.index === next, 'what is committed and not applied is in the log');
-        this.#sendLoaded(this.#send, wanted);
+        if (this.#executed === undefined) this.#sendLoaded(this.#writer, wanted);
       }
       this.pump();
     });

@@ -79,6 +79,10 @@ export interface NodeConfig {
     readonly maintenance: MaintenanceIntervals;
     readonly readers: number;
     readonly statementDeadlineMs: number;
+    readonly writeTimeoutMs: number;
+    readonly schemaTimeoutMs: number;
+    readonly writeMemoryBytes: number;
+    readonly transactionBlockMs: number;
     /** 0: nothing is slow. */
     readonly slowStatementMs: number;
     readonly rowsMax: number;
@@ -187,6 +191,10 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
       },
       readers: whole('db.readers'),
       statementDeadlineMs: whole('db.statementDeadlineMs'),
+      writeTimeoutMs: whole('db.writeTimeoutMs'),
+      schemaTimeoutMs: whole('db.schemaTimeoutMs'),
+      writeMemoryBytes: whole('db.writeMemoryBytes'),
+      transactionBlockMs: whole('db.transactionBlockMs'),
       slowStatementMs: whole('db.slowStatementMs'),
       rowsMax: whole('db.rowsMax'),
       bytesMax: whole('db.bytesMax'),

@@ -11,15 +11,15 @@ import type {
   NodeView,
   ProposeReply,
   ReadIndexReply,
-  TransactionReply,
 } from '#http/backend.ts';
 import { carriedBytesMax } from '#limits.ts';
 import type { Answer, Seam } from '#process/seam.ts';
+import type { TransactionReply } from '#transactions/transactions.ts';
 import { openBackup } from './backups/open-backup.ts';
 import { Deadlines } from './deadlines.ts';
 import { openLoad } from './loads/open-load.ts';
 import { oneAtATime } from './one-at-a-time.ts';
-import { refused } from './proposals.ts';
+import { refused } from '#replication/write-request.ts';
 import type { ReaderPool } from './reader-pool.ts';
 import {
   beginWork,
@@ -34,12 +34,13 @@ import {
   takeSnapshot,
   type WorkKind,
 } from './seams/front-admin-seam.ts';
-import { type FrontStart, forward, propose, readIndex, type ViewPush } from './seams/front-seam.ts';
+import { type FrontStart, forward, propose, readIndex, transact, type ViewPush } from './seams/front-seam.ts';
 import { abandonQuery, killQuery, listQueries } from './seams/queries-seam.ts';
-import { beginReads, endReads } from './seams/reads-seam.ts';
-import { transact } from './seams/transaction-seam.ts';
 import { reloadAuthFile } from './seams/users-seam.ts';
 import { ReadGate } from './visibility/read-gate.ts';
+
+/** A running node pushes its view every 20 ms. */
+const nodeSilenceMs = 30_000;
 
 const gone: BackendRefusal = {
   kind: 'refused',
@@ -76,7 +77,7 @@ export class FrontBackend implements Backend {
   readonly electionMs: number;
   readonly #seam: Seam;
   readonly #readers: ReaderPool;
-  readonly #gate: ReadGate;
+  readonly #gate = new ReadGate();
   readonly #deadlines: Deadlines;
   readonly #nowMs: () => number;
   readonly #indexWaiters = new Set<IndexWaiter>();
@@ -101,11 +102,6 @@ export class FrontBackend implements Backend {
     this.#captures = capturesChanges;
     this.#seam = seam;
     this.#readers = readers;
-    this.#gate = new ReadGate({
-      // A front whose node is gone ends.
-      beginReads: (done) => seam.call(beginReads, undefined, done),
-      endReads: () => seam.notify(endReads, undefined),
-    });
     this.#nowMs = nowMs;
     this.#saidMs = nowMs();
     this.#deadlines = new Deadlines(nowMs);
@@ -134,7 +130,7 @@ export class FrontBackend implements Backend {
     if (view.generation !== this.view.generation) this.#readers.renew();
     this.view = { name: this.view.name, ...view };
     this.#saidMs = this.#nowMs() - (machineNowMs - atMs);
-    this.#gate.update(push.appliedIndex, catchingUp);
+    this.#gate.update(catchingUp);
     for (const { index, done } of this.#indexWaiters) if (index <= push.appliedIndex) done(true);
   }
 
@@ -147,19 +143,19 @@ export class FrontBackend implements Backend {
       done(tooLarge);
       return;
     }
-    this.#within<ProposeReply>(proposal.deadlineMs, late('unknown'), done, (answered) => {
+    this.#whileNodeRuns<ProposeReply>(late('unknown'), done, (answered) => {
       this.#seam.call(propose, proposal, (answer) => answered(replyOf(answer)));
     });
   };
 
-  transact: Backend['transact'] = ({ deadlineMs, ...step }, done) => {
+  transact: Backend['transact'] = (step, done) => {
     if (step.kind === 'run' && step.command.length > carriedBytesMax) {
       done(tooLarge);
       return;
     }
     // Only a commit can have changed anything by then.
     const applied = step.kind === 'commit' ? 'unknown' : 'no';
-    this.#within<TransactionReply>(deadlineMs, late(applied), done, (answered) => {
+    this.#whileNodeRuns<TransactionReply>(late(applied), done, (answered) => {
       this.#seam.call(transact, step, (answer) => answered(replyOf(answer)));
     });
   };
@@ -316,6 +312,28 @@ export class FrontBackend implements Backend {
       over();
       throw error;
     }
+  }
+
+  /** Like `#within`, for calls whose deadlines the node enforces: gives up only if it falls silent. */
+  #whileNodeRuns<Reply>(
+    otherwise: Reply,
+    done: (reply: Reply) => void,
+    start: (answered: (reply: Reply) => void) => void,
+  ): void {
+    let open = true;
+    const finish = (reply: Reply): void => {
+      if (open) done(reply);
+      open = false;
+    };
+    const check = (): void => {
+      if (this.viewAgeMs() > nodeSilenceMs / 2) finish(otherwise);
+      else deadline = this.#deadlines.after(nodeSilenceMs, check);
+    };
+    let deadline = this.#deadlines.after(nodeSilenceMs, check);
+    start((reply) => {
+      if (open) deadline.cancel();
+      finish(reply);
+    });
   }
 
   /** Calls `done` with what `start` answers, or with `otherwise` when the time is over first. */

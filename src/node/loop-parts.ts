@@ -1,7 +1,6 @@
 // The parts of a node's loop, made and joined: who tells whom what. Nothing runs yet; what an event
 // means for the whole node is the loop's own business (node-loop.ts), reached through the hooks.
 
-import { interactiveFormat, maintenanceFormat } from '#command/format.ts';
 import { databaseSizes } from '#db/database-files.ts';
 import type { TakenImage } from '#db/image/take-image.ts';
 import type { AppliedBatch } from '#db/writer.ts';
@@ -11,9 +10,10 @@ import { whenWritable } from '#io/file-streams.ts';
 import type { Entry } from '#raft/entry.ts';
 import { logIndex } from '#raft/log-index.ts';
 import type { SoftState } from '#raft/ready.ts';
+import { WritePath } from '#replication/write-path.ts';
+import { Transactions } from '#transactions/transactions.ts';
 import { Agreement } from './agreement/agreement.ts';
 import { ApplyFeed } from './apply-feed.ts';
-import { Backlog } from './backlog.ts';
 import { openScheduledBackups } from './backups/scheduled/open-scheduled-backups.ts';
 import { openWebhook } from './cdc/open-webhook.ts';
 import { ConsensusDriver } from './consensus-driver.ts';
@@ -25,35 +25,21 @@ import { Maintenance } from './maintenance/maintenance.ts';
 import type { NodeLoopOptions, Opened } from './node-loop-options.ts';
 import { RaftNumbers } from './numbers/raft-numbers.ts';
 import { OwnWork } from './own-work.ts';
-import { PacedWrites } from './paced-writes.ts';
 import { PeerVitals } from './peer-vitals.ts';
-import { Penalties } from './penalties.ts';
-import { Proposals, refused } from './proposals.ts';
 import { newestTimeMs } from './raft-start.ts';
 import { ReadRounds } from './read-rounds.ts';
-import { Rehearsals } from './rehearsals.ts';
-import { createSeedPool } from './seed-pool.ts';
-import { SlowUsers } from './slow-users.ts';
-import { OlderMembers } from './transactions/older-members.ts';
-import { OpenTransactions } from './transactions/open-transactions.ts';
 import { CatchUp } from './visibility/catch-up.ts';
-import { GroupCommits } from './visibility/group-commits.ts';
 import { LeaderContact } from './visibility/leader-contact.ts';
-import type { WriterProcess } from './writer-process.ts';
 
 /** The joined parts, once all are open. */
 export interface LoopParts extends Opened {
   readonly driver: ConsensusDriver;
   readonly feed: ApplyFeed;
-  readonly backlog: Backlog;
-  readonly groups: GroupCommits;
   readonly catchUp: CatchUp;
   readonly contact: LeaderContact;
-  readonly proposals: Proposals;
+  readonly writes: WritePath;
   readonly rounds: ReadRounds;
-  readonly rehearsals: Rehearsals;
-  readonly paced: PacedWrites;
-  readonly transactions: OpenTransactions;
+  readonly transactions: Transactions;
   readonly trimmer: LogTrimmer;
   readonly images: Images;
   readonly agreement: Agreement;
@@ -65,8 +51,6 @@ export interface LoopParts extends Opened {
 
 /** What the parts ask of the loop, and tell it. None is called before the loop starts. */
 export interface LoopHooks {
-  /** The writer, while it runs. */
-  writer(): WriterProcess | undefined;
   /** Index of the last applied command that changed the schema. */
   schemaIndex(): number;
   /** Why no proposal is taken now, of those that only free room (`frees`) or any other. */
@@ -97,80 +81,19 @@ export const joinParts = (
 ): LoopParts => {
   const { raft, log, database } = opened.consensus;
   const { config, effects, keeper, onFatal } = options;
-  const seed = createSeedPool(effects.random);
-  const penalties = new Penalties(() => effects.clock.monotonicMs());
-  const slowUsers = new SlowUsers(() => effects.clock.monotonicMs(), options.log);
-  const groups: GroupCommits = new GroupCommits(() => disk.closed(false) === undefined);
-  const lacksAnswered = (): boolean => groups.isReplaying || catchUp.isBehind;
-  const writer = () => (lacksAnswered() ? undefined : hooks.writer());
-  const paced = new PacedWrites({
-    leads: () => raft.softState.role === 'leader',
-    afterwards: () => driver.schedule(),
-  });
-  const proposals: Proposals = new Proposals(
-    {
-      raft,
-      now: () => effects.clock.wallMs(),
-      seed,
-      featureLevel: () => 3,
-      schemaIndex: () => hooks.schemaIndex(),
-      appliedIndex: () => feed.appliedIndex,
-      closed: (frees) => hooks.closed(frees),
-    },
-    newestTimeMs(log.recovered, database.timeMs),
-  );
   const { members, transport } = opened;
-  const older = new OlderMembers({
-    self: options.identity.name,
-    ...{ format: interactiveFormat, members, transport },
-  });
-  const oldForMaintenance = new OlderMembers({
-    self: options.identity.name,
-    ...{ format: maintenanceFormat, members, transport },
-  });
-  const transactions = new OpenTransactions({
-    writer,
-    proposals,
-    leadsIn: () => (raft.softState.role === 'leader' ? raft.softState.term : undefined),
-    lastIndex: () => raft.lastIndex,
-    appliedIndex: () => feed.appliedIndex,
-    lastChange: () => feed.lastChange,
-    afterwards: () => driver.schedule(),
-    closed: () => hooks.closed(false),
-    findOlder: () => older.find(),
-    logTimeMs: () => proposals.logTimeMs,
-    featureLevel: () => proposals.featureLevel,
-    random: (bytes) => effects.random.bytes(bytes),
-    wallMs: () => effects.clock.wallMs(),
-    now: () => effects.clock.monotonicMs(),
-    penalties,
-    log: options.log,
-  });
-  const rehearsals = new Rehearsals({
-    writer,
-    open: () => raft.softState.role === 'leader' && hooks.closed(false) === undefined,
-    proposals,
-    standStill: (use) => transactions.standStill(use),
-    seed,
-    now: () => effects.clock.monotonicMs(),
-    penalties,
-    suspects: (proposal) => slowUsers.suspects(proposal),
-    log: options.log,
-  });
   const monotonicMs = (): number => effects.clock.monotonicMs();
   const numbers = new RaftNumbers(monotonicMs);
   const feed: ApplyFeed = new ApplyFeed(raft, log, logIndex(0), monotonicMs, {
-    renderOf: (entry) => proposals.renderOf(entry),
+    renderOf: (entry) => writes.sequencer.renderOf(entry),
     onApplied: (batch, entries) => {
       agreement.applied(batch);
-      slowUsers.applied(batch.slow, entries, (index) => proposals.storedTurnsOf(index));
       hooks.applied(batch, entries);
     },
     pausesBehind: (entry) => agreement.pausesBehind(entry),
     onPaused: (index, resume) => agreement.paused(index, resume),
     onFailed: onFatal,
   });
-  const backlog = new Backlog(feed);
   const agreement: Agreement = new Agreement({
     ...options,
     ...opened,
@@ -188,7 +111,6 @@ export const joinParts = (
     ...opened,
     folder: config.node.data,
     driver: () => driver,
-    visible: () => new Promise((resolve) => groups.whenVisible(resolve)),
     onRestart: (image) => {
       agreement.quarantine.imageTaken(image.index);
       hooks.restarted(image);
@@ -202,7 +124,7 @@ export const joinParts = (
       trimmedIndex: () => trimmer.trimmedIndex,
       onTaken: (index) => {
         agreement.quarantine.imageTaken(index);
-        proposals.outcomesUnknown(index);
+        writes.sequencer.outcomesUnknown(index);
       },
     },
     onFailed: onFatal,
@@ -219,7 +141,7 @@ export const joinParts = (
   const driver: ConsensusDriver = new ConsensusDriver(raft, log, peers, {
     onCommit: (index) => {
       numbers.committed(index);
-      feed.committed(index);
+      writes.sequencer.committed(index);
       rounds.committed();
       if (opened.membership.committed(index)) hooks.setPeersLater();
     },
@@ -233,13 +155,24 @@ export const joinParts = (
     },
     onAppend: (entries) => {
       numbers.appended(entries);
-      backlog.appended(entries);
       hooks.appended(entries);
     },
     ...images.events,
     onLoaded: () => feed.pump(),
     onFailed: onFatal,
   });
+  const writes: WritePath = new WritePath({
+    raft,
+    driver,
+    feed,
+    supervisor: keeper,
+    settings: config.db,
+    clock: effects.clock,
+    random: effects.random,
+    log: options.log,
+  });
+  writes.writer.observeTime(newestTimeMs(log.recovered, database.timeMs));
+  const transactions = new Transactions(writes, effects.random);
   const databaseBytes = (): number => databaseSizes(config.node.data, effects.files).databaseBytes;
   const trimmer = new LogTrimmer(
     {
@@ -263,17 +196,17 @@ export const joinParts = (
     raftLog: log,
     quota: new Quota({
       bytesMax: config.db.quotaBytes,
-      usedBytes: () => hooks.writer()?.usedBytes(),
+      usedBytes: () => keeper.current?.usedBytes(),
       log: options.log,
     }),
     segmentBytes: config.raft.segmentBytes,
-    reusableBytes: () => hooks.writer()?.reusableBytes(),
+    reusableBytes: () => keeper.current?.reusableBytes(),
     waitsFor: () => driver.waitsFor,
     whenWritable: (done) => whenWritable(config.node.data, done),
     giveUpLeadership: () => {
       if (raft.softState.role === 'leader') hooks.giveUpLeadership();
       // What it took as the leader is the others' by now, and this disk may never tell it.
-      else proposals.outcomesUnknown(Number.POSITIVE_INFINITY);
+      else writes.sequencer.outcomesUnknown(Number.POSITIVE_INFINITY);
     },
   });
   const vitals = new PeerVitals({
@@ -290,7 +223,7 @@ export const joinParts = (
     feed,
     lastIndex: () => raft.lastIndex,
     leadsOrIsAlone: () => leads() || raft.membership.voters.join() === options.identity.name,
-    writerIsWell: () => hooks.writer() !== undefined && keeper.trouble === '' && !disk.isStalled,
+    writerIsWell: () => keeper.current !== undefined && keeper.trouble === '' && !disk.isStalled,
   });
   const own: OwnWork = new OwnWork({
     restore,
@@ -301,14 +234,9 @@ export const joinParts = (
         leads() &&
         hooks.closed(disk.reusableBytes > 0) === undefined &&
         images.heldIndex === undefined,
-      findOlder: () => oldForMaintenance.find(),
       samples: () => keeper.samples(),
       databaseBytes: () => databaseBytes() - disk.reusableBytes,
-      schemaIndex: () => hooks.schemaIndex(),
-      propose: (proposal, done) => {
-        proposals.submit(proposal, done);
-        driver.schedule();
-      },
+      propose: (proposal, done) => writes.submit(proposal, done),
       wallMs: () => effects.clock.wallMs(),
       monotonicMs,
     }),
@@ -324,15 +252,12 @@ export const joinParts = (
     backups: openScheduledBackups({
       ...{ config, effects, monotonicMs, log: options.log, alarms: agreement.alarms },
       identity: options.identity,
-      mayRun: () => leads() && agreement.isFit && !own.isRestoring && !lacksAnswered(),
+      mayRun: () => leads() && agreement.isFit && !own.isRestoring && !catchUp.isBehind,
     }),
     loop: {
       leads,
       schemaIndex: () => hooks.schemaIndex(),
-      propose: (proposal, done) => {
-        proposals.submitOwn(proposal, done);
-        driver.schedule();
-      },
+      propose: (proposal, done) => writes.submit(proposal, done),
       done: () => {
         hooks.restored();
         hooks.fitnessChanged();
@@ -341,21 +266,16 @@ export const joinParts = (
   });
   return {
     ...opened,
-    ...{ agreement, disk, driver, feed, images, numbers, own, paced, proposals, rehearsals },
-    transactions,
-    ...{ backlog, catchUp, contact, groups, rounds, trimmer, vitals },
+agreement, catchUp, contact, disk, driver, feed, images, numbers, own, rounds, transactions, trimmer, vitals, writes,
   };
 };
 
 /** This node does not lead any more: what only a leader has under way is refused. */
 export const deposed = (parts: LoopParts): void => {
-  const { disk, proposals, paced, rounds, rehearsals, transactions } = parts;
-  proposals.deposed();
-  if (disk.holdsUp) proposals.outcomesUnknown(Number.POSITIVE_INFINITY);
-  paced.deposed();
+  const { disk, writes, rounds } = parts;
+  writes.sequencer.advance();
+  if (disk.holdsUp) writes.sequencer.outcomesUnknown(Number.POSITIVE_INFINITY);
   rounds.deposed();
-  rehearsals.close(refused('not_leader', 'this node does not lead'));
-  transactions.deposed();
 };
 
 /** The node stops: nothing more is begun, then peers and log are closed. */
@@ -365,7 +285,7 @@ export const stopParts = async (parts: LoopParts): Promise<void> => {
   parts.membership.close();
   parts.disk.stop();
   parts.own.stop();
-  parts.transactions.stop();
+  parts.writes.stop();
   parts.driver.stop();
   parts.images.stop();
   parts.agreement.stop();

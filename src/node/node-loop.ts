@@ -26,11 +26,11 @@ import { deposed, joinParts, type LoopParts, stopParts } from './loop-parts.ts';
 import type { NodeLoopOptions, Opened } from './node-loop-options.ts';
 import { nodeNumbersOf, PeerRefusals } from './numbers/node-samples.ts';
 import { ProcessNumbers } from './numbers/process-numbers.ts';
-import { observeEntries } from './observe-entries.ts';
+import { decodeProposal } from '#command/proposal-codec.ts';
 import { answerPeer, type PeerCallsContext } from './peer-calls.ts';
 import { askEveryMs } from './peer-vitals.ts';
 import { Permits } from './permits.ts';
-import { refused } from './proposals.ts';
+import { refused } from '#replication/write-request.ts';
 import { removedAdvice } from './removal-word.ts';
 import type { StepDownRequest } from './seams/front-admin-seam.ts';
 import type { ViewPush } from './seams/front-seam.ts';
@@ -39,7 +39,6 @@ import { statusOf } from './status.ts';
 import { stepDown } from './step-down.ts';
 import { version } from './version.ts';
 import { viewOf } from './view.ts';
-import type { WriterProcess } from './writer-process.ts';
 
 /** Fronts hear how the node stands, and links are judged anew (certificates expire), this often. */
 const viewEveryMs = 20;
@@ -64,7 +63,6 @@ export class NodeLoop {
   readonly #refusals = new PeerRefusals();
   readonly #processNumbers: ProcessNumbers;
   #ready = false;
-  #writer: WriterProcess | undefined;
   #stopping = false;
   #setPeersScheduled = false;
   #onServing: () => void = () => undefined;
@@ -80,7 +78,6 @@ export class NodeLoop {
       this.#onServing = resolve;
     });
     this.#parts = joinParts(options, opened, {
-      writer: () => this.#writer,
       schemaIndex: () => this.#schemaIndex,
       closed: (frees) => this.#closed(frees),
       applied: (batch, entries) => this.#applied(batch, entries),
@@ -139,12 +136,12 @@ export class NodeLoop {
       keeper: this.#options.keeper,
       calls: this.#callsContext(),
       permits: this.#permits,
+      closed: (frees) => this.#closed(frees),
       handOver: () => this.#handOver(),
       queries: () => ({
-        ...this.#parts,
+        sequencer: this.#parts.writes.sequencer,
         fronts: this.#fronts,
         leader: this.view().leader?.apiUrl ?? '',
-        afterwards: () => this.drain(),
       }),
       electionMs: this.#options.config.raft.electionMs,
       numbers: () =>
@@ -182,7 +179,7 @@ export class NodeLoop {
       startedMs: this.#startedMs,
       nowMs: effects.clock.wallMs(),
       files: effects.files,
-      proposalsInFlight: this.#parts.proposals.size,
+      proposalsInFlight: this.#parts.writes.sequencer.size,
       outcomes: this.#parts.agreement.outcomes,
       alarms: this.#parts.agreement.alarms.standing,
       ...this.#parts.own.status,
@@ -220,26 +217,27 @@ export class NodeLoop {
 
   /** Starts ticking; called once. */
   start(): void {
-    const { consensus, feed, groups, proposals, driver, removal } = this.#parts;
+    const { consensus, feed, writes, driver, removal } = this.#parts;
     const leads = (): boolean => consensus.raft.softState.role === 'leader';
     this.#options.keeper.attach({
       onReady: (writer) => {
-        this.#writer = writer;
         this.#schemaIndex = writer.started.schemaIndex;
         const appliedIndex = logIndex(writer.started.appliedIndex);
         this.#parts.agreement.started(appliedIndex, writer.started.outcomeChain);
-        feed.attach(groups.attach(writer, appliedIndex, consensus.raft.lastIndex), appliedIndex);
+        feed.attach(writer, appliedIndex);
         this.#parts.trimmer.forgetDoubted(feed.settledIndex);
-        proposals.observeTime(writer.started.timeMs);
-        proposals.resultsLost(appliedIndex);
-        this.#parts.transactions.applied();
+        writes.writer.observeTime(writer.started.timeMs);
         this.#maybeReady();
         this.#fronts?.push(this.view());
+        writes.sequencer.writerReady({ index: appliedIndex, term: writer.started.appliedTerm });
       },
-      onLost: () => {
-        this.#writer = undefined;
+      onLost: ({ killed, failure }) => {
         feed.detach();
-        this.#ready = false;
+        writes.sequencer.writerLost(failure && refused(failure.code, failure.message));
+        // A write that is killed must not take the node out of a load balancer.
+        if (killed) return;
+this.#ready = false;
+        writes.probeDatabase();
       },
       onFatal: this.#options.onFatal,
     });
@@ -284,13 +282,14 @@ export class NodeLoop {
   #appended(entries: readonly Entry[]): void {
     if (this.#parts.membership.appended(entries)) this.setPeersLater();
     if (this.#parts.consensus.raft.softState.role === 'leader') return;
-    observeEntries(entries, (timeMs) => this.#parts.proposals.observeTime(timeMs));
+    const newest = entries.findLast(({ kind }) => kind === 'command');
+    if (newest) this.#parts.writes.writer.observeTime(decodeProposal(newest.data).timeMs);
   }
 
   /** An image takes the place of the database; no entry behind it has been appended yet. */
   #restarted({ index, clusterRecord }: TakenImage): void {
     this.#parts.trimmer.restarted(logIndex(index));
-    this.#parts.proposals.outcomesUnknown(index);
+    this.#parts.writes.sequencer.outcomesUnknown(index);
     this.#parts.membership.restarted(logIndex(index), Buffer.from(clusterRecord, 'base64'));
     this.setPeersLater();
   }
@@ -306,24 +305,26 @@ export class NodeLoop {
     this.#maybeReady();
     // Fronts learn the new state before the outcomes: who reads next sees its own write.
     this.#fronts?.push(this.view());
-    this.#parts.proposals.applied(entries, batch.outcomes);
-    this.#parts.transactions.applied();
+    this.#parts.writes.sequencer.applied(entries, batch.outcomes);
     this.#parts.driver.drain();
   }
 
   #maybeReady(): void {
-    const { feed, consensus, own, groups, catchUp } = this.#parts;
+    const { feed, consensus, own, catchUp } = this.#parts;
     // An empty database belongs to nobody yet: the first entry says who the members are.
-    if (own.isRestoring || groups.isReplaying || catchUp.isBehind) return;
+    if (own.isRestoring || catchUp.isBehind) return;
     if (this.#ready || feed.appliedIndex < Math.max(1, this.#readyIndex)) return;
-    if (consensus.raft.softState.leader === undefined || this.#writer === undefined) return;
+    if (consensus.raft.softState.leader === undefined || this.#options.keeper.current === undefined) return;
     this.#ready = true;
     this.#onServing();
   }
 
   #roleChanged({ role, term, leader }: SoftState): void {
     this.#options.log.info({ role, term, leader }, 'role');
-    if (role !== 'leader') deposed(this.#parts);
+    if (role !== 'leader') {
+deposed(this.#parts);
+this.#options.keeper.dropSpare();
+}
     this.#maybeReady();
     this.#fronts?.push(this.view());
   }
@@ -369,8 +370,8 @@ export class NodeLoop {
 
   #closed(frees: boolean): BackendRefusal | undefined {
     if (this.#stopping) return refused('shutting_down', 'this node is stopping');
-    const { disk, backlog, own, agreement } = this.#parts;
-    return disk.closed(frees) ?? backlog.closed ?? own.closed ?? agreement.closed;
+    const { disk, own, agreement } = this.#parts;
+    return disk.closed(frees) ?? own.closed ?? agreement.closed;
   }
 
   #handOver(): HandOver {

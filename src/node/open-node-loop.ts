@@ -13,7 +13,7 @@ import type { MembershipChanges } from './membership-changes.ts';
 import { NodeLoop } from './node-loop.ts';
 import type { NodeLoopOptions } from './node-loop-options.ts';
 import { openGate, openMembership } from './open-membership.ts';
-import { refused } from './proposals.ts';
+import { refused } from '#replication/write-request.ts';
 
 /** A running loop, and what else the node asks about its cluster. */
 export interface OpenedNodeLoop {

@@ -6,7 +6,7 @@ import type { RestoreAtStart, RestoreLoop } from './backups/restore/restore-at-s
 import type { ScheduledBackups } from './backups/scheduled/scheduled-backups.ts';
 import type { Webhook } from './cdc/webhook.ts';
 import type { Maintenance } from './maintenance/maintenance.ts';
-import { refused } from './proposals.ts';
+import { refused } from '#replication/write-request.ts';
 
 /** What there is of it. */
 export interface OwnWorkParts {

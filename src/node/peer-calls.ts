@@ -7,7 +7,7 @@ import type { Raft } from '#raft/raft.ts';
 import type { CallAnswer, Transport } from '#transport/transport.ts';
 import type { Fronts } from './fronts.ts';
 import type { Members } from './members.ts';
-import { refused } from './proposals.ts';
+import { refused } from '#replication/write-request.ts';
 import type { ReadRounds } from './read-rounds.ts';
 import type { FrontForward, FrontForwarded } from './seams/front-seam.ts';
 import { version } from './version.ts';

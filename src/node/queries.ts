@@ -1,22 +1,16 @@
 // What a node's fronts have under way, and how one of it is ended: by the front that has it, or
-// here, when it waits for its turn in front of the log. What is in the log is not ended by anybody.
+// here, when it is queued or executing. What is in the log is not ended by anybody.
 import type { BackendRefusal, DoneReply, RunningQuery } from '#http/backend.ts';
 import type { Fronts } from './fronts.ts';
-import type { PacedWrites } from './paced-writes.ts';
-import type { Proposals } from './proposals.ts';
-import { refused } from './proposals.ts';
-import type { Rehearsals } from './rehearsals.ts';
+import type { Sequencer } from '#replication/sequencer.ts';
+import { refused } from '#replication/write-request.ts';
 
 /** Where requests may be. */
 export interface QueriesContext {
   readonly fronts: Fronts | undefined;
-  readonly paced: PacedWrites;
-  readonly rehearsals: Rehearsals;
-  readonly proposals: Proposals;
+  readonly sequencer: Sequencer;
   /** Where the leader is asked, as a sentence has it; empty: unknown. */
   readonly leader: string;
-  /** Sends what a verdict has released. */
-  readonly afterwards: () => void;
 }
 
 /** What a client hears whose write was ended before the log had it. */
@@ -28,13 +22,13 @@ const killedWrite: BackendRefusal = refused(
 /** What all fronts have under way. */
 export const runningQueries = async ({
   fronts,
-  rehearsals,
+  sequencer,
 }: QueriesContext): Promise<readonly RunningQuery[]> => {
   const running = (await fronts?.queries()) ?? [];
-  const rehearsed = rehearsals.requestIds();
+  const executing = sequencer.running?.requestId;
   return running.map((query) =>
-    query.state === 'proposed' && rehearsed.has(query.id)
-      ? { ...query, state: 'rehearsing' }
+    query.state === 'proposed' && query.id === executing
+      ? { ...query, state: 'executing' }
       : query,
   );
 };
@@ -44,9 +38,7 @@ export const killQuery = async (id: string, context: QueriesContext): Promise<Do
   const verdicts = (await context.fronts?.kill(id)) ?? [];
   if (verdicts.includes('killed')) return { kind: 'done' };
   if (verdicts.includes('proposed')) {
-    const { paced, rehearsals, proposals } = context;
-    const ended = [paced, rehearsals, proposals].some((place) => place.kill(id, killedWrite));
-    context.afterwards();
+    const ended = context.sequencer.cancel(id, killedWrite);
     return ended ? { kind: 'done' } : refused('not_killable', inTheLog);
   }
   if (verdicts.includes('forwarded')) {

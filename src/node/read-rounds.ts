@@ -3,7 +3,7 @@
 import type { ReadIndexReply } from '#http/backend.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { ReadState } from '#raft/ready.ts';
-import { backendRefusalOf, refused } from './proposals.ts';
+import { backendRefusalOf, refused } from '#replication/write-request.ts';
 
 type Done = (reply: ReadIndexReply) => void;
 

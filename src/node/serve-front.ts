@@ -1,12 +1,13 @@
 // What a front may ask of its node, method by method.
 
 import { CodedError } from '#errors.ts';
-import type { BackendRefusal, NodeNumbers, ProposeReply, ReportReply } from '#http/backend.ts';
+import type { BackendRefusal, NodeNumbers, ReadIndexReply, ReportReply } from '#http/backend.ts';
 import type { Seam } from '#process/seam.ts';
+import type { WritePath } from '#replication/write-path.ts';
+import type { Transactions } from '#transactions/transactions.ts';
 import type { HandOver } from './hand-over.ts';
 import type { LogTrimmer } from './log-trimmer.ts';
 import type { MembershipChanges } from './membership-changes.ts';
-import type { PacedWrites } from './paced-writes.ts';
 import {
   abandonAtLeader,
   forwardToLeader,
@@ -15,10 +16,9 @@ import {
   probeMembers,
 } from './peer-calls.ts';
 import type { Permits } from './permits.ts';
-import { type Proposals, refused } from './proposals.ts';
+import { notLeader, refused, type WriteReply } from '#replication/write-request.ts';
 import { killQuery, type QueriesContext, runningQueries } from './queries.ts';
 import type { ReadRounds } from './read-rounds.ts';
-import type { Rehearsals } from './rehearsals.ts';
 import {
   beginWork,
   consistencyReport,
@@ -31,22 +31,17 @@ import {
   stepDown as stepDownMethod,
   takeSnapshot,
 } from './seams/front-admin-seam.ts';
-import { type FrontProposal, forward, propose, readIndex } from './seams/front-seam.ts';
+import { forward, propose, readIndex, transact } from './seams/front-seam.ts';
 import { abandonQuery, killQuery as killQueryMethod, listQueries } from './seams/queries-seam.ts';
-import { beginReads, endReads } from './seams/reads-seam.ts';
-import { transact } from './seams/transaction-seam.ts';
 import { stepDown } from './step-down.ts';
-import type { OpenTransactions } from './transactions/open-transactions.ts';
-import type { GroupCommits } from './visibility/group-commits.ts';
 import type { WriterKeeper } from './writer-keeper.ts';
 
 /** What answers need of the node. */
 export interface ServeFrontContext {
-  readonly proposals: Proposals;
-  readonly rehearsals: Rehearsals;
-  readonly paced: PacedWrites;
-  readonly transactions: OpenTransactions;
-  readonly groups: GroupCommits;
+  readonly writes: WritePath;
+  /** Why the node takes no write now; `frees`: not even one that only frees space. */
+  readonly closed: (frees: boolean) => BackendRefusal | undefined;
+  readonly transactions: Transactions;
   readonly rounds: ReadRounds;
   readonly calls: PeerCallsContext;
   readonly membership: MembershipChanges;
@@ -61,36 +56,30 @@ export interface ServeFrontContext {
   readonly report: (check: boolean, waitMs: number) => Promise<ReportReply>;
 }
 
-const takeProposal = (
-  { rehearsals, paced }: ServeFrontContext,
-  proposal: FrontProposal,
-  reply: (reply: ProposeReply) => void,
-): void => {
-  const { command, stored } = proposal;
-  const write = { statements: stored?.statements ?? 0, command, refuse: reply };
-  const entered = paced.enter(write, (over) => {
-    // Behind what others have sent it may have to be tried out: nobody waits for that.
-    if (rehearsals.tries(proposal)) over();
-    rehearsals.submit(proposal, (answer) => {
-      over();
-      reply(answer);
-    });
-  });
-  if (!entered) reply(refused('queue_full', 'too many writes wait for others; try again'));
-};
-
 /** Attaches the node's methods to a front's seam. */
 export const serveFront = (seam: Seam, context: ServeFrontContext): void => {
-  const { proposals, rounds, calls, permits, groups } = context;
-  seam.serve(propose, (proposal, reply) => takeProposal(context, proposal, reply));
-  seam.serve(transact, (step, reply) => context.transactions.transact(step, reply));
+  const { writes, rounds, calls, permits } = context;
+  seam.serve(propose, (proposal, reply) => {
+    const closed = context.closed(proposal.frees);
+    if (closed === undefined) writes.submit(proposal, reply);
+    else reply(closed);
+  });
+  seam.serve(transact, (step, reply) => {
+    const closed = step.kind === 'rollback' ? undefined : context.closed(false);
+    if (calls.raft.softState.role !== 'leader') reply(notLeader);
+    else if (closed === undefined) context.transactions.transact(step, reply);
+    else reply(closed);
+  });
   seam.serve(readIndex, ({ kind }, reply) => {
-    if (kind === 'strong') proposals.submitBarrier(reply);
-    else if (calls.raft.softState.role === 'leader') rounds.request(reply);
+    const { sequencer } = writes;
+    const confirmed = (answer: ReadIndexReply | WriteReply): void => {
+      if (answer.kind === 'refused') reply(answer);
+      else reply({ kind: 'index', index: sequencer.readableIndex(answer.index) });
+    };
+    if (kind === 'strong') sequencer.submitBarrier(confirmed);
+    else if (calls.raft.softState.role === 'leader') rounds.request(confirmed);
     else leaderReadIndex(calls, reply);
   });
-  seam.serve(beginReads, (_request, reply) => groups.beginReads(seam, () => reply(undefined)));
-  seam.hear(endReads, () => groups.endReads(seam));
   seam.serve(forward, (request, reply) => forwardToLeader(calls, request, reply));
   seam.hear(abandonQuery, ({ id }) => abandonAtLeader(calls, id));
   seam.serve(probeNodes, ({ replicas, timeoutMs }, reply) => {

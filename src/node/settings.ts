@@ -276,6 +276,10 @@ export const settings: readonly Setting[] = [
     3_600_000,
     'A read that runs longer is killed.',
   ),
+  whole('db.writeTimeoutMs', 5000, 10, 86_400_000, 'CPU time of one write request or transaction. All other writes wait while it runs.'),
+  whole('db.schemaTimeoutMs', 60_000, 10, 86_400_000, 'The same for a request that changes the schema or loads SQL text.'),
+  whole('db.writeMemoryBytes', 2 ** 30, 2 ** 27, 2 ** 40, 'Memory of the writer process above which a write is stopped. Every node needs this much to spare.'),
+  whole('db.transactionBlockMs', 5000, 10, 120_000, 'An interactive transaction is rolled back when its pauses have kept other writes waiting this long.'),
   whole(
     'db.slowStatementMs',
     1000,

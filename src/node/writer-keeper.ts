@@ -2,8 +2,13 @@
 // where the database stands each time. Nothing is lost in between: entries wait in the log. Changes
 // the generation of the database when an image is adopted.
 //
-// One that the node has killed, because a trial ran too long, is replaced without a pause: or users
+// One that the node has killed, because a write ran too long, is replaced without a pause: or users
 // could make it grow, and all writes would wait for seconds.
+import { Marker } from '#db/writer/marker.ts';
+import { systemFiles } from '#io/file-system.ts';
+import { processorMsOf, residentBytesOf } from '#io/proc-text.ts';
+import type { WriterUsage } from '#replication/watchdog.ts';
+import { spawnWriter } from './early-children.ts';
 import type { Reaped } from '#db/writer.ts';
 import { CodedError } from '#errors.ts';
 import type { Sample } from '#http/metrics/exposition.ts';
@@ -28,7 +33,8 @@ const ofDisk: ReadonlySet<string> = new Set(['storage_failed', 'disk_full']);
 /** What the node hears. */
 export interface WriterKeeperEvents {
   readonly onReady: (writer: WriterProcess) => void;
-  readonly onLost: () => void;
+  /** `killed`: by the sequencer, and the next one is on its way. `failure`: what it reported. */
+  readonly onLost: (end: { readonly killed: boolean; readonly failure?: CodedError | undefined }) => void;
   /** No writer will ever do: the node is configured differently from its cluster. */
   readonly onFatal: (error: CodedError) => void;
 }
@@ -39,6 +45,9 @@ export class WriterKeeper {
   readonly #log: Logger;
   #events: WriterKeeperEvents | undefined;
   #writer: WriterProcess | undefined;
+  /** A process with the writer's code loaded and no file open. */
+  #spare: Child | undefined;
+  #marker: Marker | undefined;
   /** The writer that is being started; never rejects. */
   #starting: Promise<WriterProcess | undefined> = Promise.resolve(undefined);
   /** Resolves when the last writer that was ended is gone. */
@@ -75,7 +84,31 @@ export class WriterKeeper {
   ): Promise<{ readonly keeper: WriterKeeper; readonly writer: WriterProcess }> {
     const keeper = new WriterKeeper({ ...start, generation: undefined }, log);
     const writer = await keeper.#spawn(undefined, child);
+    keeper.#marker = new Marker(start.folder);
     return { keeper, writer };
+  }
+
+  /** Undefined while a writer is being replaced. */
+  get current(): WriterProcess | undefined {
+    return this.#writer;
+  }
+
+  /** What the writer is executing, and what it has used so far. */
+  usage(): WriterUsage {
+    return {
+      ticket: this.#marker?.read() ?? 0,
+      cpuMs: processorMsOf(this.pid, systemFiles),
+      residentBytes: residentBytesOf(this.pid, systemFiles),
+    };
+  }
+
+  /** Starts the next writer's process ahead of time, because this one may have to be killed. */
+  prepareSpare(): void {
+    if (!this.#stopped) this.#spare ??= spawnWriter();
+  }
+
+  dropSpare(): void {
+    this.#takeSpare()?.kill();
   }
 
   /** The process id of the writer, 0 while there is none. */
@@ -153,7 +186,7 @@ export class WriterKeeper {
     this.#writer = undefined;
     if (writer === undefined) return;
     this.#ending = writer.kill();
-    this.#events?.onLost();
+    this.#events?.onLost({ killed: false });
   }
 
   /**
@@ -187,8 +220,18 @@ export class WriterKeeper {
   async stop(graceMs: number): Promise<void> {
     this.#stopped = true;
     clearTimeout(this.#timer);
+    this.dropSpare();
+    this.#marker?.close();
+    this.#marker = undefined;
     await this.#ending;
     await this.#writer?.stop(graceMs);
+  }
+
+  #takeSpare(): Child | undefined {
+    const spare = this.#spare;
+    this.#spare = undefined;
+    const isAlive = spare?.process.exitCode === null && spare.process.signalCode === null;
+    return isAlive ? spare : undefined;
   }
 
   async #spawn(generation: string | undefined, child?: Child): Promise<WriterProcess> {
@@ -199,7 +242,7 @@ export class WriterKeeper {
       this.#writer = undefined;
       this.restarts += 1;
       if (abandoned !== undefined && failure === undefined) {
-        this.#events?.onLost();
+        this.#events?.onLost({ killed: true });
         this.#starting = abandoned.then(() =>
           this.#stopped || this.#retired ? undefined : this.#restart(),
         );
@@ -210,7 +253,7 @@ export class WriterKeeper {
         { reason: failure?.message ?? '', pauseMs: this.#pauseMs },
         'the writer ended; it is started again',
       );
-      this.#events?.onLost();
+      this.#events?.onLost({ killed: false, failure });
       this.#later(failure);
     };
     const writer = await WriterProcess.start(start, this.#log, { onLost }, child);
@@ -237,7 +280,7 @@ export class WriterKeeper {
   async #restart(): Promise<WriterProcess | undefined> {
     try {
       const before = this.#generation;
-      const writer = await this.#spawn(undefined);
+      const writer = await this.#spawn(undefined, this.#takeSpare());
       if (this.#stopped || this.#retired) {
         this.#writer = undefined;
         await writer.kill();

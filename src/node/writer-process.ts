@@ -1,40 +1,38 @@
 // The writer as a child process: started, fed, restarted when it dies. While there is none, entries
 // wait in the log; nothing is lost, because the database says itself which entries it holds.
-import type { Trial, TrialResult } from '#db/try-transaction.ts';
 import type { Reaped } from '#db/writer.ts';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import type { Sample } from '#http/metrics/exposition.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { processorMsOf } from '#io/proc-text.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import type { Child } from '#process/child.ts';
-import { Seam } from '#process/seam.ts';
+import { type Method, Seam } from '#process/seam.ts';
 import { spawnWriter } from './early-children.ts';
 import type { Logger } from './logger.ts';
 import {
   applyEntries,
   captureFailed,
   changesSent,
-  commitGroup,
+  commitBatch,
+  beginHeld,
+  executeBatch,
+  finishHeld,
+  rollbackBatch,
+  stepHeld,
   durableIndexOf,
   engineOfWriter,
-  groupCommitted,
   reapFolder,
-  rehearsalStarted,
-  rehearseCommands,
   removeLeftovers,
   reusableBytesOf,
   startWriter,
   stopWriter,
-  trialStarted,
-  tryTransaction,
   usedBytesOf,
   type WriterStart,
   type WriterStarted,
   writerFailed,
   writerSamples,
 } from './seams/writer-seam.ts';
-import type { GroupingWriter } from './visibility/group-commits.ts';
+import type { ApplyingWriter } from './apply-feed.ts';
+import type { ExecutingWriter } from '#replication/writer-client.ts';
 
 /** A started writer's first report. */
 export type OpenWriter = Extract<WriterStarted, { readonly kind: 'open' }>;
@@ -50,7 +48,7 @@ export interface WriterProcessEvents {
 }
 
 /** One writer process. */
-export class WriterProcess implements GroupingWriter {
+export class WriterProcess implements ApplyingWriter, ExecutingWriter {
   readonly started: OpenWriter;
   readonly pid: number;
   readonly #child: Child;
@@ -107,53 +105,31 @@ export class WriterProcess implements GroupingWriter {
     return writer;
   }
 
-  /** Applies entries; `done` gets undefined when the writer died first. */
-  readonly apply: GroupingWriter['apply'] = (entries, mayGroup, done) => {
-    this.#seam.call(applyEntries, { entries, mayGroup }, (answer) => {
-      done(answer.kind === 'reply' ? answer.reply : undefined);
-    });
-  };
+  readonly apply: ApplyingWriter['apply'] = (entries, done) => this.#call(applyEntries, entries, done);
 
-  commit(): void {
-    this.#seam.notify(commitGroup, undefined);
+  readonly commit: ApplyingWriter['commit'] = (done) => this.#call(commitBatch, undefined, done);
+
+  readonly execute: ExecutingWriter['execute'] = (batch, done) => this.#call(executeBatch, batch, done);
+
+  readonly beginHeld: ExecutingWriter['beginHeld'] = (begin) => this.#seam.notify(beginHeld, begin);
+
+  readonly stepHeld: ExecutingWriter['stepHeld'] = (step, done) => this.#call(stepHeld, step, done);
+
+  readonly finishHeld: ExecutingWriter['finishHeld'] = (finish, done) => this.#call(finishHeld, finish, done);
+
+  rollback(): void {
+    this.#seam.notify(rollbackBatch, undefined);
   }
 
-  onCommitted(listener: (index: number) => void): void {
-    this.#seam.hear(groupCommitted, listener);
-  }
-
-  /** Runs commands between batches and undoes them; one call at a time. */
-  rehearse(
-    commands: readonly Uint8Array[],
-    started: () => void,
-    done: (ended: boolean, trouble?: string) => void,
-  ): void {
-    this.#seam.hear(rehearsalStarted, started);
-    this.#seam.call(rehearseCommands, commands, (answer) =>
-      answer.kind === 'reply' ? done(true, answer.reply) : done(false),
-    );
-  }
-
-  /** Runs a transaction between batches and undoes it; one at a time. */
-  tryTransaction(
-    trial: Trial,
-    started: () => void,
-    done: (result: TrialResult | undefined) => void,
-  ): void {
-    this.#seam.hear(trialStarted, started);
-    this.#seam.call(tryTransaction, trial, (answer) => {
-      done(answer.kind === 'reply' ? answer.reply : undefined);
+  #call<Request, Reply>(method: Method<Request, Reply>, request: Request, done: (reply: Reply) => void): void {
+    this.#seam.call(method, request, (answer) => {
+      if (answer.kind === 'reply') done(answer.reply);
     });
   }
 
   /** Captured changes up to this entry were posted and taken. */
   noteHighWater(index: number): void {
     this.#seam.notify(changesSent, { index });
-  }
-
-  /** Processor time that it has used, milliseconds; undefined where the system does not tell. */
-  processorMs(): number | undefined {
-    return processorMsOf(this.pid, systemFiles);
   }
 
   /** SIGKILL; `onLost` is called, so that another one is started. */

@@ -1,5 +1,6 @@
 // A seam between two processes: a table of methods and events, from which caller and server derive
 // their types, over one Link. A method is answered once; an event is not answered.
+import { deserialize, serialize } from 'node:v8';
 import { unreachable } from '#invariant.ts';
 import { Places } from '#places.ts';
 import { type ByteStream, type Frame, Link, type LinkOptions } from './link.ts';
@@ -48,6 +49,12 @@ export const emptyCodec: SeamCodec<undefined> = {
 export const jsonCodec = <T>(): SeamCodec<T> => ({
   encode: (value) => Buffer.from(JSON.stringify(value)),
   decode: (bytes) => JSON.parse(bytes.toString('utf8')) as T,
+});
+
+/** The structured clone format, for messages that mix bytes with other values. */
+export const cloneCodec = <T>(): SeamCodec<T> => ({
+  encode: serialize,
+  decode: (bytes) => deserialize(Buffer.from(bytes)) as T,
 });
 
 /** Calls under way at once: far more than may be held for their answers. */

@@ -91,7 +91,6 @@ test('the board answers in the order in which one asks at night', () => {
     'stockade_raft_leader_contact_seconds',
     'stockade_raft_term',
     'stockade_raft_voter',
-    'stockade_transactions_exclusive_total',
     'stockade_transactions_open',
     'stockade_transactions_total',
   ]);

@@ -1,24 +1,21 @@
 // A backend of one node in one process: the real writer and the real reader, without Raft.
-// Proposals of one turn of the event loop are applied as one batch, as a node does. What a test
+// Writes and transactions go through the real sequencer. What a test
 // wants to be otherwise (no leader, a follower, a refusal) it sets on the object.
 
-import { randomBytes } from 'node:crypto';
 import { decodeCommand, encodeCommand } from '#command/command-codec.ts';
 import { decodeForwardReply, encodeForwardRequest } from '#command/forward-codec.ts';
-import { encodeProposal } from '#command/proposal-codec.ts';
 import { ChangeReader } from '#db/changes/read-changes.ts';
 import { splitDump } from '#db/load/split-dump.ts';
 import { openReader } from '#db/open-reader.ts';
 import { openWriter } from '#db/open-writer.ts';
 import type { Reader } from '#db/reader.ts';
-import type { CommittedEntry, Writer } from '#db/writer.ts';
+import type { AppliedBatch, Writer } from '#db/writer.ts';
 import type {
   Backend,
   BackendRead,
   BackendRefusal,
   ClusterNode,
   NodeView,
-  ProposeReply,
   RunningQuery,
   UsersReply,
 } from '#http/backend.ts';
@@ -30,15 +27,8 @@ import { cryptoRandom } from '#io/random.ts';
 import { openBackup } from '#node/backups/open-backup.ts';
 import { openLoad } from '#node/loads/open-load.ts';
 import { capturing } from '../db/support.ts';
-import { type LocalTransactions, openLocalTransactions } from './local-transactions.ts';
-
-/** What this backend does not look at in a proposal. */
-const ordinary = { schemaIndex: 0, changesSchema: false, rehearse: false, frees: false };
-
-interface Proposed {
-  readonly entry: CommittedEntry;
-  readonly done: (reply: ProposeReply) => void;
-}
+import { openLocalWrites } from './local-writes.ts';
+import { Transactions } from '#transactions/transactions.ts';
 
 /** What the backend says of itself; a test may replace any of it. */
 export type LocalView = Partial<NodeView>;
@@ -50,7 +40,6 @@ export class LocalBackend implements Backend {
   #changes: ChangeReader | undefined;
   readonly #writer: Writer;
   #reader: Reader;
-  readonly #waiting: Proposed[] = [];
   #applied: { readonly appliedIndex: number; readonly schemaIndex: number };
   /** Overrides of the view. */
   assumed: LocalView = {};
@@ -91,7 +80,8 @@ export class LocalBackend implements Backend {
   schemaMovesOn = false;
   #moves = 0;
   #snapshotIndex = 0;
-  readonly #transactions: LocalTransactions;
+  readonly #transactions: Transactions;
+  readonly #local: ReturnType<typeof openLocalWrites>;
 
   constructor(
     dataFolder: string,
@@ -105,12 +95,8 @@ export class LocalBackend implements Backend {
     this.#writer = openWriter({ dataFolder, ...effects, ...others, ...changes });
     this.#reader = openReader({ dataFolder, ...effects });
     this.#applied = this.#writer.state;
-    this.#transactions = openLocalTransactions({
-      writer: this.#writer,
-      lastIndex: () => this.#applied.appliedIndex + this.#waiting.length,
-      appliedIndex: () => this.#applied.appliedIndex,
-      append: ({ command, render }, done) => this.#append(command, render, done),
-    });
+    this.#local = openLocalWrites(this.#writer, (batch) => this.#onApplied(batch));
+    this.#transactions = new Transactions(this.#local.writes, cryptoRandom);
   }
 
   get view(): NodeView {
@@ -135,6 +121,7 @@ export class LocalBackend implements Backend {
   }
 
   close(): void {
+    this.#local.close();
     this.#reader.close();
     this.#changes?.close();
     this.#writer.close();
@@ -144,7 +131,7 @@ export class LocalBackend implements Backend {
     return this.unheardMs;
   }
 
-  propose: Backend['propose'] = ({ command, render }, done) => {
+  propose: Backend['propose'] = (proposal, done) => {
     this.calls.propose += 1;
     if (this.#refuse(done)) return;
     const { refuseProposals } = this;
@@ -158,9 +145,10 @@ export class LocalBackend implements Backend {
       const texts = [`CREATE TABLE moved_${this.#moves}(a)`];
       const statements = [{ text: 0, positional: [], named: [] }];
       const common = { transaction: false, changesSchema: true, user: 'other', requestId: '' };
-      this.#append(encodeCommand({ texts, statements, schemaIndex, ...common }), 1, () => {});
+      const command = encodeCommand({ texts, statements, schemaIndex, ...common });
+      this.#local.writes.submit({ ...proposal, command }, () => {});
     }
-    this.#transactions.submit({ ...ordinary, command, render }, (reply) =>
+    this.#local.writes.submit(proposal, (reply) =>
       done(this.lostOutcomes.shift() ?? reply),
     );
   };
@@ -168,15 +156,8 @@ export class LocalBackend implements Backend {
   transact: Backend['transact'] = (step, done) => {
     this.calls.transact += 1;
     if (this.#refuse(done)) return;
-    this.#transactions.open.transact(step, done);
+    this.#transactions.transact(step, done);
   };
-
-  #append(command: Uint8Array, render: number, done: Proposed['done']): void {
-    const data = encodeProposal({ timeMs: Date.now(), seed: randomBytes(16), command });
-    const index = this.#applied.appliedIndex + this.#waiting.length + 1;
-    this.#waiting.push({ entry: { index, term: 1, kind: 'command', data, render }, done });
-    if (this.#waiting.length === 1) setImmediate(() => this.#apply());
-  }
 
   changes: Backend['changes'] = ({ after, bytesMax }, done) => {
     if (this.#captures) this.#changes ??= ChangeReader.open(this.folder, systemFiles);
@@ -312,10 +293,7 @@ export class LocalBackend implements Backend {
     return true;
   }
 
-  #apply(): void {
-    const batch = this.#waiting.splice(0);
-    const applied = this.#writer.apply(batch.map(({ entry }) => entry));
-    const { outcomes } = applied;
+  #onApplied(applied: AppliedBatch): void {
     this.#applied = applied;
     if (applied.replaced) {
       this.#reader.close();
@@ -327,11 +305,5 @@ export class LocalBackend implements Backend {
       });
     }
     this.#writer.maintain();
-    const byIndex = new Map(outcomes.map(({ index, outcome }) => [index, outcome]));
-    for (const { entry, done } of batch) {
-      const outcome = Buffer.from(byIndex.get(entry.index) ?? Buffer.alloc(0));
-      done({ kind: 'outcome', index: entry.index, outcome });
-    }
-    this.#transactions.open.applied();
   }
 }

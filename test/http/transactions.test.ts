@@ -4,11 +4,6 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { hashPassword } from '#auth/hash-password.ts';
 import {
-  transactionFailuresMax,
-  transactionStatementsMax,
-  transactionsPerUserMax,
-} from '#limits.ts';
-import {
   type Answer,
   openTestFront,
   type Sent,
@@ -107,67 +102,55 @@ test('what is rolled back, or never committed, leaves nothing', async (context) 
   assert.equal(await rows('SELECT count(*) FROM t'), '[[1]]');
 });
 
-test('a write by another between what it saw and its commit is a conflict, found at the next step or the commit', async (context) => {
-  const { open, run, commit, execute, rows } = await openWithTable(context);
-  const [one, other] = [await open(), await open()];
-  for (const id of [one, other]) {
-    await run(id, ['SELECT count(*) FROM t']);
-    await run(id, [['INSERT INTO t(v) VALUES(?)', id]]);
-  }
-  await execute("INSERT INTO t(v) VALUES('between')");
-  ended(await run(one, ['SELECT 1']), 'transaction_conflict');
-  ended(await commit(other), 'transaction_conflict');
-  ended(await commit(other), 'transaction_ended');
-  assert.equal(await rows('SELECT count(*) FROM t'), '[[2]]');
-});
-
-test('a write by another that changes nothing it saw is no conflict', async (context) => {
-  const { open, run, commit, execute, rows } = await openWithTable(context);
-  await execute('CREATE TABLE other(a)');
+test('another write waits until the transaction has committed', async (context) => {
+  const { open, run, commit, execute, rows, backend } = await openWithTable(context);
   const id = await open();
-  await run(id, ["UPDATE t SET v = 'changed' WHERE id = 1"]);
-  await execute('INSERT INTO other VALUES(1)');
+  const before = backend.calls.propose;
+  const other = execute("INSERT INTO t(v) VALUES('later')");
+  while (backend.calls.propose === before) await rows('SELECT 1');
+  await run(id, ["INSERT INTO t(v) VALUES('mine')"]);
   assert.equal((await commit(id)).status, 200);
-  assert.equal(await rows('SELECT v FROM t'), '[["changed"]]');
+  assert.equal((await other).status, 200);
+  assert.equal(await rows('SELECT v FROM t ORDER BY id'), '[["first"],["mine"],["later"]]');
 });
 
-test('a request that fails is undone alone, and that it failed is part of what was seen', async (context) => {
-  const { open, run, commit, execute, rows } = await openWithTable(context);
-  const [id, other] = [await open(), await open()];
-  const failing = [
-    "INSERT INTO t(v) VALUES('second')",
-    "INSERT INTO t(v) VALUES('first')",
-    'SELECT 1',
-  ];
-  for (const one of [id, other]) {
-    const failed = await run(one, failing);
-    assert.equal(
-      failed.text,
-      '{"results":[{"last_insert_id":2,"rows_affected":1},{"error":"UNIQUE constraint failed: t.v"}]}',
-    );
-    assert.match((await run(one, ['SELECT count(*) FROM t'])).text, /\[\[1\]\]/);
-  }
-  const third = await run(id, ["INSERT INTO t(v) VALUES('third')"]);
-  assert.match(third.text, /"last_insert_id":2,/);
+test('a request that fails is undone alone', async (context) => {
+  const { open, run, commit, rows } = await openWithTable(context);
+  const id = await open();
+  const failed = await run(id, ["INSERT INTO t(v) VALUES('second')", "INSERT INTO t(v) VALUES('first')", 'SELECT 1']);
+  assert.equal(
+    failed.text,
+    '{"results":[{"last_insert_id":2,"rows_affected":1},{"error":"UNIQUE constraint failed: t.v"}]}',
+  );
+  assert.match((await run(id, ["INSERT INTO t(v) VALUES('third')"])).text, /"last_insert_id":2,/);
   assert.equal((await commit(id)).status, 200);
   assert.equal(await rows('SELECT v FROM t'), '[["first"],["third"]]');
-  // For the other one `first` would not be in the way any longer: everything else looks the same.
-  await execute("DELETE FROM t WHERE v = 'third'", "UPDATE t SET v = 'last'");
-  ended(await commit(other), 'transaction_conflict');
+});
+
+test('after OR ROLLBACK no later statement of the transaction runs', async (context) => {
+  const { open, run, commit, rows } = await openWithTable(context);
+  const id = await open();
+  await run(id, ["INSERT INTO t(v) VALUES('second')"]);
+  assert.match((await run(id, ["INSERT OR ROLLBACK INTO t(v) VALUES('first')"])).text, /UNIQUE/);
+  ended(await run(id, ["INSERT INTO t(v) VALUES('third')"]), 'transaction_ended');
+  ended(await commit(id), 'transaction_ended');
+  assert.equal(await rows('SELECT v FROM t'), '[["first"]]');
 });
 
 test('a commit that is sent again is answered as the first time, with and without a key', async (context) => {
   const { open, run, commit, rows } = await openWithTable(context);
   const keyed = { headers: { 'Idempotency-Key': 'k-1' } };
-  const [plain, withKey, another] = [await open(), await open(), await open()];
+  const plain = await open();
   await run(plain, ["INSERT INTO t(v) VALUES('plain')"]);
   const first = await commit(plain);
   assert.equal((await commit(plain)).text, first.text);
+  const withKey = await open();
   await run(withKey, ["INSERT INTO t(v) VALUES('key')"]);
   const second = await commit(withKey, keyed);
   assert.equal(second.status, 200);
   assert.equal((await commit(withKey, keyed)).text, second.text);
   assert.equal((await commit(withKey)).text, second.text);
+  const another = await open();
   await run(another, ["INSERT INTO t(v) VALUES('another')"]);
   const reused = await commit(another, keyed);
   assert.equal(reused.status, 422);
@@ -187,28 +170,21 @@ test('whoever did not open it has no transaction of that id, and can neither use
   const id = await open('ada');
   await run(id, ['INSERT INTO t VALUES(1)'], '', 'ada');
   ended(await run(id, ['SELECT * FROM t'], '', 'eve'), 'transaction_ended');
-  ended(await commit(id, { user: 'eve' }), 'transaction_ended');
+  // The commit of an unknown id is looked up through the log, so it waits for the writer.
+  const foreign = commit(id, { user: 'eve' });
   ended(await send('DELETE', `/db/transaction/${id}`, { user: 'eve' }), 'transaction_ended');
   assert.equal((await commit(id, { user: 'ada' })).status, 200);
+  ended(await foreign, 'transaction_ended');
   ended(await commit(id, { user: 'eve' }), 'transaction_ended');
 });
 
-test('transaction control, schema changes, pragmas, what has no bound and what cannot be an id are refused', async (context) => {
+test('forbidden statements and malformed ids are refused, and the transaction goes on', async (context) => {
   const { open, run, send } = await openWithTable(context);
   const id = await open();
-  const endless =
-    'WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n';
   for (const [statement, code] of [
-    ['BEGIN', 'statement_refused'],
-    ['COMMIT', 'statement_refused'],
-    ['SAVEPOINT s', 'statement_refused'],
     ["ATTACH 'x' AS x", 'statement_refused'],
-    ['PRAGMA journal_mode = DELETE', 'statement_refused'],
-    ['CREATE TABLE u(a)', 'statement_refused'],
-    ['DROP TABLE t', 'statement_refused'],
-    ['ANALYZE', 'statement_refused'],
+    ['PRAGMA writable_schema = ON', 'statement_refused'],
     ['SELECT * FROM _stockade_meta', 'statement_refused'],
-    [endless, 'statement_too_expensive'],
   ] as const) {
     const answer = await run(id, [statement]);
     assert.match(answer.text, new RegExp(`"code":"${code}".*"applied":"no"`), statement);
@@ -249,23 +225,50 @@ test('AZ-01 the table rules of a user hold in a transaction as in every request'
 test('a step whose results are too large says so, and the transaction goes on', async (context) => {
   const { open, run, commit, rows } = await openWithTable(context);
   const id = await open();
-  const large = await run(id, ["INSERT INTO t(v) VALUES('kept')", 'SELECT hex(zeroblob(600000))']);
+  const large = await run(id, ["INSERT INTO t(v) VALUES('kept')", 'SELECT hex(zeroblob(40000000))']);
   assert.match(large.text, /"last_insert_id":2.*"error":"result too large/);
   assert.equal((await run(id, ['SELECT 1'])).status, 200);
   assert.equal((await commit(id)).status, 200);
   assert.equal(await rows('SELECT count(*) FROM t'), '[[2]]');
 });
 
-test('a change of the schema ends the transactions that were judged by the one before', async (context) => {
-  const { open, run, commit, execute } = await openWithTable(context);
-  const [one, other, fresh] = [await open(), await open(), await open()];
-  await run(one, ["INSERT INTO t(v) VALUES('one')"]);
-  await run(other, ["INSERT INTO t(v) VALUES('other')"]);
-  await execute('CREATE TABLE u(a)');
-  ended(await commit(one), 'transaction_conflict');
-  ended(await run(other, ['SELECT 1']), 'transaction_conflict');
-  assert.equal((await run(fresh, ['INSERT INTO u VALUES(1)'])).status, 200);
-  assert.equal((await commit(fresh)).status, 200);
+test('BEGIN and COMMIT as statements fail, and commit nothing', async (context) => {
+  const { open, run, rows, send } = await openWithTable(context);
+  const id = await open();
+  await run(id, ["INSERT INTO t(v) VALUES('gone')"]);
+  for (const text of ['BEGIN', 'COMMIT']) assert.match((await run(id, [text])).text, /"error"/, text);
+  await send('DELETE', `/db/transaction/${id}`, { user });
+  assert.equal(await rows('SELECT v FROM t'), '[["first"]]');
+});
+
+test('schema changes and savepoints last from step to step', async (context) => {
+  const { open, run, commit, rows } = await openWithTable(context);
+  const id = await open();
+  for (const text of [
+    'CREATE TABLE u(a)',
+    'INSERT INTO u VALUES(1)',
+    'SAVEPOINT s',
+    'ALTER TABLE u ADD COLUMN b',
+    'INSERT INTO u VALUES(2, 2)',
+    'ROLLBACK TO s',
+    'INSERT INTO u VALUES(3)',
+    'RELEASE s',
+  ]) {
+    assert.doesNotMatch((await run(id, [text])).text, /"error"/, text);
+  }
+  assert.match(await rows('SELECT * FROM u'), /no such table/);
+  assert.equal((await commit(id)).status, 200);
+  assert.equal(await rows('SELECT * FROM u'), '[[1],[3]]');
+});
+
+test('a view from an earlier step does not lead to the internal tables', async (context) => {
+  const { open, run, rows } = await openWithTable(context);
+  // The authorizer's cache knows this text as harmless.
+  await rows('SELECT * FROM t');
+  const id = await open();
+  assert.doesNotMatch((await run(id, ['DROP TABLE t'])).text, /"error"/);
+  await run(id, ['CREATE VIEW t AS SELECT * FROM _stockade_meta']);
+  assert.match((await run(id, ['SELECT * FROM t'])).text, /statement_refused|no such table/);
 });
 
 test('a deferred constraint that fails at COMMIT is said, and nothing is applied', async (context) => {
@@ -297,26 +300,7 @@ test('results come in every form that a request knows', async (context) => {
   const forms = await run(id, ['SELECT b, id FROM bin'], '?associative&blob_array');
   assert.match(forms.text, /"rows":\[\{"b":\[255,1\],"id":1\}\]/);
   assert.match((await run(id, ['SELECT 1'], '?pretty')).text, /^\{\n/);
-  // Times differ from run to run, and are no part of what is compared.
   assert.equal((await commit(id)).status, 200);
-});
-
-test('caps: statements, failures, transactions of a user', async (context) => {
-  const { open, run, commit, send } = await openWithTable(context);
-  const id = await open();
-  const many = Array.from({ length: transactionStatementsMax }, () => 'SELECT 1');
-  assert.equal((await run(id, many)).status, 200);
-  const more = await run(id, ['SELECT 1']);
-  assert.equal(more.status, 400);
-  assert.match(more.text, /at most 100 statements.*"applied":"no"/);
-  assert.equal((await commit(id)).status, 200);
-  const failing = await open();
-  for (let at = 0; at < transactionFailuresMax; at++) await run(failing, ['SELECT nothing']);
-  assert.equal((await run(failing, ['SELECT 1'])).status, 400);
-  for (let at = 1; at < transactionsPerUserMax; at++) await open();
-  const full = await send('POST', '/db/transaction', { user });
-  assert.equal(full.status, 429);
-  assert.match(full.text, /"code":"queue_full".*"applied":"no"/);
 });
 
 test('through a follower every step goes to the leader, and its refusals come back', async (context) => {
@@ -331,21 +315,6 @@ test('through a follower every step goes to the leader, and its refusals come ba
   assert.match(committed.text, /^\{"state":"committed","raft_index":3\}$/);
   assert.equal((await commit(id)).text, committed.text);
   ended(await run(id, ['SELECT 1']), 'transaction_ended');
-  assert.equal(leader.backend.calls.transact, 5);
+  assert.equal(leader.backend.calls.transact, 6);
   assert.equal(backend.calls.transact, 0);
-});
-
-test('a leader of a version without transactions is told of as one, not as a broken request', async (context) => {
-  const { send, backend } = await openTestFront(context);
-  const leader = { name: 'n2', apiUrl: 'https://n2.test:4001', peerAddress: 'n2.test:4002' };
-  backend.assumed = { role: 'follower', leader };
-  // As version 0.1.0 of 25 November 2026 answers.
-  const said =
-    '{"error":"broken message: a forwarded request of kind 6","code":"bad_request","requestId":"","applied":"no"}';
-  const nothing = { error: '', raftIndex: 0, servedBy: '', microseconds: 0, warning: '' };
-  backend.forward = (_request, done) =>
-    done({ kind: 'reply', status: 400, json: Buffer.from(said), ...nothing });
-  const answer = await send('POST', '/db/transaction', { user });
-  assert.equal(answer.status, 503);
-  assert.match(answer.text, /upgrade it first","code":"not_ready".*"applied":"no"/);
 });

@@ -63,7 +63,7 @@ const openLoop = async (path: string) => {
     write: (text: string): Promise<ProposeReply> => {
       const judged = { schemaIndex: loop.view().schemaIndex, changesSchema: false };
       const { command } = decodeProposal(commandEntry(0, [text], judged).data);
-      return front.ask(propose, { ...judged, command, render: 1, rehearse: false, frees: false });
+      return front.ask(propose, { command, render: 1, user: 'u', requestId: '', long: false, frees: false, deadlineMs: 60_000 });
     },
     /** Its writer stands still, and its clock: it is never taken for stuck. */
     halt: (): void => {

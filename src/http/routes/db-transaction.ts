@@ -32,8 +32,6 @@ const idOf = (exchange: Exchange): string | undefined => {
   return undefined;
 };
 
-const notAnId = 'after is not the id of a transaction';
-
 /** Opens one. */
 export const openTransaction: DataRoute = {
   ...base,
@@ -42,15 +40,12 @@ export const openTransaction: DataRoute = {
   media: [],
   about: {
     summary: 'Opens an interactive transaction.',
-    parameters: ['after', 'pretty', 'timeout', 'redirect'],
+    parameters: ['pretty', 'timeout', 'redirect'],
     answers: { 200: 'transaction', 301: 'none' },
     errors,
   },
   handle: (exchange, _body, services) => {
-    const { after } = exchange.parameters;
-    if (after === '' || isTransactionId(after)) {
-      runTransactionStep('transaction-open', exchange, after, services);
-    } else exchange.error(codedAnswer('bad_request', notAnId, 'no'));
+    runTransactionStep('transaction-open', exchange, '', services);
   },
 };
 
@@ -64,7 +59,7 @@ export const runInTransaction: DataRoute = {
     summary: 'Runs statements in an interactive transaction; they see what it wrote before.',
     parameters: [...resultParameters, 'qualify_columns', 'timeout', 'redirect'],
     answers: { 200: 'results', 301: 'none' },
-    errors: [...errors, 'statement_too_expensive', 'transaction_conflict'],
+    errors: [...errors, 'statement_too_expensive'],
   },
   handle: (exchange, body, services) => {
     const id = idOf(exchange);
@@ -85,7 +80,7 @@ export const commitTransaction: DataRoute = {
     answers: { 200: 'transactionEnd', 301: 'none' },
     errors: [
       ...errors,
-      ...(['statement_too_expensive', 'transaction_conflict', 'key_reused', 'disk_full'] as const),
+      ...(['statement_too_expensive', 'key_reused', 'disk_full'] as const),
     ],
     keyed: true,
   },

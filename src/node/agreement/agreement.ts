@@ -13,7 +13,7 @@ import type { Consensus } from '#node/consensus.ts';
 import type { Logger } from '#node/logger.ts';
 import type { Members } from '#node/members.ts';
 import type { NodeEffects } from '#node/node-effects.ts';
-import { refused } from '#node/proposals.ts';
+import { refused } from '#replication/write-request.ts';
 import { votingNames } from '#node/voting-names.ts';
 import type { Entry } from '#raft/entry.ts';
 import type { LogIndex } from '#raft/log-index.ts';
@@ -82,6 +82,8 @@ export class Agreement {
   readonly alarms: Alarms;
   readonly quarantine: Quarantine;
   readonly history: LostHistory;
+  /** Entries whose outcomes here differed from their leader's. */
+  mismatches = 0;
   readonly #options: AgreementOptions;
   readonly #comparison = new Comparison();
   readonly #hasher: ContentHasher;
@@ -113,6 +115,12 @@ export class Agreement {
     const feed = {
       get stalledMs() {
         return options.feed().stalledMs;
+      },
+      get overdueMs() {
+        return options.feed().overdueMs;
+      },
+      get leaderCpuMs() {
+        return options.feed().leaderCpuMs;
       },
       get stuckAt() {
         return options.feed().stuckAt;
@@ -160,7 +168,13 @@ export class Agreement {
   }
 
   /** Entries were applied. */
-  applied({ appliedIndex, outcomeChain, marks, replaced }: AppliedBatch): void {
+  applied({ appliedIndex, outcomeChain, marks, replaced, mismatches }: AppliedBatch): void {
+    // The node goes on, because the leader may be the faulty one. The outcome chains differ from
+    // here on, so the next heartbeats let the majority decide.
+    if (mismatches.length > 0 && !this.differs) {
+      this.#options.log.error({ index: mismatches[0] }, 'an entry had a different outcome here than on its leader');
+    }
+    this.mismatches += mismatches.length;
     if (replaced) this.quarantine.moved();
     const { own } = this.#comparison;
     for (const { index, chain } of marks) own.add({ index, chain: hex(chain) });

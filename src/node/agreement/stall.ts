@@ -1,9 +1,7 @@
-// A committed entry that is not applied for seconds: nobody kills it, for every node has to apply
-// it and the next writer would meet it again. The node says so, is not ready, and goes on to log
-// and to vote. A leader takes no proposals meanwhile, and gives its office to a node that got past
-// it, if there is one. A follower compares the entry with the leader's: where an operator has
-// replaced it on a majority (`stockade recover --neutralize`), this node's log is the one that is
-// wrong.
+// Detects a committed entry that takes seconds longer than it should. The node raises an alarm and
+// is not ready, but goes on logging and voting. A leader refuses writes, and transfers leadership to
+// a node that has applied the entry. A follower asks for a snapshot, which ends its writer, if the
+// leader has applied the entry long ago, or has a different one (`stockade recover --neutralize`).
 import { damageAdvice, tellsOfDamage } from '#db/damage.ts';
 import { isNodeName } from '#identity/node-name.ts';
 import type { DurableLog } from '#log/durable-log.ts';
@@ -18,7 +16,7 @@ import type { Quarantine } from './quarantine.ts';
 
 /** What it needs of the node. */
 export interface StallOptions {
-  readonly feed: Pick<ApplyFeed, 'stalledMs' | 'stuckAt'>;
+  readonly feed: Pick<ApplyFeed, 'stalledMs' | 'overdueMs' | 'leaderCpuMs' | 'stuckAt'>;
   readonly log: Pick<DurableLog, 'read'>;
   readonly transport: Pick<Transport, 'call'>;
   readonly quarantine: Quarantine;
@@ -26,6 +24,10 @@ export interface StallOptions {
   /** What keeps this machine from applying anything; empty: nothing is known to. */
   readonly trouble: () => string;
 }
+
+/** A follower gives an entry up after this long, or this many times the leader's CPU time. */
+const giveUpMsMin = 30_000;
+const giveUpFactor = 20;
 
 const digestBytesMax = 1024 * 1024;
 
@@ -66,7 +68,7 @@ export class Stall {
 
   /** Whether an entry is not applied for longer than any should take. */
   get isStalled(): boolean {
-    return this.#looks >= looksMin && this.#options.feed.stalledMs >= stallMs;
+    return this.#looks >= looksMin && this.#options.feed.overdueMs >= stallMs;
   }
 
   /** The last entry of those that are stuck; undefined: none is. */
@@ -125,6 +127,16 @@ export class Stall {
       quarantine.begin(`entry ${other.index} of its log is not the one of the leader`, other.index);
     } else if (tellsOfDamage(this.#options.trouble()) && (theirs?.appliedIndex ?? 0) >= through) {
       quarantine.begin('its database is damaged', from);
+    } else if (this.#isHopeless && (theirs?.appliedIndex ?? 0) >= through) {
+      quarantine.begin(`it does not finish entry ${from}, which the leader has applied`, from);
     }
+  }
+
+  /** A snapshot does not help against a failing disk. */
+  get #isHopeless(): boolean {
+    const { feed, trouble } = this.#options;
+    const { stalledMs, leaderCpuMs } = feed;
+    if (leaderCpuMs === undefined || trouble() !== '') return false;
+    return stalledMs > Math.max(giveUpMsMin, giveUpFactor * leaderCpuMs);
   }
 }

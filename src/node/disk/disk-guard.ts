@@ -5,7 +5,7 @@ import type { FileSystem } from '#io/file-system.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import type { Alarms } from '#node/alarms.ts';
 import type { Logger } from '#node/logger.ts';
-import { refused } from '#node/proposals.ts';
+import { refused } from '#replication/write-request.ts';
 import { handOverEveryMs, lookEveryMs, segmentsAhead } from './bounds.ts';
 import { type DiskState, DiskWatch, levelOf } from './disk-watch.ts';
 import { LogStall } from './log-stall.ts';

@@ -3,7 +3,7 @@
 // `max_page_count` would fail an entry on some of them only.
 import type { BackendRefusal } from '#http/backend.ts';
 import type { Logger } from '#node/logger.ts';
-import { refused } from '#node/proposals.ts';
+import { refused } from '#replication/write-request.ts';
 
 /** What a quota works with. */
 export interface QuotaOptions {

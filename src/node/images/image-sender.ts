@@ -21,8 +21,6 @@ export interface ImageSenderOptions {
   readonly folder: string;
   readonly log: Logger;
   readonly transport: Pick<Transport, 'sendImage'>;
-  /** Resolves when the database file has all that is applied by now. */
-  readonly visible: () => Promise<void>;
   /** The present term, while this node leads. */
   readonly ledTerm: () => number | undefined;
   /** The data here is known to be wrong: whoever took it would count it as right. */
@@ -108,10 +106,9 @@ export class ImageSender {
   #makerFor(appliedIndex: number, checks: boolean): ImageMaker {
     if (this.#maker === undefined) {
       this.#askedIndex = appliedIndex;
-      const mayBegin = Promise.all([this.#idle, this.#options.visible()]);
       this.#maker = new ImageMaker(
         { folder: this.#options.folder, checks },
-        mayBegin,
+        this.#idle,
         this.#options.log,
       );
       this.#idle = this.#maker.ended;

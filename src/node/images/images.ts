@@ -26,8 +26,6 @@ export interface ImagesOptions {
   readonly keeper: WriterKeeper;
   readonly gate: StrangerGate;
   readonly driver: () => ConsensusDriver;
-  /** Resolves when the database file has all that is applied by now. */
-  readonly visible: () => Promise<void>;
   /** The log starts anew behind this image, and soon the database with it. */
   readonly onRestart: (image: TakenImage) => void;
   readonly repairs: ImageRepairs;

@@ -1,15 +1,13 @@
 // Periodic VACUUM and ANALYZE: the leader puts an entry into the log when it is time, and every
 // node does it there. When it was done last stands in the database, so a new leader goes on in
 // step.
-import { encodeCommand } from '#command/command-codec.ts';
 import { encodeMaintenance, type MaintenanceKind } from '#command/maintenance-codec.ts';
 import { renderBits } from '#command/outcome.ts';
 import { decodeOutcome } from '#command/outcome-codec.ts';
-import { newSchemaIndex } from '#db/statement-text.ts';
 import type { ProposeReply } from '#http/backend.ts';
 import type { Sample } from '#http/metrics/exposition.ts';
 import type { Logger } from '#node/logger.ts';
-import type { FrontProposal } from '#node/seams/front-seam.ts';
+import type { SubmittedWrite } from '#replication/write-path.ts';
 import { againMs, lookEveryMs, maintainedBytesMax } from './bounds.ts';
 import { maintainedMetric, vacuumsSkippedIn } from './maintained-samples.ts';
 
@@ -22,14 +20,11 @@ export interface MaintenanceOptions {
   readonly log: Pick<Logger, 'info' | 'warn'>;
   /** This node leads, and neither sends nor takes a copy of the database. */
   readonly mayRun: () => boolean;
-  /** A member in reach that cannot read such an entry, if there is one. */
-  readonly findOlder: () => Promise<string | undefined>;
   /** What the writer counts: among it when maintenance was done last. */
   readonly samples: () => Promise<readonly Sample[]>;
   /** Size of the database file; on a disk that is short of room, less its free pages. */
   readonly databaseBytes: () => number;
-  readonly schemaIndex: () => number;
-  readonly propose: (proposal: FrontProposal, done: (reply: ProposeReply) => void) => void;
+  readonly propose: (proposal: SubmittedWrite, done: (reply: ProposeReply) => void) => void;
   readonly wallMs: () => number;
   readonly monotonicMs: () => number;
 }
@@ -82,13 +77,7 @@ export class Maintenance {
         this.#isTold = true;
         return;
       }
-      const older = await this.#options.findOlder();
-      if (older !== undefined) {
-        this.#notBeforeMs = monotonicMs() + againMs;
-        log.warn({ kind, older }, 'no maintenance before that node is upgraded');
-      } else if (mayRun()) {
-        await this.#run(kind, vacuumsSkippedIn(before));
-      }
+      await this.#run(kind, vacuumsSkippedIn(before));
     } catch (error) {
       // A writer that is replaced meanwhile gives no numbers, for instance.
       this.#notBeforeMs = monotonicMs() + againMs;
@@ -99,20 +88,17 @@ export class Maintenance {
   }
 
   async #run(kind: MaintenanceKind, skippedBefore: number): Promise<void> {
-    const { propose, schemaIndex, monotonicMs, log } = this.#options;
+    const { propose, monotonicMs, log } = this.#options;
     const sinceMs = monotonicMs();
-    const proposal: FrontProposal = {
+    const proposal: SubmittedWrite = {
       command: encodeMaintenance(kind),
       render: renderBits.wanted,
-      schemaIndex: schemaIndex(),
-      changesSchema: false,
-      rehearse: false,
-      frees: kind === 'vacuum',
+      user: '',
+      requestId: '',
+      long: true,
+      deadlineMs: Number.POSITIVE_INFINITY,
     };
-    const reply = await new Promise<ProposeReply>((resolve) => {
-      propose(proposal, resolve);
-      if (kind === 'optimize') this.#outdateVerdicts();
-    });
+    const reply = await new Promise<ProposeReply>((resolve) => propose(proposal, resolve));
     const tookMs = Math.round(monotonicMs() - sinceMs);
     const problem = problemOf(reply);
     if (problem === undefined) {
@@ -126,17 +112,6 @@ export class Maintenance {
     }
     this.#notBeforeMs = monotonicMs() + againMs;
     log.warn({ kind, reason: problem }, 'maintenance was not done; trying again later');
-  }
-
-  /** As the very next entry: all writes behind it wait, and are judged anew. */
-  #outdateVerdicts(): void {
-    const how = { schemaIndex: this.#options.schemaIndex(), changesSchema: true };
-    const command = encodeCommand({
-      ...{ texts: [newSchemaIndex], statements: [{ text: 0, positional: [], named: [] }] },
-      ...{ ...how, transaction: true, user: '', requestId: '' },
-    });
-    const proposal = { command, ...how, render: renderBits.wanted, rehearse: false, frees: true };
-    this.#options.propose(proposal, () => undefined);
   }
 
   /** The first kind whose time has come. */

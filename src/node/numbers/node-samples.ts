@@ -52,7 +52,7 @@ export const nodeNumbersOf = async (sources: NumberSources): Promise<NodeNumbers
   const { parts, writer, fronts } = sources;
   const [ofWriter, ofFronts] = await Promise.all([writer.samples(), fronts?.samples() ?? []]);
   return {
-    proposalsInFlight: parts.proposals.size,
+    proposalsInFlight: parts.writes.sequencer.size,
     alarms: parts.agreement.alarms.standing.map(({ name }) => name),
     samples: [...ownSamples(sources), ...ofWriter],
     restarts: { writer: writer.restarts, front: fronts?.restarts ?? 0 },
@@ -70,7 +70,8 @@ const ownSamples = (sources: NumberSources): readonly Sample[] => {
     plain('stockade_log_entries', Math.max(0, raft.lastIndex - parts.trimmer.trimmedIndex)),
     ...parts.numbers.samples(),
     ...memberSamples(sources),
-    ...rehearsalSamples(parts),
+    ...killSamples(parts),
+ plain('stockade_digest_mismatches_total', parts.agreement.mismatches),
     ...transactionSamples(parts),
     ...sources.refusals.samples(),
     ...diskSamples(dataFolder, parts.disk.state, files),
@@ -112,7 +113,6 @@ const memberSamples = ({ parts, self }: NumberSources): readonly Sample[] => {
 
 const transactionSamples = ({ transactions }: LoopParts): readonly Sample[] => [
   plain('stockade_transactions_open', transactions.size),
-  plain('stockade_transactions_exclusive_total', transactions.exclusive),
   ...Object.entries(transactions.ended).map(([result, value]) => ({
     name: 'stockade_transactions_total',
     labels: { result },
@@ -120,7 +120,5 @@ const transactionSamples = ({ transactions }: LoopParts): readonly Sample[] => [
   })),
 ];
 
-const rehearsalSamples = ({ rehearsals }: LoopParts): readonly Sample[] =>
-  Object.entries({ passed: rehearsals.passed, killed: rehearsals.killed }).map(
-    ([result, value]) => ({ name: 'stockade_rehearsals_total', labels: { result }, value }),
-  );
+const killSamples = ({ writes }: LoopParts): readonly Sample[] =>
+  [...writes.writer.kills].map(([code, value]) => ({ name: 'stockade_writes_stopped_total', labels: { code }, value }));

@@ -15,12 +15,14 @@ import type { Sample } from '#http/metrics/exposition.ts';
 import type { QueueSettings } from '#http/queue/write-queue.ts';
 import {
   bytesCodec,
+  cloneCodec,
   emptyCodec,
   jsonCodec,
   type Method,
   type SeamCodec,
   type SeamEvent,
 } from '#process/seam.ts';
+import type { TransactionReply, TransactionStep } from '#transactions/transactions.ts';
 import type { UsersStart } from './users-seam.ts';
 
 /** One writer for all: the link copies what it is lent, and no encoding calls another one. */
@@ -73,21 +75,21 @@ export interface FrontForward {
 export type FrontForwarded = { readonly kind: 'reply'; readonly bytes: Buffer } | BackendRefusal;
 
 /** Writes a refusal as fields 1 to 3, with which every reply begins that may be one. */
-export const refusalFields = (out: WireWriter, refusal: BackendRefusal): void => {
+const refusalFields = (out: WireWriter, refusal: BackendRefusal): void => {
   out.stringField(1, refusal.code);
   out.stringField(2, refusal.message);
   out.stringField(3, refusal.applied);
 };
 
 /** A refusal's fields while they are read. */
-export interface RefusalDraft {
+interface RefusalDraft {
   code: string;
   message: string;
   applied: string;
 }
 
 /** Reads one of a refusal's fields; false when the tag is another one. */
-export const readRefusal = (input: WireReader, tag: number, draft: RefusalDraft): boolean => {
+const readRefusal = (input: WireReader, tag: number, draft: RefusalDraft): boolean => {
   if (tag === 8 + wireType.bytes) draft.code = input.string();
   else if (tag === 16 + wireType.bytes) draft.message = input.string();
   else if (tag === 24 + wireType.bytes) draft.applied = input.string();
@@ -96,10 +98,10 @@ export const readRefusal = (input: WireReader, tag: number, draft: RefusalDraft)
 };
 
 /** None so far. */
-export const emptyRefusal = (): RefusalDraft => ({ code: '', message: '', applied: '' });
+const emptyRefusal = (): RefusalDraft => ({ code: '', message: '', applied: '' });
 
 /** The refusal that was read. */
-export const refusalFrom = (draft: RefusalDraft): BackendRefusal => ({
+const refusalFrom = (draft: RefusalDraft): BackendRefusal => ({
   kind: 'refused',
   // Both ends are of one version: what the node encoded is of these types.
   code: draft.code as ErrorCode,
@@ -107,42 +109,39 @@ export const refusalFrom = (draft: RefusalDraft): BackendRefusal => ({
   applied: draft.applied as Applied,
 });
 
-/** What of a proposal crosses: the deadline stays with the front. */
-export type FrontProposal = Omit<BackendProposal, 'deadlineMs'>;
-
-const flagsOf = ({ changesSchema, rehearse, frees }: FrontProposal): number =>
-  (changesSchema ? 1 : 0) + (rehearse ? 2 : 0) + (frees ? 4 : 0);
-
-const proposalCodec: SeamCodec<FrontProposal> = {
+const proposalCodec: SeamCodec<BackendProposal> = {
   encode: (proposal) => {
     const out = scratch;
     out.varintField(1, proposal.render);
-    out.varintField(2, proposal.schemaIndex);
-    out.varintField(3, flagsOf(proposal));
-    out.bytesField(4, proposal.command);
-    out.varintField(5, proposal.stored?.statements ?? 0);
-    out.varintField(6, proposal.stored?.turns ?? 0);
+    out.varintField(2, (proposal.long ? 1 : 0) + (proposal.frees ? 2 : 0));
+    out.varintField(3, wholeMs(proposal.deadlineMs));
+    out.varintField(4, wholeMs(proposal.userTimeoutMs ?? 0));
+    out.varintField(5, wholeMs(proposal.dbTimeoutMs ?? 0));
+    out.stringField(6, proposal.user);
+    out.stringField(7, proposal.requestId);
+    out.bytesField(8, proposal.command);
     return out.lend();
   },
   decode: (bytes) => {
     const input = new WireReader(bytes);
-    let [render, schemaIndex, flags, statements, turns] = [0, 0, 0, 0, 0];
-    let command: Buffer = noBytes;
-    while (!input.done) {
-      const tag = input.tag();
-      if (tag === 8 + wireType.varint) render = input.varint();
-      else if (tag === 16 + wireType.varint) schemaIndex = input.varint();
-      else if (tag === 24 + wireType.varint) flags = input.varint();
-      else if (tag === 32 + wireType.bytes) command = Buffer.from(input.bytes());
-      else if (tag === 40 + wireType.varint) statements = input.varint();
-      else if (tag === 48 + wireType.varint) turns = input.varint();
-      else input.skip(tag);
-    }
-    const changesSchema = (flags & 1) !== 0;
-    const rehearse = (flags & 2) !== 0;
-    const frees = (flags & 4) !== 0;
-    const stored = { statements, turns };
-    return { render, schemaIndex, changesSchema, rehearse, frees, stored, command };
+    // Every field is present, in order.
+    const next = (): WireReader => {
+      input.tag();
+      return input;
+    };
+    const render = next().varint();
+    const flags = next().varint();
+    return {
+      render,
+      long: (flags & 1) !== 0,
+      frees: (flags & 2) !== 0,
+      deadlineMs: next().varint(),
+      userTimeoutMs: next().varint(),
+      dbTimeoutMs: next().varint(),
+      user: next().string(),
+      requestId: next().string(),
+      command: Buffer.from(next().bytes()),
+    };
   },
 };
 
@@ -362,10 +361,17 @@ export const sampleFront: Method<undefined, readonly Sample[]> = {
 };
 
 /** Front to node: replicate a command. */
-export const propose: Method<FrontProposal, ProposeReply> = {
+export const propose: Method<BackendProposal, ProposeReply> = {
   kind: 10,
   request: proposalCodec,
   reply: proposeReplyCodec,
+};
+
+/** Front to node: a step of an interactive transaction. */
+export const transact: Method<TransactionStep, TransactionReply> = {
+  kind: 60,
+  request: cloneCodec(),
+  reply: cloneCodec(),
 };
 
 /** Front to node: from which index on a read is allowed. */

@@ -1,6 +1,5 @@
-// Behind a crash the log of a node may hold writes that were answered and that its database lacks:
-// those of an open group, and after a cut of power more. Where it leads, or will because it is
-// alone, nothing is read until they are applied anew.
+// After a power failure the log may hold acknowledged writes that the database lacks. A node that
+// leads, or will because it is alone, serves no reads until it has applied them again.
 import { visibleWaitMs } from '#limits.ts';
 import type { ApplyFeed } from '#node/apply-feed.ts';
 
@@ -8,7 +7,7 @@ import type { ApplyFeed } from '#node/apply-feed.ts';
 export interface CatchUpContext {
   readonly lastIndex: () => number;
   readonly leadsOrIsAlone: () => boolean;
-  readonly feed: Pick<ApplyFeed, 'appliedIndex' | 'stalledMs'>;
+  readonly feed: Pick<ApplyFeed, 'appliedIndex' | 'overdueMs'>;
   /** Whether a writer runs, on a disk that works. */
   readonly writerIsWell: () => boolean;
 }
@@ -29,7 +28,7 @@ export class CatchUp {
     const { lastIndex, leadsOrIsAlone, feed, writerIsWell } = this.#context;
     this.#index = Math.min(this.#index, lastIndex());
     if (feed.appliedIndex >= this.#index || !leadsOrIsAlone()) return false;
-    // An entry that takes so long was in no group, and all before it are committed.
-    return !(feed.stalledMs > visibleWaitMs / 2 && writerIsWell());
+    // An entry that seems never to end must not stop reads for good.
+    return !(feed.overdueMs > visibleWaitMs / 2 && writerIsWell());
   }
 }

@@ -36,7 +36,6 @@ const setUp = (t: TestContext) => {
         };
       },
     },
-    visible: () => Promise.resolve(),
     ledTerm: () => node.ledTerm,
     isQuarantined: () => node.isQuarantined,
     alarms: { raise: (name) => said.push(name), clear: () => said.push('over') },

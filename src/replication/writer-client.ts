@@ -1,0 +1,189 @@
+// The sequencer's view of the writer process. It gives each request its time and seed, and
+// translates the writer's results.
+import { decodeCommand } from '#command/command-codec.ts';
+import { encodeOutcome } from '#command/outcome-codec.ts';
+import type {
+  HeldBegin,
+  HeldFinish,
+  HeldStep,
+  Refused,
+  RequestResult,
+  StepResult,
+  WriteBatch,
+} from '#db/writer.ts';
+import { invariant } from '#invariant.ts';
+import type { Clock } from '#io/clock.ts';
+import type { Random } from '#io/random.ts';
+import type { Entry } from '#raft/entry.ts';
+import type { LogIndex } from '#raft/log-index.ts';
+import type { Batch, Execution, SequencedWriter, StepDone } from './sequencer.ts';
+import type { WriterUsage } from './watchdog.ts';
+import { refused, type WriteRefusal, type WriteReply, type WriteRequest } from './write-request.ts';
+
+/** The leader's calls of `Writer`, made asynchronous. `done` is not called if the process dies. */
+export interface ExecutingWriter {
+  execute(batch: WriteBatch, done: (results: readonly RequestResult[]) => void): void;
+  beginHeld(begin: HeldBegin): void;
+  stepHeld(step: HeldStep, done: (result: StepResult) => void): void;
+  finishHeld(finish: HeldFinish, done: (result: RequestResult) => void): void;
+  rollback(): void;
+  /** Kills the process; its supervisor replaces it at once. */
+  abandon(): void;
+}
+
+export interface WriterClientOptions {
+  readonly supervisor: {
+    readonly current: ExecutingWriter | undefined;
+    usage(): WriterUsage;
+    prepareSpare(): void;
+  };
+  readonly feed: {
+    committed(index: LogIndex): void;
+    commitExecuted(entries: readonly Entry[]): void;
+  };
+  readonly clock: Pick<Clock, 'wallMs' | 'monotonicMs'>;
+  readonly random: Pick<Random, 'bytes'>;
+  readonly log: { warn(fields: Record<string, unknown>, message: string): void };
+}
+
+const seedBytes = 16;
+/** One system call per seed would cost more than a small write. */
+const seedsPerDraw = 256;
+/** A spare writer is started once a request runs this long. Most leaders never need one. */
+const spareAfterMs = 250;
+/** The steps of a held transaction need no telling apart. */
+const heldTicket = Number.MAX_SAFE_INTEGER;
+
+const rolledBackBySqlite = refused('transaction_ended', 'one of its statements caused a ROLLBACK');
+
+const refusalFrom = ({ code, message, hint }: Refused): WriteRefusal =>
+  refused(code, hint === '' ? message : `${message}; ${hint}`);
+
+const staleReply = (schemaIndex: number): WriteReply => ({
+  kind: 'outcome',
+  index: 0,
+  outcome: encodeOutcome({ kind: 'schema-changed', schemaIndex }),
+});
+
+const executionFrom = (result: RequestResult): Execution => {
+  const { wallMs } = result;
+  if (result.kind === 'executed') {
+    const outcome = result.outcome.length === 0 ? undefined : result.outcome;
+    return { kind: 'entry', data: result.data, outcome, wallMs };
+  }
+  const reply = result.kind === 'stale' ? staleReply(result.schemaIndex) : refusalFrom(result);
+  return { kind: 'unlogged', reply, wallMs };
+};
+
+export class WriterClient implements SequencedWriter {
+  /** How many writers were killed, by the code that the request was refused with. */
+  readonly kills = new Map<string, number>([['statement_too_expensive', 0]]);
+  readonly #options: WriterClientOptions;
+  #seeds: Uint8Array = new Uint8Array(0);
+  /** The time of the newest entry. Log time never goes back. */
+  #lastTimeMs = 0;
+  #sentMs = 0;
+
+  constructor(options: WriterClientOptions) {
+    this.#options = options;
+  }
+
+  /** The log or the database holds an entry with this time. */
+  observeTime(timeMs: number): void {
+    this.#lastTimeMs = Math.max(this.#lastTimeMs, timeMs);
+  }
+
+  /** The time for the next entry, in milliseconds since 1970. */
+  logTimeMs(): number {
+    this.observeTime(this.#options.clock.wallMs());
+    return this.#lastTimeMs;
+  }
+
+  applyThrough(index: LogIndex): void {
+    this.#options.feed.committed(index);
+  }
+
+  execute(batch: Batch, done: (executions: readonly Execution[]) => void): void {
+    const { term, firstIndex, firstTicket } = batch;
+    const timeMs = this.logTimeMs();
+    const requests = batch.requests.map(({ command, render }, at) => ({
+      ticket: firstTicket + at,
+      timeMs,
+      seed: this.#seed(),
+      command,
+      render,
+    }));
+    this.#send().execute({ term, firstIndex, requests }, (results) => {
+      done(results.map(executionFrom));
+    });
+  }
+
+  /** The command has no statements: it names the transaction. */
+  begin({ command, user }: WriteRequest, done: StepDone): void {
+    const { interactive, foreignKeys } = decodeCommand(command);
+    invariant(interactive !== undefined, 'a held transaction has an id');
+    const begin = { id: interactive.id, user, timeMs: this.logTimeMs(), seed: this.#seed() };
+    this.#send().beginHeld(foreignKeys === undefined ? begin : { ...begin, foreignKeys });
+    queueMicrotask(() => done({ kind: 'outcome', index: 0, outcome: new Uint8Array(0) }));
+  }
+
+  run({ command, render }: WriteRequest, done: StepDone): void {
+    this.#send().stepHeld({ ticket: heldTicket, command, render }, (result) => {
+      if (result.kind === 'stale') done(staleReply(result.schemaIndex));
+      else if (result.kind === 'refused') done(refusalFrom(result), refusalFrom(result));
+      else {
+        const { json, schemaPrefix, rolledBack } = result;
+        const outcome = encodeOutcome({ kind: 'results', json, error: '', microseconds: 0 });
+        const lost = rolledBack ? rolledBackBySqlite : undefined;
+        done({ kind: 'outcome', index: 0, outcome, schemaPrefix }, lost);
+      }
+    });
+  }
+
+  /** The command has no statements: it carries the idempotency key of the commit. */
+  finish(batch: Batch, done: (executions: readonly Execution[]) => void): void {
+    const [request] = batch.requests;
+    invariant(request !== undefined, 'a batch is not empty');
+    const { idempotency, requestId } = decodeCommand(request.command);
+    const finish = { ticket: heldTicket, term: batch.term, timeMs: this.logTimeMs(), requestId };
+    this.#send().finishHeld(
+      idempotency === undefined ? finish : { ...finish, idempotency },
+      (result) => done([executionFrom(result)]),
+    );
+  }
+
+  commit(entries: readonly Entry[]): void {
+    this.#options.feed.commitExecuted(entries);
+  }
+
+  rollback(): void {
+    this.#options.supervisor.current?.rollback();
+  }
+
+  kill({ user, requestId }: WriteRequest, { code, message }: WriteRefusal): void {
+    const { log, supervisor } = this.#options;
+    this.kills.set(code, (this.kills.get(code) ?? 0) + 1);
+    log.warn({ user, requestId, code, reason: message }, 'a running write was stopped');
+    supervisor.current?.abandon();
+  }
+
+  usage(): WriterUsage {
+    const { clock, supervisor } = this.#options;
+    if (clock.monotonicMs() - this.#sentMs > spareAfterMs) supervisor.prepareSpare();
+    return supervisor.usage();
+  }
+
+  #send(): ExecutingWriter {
+    const { clock, supervisor } = this.#options;
+    invariant(supervisor.current !== undefined, 'the sequencer knows whether there is a writer');
+    this.#sentMs = clock.monotonicMs();
+    return supervisor.current;
+  }
+
+  #seed(): Uint8Array {
+    if (this.#seeds.length === 0) this.#seeds = this.#options.random.bytes(seedBytes * seedsPerDraw);
+    const seed = this.#seeds.subarray(0, seedBytes);
+    this.#seeds = this.#seeds.subarray(seedBytes);
+    return seed;
+  }
+}

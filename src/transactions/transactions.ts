@@ -1,0 +1,284 @@
+// Interactive transactions on the leader. One is open at a time and holds the writer; the others
+// wait in the write queue. This module names them, binds them to their user and expires them.
+// See docs/TRANSACTIONS.md.
+import { createHash } from 'node:crypto';
+import type { Command } from '#command/command.ts';
+import { encodeCommand } from '#command/command-codec.ts';
+import { renderBits } from '#command/outcome.ts';
+import { decodeOutcome } from '#command/outcome-codec.ts';
+import { invariant, unreachable } from '#invariant.ts';
+import type { Random } from '#io/random.ts';
+import { keptMs, transactionIdleMs, transactionTotalMs } from '#limits.ts';
+import type { WritePath, WriteTimeouts } from '#replication/write-path.ts';
+import {
+  refused,
+  type WriteRefusal,
+  type WriteReply,
+  type WriteRequest,
+} from '#replication/write-request.ts';
+
+/** What a client can do with a transaction. */
+export type TransactionAction =
+  /** Waits for the writer. `foreignKeys` overrides the cluster's setting. */
+  | { readonly kind: 'open'; readonly foreignKeys?: boolean }
+  /** Asks what the next statements have to be authorized against. */
+  | { readonly kind: 'inspect'; readonly id: string }
+  | ({
+      readonly kind: 'run';
+      readonly id: string;
+      /** From `inspect`. Nothing runs if another step came in between. */
+      readonly revision: number;
+      /** An encoded, authorized Command. With `transaction`, a failure undoes the whole step. */
+      readonly command: Uint8Array;
+      /** `renderBits`. */
+      readonly render: number;
+    } & WriteTimeouts)
+  /** May be repeated, on any leader. `key` is the Idempotency-Key, or empty. */
+  | { readonly kind: 'commit'; readonly id: string; readonly key: string }
+  | { readonly kind: 'rollback'; readonly id: string };
+
+export type TransactionStep = TransactionAction & {
+  readonly user: string;
+  readonly requestId: string;
+  readonly deadlineMs: number;
+};
+
+export type TransactionReply =
+  /** `blockMs` is `db.transactionBlockMs`. */
+  | { readonly kind: 'opened'; readonly id: string; readonly blockMs: number }
+  /** `prefix` is the SQL that the authorizer has to replay on the committed schema. */
+  | { readonly kind: 'state'; readonly revision: number; readonly prefix: readonly string[] }
+  /** `json` holds the elements of `results`. `open` is false after `OR ROLLBACK`. */
+  | { readonly kind: 'ran'; readonly json: Uint8Array; readonly open: boolean }
+  | { readonly kind: 'committed'; readonly index: number }
+  | { readonly kind: 'rolled-back' }
+  /** Nothing ran: the statements must be authorized again, for this schema. */
+  | { readonly kind: 'schema-changed'; readonly schemaIndex: number }
+  /** `expired` is set with `transaction_ended` if a time limit ended it. */
+  | (WriteRefusal & { readonly expired?: boolean });
+
+type StepOf<Kind> = Extract<TransactionStep, { readonly kind: Kind }>;
+type Done = (reply: TransactionReply) => void;
+
+interface OpenTransaction {
+  readonly id: string;
+  readonly user: string;
+  readonly openedMs: number;
+  /** Runs between steps. */
+  timer: NodeJS.Timeout | undefined;
+  busy: boolean;
+  revision: number;
+  prefix: readonly string[];
+  /** It has changed the schema, so the longer time limit applies from then on. */
+  long: boolean;
+}
+
+const idBytes = 16;
+/** The reasons of this many lost transactions are kept for their clients' next steps. */
+const reasonsMax = 1024;
+/** The record of committed transactions is not relied on shortly before it expires. */
+const rememberedMs = keptMs - 10 * 60_000;
+
+const noSuch = refused(
+  'transaction_ended',
+  'no such transaction is open at the leader: it was ended, ran out of time, or the leader changed',
+);
+const stepUnderWay = refused('queue_full', 'another step of this transaction is running; send one at a time');
+const byClient = refused('transaction_ended', 'its client asked for a rollback');
+const userChanged = refused('transaction_ended', 'the permissions of its user changed');
+const idleTooLong = refused('timeout', `it was idle for ${transactionIdleMs} ms`);
+const openTooLong = refused('timeout', `it was open for ${transactionTotalMs} ms`);
+
+export class Transactions {
+  /** How many ended on this node, and how. */
+  readonly ended = { committed: 0, rolled_back: 0, killed: 0, expired: 0, lost: 0 };
+  readonly #writes: WritePath;
+  readonly #random: Pick<Random, 'bytes'>;
+  #open: OpenTransaction | undefined;
+  /** By id and user, oldest first. */
+  readonly #reasons = new Map<string, WriteRefusal>();
+
+  constructor(writes: WritePath, random: Pick<Random, 'bytes'>) {
+    this.#writes = writes;
+    this.#random = random;
+  }
+
+  /** How many are open: 0 or 1. */
+  get size(): number {
+    return this.#open === undefined ? 0 : 1;
+  }
+
+  /** Carries out a step; `done` is called once. An id serves only the user who opened it. */
+  transact(step: TransactionStep, done: Done): void {
+    if (step.kind === 'open') {
+      this.#begin(step, done);
+      return;
+    }
+    const open = this.#open;
+    if (open?.id !== step.id || open.user !== step.user) {
+      const reason = this.#reasons.get(`${step.id} ${step.user}`);
+      if (reason !== undefined) done(endedBy(reason));
+      else if (step.kind === 'commit') this.#lookUp(step, done);
+      else done(noSuch);
+    } else if (step.kind === 'rollback') {
+      this.#writes.sequencer.rollBackHeld(byClient);
+      done({ kind: 'rolled-back' });
+    } else if (open.busy) done(stepUnderWay);
+    else if (step.kind === 'run') this.#run(open, step, done);
+    else if (step.kind === 'commit') this.#commit(step, done);
+    else done({ kind: 'state', revision: open.revision, prefix: open.prefix });
+  }
+
+  /** Rolls back the open transaction if it belongs to one of these users. */
+  endThoseOf(users: readonly string[]): void {
+    if (this.#open === undefined || !users.includes(this.#open.user)) return;
+    this.#writes.sequencer.rollBackHeld(userChanged);
+  }
+
+  #begin(step: StepOf<'open'>, done: Done): void {
+    const { sequencer, writer, settings } = this.#writes;
+    const random = Buffer.from(this.#random.bytes(idBytes)).toString('hex');
+    const id = `${writer.logTimeMs().toString(36)}-${random}`;
+    const { user, foreignKeys } = step;
+    const opened = (reply: WriteReply): void => {
+      if (reply.kind === 'refused') {
+        done(reply);
+        return;
+      }
+      const openedMs = performance.now();
+      this.#open = { id, user, openedMs, timer: undefined, busy: false, revision: 0, prefix: [], long: false };
+      this.#awaitNextStep(this.#open);
+      done({ kind: 'opened', id, blockMs: settings.transactionBlockMs });
+    };
+    const request = this.#requestFor(step, id, foreignKeys === undefined ? {} : { foreignKeys });
+    sequencer.hold(request, opened, (reason) => this.#lost(`${id} ${user}`, reason));
+  }
+
+  #run(open: OpenTransaction, step: StepOf<'run'>, done: Done): void {
+    if (step.revision !== open.revision) {
+      done(stepUnderWay);
+      return;
+    }
+    clearTimeout(open.timer);
+    open.busy = true;
+    open.revision += 1;
+    open.long ||= step.long;
+    const request = this.#writes.requestOf({ ...step, long: open.long });
+    this.#writes.sequencer.runHeld(request, (reply) => {
+      const isOpen = this.#open === open;
+      if (isOpen) this.#awaitNextStep(open);
+      if (reply.kind === 'refused') {
+        // These two codes invite a retry of the step, which cannot succeed.
+        done(reply.code === 'not_ready' || reply.code === 'not_leader' ? endedBy(reply) : reply);
+        return;
+      }
+      open.prefix = reply.schemaPrefix ?? open.prefix;
+      const outcome = decodeOutcome(reply.outcome);
+      invariant(outcome.kind === 'results' || outcome.kind === 'schema-changed', 'a step has no key');
+      done(outcome.kind === 'results' ? { kind: 'ran', json: outcome.json, open: isOpen } : outcome);
+    });
+  }
+
+  #awaitNextStep(open: OpenTransaction): void {
+    open.busy = false;
+    const leftMs = Math.max(0, open.openedMs + transactionTotalMs - performance.now());
+    const reason = leftMs < transactionIdleMs ? openTooLong : idleTooLong;
+    const expire = (): void => this.#writes.sequencer.rollBackHeld(reason);
+    if (leftMs === 0) expire();
+    else open.timer = setTimeout(expire, Math.min(leftMs, transactionIdleMs)).unref();
+  }
+
+  #commit(step: StepOf<'commit'>, done: Done): void {
+    this.#close();
+    this.#writes.sequencer.commitHeld(this.#requestFor(step, step.id, keyOf(step)), (reply) => {
+      const result = commitReplyFrom(reply);
+      this.ended[result.kind === 'committed' ? 'committed' : 'lost'] += 1;
+      done(result);
+    });
+  }
+
+  /**
+   * Asks the database whether a transaction was committed. The question is a log entry itself: once
+   * that is applied, no commit of an earlier leader can follow.
+   */
+  #lookUp(step: StepOf<'commit'>, done: Done): void {
+    const { sequencer, writer } = this.#writes;
+    sequencer.submit(this.#requestFor(step, step.id, keyOf(step)), (reply) => {
+      const result = commitReplyFrom(reply);
+      if (result === noSuch && writer.logTimeMs() - Number.parseInt(step.id, 36) > rememberedMs) {
+        const message = `${noSuch.message}; it is too old to tell whether it was committed`;
+        done({ ...noSuch, message, applied: 'unknown' });
+      } else done(result);
+    });
+  }
+
+  /** A request whose command has no statements, and only names the transaction. */
+  #requestFor(step: TransactionStep, id: string, fields: Partial<Command>): WriteRequest {
+    const { user, requestId, deadlineMs } = step;
+    const command = encodeCommand({
+      texts: [],
+      statements: [],
+      transaction: true,
+      changesSchema: false,
+      schemaIndex: 0,
+      user,
+      requestId,
+      interactive: { id, timeMs: 0, seed: new Uint8Array(16) },
+      ...fields,
+    });
+    const render = renderBits.wanted;
+    return this.#writes.requestOf({ user, requestId, command, render, deadlineMs, long: true });
+  }
+
+  #lost(key: string, reason: WriteRefusal): void {
+    this.#close();
+    this.ended[endingOf(reason)] += 1;
+    this.#reasons.set(key, reason);
+    const [oldest = ''] = this.#reasons.keys();
+    if (this.#reasons.size > reasonsMax) this.#reasons.delete(oldest);
+  }
+
+  #close(): void {
+    clearTimeout(this.#open?.timer);
+    this.#open = undefined;
+  }
+}
+
+const endingOf = (reason: WriteRefusal): keyof Transactions['ended'] => {
+  if (reason === byClient) return 'rolled_back';
+  if (reason.code === 'timeout') return 'expired';
+  return reason.code === 'statement_too_expensive' || reason.code === 'killed' ? 'killed' : 'lost';
+};
+
+const endedBy = ({ code, message }: WriteRefusal): TransactionReply => ({
+  ...refused('transaction_ended', `the transaction was rolled back: ${message}`),
+  expired: code === 'timeout',
+});
+
+/** Under one key, every transaction counts as a different request. */
+const keyOf = ({ id, key }: StepOf<'commit'>): Partial<Command> => {
+  if (key === '') return {};
+  const digest = createHash('sha256').update(`transaction ${id}`).digest();
+  return { idempotency: { key, digest, render: 0 } };
+};
+
+const commitReplyFrom = (reply: WriteReply): TransactionReply => {
+  if (reply.kind === 'refused') return reply;
+  const outcome = decodeOutcome(reply.outcome);
+  switch (outcome.kind) {
+    case 'results':
+    case 'repeated':
+      if (outcome.error !== '') {
+        return refused('transaction_ended', `COMMIT failed, nothing was applied: ${outcome.error}`);
+      }
+      return { kind: 'committed', index: outcome.kind === 'repeated' ? outcome.index : reply.index };
+    case 'conflict':
+      return noSuch;
+    case 'key-reused':
+      return refused('key_reused', 'this Idempotency-Key was used for another request');
+    case 'schema-changed':
+      return outcome;
+    default:
+      return unreachable(outcome);
+  }
+};

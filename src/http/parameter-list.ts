@@ -38,7 +38,7 @@ export const parameterList = {
   freshness_strict: parameter('flag', 'With freshness: refuse while an entry is not applied yet.'),
   linearizable_timeout: parameter('duration', 'How long to wait for the leader and the database.'),
   timeout: parameter('duration', 'Of the way to other nodes and of waits.'),
-  db_timeout: parameter('duration', 'Deadline of the reads.'),
+  db_timeout: parameter('duration', 'Deadline of reads; lowers the CPU time limit of a write.'),
   redirect: parameter('flag', '301 to the leader instead of asking it.'),
   raft_index: parameter('flag', 'Tell the index of the log entry, when there is one.'),
   queue: parameter('flag', 'Queue the write and answer at once.'),

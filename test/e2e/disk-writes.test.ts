@@ -4,7 +4,6 @@ import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { groupCommitEveryMs } from '#limits.ts';
 import { Cluster, eventually } from './cluster.ts';
 
 const straceProgram = '/usr/bin/strace';
@@ -34,25 +33,22 @@ const countsFrom = (summary: string): ReadonlyMap<string, number> =>
       .map((fields) => [fields.at(-1) ?? '', Number(fields[0])]),
   );
 
-test('a small write of one client costs one fdatasync and less than 8 KiB', async (t) => {
+test('a small write of one client costs one fdatasync and less than 16 KiB', async (t) => {
   if (process.platform !== 'linux') return t.skip('/proc is of Linux');
   const cluster = await Cluster.start(1);
   t.after(() => cluster.remove());
   const pid = cluster.file.nodes[0]?.pid ?? 0;
   const pids = [pid, ...childrenOf(pid).filter((child) => child > 0)];
-  /** How many groups had to end because of the time that it took: few, but on a starved machine. */
-  const insert = async (count: number): Promise<number> => {
-    const sinceMs = performance.now();
+  const insert = async (count: number): Promise<void> => {
     for (let row = 0; row < count; row++) {
       await cluster.execute(0, [
         ['INSERT INTO t(v) VALUES(?)', 'sixty bytes, more or less, as a small row has them here'],
       ]);
     }
-    return Math.min(count, Math.ceil((performance.now() - sinceMs) / groupCommitEveryMs));
   };
   await cluster.execute(0, ['CREATE TABLE t(id INTEGER PRIMARY KEY, v TEXT)']);
   // The log's first spare and the reserve are made in the background after the start.
-  const firstGroups = await insert(warmUpWrites);
+  await insert(warmUpWrites);
   let [before, quiet] = [-1, 0];
   await eventually('nothing is written any more', async () => {
     const now = writtenBytes(pids);
@@ -62,12 +58,11 @@ test('a small write of one client costs one fdatasync and less than 8 KiB', asyn
     // Who writes may have stood still.
     return quiet >= 10;
   });
-  const groups = await insert(writes);
+  await insert(writes);
   const bytesPerWrite = (writtenBytes(pids) - before) / writes;
   t.diagnostic(`${Math.round(bytesPerWrite)} bytes a write`);
-  // The log's page; two of the database for each group of writes.
-  const pagesMax = Math.max(2, 1.25 + (2.5 * groups) / writes);
-  assert.ok(bytesPerWrite < pagesMax * 4096, `${bytesPerWrite} bytes a write`);
+  // The log's page; two of the database, and now and then a checkpoint.
+  assert.ok(bytesPerWrite < 4 * 4096, `${bytesPerWrite} bytes a write`);
 
   if (spawnSync(straceProgram, ['-V']).status !== 0)
     return t.diagnostic('no strace: syncs not counted');
@@ -92,24 +87,24 @@ test('a small write of one client costs one fdatasync and less than 8 KiB', asyn
     ),
   );
   if (attached === 'refused') return t.diagnostic(`strace may not attach here: ${said}`);
-  const tracedGroups = await insert(writes);
+  const sinceMs = performance.now();
+  await insert(writes);
   // Its summary is the last that it says: here when the stream has ended.
   const ended = new Promise((resolve) => strace.once('close', resolve));
   strace.kill('SIGINT');
   await ended;
   const counts = countsFrom(said);
   t.diagnostic(JSON.stringify([...counts]));
-  // On a starved machine groups are small, and fill the mebibyte behind which a checkpoint comes.
-  const checkpointsMax = Math.floor((2.5 * (firstGroups + groups + tracedGroups)) / 200);
+  // A checkpoint follows every mebibyte of the WAL.
+  const checkpointsMax = Math.floor((2.5 * (warmUpWrites + 2 * writes)) / 200);
   const synced = [...said.matchAll(/sync\(\d+<([^>]*)>/g)].map(([, path = '']) => path);
   const syncsIn = (folder: string): number => synced.filter((path) => path.includes(folder)).length;
   assert.equal(syncsIn('/data/raft/'), writes);
   assert.ok(syncsIn('/data/db/') <= 3 * checkpointsMax, `${syncsIn('/data/db/')} of the database`);
   // The audit log counts logins in a line every ten seconds.
   const others = synced.filter((path) => !/\/data\/(?:raft|db)\//.test(path));
-  assert.ok(others.length <= 2 + tracedGroups / 40, others.join());
+  assert.ok(others.length <= 2 + (performance.now() - sinceMs) / 10_000, others.join());
   assert.equal(counts.get('pwritev'), writes, 'one append to the log each');
-  // A frame of the write-ahead log is two calls, header and page.
-  const framesMax = Math.max(writes, 2.5 * tracedGroups);
-  assert.ok((counts.get('pwrite64') ?? 0) <= framesMax * 2, JSON.stringify([...counts]));
+  // A frame of the write-ahead log is two calls, header and page; the marker is set and cleared.
+  assert.ok((counts.get('pwrite64') ?? 0) <= writes * (2.5 * 2 + 2), JSON.stringify([...counts]));
 });

@@ -1,106 +1,141 @@
-// Writes that never end or run long are refused before the log, and nobody else notices much.
+// Long writes on three nodes with the default limits, for users with only `query` and `execute`.
+// Honest ones succeed. Endless ones are stopped before the log, and the cluster is unharmed.
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { after, before, test } from 'node:test';
+import type { Answer } from './ask.ts';
 import { Cluster, eventually } from './cluster.ts';
+import { addUsers, assertReplicasAgree, login, writerPid } from './writes.ts';
 
-const json = JSON.stringify;
+const counter = 'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c)';
+const endless = `INSERT INTO a ${counter} SELECT count(*) FROM c`;
 
-test('PILL-01 a write that may take long is tried out: in time it is done, too long it is refused', async (t) => {
-  const cluster = await Cluster.start(1);
-  t.after(() => cluster.remove());
-  await cluster.execute(0, [
-    'CREATE TABLE numbers (n INTEGER PRIMARY KEY)',
-    'CREATE TABLE copies (n)',
+let cluster: Cluster;
+let leader = 0;
+
+before(async () => {
+  cluster = await Cluster.startSteady();
+  await cluster.execute(0, ['CREATE TABLE a(v)', 'CREATE TABLE b(g)']);
+  await addUsers(cluster, [
+    ...['app', 'endless', 'hungry', 'impatient', 'killed', 'deposed'].map((username) => ({ username })),
+    { username: 'limited', write_timeout_ms: 100 },
   ]);
-  const rows = Array.from({ length: 3000 }, (_, at) => `(${at})`).join(',');
-  await cluster.execute(0, [`INSERT INTO numbers VALUES ${rows}`]);
-
-  // 9 million steps at most by its bound: not small, but quick.
-  const quick =
-    'INSERT INTO copies SELECT a.n FROM numbers a, numbers b WHERE a.n < 50 AND a.n + b.n = 60';
-  // What counts is the time that passes: a writer that stood still is taken for a slow one.
-  const done = await eventually('it is done in time', async () => {
-    const answer = await cluster.ask(0, '/db/execute', { body: json([quick]) });
-    return answer.text.includes('"code":"statement_too_expensive"') ? undefined : answer;
-  });
-  assert.equal(done.status, 200, done.text);
-  assert.match(done.text, /"rows_affected":50/);
-
-  // 27 thousand million steps.
-  const slow =
-    'INSERT INTO copies SELECT a.n FROM numbers a, numbers b, numbers c WHERE a.n + b.n + c.n = -1';
-  const refused = await cluster.ask(0, '/db/execute', { body: json([slow]) });
-  assert.ok(refused.status >= 400, refused.text);
-  assert.match(refused.text, /"code":"statement_too_expensive"/);
-  assert.match(refused.text, /"applied":"no"/);
-
-  // The writer that was killed is replaced, the data is as it was, the user waits for the next one.
-  await cluster.execute(0, ['INSERT INTO copies VALUES (-1)']);
-  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM copies', 'strong'), [[51]]);
-  await eventually('the next one is refused untried', async () => {
-    const again = await cluster.ask(0, '/db/execute', { body: json([quick]) });
-    if (/the next may be tried in \d+ s/.test(again.text)) return true;
-    // The wait was over before this was sent. The next one is twice as long.
-    await cluster.ask(0, '/db/execute', { body: json([slow]) });
-    return false;
-  });
+  leader = (await cluster.leading()).at;
 });
 
-test('whoever has written a value that is slow to work on has the next bulk on it tried out', async (t) => {
-  const cluster = await Cluster.start(1);
-  t.after(() => cluster.remove());
-  await cluster.execute(0, [
-    'CREATE TABLE t (id INTEGER PRIMARY KEY, a, n)',
-    `INSERT INTO t VALUES (1, '${'a'.repeat(500_000)}', 0), (2, 'short', 0)`,
-  ]);
-  const tried = async (): Promise<number> => {
-    const { text } = await cluster.ask(0, '/metrics');
-    const found = [...text.matchAll(/^stockade_rehearsals_total\{.*\} (\d+)$/gm)];
-    return found.reduce((sum, [, count]) => sum + Number(count), 0);
-  };
-  const bulk = Array.from({ length: 500 }, () => 'UPDATE t SET n = n + 1 WHERE id = 2');
-  await cluster.execute(0, bulk);
-  assert.equal(await tried(), 0);
-  // Twice as long each time, in a request of its own: no verdict knows of it. From which length on
-  // it is slow is this machine's affair; far beyond that the doubling itself would be tried out.
-  while ((await tried()) === 0) {
-    await cluster.execute(0, ['UPDATE t SET a = a || a WHERE id = 1']);
-    const { text } = await cluster.ask(0, '/db/execute', { body: json(bulk) });
-    // A writer that stood still is taken for a slow one.
-    assert.match(text, /"rows_affected":1|"code":"statement_too_expensive"/);
+after(() => cluster.remove());
+
+const send = (user: string, text: string, query = '', at = leader): Promise<Answer> =>
+  cluster.ask(at, `/db/execute${query}`, { user: login(user), body: JSON.stringify([text]) });
+
+/** Sent again while the machine is so busy that the wall time runs out first. */
+const sendPatiently = (...request: Parameters<typeof send>): Promise<Answer> =>
+  eventually('the writer gets enough CPU time', async () => {
+    const answer = await send(...request);
+    return !/"code":"not_ready".*"applied":"no"/.test(answer.text) && answer;
+  });
+
+const assertStopped = ({ status, text }: Answer, reason: RegExp): void => {
+  assert.equal(status, 422, text);
+  assert.match(text, /"code":"statement_too_expensive".*"applied":"no"/);
+  assert.match(text, reason);
+};
+
+/** The id of the request that the leader's writer is executing. */
+const executing = async (): Promise<string | undefined> => {
+  const { json } = await cluster.ask(leader, '/queries');
+  const { queries } = json as { queries: readonly { id: string; state: string }[] };
+  return queries.find(({ state }) => state === 'executing')?.id;
+};
+
+test('an ordinary user deletes a subtree, aggregates, and indexes and drops a million rows', async () => {
+  for (const text of [
+    'CREATE TABLE folder(id INTEGER PRIMARY KEY, parent INTEGER)',
+    'INSERT INTO folder VALUES (1, NULL), (2, 1), (3, 2), (4, 2), (5, NULL)',
+    `WITH RECURSIVE below(id) AS (
+      SELECT 1 UNION SELECT folder.id FROM folder JOIN below ON folder.parent = below.id)
+      DELETE FROM folder WHERE id IN below`,
+    "INSERT OR ROLLBACK INTO b VALUES ('x'), ('y'), ('x')",
+    'INSERT INTO a SELECT group_concat(DISTINCT g) FROM b',
+    'CREATE TABLE reading(id INTEGER PRIMARY KEY, at INTEGER)',
+    `INSERT INTO reading(at) ${counter} SELECT x * 7919 % 1000 FROM c LIMIT 1000000`,
+    'CREATE INDEX reading_at ON reading(at)',
+    'INSERT INTO a SELECT count(*) FROM reading INDEXED BY reading_at WHERE at = 7',
+    'DROP TABLE reading',
+  ]) {
+    assert.doesNotMatch((await sendPatiently('app', text)).text, /"error"/, text);
   }
-  assert.equal(await tried(), 1);
-  // Rows that are sent are as long as they are.
-  await cluster.execute(0, ['INSERT INTO t (n) VALUES (1)']);
-  assert.equal(await tried(), 1);
+  assert.deepEqual(await cluster.query(0, 'SELECT id FROM folder'), [[5]]);
+  assert.deepEqual(await cluster.query(0, 'SELECT v FROM a'), [['x,y'], [1000]]);
 });
 
-test('a write that stops the writer by chance, or by the rows of another, never reaches the log', async (t) => {
-  const cluster = await Cluster.start(1);
-  t.after(() => cluster.remove());
-  await cluster.execute(0, [
-    'CREATE TABLE n (id INTEGER PRIMARY KEY AUTOINCREMENT, u NOT NULL)',
-    'CREATE TABLE t (a); CREATE TABLE filled (a)',
-    // One time in four SQLite says that the disk is full.
-    `CREATE TRIGGER draws AFTER INSERT ON t BEGIN
-      INSERT OR IGNORE INTO n VALUES (iif(random() > 0, 9223372036854775807, 1), NULL);
-      INSERT INTO n (u) VALUES (1); END`,
-  ]);
-  const send = async (text: string): Promise<string> =>
-    (await cluster.ask(0, '/db/execute', { body: json([text]) })).text;
-  const answers: string[] = [];
-  for (let round = 0; round < 10; round += 1) {
-    const sent = Array.from({ length: 10 }, () => send('INSERT INTO t VALUES (1)'));
-    answers.push(...(await Promise.all(sent)));
-  }
-  for (const text of answers) assert.match(text, /rows_affected|exhausted|too_expensive/);
-  assert.ok(answers.some((text) => text.includes('SQLITE_FULL')));
-  // The second is judged while the table is empty.
-  const raced = await Promise.all([
-    send(`INSERT INTO filled SELECT value FROM json_each('[${'1,'.repeat(3000)}1]')`),
-    send('DELETE FROM t WHERE (SELECT sum(a.a + b.a + c.a) < 0 FROM filled a, filled b, filled c)'),
-  ]);
-  for (const text of raced) assert.match(text, /"results"|too_expensive/);
-  const done = answers.filter((text) => text.includes('rows_affected')).length;
-  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM t', 'strong'), [[done]]);
+test('PILL-01 an endless write is stopped at its limit, without an election, while reads go on', async () => {
+  const office = await cluster.leading();
+  const stopped = sendPatiently('endless', endless);
+  await eventually('reads are answered while it executes', async () => {
+    const id = await executing();
+    for (const level of ['none', 'weak', 'linearizable']) {
+      assert.deepEqual(await cluster.query(leader, 'SELECT count(*) FROM a', level), [[2]]);
+    }
+    return id !== undefined && id === (await executing());
+  });
+  assertStopped(await stopped, /5000 ms \(db\.writeTimeoutMs\)/);
+  assert.match((await send('endless', 'INSERT INTO b VALUES (1)')).text, /"rows_affected":1/);
+  assert.deepEqual(await cluster.leading(), office);
+});
+
+test('a write that takes too much memory is stopped', async () => {
+  const large = Array.from({ length: 8 }, (_, at) => `zeroblob(200000000) || (x + ${at})`);
+  // As a schema change it has time enough to reach the memory limit first.
+  const hungry = `CREATE TABLE x AS ${counter} SELECT count(max(${large.join()})) FROM c`;
+  assertStopped(await sendPatiently('hungry', hungry), /db\.writeMemoryBytes/);
+});
+
+test('db_timeout and the limit of a user apply through a follower too', async () => {
+  const follower = (leader + 1) % 3;
+  assertStopped(await send('impatient', endless, '?db_timeout=50ms', follower), /50 ms \(db_timeout\)/);
+  assertStopped(await send('limited', endless, '?db_timeout=1h', follower), /100 ms \(write_timeout_ms/);
+});
+
+test('DELETE /queries/:id ends a write that is executing, and the write queued after it succeeds', async () => {
+  const killed = send('killed', `CREATE TABLE x AS ${counter} SELECT count(*) FROM c`);
+  const id = await eventually('it executes', executing);
+  const next = send('app', 'INSERT INTO b VALUES (2)');
+  const answer = await cluster.ask(leader, `/queries/${id}`, { method: 'DELETE' });
+  assert.equal(answer.status, 200, answer.text);
+  assert.match((await killed).text, /"code":"killed".*"applied":"no"/);
+  assert.match((await next).text, /"rows_affected":1/);
+});
+
+test('a leader that steps down stops the write that it is executing', async () => {
+  const { term } = await cluster.leading();
+  const long = send('deposed', `CREATE TABLE x AS ${counter} SELECT count(*) FROM c`, '?redirect');
+  await eventually('it executes', executing);
+  await eventually('it steps down', async () => {
+    return (await cluster.ask(leader, '/leader?wait', { method: 'POST' })).status === 200;
+  });
+  const { status, text } = await long;
+  assert.ok(status === 301 || text.includes('"applied":"no"'), text);
+  leader = (await cluster.leading(0, term)).at;
+  await cluster.execute(leader, ['INSERT INTO b VALUES (3)']);
+  await assertReplicasAgree(cluster);
+});
+
+test('a follower whose writer does not finish an entry is repaired with a snapshot', async () => {
+  const follower = (leader + 1) % 3;
+  const stuck = await writerPid(cluster, follower);
+  process.kill(stuck, 'SIGSTOP');
+  await cluster.execute(leader, ['INSERT INTO b VALUES (4)']);
+  await eventually('it has the row', async () => {
+    const query = encodeURIComponent('SELECT g FROM b WHERE g = 4');
+    return (await cluster.ask(follower, `/db/query?level=none&q=${query}`)).text.includes('[[4]]');
+  });
+  assert.notEqual(await writerPid(cluster, follower), stuck);
+});
+
+test('after all that, every node restarts cleanly and replicas are equal', async () => {
+  assert.equal(await cluster.stop(), 0);
+  cluster = await Cluster.resume(cluster.folder, cluster.portBase, 3);
+  await cluster.execute(0, ['INSERT INTO a VALUES (0)']);
+  assert.deepEqual(await cluster.query(0, 'SELECT v FROM a'), [['x,y'], [1000], [0]]);
+  await assertReplicasAgree(cluster);
 });

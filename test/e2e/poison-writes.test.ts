@@ -1,35 +1,11 @@
-// Poison: writes that would stop every node, sent to a real server. Each is refused before the log,
-// and meanwhile another user's writes go on. `STOCKADE_POISON_ROUNDS=N` goes through all N times.
-// The times that it prints are each of one row alone: the writer has had its rest behind the last.
+// A corpus of writes that would stop every node, sent to a real server with a short time limit.
+// Each is refused before the log, and meanwhile another user's writes go on.
 import assert from 'node:assert/strict';
-import { readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { hashPassword } from '#auth/hash-password.ts';
-import { Cluster, eventually } from './cluster.ts';
-
-const password = 'a password of the tests';
-
-/** A user for each row: whoever had a write killed waits, and would not be tried again. */
-const addUsers = async (cluster: Cluster, count: number): Promise<void> => {
-  const hash = hashPassword(password, 10);
-  const file = JSON.parse(readFileSync(cluster.file.auth, 'utf8')) as unknown[];
-  for (let at = 0; at < count; at += 1) {
-    file.push({ username: `eve${at}`, password: hash, perms: ['all'] });
-  }
-  writeFileSync(cluster.file.auth, JSON.stringify(file));
-  for (const { pid } of cluster.file.nodes) process.kill(pid, 'SIGHUP');
-  const user = { name: 'eve0', password };
-  await eventually('the users are known', async () => {
-    return (await cluster.ask(0, '/whoami', { user })).status === 200;
-  });
-};
-
-const rounds = Number(process.env['STOCKADE_POISON_ROUNDS'] ?? '1');
+import { Cluster } from './cluster.ts';
+import { addUsers, login } from './writes.ts';
 
 const endless = 'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c)';
-
-/** Loops within loops are always tried out. */
-const harmless = JSON.stringify(['DELETE FROM sink WHERE n IN (SELECT a.n FROM sink a, sink b)']);
 
 const nestedViews = Array.from({ length: 14 }, (_, at) =>
   at === 0
@@ -48,6 +24,8 @@ const fans = Array.from({ length: 6 }, (_, at) => [
   `CREATE TRIGGER fans${at} AFTER INSERT ON fan${at} BEGIN
     INSERT INTO ${at === 5 ? 'sink' : `fan${at + 1}`} SELECT n FROM numbers WHERE n < 40; END`,
 ]);
+
+const scan = 'UPDATE big SET n = 0 WHERE n = -1';
 
 /** Requests that never end or take for ever. */
 const poison: readonly (readonly [row: string, ...statements: readonly string[]])[] = [
@@ -72,8 +50,11 @@ const poison: readonly (readonly [row: string, ...statements: readonly string[]]
   ['a recursion behind a view', 'INSERT INTO sink SELECT x FROM forever'],
   ['a recursion behind a trigger', 'INSERT INTO trap VALUES (1)'],
   ['a trigger that inserts forty, each of which does so again', 'INSERT INTO fan0 VALUES (1)'],
-  ['an index over a large table', 'CREATE INDEX i ON big (n)'],
-  ['a large table dropped', 'DROP TABLE big'],
+  [
+    'a thousand slow LIKE updates of one row',
+    ...Array.from({ length: 1000 }, () => `UPDATE doc SET hit = body LIKE '%${'a'.repeat(200)}b%' WHERE id = 1`),
+  ],
+  ['a thousand scans of a table that was empty at first', ...Array.from({ length: 1000 }, () => scan)],
   ['a full-text index made anew', "INSERT INTO words (words) VALUES ('rebuild')"],
   [
     'a hundred million rows beside a write',
@@ -163,53 +144,48 @@ test('PILL-01..08 no write that stops nodes reaches the log, and others’ write
     'CREATE VIEW texts AS SELECT a.rowid * 1000 + b.n AS id, b.n FROM big a, numbers b',
     "CREATE VIRTUAL TABLE words USING fts5(n, content='texts', content_rowid='id')",
   ]);
+  await cluster.execute(0, [
+    'CREATE TABLE doc (id INTEGER PRIMARY KEY, body, hit)',
+    "INSERT INTO doc VALUES (1, replace(hex(zeroblob(500000)), '0', 'a'), NULL)",
+  ]);
+  await cluster.execute(0, [scan]);
   for (let part = 0; part < 10; part += 1) {
     await cluster.execute(0, ['INSERT INTO big SELECT n FROM many']);
   }
 
-  await addUsers(cluster, rounds * poison.length);
+  // A user for each row, so that none waits for the debt of the one before.
+  await addUsers(cluster, poison.map((_, at) => ({ username: `eve${at}`, write_timeout_ms: 100 })));
 
-  let stop = false;
-  const waits: number[] = [];
-  const others = (async () => {
-    while (!stop) {
-      const since = performance.now();
-      await cluster.execute(0, ['INSERT INTO good (v) VALUES (1)']);
-      waits.push(performance.now() - since);
-    }
-  })();
-  const times: string[] = [];
-  let worstMs = 0;
-  for (let round = 0; round < rounds; round += 1) {
-    for (const [at, [row, ...statements]] of poison.entries()) {
-      const user = { name: `eve${round * poison.length + at}`, password };
-      // The password is checked once; how long that takes is no part of this.
-      await cluster.ask(0, '/whoami', { user });
-      await eventually('a write that has to be tried out passes', async () => {
-        return (await cluster.ask(0, '/db/execute', { body: harmless, user })).status === 200;
-      });
-      const body = JSON.stringify(statements);
-      const since = performance.now();
-      const answer = await cluster.ask(0, '/db/request', { body, user });
-      const tookMs = performance.now() - since;
-      worstMs = Math.max(worstMs, tookMs);
-      times.push(`${Math.round(tookMs)} ${row}`);
-      assert.notEqual(answer.status, 200, `${row}: ${answer.text}`);
-      assert.match(answer.text, /"code":"(?:statement_too_expensive|timeout|storage_failed)"/, row);
-      assert.match(answer.text, /"applied":"no"/, row);
-    }
+  for (const [at, [row, ...statements]] of poison.entries()) {
+    const body = JSON.stringify(statements);
+    const [answer] = await Promise.all([
+      cluster.ask(0, '/db/request', { body, user: login(`eve${at}`) }),
+      cluster.execute(0, ['INSERT INTO good (v) VALUES (1)']),
+    ]);
+    assert.match(answer.text, /"code":"(?:statement_too_expensive|timeout)".*"applied":"no"/, `${row}: ${answer.text.slice(0, 500)}`);
   }
-  stop = true;
-  await others;
-  // Nothing but the others' writes came into the log: every table is as it was.
   assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM sink', 'strong'), [[0]]);
-  assert.deepEqual(await cluster.query(0, 'SELECT count(*), total(v) FROM good', 'strong'), [
-    [waits.length + 1, waits.length + 1],
+  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM good'), [[poison.length + 1]]);
+});
+
+test('a write that makes SQLite report a full disk by chance stops no writer for good', async (t) => {
+  const cluster = await Cluster.start(1);
+  t.after(() => cluster.remove());
+  await cluster.execute(0, [
+    'CREATE TABLE n (id INTEGER PRIMARY KEY AUTOINCREMENT, u NOT NULL)',
+    'CREATE TABLE t (a)',
+    `CREATE TRIGGER draws AFTER INSERT ON t BEGIN
+      INSERT OR IGNORE INTO n VALUES (iif(random() > 0, 9223372036854775807, 1), NULL);
+      INSERT INTO n (u) VALUES (1); END`,
   ]);
-  waits.sort((a, b) => a - b);
-  const p99 = waits[Math.floor(waits.length * 0.99)] ?? 0;
-  t.diagnostic(`refused within ms: ${times.join(', ')}`);
-  t.diagnostic(
-    `worst ${Math.round(worstMs)} ms; ${waits.length} other writes, p99 ${Math.round(p99)} ms, the longest ${Math.round(waits.at(-1) ?? 0)} ms`,
-  );
+  const body = JSON.stringify(['INSERT INTO t VALUES (1)']);
+  const answers: string[] = [];
+  for (let round = 0; round < 10; round += 1) {
+    const sent = Array.from({ length: 10 }, () => cluster.ask(0, '/db/execute', { body }));
+    answers.push(...(await Promise.all(sent)).map(({ text }) => text));
+  }
+  for (const text of answers) assert.match(text, /rows_affected|exhausted|"applied":"no"/);
+  assert.ok(answers.some((text) => /full/i.test(text)));
+  const done = answers.filter((text) => text.includes('rows_affected')).length;
+  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM t', 'strong'), [[done]]);
 });

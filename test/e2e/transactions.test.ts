@@ -7,6 +7,7 @@ import { randomUUID } from 'node:crypto';
 import { after, before, test } from 'node:test';
 import type { Answer } from './ask.ts';
 import { Cluster, eventually } from './cluster.ts';
+import { assertReplicasAgree, writerPid } from './writes.ts';
 
 let cluster: Cluster;
 
@@ -29,11 +30,9 @@ after(() => cluster.remove());
 const later =
   /"code":"(?:no_leader|not_leader|leadership_lost|unreachable|timeout|not_ready|queue_full)"/;
 
-/** Opens one; `after` names the one that it begins anew. */
-const open = (at: number, after = ''): Promise<string> =>
+const open = (at: number): Promise<string> =>
   eventually('one is open', async () => {
-    const path = `/db/transaction${after === '' ? '' : `?after=${after}`}`;
-    const answer = await cluster.ask(at, path, { method: 'POST' });
+    const answer = await cluster.ask(at, '/db/transaction', { method: 'POST' });
     if (answer.status === 200) return (answer.json as { readonly id: string }).id;
     assert.match(answer.text, later);
     return undefined;
@@ -67,20 +66,15 @@ const codeOf = ({ json }: Answer): string | undefined => (json as { readonly cod
 const rollBack = (at: number, id: string): Promise<unknown> =>
   cluster.ask(at, `/db/transaction/${id}`, { method: 'DELETE' }).catch(() => undefined);
 
-/**
- * Whether a transaction is over and to be begun anew: it was in conflict; or the leader, or its
- * writer, stood still for so long that it was taken for lost. Then its user waits for a while, and
- * what it leaves open meanwhile would count against it.
- */
+/** Whether a transaction was lost, because its leader changed or a process stood still. */
 const isOver = async (answer: Answer, at: number, id: string): Promise<boolean> => {
   if (answer.status === 200) return false;
   // A node that did not hear the leader's answer says `unknown` of every step.
   const isHeard = !/"code":"(?:unreachable|timeout)"/.test(answer.text);
   if (isHeard) assert.match(answer.text, /"applied":"no"/);
   if (answer.status === 409) return true;
-  if (codeOf(answer) !== 'statement_too_expensive') assert.match(answer.text, later);
+  assert.match(answer.text, later);
   await rollBack(at, id);
-  await new Promise((resolve) => setTimeout(resolve, 500));
   return true;
 };
 
@@ -94,12 +88,12 @@ const transfer = async (
   at: number,
   source: number,
   target: number,
-): Promise<'done' | 'conflict'> => {
+): Promise<'done' | 'lost'> => {
   const id = await open(at);
   const cents: number[] = [];
   for (const account of [source, target]) {
     const read = await run(at, id, ['SELECT cents FROM account WHERE id = ?', account]);
-    if (await isOver(read, at, id)) return 'conflict';
+    if (await isOver(read, at, id)) return 'lost';
     cents.push(centsIn(read));
   }
   const [before = 0, beforeTarget = 0] = cents;
@@ -110,15 +104,15 @@ const transfer = async (
     ['UPDATE account SET cents = ? WHERE id = ?', beforeTarget + 1, target],
     ['INSERT INTO transfer(source, target, cents) VALUES(?, ?, 1)', source, target],
   );
-  if (await isOver(written, at, id)) return 'conflict';
-  return (await isOver(await commit(at, id), at, id)) ? 'conflict' : 'done';
+  if (await isOver(written, at, id)) return 'lost';
+  return (await isOver(await commit(at, id), at, id)) ? 'lost' : 'done';
 };
 
 /** Of each of six clients. */
 const transfersEach = 4;
 
 test('transfers through all nodes at once lose no update, and all nodes end equal', async (t) => {
-  let [conflicts, others] = [0, 0];
+  let [lost, others] = [0, 0];
   let working = true;
   const ordinary = (async () => {
     while (working) {
@@ -131,7 +125,7 @@ test('transfers through all nodes at once lose no update, and all nodes end equa
       const source = 1 + ((client + done) % 4);
       const end = await transfer(at, source, 1 + (source % 4));
       if (end === 'done') done += 1;
-      else conflicts += 1;
+      else lost += 1;
     }
   });
   await Promise.all(clients);
@@ -146,87 +140,77 @@ test('transfers through all nodes at once lose no update, and all nodes end equa
   for (const at of [0, 1, 2]) {
     assert.deepEqual(await cluster.query(at, sums, 'linearizable'), expected);
   }
-  t.diagnostic(`${others} other writes, ${conflicts} conflicts`);
+  t.diagnostic(`${others} other writes, ${lost} lost`);
   assert.ok(others > 0);
-  const verdict = await eventually('the content of all is compared', async () => {
-    const { json } = await cluster.ask(0, '/consistency?timeout=30s', { method: 'POST' });
-    const { content } = json as {
-      readonly content?: {
-        readonly verdict: string;
-        readonly nodes: readonly { readonly agrees: boolean | null }[];
-      } | null;
-    };
-    return content?.nodes.every(({ agrees }) => agrees !== null) === true && content.verdict;
-  });
-  assert.equal(verdict, 'agree');
+  await assertReplicasAgree(cluster);
 });
 
-test('of two that saw the same and change it the second is in conflict', async () => {
-  await cluster.execute(0, ['CREATE TABLE seen(a)']);
-  await eventually('a conflict', async () => {
-    const ids = [await open(0), await open(1)] as const;
-    for (const id of ids) {
-      const answer = await run(2, id, 'SELECT count(*) FROM seen', 'INSERT INTO seen VALUES(1)');
-      if (await isOver(answer, 2, id)) return false;
-    }
-    if (await isOver(await commit(0, ids[0]), 0, ids[0])) return false;
-    const second = await commit(1, ids[1]);
-    assert.notEqual(second.status, 200, second.text);
-    return codeOf(second) === 'transaction_conflict';
-  });
-});
-
-/** Reads a number, writes the next one; the id when it has to be begun anew. */
-const increment = async (at: number, after: string): Promise<string | undefined> => {
-  const id = await open(at, after);
-  const read = await run(at, id, 'SELECT n FROM hot');
-  if (await isOver(read, at, id)) return id;
-  const written = await run(at, id, ['UPDATE hot SET n = ?', centsIn(read) + 1]);
-  if (await isOver(written, at, id)) return id;
-  return (await isOver(await commit(at, id), at, id)) ? id : undefined;
+const succeeds = async (asked: Promise<Answer>): Promise<Answer> => {
+  const answer = await asked;
+  assert.doesNotMatch(answer.text, /"error"/);
+  return answer;
 };
 
-test('many clients that increment one row all get through, beside others who write it without looking', async (t) => {
+test('twenty concurrent read-modify-write transactions all commit without a retry', async () => {
   await cluster.execute(0, ['CREATE TABLE hot(n INTEGER)', 'INSERT INTO hot VALUES(0)']);
-  const [clients, each] = [12, 2];
-  let [others, tries, working] = [0, 0, true];
-  const ordinary = [0, 1, 2].map(async (at) => {
-    while (working) {
-      await write(at, 'UPDATE hot SET n = n + 1');
-      others += 1;
-    }
-  });
+  const post = (at: number, path: string) => succeeds(cluster.ask(at, `/db/transaction${path}`, { method: 'POST' }));
   await Promise.all(
-    Array.from({ length: clients }, async (_, client) => {
-      for (let done = 0; done < each; done++) {
-        let after: string | undefined = '';
-        while (after !== undefined) {
-          tries += 1;
-          after = await increment(client % 3, after);
-        }
-      }
+    Array.from({ length: 20 }, async (_, client) => {
+      const at = client % 3;
+      const { id } = (await post(at, '')).json as { readonly id: string };
+      const read = await succeeds(run(at, id, 'SELECT n FROM hot'));
+      await succeeds(run(at, id, ['UPDATE hot SET n = ?', centsIn(read) + 1]));
+      await post(at, `/${id}/commit`);
     }),
   );
-  working = false;
-  await Promise.all(ordinary);
-  t.diagnostic(`${tries} tries for ${clients * each} increments beside ${others} other writes`);
-  assert.ok(others > 0);
-  const expected = [[clients * each + others]];
-  assert.deepEqual(await cluster.query(0, 'SELECT n FROM hot', 'linearizable'), expected);
+  assert.deepEqual(await cluster.query(0, 'SELECT n FROM hot', 'linearizable'), [[20]]);
+});
+
+test('an entry appended during a transaction neither ends it nor delays reads', async () => {
+  const { at } = await cluster.leading();
+  const commitIndex = async () => /"commit_index":(\d+)/.exec((await cluster.ask(at, '/status')).text)?.[1];
+  const id = await open(at);
+  await succeeds(run(0, id, 'CREATE TABLE drawn(v)', 'SAVEPOINT s'));
+  await succeeds(run(1, id, 'INSERT INTO drawn VALUES(random())', 'SELECT random()'));
+  await succeeds(run(2, id, 'ROLLBACK TO s'));
+  const drawn = await succeeds(run(0, id, 'INSERT INTO drawn VALUES(random() % 1000000000) RETURNING v'));
+  const before = await commitIndex();
+  // A content check appends its entry without waiting for the writer.
+  const checked = assertReplicasAgree(cluster);
+  await eventually('its entry is committed', async () => (await commitIndex()) !== before);
+  assert.deepEqual(await cluster.query(at, 'SELECT n FROM hot', 'linearizable'), [[20]]);
+  await succeeds(commit(1, id));
+  await checked;
+  assert.deepEqual(await cluster.query(at, 'SELECT v FROM drawn'), [[centsIn(drawn)]]);
+  await assertReplicasAgree(cluster);
+});
+
+test('an abandoned transaction is rolled back when it has kept another write waiting', async () => {
+  const id = await open(0);
+  await succeeds(run(0, id, 'UPDATE hot SET n = -1'));
+  await write(1, 'UPDATE hot SET n = n + 1');
+  for (const { text } of [await run(0, id, 'UPDATE hot SET n = -1'), await commit(0, id)]) {
+    assert.match(text, /db\.transactionBlockMs.*"code":"transaction_ended".*"applied":"no"/);
+  }
+  assert.deepEqual(await cluster.query(0, 'SELECT n FROM hot'), [[21]]);
+});
+
+test('a transaction ends with its writer process, and its later statements do not run', async () => {
+  const id = await open(0);
+  await succeeds(run(0, id, 'UPDATE hot SET n = -1'));
+  process.kill(await writerPid(cluster, (await cluster.leading()).at), 'SIGKILL');
+  assert.equal(codeOf(await run(0, id, 'UPDATE hot SET n = -2')), 'transaction_ended');
+  assert.equal(codeOf(await commit(0, id)), 'transaction_ended');
+  assert.deepEqual(await cluster.query(0, 'SELECT n FROM hot', 'strong'), [[21]]);
 });
 
 test('a change of leaders ends what is open, and a commit is answered by the next leader as by the last', async () => {
-  const begun = await eventually('one is committed and another one open', async () => {
-    const { at: before } = await cluster.leading();
-    const [done, left] = [await open(before), await open(before)];
-    for (const id of [done, left]) {
-      const written = await run(before, id, 'INSERT INTO transfer(cents) VALUES(5)');
-      if (await isOver(written, before, id)) return undefined;
-    }
-    const committed = await commit(before, done);
-    return (await isOver(committed, before, done)) ? undefined : { before, done, left, committed };
-  });
-  const { before, done, left, committed } = begun;
+  const { at: before } = await cluster.leading();
+  const done = await open(before);
+  await succeeds(run(before, done, 'INSERT INTO transfer(cents) VALUES(5)'));
+  const committed = await succeeds(commit(before, done));
+  const left = await open(before);
+  await succeeds(run(before, left, 'INSERT INTO transfer(cents) VALUES(5)'));
   const leader = await eventually('another leader', async () => {
     const now = await cluster.leader(before);
     if (now !== before) return now;
@@ -330,11 +314,10 @@ test('a statement that runs too long is killed, its transaction is over, and oth
     { length: 5 },
     (_, at) => `numbers AS n${at}`,
   ).join(', ')})`;
-  // Whoever had a statement killed before waits for a while.
   const killed = eventually('it is run', async () => {
     id = await open(0);
-    const told = await run(0, id, long);
-    if (told.status < 500 && !/ran too long; wait/.test(told.text)) return told;
+    const told = await cluster.ask(0, `/db/transaction/${id}?db_timeout=200ms`, { body: JSON.stringify([long]) });
+    if (told.status < 500) return told;
     await rollBack(0, id);
     return undefined;
   });

@@ -65,10 +65,17 @@ const openLoop = async (path: string) => {
       const { command } = decodeProposal(commandEntry(0, [text], judged).data);
       return front.ask(propose, { command, render: 1, user: 'u', requestId: '', long: false, frees: false, deadlineMs: 60_000 });
     },
-    /** Its writer stands still, and its clock: it is never taken for stuck. */
+    /** Stops its writer before the next COMMIT, and its clock, so that it is never taken for stuck. */
     halt: (): void => {
       stoodMs = monotonicMs();
-      signal('SIGSTOP');
+      const writer = keeper.current ?? assert.fail();
+      const { commit } = writer;
+      const stopFirst: typeof commit = (done) => {
+        Object.assign(writer, { commit });
+        signal('SIGSTOP');
+        commit(done);
+      };
+      Object.assign(writer, { commit: stopFirst });
     },
     /** Ends a halt. */
     resume: (): void => {

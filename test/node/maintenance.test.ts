@@ -1,10 +1,8 @@
 // When the leader asks for maintenance.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { decodeCommand } from '#command/command-codec.ts';
 import type { MaintenanceKind } from '#command/maintenance-codec.ts';
 import { encodeOutcome } from '#command/outcome-codec.ts';
-import { newSchemaIndex } from '#db/statement-text.ts';
 import type { Sample } from '#http/metrics/exposition.ts';
 import { againMs, maintainedBytesMax } from '#node/maintenance/bounds.ts';
 import { maintainedSamples } from '#node/maintenance/maintained-samples.ts';
@@ -22,15 +20,12 @@ const leader = (t: TestContext, kind: MaintenanceKind = 'vacuum') => {
     nowMs: noonMs,
     lastMs: {} as Record<string, number>,
     leads: true,
-    older: undefined as string | undefined,
     bytes: 1000,
     error: '',
     asked: 0,
-    isLost: false,
     hasRoom: true,
     skipped: 0,
     said: [] as unknown[],
-    last: undefined as Uint8Array | undefined,
   };
   const samples = (): Promise<readonly Sample[]> =>
     Promise.resolve(maintainedSamples({ lastMs: world.lastMs, vacuumsSkipped: world.skipped }));
@@ -39,16 +34,12 @@ const leader = (t: TestContext, kind: MaintenanceKind = 'vacuum') => {
     intervals: { vacuum: undefined, optimize: undefined, [kind]: dayMs },
     log: { info: say, warn: say },
     mayRun: () => world.leads,
-    findOlder: () => Promise.resolve(world.older),
     samples,
     databaseBytes: () => world.bytes,
-    schemaIndex: () => 0,
-    propose: ({ command }, done) => {
+    propose: (_write, done) => {
       world.asked += 1;
-      world.last = command;
       if (!world.hasRoom) world.skipped += 1;
-      if (world.isLost) done({ kind: 'refused', code: 'result_lost', message: '', applied: 'yes' });
-      else done({ kind: 'outcome', index: 1, outcome: applied(world.error) });
+done({ kind: 'outcome', index: 1, outcome: applied(world.error) });
     },
     wallMs: () => world.nowMs,
     monotonicMs: () => world.nowMs,
@@ -84,14 +75,8 @@ test('a new leader goes on where the last one was, and nobody else asks', async 
   assert.equal(world.asked, 1);
 });
 
-test('nothing is asked for while a member is too old or the database too large; a failure rests', async (t) => {
+test('nothing is asked for while the database is too large; a failure rests', async (t) => {
   const { world, look } = leader(t);
-  world.older = 'n2';
-  await look();
-  world.older = undefined;
-  await look();
-  assert.equal(world.asked, 0, 'n2 may be upgraded within the minute');
-  world.nowMs += againMs;
   world.bytes = maintainedBytesMax + 1;
   await look();
   assert.equal(world.asked, 0);
@@ -105,14 +90,6 @@ test('nothing is asked for while a member is too old or the database too large; 
   await look();
   await look();
   assert.equal(world.asked, 2);
-});
-
-test('an ANALYZE is followed by what outdates all verdicts, whatever comes of it', async (t) => {
-  const { world, look } = leader(t, 'optimize');
-  world.isLost = true;
-  await look();
-  const { texts, changesSchema } = decodeCommand(world.last ?? assert.fail());
-  assert.deepEqual([world.asked, texts, changesSchema], [2, [newSchemaIndex], true]);
 });
 
 test('a VACUUM for which this disk had no room is not said to be done', async (t) => {

@@ -26,7 +26,7 @@ test('a writer that starts on another generation counts as an adoption, and no o
   });
   const data = encodeProposal({ timeMs: 1, seed: seedOf(1), command: encodeMaintenance('vacuum') });
   await new Promise((resolve) => {
-    writer.apply([{ index: 1, term: 1, kind: 'command', data, render: 0 }], false, resolve);
+    writer.apply([{ index: 1, term: 1, kind: 'command', data, render: 0 }], resolve);
   });
   for (const writers of [2, 3]) {
     process.kill(keeper.pid, 'SIGKILL');

@@ -12,7 +12,7 @@ const stuckNode = () => {
   const log = createLogger('fatal', 'json', { node: 'n1', part: 'test' });
   const alarms = new Alarms(log, () => 0);
   const from = logIndex(7);
-  const feed = { stalledMs: 0, stuckAt: { from, through: from, suspects: [from] } };
+  const feed = { overdueMs: 0, stuckAt: { from, through: from, suspects: [from] } };
   let trouble = '';
   const options = { feed, alarms, trouble: () => trouble };
   const stall = new Stall(options as unknown as StallOptions);
@@ -23,7 +23,7 @@ const stuckNode = () => {
       trouble = reason;
     },
     pass: (ms: number) => {
-      feed.stalledMs += ms;
+      feed.overdueMs += ms;
       stall.look(undefined);
     },
   };

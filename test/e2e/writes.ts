@@ -1,0 +1,50 @@
+// Shared by the end-to-end tests of the write path.
+import assert from 'node:assert/strict';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { hashPassword } from '#auth/hash-password.ts';
+import { type Cluster, eventually } from './cluster.ts';
+
+const password = 'a password of the tests';
+
+/** The credentials of a user that `addUsers` added. */
+export const login = (name: string) => ({ name, password });
+
+/** Adds users with the permissions `query` and `execute`, and waits until every node knows them. */
+export const addUsers = async (
+  cluster: Cluster,
+  users: readonly { readonly username: string; readonly write_timeout_ms?: number }[],
+): Promise<void> => {
+  const hash = hashPassword(password, 10);
+  const file = JSON.parse(readFileSync(cluster.file.auth, 'utf8')) as unknown[];
+  for (const user of users) file.push({ ...user, password: hash, perms: ['query', 'execute'] });
+  writeFileSync(cluster.file.auth, JSON.stringify(file));
+  for (const at of cluster.file.nodes.keys()) {
+    const { status, text } = await cluster.ask(at, '/auth/reload', { method: 'POST' });
+    assert.equal(status, 200, text);
+  }
+};
+
+/** The process id of a node's writer; not of its spare. */
+export const writerPid = (cluster: Cluster, at: number): Promise<number> =>
+  eventually('the node has a writer', async () => {
+    const { text } = await cluster.ask(at, '/status');
+    return Number(/"writer":\{"pid":(\d+)/.exec(text)?.[1]) || undefined;
+  });
+
+/** Compares the content hashes of all nodes, and checks that no entry's digest differed. */
+export const assertReplicasAgree = async (cluster: Cluster): Promise<void> => {
+  const verdict = await eventually('the content of all nodes is compared', async () => {
+    const { json } = await cluster.ask(0, '/consistency?timeout=30s', { method: 'POST' });
+    const { content } = json as {
+      readonly content?: {
+        readonly verdict: string;
+        readonly nodes: readonly { readonly agrees: boolean | null }[];
+      } | null;
+    };
+    return content?.nodes.every(({ agrees }) => agrees !== null) === true && content.verdict;
+  });
+  assert.equal(verdict, 'agree');
+  for (const at of cluster.file.nodes.keys()) {
+    assert.match((await cluster.ask(at, '/metrics')).text, /^stockade_digest_mismatches_total 0$/m);
+  }
+};

@@ -78,19 +78,13 @@ export const searchedPairsMax = 64 * mib;
 export const frontInFlightBytesMax = 32 * mib;
 export const resultBytesInFlightMax = 32 * mib;
 
-/**
- * A database file that is loaded. Each node holds the server's writes up for about a second per
- * hundred MiB when it takes its place.
- */
-export const loadFileBytesMax = 1024 * mib;
-/** SQL text that is loaded: it is judged as a whole. */
-export const loadTextBytesMax = 8 * mib;
-/**
- * One statement of a dump that the command line makes a database file of: a row with a BLOB of
- * nearly 32 MiB. It is in memory several times over, and so is each of its tokens.
- */
-export const dumpStatementBytesMax = 64 * mib;
-export const dumpStatementTokensMax = 1_000_000;
+/** Loaded SQL text within both limits is one write request; more runs on a copy of the database. */
+export const loadRequestBytesMax = 4 * mib;
+export const loadRequestStatementsMax = 20_000;
+/** One statement of loaded SQL text: just below the longest string that V8 can hold. */
+export const dumpStatementBytesMax = 500 * mib;
+/** Deadlines of a load grow with its size, at this rate: 4 s per MiB. */
+export const loadBytesPerMsMin = 256;
 /** One file of the web console, which a front keeps in memory; the largest has 10 KiB. */
 export const consoleFileBytesMax = 256 * 1024;
 
@@ -101,7 +95,7 @@ export const jsonDepthMax = 64;
 export const statementsMax = 10_000;
 /** SQLite's own SQLITE_MAX_VARIABLE_NUMBER. */
 export const parametersMax = 32_766;
-export const statementBytesMax = 1 * mib;
+export const statementBytesMax = carriedBytesMax;
 
 /**
  * A result: an error beyond either, never a cut result (defaults of `db.rowsMax`, `db.bytesMax`).

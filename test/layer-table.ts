@@ -104,6 +104,7 @@ export const doors: readonly Door[] = [
   { module: 'bcryptjs', only: ['auth/'] },
   { module: 'commander', only: ['command-line.ts', 'cli/', 'certs-tool/'] },
   { module: 'pino', only: ['node/'] },
+  { module: '@bufbuild/', only: ['command/'] },
   { module: 'js-yaml', only: ['io/yaml-text.ts'] },
   // The disk. certs-tool runs without a node and has one file of its own for it.
   { module: 'node:fs', only: ['io/', 'certs-tool/'] },

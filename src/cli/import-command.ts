@@ -1,10 +1,8 @@
 // `stockade import`: imports rqlite's users into the auth file and its backup into a running
 // cluster.
 import { resolve } from 'node:path';
-import { withUncompressed } from '#cli/backups/checked-file.ts';
-import { loadAs, loadUnpacked } from '#cli/client/file-commands.ts';
-import { withLoadSource } from '#cli/client/load-source.ts';
 import { placeOptions } from '#cli/client/server-place.ts';
+import { loadFile } from '#cli/client/transfer.ts';
 import { withClient } from '#cli/client/with-client.ts';
 import { fileOptions } from '#cli/users/auth-file-edit.ts';
 import { importUsersFrom } from '#cli/users/import-command.ts';
@@ -34,14 +32,7 @@ const importDatabase = async (input: CommandInput): Promise<void> => {
     );
   }
   await withClient(input, async (client) => {
-    if (await withLoadSource(file, ({ kind }) => Promise.resolve(kind === 'database'))) {
-      await withUncompressed(file, (path, { rows, digest }) => {
-        say(`${file} is a sound database: ${rows} rows, content ${digest}\n`);
-        return loadAs(client, path, file);
-      });
-      return;
-    }
-    await loadUnpacked(client, file, say, { force: true });
+    await loadFile(client, file, say);
     say(`${file} is loaded\n`);
   });
 };

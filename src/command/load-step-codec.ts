@@ -1,94 +1,59 @@
-// The bytes of a LoadStep (load.proto). Its format number is none of a command's (1, or 2 with a
-// key), which tells the two apart in the log and keeps a reader of one from taking it for the
-// other.
-import { invariant } from '#invariant.ts';
+// Encodes a LoadStep (load.proto). Its format number tells it from a command in the log.
+import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
+import { LoadStepSchema } from './generated/load_pb.js';
 import { type LoadStep, loadIdBytes, loadPieceBytesMax } from './load-step.ts';
-import { brokenMessage, tagOf, WireReader, WireWriter, wireType } from './wire.ts';
-
-const { varint, bytes } = wireType;
+import { brokenMessage, tagOf, wireType } from './wire.ts';
 
 const loadFormat = 3;
 const digestBytes = 32;
 
-/** A name's place, counted from 1, is its number; 0 is never sent. */
-const kinds: readonly LoadStep['kind'][] = ['piece', 'database', 'command', 'abandon'];
+/** In the order of LoadStepKind, which counts from 1. */
+const kinds: readonly LoadStep['kind'][] = ['piece', 'database', 'lock', 'abandon'];
 
-const writer = new WireWriter();
-
-/** Whether these bytes, where a command may stand, are a step of a load. */
+/** Whether the command of a proposal is a step of a load. */
 export const isLoadStep = (input: Uint8Array): boolean =>
-  input[0] === tagOf(1, varint) && input[1] === loadFormat;
+  input[0] === tagOf(1, wireType.varint) && input[1] === loadFormat;
 
-/** A step's bytes. */
 export const encodeLoadStep = (step: LoadStep): Buffer => {
-  writer.start();
-  writer.varintField(1, loadFormat);
-  writer.varintField(2, kinds.indexOf(step.kind) + 1);
-  writer.bytesField(3, step.load);
-  if (step.kind !== 'abandon' && step.bytes !== 0) writer.varintField(4, step.bytes);
-  if (step.kind === 'database' || step.kind === 'command') writer.bytesField(5, step.digest);
-  if (step.user !== '') writer.stringField(6, step.user);
-  if (step.requestId !== '') writer.stringField(7, step.requestId);
-  if (step.kind !== 'piece') return writer.finish();
-  invariant(
-    step.data.length > 0 && step.data.length <= loadPieceBytesMax,
-    'a piece holds something, and no more than a piece may',
-  );
-  return writer.finishWith(8, step.data);
+  const message = create(LoadStepSchema, {
+    ...step,
+    format: loadFormat,
+    kind: kinds.indexOf(step.kind) + 1,
+    bytes: BigInt('bytes' in step ? step.bytes : 0),
+    baseIndex: BigInt('baseIndex' in step ? step.baseIndex : 0),
+  });
+  const encoded = toBinary(LoadStepSchema, message);
+  return Buffer.from(encoded.buffer, encoded.byteOffset, encoded.length);
 };
 
-/**
- * The step that `input` holds; its bytes are views into it.
- *
- * @throws CodedError `bad_request` for anything {@link encodeLoadStep} could not have made, unknown
- *   fields aside
- */
-export const decodeLoadStep = (input: Uint8Array): LoadStep => {
-  const reader = new WireReader(input);
-  const none = Buffer.alloc(0);
-  const numbers = { format: 0, kind: 0, bytes: 0 };
-  const values: Record<'load' | 'digest' | 'data', Uint8Array> = {
-    load: none,
-    digest: none,
-    data: none,
-  };
-  const texts = { user: '', requestId: '' };
-  while (!reader.done) {
-    const tag = reader.tag();
-    if (tag === tagOf(8, bytes)) values.data = reader.bytes();
-    else if (tag === tagOf(1, varint)) numbers.format = reader.varint();
-    else if (tag === tagOf(2, varint)) numbers.kind = reader.varint();
-    else if (tag === tagOf(3, bytes)) values.load = reader.bytes();
-    else if (tag === tagOf(4, varint)) numbers.bytes = reader.varint();
-    else if (tag === tagOf(5, bytes)) values.digest = reader.bytes();
-    else if (tag === tagOf(6, bytes)) texts.user = reader.string();
-    else if (tag === tagOf(7, bytes)) texts.requestId = reader.string();
-    else reader.skip(tag, 8);
+const parse = (input: Uint8Array) => {
+  try {
+    return fromBinary(LoadStepSchema, input, { readUnknownFields: false });
+  } catch {
+    throw brokenMessage('a load step that is not valid protobuf');
   }
-  return stepFrom(numbers, values, texts);
 };
 
-const stepFrom = (
-  numbers: { readonly format: number; readonly kind: number; readonly bytes: number },
-  { load, digest, data }: Readonly<Record<'load' | 'digest' | 'data', Uint8Array>>,
-  texts: { readonly user: string; readonly requestId: string },
-): LoadStep => {
-  if (numbers.format !== loadFormat) throw brokenMessage(`a load of format ${numbers.format}`);
+/** Byte fields of the result are views into `input`. @throws CodedError `bad_request` */
+export const decodeLoadStep = (input: Uint8Array): LoadStep => {
+  const message = parse(input);
+  const { format, load, user, requestId, data, digest } = message;
+  if (format !== loadFormat) throw brokenMessage(`a load of format ${format}`);
   if (load.length !== loadIdBytes) throw brokenMessage(`a load's id of ${load.length} bytes`);
-  const kind = kinds[numbers.kind - 1];
-  if (kind === undefined) throw brokenMessage(`a step of kind ${numbers.kind}`);
-  const common = { ...texts, load };
+  const kind = kinds[message.kind - 1];
+  if (kind === undefined) throw brokenMessage(`a step of kind ${message.kind}`);
+  const bytes = Number(message.bytes);
   switch (kind) {
     case 'piece':
       if (data.length === 0 || data.length > loadPieceBytesMax) {
         throw brokenMessage(`a piece of ${data.length} bytes`);
       }
-      return { ...common, kind, bytes: numbers.bytes, data };
+      return { kind, load, user, requestId, bytes, data };
     case 'database':
-    case 'command':
       if (digest.length !== digestBytes) throw brokenMessage(`a digest of ${digest.length} bytes`);
-      return { ...common, kind, bytes: numbers.bytes, digest };
+      return { kind, load, user, requestId, bytes, digest, baseIndex: Number(message.baseIndex) };
+    case 'lock':
     case 'abandon':
-      return { ...common, kind };
+      return { kind, load, user, requestId };
   }
 };

@@ -1,5 +1,7 @@
-// What is replicated of something that does not fit one entry: pieces, then what becomes of them. A
-// step stands in the log where a command stands.
+// The log entries that replicate a database file; see docs/formats/load.md.
+
+/** After this much log time without a step, a load loses its write lock and may be displaced. */
+export const loadExpiryMs = 30_000;
 
 /** Bytes of one piece at most: a heartbeat does not wait long behind it. */
 export const loadPieceBytesMax = 256 * 1024;
@@ -25,12 +27,16 @@ export type LoadStep = StepBase &
         readonly data: Uint8Array;
       }
     | {
-        /** All is there: a database file to use from now on, or an encoded command to apply. */
-        readonly kind: 'database' | 'command';
+        /** All is there: a database file to use from now on. */
+        readonly kind: 'database';
         /** How many bytes there are. */
         readonly bytes: number;
         /** SHA-256 of them. */
         readonly digest: Uint8Array;
+        /** If not 0, the file extends the database as of this index, and needs the lock. */
+        readonly baseIndex: number;
       }
+    /** Takes or renews the write lock. */
+    | { readonly kind: 'lock' }
     | { readonly kind: 'abandon' }
   );

@@ -319,9 +319,6 @@ export class Applier {
     const applied = this.#loads.apply(load, () => this.#commitBatch());
     if (applied.kind === 'replaced') this.#replacedAt = applied.position;
     this.#outcomes.add(load.entry, applied.outcome);
-    if (applied.kind !== 'command') return;
-    const { runner, readSchemaAnew } = this.#context;
-    if (applied.touchesSchema || runner.stale) readSchemaAnew();
   }
 
   #applyMaintenance(command: MaintenanceEntry): void {

@@ -1,15 +1,12 @@
-// Applies the steps of a load: pieces are kept in the database until the last step says what they
-// are. A command is applied as if it had come whole; a database file becomes a generation of its
-// own, and the writer goes on in that.
-import { decodeCommand } from '#command/command-codec.ts';
+// Applies the steps of a load. Chunks are kept in the database until the last step turns them into
+// a new generation, in which the writer continues.
 import type { LoadStep } from '#command/load-step.ts';
 import { decodeLoadStep } from '#command/load-step-codec.ts';
 import type { Outcome } from '#command/outcome.ts';
 import type { Proposal } from '#command/proposal.ts';
 import { CodedError } from '#errors.ts';
 import { meansNoRoom } from '#io/file-system.ts';
-import { applyWhole, type CommandContext } from './apply-command.ts';
-import { commandWork } from './apply-work.ts';
+import type { CommandContext } from './apply-command.ts';
 import type { FileEffects } from './database-files.ts';
 import { type Engine, sqlErrorFrom } from './engine.ts';
 import { makeCurrent } from './generations.ts';
@@ -43,8 +40,6 @@ export interface LoadEntry {
 export type LoadApplied =
   /** It has its place in the batch, or had a transaction of its own. */
   | { readonly kind: 'recorded'; readonly outcome: Outcome | undefined }
-  /** A command was applied; what is known of the schema may have changed. */
-  | { readonly kind: 'command'; readonly outcome: Outcome; readonly touchesSchema: boolean }
   /** Another database is in use from here on. */
   | { readonly kind: 'replaced'; readonly outcome: Outcome; readonly position: Position };
 
@@ -77,16 +72,19 @@ export class LoadApplier {
   #apply(entry: LoadEntry, endBatch: () => void): LoadApplied {
     const step = stepOf(entry.proposal);
     if (step === undefined) return this.#record(entry, 'it cannot be read');
-    if (step.kind === 'piece' || step.kind === 'abandon') {
+    if (step.kind !== 'database') {
       this.#begin();
-      return this.#record(entry, this.#loads.take(step, entry.proposal.timeMs));
+      return this.#record(entry, this.#loads.take(step, entry.entry.index, entry.proposal.timeMs));
     }
     if (this.#loads.isFinished(step)) return this.#record(entry, undefined);
-    const problem = this.#loads.problemOf(step);
+    const problem = this.#loads.problemOf(step, entry.proposal.timeMs);
     if (problem !== undefined) return this.#record(entry, problem);
-    return step.kind === 'command'
-      ? this.#command(entry, step, endBatch)
-      : this.#database(entry, step, endBatch);
+    return this.#database(entry, step, endBatch);
+  }
+
+  /** Whether a load holds the write lock. The leader must then execute no user's request. */
+  blocksWrites(timeMs: number): boolean {
+    return asMachine(() => this.#loads.blocksWrites(timeMs));
   }
 
   #begin(): void {
@@ -102,31 +100,6 @@ export class LoadApplier {
     ledger.chain.record(problem === undefined ? '' : 'LOAD_REFUSED', 0, 0n);
     ledger.moveTo(ledger.after(entry, proposal.timeMs, false));
     return { kind: 'recorded', outcome: said(problem ?? '') };
-  }
-
-  #command(
-    { entry, proposal, startedMs }: LoadEntry,
-    step: LoadEnd,
-    endBatch: () => void,
-  ): LoadApplied {
-    const whole = Buffer.concat([...this.#loads.pieces()]);
-    const { runner } = this.#context.command;
-    const work = readable(() => {
-      // What comes in pieces is all or nothing, or a restart could do a part of it twice.
-      if (!decodeCommand(whole).transaction) return undefined;
-      return commandWork({ ...proposal, command: whole }, runner.texts);
-    });
-    if (work === undefined) {
-      this.#begin();
-      this.#loads.clear();
-      return this.#record({ entry, proposal, startedMs }, 'it is no command to load');
-    }
-    endBatch();
-    const command = { entry, work, startedMs, render: entry.render };
-    const outcome = applyWhole(this.#context.command, command, ({ kind }) => {
-      this.#loads.clear(kind === 'results' ? step : undefined);
-    });
-    return { kind: 'command', outcome, touchesSchema: work.touchesSchema };
   }
 
   #database(load: LoadEntry, step: LoadEnd, endBatch: () => void): LoadApplied {

@@ -252,26 +252,10 @@ export interface ByteSource {
   release(): void;
 }
 
-/** Statements of SQL text that stand or fall together, or one behind the other. */
-export interface LoadSegment {
-  readonly transaction: boolean;
-  readonly texts: readonly string[];
-  /** Places in `texts` of statements that this program made: they need no judge. */
-  readonly own: readonly number[];
-  /** A transaction behind `PRAGMA foreign_keys=OFF`. */
-  readonly withoutForeignKeys?: boolean;
-}
-
-/** SQL text taken apart, or why it cannot be loaded. */
-export type SplitReply =
-  | { readonly kind: 'segments'; readonly segments: readonly LoadSegment[] }
-  | { readonly kind: 'unfit'; readonly reason: string; readonly hint: string }
-  | BackendRefusal;
-
 /** A checked database file, ready to be replicated. */
 export interface LoadableFile {
-  /** 16 random bytes: names this load. */
-  readonly id: Uint8Array;
+  /** The applied index of the database that it extends; 0 if it replaces the database. */
+  readonly baseIndex: number;
   readonly bytes: number;
   /** SHA-256. */
   readonly digest: Uint8Array;
@@ -279,16 +263,20 @@ export interface LoadableFile {
   read(position: number, bytes: number): Promise<Uint8Array>;
 }
 
-/** A database file on its way in. */
-export interface FileToLoad {
+/** One load, in a process of its own. Methods throw CodedError, and change nothing in the cluster. */
+export interface LoadJob {
   /**
-   * The next bytes; resolves when they are written.
-   *
-   * @throws CodedError `bad_request`, `disk_full`
+   * Stores the input, which may be gzipped, and says how to load it: as one write `request`, or as a
+   * file that will `replace` the database or `extend` a copy of it.
    */
-  write(bytes: Uint8Array): Promise<void>;
-  /** All bytes are there. @throws CodedError `bad_request` with what is wrong with them */
-  finish(): Promise<LoadableFile>;
+  receive(
+    chunks: AsyncIterable<Buffer>,
+    replace: boolean,
+  ): Promise<
+    { readonly kind: 'request'; readonly text: string } | { readonly kind: 'replace' | 'extend' }
+  >;
+  /** Builds and validates that file. `result` is the content of the response's `results`. */
+  build(): Promise<LoadableFile & { readonly result: string }>;
   /**
    * Nobody wants it (any longer); harmless when it was done before. Resolves when nothing is left
    * of it and the next one may come.
@@ -352,22 +340,12 @@ export interface Backend {
    *   `storage_failed`, `bad_request`
    */
   backup(request: BackendBackup, mayBeStale: boolean): Promise<ByteSource>;
-  /** Takes SQL text that is to be loaded apart. */
-  split(
-    request: {
-      readonly user: string;
-      readonly requestId: string;
-      readonly text: string;
-      readonly deadlineMs: number;
-    },
-    done: (reply: SplitReply) => void,
-  ): void;
   /**
-   * Begins to take a database file in.
+   * Starts a load.
    *
    * @throws CodedError `queue_full` while another one is taken in, `disk_full`, `storage_failed`
    */
-  openLoad(): Promise<FileToLoad>;
+  openLoad(): Promise<LoadJob>;
   /** Makes what is applied here durable and trims the log; `trailing` 0: to the usual length. */
   snapshot(trailing: number): Promise<SnapshotReply>;
   /** What all fronts of this node have under way. */

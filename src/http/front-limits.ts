@@ -152,8 +152,6 @@ export const loadStepDeadlineMs = 60_000;
 export const loadRetryMs = 100;
 /** So long no step has to get through before a load is given up. */
 export const loadRetryMsMax = 60_000;
-/** A gigabyte is checked, sent and taken into use in some minutes; meanwhile no byte moves. */
-export const loadAnswerMsMax = 15 * 60_000;
 /** A body to load has this long, then it must come at this rate; and never longer than that. */
 export const loadBodyGraceMs = 30_000;
 export const loadBodyBytesPerSecondMin = 64 * 1024;

@@ -43,6 +43,7 @@ export const parameterList = {
   raft_index: parameter('flag', 'Tell the index of the log entry, when there is one.'),
   queue: parameter('flag', 'Queue the write and answer at once.'),
   wait: parameter('flag', 'Answer when it is done.'),
+  replace: parameter('flag', 'A dump replaces the database instead of adding to it.'),
   noleader: parameter('flag', 'Do without a leader.'),
   sync: parameter('flag', 'Wait until this node has caught up.'),
   nonvoters: parameter('flag', 'Read replicas as well.'),

@@ -28,6 +28,7 @@ export interface Parameters {
   readonly dbTimeoutMs: number | undefined;
   readonly queue: boolean;
   readonly wait: boolean;
+  readonly replace: boolean;
   readonly noLeader: boolean;
   readonly sync: boolean;
   readonly nonVoters: boolean;
@@ -74,6 +75,7 @@ export const parametersDefault: Parameters = Object.freeze({
   dbTimeoutMs: undefined,
   queue: false,
   wait: false,
+  replace: false,
   noLeader: false,
   sync: false,
   nonVoters: false,
@@ -144,6 +146,8 @@ const readParameters = (query: string): Parameters | string => {
     dbTimeoutMs: dbTimeoutMs === 0 ? undefined : dbTimeoutMs,
     queue: values.has('queue'),
     wait: values.has('wait'),
+    // Unlike rqlite's flags, this one destroys data: `replace=false` must not set it.
+    replace: ['', 'true', '1'].includes(values.get('replace') ?? 'false'),
     noLeader: values.has('noleader'),
     sync: values.has('sync'),
     nonVoters: values.has('nonvoters'),

@@ -258,12 +258,8 @@ export class FrontBackend implements Backend {
       return openBackup({ folder: this.#folder, ...request });
     });
 
-  split: Backend['split'] = ({ user, requestId, text, deadlineMs }, done) => {
-    this.#readers.split({ user, requestId }, text, deadlineMs, done);
-  };
-
   openLoad: Backend['openLoad'] = () =>
-    this.#permitted('load', 'This node takes another database file in; try later', () =>
+    this.#permitted('load', 'Another load is running on this node; try again later', () =>
       openLoad(this.#folder),
     );
 

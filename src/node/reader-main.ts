@@ -5,7 +5,6 @@ import { decodeCommand } from '#command/command-codec.ts';
 import { ChangeReader } from '#db/changes/read-changes.ts';
 import { prepareSpillFolder } from '#db/database-files.ts';
 import { sqlErrorFrom } from '#db/engine.ts';
-import { splitDump } from '#db/load/split-dump.ts';
 import { openReader } from '#db/open-reader.ts';
 import type { Reader } from '#db/reader.ts';
 import { CodedError } from '#errors.ts';
@@ -25,7 +24,6 @@ import {
   readerFailed,
   runRead,
   snapshotOpen,
-  splitText,
   startReader,
   stopReader,
 } from './seams/reader-seam.ts';
@@ -82,10 +80,6 @@ seam.serve(startReader, (start, reply) => {
   } catch (error) {
     reply({ error: error instanceof Error ? error.message : String(error) });
   }
-});
-
-seam.serve(splitText, (text, reply) => {
-  turns.take(alone, () => reply(splitDump(text, reader?.enforcesForeignKeys() ?? true)));
 });
 
 seam.serve(judgeTexts, (request, reply) => {

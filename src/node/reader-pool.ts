@@ -8,7 +8,6 @@
 // twice). A flood of slow ones would be done many times each; so only that much is under way to a
 // reader as will not take long, going by what reads of each user took before.
 import type { ChangesFound, ChangesWanted } from '#db/changes/read-changes.ts';
-import type { SplitDump } from '#db/load/split-dump.ts';
 import type { JudgeReply, JudgeRequest } from '#db/reader.ts';
 import type { BackendRefusal } from '#http/backend.ts';
 import type { Child } from '#process/child.ts';
@@ -37,7 +36,6 @@ import {
   type ReaderRows,
   readChanges,
   runRead,
-  splitText,
 } from './seams/reader-seam.ts';
 import { UserPace } from './user-pace.ts';
 import type { Holding } from './wal-watch.ts';
@@ -94,17 +92,6 @@ export class ReaderPool {
   ): void {
     const bounds = { deadlineMs, runMs: judgeRunMsFor(request.texts) };
     this.#submit(asker, bounds, { method: judgeTexts, request }, done);
-  }
-
-  /** Takes SQL text apart; `done` is called once. */
-  split(
-    asker: Asker,
-    text: string,
-    deadlineMs: number,
-    done: (reply: SplitDump | BackendRefusal) => void,
-  ): void {
-    const bounds = { deadlineMs, runMs: deadlineMs };
-    this.#submit(asker, bounds, { method: splitText, request: text }, done);
   }
 
   /** Reads captured changes, null when there are none; `done` is called once. */

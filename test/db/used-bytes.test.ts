@@ -30,7 +30,7 @@ test('rows count against the quota, and the pages that they leave free do not', 
 
 test('the pieces of a load that is not over do not count against the quota', (t) => {
   const { writer, grownBytes } = opened(t);
-  applySteps(writer, stepsOf(Buffer.alloc(200_000), 'database', 1, 100_000).slice(0, -1));
+  applySteps(writer, stepsOf(Buffer.alloc(200_000), 1, 100_000).slice(0, -1));
   assert.ok(Math.abs(grownBytes()) < slackBytes, `${grownBytes()}`);
 });
 

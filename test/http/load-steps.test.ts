@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { decodeLoadStep, isLoadStep } from '#command/load-step-codec.ts';
 import { codedAnswer } from '#http/coded-answer.ts';
 import { type DataReply, resultsReply } from '#http/data/data-request.ts';
-import { sendFile } from '#http/data/send-file.ts';
+import { LoadReplication } from '#http/data/load.ts';
 import { openTestFront } from './test-front.ts';
 
 test('a text whose last step is refused leaves nothing that keeps the next load out', async (t) => {
@@ -14,11 +14,11 @@ test('a text whose last step is refused leaves nothing that keeps the next load 
   let refusals = 1;
   t.mock.method(backend, 'propose', (...[proposal, done]: Parameters<typeof propose>) => {
     const { command } = proposal;
-    if (isLoadStep(command) && decodeLoadStep(command).kind === 'command' && refusals-- > 0) {
-      done({ kind: 'refused', code: 'queue_full', message: 'not now', applied: 'no' });
+    if (isLoadStep(command) && decodeLoadStep(command).kind === 'database' && refusals-- > 0) {
+      done({ kind: 'refused', code: 'disk_full', message: 'not now', applied: 'no' });
     } else propose(proposal, done);
   });
-  const body = `BEGIN; CREATE TABLE t(a); INSERT INTO t VALUES('${'x'.repeat(600_000)}'); COMMIT`;
+  const body = `BEGIN; CREATE TABLE t(a); INSERT INTO t VALUES('${'x'.repeat(5_000_000)}'); COMMIT`;
   const load = () => front.send('POST', '/db/load', { user: 'admin', body });
   assert.match((await load()).text, /not now/);
   const again = await load();
@@ -30,17 +30,17 @@ test('a file whose last answer was lost, and that replicas have forgotten, may b
     resultsReply(Buffer.alloc(0), 1),
     { kind: 'error', answer: codedAnswer('leadership_lost', 'lost', 'unknown') },
     resultsReply(Buffer.alloc(0), 9, 'another load took its place; load it again'),
+    resultsReply(Buffer.alloc(0), 10),
   ];
-  const sending = sendFile(
-    { run: (_request, done) => done(replies.shift() ?? assert.fail()), nowMs: () => 0 },
+  const sending = new LoadReplication(
+    { data: { run: (_request, done) => done(replies.shift() ?? assert.fail()) }, nowMs: () => 0 },
     { user: 'ada', requestId: 'r', clientAddress: '' },
-    {
-      id: Buffer.alloc(16),
-      bytes: 1,
-      digest: Buffer.alloc(32),
-      read: () => Promise.resolve(Buffer.alloc(1)),
-    },
-  );
+  ).send({
+    baseIndex: 0,
+    bytes: 1,
+    digest: Buffer.alloc(32),
+    read: () => Promise.resolve(Buffer.alloc(1)),
+  });
   await assert.rejects(sending, { code: 'result_lost', details: { applied: 'unknown' } });
 });
 

@@ -6,7 +6,6 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { CodedError } from '#errors.ts';
-import { loadTextBytesMax } from '#limits.ts';
 import { fileOf } from '../db/load/support.ts';
 import { eventually } from '../e2e/cluster.ts';
 import {
@@ -93,13 +92,14 @@ test('LOAD-05 what is refused says why, changed nothing and leaves nothing on th
       ),
       /load_extension/,
     ],
-    [sound.subarray(0, 5000), /within a page/],
+    [sound.subarray(0, 5000), /truncated/],
     [Buffer.from('SQLite format 2, which nobody reads'), /no database/],
     [
       Buffer.concat([Buffer.from([0xff, 0xfe, 0x13]), sound.subarray(3)]),
       /neither a database file nor text/,
     ],
-    [gzipSync(sound), /It is compressed: unpack it with gunzip/],
+    [gzipSync(sound).subarray(0, -4), /gzip data is truncated/],
+    ['BEGIN; CREATE TABLE t(a);\nROLLBACK; -- due to errors\n', /sqlite3 met an error/],
   ] as const) {
     const answer = await load(front, body);
     assert.equal(answer.status, 400, answer.text);
@@ -112,7 +112,7 @@ test('LOAD-05 what is refused says why, changed nothing and leaves nothing on th
   assert.equal(front.backend.view.appliedIndex, appliedIndex);
 });
 
-test('a dump runs as one transaction; a large one comes in pieces and is as whole', async (t) => {
+test('a dump runs as one transaction', async (t) => {
   const front = await openTestFront(t);
   const rows = Array.from(
     { length: 2000 },
@@ -123,10 +123,8 @@ test('a dump runs as one transaction; a large one comes in pieces and is as whol
   const failed = await load(front, dump('INSERT INTO big VALUES(1, 2);'));
   assert.equal(failed.text, '{"results":[{"error":"UNIQUE constraint failed: big.id"}]}');
   assert.equal(await ask(front, 'SELECT count(*) FROM sqlite_schema'), '[[0]]');
-  const before = front.backend.calls.propose;
   const done = await load(front, dump(''));
   assert.equal(done.text, '{"results":[{"last_insert_id":1,"rows_affected":1}]}');
-  assert.ok(front.backend.calls.propose - before > 3);
   assert.equal(await ask(front, 'SELECT count(*), max(id) FROM big'), '[[2000,1999]]');
   await load(front, 'INSERT INTO big(v) VALUES(1)');
   assert.equal(await ask(front, 'SELECT max(id) FROM big'), '[[70001]]');
@@ -145,15 +143,12 @@ test('text without a transaction is done up to the first statement that fails', 
 
 test('SQL-01 the guard judges each statement of a text, also in one too long for one entry', async (t) => {
   const front = await openTestFront(t);
-  const padding = `INSERT INTO t VALUES('${'x'.repeat(1000)}');`.repeat(400);
+  const padding = `INSERT INTO t VALUES('${'x'.repeat(1000)}');`.repeat(4400);
   for (const bad of [
     "ATTACH '/tmp/x' AS y;",
     "PRAGMA writable_schema=ON; INSERT INTO sqlite_schema(name) VALUES('x');",
     'SELECT * FROM _stockade_meta;',
     "SELECT load_extension('x');",
-    'VACUUM;',
-    'CREATE TABLE z AS WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x+1 FROM c) SELECT x FROM c;',
-    'CREATE TABLE q(a INTEGER PRIMARY KEY AUTOINCREMENT); UPDATE sqlite_sequence SET seq = 9223372036854775807;',
   ]) {
     for (const text of [bad, `BEGIN; CREATE TABLE t(a); ${padding} ${bad} COMMIT;`]) {
       const answer = await load(front, text);
@@ -165,14 +160,6 @@ test('SQL-01 the guard judges each statement of a text, also in one too long for
     }
   }
   assert.equal(await ask(front, 'SELECT count(*) FROM sqlite_schema'), '[[0]]');
-});
-
-test('a text beyond its bound is a 413, whatever the client still sends', async (t) => {
-  const front = await openTestFront(t);
-  const answer = await load(front, Buffer.alloc(2 * loadTextBytesMax, 0x20));
-  assert.equal(answer.status, 413);
-  const { status } = await front.send('GET', '/whoami', { user: 'admin' });
-  assert.equal(status, 200);
 });
 
 test('a client that goes away in the middle of a file costs nothing afterwards', async (t) => {
@@ -204,7 +191,10 @@ test('a second file at the same time is a 429', async (t) => {
   const front = await openTestFront(t);
   front.backend.openLoad = () =>
     Promise.reject(new CodedError('queue_full', 'another one', { applied: 'no' }));
-  const answer = await load(front, file(t, 'CREATE TABLE t(a)'));
+  const answer = await front.send('POST', '/db/load?timeout=200ms', {
+    user: 'admin',
+    body: file(t, 'CREATE TABLE t(a)'),
+  });
   assert.equal(answer.status, 429);
 });
 

@@ -7,7 +7,6 @@ import { decodeCommand, encodeCommand } from '#command/command-codec.ts';
 import { decodeForwardReply, encodeForwardRequest } from '#command/forward-codec.ts';
 import { encodeProposal } from '#command/proposal-codec.ts';
 import { ChangeReader } from '#db/changes/read-changes.ts';
-import { splitDump } from '#db/load/split-dump.ts';
 import { openReader } from '#db/open-reader.ts';
 import { openWriter } from '#db/open-writer.ts';
 import type { Reader } from '#db/reader.ts';
@@ -251,8 +250,6 @@ export class LocalBackend implements Backend {
     Promise.resolve(this.refusal ?? { kind: 'reaped', ...this.#writer.reap() });
 
   backup: Backend['backup'] = (request) => openBackup({ folder: this.folder, ...request });
-
-  split: Backend['split'] = ({ text }, done) => setImmediate(() => done(splitDump(text)));
 
   openLoad: Backend['openLoad'] = () => openLoad(this.folder);
 

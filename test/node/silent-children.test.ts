@@ -31,10 +31,9 @@ test('a load whose process does not answer fails', async (t) => {
 test('a load whose process is killed leaves no upload', async (t) => {
   const folder = temporaryFolder(t);
   const load = await openLoad(folder);
-  await load.write(Buffer.from('SQLite format 3'));
   assert.equal(systemFiles.list(uploadsFolder(folder)).length, 1);
   t.mock.timers.enable({ apis: ['setTimeout'] });
-  void load.write(Buffer.alloc(1)).catch(() => undefined);
+  void load.build().catch(() => undefined);
   t.mock.timers.tick(120_000);
   await load.ended;
   assert.deepEqual(systemFiles.list(uploadsFolder(folder)), []);

@@ -8,7 +8,7 @@ import { openWriter } from '#db/open-writer.ts';
 import { HeldReads } from '#node/held-reads.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import { jobOf } from '#node/reader-jobs.ts';
-import { splitText } from '#node/seams/reader-seam.ts';
+import { hashContent } from '#node/seams/reader-seam.ts';
 import { WalWatch, walBytesIn } from '#node/wal-watch.ts';
 
 const mib = 2 ** 20;
@@ -103,7 +103,7 @@ test('a long read waits as long as it takes itself, ten seconds at most, and a s
   ] as const) {
     const held = new HeldReads();
     const asker = { user: 'ada', requestId: '', texts: ['report', 'lookup'] };
-    const call = { method: splitText, request: '' };
+    const call = { method: hashContent, request: undefined };
     const job = jobOf(asker, { deadlineMs: 1, runMs: 1 }, 0, call, () => undefined);
     held.ran(job, ranMs);
     held.hold('long-texts', 0);

@@ -15,7 +15,7 @@ import type { BackupStore } from '#store/backup-store.ts';
 const gzipStart = Buffer.from([0x1f, 0x8b]);
 
 /** Whether a file is compressed; false for what cannot be read: whoever reads it says so. */
-export const isGzipFile = (path: string): boolean => {
+const isGzipFile = (path: string): boolean => {
   if (path === '-' || systemFiles.status(resolve(path))?.kind !== 'file') return false;
   const file = systemFiles.open(resolve(path), 'read');
   try {
@@ -29,7 +29,7 @@ export const isGzipFile = (path: string): boolean => {
 /**
  * Works with a copy of a database file, uncompressed and sound. @throws CodedError `backup_invalid`
  */
-export const withUncompressed = <Value>(
+const withUncompressed = <Value>(
   file: string,
   work: (path: string, content: FetchedContent) => Promise<Value>,
 ): Promise<Value> =>

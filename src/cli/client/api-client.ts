@@ -21,6 +21,8 @@ export interface Question {
   readonly path: string;
   readonly body?: string | Readable;
   readonly type?: string;
+  /** How long the connection may be silent; 0: without limit. */
+  readonly timeoutMs?: number;
 }
 
 /** Nothing moves for this long: the server is gone, or the statement runs too long. */
@@ -49,12 +51,12 @@ export class ApiClient {
   }
 
   /** The answer, whatever its status. @throws CodedError `unreachable`, `certificate_invalid` */
-  open({ method, path, body, type }: Question): Promise<OpenAnswer> {
+  open({ method, path, body, type, timeoutMs = silenceMsMax }: Question): Promise<OpenAnswer> {
     const { url, authorization } = this.place;
     const options: RequestOptions = {
       method: method ?? (body === undefined ? 'GET' : 'POST'),
       agent: this.#agent,
-      timeout: silenceMsMax,
+      timeout: timeoutMs,
       headers: {
         ...(authorization === undefined ? {} : { authorization }),
         ...(body === undefined ? {} : { 'content-type': type ?? 'application/json' }),

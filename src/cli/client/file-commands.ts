@@ -1,20 +1,12 @@
 // `stockade backup`, `dump`, `restore`: a database to a file and back, over the API like any
 // client.
-import { resolve } from 'node:path';
-import {
-  contentOfBackup,
-  isGzipFile,
-  withFetched,
-  withUncompressed,
-} from '#cli/backups/checked-file.ts';
+import { contentOfBackup, withFetched } from '#cli/backups/checked-file.ts';
 import { storeOption, withStore } from '#cli/backups/open-store-file.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
-import { systemFiles } from '#io/file-system.ts';
 import type { ApiClient } from './api-client.ts';
-import { withLoadSource } from './load-source.ts';
 import { placeOptions } from './server-place.ts';
-import { loadBuilt, loadChunks, loadFile, saveBackup } from './transfer.ts';
+import { loadFile, saveBackup } from './transfer.ts';
 import { withClient } from './with-client.ts';
 
 const say = (text: string): void => {
@@ -79,69 +71,20 @@ export const dumpCommand: Command = {
   },
 };
 
-/**
- * Loads a SQLite file that was checked here and says so under the name `name`.
- *
- * @throws CodedError as `loadFile`
- */
-export const loadAs = async (client: ApiClient, path: string, name: string): Promise<void> => {
-  await loadFile(client, path, say);
-  say(`${name} is loaded\n`);
-};
-
-/**
- * Loads a SQLite file or SQL text, compressed or not. A compressed database file is checked here
- * first. A dump that the server does not take as text replaces the database, if `force` allows it.
- *
- * @throws CodedError `already_exists` without `force`; as `loadBuilt`
- */
-export const loadUnpacked = (
-  client: ApiClient,
-  file: string,
-  tell: (text: string) => void,
-  { force }: { readonly force: boolean },
-): Promise<void> => {
-  requireContent(file);
-  return withLoadSource(file, ({ kind, chunks }) => {
-    if (kind === 'database' && isGzipFile(file)) {
-      return withUncompressed(file, (path) => loadFile(client, path, tell));
-    }
-    if (kind !== 'large-dump') return loadChunks(client, chunks, tell);
-    const what = `${file === '-' ? 'the dump' : file} cannot be run as SQL text (it is too large, or has a virtual table as sqlite3 writes it)`;
-    if (!force) {
-      throw new CodedError('already_exists', `${what}; it can only replace the whole database`, {
-        hint: `When that is what you want: stockade restore ${file} --force`,
-      });
-    }
-    tell(`${what}: a database file is built of it here, which replaces the whole database\n`);
-    return loadBuilt(client, chunks, tell);
-  });
-};
-
-/** A file without a byte would be loaded: as SQL text without a statement. */
-const requireContent = (file: string): void => {
-  const status = file === '-' ? undefined : systemFiles.status(resolve(file));
-  if (status === undefined || (status.kind !== 'folder' && status.bytes > 0)) return;
-  const what =
-    status.kind === 'folder' ? 'a folder, not a backup' : 'empty: there is nothing in it';
-  throw new CodedError('backup_invalid', `${file} is ${what}`, {
-    hint: 'Nothing was changed. Take another file.',
-  });
-};
-
 const restore = async (input: CommandInput, client: ApiClient): Promise<void> => {
   if (input.given('store')) {
     const wanted = input.given('name') ? input.text('name') : undefined;
     await withStore(input, (store) =>
-      withFetched(store, wanted, (path, name) => {
+      withFetched(store, wanted, async (path, name) => {
         say(`${name} is here, and sound\n`);
-        return loadAs(client, path, name);
+        await loadFile(client, path, say);
+        say(`${name} is loaded\n`);
       }),
     );
     return;
   }
   const file = fileOf(input, restoreExample);
-  await loadUnpacked(client, file, say, { force: true });
+  await loadFile(client, file, say, input.on('replace'));
   say(`${file} is loaded\n`);
 };
 
@@ -149,7 +92,7 @@ const restoreExample = 'stockade restore before-upgrade.sqlite --force';
 /** Loads a SQLite file, SQL text, or a backup out of a store. */
 export const restoreCommand: Command = {
   name: 'restore',
-  summary: 'load a SQLite file or a large dump (they replace all that is there), or SQL text',
+  summary: 'load a SQLite file (it replaces the database) or SQL text (it adds to it)',
   usage: 'stockade restore FILE|--store FILE [--name NAME] --force [--server PLACE] [OPTIONS]',
   example: restoreExample,
   takesSettings: false,
@@ -160,6 +103,13 @@ export const restoreCommand: Command = {
       value: '',
       standard: 'false',
       meaning: 'yes: what is in the database now may be replaced',
+    },
+    {
+      name: 'replace',
+      kind: 'switch',
+      value: '',
+      standard: 'false',
+      meaning: 'a dump replaces the database instead of adding to it',
     },
     storeOption,
     {
@@ -176,7 +126,7 @@ export const restoreCommand: Command = {
     if (!input.on('force')) {
       throw new CodedError(
         'already_exists',
-        'a restore of a database file or of a large dump replaces what is in the database',
+        'a restore of a database file replaces what is in the database',
         {
           hint: 'Save that first, under a name of its own (stockade backup before-restore.sqlite), then give --force.',
         },

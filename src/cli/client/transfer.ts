@@ -1,14 +1,13 @@
 // Backups of a server to files, and files to a server: progress for what takes longer than a
 // second, one sentence at the end.
+
 import { resolve } from 'node:path';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
-import { withTemporaryFile } from '#cli/temporary-file.ts';
 import { CodedError } from '#errors.ts';
 import { openStream, saveStream } from '#io/file-streams.ts';
 import { systemErrorCode, systemFiles } from '#io/file-system.ts';
-import { cryptoRandom } from '#io/random.ts';
-import { buildFromDump } from '#node/loads/build-from-dump.ts';
+import { requireWholeFile } from '#node/backups/whole-file.ts';
 import type { ApiClient } from './api-client.ts';
 
 /** Progress is told this often. */
@@ -20,33 +19,8 @@ const mib = 1024 * 1024;
 const bytesText = (bytes: number): string =>
   bytes < mib ? `${bytes} bytes` : `${(bytes / mib).toFixed(1)} MiB`;
 
-class Progress {
-  readonly #say: (text: string) => void;
-  readonly #what: string;
-  readonly #timer: NodeJS.Timeout;
-  bytes = 0;
-
-  constructor(what: string, say: (text: string) => void) {
-    this.#what = what;
-    this.#say = say;
-    this.#timer = setInterval(() => this.#tell(), progressMs);
-  }
-
-  readonly count = (bytes: number): void => {
-    this.bytes += bytes;
-  };
-
-  end(): void {
-    clearInterval(this.#timer);
-  }
-
-  #tell(): void {
-    this.#say(`${this.#what}: ${bytesText(this.bytes)}\n`);
-  }
-}
-
 /** An error of the operating system about `path` as a coded one; any other as it is. */
-export const fileError = (path: string, error: unknown): unknown =>
+const fileError = (path: string, error: unknown): unknown =>
   systemErrorCode(error) === undefined || error instanceof CodedError
     ? error
     : new CodedError('storage_failed', `${path}: ${(error as Error).message}`, {
@@ -70,36 +44,18 @@ export const saveBackup = async (
     return;
   }
   const target = resolve(file);
-  const progress = new Progress('backup', say);
+  let saved = 0;
+  const progress = setInterval(() => say(`backup: ${bytesText(saved)}\n`), progressMs);
   try {
-    await saveStream(target, answer.body, progress.count);
+    await saveStream(target, answer.body, (bytes) => {
+      saved += bytes;
+    });
   } catch (error) {
     throw fileError(target, error);
   } finally {
-    progress.end();
+    clearInterval(progress);
   }
-  say(`${bytesText(progress.bytes)} saved to ${target}\n`);
-};
-
-/** Sends a database file or SQL text to be loaded; the server's answer. */
-const send = async (
-  client: ApiClient,
-  chunks: AsyncIterable<Buffer>,
-  say: (text: string) => void,
-): Promise<string> => {
-  const body = Readable.from(chunks, { objectMode: false });
-  const progress = new Progress('sent', say);
-  body.on('data', (chunk: Buffer) => progress.count(chunk.length));
-  try {
-    const type = 'application/octet-stream';
-    return await client.ask({ method: 'POST', path: '/db/load', body, type });
-  } catch (error) {
-    // What could not be read here is not the fault of the server.
-    throw body.errored instanceof CodedError ? body.errored : error;
-  } finally {
-    progress.end();
-    body.destroy();
-  }
+  say(`${bytesText(saved)} saved to ${target}\n`);
 };
 
 /** Longest part of a server's words that stands in an error. */
@@ -116,51 +72,68 @@ const failureIn = (answer: string): string | undefined => {
   return error ?? results.find((result) => result.error !== undefined)?.error;
 };
 
-/**
- * Loads a database file or SQL text.
- *
- * @throws CodedError what the server says, `bad_request` when a part was not loaded
- */
-export const loadChunks = async (
-  client: ApiClient,
-  chunks: AsyncIterable<Buffer>,
-  say: (text: string) => void,
-): Promise<void> => {
-  const failure = failureIn(await send(client, chunks, say));
-  if (failure === undefined) return;
-  throw new CodedError(
-    'bad_request',
-    `not loaded in whole: ${failure.slice(0, saidCharactersMax)}`,
-  );
+const openInput = async (file: string): Promise<{ stream: Readable; bytes: number }> => {
+  if (file === '-') return { stream: process.stdin, bytes: 0 };
+  await requireWholeFile(resolve(file));
+  if (systemFiles.status(resolve(file))?.kind === 'folder') {
+    throw unusableInput(`${file} is a folder, not a backup`);
+  }
+  return openStream(resolve(file)).catch((error: unknown) => {
+    throw fileError(resolve(file), error);
+  });
 };
 
-/** As `loadChunks`, for a file that this program has made. */
-export const loadFile = async (
-  client: ApiClient,
-  path: string,
-  say: (text: string) => void,
-): Promise<void> => loadChunks(client, (await openStream(path)).stream, say);
-
-const seedBytes = 16;
+const unusableInput = (message: string): CodedError =>
+  new CodedError('backup_invalid', message, { hint: 'Nothing was changed. Take another file.' });
 
 /**
- * Makes a database file of a dump and loads that, in the place of all that is there.
+ * Sends a database file or SQL text, gzipped or not, to `/db/load`; `-` is standard input.
  *
- * @throws CodedError as `buildFromDump`, and nothing was sent; or as `loadChunks`
+ * @param replace a dump replaces the database instead of adding to it
+ * @throws CodedError the server's error, or `bad_request` if a statement failed
  */
-export const loadBuilt = (
+export const loadFile = async (
   client: ApiClient,
-  dump: AsyncIterable<Buffer>,
+  file: string,
   say: (text: string) => void,
-): Promise<void> =>
-  withTemporaryFile(async (path) => {
-    systemFiles.create(path).close();
-    const order = { path, timeMs: Date.now(), seed: cryptoRandom.bytes(seedBytes) };
-    const progress = new Progress('read', say);
-    try {
-      await buildFromDump(dump, order, progress.count);
-    } finally {
-      progress.end();
+  replace = false,
+): Promise<void> => {
+  const { stream, bytes } = await openInput(file);
+  let sent = 0;
+  async function* chunks(): AsyncGenerator<Buffer> {
+    for await (const chunk of stream as AsyncIterable<Buffer>) {
+      sent += chunk.length;
+      yield chunk;
     }
-    await loadFile(client, path, say);
+    // The server would accept it as SQL text without statements.
+    if (sent === 0) throw unusableInput(`${file} is empty: there is nothing in it`);
+  }
+  const body = Readable.from(chunks(), { objectMode: false });
+  const total = bytes > 0 ? ` of ${bytesText(bytes)}` : '';
+  let waited = 0;
+  const progress = setInterval(() => {
+    if (!body.readableEnded) say(`sent: ${bytesText(sent)}${total}\n`);
+    else if (waited++ % 10 === 0) {
+      say(`sent ${bytesText(sent)}; the cluster is validating and replicating it (${waited} s)\n`);
+    }
+  }, progressMs);
+  let response: string;
+  try {
+    const path = replace ? '/db/load?replace' : '/db/load';
+    const type = 'application/octet-stream';
+    response = await client.ask({ method: 'POST', path, body, type, timeoutMs: 0 });
+  } catch (error) {
+    if (body.errored instanceof CodedError) throw body.errored;
+    const { syscall, path } = (stream.errored ?? {}) as NodeJS.ErrnoException;
+    throw syscall === 'open' ? fileError(path ?? file, stream.errored) : error;
+  } finally {
+    clearInterval(progress);
+    body.destroy();
+    stream.destroy();
+  }
+  const failure = failureIn(response)?.slice(0, saidCharactersMax);
+  if (failure === undefined) return;
+  throw new CodedError('bad_request', `not loaded in whole: ${failure}`, {
+    hint: 'SQL text adds to the database. To replace the database with a dump: stockade restore FILE --force --replace',
   });
+};

@@ -2,8 +2,7 @@
 
 import { resolve } from 'node:path';
 import { reap, takeSnapshot } from '#cli/client/disk-commands.ts';
-import { loadUnpacked } from '#cli/client/file-commands.ts';
-import { saveBackup } from '#cli/client/transfer.ts';
+import { loadFile, saveBackup } from '#cli/client/transfer.ts';
 import { CodedError } from '#errors.ts';
 import { openStream } from '#io/file-streams.ts';
 import { appendText } from '#io/text-files.ts';
@@ -95,7 +94,7 @@ const exit = (session: Session): Promise<void> => {
 
 const restore = async (session: Session, words: readonly string[]): Promise<void> => {
   const file = one(words, '.restore', 'FILE');
-  await loadUnpacked(session.client, file, (said) => session.say(said), { force: false });
+  await loadFile(session.client, file, (said) => session.say(said));
   session.say(`loaded ${file}\n`);
 };
 

@@ -1,4 +1,4 @@
-// What is replicated of a database or of a long command that does not fit one entry: it stands where
+// What is replicated of a database file: it stands where
 // a Command stands. Part of the log; field numbers are never reused. Described in
 // docs/formats/load.md.
 
@@ -64,11 +64,18 @@ export declare type LoadStep = Message<"stockade.v1.LoadStep"> & {
   requestId: string;
 
   /**
-   * Of a piece: 1 to 262,144 bytes. Last, so that it is copied once.
+   * Of a piece: 1 to 262,144 bytes.
    *
    * @generated from field: bytes data = 8;
    */
   data: Uint8Array;
+
+  /**
+   * At the end: the index of the database that the file extends; 0 if it replaces the database.
+   *
+   * @generated from field: uint64 base_index = 9;
+   */
+  baseIndex: bigint;
 };
 
 /**
@@ -101,11 +108,11 @@ export enum LoadStepKind {
   DATABASE = 2,
 
   /**
-   * All bytes are there: they are a Command, which is applied.
+   * Takes or renews the write lock.
    *
-   * @generated from enum value: COMMAND = 3;
+   * @generated from enum value: LOCK = 3;
    */
-  COMMAND = 3,
+  LOCK = 3,
 
   /**
    * Nobody goes on with it.

@@ -1,4 +1,4 @@
-// What is replicated of a database or of a long command that does not fit one entry: it stands where
+// What is replicated of a database file: it stands where
 // a Command stands. Part of the log; field numbers are never reused. Described in
 // docs/formats/load.md.
 
@@ -12,7 +12,7 @@ import { enumDesc, fileDesc, messageDesc, tsEnum } from "@bufbuild/protobuf/code
  * Describes the file load.proto.
  */
 export const file_load = /*@__PURE__*/
-  fileDesc("Cgpsb2FkLnByb3RvEgtzdG9ja2FkZS52MSKgAQoITG9hZFN0ZXASDgoGZm9ybWF0GAEgASgNEicKBGtpbmQYAiABKA4yGS5zdG9ja2FkZS52MS5Mb2FkU3RlcEtpbmQSDAoEbG9hZBgDIAEoDBINCgVieXRlcxgEIAEoBBIOCgZkaWdlc3QYBSABKAwSDAoEdXNlchgGIAEoCRISCgpyZXF1ZXN0X2lkGAcgASgJEgwKBGRhdGEYCCABKAwqYQoMTG9hZFN0ZXBLaW5kEh4KGkxPQURfU1RFUF9LSU5EX1VOU1BFQ0lGSUVEEAASCQoFUElFQ0UQARIMCghEQVRBQkFTRRACEgsKB0NPTU1BTkQQAxILCgdBQkFORE9OEARiBnByb3RvMw");
+  fileDesc("Cgpsb2FkLnByb3RvEgtzdG9ja2FkZS52MSK0AQoITG9hZFN0ZXASDgoGZm9ybWF0GAEgASgNEicKBGtpbmQYAiABKA4yGS5zdG9ja2FkZS52MS5Mb2FkU3RlcEtpbmQSDAoEbG9hZBgDIAEoDBINCgVieXRlcxgEIAEoBBIOCgZkaWdlc3QYBSABKAwSDAoEdXNlchgGIAEoCRISCgpyZXF1ZXN0X2lkGAcgASgJEgwKBGRhdGEYCCABKAwSEgoKYmFzZV9pbmRleBgJIAEoBCpeCgxMb2FkU3RlcEtpbmQSHgoaTE9BRF9TVEVQX0tJTkRfVU5TUEVDSUZJRUQQABIJCgVQSUVDRRABEgwKCERBVEFCQVNFEAISCAoETE9DSxADEgsKB0FCQU5ET04QBGIGcHJvdG8z");
 
 /**
  * Describes the message stockade.v1.LoadStep.

@@ -1,6 +1,5 @@
-// Makes of a user's database file one of our own: checked, written anew page by page, without what
-// must not come along (statistics, tables under this program's prefix). Only what is made here is
-// replicated. Runs in a process of its own, which can be killed.
+// Turns an untrusted database file into the file that is replicated: validated, vacuumed, in UTF-8
+// with the standard page size, and without Stockade's internal tables. Runs in the load process.
 
 import { createHash } from 'node:crypto';
 import { compactCopy } from '#db/backup/compact-copy.ts';
@@ -12,14 +11,15 @@ import { checkTables, damagedPages } from '#db/image/find-damage.ts';
 import { piecesOf } from '#db/image/pieces.ts';
 import { quoted } from '#db/names.ts';
 import { headerMagic, pageBytesFrom } from '#db/page-size.ts';
+import { columnsOf, hasRowids, objectsOf, tablesOf } from '#db/schema-objects.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import { loadFileBytesMax } from '#limits.ts';
 import { checkFile, refusingFile } from './check-file.ts';
 import { checkRows } from './check-rows.ts';
-import { pageBytes } from './load-bounds.ts';
 import { refuseFile } from './refuse-file.ts';
+import { createCounters, declareVirtualTables } from './run-script.ts';
 
 const headerBytes = 100;
+const pageBytes = 4096;
 
 /** Read and hashed at a time. */
 const hashedBytes = 1024 * 1024;
@@ -27,19 +27,25 @@ const hashedBytes = 1024 * 1024;
 /** A file to replicate. */
 export interface ConvertedFile {
   readonly bytes: number;
-  /** SHA-256. */
-  readonly digest: Buffer;
+  /** SHA-256, hexadecimal. */
+  readonly digest: string;
 }
 
 /**
- * Converts `from`, which is changed in its header, to `to`, where nothing is yet.
+ * Converts `from`, which may be changed, to `to`, where nothing is yet.
  *
  * @throws CodedError `bad_request` with the reason; MachineError
  */
-export const convertFile = (from: string, to: string, files: FileSystem): ConvertedFile => {
+export const convertFile = (
+  from: string,
+  to: string,
+  files: FileSystem,
+  keepStatistics = false,
+): ConvertedFile => {
   settleHeader(from, files);
+  refusingFile(() => convertEncoding(from, to, files));
   rewrite(from, to);
-  refusingFile(() => dropWhatStays(to));
+  refusingFile(() => dropInternalTables(to, keepStatistics));
   checkFile(to, files);
   refusingFile(() => checkIndexes(to));
   return digestOf(to, files);
@@ -55,23 +61,75 @@ const settleHeader = (path: string, files: FileSystem): void => {
     if (file.read(header, 0) < headerBytes || header.toString('latin1', 0, 16) !== headerMagic) {
       throw refuseFile('it is no database');
     }
-    checkLength(header, file.status().bytes);
+    file.truncate(databaseBytes(header, file.status().bytes));
     if (header[18] === 2 && header[19] === 2) file.write([Buffer.of(1, 1)], 18);
   } finally {
     file.close();
   }
 };
 
-/** SQLite would read what is missing at the end as zeros. */
-const checkLength = (header: Buffer, fileBytes: number): void => {
+/** SQLite ignores bytes after the last page. It would read missing ones as zeros. */
+const databaseBytes = (header: Buffer, fileBytes: number): number => {
   const size = pageBytesFrom(header);
-  if (size < 512 || fileBytes % size !== 0) throw refuseFile('it ends within a page');
-  // Very old programs do not count pages; then the second counter is not the first.
-  const counted = header.readUInt32BE(24) === header.readUInt32BE(92);
-  const pages = header.readUInt32BE(28);
-  if (counted && pages !== 0 && pages * size !== fileBytes) {
-    throw refuseFile(`its header says ${pages} pages, the file has ${fileBytes} bytes`);
+  // The page count is valid only if these two counters agree (file format, section 1.3.7).
+  const pages = header.readUInt32BE(24) === header.readUInt32BE(92) ? header.readUInt32BE(28) : 0;
+  if (size < 512) throw refuseFile('its page size is invalid');
+  const bytes = size * (pages || Math.ceil(fileBytes / size));
+  if (bytes > fileBytes) throw refuseFile(`it is truncated: it has ${fileBytes} of ${bytes} bytes`);
+  return bytes;
+};
+
+/** Replaces a UTF-16 file with a UTF-8 one. VACUUM and ATTACH cannot change the encoding. */
+const convertEncoding = (path: string, temporary: string, files: FileSystem): void => {
+  const source = openEngine(path, { readonly: true, busyTimeoutMs: 0 });
+  try {
+    applySettings(source, readerSettings);
+    if (source.value('PRAGMA encoding') === 'UTF-8') return;
+    checkSchema(source, refuseFile);
+    const found = damagedPages(source);
+    if (found !== undefined) throw refuseFile(`it is damaged: ${found}`);
+    files.create(temporary).close();
+    withFunctions(temporary, false, (target) => copyContent(source, target));
+  } finally {
+    source.close();
   }
+  files.rename(temporary, path);
+};
+
+const copyContent = (source: Engine, target: Engine): void => {
+  const tables = tablesOf(source);
+  const copyRows = (table: string, withRowids: boolean): void => {
+    const { stored, rowid } = columnsOf(source, table);
+    const columns = [...(withRowids && rowid !== undefined ? [rowid] : []), ...stored].map(quoted);
+    const values = columns.map(() => '?').join();
+    const insert = target.prepare(
+      `INSERT INTO ${quoted(table)}(${columns.join()}) VALUES(${values})`,
+    );
+    const select = source.prepare(`SELECT ${columns.join()} FROM ${quoted(table)}`);
+    for (const anonymous of select.iterate(noBindings, true)) insert.run({ anonymous });
+  };
+  target.execute('PRAGMA synchronous = OFF; PRAGMA ignore_check_constraints = ON; BEGIN');
+  for (const table of tables) {
+    if (table.kind === 'virtual' || table.name.startsWith('sqlite_')) continue;
+    target.prepare(table.sql).run(noBindings);
+    copyRows(table.name, hasRowids(table));
+  }
+  if (tables.some(({ name }) => name === 'sqlite_sequence')) {
+    createCounters(target);
+    target.execute('DELETE FROM sqlite_sequence');
+    copyRows('sqlite_sequence', true);
+  }
+  for (const { type, sql } of objectsOf(source)) {
+    if (type !== 'table') target.prepare(sql).run(noBindings);
+  }
+  for (const name of ['user_version', 'application_id']) {
+    target.execute(`PRAGMA ${name} = ${Number(source.value(`PRAGMA ${name}`))}`);
+  }
+  target.execute('COMMIT');
+  declareVirtualTables(
+    target,
+    tables.filter(({ kind }) => kind === 'virtual'),
+  );
 };
 
 const rewrite = (from: string, to: string): void => {
@@ -80,8 +138,6 @@ const rewrite = (from: string, to: string): void => {
     try {
       checkVersion(engine);
       applySettings(engine, readerSettings);
-      const encoding = String(engine.value('PRAGMA encoding'));
-      if (encoding !== 'UTF-8') throw refuseFile(`its texts are ${encoding}, not UTF-8`);
       checkSchema(engine, refuseFile);
       checkRows(engine);
       const found = damagedPages(engine);
@@ -96,30 +152,22 @@ const rewrite = (from: string, to: string): void => {
   });
 };
 
-const staysText = `SELECT type, name FROM sqlite_schema WHERE type IN ('table', 'view')
-  AND (substr(lower(name), 1, 10) = '_stockade_' OR substr(lower(name), 1, 11) = 'sqlite_stat')`;
+const internalTablesSql = `SELECT type, name FROM sqlite_schema WHERE type IN ('table', 'view')
+  AND (lower(name) GLOB '_stockade_*' OR (lower(name) GLOB 'sqlite_stat*' AND NOT ?))`;
 
-/** Statistics would make plans that no ANALYZE of the log has made. */
-const dropWhatStays = (path: string): void => {
+/** Drops Stockade's tables from a private file, and the statistics unless they are our own. */
+export const dropInternalTables = (path: string, keepStatistics: boolean): void => {
   const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
   try {
-    // Their pages stay, overwritten: VACUUM without INTO would give rows other rowids.
-    engine.execute(
-      'PRAGMA synchronous = OFF; PRAGMA foreign_keys = OFF; PRAGMA secure_delete = ON',
-    );
-    const objects = engine.prepare(staysText).all(noBindings, false);
-    dropAll(
-      engine,
-      objects.map(([type, name]) => [String(type), String(name)] as const),
-    );
+    // Their pages are overwritten and stay: VACUUM without INTO would change rowids.
+    engine.execute(`PRAGMA journal_mode = DELETE; PRAGMA synchronous = OFF;
+      PRAGMA foreign_keys = OFF; PRAGMA secure_delete = ON`);
+    const anonymous = [Number(keepStatistics)];
+    for (const [type, name] of engine.prepare(internalTablesSql).all({ anonymous }, false)) {
+      engine.execute(`DROP ${String(type)} IF EXISTS ${quoted(String(name))}`);
+    }
   } finally {
     engine.close();
-  }
-};
-
-const dropAll = (engine: Engine, objects: readonly (readonly [string, string])[]): void => {
-  for (const [type, name] of objects) {
-    engine.execute(`DROP ${type} IF EXISTS ${quoted(name)}`);
   }
 };
 
@@ -154,10 +202,9 @@ const digestOf = (path: string, files: FileSystem): ConvertedFile => {
   const file = files.open(path, 'read');
   try {
     const { bytes } = file.status();
-    if (bytes > loadFileBytesMax) throw refuseFile(`it has more than ${loadFileBytesMax} bytes`);
     const hash = createHash('sha256');
     for (const piece of piecesOf(file, bytes, hashedBytes)) hash.update(piece);
-    return { bytes, digest: hash.digest() };
+    return { bytes, digest: hash.digest('hex') };
   } finally {
     file.close();
   }

@@ -1,30 +1,26 @@
-// The pieces of the load that is under way, in the database itself: they are as durable as it is,
-// and images carry them along. One load at a time; what another left unfinished gives way once its
-// last piece is old by the log's own time, so every replica decides alike.
+// The replicated state of the load in progress: its chunks and its write lock. Both live in the
+// database, so restarts and snapshots keep them. Expiry goes by the log's time, so every replica
+// decides alike.
 import { createHash } from 'node:crypto';
-import type { LoadStep } from '#command/load-step.ts';
+import { type LoadStep, loadExpiryMs } from '#command/load-step.ts';
 import { type Engine, noBindings } from '#db/engine.ts';
 import type { PositionStore } from '#db/position.ts';
-import { loadFileBytesMax } from '#limits.ts';
 
-/** By the log's time: whoever loads sends its next piece long before. */
-const staleMs = 30_000;
-
-/** The value that says which load is under way, and the one that says which was the last. */
-const underWayKey = 'load';
+const activeKey = 'load';
 const finishedKey = 'loaded';
 
-/** What is known of the load under way. */
-interface UnderWay {
+interface ActiveLoad {
   readonly id: string;
   readonly bytes: number;
+  /** Log time of its last step. */
   readonly timeMs: number;
+  /** The index since which it has held the write lock without a break; 0 if it holds none. */
+  readonly lockIndex: number;
 }
 
-/** The end of a load, or of a command that came in pieces. */
-export type LoadEnd = Extract<LoadStep, { readonly kind: 'database' | 'command' }>;
+export type LoadEnd = Extract<LoadStep, { readonly kind: 'database' }>;
 
-/** Makes the table of pieces; within a transaction. */
+/** Creates the table of chunks; within a transaction. */
 export const makeLoadTable = (engine: Engine): void => {
   engine.execute(`CREATE TABLE IF NOT EXISTS _stockade_load (
     at INTEGER PRIMARY KEY,
@@ -34,7 +30,10 @@ export const makeLoadTable = (engine: Engine): void => {
 
 const idOf = ({ load }: LoadStep): string => Buffer.from(load).toString('hex');
 
-/** Every method runs within a transaction of the caller; what it says is the same everywhere. */
+const lockIndexAt = (load: ActiveLoad | undefined, timeMs: number): number =>
+  load !== undefined && timeMs - load.timeMs < loadExpiryMs ? load.lockIndex : 0;
+
+/** Methods that write run within a transaction of the caller. */
 export class LoadStore {
   readonly #engine: Engine;
   readonly #store: PositionStore;
@@ -44,53 +43,67 @@ export class LoadStore {
     this.#store = store;
   }
 
-  /** Takes a piece or an abandonment; why not, or undefined. A piece may come again. */
-  take(
-    step: Extract<LoadStep, { readonly kind: 'piece' | 'abandon' }>,
-    timeMs: number,
-  ): string | undefined {
+  /** Applies a step before the last one. Returns why it is refused, if so. Steps may repeat. */
+  take(step: Exclude<LoadStep, LoadEnd>, index: number, timeMs: number): string | undefined {
     const id = idOf(step);
-    const current = this.#underWay();
+    let active = this.#active();
     if (step.kind === 'abandon') {
-      if (current?.id === id) this.clear();
+      if (active?.id === id) this.clear();
       return undefined;
     }
-    const have = current?.id === id ? current.bytes : 0;
-    if (current !== undefined && current.id !== id) {
-      if (timeMs - current.timeMs < staleMs) return 'another load is under way';
+    // A delayed repeat must not take the lock again.
+    if (this.isFinished(step)) return undefined;
+    if (active !== undefined && active.id !== id) {
+      if (timeMs - active.timeMs < loadExpiryMs) return 'another load is under way';
       this.clear();
+      active = undefined;
+    }
+    const bytes = active?.bytes ?? 0;
+    const lockIndex = lockIndexAt(active, timeMs);
+    if (step.kind === 'lock') {
+      this.#write({ id, bytes, timeMs, lockIndex: lockIndex || index });
+      return undefined;
     }
     const end = step.bytes + step.data.length;
-    if (end <= have) return undefined;
-    if (step.bytes !== have) return 'a piece is missing; load it again';
-    if (end > loadFileBytesMax) return `more than ${loadFileBytesMax} bytes are not loaded`;
+    if (end <= bytes) return undefined;
+    if (step.bytes !== bytes) return 'a piece is missing; load it again';
     const insert = this.#engine.prepare('INSERT INTO _stockade_load VALUES (?, ?)');
     insert.run({ anonymous: [BigInt(step.bytes), step.data] });
-    this.#write({ id, bytes: end, timeMs });
+    this.#write({ id, bytes: end, timeMs, lockIndex });
     return undefined;
   }
 
-  /** Whether this end was applied before: whoever asks again did not hear of it. */
-  isFinished(step: LoadEnd): boolean {
+  /** Whether a load holds the write lock at this log time. */
+  blocksWrites(timeMs: number): boolean {
+    return lockIndexAt(this.#active(), timeMs) > 0;
+  }
+
+  /** Whether this load has taken effect already. */
+  isFinished(step: LoadStep): boolean {
     return this.#store.readValue(finishedKey) === idOf(step);
   }
 
-  /** Why the pieces are not what this end says, or undefined. */
-  problemOf(step: LoadEnd): string | undefined {
-    const current = this.#underWay();
-    if (current?.id !== idOf(step)) return 'another load took its place; load it again';
-    if (current.bytes !== step.bytes) return 'a piece is missing; load it again';
+  /** Why the chunks must not replace the database, or undefined. */
+  problemOf(step: LoadEnd, timeMs: number): string | undefined {
+    const active = this.#active();
+    if (active?.id !== idOf(step)) return 'another load took its place; load it again';
+    if (active.bytes !== step.bytes) return 'a piece is missing; load it again';
+    const lockIndex = lockIndexAt(active, timeMs);
+    // Otherwise the file could lack a write that was acknowledged after its copy was taken.
+    if (step.baseIndex > 0 && (lockIndex === 0 || lockIndex > step.baseIndex)) {
+      return 'the load stalled and lost its write lock; load it again';
+    }
     const hash = createHash('sha256');
     for (const piece of this.pieces()) hash.update(piece);
     return hash.digest().equals(step.digest) ? undefined : 'the pieces are not what was sent';
   }
 
-  /** Bytes of all pieces. */
+  /** Total size of the chunks. */
   get bytes(): number {
-    return this.#underWay()?.bytes ?? 0;
+    return this.#active()?.bytes ?? 0;
   }
 
-  /** All pieces in order. */
+  /** All chunks in order. */
   *pieces(): Generator<Uint8Array> {
     const select = this.#engine.prepare('SELECT data FROM _stockade_load ORDER BY at');
     for (const [data] of select.iterate(noBindings, false)) {
@@ -98,19 +111,19 @@ export class LoadStore {
     }
   }
 
-  /** Forgets the pieces, because the load is over: `finished` when it has had its effect. */
+  /** Drops the chunks and the lock. Pass `finished` if the load has taken effect. */
   clear(finished?: LoadEnd): void {
     this.#engine.execute('DELETE FROM _stockade_load');
-    this.#store.writeValue(underWayKey, '');
+    this.#store.writeValue(activeKey, '');
     if (finished !== undefined) this.#store.writeValue(finishedKey, idOf(finished));
   }
 
-  #underWay(): UnderWay | undefined {
-    const text = this.#store.readValue(underWayKey);
-    return typeof text === 'string' && text !== '' ? (JSON.parse(text) as UnderWay) : undefined;
+  #active(): ActiveLoad | undefined {
+    const text = this.#store.readValue(activeKey);
+    return typeof text === 'string' && text !== '' ? (JSON.parse(text) as ActiveLoad) : undefined;
   }
 
-  #write(state: UnderWay): void {
-    this.#store.writeValue(underWayKey, JSON.stringify(state));
+  #write(load: ActiveLoad): void {
+    this.#store.writeValue(activeKey, JSON.stringify(load));
   }
 }

@@ -1,95 +1,189 @@
-// A database file of a user on its way in: written as it comes, then checked and converted. Runs in
-// a process of its own; whatever is left over is removed when that ends.
+// The files of one load, in the load process: the input as it arrives, and the validated database
+// file that is made from it.
 import { join } from 'node:path';
+import { removeBackupFile } from '#db/backup/backup-copy.ts';
+import { recordedSettings } from '#db/cluster-settings.ts';
+import { currentDatabaseFiles } from '#db/database-files.ts';
 import { emptyFolder, uploadsFolder } from '#db/generations.ts';
+import { copyDatabase } from '#db/image/copy-database.ts';
+import { piecesOf } from '#db/image/pieces.ts';
 import { requireRoom } from '#db/image/require-room.ts';
+import { PositionStore } from '#db/position.ts';
+import { writeText } from '#db/result-text.ts';
+import { CodedError } from '#errors.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
-import { dropFile } from '#io/large-file.ts';
+import { dropFile, syncedAsWritten } from '#io/large-file.ts';
 import type { Random } from '#io/random.ts';
-import { loadFileBytesMax } from '#limits.ts';
-import { type ConvertedFile, convertFile } from './convert-file.ts';
-import { loadTimes } from './load-bounds.ts';
-import { refuseFile } from './refuse-file.ts';
+import { type ConvertedFile, convertFile, dropInternalTables } from './convert-file.ts';
+import { planScript, type ScriptPlan } from './plan-script.ts';
+import { readScript, type ScriptStatement } from './read-script.ts';
+import { runScript } from './run-script.ts';
 
-/** What it needs. */
 export interface UploadOptions {
   readonly dataFolder: string;
   readonly files: FileSystem;
   readonly random: Random;
 }
 
-/** Room is asked for so many bytes ahead, and anew behind them: a small disk takes a small file. */
-const roomStepBytes = 1024 * 1024;
+/** How the input is loaded; see docs/formats/load.md. */
+export type UploadPlan =
+  | { readonly kind: 'request'; readonly text: string }
+  /** `bytes`: how much data the build has to go through. */
+  | { readonly kind: 'replace' | 'extend'; readonly bytes: number };
 
-const nameBytes = 12;
+export interface BuiltFile extends ConvertedFile {
+  /** The applied index of the database that it extends; 0 if it replaces the database. */
+  readonly baseIndex: number;
+  /** The element of `results` for SQL text, as JSON; empty for a database file. */
+  readonly result: string;
+}
 
-/** See the head of this file. */
+/**
+ * Free space that a load needs, in multiples of its size: the converted file, its chunks in the log
+ * and in the old database, and the new database. The input is removed before those are written.
+ */
+const copiesOnDisk = 4;
+
+const chunkBytes = 1024 * 1024;
+const seedBytes = 16;
+
+/** rqlite recognizes a database file by these bytes. */
+const databaseMagic = 'SQLite format';
+const failedDumpEnd = 'ROLLBACK; -- due to errors';
+
+const refuse = (message: string, hint: string): CodedError =>
+  new CodedError('bad_request', message, { hint, applied: 'no' });
+
+/** Call `write` for all input, then `plan` unless it is known to be a database file, then `build`. */
 export class Upload {
-  readonly #files: FileSystem;
-  readonly #folder: string;
-  readonly #sent: string;
-  readonly #made: string;
-  readonly #file: OpenFile;
+  readonly #options: UploadOptions;
+  readonly #directory: string;
+  readonly #inputPath: string;
+  readonly #scratchPath: string;
+  readonly #outputPath: string;
+  readonly #input: OpenFile;
   #bytes = 0;
-  #roomFor = 0;
-  #converted: OpenFile | undefined;
+  #spaceCheckedUpTo = 0;
+  #script: (ScriptPlan & { readonly replace: boolean }) | undefined;
+  #output: OpenFile | undefined;
 
-  /** @throws CodedError `disk_full` */
-  constructor({ dataFolder, files, random }: UploadOptions) {
-    this.#files = files;
-    this.#folder = uploadsFolder(dataFolder);
-    // One at a time: what lies there is of one that was killed.
-    emptyFolder(this.#folder, files);
-    const name = join(this.#folder, Buffer.from(random.bytes(nameBytes)).toString('hex'));
-    this.#sent = `${name}-sent.sqlite`;
-    this.#made = `${name}-made.sqlite`;
-    this.#requireRoom(0);
-    this.#file = files.create(this.#sent);
+  constructor(options: UploadOptions) {
+    this.#options = options;
+    this.#directory = uploadsFolder(options.dataFolder);
+    // A node takes one load at a time, so anything here was left by a killed process.
+    emptyFolder(this.#directory, options.files);
+    const prefix = join(this.#directory, Buffer.from(options.random.bytes(12)).toString('hex'));
+    this.#inputPath = `${prefix}-input`;
+    this.#scratchPath = `${prefix}-scratch`;
+    this.#outputPath = `${prefix}-output`;
+    this.#input = syncedAsWritten(options.files.create(this.#inputPath));
   }
 
-  /** The next bytes. @throws CodedError `bad_request` for too many, `disk_full` */
+  /** @throws CodedError `disk_full` */
   write(bytes: Uint8Array): void {
     const end = this.#bytes + bytes.length;
-    if (end > loadFileBytesMax) throw refuseFile(`it has more than ${loadFileBytesMax} bytes`);
-    if (end > this.#roomFor) this.#requireRoom(end);
-    this.#file.write([bytes], this.#bytes);
+    if (end > this.#spaceCheckedUpTo) {
+      this.#spaceCheckedUpTo = end + chunkBytes;
+      requireRoom(this.#directory, copiesOnDisk * end - this.#bytes, this.#options.files);
+    }
+    this.#input.write([bytes], this.#bytes);
     this.#bytes = end;
   }
 
-  /** All bytes are here. @throws CodedError `bad_request` with the reason; MachineError */
-  finish(): ConvertedFile {
-    this.#file.close();
-    const converted = convertFile(this.#sent, this.#made, this.#files);
-    this.#converted = this.#files.open(this.#made, 'write');
-    const sent = this.#files.open(this.#sent, 'write');
-    this.clear();
-    dropFile(sent);
+  /**
+   * @param replace SQL text starts from an empty database
+   * @throws CodedError `bad_request`
+   */
+  plan(replace: boolean): UploadPlan {
+    const bytes = this.#bytes;
+    if (this.#peek(0).startsWith(databaseMagic)) return { kind: 'replace', bytes };
+    if (
+      this.#peek(Math.max(0, bytes - 32))
+        .trimEnd()
+        .endsWith(failedDumpEnd)
+    ) {
+      throw refuse('sqlite3 met an error while it wrote this dump', 'Dump again, or use .recover.');
+    }
+    const script = planScript(this.#statements());
+    this.#script = { ...script, replace };
+    if (replace) {
+      if (script.commits) return { kind: 'replace', bytes };
+      throw refuse(
+        'invalid SQLite data',
+        'Only a database file, or a dump with BEGIN and COMMIT, can replace the database.',
+      );
+    }
+    if (script.request !== undefined) {
+      // rqlite returns one empty result for blank text, and none for an empty body.
+      return { kind: 'request', text: script.request || (bytes > 0 ? ' ' : '') };
+    }
+    const { dataFolder, files } = this.#options;
+    const current = files.status(currentDatabaseFiles(dataFolder, files).database);
+    return { kind: 'extend', bytes: bytes + (current?.bytes ?? 0) };
+  }
+
+  /** @throws CodedError `bad_request`, `statement_refused`, `disk_full`; MachineError */
+  async build(timeMs: number): Promise<BuiltFile> {
+    const { dataFolder, files, random } = this.#options;
+    const script = this.#script;
+    if (script === undefined) {
+      return { ...this.#convert(this.#inputPath, false), baseIndex: 0, result: '' };
+    }
+    const path = this.#scratchPath;
+    let baseIndex = 0;
+    let foreignKeys = false;
+    const bytesMax = files.space(this.#directory).freeBytes / copiesOnDisk;
+    if (script.replace) files.create(path).close();
+    else {
+      await copyDatabase(dataFolder, path, copiesOnDisk, files, (snapshot) => {
+        const store = new PositionStore(snapshot);
+        baseIndex = store.read().index;
+        foreignKeys = recordedSettings(store)?.foreignKeys === true;
+      });
+      dropInternalTables(path, true);
+    }
+    const seed = random.bytes(seedBytes);
+    const options = { isDump: script.isDump, foreignKeys, bytesMax, timeMs, seed };
+    const { lastInsertId, rowsAffected } = runScript(path, this.#statements(), options);
+    const result = writeText(0, lastInsertId, rowsAffected, 0);
+    return { ...this.#convert(path, true), baseIndex, result };
+  }
+
+  /** Reads from the built file. */
+  read(into: Uint8Array, position: number): number {
+    return this.#output?.read(into, position) ?? 0;
+  }
+
+  /** Frees all disk space. */
+  close(): void {
+    this.#unlink();
+    if (this.#output !== undefined) dropFile(this.#output);
+    this.#output = undefined;
+  }
+
+  #convert(path: string, keepStatistics: boolean): ConvertedFile {
+    const { files } = this.#options;
+    const converted = convertFile(path, this.#outputPath, files, keepStatistics);
+    this.#output = files.open(this.#outputPath, 'write');
+    const source = files.open(path, 'write');
+    this.#unlink();
+    dropFile(source);
+    dropFile(this.#input);
     return converted;
   }
 
-  /** A piece of what was made. */
-  read(into: Uint8Array, position: number): number {
-    return this.#converted?.read(into, position) ?? 0;
-  }
-
-  /** Removes the files; what was made stays readable here. */
-  clear(): void {
-    for (const path of [this.#sent, this.#made]) {
-      for (const suffix of ['', '-wal', '-shm', '-journal']) {
-        if (this.#files.status(path + suffix) !== undefined) this.#files.remove(path + suffix);
-      }
+  #unlink(): void {
+    for (const path of [this.#inputPath, this.#scratchPath, this.#outputPath]) {
+      removeBackupFile(path, this.#options.files);
     }
   }
 
-  /** Gives all its room back. */
-  close(): void {
-    this.clear();
-    if (this.#converted !== undefined) dropFile(this.#converted);
-    this.#converted = undefined;
+  #peek(position: number): string {
+    const bytes = Buffer.alloc(32);
+    return bytes.toString('latin1', 0, this.#input.read(bytes, position));
   }
 
-  #requireRoom(bytes: number): void {
-    this.#roomFor = bytes + roomStepBytes;
-    requireRoom(this.#folder, loadTimes * this.#roomFor, this.#files);
+  #statements(): Iterable<ScriptStatement> {
+    return readScript(piecesOf(this.#input, this.#bytes, chunkBytes));
   }
 }

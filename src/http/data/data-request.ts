@@ -9,7 +9,7 @@ import type { Running } from '#http/running/running-requests.ts';
 /** What is asked. */
 export interface DataRequest {
   /**
-   * `load`: SQL text to load, in parts, in `texts`. `load-step`: the bytes of one are the one
+   * `load`: as `execute`, with the permission `load`. `load-step`: the bytes of one are the one
    * parameter of the one statement.
    */
   readonly kind: ForwardKind;

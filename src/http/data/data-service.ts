@@ -13,7 +13,6 @@ import { nothingDone } from './nothing-done.ts';
 import { proposeFileStep } from './propose-step.ts';
 import { type JudgedDone, ReadRunner } from './read-runner.ts';
 import { replyAtOnce } from './reply-at-once.ts';
-import { TextLoader } from './text-loader.ts';
 import { isStep, olderLeaderSaid, TransactionRunner } from './transaction-runner.ts';
 import { WriteRunner } from './write-runner.ts';
 
@@ -52,7 +51,6 @@ export class DataService {
   readonly #nowMs: () => number;
   readonly #reads: ReadRunner;
   readonly #writes: WriteRunner;
-  readonly #texts: TextLoader;
   readonly #transactions: TransactionRunner;
   readonly #onFault: OnFault;
   readonly #running: RunningRequests;
@@ -72,7 +70,6 @@ export class DataService {
     this.#reads = new ReadRunner(backend, limits, running, onFault);
     this.#readJudge = new Judge(backend, true, onFault);
     this.#writeJudge = new Judge(backend, false, onFault);
-    this.#texts = new TextLoader(backend, onFault);
     this.#transactions = new TransactionRunner(backend, this.#writeJudge, running, onFault);
     this.#writes = new WriteRunner(
       backend,
@@ -242,17 +239,12 @@ export class DataService {
     retry: DataDone,
     readAttempts = schemaAttemptsMax,
   ): void {
-    if (request.kind === 'execute') {
+    if (request.kind === 'execute' || request.kind === 'load') {
       this.#writes.run(request, retry);
       return;
     }
     if (isStep(request.kind)) {
       this.#transactions.run(request, retry);
-      return;
-    }
-    if (request.kind === 'load') {
-      if (!this.#running.enter(request, 'proposed')) return;
-      void this.#texts.run(request).then((reply) => retry(reply));
       return;
     }
     if (request.kind === 'load-step') {

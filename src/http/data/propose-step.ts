@@ -1,6 +1,4 @@
-// One step of a load, proposed by the leader's front: as it comes from a file that was checked
-// here, or from another node's front, which may send pieces and files but no commands, because
-// those are judged by nobody after this.
+// Proposes one step of a load on the leader, for this node or for the one that forwarded it.
 import type { LoadStep } from '#command/load-step.ts';
 import { decodeLoadStep, encodeLoadStep } from '#command/load-step-codec.ts';
 import { type Outcome, renderBits } from '#command/outcome.ts';
@@ -12,10 +10,10 @@ import { loadStepDeadlineMs } from '#http/front-limits.ts';
 import { type DataReply, type DataRequest, resultsReply } from './data-request.ts';
 
 /** Pieces and files name no schema: this is never behind. */
-export const anySchema = Number.MAX_SAFE_INTEGER;
+const anySchema = Number.MAX_SAFE_INTEGER;
 
 /** What a proposal came to. */
-export const dataReplyOf = (reply: ProposeReply): DataReply => {
+const dataReplyOf = (reply: ProposeReply): DataReply => {
   if (reply.kind === 'refused') {
     return { kind: 'error', answer: codedAnswer(reply.code, reply.message, reply.applied) };
   }
@@ -42,7 +40,7 @@ const outcomeFrom = (bytes: Buffer): Outcome | undefined => {
 };
 
 /** Proposes a step; the reply's `error` says why it was not taken. */
-export const proposeStep = (
+const proposeStep = (
   backend: Pick<Backend, 'propose'>,
   step: LoadStep,
   about: {
@@ -87,7 +85,7 @@ const stepOf = (request: DataRequest): LoadStep | undefined => {
   if (!(bytes instanceof Uint8Array)) return undefined;
   try {
     const step = decodeLoadStep(bytes);
-    return step.kind === 'command' || step.user !== request.user ? undefined : step;
+    return step.user !== request.user ? undefined : step;
   } catch (error) {
     if (error instanceof CodedError) return undefined;
     throw error;

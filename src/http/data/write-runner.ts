@@ -66,7 +66,7 @@ export class WriteRunner {
       return;
     }
     const { statements, schemaIndex, quick: small } = judgement;
-    const texts = loggedTexts(judgement, request.kind !== 'execute');
+    const texts = loggedTexts(judgement, request.kind === 'request');
     if (texts === undefined) {
       done({ kind: 'error', answer: onlyByItself });
       return;

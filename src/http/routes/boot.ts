@@ -5,8 +5,7 @@ import { CodedError } from '#errors.ts';
 import type { StreamedRoute } from '#http/route.ts';
 import { fileLoadErrors } from '#http/route-about.ts';
 import { requireLeader } from './at-leader.ts';
-import { loadFile } from './db-load.ts';
-import { readLoadBody } from './load-body.ts';
+import { loadBody } from './db-load.ts';
 
 /** The route. */
 export const boot: StreamedRoute = {
@@ -30,11 +29,7 @@ export const boot: StreamedRoute = {
     await requireLeader(services, timeoutMs, 'no');
     if (backend.view.role !== 'leader') throw notHere('not leader');
     if ((await backend.nodes(true, timeoutMs)).length > 1) throw notHere('not single-node');
-    const body = await readLoadBody(message, () => backend.openLoad());
-    if (body.kind === 'text') {
-      throw new CodedError('bad_request', 'invalid SQLite data', { applied: 'no' });
-    }
-    const servedBy = await loadFile(exchange, services, body.file);
+    const { servedBy } = await loadBody(exchange, services, message, true);
     const from = servedBy === '' ? services.advertisedAddress : servedBy;
     return { status: 200, contentType: '', body: '', headers: ['X-RQLITE-SERVED-BY', from] };
   },

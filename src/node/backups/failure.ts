@@ -20,5 +20,7 @@ export const failureOf = (error: unknown): BackupFailed => {
 };
 
 /** From the pipe. */
-export const errorOf = ({ code, message, hint }: BackupFailed): CodedError =>
-  new CodedError(code as ErrorCode, message, { hint });
+export const errorOf = (
+  { code, message, hint }: BackupFailed,
+  details: CodedError['details'] = {},
+): CodedError => new CodedError(code as ErrorCode, message, { ...details, hint });

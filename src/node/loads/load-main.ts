@@ -1,66 +1,62 @@
-// The main program of the process that takes a database file in: bytes of a user are written,
-// opened and converted here and nowhere else. It ends when the front lets go of it, or is gone, and
-// leaves nothing on the disk.
-
+// The load process. It parses, runs and validates untrusted input, and can be killed at any time.
+import { uploadsFolder } from '#db/generations.ts';
 import { Upload } from '#db/load/upload.ts';
 import { standBack } from '#io/stand-back.ts';
-import { frameBytesMax } from '#limits.ts';
+import { resultFrameBytesMax } from '#limits.ts';
 import { failureOf } from '#node/backups/failure.ts';
 import { systemEffects } from '#node/node-effects.ts';
+import { endWithParent } from '#node/orphan-guard.ts';
 import {
-  finishLoad,
-  type LoadProblem,
+  buildLoad,
+  type LoadReply,
+  planLoad,
   readLoad,
   startLoad,
-  takeLoad,
+  writeLoad,
 } from '#node/seams/load-seam.ts';
+import { spillInto } from '#node/spill-into.ts';
 import { pipeToParent } from '#process/child.ts';
 import { exitNow } from '#process/exit.ts';
-import { Seam } from '#process/seam.ts';
+import { type Method, Seam } from '#process/seam.ts';
 
-let upload: Upload | undefined;
+let cleanUp = (): void => undefined;
 
-const seam = new Seam(pipeToParent(), {
-  frameBytesMax,
+const channel = new Seam(pipeToParent(), {
+  frameBytesMax: resultFrameBytesMax,
   onClose: () => {
-    upload?.close();
+    cleanUp();
     exitNow(0);
   },
 });
 
-standBack();
+const serve = <Request, Value>(
+  method: Method<Request, LoadReply<Value>>,
+  work: (request: Request) => Value | Promise<Value>,
+): void =>
+  channel.serve(method, (request, reply) => {
+    new Promise<Value>((resolve) => resolve(work(request))).then(
+      (value) => reply({ kind: 'done', value }),
+      (error: unknown) => reply(failureOf(error)),
+    );
+  });
 
-const tried = (step: () => void): LoadProblem => {
-  try {
-    step();
-    return {};
-  } catch (error) {
-    return { failed: failureOf(error) };
-  }
-};
-
-seam.serve(startLoad, ({ folder }, reply) => {
-  reply(
-    tried(() => {
-      upload = new Upload({ dataFolder: folder, ...systemEffects });
-    }),
-  );
-});
-
-seam.serve(takeLoad, (bytes, reply) => reply(tried(() => upload?.write(bytes))));
-
-seam.serve(finishLoad, (_request, reply) => {
-  try {
-    const made = upload?.finish();
-    if (made !== undefined) {
-      reply({ kind: 'made', bytes: made.bytes, digest: made.digest.toString('hex') });
-    }
-  } catch (error) {
-    reply(failureOf(error));
-  }
-});
-
-seam.serve(readLoad, ({ position, bytes }, reply) => {
-  const piece = Buffer.allocUnsafe(bytes);
-  reply(piece.subarray(0, upload?.read(piece, position) ?? 0));
+serve(startLoad, (dataFolder) => {
+  spillInto(uploadsFolder(dataFolder));
+  const upload = new Upload({ dataFolder, ...systemEffects });
+  cleanUp = () => upload.close();
+  serve(writeLoad, (bytes) => upload.write(bytes));
+  serve(planLoad, ({ replace }) => {
+    const plan = upload.plan(replace);
+    // A load that holds the write lock keeps its priority: other writes wait for it.
+    if (plan.kind === 'replace') standBack();
+    return plan;
+  });
+  serve(buildLoad, () => {
+    endWithParent();
+    return upload.build(Date.now());
+  });
+  channel.serve(readLoad, ({ position, bytes }, reply) => {
+    const chunk = Buffer.allocUnsafe(bytes);
+    reply(chunk.subarray(0, upload.read(chunk, position)));
+  });
 });

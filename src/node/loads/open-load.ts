@@ -1,17 +1,21 @@
-// A database file on its way in, seen from the front: bytes go to a process of their own, no faster
-// than it writes them; what it makes of them is read back piece by piece.
-
-import { randomBytes } from 'node:crypto';
+// Starts the load process and drives it from the API server.
 import { fileURLToPath } from 'node:url';
-import { loadIdBytes } from '#command/load-step.ts';
 import { clearFolder, uploadsFolder } from '#db/generations.ts';
-import { CodedError, type ErrorCode } from '#errors.ts';
-import type { FileToLoad, LoadableFile } from '#http/backend.ts';
+import { CodedError } from '#errors.ts';
+import type { LoadJob } from '#http/backend.ts';
 import { systemErrorCode, systemFiles } from '#io/file-system.ts';
-import { frameBytesMax } from '#limits.ts';
+import { loadBytesPerMsMin, resultFrameBytesMax } from '#limits.ts';
+import { errorOf } from '#node/backups/failure.ts';
+import { uncompressed } from '#node/backups/fetch-backup.ts';
 import { letGo } from '#node/let-go.ts';
-import type { BackupFailed } from '#node/seams/backup-seam.ts';
-import { finishLoad, readLoad, startLoad, takeLoad } from '#node/seams/load-seam.ts';
+import {
+  buildLoad,
+  type LoadReply,
+  planLoad,
+  readLoad,
+  startLoad,
+  writeLoad,
+} from '#node/seams/load-seam.ts';
 import { spawnChild } from '#process/child.ts';
 import { Seam } from '#process/seam.ts';
 
@@ -20,27 +24,18 @@ const program = fileURLToPath(new URL('./load-main.ts', import.meta.url));
 /** No core files, and address space in KiB: a file of a user must not take all memory. */
 const limits = 'ulimit -c 0; ulimit -v 16000000';
 
-/**
- * A gigabyte is checked and written anew in about a minute; a file made to take for ever does not
- * have more.
- */
-const finishDeadlineMs = 10 * 60_000;
-
-/** To start, or to write or read one piece; until it ends this node takes no other file. */
+/** For every call; those that go through all the data get more in proportion. */
 const stepDeadlineMs = 120_000;
 
 /** A process that was let go of removes its files; by then it is killed. */
 const cleanUpMs = 60_000;
 
 const gone = (cause: unknown): CodedError =>
-  new CodedError('storage_failed', 'the process that checks the file ended', {
+  new CodedError('storage_failed', 'the load process ended', {
     cause,
     applied: 'no',
-    hint: 'Either the file needs more memory or time than it may, or the log says more.',
+    hint: 'The input may need too much memory or time; see the log.',
   });
-
-const errorFrom = ({ code, message, hint }: BackupFailed): CodedError =>
-  new CodedError(code as ErrorCode, message, { hint, applied: 'no' });
 
 /** Of a process that was killed. What the disk refuses to remove is tried again by the next. */
 const clearUploads = (folder: string): void => {
@@ -51,24 +46,27 @@ const clearUploads = (folder: string): void => {
   }
 };
 
-/** A file being taken in, with the end of its process. */
-export interface OpenLoad extends FileToLoad {
-  readonly ended: Promise<unknown>;
-}
-
-/** Starts taking a file in. @throws CodedError `disk_full`, `storage_failed` */
-export const openLoad = async (folder: string): Promise<OpenLoad> => {
+/** @throws CodedError `storage_failed` */
+export const openLoad = async (
+  folder: string,
+): Promise<LoadJob & { readonly ended: Promise<unknown> }> => {
   const child = spawnChild({
     file: program,
-    execArguments: ['--max-semi-space-size=2'],
+    execArguments: ['--max-semi-space-size=8'],
     title: 'stockade-load',
     takesHandle: false,
     shellLimits: limits,
   });
-  const seam = new Seam(child.stream, { frameBytesMax, onClose: () => undefined });
+  const seam = new Seam(child.stream, {
+    frameBytesMax: resultFrameBytesMax,
+    onClose: () => undefined,
+  });
   const release = letGo(child, seam, cleanUpMs);
-  const asked = async <Reply>(reply: Promise<Reply>, withinMs = stepDeadlineMs): Promise<Reply> => {
-    const timer = setTimeout(() => child.kill(), withinMs);
+  const asked = async <Reply>(reply: Promise<Reply>, bytes = 0): Promise<Reply> => {
+    const timer = setTimeout(
+      () => child.kill(),
+      Math.min(stepDeadlineMs + bytes / loadBytesPerMsMin, 2 ** 31 - 1),
+    );
     try {
       return await reply;
     } catch (error) {
@@ -78,19 +76,27 @@ export const openLoad = async (folder: string): Promise<OpenLoad> => {
     }
   };
   const ended = child.ended.then(() => clearUploads(folder));
-  const load: OpenLoad = {
-    ended,
-    write: async (bytes) => {
-      const { failed } = await asked(seam.ask(takeLoad, bytes));
-      if (failed !== undefined) throw errorFrom(failed);
+  const call = async <Value>(pending: Promise<LoadReply<Value>>, bytes = 0): Promise<Value> => {
+    const reply = await asked(pending, bytes);
+    if (reply.kind === 'failed') throw errorOf(reply, { applied: 'no' });
+    return reply.value;
+  };
+  let workBytes = 0;
+  const load: LoadJob = {
+    receive: async (chunks, replace) => {
+      for await (const chunk of inBlocks(decompressed(inBlocks(chunks)))) {
+        await call(seam.ask(writeLoad, chunk));
+        workBytes += chunk.length;
+      }
+      const plan = await call(seam.ask(planLoad, { replace }), workBytes);
+      if (plan.kind !== 'request') workBytes = plan.bytes;
+      return plan;
     },
-    finish: async (): Promise<LoadableFile> => {
-      const made = await asked(seam.ask(finishLoad, undefined), finishDeadlineMs);
-      if (made.kind === 'failed') throw errorFrom(made);
+    build: async () => {
+      const built = await call(seam.ask(buildLoad, undefined), workBytes);
       return {
-        id: randomBytes(loadIdBytes),
-        bytes: made.bytes,
-        digest: Buffer.from(made.digest, 'hex'),
+        ...built,
+        digest: Buffer.from(built.digest, 'hex'),
         read: (position, bytes) => asked(seam.ask(readLoad, { position, bytes })),
       };
     },
@@ -100,12 +106,40 @@ export const openLoad = async (folder: string): Promise<OpenLoad> => {
     },
   };
   try {
-    const { failed } = await asked(seam.ask(startLoad, { folder }));
-    if (failed !== undefined) throw errorFrom(failed);
-    return load;
+    await call(seam.ask(startLoad, folder));
+    return { ...load, ended };
   } catch (error) {
     // The next one may begin when this is thrown, in the same folder.
     await load.release();
     throw error;
   }
 };
+
+const blockBytes = 256 * 1024;
+
+/** Joins small chunks: each block costs a round trip, and the first must show the file type. */
+async function* inBlocks(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  const held: Buffer[] = [];
+  let bytes = 0;
+  for await (const chunk of chunks) {
+    held.push(chunk);
+    bytes += chunk.length;
+    if (bytes < blockBytes) continue;
+    yield Buffer.concat(held.splice(0));
+    bytes = 0;
+  }
+  if (bytes > 0) yield Buffer.concat(held);
+}
+
+async function* decompressed(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  try {
+    yield* uncompressed(chunks);
+  } catch (cause) {
+    if (systemErrorCode(cause)?.startsWith('Z_') !== true) throw cause;
+    throw new CodedError('bad_request', 'the gzip data is truncated or corrupt', {
+      hint: 'Nothing was changed.',
+      applied: 'no',
+      cause,
+    });
+  }
+}

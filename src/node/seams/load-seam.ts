@@ -1,40 +1,38 @@
-// What a front says to the process that checks a database file and makes one of ours of it.
+// The IPC methods of the load process. They mirror the class `Upload`.
+import type { BuiltFile, UploadPlan } from '#db/load/upload.ts';
 import { bytesCodec, emptyCodec, jsonCodec, type Method } from '#process/seam.ts';
 import type { BackupFailed } from './backup-seam.ts';
 import { type ImagePiece, pieceCodec } from './image-seam.ts';
 
-/** Whether it goes on: undefined when it does. */
-export type LoadProblem = { readonly failed?: BackupFailed };
+export type LoadReply<Value> = { readonly kind: 'done'; readonly value: Value } | BackupFailed;
 
-/** A file that may be replicated, or why not. */
-export type LoadMade =
-  | { readonly kind: 'made'; readonly bytes: number; readonly digest: string }
-  | BackupFailed;
-
-/** Prepares for a file in this data folder; the first thing said. */
-export const startLoad: Method<{ readonly folder: string }, LoadProblem> = {
+/** The first call; names the data directory. */
+export const startLoad: Method<string, LoadReply<void>> = {
   kind: 1,
   request: jsonCodec(),
   reply: jsonCodec(),
 };
 
-/** The next bytes; the answer comes when they are written. */
-export const takeLoad: Method<Uint8Array, LoadProblem> = {
+export const writeLoad: Method<Uint8Array, LoadReply<void>> = {
   kind: 2,
   request: { encode: (bytes) => bytes, decode: (bytes) => bytes },
   reply: jsonCodec(),
 };
 
-/** All bytes are there: checks them and makes a file of them that may be replicated. */
-export const finishLoad: Method<undefined, LoadMade> = {
+export const planLoad: Method<{ readonly replace: boolean }, LoadReply<UploadPlan>> = {
   kind: 3,
+  request: jsonCodec(),
+  reply: jsonCodec(),
+};
+
+export const buildLoad: Method<undefined, LoadReply<BuiltFile>> = {
+  kind: 4,
   request: emptyCodec,
   reply: jsonCodec(),
 };
 
-/** A piece of that file. */
 export const readLoad: Method<ImagePiece, Uint8Array> = {
-  kind: 4,
+  kind: 5,
   request: pieceCodec,
   reply: bytesCodec,
 };

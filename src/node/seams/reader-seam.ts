@@ -3,7 +3,6 @@
 import type { SeenSchema } from '#command/seen-schema.ts';
 import { noBytes, WireReader, WireWriter, wireType } from '#command/wire.ts';
 import type { ChangesFound, ChangesWanted } from '#db/changes/read-changes.ts';
-import type { SplitDump } from '#db/load/split-dump.ts';
 import type { ContentHash, JudgeReply, JudgeRequest } from '#db/reader.ts';
 import {
   emptyCodec,
@@ -138,13 +137,6 @@ export const judgeTexts: Method<JudgeRequest, JudgeReply> = {
   kind: 2,
   request: jsonCodec(),
   reply: verdictsCodec,
-};
-
-/** Takes SQL text that is to be loaded apart. */
-export const splitText: Method<string, SplitDump> = {
-  kind: 7,
-  request: jsonCodec(),
-  reply: jsonCodec(),
 };
 
 /** Runs a read in one snapshot. */

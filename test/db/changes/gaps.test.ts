@@ -115,7 +115,7 @@ test('a database file that is loaded is a gap, and writes to it are captured', (
   executed(writer, [table]);
   executed(writer, ['INSERT INTO t VALUES (1, 1)']);
   const file = fileOf(t, 'CREATE TABLE other(a); INSERT INTO other VALUES (1);');
-  applySteps(writer, stepsOf(converted(t, file), 'database'));
+  applySteps(writer, stepsOf(converted(t, file)));
   const { appliedIndex } = writer.state;
   executed(writer, ['INSERT INTO other VALUES (2)']);
   assert.deepEqual(texts(folder).slice(1), [

@@ -5,14 +5,12 @@ import { makeBackup } from '#db/backup/make-backup.ts';
 import { contentOfFile, takenStateOf } from '#db/backup/taken-state.ts';
 import { currentDatabaseFiles } from '#db/database-files.ts';
 import { type Engine, noBindings, openEngine } from '#db/engine.ts';
-import { splitDump } from '#db/load/split-dump.ts';
 import type { Reader } from '#db/reader.ts';
 import { hasRowids, tablesOf } from '#db/schema-objects.ts';
 import type { Writer } from '#db/writer.ts';
 import { CodedError } from '#errors.ts';
-import { judgedSegment } from '#http/data/judged-segment.ts';
 import { bytesOf, cluster, filledWriter, imageOf, take } from '../image/support.ts';
-import { converted, fileWith } from '../load/support.ts';
+import { applySteps, built, converted, fileWith, stepsOf } from '../load/support.ts';
 import {
   capturing,
   type Ending,
@@ -130,16 +128,10 @@ export class Replicas {
     }
     const folder = temporaryFolder(this.#context);
     const writer = writerIn(this.#context, folder, this.#settings);
-    const split = splitDump(dump);
-    assert.equal(split.kind, 'segments');
-    for (const segment of split.segments.filter(({ transaction }) => transaction)) {
-      const texts = segment.texts.filter((_text, at) => !segment.own.includes(at));
-      const reply = readerIn(this.#context, folder).judge({ ...segment, texts, heavy: true });
-      const judged = judgedSegment(segment, { kind: 'verdicts', ...reply }, true);
-      if (judged.kind === 'refused') assert.fail(`the dump is refused: ${judged.answer.message}`);
-      const results = executed(writer, judged.texts, judged);
-      assert.doesNotMatch(results, /error/, `the dump fails: ${results}`);
-    }
+    // What follows the COMMIT reads views, which may fail or never end.
+    const committed = dump.slice(0, dump.lastIndexOf('COMMIT;') + 'COMMIT;'.length);
+    const bytes = converted(this.#context, built(this.#context, committed));
+    assert.equal(applySteps(writer, stepsOf(bytes)), '[]');
     assert.deepEqual(linesOf(this.dump(folder)), linesOf(dump), 'the dump loads as something else');
   }
 }

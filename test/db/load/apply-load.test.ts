@@ -2,7 +2,6 @@
 // and restarts, and never a piece of one in another.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { encodeCommand } from '#command/command-codec.ts';
 import type { LoadStep } from '#command/load-step.ts';
 import { openReader } from '#db/open-reader.ts';
 import type { CommittedEntry, Writer } from '#db/writer.ts';
@@ -11,7 +10,6 @@ import {
   effects,
   entryTimeMs,
   executed,
-  tableOf,
   temporaryFolder,
   writerIn,
 } from '../support.ts';
@@ -54,7 +52,7 @@ test('a loaded file takes the place of the database, and later entries are appli
   const writer = writerIn(t, folder, { cluster: 'c1' });
   executed(writer, ['CREATE TABLE old(x)', 'INSERT INTO old VALUES (1)']);
   const bytes = converted(t, fileOf(t, sample));
-  const steps = stepsOf(bytes, 'database');
+  const steps = stepsOf(bytes);
   assert.ok(steps.length > 3);
   const end = steps.at(-1);
   assert.ok(end !== undefined);
@@ -137,17 +135,17 @@ test('replicas agree on loads, whatever their batches and restarts are', (t) => 
       add((index) => commandEntry(index, ['INSERT INTO w VALUES (random())'], { schemaIndex }));
     }
   };
-  load(stepsOf(file, 'database', 1).slice(0, 3));
+  load(stepsOf(file, 1).slice(0, 3));
   // By the log's time the first one is given up.
-  for (const step of stepsOf(other, 'database', 2)) {
+  for (const step of stepsOf(other, 2)) {
     add((index) => stepEntry(index, step, entryTimeMs + 60_000));
   }
   schemaIndex = entries.length;
   add((index) => commandEntry(index, ['CREATE TABLE w(x)'], { schemaIndex }));
   schemaIndex = entries.length;
-  load(stepsOf(file, 'database', 3).slice(0, 2));
+  load(stepsOf(file, 3).slice(0, 2));
   load([{ kind: 'abandon', load: idOf(3), user: '', requestId: '' }]);
-  load(stepsOf(file, 'database', 4));
+  load(stepsOf(file, 4));
   schemaIndex = entries.length - 1;
   add((index) => commandEntry(index, ["INSERT INTO people(name) VALUES ('z')"], { schemaIndex }));
   const never = (): boolean => false;
@@ -175,7 +173,7 @@ test('what is wrong with pieces is said alike everywhere, and changes nothing', 
   const writer = writerIn(t, folder);
   executed(writer, ['CREATE TABLE old(x)']);
   const bytes = converted(t, fileOf(t, sample));
-  const steps = stepsOf(bytes, 'database');
+  const steps = stepsOf(bytes);
   const [first, second] = steps;
   const end = steps.at(-1);
   assert.ok(first !== undefined && second !== undefined && end !== undefined);
@@ -183,18 +181,15 @@ test('what is wrong with pieces is said alike everywhere, and changes nothing', 
   assert.match(applySteps(writer, [second]), /a piece is missing/);
   assert.equal(applySteps(writer, [first, first]), done);
   assert.match(applySteps(writer, [end]), /a piece is missing/);
-  assert.match(
-    applySteps(writer, stepsOf(bytes, 'database', 2).slice(0, 1)),
-    /another load is under way/,
-  );
+  assert.match(applySteps(writer, stepsOf(bytes, 2).slice(0, 1)), /another load is under way/);
   // One piece is another one than the digest says.
   const wrong = Buffer.from(bytes);
   wrong[bytes.length - 1] = 1 ^ (wrong[bytes.length - 1] ?? 0);
-  const mixed = [...stepsOf(wrong, 'database').slice(1, -1), end];
+  const mixed = [...stepsOf(wrong).slice(1, -1), end];
   assert.match(applySteps(writer, mixed), /not what was sent/);
   assert.match(tables(writer), /"old"/);
   const later = entryTimeMs + 30_000;
-  const another = stepsOf(bytes, 'database', 2);
+  const another = stepsOf(bytes, 2);
   assert.equal(applySteps(writer, another, later), done);
   assert.match(tables(writer), /people/);
   // Asked again: it was done, and is not done twice.
@@ -203,76 +198,22 @@ test('what is wrong with pieces is said alike everywhere, and changes nothing', 
   assert.doesNotMatch(tables(writer), /names/);
 });
 
-const commandOf = (
-  statements: readonly string[],
-  schemaIndex: number,
-  transaction = true,
-): Buffer =>
-  encodeCommand({
-    ...tableOf(statements),
-    transaction,
-    schemaIndex,
-    changesSchema: true,
-    user: 'ada',
-    requestId: 'r',
-  });
-
-const piecesLeft = (writer: Writer): string =>
-  applySteps(writer, [
-    { kind: 'piece', load: idOf(200), bytes: 0, data: Buffer.from('x'), user: '', requestId: '' },
-  ]);
-
-test('a command that comes in pieces is applied whole, or not at all, and its pieces are gone', (t) => {
-  const writer = writerIn(t, temporaryFolder(t));
-  executed(writer, [
-    'CREATE TABLE p(id INTEGER PRIMARY KEY)',
-    'CREATE TABLE c(p REFERENCES p DEFERRABLE INITIALLY DEFERRED)',
-  ]);
-  const at = (): number => writer.state.schemaIndex;
-  const load = (statements: readonly string[], id: number, transaction = true): string =>
-    applySteps(writer, stepsOf(commandOf(statements, at(), transaction), 'command', id, 40));
-  assert.equal(
-    load(['CREATE TABLE big(x)', 'INSERT INTO big VALUES (1), (2)'], 1),
-    '[{},{"last_insert_id":2,"rows_affected":2}]',
-  );
-  assert.match(
-    load(['INSERT INTO big VALUES (3)', 'INSERT INTO nope VALUES (1)'], 2),
-    /no such table: nope/,
-  );
-  assert.match(
-    load(
-      [
-        "CREATE TRIGGER r BEFORE INSERT ON p BEGIN SELECT RAISE(ROLLBACK, 'out'); END",
-        'INSERT INTO p VALUES (1)',
-      ],
-      3,
-    ),
-    /out/,
-  );
-  assert.match(load(['INSERT INTO big VALUES (4)'], 4, false), /no command to load/);
-  assert.equal(
-    executed(writer, ['SELECT count(*) FROM big'], { render: 17 }).includes('[[2]]'),
-    true,
-  );
-  const stale = applySteps(writer, stepsOf(commandOf(['DROP TABLE big'], 1), 'command', 5, 40));
-  assert.equal(stale, 'schema-changed');
-  assert.equal(piecesLeft(writer), done);
-});
-
-test('a command in pieces whose COMMIT fails leaves nothing but its error', (t) => {
-  const writer = writerIn(t, temporaryFolder(t), { foreignKeys: true });
-  executed(writer, [
-    'CREATE TABLE p(id INTEGER PRIMARY KEY)',
-    'CREATE TABLE c(p REFERENCES p DEFERRABLE INITIALLY DEFERRED)',
-  ]);
-  const command = commandOf(['INSERT INTO c VALUES (7)'], writer.state.schemaIndex);
-  assert.match(
-    applySteps(writer, stepsOf(command, 'command', 1, 40)),
-    /FOREIGN KEY constraint failed/,
-  );
-  assert.equal(
-    executed(writer, ['SELECT count(*) FROM c'], { render: 17 }).includes('[[0]]'),
-    true,
-  );
-  assert.equal(piecesLeft(writer), done);
+test('a file that extends the database needs an unbroken write lock since its copy was taken', (t) => {
+  const steps = stepsOf(converted(t, fileOf(t, sample)));
+  const lock: LoadStep = { kind: 'lock', load: idOf(1), user: '', requestId: '' };
+  /** Entry 1 creates a table; the locks follow. Times are in seconds. */
+  const load = (locks: readonly number[], baseIndex: number, sentAt: number): string => {
+    const writer = writerIn(t, temporaryFolder(t));
+    executed(writer, ['CREATE TABLE old(x)']);
+    for (const at of locks) applySteps(writer, [lock], entryTimeMs + at * 1000);
+    const based = steps.map((step) => (step.kind === 'database' ? { ...step, baseIndex } : step));
+    applySteps(writer, based, entryTimeMs + sentAt * 1000);
+    applySteps(writer, [{ ...lock, kind: 'abandon' }]);
+    return tables(writer);
+  };
+  assert.match(load([0, 20, 40], 2, 60), /people/);
+  assert.match(load([], 1, 0), /"old"/, 'never locked');
+  assert.match(load([0], 1, 0), /"old"/, 'copied before the lock');
+  assert.match(load([0], 2, 30), /"old"/, 'expired');
+  assert.match(load([0, 30], 2, 31), /"old"/, 'expired and taken again');
 });

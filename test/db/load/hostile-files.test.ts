@@ -156,13 +156,6 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
     ),
     /ATTACH|damaged|malformed/,
   ],
-  'texts in UTF-16': [
-    (database) => {
-      database.pragma("encoding = 'UTF-16le'");
-      database.exec("CREATE TABLE t(a); INSERT INTO t VALUES ('x')");
-    },
-    /UTF-16/,
-  ],
   'the largest rowid': [
     'CREATE TABLE t(a); INSERT INTO t(rowid, a) VALUES (9223372036854775807, 1)',
     /rowids of its table t/,
@@ -252,7 +245,7 @@ for (const [what, [make, reason]] of Object.entries(hostile)) {
     const states = [1, 2].map(() => {
       const writer = writerIn(t, temporaryFolder(t));
       executed(writer, ['CREATE TABLE old(x)', 'INSERT INTO old VALUES (1)']);
-      const said = applySteps(writer, stepsOf(bytes, 'database'));
+      const said = applySteps(writer, stepsOf(bytes));
       const left = executed(writer, ['SELECT count(*) FROM old'], { render: 17 });
       const chain = Buffer.from(writer.state.outcomeChain).toString('hex');
       return { said, left, chain };
@@ -382,5 +375,5 @@ test('a full-text index of many empty levels, as older versions leave it, is tak
 test('a file that was not converted, with a table under our prefix, is refused in the log', (t) => {
   const bytes = readFileSync(fileOf(t, 'CREATE TABLE _stockade_meta(a)'));
   const writer = writerIn(t, temporaryFolder(t));
-  assert.match(applySteps(writer, stepsOf(bytes, 'database')), /_stockade_meta is not for users/);
+  assert.match(applySteps(writer, stepsOf(bytes)), /_stockade_meta is not for users/);
 });

@@ -50,7 +50,6 @@ test('a load killed before any of its changes to the disk is loaded fully or not
       t,
       fileOf(t, "CREATE TABLE new(x); INSERT INTO new VALUES (zeroblob(50000)), ('new')"),
     ),
-    'database',
   );
   const end = steps.at(-1);
   assert.ok(end !== undefined);

@@ -1,4 +1,5 @@
 // What tests of loads share: database files of somebody else, and the entries that bring them.
+
 import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,6 +9,9 @@ import { encodeLoadStep } from '#command/load-step-codec.ts';
 import { decodeOutcome } from '#command/outcome-codec.ts';
 import { encodeProposal } from '#command/proposal-codec.ts';
 import { convertFile } from '#db/load/convert-file.ts';
+import { planScript } from '#db/load/plan-script.ts';
+import { readScript } from '#db/load/read-script.ts';
+import { runScript } from '#db/load/run-script.ts';
 import type { CommittedEntry, Writer } from '#db/writer.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { type Ending, entryTimeMs, resultsText, seedOf, temporaryFolder } from '../support.ts';
@@ -46,12 +50,7 @@ export const idOf = (number: number): Buffer => Buffer.alloc(16, number);
 const who = { user: 'ada', requestId: 'r' };
 
 /** The steps of a load, in pieces of this size. */
-export const stepsOf = (
-  bytes: Uint8Array,
-  kind: 'database' | 'command',
-  id = 1,
-  pieceBytes = 10_000,
-): readonly LoadStep[] => {
+export const stepsOf = (bytes: Uint8Array, id = 1, pieceBytes = 10_000): readonly LoadStep[] => {
   const load = idOf(id);
   const steps: LoadStep[] = [];
   for (let at = 0; at < bytes.length; at += pieceBytes) {
@@ -59,7 +58,7 @@ export const stepsOf = (
     steps.push({ ...who, load, kind: 'piece', bytes: at, data });
   }
   const digest = createHash('sha256').update(bytes).digest();
-  return [...steps, { ...who, load, kind, bytes: bytes.length, digest }];
+  return [...steps, { ...who, load, kind: 'database', bytes: bytes.length, digest, baseIndex: 0 }];
 };
 
 /** A step as a committed entry. */
@@ -84,4 +83,17 @@ export const applySteps = (writer: Writer, steps: readonly LoadStep[], timeMs?: 
     last = finished === undefined ? 'none' : resultsText(decodeOutcome(finished.outcome));
   }
   return last;
+};
+
+/** The path of a new database on which a script has run, read in chunks of this size. */
+export const built = (context: Ending, script: string | Buffer, chunkBytes = 65_536): string => {
+  const bytes = Buffer.from(script);
+  const chunks = Array.from({ length: Math.ceil(bytes.length / chunkBytes) }, (_, at) =>
+    bytes.subarray(at * chunkBytes, (at + 1) * chunkBytes),
+  );
+  const { isDump } = planScript(readScript(chunks));
+  const path = fileWith(context, Buffer.alloc(0));
+  const options = { isDump, foreignKeys: false, bytesMax: 2 ** 26, timeMs: 0, seed: seedOf(1) };
+  runScript(path, readScript(chunks), options);
+  return path;
 };

@@ -6,9 +6,9 @@ import { effects, temporaryFolder } from '../support.ts';
 
 const mib = 1024 * 1024;
 
-test('a small disk takes a small file, and refuses it when six times its size do not fit', (t) => {
+test('a small disk takes a small file, and refuses it when four times its size do not fit', (t) => {
   const files = { ...effects.files, space: () => ({ freeBytes: 60 * mib, totalBytes: 100 * mib }) };
   const upload = new Upload({ ...effects, files, dataFolder: temporaryFolder(t) });
-  upload.write(Buffer.alloc(5 * mib));
-  assert.throws(() => upload.write(Buffer.alloc(5 * mib)), { code: 'disk_full' });
+  upload.write(Buffer.alloc(10 * mib));
+  assert.throws(() => upload.write(Buffer.alloc(10 * mib)), { code: 'disk_full' });
 });

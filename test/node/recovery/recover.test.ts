@@ -226,7 +226,7 @@ test('the end of a load, and maintenance, are neutralized too; nothing of them c
   const digest = createHash('sha256').update(whole).digest();
   const entries = [
     encodeLoadStep({ ...of, kind: 'piece', bytes: 0, data: whole }),
-    encodeLoadStep({ ...of, kind: 'command', bytes: whole.length, digest }),
+    encodeLoadStep({ ...of, kind: 'database', bytes: whole.length, digest, baseIndex: 0 }),
     encodeMaintenance('optimize'),
   ].map((command, at) =>
     entry(at + 2, 'command', encodeProposal({ timeMs: 1, seed: Buffer.alloc(16), command })),

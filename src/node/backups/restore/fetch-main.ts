@@ -33,7 +33,7 @@ const seam = new Seam(pipeToParent(), {
   onClose: () => {
     givenUp.abort();
     void work.then(() => {
-      upload?.clear();
+      upload?.close();
       exitNow(0);
     });
   },
@@ -68,8 +68,8 @@ const fetched = async (folder: string, origin: BackupOrigin): Promise<Fetched> =
     upload = new Upload({ dataFolder: folder, ...systemEffects });
     const { stream } = await openStream(path);
     for await (const chunk of stream) upload.write(chunk as Buffer);
-    const { bytes, digest } = upload.finish();
-    return { kind: 'fetched', ...content, bytes, digest: digest.toString('hex') };
+    const { bytes, digest } = await upload.build(Date.now());
+    return { kind: 'fetched', ...content, bytes, digest };
   } finally {
     // A file of somebody else may be in WAL mode and leave others beside it.
     removeBackupFile(path, files);

@@ -1,7 +1,5 @@
 // A backup that was fetched, checked and made ready for the log, seen from the node that restores
 // it.
-import { randomBytes } from 'node:crypto';
-import { loadIdBytes } from '#command/load-step.ts';
 import { CodedError } from '#errors.ts';
 import type { LoadableFile } from '#http/backend.ts';
 import { errorOf } from '#node/backups/failure.ts';
@@ -40,7 +38,7 @@ export const openFetched = async (folder: string, origin: BackupOrigin): Promise
     const about = await asked(seam.ask(fetchOne, { folder, origin }));
     if (about.kind === 'failed') throw errorOf(about);
     const file: LoadableFile = {
-      id: randomBytes(loadIdBytes),
+      baseIndex: 0,
       bytes: about.bytes,
       digest: Buffer.from(about.digest, 'hex'),
       read: (position, bytes) => asked(seam.ask(readFetched, { position, bytes })),

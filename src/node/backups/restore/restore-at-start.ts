@@ -6,8 +6,8 @@
 import { CodedError } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
 import type { DataReply, DataRequest } from '#http/data/data-request.ts';
+import { LoadReplication } from '#http/data/load.ts';
 import { proposeFileStep } from '#http/data/propose-step.ts';
-import { sendFile } from '#http/data/send-file.ts';
 import type { RestoreConfig } from '#node/backup-config.ts';
 import type { Logger } from '#node/logger.ts';
 import type { NodeEffects } from '#node/node-effects.ts';
@@ -83,14 +83,13 @@ export class RestoreAtStart {
     const { about, file } = this.#fetched;
     const started = performance.now();
     try {
-      await sendFile(
+      await new LoadReplication(
         {
-          run: (request, done) => void answered(loop, request, done),
+          data: { run: (request, done) => void answered(loop, request, done) },
           nowMs: () => performance.now(),
         },
         { user: '', requestId: 'restore', clientAddress: '' },
-        file,
-      );
+      ).send(file);
     } catch (error) {
       if (this.#stopped) return;
       log.error({ err: error }, 'the backup is not restored yet; trying again');

@@ -1,39 +1,25 @@
-// A database file built of a dump: the same however its bytes are cut, of whoever wrote it, and
-// nothing but a coded error with a line for what no dump holds.
+// SQL text that is loaded: how it is split, planned and run on a private database file.
+
 import assert from 'node:assert/strict';
-import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { dumpSql } from '#db/backup/dump-sql.ts';
 import { literalOf } from '#db/backup/sql-literal.ts';
 import { type Engine, noBindings, openEngine } from '#db/engine.ts';
 import { convertFile } from '#db/load/convert-file.ts';
-import { DumpBuilder } from '#db/load/dump-builder.ts';
+import { planScript } from '#db/load/plan-script.ts';
+import { readScript } from '#db/load/read-script.ts';
 import { objectsOf } from '#db/schema-objects.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { dumpStatementBytesMax, dumpStatementTokensMax } from '#limits.ts';
-import { isBeyondTextLoad } from '#node/loads/build-from-dump.ts';
+import { built as builtIn, fileOf } from './support.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'stockade-dump-'));
 after(() => rmSync(root, { recursive: true }));
 
-const built = (dump: string | Buffer, chunkBytes = 65_536): string => {
-  const path = join(mkdtempSync(join(root, 'one-')), 'built');
-  writeFileSync(path, '');
-  const bytes = Buffer.from(dump);
-  const builder = new DumpBuilder(path, 0, new Uint8Array(16));
-  try {
-    for (let at = 0; at < bytes.length; at += chunkBytes) {
-      builder.write(bytes.subarray(at, at + chunkBytes));
-    }
-    builder.finish();
-  } finally {
-    builder.close();
-    assert.deepEqual(readdirSync(dirname(path)), ['built']);
-  }
-  return path;
-};
+const built = (script: string | Buffer, chunkBytes?: number): string =>
+  builtIn({ after }, script, chunkBytes);
 
 const within = <Result>(path: string, work: (engine: Engine) => Result): Result => {
   const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
@@ -133,11 +119,10 @@ for (const writer of ['rqlite', 'sqlite3', 'vacuumed'] as const) {
 }
 
 const refusal = (line: number, reason = /./) => ({
-  code: 'backup_invalid',
-  message: new RegExp(`^line ${line} of the dump: .*${reason.source}`),
+  message: new RegExp(`^line ${line} of the SQL text: .*${reason.source}`),
 });
 
-test('what no dump holds is refused with its line, and no other file is made', () => {
+test('SQL that reaches outside the database or corrupts it is refused, and no other file is made', () => {
   const folder = mkdtempSync(join(root, 'outside-'));
   const other = join(folder, 'other');
   const schemaRow = (sql: string): string =>
@@ -147,7 +132,6 @@ test('what no dump holds is refused with its line, and no other file is made', (
     `/* INSERT */ attach '${other}' AS other`,
     `VACUUM INTO '${other}'`,
     `PRAGMA temp_store_directory='${folder}'`,
-    'PRAGMA journal_mode=WAL',
     'PRAGMA main.writable_schema=ON',
     'EXPLAIN PRAGMA foreign_keys=ON',
     `SELECT load_extension('${other}')`,
@@ -155,28 +139,19 @@ test('what no dump holds is refused with its line, and no other file is made', (
     `CREATE TRIGGER r AFTER INSERT ON t BEGIN SELECT load_extension('${other}'); END`,
     `CREATE TRIGGER r AFTER INSERT ON t BEGIN SELECT 1; END x; ATTACH '${other}' AS o; END`,
     'CREATE VIRTUAL TABLE x USING dbstat',
-    'CREATE TEMP TABLE x(a)',
-    'CREATE TABLE x AS SELECT 1',
-    'CREATE TABLE _stockade_x(a)',
     'INSERT INTO t VALUES(zeroblob(1e8))',
-    'INSERT INTO t VALUES((SELECT 1))',
-    'INSERT INTO t(a) SELECT a FROM t',
-    'INSERT INTO t VALUES(?)',
     "INSERT INTO t VALUES('\0')",
-    'WITH c AS (SELECT 1) INSERT INTO t SELECT * FROM c',
     "INSERT INTO main.sqlite_schema VALUES('table','x','x',2,'CREATE TABLE x(a)')",
     "UPDATE sqlite_schema SET sql = ''",
     schemaRow('CREATE TABLE x(a)'),
     schemaRow('CREATE VIRTUAL TABLE x USING zipfile(a)'),
     schemaRow(`CREATE VIRTUAL TABLE x USING fts5(a); ATTACH ''${other}'' AS o`),
-    'DROP TABLE t',
-    'SAVEPOINT s',
     'BEGIN',
     'ROLLBACK',
   ];
   for (const text of hostile) {
     const dump = `PRAGMA writable_schema=ON; BEGIN;\nCREATE TABLE t(a);\n${text};\nCOMMIT;`;
-    assert.throws(() => built(dump), refusal(3), text);
+    assert.throws(() => converted(built(dump)), /line [34] of the SQL text|file is refused/, text);
   }
   assert.throws(() => built(`BEGIN; COMMIT;\nVACUUM INTO '${other}';`), refusal(2));
   assert.deepEqual(readdirSync(folder), []);
@@ -184,21 +159,24 @@ test('what no dump holds is refused with its line, and no other file is made', (
 
 test('a dump that is cut off anywhere before its COMMIT is refused', () => {
   const dump = "BEGIN;\nCREATE TABLE t(a);\nINSERT INTO t VALUES('x;\nCOMMIT;');\nCOMMIT";
-  for (let end = 0; end < dump.length; end++) {
-    assert.throws(() => built(dump.slice(0, end)), /line \d of the dump: .*cut off/, String(end));
+  for (let end = 'BEGIN'.length; end < dump.length; end++) {
+    assert.throws(
+      () => built(dump.slice(0, end)),
+      /line \d of the SQL text: .*truncated/,
+      String(end),
+    );
   }
-  assert.throws(() => built('CREATE TABLE t(a);'), refusal(1, /one BEGIN and one COMMIT/));
 });
 
 test('a statement that fails is named by the line in which it begins, behind texts of many lines', () => {
   const dump = `BEGIN;\nCREATE TABLE t(a UNIQUE);\nINSERT INTO t VALUES('\n\n');\n-- c\n
     INSERT INTO t VALUES('\n\n');\nCOMMIT;`;
   for (const bytes of [1, 7, 1000]) assert.throws(() => built(dump, bytes), refusal(8, /UNIQUE/));
-  const latin = Buffer.from("BEGIN;\nCREATE TABLE 'ü'(a);", 'latin1');
+  const latin = Buffer.from('BEGIN;\nCREATE TABLE ü(a);', 'latin1');
   assert.throws(() => built(latin, 1), refusal(2, /UTF-8/));
 });
 
-test('a BLOB that no request could carry is taken; a statement beyond the bounds is not', () => {
+test('a BLOB that no request could carry is taken', () => {
   const dump = (values: string): string =>
     `BEGIN; CREATE TABLE t(a);\nINSERT INTO t VALUES(${values});\nCOMMIT;`;
   const path = built(dump(`X'${'AB'.repeat(8_000_000)}'`));
@@ -206,16 +184,49 @@ test('a BLOB that no request could carry is taken; a statement beyond the bounds
     within(path, (engine) => rowsOf(engine, 'SELECT length(a) FROM t')),
     [[8_000_000n]],
   );
-  const long = dump(`'${'x'.repeat(dumpStatementBytesMax)}'`);
-  assert.throws(() => built(long, long.length - 20), refusal(2, /does not end within/));
-  assert.throws(() => built(dump(','.repeat(dumpStatementTokensMax))), refusal(2, /tokens/));
 });
 
-test('a small dump of sqlite3 with a virtual table is for the command line to build', () => {
-  const row = `INSERT INTO sqlite_schema(type,name,tbl_name,rootpage,sql)VALUES('table','f','f',0,'CREATE VIRTUAL TABLE f USING fts5(a)')`;
-  const texts = [`BEGIN;\n${row};\nCOMMIT;`, "SELECT 'INSERT INTO sqlite_schema'"];
-  assert.deepEqual(
-    texts.map((text) => isBeyondTextLoad(Buffer.from(text))),
-    [true, false],
-  );
+test('a UTF-16 database file becomes a UTF-8 one with the same content', (t) => {
+  for (const encoding of ['UTF-16le', 'UTF-16be']) {
+    assertWhole(fileOf(t, `PRAGMA encoding = '${encoding}'; ${everything}`));
+  }
+});
+
+test('a dump may have a byte order mark, be UTF-16, or hold text that is not UTF-8', () => {
+  assertWhole(built(`\ufeff${own}`));
+  assertWhole(built(Buffer.from(`\ufeff${own}`, 'utf16le'), 33));
+  const path = built(Buffer.from("CREATE TABLE t(a); INSERT INTO t VALUES('ü''x')", 'latin1'));
+  const rows = within(path, (engine) => rowsOf(engine, 'SELECT hex(a), typeof(a) FROM t'));
+  assert.deepEqual(rows, [['FC2778', 'text']]);
+});
+
+const requestOf = (text: string) => planScript(readScript([Buffer.from(text)])).request;
+
+test('a short dump is one request, without statistics, that keeps the counters of other tables', () => {
+  const create = 'CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT)';
+  const counter = "INSERT INTO sqlite_sequence VALUES('t',7)";
+  const request = requestOf(`BEGIN; ${create}; ANALYZE sqlite_schema;
+    INSERT INTO sqlite_stat1 VALUES('t',NULL,'1'); PRAGMA writable_schema=ON;
+    CREATE TABLE IF NOT EXISTS sqlite_sequence(name,seq); DELETE FROM sqlite_sequence;
+    ${counter}; COMMIT;`);
+  const removal = "DELETE FROM sqlite_sequence WHERE name = 't'";
+  assert.deepEqual(request?.split(';\n'), ['BEGIN', create, removal, counter, 'COMMIT']);
+  assert.equal(requestOf(writtenBy((engine) => foreignDump(engine, 'sqlite3'))), undefined);
+});
+
+test('statements that only resemble those of a dump are left for SQLite', () => {
+  for (const text of [
+    'DELETE FROM sqlite_sequence;\nDELETE FROM t',
+    'ANALYZE sqlite_schema\nINSERT INTO t VALUES(1)',
+    'PRAGMA writable_schema=ON\nINSERT INTO t VALUES(1)',
+    "SELECT 'INSERT INTO sqlite_schema'",
+  ]) {
+    assert.equal(requestOf(text), text);
+  }
+});
+
+test('text without a transaction that stops inside a statement is refused before it runs', () => {
+  for (const end of ['INS', 'INSERT INTO t VALUES(1', "INSERT INTO t VALUES('a;", '/* a']) {
+    assert.throws(() => requestOf(`CREATE TABLE t(a);\n${end}`), refusal(2, /truncated/), end);
+  }
 });

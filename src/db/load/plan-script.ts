@@ -1,0 +1,196 @@
+// Reads SQL text once before any of it runs. That finds truncated input, and decides whether the
+// text can be one ordinary write request or must run on a private copy of the database.
+import { openEngine, sqlErrorFrom } from '#db/engine.ts';
+import { keywordOf, nameOf, tokensOf } from '#db/tokenizer.ts';
+import { loadRequestBytesMax, loadRequestStatementsMax } from '#limits.ts';
+import {
+  leadingKeywords,
+  leadingTokens,
+  type ScriptStatement,
+  scriptError,
+} from './read-script.ts';
+
+/** A virtual table's row in sqlite_schema. */
+export interface VirtualRow {
+  readonly name: string;
+  readonly sql: string;
+}
+
+/** What a statement means to a load. Table names are in lower case. */
+export type ScriptAction =
+  | { readonly kind: 'begin' | 'commit' | 'rollback' }
+  /** Statistics, `writable_schema`, and definitions of SQLite's own tables. */
+  | { readonly kind: 'skip' }
+  | { readonly kind: 'create-table'; readonly table: string; readonly ifNotExists: boolean }
+  /** `schema-row`: sqlite3 inserts a virtual table into sqlite_schema, and dumps its shadow tables. */
+  | { readonly kind: 'create-virtual' | 'schema-row'; readonly row: VirtualRow }
+  | { readonly kind: 'clear-counters' }
+  /** `removal` must run first: sqlite_sequence has no key that would prevent a second row. */
+  | { readonly kind: 'set-counter'; readonly removal: string }
+  | { readonly kind: 'other'; readonly verb: string };
+
+export interface ScriptPlan {
+  /** The text as one write request; undefined if it is too long for one or has shadow tables. */
+  readonly request: string | undefined;
+  /**
+   * It only adds tables and rows. Its `DELETE FROM sqlite_sequence` is then skipped, or the tables
+   * that exist already would reuse their ids.
+   */
+  readonly isDump: boolean;
+  /** It commits a transaction, which is the only evidence that a dump is complete. */
+  readonly commits: boolean;
+}
+
+const schemaTable = /^sqlite_(?:schema|master)$/;
+const statisticsTable = /^sqlite_stat[1-4]$/;
+
+const unquote = (written: string): string => {
+  const quote = written.charAt(0);
+  if (quote === '[') return written.slice(1, -1);
+  return `'"\``.includes(quote) ? written.slice(1, -1).replaceAll(quote + quote, quote) : written;
+};
+
+export const actionOf = (text: string): ScriptAction => {
+  const [first, second, third] = leadingTokens(text, 3);
+  const verb = keywordOf(text, first);
+  const other = { kind: 'other', verb } as const;
+  switch (verb) {
+    case 'BEGIN':
+      return { kind: 'begin' };
+    case 'COMMIT':
+    case 'END':
+      return { kind: 'commit' };
+    case 'ROLLBACK':
+      return / TO\b/.test(leadingKeywords(text, 4)) ? other : { kind: 'rollback' };
+    case 'PRAGMA':
+      return nameOf(text, second) === 'writable_schema' && leadingTokens(text, 6).length < 6
+        ? { kind: 'skip' }
+        : other;
+    case 'ANALYZE':
+      return schemaTable.test(nameOf(text, second)) && third === undefined
+        ? { kind: 'skip' }
+        : other;
+    case 'CREATE':
+      return createAction(text) ?? other;
+    case 'INSERT':
+    case 'DELETE':
+      return systemTableAction(text, verb, nameOf(text, third)) ?? other;
+    default:
+      return other;
+  }
+};
+
+const createAction = (text: string): ScriptAction | undefined => {
+  const head = /^CREATE (VIRTUAL )?TABLE( IF NOT EXISTS)? /.exec(leadingKeywords(text, 7));
+  if (head === null) return undefined;
+  const token = leadingTokens(text, head[0].split(' ').length).at(-1);
+  if (head[1] !== undefined) {
+    const name = unquote(text.slice(token?.start, token?.end));
+    return { kind: 'create-virtual', row: { name, sql: text } };
+  }
+  const table = nameOf(text, token);
+  if (table === 'sqlite_sequence' || statisticsTable.test(table)) {
+    return /^[^)]*\)\s*$/.test(text) ? { kind: 'skip' } : undefined;
+  }
+  return { kind: 'create-table', table, ifNotExists: head[2] !== undefined };
+};
+
+const systemTableAction = (text: string, verb: string, table: string): ScriptAction | undefined => {
+  if (statisticsTable.test(table)) return { kind: 'skip' };
+  if (table !== 'sqlite_sequence' && !schemaTable.test(table)) return undefined;
+  const tokens = tokensOf(text);
+  const stringAt = (at: number): string | undefined => {
+    const token = tokens.at(at);
+    return token?.kind === 'string' ? text.slice(token.start, token.end) : undefined;
+  };
+  if (table === 'sqlite_sequence') {
+    if (verb === 'DELETE') return tokens.length === 3 ? { kind: 'clear-counters' } : undefined;
+    // ... VALUES('table', 7)
+    const name = keywordOf(text, tokens.at(-6)) === 'VALUES' ? stringAt(-4) : undefined;
+    if (name === undefined) return undefined;
+    return { kind: 'set-counter', removal: `DELETE FROM sqlite_sequence WHERE name = ${name}` };
+  }
+  // ... VALUES('table', 'name', 'name', 0, 'CREATE VIRTUAL TABLE ...')
+  if (verb !== 'INSERT' || keywordOf(text, tokens.at(-12)) !== 'VALUES') return undefined;
+  const created = createAction(unquote(stringAt(-2) ?? ''));
+  return created?.kind === 'create-virtual' ? { kind: 'schema-row', row: created.row } : undefined;
+};
+
+/** Whether a statement stops in the middle of a token or a clause. */
+const isIncomplete = (text: string): boolean => {
+  if (text.startsWith('/*')) return true;
+  // Some pragmas take effect while they are prepared.
+  if (/^(?:PRAGMA|EXPLAIN)$/.test(leadingKeywords(text, 1))) return false;
+  const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
+  try {
+    engine.prepare(text);
+    return false;
+  } catch (thrown) {
+    const error = sqlErrorFrom(thrown);
+    if (error === undefined) throw thrown;
+    return /^incomplete input|^unrecognized token|syntax error$/.test(error.message);
+  } finally {
+    engine.close();
+  }
+};
+
+/** Collects statements for as long as one write request can do their work. */
+class RequestText {
+  #parts: { readonly text: string; readonly action: ScriptAction }[] | undefined = [];
+  #bytes = 0;
+  #hasCounters = false;
+  readonly #shadowPrefixes: string[] = [];
+
+  add(text: string, action: ScriptAction): void {
+    if (this.#parts === undefined || action.kind === 'skip') return;
+    this.#parts.push({ text, action });
+    this.#bytes += Buffer.byteLength(text);
+    if (action.kind === 'create-virtual') {
+      this.#shadowPrefixes.push(`${action.row.name.toLowerCase()}_`);
+    }
+    if (action.kind === 'create-table') this.#hasCounters ||= /\bAUTOINCREMENT\b/i.test(text);
+    const isTooLong =
+      this.#bytes > loadRequestBytesMax || this.#parts.length > loadRequestStatementsMax;
+    if (isTooLong || this.#needsCopy(action)) this.#parts = undefined;
+  }
+
+  #needsCopy(action: ScriptAction): boolean {
+    if (action.kind === 'create-table') {
+      return this.#shadowPrefixes.some((prefix) => action.table.toLowerCase().startsWith(prefix));
+    }
+    // rqlite dumps tables by name, so sqlite_sequence may not exist yet.
+    return action.kind === 'schema-row' || (action.kind === 'set-counter' && !this.#hasCounters);
+  }
+
+  finish(isDump: boolean): string | undefined {
+    return this.#parts
+      ?.filter(({ action }) => !(isDump && action.kind === 'clear-counters'))
+      .map(({ text, action }) =>
+        action.kind === 'set-counter' ? `${action.removal};\n${text}` : text,
+      )
+      .join(';\n');
+  }
+}
+
+/** @throws CodedError `bad_request` for a truncated script */
+export const planScript = (statements: Iterable<ScriptStatement>): ScriptPlan => {
+  const request = new RequestText();
+  const seen = new Set<string>();
+  let openedOnLine: number | undefined;
+  for (const { text, line, terminated } of statements) {
+    if (!terminated && seen.size > 0 && isIncomplete(text)) {
+      throw scriptError(line, 'the last statement is incomplete; the text may be truncated');
+    }
+    const action = actionOf(text);
+    if (action.kind === 'begin') openedOnLine = line;
+    if (action.kind === 'commit' || action.kind === 'rollback') openedOnLine = undefined;
+    if (action.kind !== 'other') seen.add(action.kind);
+    else seen.add(/^(?:DELETE|UPDATE|REPLACE|ALTER)$/.test(action.verb) ? 'change' : 'other');
+    request.add(text, action);
+  }
+  if (openedOnLine !== undefined) {
+    throw scriptError(openedOnLine, 'this transaction has no COMMIT; the text may be truncated');
+  }
+  const isDump = !seen.has('change') && (seen.has('create-table') || seen.has('set-counter'));
+  return { request: request.finish(isDump), isDump, commits: seen.has('commit') };
+};

@@ -1,0 +1,200 @@
+// Runs SQL text on a private database file, in the load process. The text may do anything to that
+// file, because the result is validated like an uploaded one. It must not reach any other file.
+import { defineDeterministicFunctions } from '#db/deterministic-functions.ts';
+import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/engine.ts';
+import { folded, literal, quoted } from '#db/names.ts';
+import { keywordOf, nameOf } from '#db/tokenizer.ts';
+import { actionOf, type VirtualRow } from './plan-script.ts';
+import { leadingTokens, type ScriptStatement, scriptError } from './read-script.ts';
+
+export interface ScriptOptions {
+  /** See `ScriptPlan`. */
+  readonly isDump: boolean;
+  /** Whether foreign keys are enforced until the text says otherwise. */
+  readonly foreignKeys: boolean;
+  /** The size to which the file may grow. */
+  readonly bytesMax: number;
+  /** The value of 'now', and 16 bytes that seed `random()`. */
+  readonly timeMs: number;
+  readonly seed: Uint8Array;
+}
+
+/** The connection's counters after the last statement, which is what rqlite reports. */
+export interface ScriptResult {
+  readonly lastInsertId: bigint;
+  readonly rowsAffected: number;
+}
+
+const allowedVerb =
+  /^(?:INSERT|REPLACE|UPDATE|DELETE|SELECT|VALUES|WITH|CREATE|ALTER|DROP|ANALYZE|REINDEX|SAVEPOINT|RELEASE|ROLLBACK)$/;
+
+const executedPragma =
+  /^(?:foreign_keys|defer_foreign_keys|recursive_triggers|legacy_alter_table|user_version|application_id)$/;
+const ignoredPragma =
+  /^(?:journal_mode|synchronous|cache_size|page_size|temp_store|encoding|auto_vacuum|foreign_key_check|optimize)$/;
+
+/** Creates sqlite_sequence, which no statement may do directly. */
+export const createCounters = (engine: Engine): void =>
+  engine.execute(`CREATE TABLE _stockade_counted(id INTEGER PRIMARY KEY AUTOINCREMENT);
+    DROP TABLE _stockade_counted`);
+
+/** Declares virtual tables whose shadow tables exist already, as ordinary tables. */
+export const declareVirtualTables = (engine: Engine, rows: readonly VirtualRow[]): void => {
+  for (const { name, sql } of rows) {
+    const row = `'table', ${literal(name)}, ${literal(name)}, 0, ${literal(sql)}`;
+    engine.executeUndefended(
+      `PRAGMA writable_schema = ON; INSERT INTO sqlite_schema VALUES(${row})`,
+    );
+  }
+  if (rows.length > 0) engine.readSchemaAnew();
+};
+
+/**
+ * Runs all statements on the file at `path`. After an error the file must be discarded.
+ *
+ * @throws CodedError `bad_request`, `statement_refused` or `disk_full`, with the line
+ */
+export const runScript = (
+  path: string,
+  statements: Iterable<ScriptStatement>,
+  options: ScriptOptions,
+): ScriptResult => {
+  const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
+  // Indexes and generated columns must compute what the writer will.
+  const functions = defineDeterministicFunctions(engine);
+  let line = 1;
+  try {
+    const pagesMax = Math.ceil(options.bytesMax / Number(engine.value('PRAGMA page_size')));
+    engine.execute(`PRAGMA locking_mode = EXCLUSIVE; PRAGMA synchronous = OFF;
+      PRAGMA temp_store = FILE; PRAGMA trusted_schema = ON; PRAGMA max_page_count = ${pagesMax};
+      PRAGMA foreign_keys = ${options.foreignKeys ? 'ON' : 'OFF'}`);
+    functions.startEntry(options.timeMs, options.seed);
+    const runner = new ScriptRunner(engine, options.isDump);
+    let count = 0;
+    for (const statement of statements) {
+      line = statement.line;
+      functions.startStatement(count++);
+      runner.run(statement);
+    }
+    if (engine.inTransaction) throw scriptError(line, 'the text ends inside a transaction');
+    runner.declarePending();
+    return {
+      lastInsertId: BigInt(String(engine.value('SELECT CAST(last_insert_rowid() AS TEXT)'))),
+      rowsAffected: Number(engine.value('SELECT changes()')),
+    };
+  } catch (thrown) {
+    const error = sqlErrorFrom(thrown);
+    if (error === undefined || error.code.startsWith('SQLITE_IOERR')) throw thrown;
+    throw scriptError(
+      line,
+      error.message,
+      error.code === 'SQLITE_FULL' ? 'disk_full' : 'bad_request',
+    );
+  } finally {
+    engine.close();
+    functions.close();
+  }
+};
+
+class ScriptRunner {
+  readonly #engine: Engine;
+  readonly #isDump: boolean;
+  /** Virtual tables that the text has created, by the names of their shadow tables. */
+  readonly #owners = new Map<string, VirtualRow>();
+  /** Declared at COMMIT. Until then SQLite's defensive mode lets the dump fill their shadow tables. */
+  readonly #pending = new Set<VirtualRow>();
+
+  constructor(engine: Engine, isDump: boolean) {
+    this.#engine = engine;
+    this.#isDump = isDump;
+  }
+
+  run({ text, line }: ScriptStatement): void {
+    const action = actionOf(text);
+    switch (action.kind) {
+      case 'skip':
+        return;
+      case 'schema-row':
+        // Fails if the name is taken.
+        this.#engine.prepare(`CREATE TABLE ${quoted(action.row.name)}(a)`);
+        this.#pending.add(action.row);
+        return;
+      case 'create-virtual':
+        this.#createVirtual(action.row);
+        return;
+      case 'create-table':
+        if (!this.#owners.has(action.table)) break;
+        // The output of `.schema` lists shadow tables, without their rows.
+        if (action.ifNotExists) return;
+        this.#dropOwner(action.table);
+        break;
+      case 'clear-counters':
+        if (this.#isDump) return;
+        break;
+      case 'set-counter':
+        createCounters(this.#engine);
+        this.#execute(action.removal);
+        break;
+      case 'rollback':
+        this.#pending.clear();
+        break;
+      case 'other':
+        if (!mustRun(text, action.verb, line)) return;
+        break;
+      case 'begin':
+      case 'commit':
+        break;
+    }
+    this.#execute(text);
+    if (action.kind === 'commit') this.declarePending();
+  }
+
+  declarePending(): void {
+    declareVirtualTables(this.#engine, [...this.#pending]);
+    this.#pending.clear();
+  }
+
+  /**
+   * `prepare` refuses a second statement, should SQLite split a text differently than we did. It is
+   * used only where that could matter, because millions of prepared statements would hold their
+   * memory until they are garbage collected.
+   */
+  #execute(text: string): void {
+    if (text.includes(';') && /\b(?:attach|vacuum|pragma)\b/i.test(text)) {
+      this.#engine.prepare(text).run(noBindings);
+    } else this.#engine.execute(text);
+  }
+
+  #createVirtual(row: VirtualRow): void {
+    const last = this.#engine.value('SELECT coalesce(max(rowid), 0) FROM sqlite_schema');
+    this.#execute(row.sql);
+    const shadows = this.#engine.prepare(
+      'SELECT name FROM sqlite_schema WHERE rowid > ? AND rootpage',
+    );
+    for (const [name] of shadows.all({ anonymous: [last] }, false)) {
+      this.#owners.set(folded(String(name)), row);
+    }
+  }
+
+  /** rqlite dumps a virtual table and then its shadow tables. Only those keep the rowids. */
+  #dropOwner(shadow: string): void {
+    const owner = this.#owners.get(shadow);
+    if (owner === undefined || this.#pending.has(owner)) return;
+    this.#engine.execute(`DROP TABLE ${quoted(owner.name)}`);
+    this.#pending.add(owner);
+  }
+}
+
+/** False for a statement that is accepted without effect. @throws CodedError `statement_refused` */
+const mustRun = (text: string, verb: string, line: number): boolean => {
+  if (allowedVerb.test(verb)) return true;
+  const tokens = leadingTokens(text, 4);
+  // Every loaded database is vacuumed.
+  if (verb === 'VACUUM' && tokens.length <= 2 && keywordOf(text, tokens[1]) !== 'INTO')
+    return false;
+  const pragma = verb === 'PRAGMA' ? nameOf(text, tokens[tokens[2]?.kind === 'dot' ? 3 : 1]) : '';
+  if (executedPragma.test(pragma)) return true;
+  if (ignoredPragma.test(pragma)) return false;
+  const start = text.slice(0, Math.min(40, tokens[pragma === '' ? 0 : 1]?.end ?? 0));
+  throw scriptError(line, `a load cannot run this statement: ${start}`, 'statement_refused');
+};

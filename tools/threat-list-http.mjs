@@ -38,6 +38,17 @@ export const httpThreats = [
   t('BF-06', 'whether a user exists, by time or words', 'the same for both'),
   t('BF-07', 'a user without a password', 'the same again'),
   t(
+    'BF-08',
+    'a throttled guesser recognizes the right password through a cache',
+    'caches sit behind the limiter',
+  ),
+  t(
+    'BF-09',
+    'a guesser locks out others at its address',
+    'limits are per user name and source; other connections wait in line',
+  ),
+  t('BF-10', 'an outdated client repeats an old password', 'counted as one guess'),
+  t(
     'DOS-01..04',
     'silence and slowness: TCP, TLS, headers, bodies',
     'closed in 5, 10, 10 and 30 s',
@@ -57,6 +68,12 @@ export const httpThreats = [
     'AUD-01..07',
     'deeds without a trace',
     'logins, denials and administration a line each, chained, refused when it cannot be written; writes in the Raft log',
+  ),
+  t('AUD-08', 'a password sent as the user name', 'unknown names are not logged'),
+  t(
+    'AUD-09',
+    'a flood of denials displaces the audit log',
+    'bounded in rate and size; denials rotate separately',
   ),
   t('CFG-01', 'an open node by accident', 'no start'),
   t('CFG-02', 'an unknown setting', 'no start; the nearest name is told'),

@@ -1,7 +1,6 @@
-// What the audit log keeps: who did or tried what, from where, and what came of it. Never a
-// password, a token, a statement or a parameter.
+// The events of the audit log, and the aggregation that bounds their rate. An event never contains
+// a password, token, statement or parameter.
 
-/** One thing that happened. Fields that say nothing are left out. */
 export interface AuditEvent {
   /**
    * `denied`: turned away. `login`: somebody was recognised. `administration`: about to be done;
@@ -20,9 +19,9 @@ export interface AuditEvent {
   /** When it happened, ISO 8601; left out: when it is written. */
   readonly time?: string;
   readonly requestId?: string;
-  /** As claimed where it was not proved. */
+  /** An existing user. Without `by`, the client only claimed to be this user. */
   readonly user?: string;
-  /** What proved the user: `password`, `token ID`, `certificate SERIAL`, `socket`. */
+  /** The credential: `password`, `token ID`, `certificate SERIAL`, `socket` or `nothing`. */
   readonly by?: string;
   /** The client's address. */
   readonly address?: string;
@@ -34,4 +33,91 @@ export interface AuditEvent {
   readonly detail?: string;
   /** How many more of the same there were since the last such line. */
   readonly repeated?: number;
+}
+
+/** Whether a client without any permission can cause this event. */
+export const needsNoPermission = ({ event, by }: AuditEvent): boolean =>
+  event === 'denied' || by === 'nothing';
+
+const windowMs = 10_000;
+const keysMax = 10_000;
+/** Distinct denials per group and window. The rest share one line. */
+const keysPerGroupMax = 20;
+const actionCharactersMax = 200;
+
+interface Repeated {
+  readonly event: AuditEvent;
+  readonly group: string | undefined;
+  readonly sinceMs: number;
+  count: number;
+}
+
+/** Each group has its own budget, so an anonymous flood cannot hide what a real user tried. */
+const groupOf = (event: AuditEvent): string | undefined => {
+  if (!needsNoPermission(event)) return undefined;
+  if (event.by !== undefined) return `${event.event} by ${event.user}`;
+  return event.user === undefined ? 'no user' : 'claimed user';
+};
+
+/** Writes the first of several similar events at once, and their count ten seconds later. */
+export class Repeats {
+  readonly #nowMs: () => number;
+  readonly #write: (event: AuditEvent) => void;
+  readonly #seen = new Map<string, Repeated>();
+  readonly #groupSizes = new Map<string, number>();
+
+  /** @param nowMs a monotonic clock */
+  constructor(nowMs: () => number, write: (event: AuditEvent) => void) {
+    this.#nowMs = nowMs;
+    this.#write = write;
+  }
+
+  /** Events with the same key are similar. */
+  add(key: string, event: AuditEvent): void {
+    const group = groupOf(event);
+    const isFull = group !== undefined && (this.#groupSizes.get(group) ?? 0) >= keysPerGroupMax;
+    if (isFull && !this.#seen.has(key)) {
+      this.#count(
+        group,
+        { ...event, detail: 'repeats include other addresses and actions' },
+        undefined,
+      );
+    } else this.#count(key, event, group);
+  }
+
+  /** Writes the counts whose window has ended. Call it about once a second. */
+  flush(all = false): void {
+    const nowMs = this.#nowMs();
+    for (const [key, seen] of this.#seen) {
+      if (!all && nowMs - seen.sinceMs < windowMs) return;
+      this.#end(key, seen);
+    }
+  }
+
+  #count(key: string, whole: AuditEvent, group: string | undefined): void {
+    const seen = this.#seen.get(key);
+    if (seen !== undefined) {
+      seen.count += 1;
+      return;
+    }
+    const action = whole.action?.slice(0, actionCharactersMax);
+    const event = action === undefined ? whole : { ...whole, action };
+    this.#seen.set(key, { event, group, sinceMs: this.#nowMs(), count: 0 });
+    this.#resize(group, 1);
+    this.#write(event);
+    const [oldest] = this.#seen;
+    if (oldest !== undefined && this.#seen.size > keysMax) this.#end(...oldest);
+  }
+
+  #end(key: string, { event, group, count }: Repeated): void {
+    this.#seen.delete(key);
+    this.#resize(group, -1);
+    if (count === 0) return;
+    const { requestId: _first, ...common } = event;
+    this.#write({ ...common, repeated: count });
+  }
+
+  #resize(group: string | undefined, by: number): void {
+    if (group !== undefined) this.#groupSizes.set(group, (this.#groupSizes.get(group) ?? 0) + by);
+  }
 }

@@ -1,18 +1,17 @@
-// Appends to the audit log: a batch of events is one write and one sync. Synchronous: it lives in a
-// thread of its own. Whatever another program did to the file meanwhile is noticed before a write
-// and becomes part of the record.
-import { dirname } from 'node:path';
+// Writes and rotates the files of the audit log. It blocks, so it runs in a worker thread.
+//
+// A batch of events costs one write and one sync. If another program has changed the file, the
+// writer sets it aside and records that in the next line.
+import { basename, dirname, join } from 'node:path';
 import type { Clock } from '#io/clock.ts';
 import { type FileSystem, type OpenFile, systemErrorCode } from '#io/file-system.ts';
-import type { AuditEvent } from './audit-event.ts';
-import { firstOf, olderFiles, olderName } from './audit-files.ts';
+import { type AuditEvent, needsNoPermission } from './audit-event.ts';
 import { type ChainHead, emptyHead, nextLine, readLine } from './chain.ts';
 
-/** How an audit log is written. */
 export interface AuditWriterOptions {
   readonly path: string;
   readonly node: string;
-  /** A file that has reached this size is left and a new one begun. */
+  /** The size at which a file is rotated. */
   readonly fileBytes: number;
   /** How many files are kept, the one that is written included. */
   readonly filesMax: number;
@@ -20,20 +19,66 @@ export interface AuditWriterOptions {
   readonly clock: Clock;
 }
 
-/** The last line is looked for in so much of a file's end; no line is nearly as long. */
+/** How much of a file's end is searched for its last line. */
 const tailBytes = 64 * 1024;
 
-/** Writes one audit log. */
+/** The second log, for denials that the log at `path` has no room for. */
+export const overflowPath = (path: string): string => `${path}.denied`;
+
+/**
+ * Writes the audit log. Any client can cause denials, so they must never rotate other events away:
+ * once the current file is half full, they go to an overflow log that rotates independently.
+ */
 export class AuditWriter {
+  readonly #main: ChainWriter;
+  readonly #overflow: ChainWriter;
+  readonly #overflowFromBytes: number;
+  /** Events already in the overflow log, in case the rest of their batch fails and is retried. */
+  readonly #overflowed = new WeakSet<AuditEvent>();
+
+  constructor(options: AuditWriterOptions) {
+    this.#main = new ChainWriter(options);
+    this.#overflow = new ChainWriter({ ...options, path: overflowPath(options.path), filesMax: 2 });
+    this.#overflowFromBytes = options.fileBytes / 2;
+  }
+
+  /** The last durable line of the main log. */
+  get head(): ChainHead {
+    return this.#main.head;
+  }
+
+  /** How often another program was found to have removed or changed a file. */
+  get disturbances(): number {
+    return this.#main.disturbances + this.#overflow.disturbances;
+  }
+
+  /** Writes and syncs. After a system error, retry with the same event objects. */
+  append(events: readonly AuditEvent[]): void {
+    const isNew = (event: AuditEvent): boolean => !this.#overflowed.has(event);
+    if (this.#main.size() >= this.#overflowFromBytes) {
+      const denials = events.filter(needsNoPermission).filter(isNew);
+      this.#overflow.append(denials);
+      for (const event of denials) this.#overflowed.add(event);
+    }
+    this.#main.append(events.filter(isNew));
+  }
+
+  close(): void {
+    this.#main.close();
+    this.#overflow.close();
+  }
+}
+
+/** Writes one hash chain to a rotating set of files. */
+class ChainWriter {
   readonly #options: AuditWriterOptions;
   #file: OpenFile | undefined;
   #bytes = 0;
   /** Number of the first line in the open file. */
   #first = 1;
   #head: ChainHead = emptyHead;
-  /** What the next line has to say of the file besides. */
+  /** A note about the state of the file, added to the next line. */
   #remark = '';
-  /** How often somebody else was found to have removed or changed the file. */
   disturbances = 0;
 
   constructor(options: AuditWriterOptions) {
@@ -45,15 +90,22 @@ export class AuditWriter {
     return this.#head;
   }
 
+  /** Bytes in the current file. */
+  size(): number {
+    this.#file ??= this.#open();
+    return this.#bytes;
+  }
+
   /** Writes and syncs. Throws the operating system's errors; nothing of the batch counts then. */
   append(events: readonly AuditEvent[]): void {
+    if (events.length === 0) return;
     this.#requireOwnFile();
     this.#file ??= this.#open();
     if (this.#bytes >= this.#options.fileBytes) this.#rotate();
     const time = new Date(this.#options.clock.wallMs()).toISOString();
     const origin = { node: this.#options.node, time };
-    // With the first line of a file, and not before that is durable.
-    const aged = this.#bytes === 0 ? this.#beyondTheirAge() : { tooOld: [], keptFrom: 1 };
+    // Old files are removed only after a durable line has announced it.
+    const aged = this.#bytes === 0 ? this.#expiredFiles() : { tooOld: [], keptFrom: 1 };
     const first = aged.tooOld.length === 0 ? origin : { ...origin, keptFrom: aged.keptFrom };
     let head = this.#head;
     const texts: string[] = [];
@@ -64,7 +116,7 @@ export class AuditWriter {
       texts.push(line.text);
     }
     const content = Buffer.from(texts.join(''));
-    // At its place, not at the end: what a failed write left there is written over.
+    // An explicit offset overwrites the remains of a failed write.
     this.#file.write([content], this.#bytes);
     this.#file.syncData();
     this.#bytes += content.length;
@@ -111,7 +163,7 @@ export class AuditWriter {
     const end = lastLineOf(file, status.bytes);
     if (end === undefined) {
       file.close();
-      // Not ours to mend: it is kept for whoever looks into it, and said in the next line.
+      // Keep the file as evidence.
       files.rename(path, `${path}.changed-${this.#head.sequence}`);
       this.#remark = 'the last line of the file was changed';
       this.disturbances += 1;
@@ -162,8 +214,8 @@ export class AuditWriter {
     this.#file = this.#create();
   }
 
-  /** Files beyond their number, and what the line has to say that lets them go. */
-  #beyondTheirAge(): { readonly tooOld: readonly string[]; readonly keptFrom: number } {
+  /** Files beyond the retention count, and the first line that remains without them. */
+  #expiredFiles(): { readonly tooOld: readonly string[]; readonly keptFrom: number } {
     const { path, files, filesMax } = this.#options;
     const older = olderFiles(path, files);
     const tooOld = older.slice(0, Math.max(0, older.length - (filesMax - 1)));
@@ -195,6 +247,38 @@ const firstLineOf = (file: OpenFile): number | undefined => {
   return read.kind === 'line' ? read.head.sequence : undefined;
 };
 
-/** What the operating system said, for the log. */
+/** The system error code, or else the message. */
 export const auditFaultOf = (error: unknown): string =>
   systemErrorCode(error) ?? (error instanceof Error ? error.message : String(error));
+
+const digits = 15;
+
+/** Rotated files end in the number of their first line, so they sort by age. */
+export const olderName = (path: string, first: number): string =>
+  `${path}.${String(first).padStart(digits, '0')}`;
+
+/** The line that an older file begins with, by its name. */
+export const firstOf = (path: string): number => Number(path.slice(-digits));
+
+/** Paths of the older files, oldest first. */
+export const olderFiles = (path: string, files: FileSystem): readonly string[] => {
+  const folder = dirname(path);
+  const prefix = `${basename(path)}.`;
+  const isOlder = (name: string): boolean =>
+    name.startsWith(prefix) && /^\d{15}$/.test(name.slice(prefix.length));
+  return files
+    .list(folder)
+    .filter(isOlder)
+    .map((name) => join(folder, name));
+};
+
+/** Files that the writer set aside because another program changed them. */
+export const changedFiles = (path: string, files: FileSystem): readonly string[] =>
+  files
+    .list(dirname(path))
+    .filter((name) => name.startsWith(`${basename(path)}.changed-`))
+    .map((name) => join(dirname(path), name));
+
+/** All files there are, oldest first. */
+export const auditFiles = (path: string, files: FileSystem): readonly string[] =>
+  files.status(path) === undefined ? olderFiles(path, files) : [...olderFiles(path, files), path];

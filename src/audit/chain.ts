@@ -1,15 +1,18 @@
-// Lines of the audit log, chained: each holds the hash of the line before it and its own, so a line
-// that is changed, left out or put in shows from there on. See docs/formats/audit-log.md.
+// Encodes and verifies the hash chain of the audit log (docs/formats/audit-log.md).
+//
+// Each line holds its own hash and that of the previous line, so a changed, missing or inserted
+// line is detected. Detecting truncation requires a line's number and hash from another source.
 import { hash } from 'node:crypto';
+import type { FileSystem } from '#io/file-system.ts';
 import type { AuditEvent } from './audit-event.ts';
 
 /** Version of the format. */
-export const auditVersion = 1;
+const auditVersion = 1;
 
 /** The hash before the first line ever. */
-export const noHash = '0'.repeat(64);
+const noHash = '0'.repeat(64);
 
-/** Where a chain stands. */
+/** The last line of a chain. */
 export interface ChainHead {
   /** Number of the last line; 0 before the first. */
   readonly sequence: number;
@@ -21,7 +24,7 @@ export const emptyHead: ChainHead = { sequence: 0, hash: noHash };
 
 const hashMark = ',"hash":"';
 
-/** The next line, with its end, and the head behind it. */
+/** Encodes the next line, including its newline, and returns the new head. */
 export const nextLine = (
   head: ChainHead,
   event: AuditEvent,
@@ -46,7 +49,7 @@ export type ReadLine =
 
 const fault = (reason: string): ReadLine => ({ kind: 'fault', reason });
 
-/** Reads a line without its end. */
+/** Parses a line without its newline and checks its hash. */
 export const readLine = (text: string): ReadLine => {
   const at = text.lastIndexOf(hashMark);
   if (at < 0) return fault('it is no line of an audit log');
@@ -64,4 +67,99 @@ export const readLine = (text: string): ReadLine => {
     previous: prev,
     keptFrom: typeof keptFrom === 'number' ? keptFrom : 1,
   };
+};
+
+/** What a check found. */
+export interface AuditReport {
+  readonly lines: number;
+  /** Number of the first line there is. */
+  readonly first: number;
+  /** Earlier lines are missing, and rotation does not account for them. */
+  readonly isBeginningCut: boolean;
+  readonly head: ChainHead;
+  /** The first fault, if any. */
+  readonly fault:
+    | { readonly file: string; readonly line: number; readonly reason: string }
+    | undefined;
+  /** Bytes of incomplete lines, left by crashes. */
+  readonly tornBytes: number;
+}
+
+const chunkBytes = 1024 * 1024;
+const lineBytesMax = 64 * 1024;
+
+/** Yields the complete lines of a file and returns the number of bytes after them. */
+function* linesOf(path: string, files: FileSystem): Generator<string, number> {
+  const file = files.open(path, 'read');
+  try {
+    let rest = Buffer.alloc(0);
+    for (let at = 0; ; ) {
+      const chunk = Buffer.alloc(chunkBytes);
+      const count = file.read(chunk, at);
+      if (count === 0) return rest.length;
+      at += count;
+      let data = Buffer.concat([rest, chunk.subarray(0, count)]);
+      for (let end = data.indexOf('\n'); end >= 0; end = data.indexOf('\n')) {
+        yield data.subarray(0, end).toString('utf8');
+        data = data.subarray(end + 1);
+      }
+      if (data.length > lineBytesMax) return data.length;
+      rest = data;
+    }
+  } finally {
+    file.close();
+  }
+}
+
+/**
+ * Checks files from the oldest to the one that is written.
+ *
+ * @param expected a line that must be there with this hash
+ */
+export const verifyAudit = (
+  paths: readonly string[],
+  files: FileSystem,
+  expected?: ChainHead,
+): AuditReport => {
+  let head: ChainHead = emptyHead;
+  let [lines, first, tornBytes, keptFrom] = [0, 0, 0, 1];
+  let seen = expected === undefined;
+  const faulty = (file: string, line: number, reason: string): AuditReport => ({
+    lines,
+    first,
+    head,
+    tornBytes,
+    isBeginningCut: false,
+    fault: { file, line, reason },
+  });
+  for (const path of paths) {
+    const found = linesOf(path, files);
+    let line = 0;
+    let next = found.next();
+    for (; next.done !== true; next = found.next()) {
+      line += 1;
+      const read = readLine(next.value);
+      if (read.kind === 'fault') return faulty(path, line, read.reason);
+      const { sequence, hash } = read.head;
+      if (lines === 0) first = sequence;
+      const fits =
+        lines === 0 ? sequence > 1 || read.previous === noHash : read.previous === head.hash;
+      if (!fits || (lines > 0 && sequence !== head.sequence + 1)) {
+        return faulty(path, line, `line ${head.sequence + 1} should stand here, ${sequence} does`);
+      }
+      head = read.head;
+      lines += 1;
+      keptFrom = Math.max(keptFrom, read.keptFrom);
+      if (expected?.sequence !== sequence) continue;
+      if (hash !== expected.hash)
+        return faulty(path, line, `line ${sequence} is not the expected one`);
+      seen = true;
+    }
+    tornBytes += next.value;
+  }
+  if (!seen && expected !== undefined) {
+    const last = paths.at(-1) ?? '';
+    return faulty(last, lines + 1, `line ${expected.sequence} is missing: the end was cut off`);
+  }
+  return { lines, first, head, fault: undefined, tornBytes, isBeginningCut: first > keptFrom };
 };

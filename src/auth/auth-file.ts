@@ -1,15 +1,31 @@
-// The auth file: rqlite's JSON array of users, read strictly. Anything that could give somebody
-// more than was meant (a key, a user or a token given twice, a permission that does not exist, a
-// missing field) is refused with its line; nothing is ever inherited from the entry before.
-import { type AuthFileRules, anonymousName, type FileUser, userFrom } from './file-user.ts';
-import type { Permission } from './permission.ts';
-import { refuse } from './refuse-auth-file.ts';
-import { parseStrictJson } from './strict-json.ts';
+// Parses and compares auth files: rqlite's JSON array of users, with additional optional keys.
+//
+// Parsing is strict, because a mistake could grant more than intended. Duplicates, unknown keys,
+// unknown permissions and missing fields are reported with their line.
+import { CodedError } from '#errors.ts';
+import { isUserName } from '#identity/user-name.ts';
+import { type AddressRange, addressRangeFrom } from './addresses.ts';
+import {
+  bcryptCostMax,
+  bcryptCostMin,
+  bcryptCostOf,
+  type FileToken,
+  isTokenDigest,
+  isTokenId,
+  passwordFault,
+} from './credentials.ts';
+import {
+  isPermission,
+  type Login,
+  type Permission,
+  permissionNames,
+  TableRules,
+} from './principal.ts';
+import { type JsonNode, parseStrictJson } from './strict-json.ts';
 
 /** What anonymous requests may always be given. */
 export const anonymousPermissionsDefault: readonly Permission[] = ['ready'];
 
-/** Users, lists, tokens, their fields: no honest file nests deeper. */
 const depthMax = 8;
 const usersMax = 10_000;
 
@@ -41,11 +57,343 @@ export const authFileFrom = (text: string, rules: AuthFileRules): ReadonlyMap<st
   return users;
 };
 
-/** Whether some user may administer: no file without one is taken. */
-export const hasAdministrator = (users: Iterable<FileUser>): boolean => {
+const hasAdministrator = (users: Iterable<FileUser>): boolean => {
   for (const { name, permissions } of users) {
     if (name === anonymousName) continue;
     if (permissions.has('all') || permissions.has('admin')) return true;
   }
   return false;
 };
+
+/** The name that stands for requests without credentials. */
+export const anonymousName = '*';
+
+/** A user's stored password. */
+export type Credential =
+  | { readonly kind: 'bcrypt'; readonly hash: string; readonly cost: number }
+  | { readonly kind: 'plaintext'; readonly password: string }
+  | { readonly kind: 'none' };
+
+/** One entry of the file. */
+export interface FileUser {
+  readonly name: string;
+  /** With `none`, the user can only authenticate by certificate or token. */
+  readonly credential: Credential;
+  readonly permissions: ReadonlySet<Permission>;
+  /** From where this user may come; undefined: from anywhere. */
+  readonly allowFrom: readonly AddressRange[] | undefined;
+  /** Which tables this user may read and write; undefined: all. */
+  readonly tables: TableRules | undefined;
+  /** Time limit for one read. Undefined: the server's limit. */
+  readonly deadlineMs: number | undefined;
+  /** Time limit for one write. Undefined: the server's limit. */
+  readonly writeTimeoutMs: number | undefined;
+  readonly tokens: readonly FileToken[];
+  /** Line of the file, from 1. */
+  readonly line: number;
+}
+
+/** What the operator allows beyond the defaults. */
+export interface AuthFileRules {
+  /** `compat.plaintextPasswords`: passwords that are no hash are taken as they are. */
+  readonly plaintextPasswords: boolean;
+  /** What the user `*` may hold: `insecure.anonymous`; health only by default. */
+  readonly anonymousPermissions: readonly Permission[];
+}
+
+const keys: ReadonlySet<string> = new Set([
+  'username',
+  'password',
+  'perms',
+  'allow_from',
+  'tables',
+  'tokens',
+  'statement_deadline_ms',
+  'write_timeout_ms',
+]);
+const tokenKeys: ReadonlySet<string> = new Set(['id', 'sha256', 'expires', 'note', 'perms']);
+const tokensMax = 100;
+const noteCharactersMax = 200;
+
+/** Permissions that give access to every table, so table rules cannot restrict them. */
+const beyondTables: readonly Permission[] = ['all', 'backup', 'load'];
+
+const userFrom = (item: JsonNode, rules: AuthFileRules): FileUser => {
+  if (item.kind !== 'object') refuse(item.line, 'every user must be an object');
+  const { line, members } = item;
+  refuseUnknownKeys(members, keys);
+  const name = nameFrom(line, members.get('username'));
+  const permissions = permissionsFrom(line, members.get('perms'));
+  const tables = tableRulesOf(members.get('tables'));
+  const beyond = beyondTables.find((permission) => permissions.has(permission));
+  if (tables !== undefined && beyond !== undefined) {
+    refuse(line, `"tables" cannot bind a user who holds ${JSON.stringify(beyond)}`);
+  }
+  const common = {
+    name,
+    permissions,
+    allowFrom: allowFromOf(members.get('allow_from')),
+    tables,
+    deadlineMs: timeLimitOf(members, 'statement_deadline_ms'),
+    writeTimeoutMs: timeLimitOf(members, 'write_timeout_ms'),
+    line,
+  };
+  const password = members.get('password');
+  const tokens = tokensFrom(members.get('tokens'));
+  if (name === anonymousName) {
+    if (tokens.length > 0) refuse(line, 'the user * stands for everybody and has no tokens');
+    requireAnonymous(line, password, permissions, rules);
+    return { ...common, credential: { kind: 'none' }, tokens };
+  }
+  return { ...common, credential: credentialFrom(line, password, rules), tokens };
+};
+
+const refuseUnknownKeys = (
+  members: ReadonlyMap<string, JsonNode>,
+  known: ReadonlySet<string>,
+): void => {
+  for (const [key, value] of members) {
+    if (!known.has(key)) refuse(value.line, `unknown key ${JSON.stringify(key)}`);
+  }
+};
+
+const nameFrom = (line: number, node: JsonNode | undefined): string => {
+  if (node === undefined) refuse(line, 'a user has no "username"');
+  if (node.kind !== 'string') refuse(node.line, '"username" must be a string');
+  if (node.value !== anonymousName && !isUserName(node.value)) {
+    refuse(node.line, 'a user name has 1 to 64 letters, digits and the characters . _ @ -');
+  }
+  return node.value;
+};
+
+const permissionsFrom = (line: number, node: JsonNode | undefined): ReadonlySet<Permission> => {
+  if (node === undefined) refuse(line, 'a user has no "perms" (an empty list is allowed)');
+  const permissions = new Set<Permission>();
+  for (const { line: at, text } of textsOf(node, 'perms')) {
+    if (!isPermission(text)) {
+      refuse(
+        at,
+        `unknown permission ${JSON.stringify(text)}; there are ${permissionNames.join(', ')}`,
+      );
+    }
+    permissions.add(text);
+  }
+  return permissions;
+};
+
+const credentialFrom = (
+  line: number,
+  node: JsonNode | undefined,
+  rules: AuthFileRules,
+): Credential => {
+  if (node === undefined) refuse(line, 'a user has no "password"');
+  if (node.kind === 'literal' && node.value === null) return { kind: 'none' };
+  if (node.kind !== 'string') refuse(node.line, '"password" must be a string or null');
+  const cost = bcryptCostOf(node.value);
+  if (cost !== undefined) return { kind: 'bcrypt', hash: node.value, cost };
+  if (node.value.startsWith('$2')) {
+    refuse(
+      node.line,
+      `the password looks like a bcrypt hash, but is none of $2a$, $2b$, $2y$ with a cost from ${bcryptCostMin} to ${bcryptCostMax}`,
+    );
+  }
+  if (!rules.plaintextPasswords) {
+    refuse(node.line, 'the password is no bcrypt hash; make one with `stockade user passwd`');
+  }
+  const fault = passwordFault(node.value);
+  if (fault !== undefined) refuse(node.line, `this cannot be a password: ${fault}`);
+  return { kind: 'plaintext', password: node.value };
+};
+
+const requireAnonymous = (
+  line: number,
+  password: JsonNode | undefined,
+  permissions: ReadonlySet<Permission>,
+  rules: AuthFileRules,
+): void => {
+  const empty =
+    password === undefined ||
+    (password.kind === 'string' && password.value === '') ||
+    (password.kind === 'literal' && password.value === null);
+  if (!empty) refuse(line, 'the user * stands for everybody and has no password');
+  for (const permission of permissions) {
+    if (rules.anonymousPermissions.includes(permission)) continue;
+    refuse(
+      line,
+      `the user * may not hold ${JSON.stringify(permission)} unless insecure.anonymous names it`,
+    );
+  }
+};
+
+const tokensFrom = (node: JsonNode | undefined): readonly FileToken[] => {
+  if (node === undefined) return [];
+  if (node.kind !== 'array') refuse(node.line, '"tokens" must be an array of tokens');
+  if (node.items.length > tokensMax) refuse(node.line, `a user has at most ${tokensMax} tokens`);
+  return node.items.map(tokenFrom);
+};
+
+const tokenFrom = (item: JsonNode): FileToken => {
+  if (item.kind !== 'object') refuse(item.line, 'every token must be an object');
+  const { line, members } = item;
+  refuseUnknownKeys(members, tokenKeys);
+  const id = textOf(line, members.get('id'), 'id');
+  if (!isTokenId(id)) refuse(line, 'the "id" of a token has 16 hexadecimal digits');
+  const digest = textOf(line, members.get('sha256'), 'sha256');
+  if (!isTokenDigest(digest)) refuse(line, '"sha256" of a token has 64 hexadecimal digits');
+  const expires = textOf(line, members.get('expires'), 'expires');
+  const expiresMs = utcPattern.test(expires) ? Date.parse(expires) : Number.NaN;
+  if (Number.isNaN(expiresMs)) {
+    refuse(line, '"expires" of a token must be a time such as 2027-01-31T00:00:00Z');
+  }
+  const note = members.get('note');
+  const noteFits = note?.kind === 'string' && note.value.length <= noteCharactersMax;
+  if (note !== undefined && !noteFits) {
+    refuse(line, `"note" of a token must be a string of at most ${noteCharactersMax} characters`);
+  }
+  const perms = members.get('perms');
+  const permissions = perms === undefined ? undefined : [...permissionsFrom(line, perms)];
+  return { id, digest, expiresMs, permissions };
+};
+
+const utcPattern = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,3})?Z$/;
+
+const rangesMax = 100;
+const tablesMax = 1000;
+const tableNameCharactersMax = 200;
+const deadlineMsMin = 10;
+const deadlineMsMax = 3_600_000;
+
+interface LineText {
+  readonly line: number;
+  readonly text: string;
+}
+
+const textsOf = (node: JsonNode, key: string): readonly LineText[] => {
+  if (node.kind !== 'array') refuse(node.line, `${JSON.stringify(key)} must be an array of names`);
+  return node.items.map((item) =>
+    item.kind === 'string'
+      ? { line: item.line, text: item.value }
+      : refuse(item.line, `${JSON.stringify(key)} must be an array of names`),
+  );
+};
+
+const textOf = (line: number, node: JsonNode | undefined, key: string): string => {
+  if (node?.kind !== 'string') refuse(line, `${JSON.stringify(key)} must be a string`);
+  return node.value;
+};
+
+const allowFromOf = (node: JsonNode | undefined): readonly AddressRange[] | undefined => {
+  if (node === undefined) return undefined;
+  const texts = textsOf(node, 'allow_from');
+  if (texts.length === 0 || texts.length > rangesMax) {
+    refuse(node.line, `"allow_from" must hold 1 to ${rangesMax} ranges of addresses`);
+  }
+  return texts.map(({ line, text }) => {
+    const range = addressRangeFrom(text);
+    return typeof range === 'string' ? refuse(line, range) : range;
+  });
+};
+
+const timeLimitOf = (members: ReadonlyMap<string, JsonNode>, key: string): number | undefined => {
+  const node = members.get(key);
+  if (node === undefined) return undefined;
+  const ms = node.kind === 'number' ? Number(node.source) : Number.NaN;
+  if (Number.isInteger(ms) && ms >= deadlineMsMin && ms <= deadlineMsMax) return ms;
+  refuse(node.line, `"${key}" must be a whole number from ${deadlineMsMin} to ${deadlineMsMax}`);
+};
+
+const tableRulesOf = (node: JsonNode | undefined): TableRules | undefined => {
+  if (node === undefined) return undefined;
+  if (node.kind !== 'object') {
+    refuse(node.line, '"tables" must be an object with the lists "read" and "write"');
+  }
+  for (const [key, value] of node.members) {
+    if (key !== 'read' && key !== 'write') refuse(value.line, `unknown key ${JSON.stringify(key)}`);
+  }
+  return new TableRules(
+    tableNamesOf(node.members.get('read'), 'read'),
+    tableNamesOf(node.members.get('write'), 'write'),
+  );
+};
+
+const tableNamesOf = (node: JsonNode | undefined, key: string): readonly string[] => {
+  if (node === undefined) return [];
+  const texts = textsOf(node, key);
+  if (texts.length > tablesMax) refuse(node.line, `more than ${tablesMax} tables`);
+  for (const { line, text } of texts) {
+    if (text.length > 0 && text.length <= tableNameCharactersMax) continue;
+    refuse(line, `the name of a table has 1 to ${tableNameCharactersMax} characters`);
+  }
+  return texts.map(({ text }) => text);
+};
+
+const refuse: (line: number, reason: string) => never = (line, reason) => {
+  throw new CodedError('auth_file_invalid', `line ${line}: ${reason}`, {
+    hint: 'Correct the auth file; until then the users of the last good one stay in force. `stockade user check` reads it the same way.',
+  });
+};
+
+/** What a reload changed, by name of user or id of token. */
+export interface AuthReload {
+  readonly added: readonly string[];
+  readonly removed: readonly string[];
+  readonly changed: readonly string[];
+  /** Ids of tokens that are gone. */
+  readonly revoked: readonly string[];
+  /** Users whose password was changed or removed. */
+  readonly newPasswords: readonly string[];
+  /** New permissions, as `name+permission`. */
+  readonly granted: readonly string[];
+}
+
+type Users = ReadonlyMap<string, FileUser>;
+
+const sameCredential = (left: Credential, right: Credential): boolean =>
+  JSON.stringify(left) === JSON.stringify(right);
+
+/** Compares the users before and after. */
+export const authReloadOf = (before: Users, after: Users): AuthReload => {
+  const kept = [...after.values()].flatMap((user) => {
+    const old = before.get(user.name);
+    return old === undefined ? [] : [{ user, old }];
+  });
+  const tokensNow = new Set(tokenIdsOf(after));
+  return {
+    added: [...after.keys()].filter((name) => !before.has(name)),
+    removed: [...before.keys()].filter((name) => !after.has(name)),
+    changed: kept.filter(({ user, old }) => differs(old, user)).map(({ user }) => user.name),
+    revoked: tokenIdsOf(before).filter((id) => !tokensNow.has(id)),
+    newPasswords: kept
+      .filter(({ user, old }) => !sameCredential(old.credential, user.credential))
+      .map(({ user }) => user.name),
+    granted: [...after.values()].flatMap(({ name, permissions }) => {
+      const had = new Set(before.get(name)?.permissions);
+      return [...permissions].filter((one) => !had.has(one)).map((one) => `${name}+${one}`);
+    }),
+  };
+};
+
+/** Whether the change invalidated the credential of `login`. */
+export const isTakenAway = (login: Login, reload: AuthReload): boolean => {
+  const { name } = login.principal;
+  if (reload.removed.includes(name)) return true;
+  if (login.by === 'token') return reload.revoked.includes(login.tokenId);
+  return login.by === 'password' && reload.newPasswords.includes(name);
+};
+
+const tokenIdsOf = (users: Users): readonly string[] =>
+  [...users.values()].flatMap(({ tokens }) => tokens.map(({ id }) => id));
+
+const differs = (before: FileUser, after: FileUser): boolean =>
+  !sameCredential(before.credential, after.credential) ||
+  describeRules(before) !== describeRules(after);
+
+const describeRules = (user: FileUser): string =>
+  JSON.stringify([
+    [...user.permissions].sort(),
+    user.allowFrom,
+    user.tables?.described,
+    user.tokens,
+    user.deadlineMs,
+    user.writeTimeoutMs,
+  ]);

@@ -2,7 +2,12 @@
 // a second, so the server reaches it through the hasher thread only.
 import { genSaltSync, hashSync } from 'bcryptjs';
 import { CodedError } from '#errors.ts';
-import { bcryptCostDefault, normalPassword, passwordBytesMax, passwordFault } from './password.ts';
+import {
+  bcryptCostDefault,
+  normalPassword,
+  passwordBytesMax,
+  passwordFault,
+} from './credentials.ts';
 
 /**
  * A hash for the auth file. Blocks for as long as a login costs.

@@ -1,26 +1,15 @@
-// The way to the hasher thread: a bounded queue that serves addresses in turn, those without
-// failed logins first, so that guessing delays the login of somebody else by one comparison at
-// most, from however many addresses it comes. The thread starts with the first job.
+// Runs bcrypt comparisons in a worker thread, which starts with the first job. The queue is bounded
+// and serves sources round-robin, preferring those without failed logins.
 import type { Worker } from 'node:worker_threads';
 import { startThread } from '#io/start-thread.ts';
 
-/** What came of a comparison; `busy` when the queue is full, `failed` when the thread died. */
+/** `busy`: the queue is full. `failed`: the thread died. */
 export type HashVerdict = 'match' | 'mismatch' | 'busy' | 'failed';
 
-/**
- * Comparisons waiting in all: 64 of a third of a second are 20 s, beyond it nobody waits in
- * earnest.
- */
+/** About 20 seconds of work at the default cost. */
 const jobsMax = 64;
-/**
- * Comparisons waiting from one address; more than that is guessing, or a stampede to be retried.
- */
-const jobsPerAddressMax = 8;
 
-/**
- * Every so manyth turn is for an address with failures while such ones wait: who mistyped a
- * password is not kept out by a stream of others.
- */
+/** Sources with failures get every fourth turn, so that a typing error cannot starve a user. */
 const turnsPerSuspect = 4;
 
 interface Job {
@@ -44,6 +33,15 @@ export class Hasher {
     this.#hasFailed = hasFailed;
   }
 
+  /** The number of comparisons that have not started. */
+  get waiting(): number {
+    return this.#waitingCount;
+  }
+
+  get isFull(): boolean {
+    return this.#waitingCount >= jobsMax;
+  }
+
   /** `done` is called once, never before this returns. */
   compare(
     address: string,
@@ -52,8 +50,7 @@ export class Hasher {
     done: (verdict: HashVerdict) => void,
   ): void {
     const jobs = this.#waiting.get(address) ?? [];
-    const full = this.#waitingCount >= jobsMax;
-    if (jobs.length >= jobsPerAddressMax || (full && !this.#makeRoomFor(address))) {
+    if (this.isFull && !this.#makeRoomFor(address)) {
       setImmediate(done, 'busy');
       return;
     }
@@ -94,7 +91,7 @@ export class Hasher {
     return preferred ?? addresses[0];
   }
 
-  /** Takes the last job of an address with failures out of a full queue for one without. */
+  /** Evicts the newest job of a source with failures in favour of a source without any. */
   #makeRoomFor(address: string): boolean {
     if (this.#hasFailed(address)) return false;
     const suspect = [...this.#waiting.keys()].findLast((other) => this.#hasFailed(other));

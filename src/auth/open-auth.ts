@@ -1,255 +1,339 @@
-// Authentication: who sent this request? Holds the users of the last good auth file; a proof that
-// succeeded is remembered for a while, everything else goes through limiter and hasher. An unknown
-// user costs the same time as a known one.
+// Authenticates the Authorization header of a request against the current users.
+//
+// Password checks are cached, because bcrypt is slow. The caches sit behind the login limiter:
+// otherwise a throttled guesser could still recognize the right password. Only a connection that
+// has itself presented the right password bypasses the limiter.
 import { hash, timingSafeEqual } from 'node:crypto';
-import { AttemptLimiter, sourceOf } from './attempt-limiter.ts';
-import { authFileFrom } from './auth-file.ts';
-import { type AuthReload, authReloadOf, sameCredential } from './auth-reload.ts';
-import { basicCredentialsFrom } from './basic-credentials.ts';
-import { bearerTokenFrom, type FileToken, isBearer, isToken } from './bearer-token.ts';
-import { type AuthFileRules, anonymousName, type Credential, type FileUser } from './file-user.ts';
+import { LRUCache } from 'lru-cache';
+import { isUserName } from '#identity/user-name.ts';
+import { sourceOf } from './addresses.ts';
+import {
+  type AuthFileRules,
+  type AuthReload,
+  anonymousName,
+  authFileFrom,
+  authReloadOf,
+  type Credential,
+  type FileUser,
+} from './auth-file.ts';
+import {
+  basicCredentialsFrom,
+  bcryptCostDefault,
+  bearerTokenFrom,
+  type FileToken,
+  isBearer,
+  isToken,
+  normalPassword,
+  passwordFault,
+} from './credentials.ts';
 import { Hasher, type HashVerdict } from './hasher.ts';
-import type { Login } from './login.ts';
-import { bcryptCostDefault, normalPassword, passwordFault } from './password.ts';
-import { Principal } from './principal.ts';
-import { SuccessCache } from './success-cache.ts';
+import { type Attempt, type Connection, LoginLimiter } from './login-limiter.ts';
+import { type Login, Principal } from './principal.ts';
 
-/** How authentication is opened. */
 export interface AuthOptions extends AuthFileRules {
-  /** The text of the auth file as it is now. */
+  /** Returns the current users in the format of the auth file. */
   readonly readText: () => string;
-  /** A monotonic clock, milliseconds. */
+  /** A monotonic clock. */
   readonly nowMs: () => number;
-  /** The wall clock, milliseconds since 1970: tokens end by it. */
+  /** Milliseconds since 1970, for token expiry. */
   readonly wallMs: () => number;
-  /** At least 128 random bits as text, made by this process for itself. */
+  /** At least 128 random bits, private to this process. Keys the digests in the caches. */
   readonly processKey: string;
 }
 
-/** What became of credentials. */
+/**
+ * The result of authentication. `user` is safe to log: it is empty unless it names an existing
+ * user, because an unknown name may be a misplaced password. `reason` must not reach the client.
+ */
 export type AuthDecision =
   | { readonly kind: 'proved'; readonly login: Login }
-  /** Not valid; `reason` is for the log, the client is told nothing but that. */
   | { readonly kind: 'rejected'; readonly reason: string; readonly user: string }
-  /** Too many failures, or too many logins at once. */
   | { readonly kind: 'wait'; readonly seconds: number; readonly user: string };
 
-/** A token of the file and whose it is. */
-interface OwnedToken {
-  readonly token: FileToken;
-  readonly user: string;
-  /** The user, as far as the token goes. */
-  readonly principal: Principal;
-}
-
-/** A proof that is under way, and everybody who waits for it. */
+/** A successful password check. It is void once the user's stored password changes. */
 interface Proof {
   readonly user: string;
-  readonly address: string;
-  readonly waiting: ((decision: AuthDecision) => void)[];
+  readonly stored: string;
+  readonly provedMs: number;
+  usedMs: number;
 }
 
-/** Seconds after which a login refused for load makes sense again. */
+interface PasswordAttempt extends Attempt {
+  readonly address: string;
+  readonly password: string;
+  /** Keyed digest of the Authorization header. */
+  readonly digest: string;
+}
+
+const cacheEntriesMax = 10_000;
+const proofIdleMs = 60_000;
+const proofAgeMsMax = 15 * 60_000;
+const proofsPerConnectionMax = 256;
 const busySeconds = 2;
 
-/** Opens the auth file. @throws CodedError `auth_file_invalid` */
+/** Failures from one source, or waiting comparisons, that indicate a flood. See `#verify`. */
+const floodFailures = 20;
+const floodComparisons = 4;
+/** Longer than a comparison at the highest accepted cost. */
+const floodFailureMs = 2000;
+
+/** @throws CodedError `auth_file_invalid` */
 export const openAuth = (options: AuthOptions): Auth => {
   const auth = new Auth(options);
   auth.reload();
   return auth;
 };
 
-/** The tokens of a user of the file, each with the user that it makes of who shows it. */
-const ownedTokensOf = (user: FileUser): readonly OwnedToken[] => {
-  const whole = new Principal(user.name, user);
-  return user.tokens.map((token) => ({
-    token,
-    user: user.name,
-    principal:
-      token.permissions === undefined ? whole : whole.narrowedTo(new Set(token.permissions)),
-  }));
-};
-
-/** Users and their proofs; made by {@link openAuth}. */
+/** The authenticator of one API server. Create it with {@link openAuth}. */
 export class Auth {
   readonly #options: AuthOptions;
-  readonly #limiter: AttemptLimiter;
-  readonly #proved: SuccessCache<Login>;
+  readonly #limiter: LoginLimiter;
   readonly #hasher: Hasher;
-  readonly #proofs = new Map<string, Proof>();
+  /** Keyed by digest, and again by digest and address. */
+  readonly #proofs = new LRUCache<string, Proof>({ max: cacheEntriesMax });
+  readonly #connectionProofs = new WeakMap<Connection, Map<string, Proof>>();
+  /** Rejected headers by digest and address: repeating a wrong password is not a new guess. */
+  readonly #rejected = new LRUCache<string, true>({ max: cacheEntriesMax });
+  readonly #principals = new Map<string, Principal>();
+  readonly #tokens = new Map<string, { token: FileToken; principal: Principal }>();
   #users: ReadonlyMap<string, FileUser> = new Map();
-  #principals: ReadonlyMap<string, Principal> = new Map();
   #credentials: readonly Credential[] = [];
-  #tokens: ReadonlyMap<string, OwnedToken> = new Map();
 
   constructor(options: AuthOptions) {
     this.#options = options;
-    this.#limiter = new AttemptLimiter(options.nowMs);
-    this.#hasher = new Hasher((source) => this.#limiter.hasFailed(source));
-    this.#proved = new SuccessCache(options.processKey, options.nowMs);
+    this.#limiter = new LoginLimiter(options.nowMs);
+    this.#hasher = new Hasher((source) => this.#limiter.failuresFrom(source) > 0);
   }
 
-  /** Who asks without credentials: the user `*` of the file, or undefined. */
+  /** The user `*`, which applies to requests without credentials. */
   get anonymous(): Principal | undefined {
     return this.#principals.get(anonymousName);
   }
 
-  /** The user of this name under the file in force; for requests that another node vouches for. */
+  /** Looks up a user that a client certificate or another node has authenticated. */
   principal(name: string): Principal | undefined {
     return name === anonymousName ? undefined : this.#principals.get(name);
   }
 
   /**
-   * Who a header names, where that is known without a hash: a password that was proved a short
-   * while ago, the path of nearly every request, or a token.
+   * The synchronous path for tokens and cached passwords. If it returns undefined, the caller must
+   * call {@link prove}, which counts the guess.
    */
-  remembered(header: string, address: string): Login | undefined {
+  remembered(header: string, address: string, connection?: Connection): Login | undefined {
     if (isBearer(header)) {
       const decision = this.#byToken(header, address);
       return decision.kind === 'proved' ? decision.login : undefined;
     }
-    const login = this.#proved.get(this.#proved.digestOf(header));
-    // From elsewhere it takes as long as a wrong password does.
-    return login?.principal.mayComeFrom(address) === true ? login : undefined;
+    const digest = this.#digest(header);
+    const own = connection && this.#connectionProofs.get(connection)?.get(digest);
+    if (own !== undefined) return this.#loginBy(own, address);
+    const attempt = this.#attemptFrom(header, address, connection);
+    if ('kind' in attempt || !this.#limiter.isIdle(attempt)) return undefined;
+    return this.#fromCache(attempt);
   }
 
-  /** Proves a header that is not remembered. `done` is called once, perhaps before this returns. */
-  prove(header: string, address: string, done: (decision: AuthDecision) => void): void {
-    if (isBearer(header)) {
-      done(this.#byToken(header, address));
-      return;
-    }
-    const digest = this.#proved.digestOf(header);
-    const pending = this.#proofs.get(digest);
-    if (pending !== undefined && pending.address === address) {
-      pending.waiting.push(done);
-      return;
-    }
-    const read = basicCredentialsFrom(header);
-    if (read.kind === 'malformed') {
-      done({ kind: 'rejected', reason: read.reason, user: '' });
-      return;
-    }
-    const { user, password } = read;
-    const fault = passwordFault(password);
-    if (fault !== undefined) {
-      done({ kind: 'rejected', reason: `no password: ${fault}`, user });
-      return;
-    }
-    const waitMs = this.#limiter.waitMs(address, user);
-    if (waitMs > 0) {
-      done({ kind: 'wait', seconds: Math.ceil(waitMs / 1000), user });
-      return;
-    }
-    const proof: Proof = { user, address, waiting: [done] };
-    this.#proofs.set(digest, proof);
-    this.#compare(address, user, normalPassword(password), (verdict, proved) => {
-      if (this.#proofs.get(digest) === proof) this.#proofs.delete(digest);
-      const decision = this.#decide(proof, verdict, proved);
-      if (decision.kind === 'proved') this.#proved.set(digest, decision.login);
-      for (const waiting of proof.waiting) waiting(decision);
-    });
+  /** Authenticates a header. Calls `done` once: synchronously, or after waiting many seconds. */
+  prove(
+    header: string,
+    address: string,
+    done: (decision: AuthDecision) => void,
+    connection?: Connection,
+  ): void {
+    const next = isBearer(header)
+      ? this.#byToken(header, address)
+      : this.#attemptFrom(header, address, connection);
+    if ('kind' in next) done(next);
+    else void this.#byPassword(next).then(done);
   }
 
   /**
-   * Reads the file again: all or nothing, the users of the last good file stay otherwise.
+   * Replaces the users with those of `readText`.
    *
-   * @throws CodedError `auth_file_invalid`
+   * @throws CodedError `auth_file_invalid`; the previous users stay in force
    */
   reload(): AuthReload {
     const users = authFileFrom(this.#options.readText(), this.#options);
     const reload = authReloadOf(this.#users, users);
     this.#users = users;
-    this.#principals = new Map(
-      [...users.values()].map((user) => [user.name, new Principal(user.name, user)]),
-    );
     this.#credentials = [...users.values()]
       .map((user) => user.credential)
       .filter((credential) => credential.kind !== 'none');
-    this.#tokens = new Map(
-      [...users.values()].flatMap((user) =>
-        ownedTokensOf(user).map((owned) => [owned.token.id, owned]),
-      ),
-    );
-    this.#proved.clear();
+    this.#rejected.clear();
+    this.#principals.clear();
+    this.#tokens.clear();
+    for (const user of users.values()) {
+      const owner = new Principal(user.name, user);
+      this.#principals.set(user.name, owner);
+      for (const token of user.tokens) {
+        const principal =
+          token.permissions === undefined ? owner : owner.narrowedTo(new Set(token.permissions));
+        this.#tokens.set(token.id, { token, principal });
+      }
+    }
     return reload;
   }
 
-  /** Ends the hasher thread; nothing is proved afterwards. */
+  /** Stops the hasher thread. */
   async close(): Promise<void> {
     await this.#hasher.close();
   }
 
-  #decide(proof: Proof, verdict: HashVerdict, proved: Credential | undefined): AuthDecision {
-    const { user, address } = proof;
-    if (verdict === 'busy' || verdict === 'failed') {
-      return { kind: 'wait', seconds: busySeconds, user };
-    }
-    const principal = this.principal(user);
-    // A reload may have come between: the password counts only if it is still this user's.
-    const current = this.#users.get(user)?.credential;
-    const right = verdict === 'match' && sameCredential(proved, current);
-    if (right && principal?.mayComeFrom(address) === true) {
-      this.#limiter.succeeded(address, user);
-      return { kind: 'proved', login: { principal, by: 'password', tokenId: '' } };
-    }
-    this.#limiter.failed(address, user);
-    const reason = right ? 'not from this address' : 'wrong user or password';
-    return { kind: 'rejected', reason, user };
-  }
-
-  /** Failures are not counted: nobody guesses 256 bits, and a client may go on with an old one. */
+  /** Tokens are not rate-limited: 256 random bits cannot be guessed. */
   #byToken(header: string, address: string): AuthDecision {
-    const read = bearerTokenFrom(header);
-    const owned = read === undefined ? undefined : this.#tokens.get(read.id);
-    if (read === undefined || owned === undefined || !isToken(read.token, owned.token)) {
-      return { kind: 'rejected', reason: 'no such token', user: '' };
+    const sent = bearerTokenFrom(header);
+    const known = sent && this.#tokens.get(sent.id);
+    if (sent === undefined || known === undefined || !isToken(sent.token, known.token)) {
+      return this.#reject('', 'no such token');
     }
-    const { token, user, principal } = owned;
+    const { token, principal } = known;
     const hasExpired = (): boolean => this.#options.wallMs() >= token.expiresMs;
-    if (hasExpired()) {
-      return { kind: 'rejected', reason: 'the token has expired', user };
-    }
-    if (!principal.mayComeFrom(address)) {
-      return { kind: 'rejected', reason: 'not from this address', user };
-    }
+    if (hasExpired()) return this.#reject(principal.name, 'the token has expired');
+    if (!principal.mayComeFrom(address))
+      return this.#reject(principal.name, 'not from this address');
     return { kind: 'proved', login: { principal, by: 'token', tokenId: token.id, hasExpired } };
   }
 
-  #compare(
+  #attemptFrom(
+    header: string,
     address: string,
-    user: string,
-    password: string,
-    done: (verdict: HashVerdict, proved: Credential | undefined) => void,
-  ): void {
-    const listed = user === anonymousName ? undefined : this.#users.get(user)?.credential;
-    // Who has no password costs as much as who is not there.
-    const known = listed?.kind === 'none' ? undefined : listed;
-    const credential = known ?? this.#credentialForUnknown(user);
-    if (credential.kind === 'bcrypt') {
-      this.#hasher.compare(sourceOf(address), password, credential.hash, (verdict) =>
-        done(verdict, known),
-      );
-      return;
+    connection: Connection | undefined,
+  ): PasswordAttempt | AuthDecision {
+    const sent = basicCredentialsFrom(header);
+    if (sent.kind === 'malformed') return this.#reject('', sent.reason);
+    const { user, password } = sent;
+    if (!isUserName(user)) return this.#reject('', 'invalid user name');
+    if (passwordFault(password) !== undefined) return this.#reject(user, 'invalid password');
+    return {
+      user,
+      userExists: this.#users.has(user),
+      password: normalPassword(password),
+      digest: this.#digest(header),
+      address,
+      source: sourceOf(address),
+      connection,
+    };
+  }
+
+  async #byPassword(attempt: PasswordAttempt): Promise<AuthDecision> {
+    const { user } = attempt;
+    const turn = await this.#limiter.acquire(attempt);
+    if (turn.kind === 'refused') return this.#defer(user, Math.ceil(turn.retryMs / 1000));
+    if (this.#rejected.get(addressKey(attempt)) === true) {
+      turn.finish(false);
+      return this.#reject(user, 'the same wrong credentials again');
     }
-    const expected = credential.kind === 'plaintext' ? normalPassword(credential.password) : '';
-    const matches = timingSafeEqual(this.#digest(password), this.#digest(expected));
-    setImmediate(done, matches ? 'match' : 'mismatch', known);
+    const login = this.#fromCache(attempt);
+    const decision: AuthDecision =
+      login === undefined ? await this.#verify(attempt) : { kind: 'proved', login };
+    // A full hasher counts as a failure too: the cache miss has already told the client something.
+    turn.finish(decision.kind !== 'proved');
+    return decision;
   }
 
   /**
-   * A stand-in that takes as long as a real user's: of the file's credentials one is chosen by the
-   * name, always the same for the same name, so that costs do not tell known users from unknown.
+   * A failure must take equally long whether or not the user exists. Normally an unknown name is
+   * compared with a dummy hash. In a flood that would crowd out real users, so the dummy is
+   * skipped and every failure is padded to a fixed duration instead.
    */
-  #credentialForUnknown(user: string): Credential {
+  async #verify(attempt: PasswordAttempt): Promise<AuthDecision> {
+    const { user, source } = attempt;
+    const users = this.#users;
+    const credential = users.get(user)?.credential ?? { kind: 'none' };
+    const isFlood =
+      this.#limiter.failuresFrom(source) >= floodFailures ||
+      this.#hasher.waiting >= floodComparisons;
+    const padding = isFlood
+      ? new Promise((resolve) => setTimeout(resolve, floodFailureMs))
+      : undefined;
+    const needsDummy = credential.kind === 'none' && !isFlood;
+    const verdict = await this.#compare(attempt, needsDummy ? this.#dummyFor(user) : credential);
+    const stored = storedPassword(credential);
+    if (verdict === 'match' && stored !== undefined) {
+      const nowMs = this.#options.nowMs();
+      const login = this.#accept(attempt, { user, stored, provedMs: nowMs, usedMs: nowMs });
+      if (login !== undefined) return { kind: 'proved', login };
+    }
+    await padding;
+    if (verdict === 'busy' || verdict === 'failed') return this.#defer(user, busySeconds);
+    // A reload in the meantime may have made this password right.
+    if (users === this.#users) this.#rejected.set(addressKey(attempt), true);
+    return this.#reject(user, 'wrong user, password or address');
+  }
+
+  #compare({ source, password }: PasswordAttempt, credential: Credential): Promise<HashVerdict> {
+    if (credential.kind === 'none') {
+      // The same verdict as the hasher would give for a real user.
+      const isBusy = this.#hasher.isFull && this.#limiter.failuresFrom(source) > 0;
+      return Promise.resolve(isBusy ? 'busy' : 'mismatch');
+    }
+    if (credential.kind === 'bcrypt') {
+      return new Promise((resolve) =>
+        this.#hasher.compare(source, password, credential.hash, resolve),
+      );
+    }
+    const sent = Buffer.from(this.#digest(password));
+    const expected = Buffer.from(this.#digest(normalPassword(credential.password)));
+    return Promise.resolve(timingSafeEqual(sent, expected) ? 'match' : 'mismatch');
+  }
+
+  /** Has the cost of a real user's credential, and always the same one for a given name. */
+  #dummyFor(user: string): Credential {
     const digest = this.#digest(user);
-    const real = this.#credentials[digest.readUInt32LE(0) % Math.max(1, this.#credentials.length)];
-    if (real?.kind === 'plaintext') return { kind: 'plaintext', password: digest.toString('hex') };
+    const choice = Buffer.from(digest, 'base64').readUInt32LE(0);
+    const real = this.#credentials[choice % Math.max(1, this.#credentials.length)];
+    if (real?.kind === 'plaintext') return { kind: 'plaintext', password: digest };
     const cost = real?.kind === 'bcrypt' ? real.cost : bcryptCostDefault;
     return { kind: 'bcrypt', cost, hash: `$2b$${cost}$${'.'.repeat(53)}` };
   }
 
-  #digest(text: string): Buffer {
-    return hash('sha256', this.#options.processKey + text, 'buffer');
+  #fromCache(attempt: PasswordAttempt): Login | undefined {
+    // A full hasher refuses guesses, so proofs from other addresses must not answer them either.
+    const proof = this.#proofs.get(this.#hasher.isFull ? addressKey(attempt) : attempt.digest);
+    if (proof === undefined) return undefined;
+    const nowMs = this.#options.nowMs();
+    if (nowMs - proof.usedMs > proofIdleMs || nowMs - proof.provedMs > proofAgeMsMax)
+      return undefined;
+    return this.#accept(attempt, proof);
+  }
+
+  /** Logs in with a proof and caches it, unless it is void or the address is not allowed. */
+  #accept(attempt: PasswordAttempt, proof: Proof): Login | undefined {
+    const { address, connection, digest } = attempt;
+    const login = this.#loginBy(proof, address);
+    if (login === undefined) return undefined;
+    this.#proofs.set(digest, proof).set(addressKey(attempt), proof);
+    if (connection !== undefined) {
+      const proofs = this.#connectionProofs.get(connection) ?? new Map<string, Proof>();
+      if (proofs.size >= proofsPerConnectionMax) proofs.clear();
+      this.#connectionProofs.set(connection, proofs.set(digest, proof));
+    }
+    return login;
+  }
+
+  #loginBy(proof: Proof, address: string): Login | undefined {
+    if (storedPassword(this.#users.get(proof.user)?.credential) !== proof.stored) return undefined;
+    const principal = this.principal(proof.user);
+    if (principal?.mayComeFrom(address) !== true) return undefined;
+    proof.usedMs = this.#options.nowMs();
+    return { principal, by: 'password', tokenId: '' };
+  }
+
+  #reject(name: string, reason: string): AuthDecision {
+    return { kind: 'rejected', reason, user: this.principal(name)?.name ?? '' };
+  }
+
+  #defer(name: string, seconds: number): AuthDecision {
+    return { kind: 'wait', seconds, user: this.principal(name)?.name ?? '' };
+  }
+
+  #digest(text: string): string {
+    return hash('sha256', this.#options.processKey + text, 'base64');
   }
 }
+
+const addressKey = ({ digest, address }: PasswordAttempt): string => `${digest} ${address}`;
+
+const storedPassword = (credential: Credential | undefined): string | undefined => {
+  if (credential?.kind === 'bcrypt') return credential.hash;
+  return credential?.kind === 'plaintext' ? credential.password : undefined;
+};

@@ -1,8 +1,37 @@
-// Who a request comes from, and what that user may do. Sets, never plain objects: a user called
-// `constructor` must have no permission that nobody gave.
-import { type AddressRange, inRanges } from './address-range.ts';
-import { type Permission, permissionNames } from './permission.ts';
-import type { TableRules } from './table-rules.ts';
+// Authorization: the permissions, table rules and limits of an authenticated user.
+import { type AddressRange, inRanges } from './addresses.ts';
+
+/** Permission names of the auth file. Those shared with rqlite have rqlite's meaning. */
+export const permissionNames = [
+  'all',
+  'execute',
+  'query',
+  'backup',
+  'load',
+  'status',
+  'ready',
+  'ui',
+  'snapshot',
+  'leader-ops',
+  'remove',
+  'join',
+  'join-read-only',
+  'join-read-replica',
+  'metrics',
+  'transaction',
+  'changes',
+  'kill',
+  'heavy',
+  'admin',
+] as const;
+
+/** One permission; `all` stands for every other. */
+export type Permission = (typeof permissionNames)[number];
+
+const known: ReadonlySet<string> = new Set(permissionNames);
+
+/** Permission names are case-sensitive. */
+export const isPermission = (text: string): text is Permission => known.has(text);
 
 /** What a user of the auth file may do, and from where. */
 export interface PrincipalRules {
@@ -11,18 +40,22 @@ export interface PrincipalRules {
   readonly allowFrom?: readonly AddressRange[] | undefined;
   /** Undefined: every table. */
   readonly tables?: TableRules | undefined;
-  /** Of one read of its; undefined: the server's own. */
+  /** Time limit for one read. Undefined: the server's limit. */
   readonly deadlineMs?: number | undefined;
+  /** Time limit for one write. Undefined: the server's limit. */
+  readonly writeTimeoutMs?: number | undefined;
 }
 
-/** A user of the auth file, or the anonymous one. Replaced as a whole by a reload. */
+/** A user's rights. Immutable: a change of users creates new principals. */
 export class Principal {
   readonly name: string;
   readonly permissions: ReadonlySet<Permission>;
   /** Which tables its statements may reach; undefined: all. */
   readonly tables: TableRules | undefined;
-  /** How long one read of this user may run; undefined: as long as the server lets any. */
+  /** Time limit for one read. Undefined: the server's limit. */
   readonly deadlineMs: number | undefined;
+  /** Time limit for one write. Undefined: the server's limit. */
+  readonly writeTimeoutMs: number | undefined;
   readonly #allowFrom: readonly AddressRange[] | undefined;
 
   constructor(name: string, rules: PrincipalRules) {
@@ -30,6 +63,7 @@ export class Principal {
     this.permissions = rules.permissions;
     this.tables = rules.tables;
     this.deadlineMs = rules.deadlineMs;
+    this.writeTimeoutMs = rules.writeTimeoutMs;
     this.#allowFrom = rules.allowFrom;
   }
 
@@ -48,16 +82,16 @@ export class Principal {
     return permission !== 'heavy' && this.permissions.has('all');
   }
 
-  /** This user with no more than what it holds and `permissions` hold as well: never more. */
+  /** This user, restricted to the intersection of its permissions and `permissions`. */
   narrowedTo(permissions: ReadonlySet<Permission>): Principal {
-    const { name, tables, deadlineMs } = this;
+    const { name, tables, deadlineMs, writeTimeoutMs } = this;
     const bound = new Principal(name, { permissions });
     const both = permissionNames.filter((each) => this.may(each) && bound.may(each));
-    const rules = { tables, deadlineMs, allowFrom: this.#allowFrom };
+    const rules = { tables, deadlineMs, writeTimeoutMs, allowFrom: this.#allowFrom };
     return new Principal(name, { permissions: new Set(both), ...rules });
   }
 
-  /** How long a read may run that asks for `wantedMs`; undefined: as the server has it. */
+  /** The smaller of the requested and the user's read limit, or undefined if neither is set. */
   readMs(wantedMs: number | undefined): number | undefined {
     if (this.deadlineMs === undefined || wantedMs === undefined) return wantedMs ?? this.deadlineMs;
     return Math.min(wantedMs, this.deadlineMs);
@@ -66,5 +100,69 @@ export class Principal {
   /** Whether this user holds every one of the permissions; true for an empty list. */
   mayAll(permissions: readonly Permission[]): boolean {
     return permissions.every((permission) => this.may(permission));
+  }
+}
+
+/** An authenticated user and the credential it presented. */
+export interface Login {
+  readonly principal: Principal;
+  /** `nothing`: the user `*`, who needs no proof. */
+  readonly by: 'password' | 'token' | 'certificate' | 'nothing';
+  /** Empty unless it was a token. */
+  readonly tokenId: string;
+  /** Serial number of the client certificate. */
+  readonly serial?: string;
+  /** Set for tokens, which can expire while a response is streaming. */
+  readonly hasExpired?: () => boolean;
+}
+
+/** The tables a statement accesses, including through views and triggers. */
+export interface Reached {
+  readonly access: 'read' | 'write' | 'schema';
+  readonly reads: readonly string[];
+  readonly writes: readonly string[];
+}
+
+/** Table-valued functions that only return their arguments. */
+const withoutData: ReadonlySet<string> = new Set([
+  'json_each',
+  'json_tree',
+  'jsonb_each',
+  'jsonb_tree',
+]);
+
+const everyTable = '*';
+
+/** SQLite folds the case of ASCII letters only: `Ä` and `ä` are different tables. */
+const folded = (name: string): string => name.replaceAll(/[A-Z]+/g, (part) => part.toLowerCase());
+
+/** The tables a user may read and write. Foreign key actions are not restricted. */
+export class TableRules {
+  readonly #read: ReadonlySet<string>;
+  readonly #write: ReadonlySet<string>;
+
+  /** Names as the auth file lists them; the case of ASCII does not count, `*` stands for all. */
+  constructor(read: readonly string[], write: readonly string[]) {
+    this.#read = new Set(read.map(folded));
+    this.#write = new Set(write.map(folded));
+  }
+
+  /** The first forbidden action, such as "read the table t", or undefined if all are allowed. */
+  lackedBy({ access, reads, writes }: Reached): string | undefined {
+    // A trigger or view would run with the rights of other users.
+    if (access === 'schema') return 'change the schema';
+    const write = writes.find((name) => !this.#has(this.#write, name));
+    if (write !== undefined) return `write the table ${write}`;
+    const read = reads.find((name) => !withoutData.has(name) && !this.#has(this.#read, name));
+    return read === undefined ? undefined : `read the table ${read}`;
+  }
+
+  /** Canonical form, for comparing rules. */
+  get described(): string {
+    return JSON.stringify([[...this.#read].sort(), [...this.#write].sort()]);
+  }
+
+  #has(allowed: ReadonlySet<string>, name: string): boolean {
+    return allowed.has(everyTable) || allowed.has(folded(name));
   }
 }

@@ -1,8 +1,8 @@
 // `stockade audit verify`: whether an audit log is as it was written. Works without a node.
 import { join, resolve } from 'node:path';
-import { auditFiles, changedFiles, firstOf } from '#audit/audit-files.ts';
+import { auditFiles, changedFiles, firstOf } from '#audit/audit-writer.ts';
 import type { ChainHead } from '#audit/chain.ts';
-import { verifyAudit } from '#audit/verify-audit.ts';
+import { verifyAudit } from '#audit/chain.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { nodeFolder } from './cluster/node-folder.ts';

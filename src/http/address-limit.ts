@@ -6,7 +6,7 @@
 // the last eighth of them, or one user could keep all others out. Beyond that a user gets a safe
 // place only from one who has more, and what is not safe gives way like one without a proof.
 import type { Socket } from 'node:net';
-import { sourceOf } from '#auth/attempt-limiter.ts';
+import { sourceOf } from '#auth/addresses.ts';
 
 /** What names a connection for its TCP socket and its TLS socket alike. */
 export const placeOf = ({ remoteAddress, remotePort }: Socket): string =>

@@ -3,10 +3,9 @@
 
 import type { Socket } from 'node:net';
 import type { AuditEvent } from '#audit/audit-event.ts';
-import { Repeats } from '#audit/repeats.ts';
-import { sourceOf } from '#auth/attempt-limiter.ts';
-import type { Login } from '#auth/login.ts';
-import type { Permission } from '#auth/permission.ts';
+import { Repeats } from '#audit/audit-event.ts';
+import { sourceOf } from '#auth/addresses.ts';
+import type { Login, Permission } from '#auth/principal.ts';
 import type { ErrorCode } from '#errors.ts';
 import { type CodedAnswer, codedAnswer } from './coded-answer.ts';
 import type { Exchange } from './exchange.ts';

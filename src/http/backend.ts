@@ -1,6 +1,6 @@
 // What the front needs from the rest of the node, declared here and implemented by the composition
 // root. Calls on the path of a request take callbacks, not promises: they are answered in batches.
-import type { AuthReload } from '#auth/auth-reload.ts';
+import type { AuthReload } from '#auth/auth-file.ts';
 import type { ForwardKind, ForwardReply, ForwardRequest } from '#command/forward.ts';
 import type { SeenSchema } from '#command/seen-schema.ts';
 import type { Verdict } from '#command/verdict.ts';

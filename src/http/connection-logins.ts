@@ -1,8 +1,8 @@
 // Who uses which connection: so that connections end when a user is removed, gets another password,
 // or a token is taken away, also while an answer is still on its way.
 import type { Socket } from 'node:net';
-import { type AuthReload, isTakenAway } from '#auth/auth-reload.ts';
-import type { Login } from '#auth/login.ts';
+import { type AuthReload, isTakenAway } from '#auth/auth-file.ts';
+import type { Login } from '#auth/principal.ts';
 
 /** Proofs on one connection (a pool of somebody else's may share it); with more it is ended. */
 const loginsPerConnectionMax = 256;

@@ -2,8 +2,7 @@
 // the one way to answer. An exchange is answered once; a second answer does nothing.
 import type { IncomingHttpHeaders, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
-import type { Login } from '#auth/login.ts';
-import type { Principal } from '#auth/principal.ts';
+import type { Login, Principal } from '#auth/principal.ts';
 import type { ErrorCode } from '#errors.ts';
 import type { AnswerWriter } from './answer-writer.ts';
 import { type CodedAnswer, codedBody } from './coded-answer.ts';

@@ -1,7 +1,7 @@
 // The front: HTTPS server, routes and services put together. It knows no SQL and no Raft; it is
 // handed authentication and a backend.
 import type { Server, ServerOptions } from 'node:https';
-import type { AuthReload } from '#auth/auth-reload.ts';
+import type { AuthReload } from '#auth/auth-file.ts';
 import type { Auth } from '#auth/open-auth.ts';
 import type { ErrorCode } from '#errors.ts';
 import {

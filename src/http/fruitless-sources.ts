@@ -3,7 +3,7 @@
 // elsewhere theirs begin at a pace. Never those of an address at which a user was served of late:
 // it may be a proxy, whose clients must not wait behind one that floods.
 import type { Socket } from 'node:net';
-import { sourceOf } from '#auth/attempt-limiter.ts';
+import { sourceOf } from '#auth/addresses.ts';
 import { handshakeTimeoutMs } from '#limits.ts';
 import { placeOf } from './address-limit.ts';
 import {

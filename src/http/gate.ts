@@ -2,9 +2,8 @@
 // default; the order is: is it well formed, who sent it, may that user do this, is the rest in
 // order.
 
-import { withoutTokens } from '#auth/bearer-token.ts';
-import type { Login } from '#auth/login.ts';
 import type { Auth, AuthDecision } from '#auth/open-auth.ts';
+import type { Login } from '#auth/principal.ts';
 import type { ErrorCode } from '#errors.ts';
 import { frontInFlightBytesMax } from '#limits.ts';
 import type { FrontAudit } from './audit.ts';
@@ -77,16 +76,21 @@ export class Gate {
       else this.#withoutCredentials(exchange, route, parameterFault, pass);
       return;
     }
-    const login = this.#options.auth.remembered(header, exchange.address);
+    const login = this.#options.auth.remembered(header, exchange.address, exchange.message.socket);
     if (login !== undefined) {
       this.#known(exchange, route, login, parameterFault, pass);
       return;
     }
-    this.#options.auth.prove(header, exchange.address, (decision) => {
-      if (decision.kind === 'proved') {
-        this.#known(exchange, route, decision.login, parameterFault, pass);
-      } else this.#notProved(exchange, route, decision);
-    });
+    this.#options.auth.prove(
+      header,
+      exchange.address,
+      (decision) => {
+        if (decision.kind === 'proved') {
+          this.#known(exchange, route, decision.login, parameterFault, pass);
+        } else this.#notProved(exchange, route, decision);
+      },
+      exchange.message.socket,
+    );
   }
 
   /**
@@ -135,8 +139,7 @@ export class Gate {
     route: Route,
     decision: Exclude<AuthDecision, { kind: 'proved' }>,
   ): void {
-    // Some send a token as the name.
-    const user = withoutTokens(decision.user);
+    const { user } = decision;
     if (decision.kind === 'rejected') {
       this.#turnAway(exchange, 'unauthenticated', user, unauthenticated(route));
       return;

@@ -3,7 +3,7 @@
 // handshake is a millisecond and a half of computing, whoever asks for it. Nobody is refused here
 // but who has waited for longer than a handshake may take.
 import type { Socket } from 'node:net';
-import { sourceOf } from '#auth/attempt-limiter.ts';
+import { sourceOf } from '#auth/addresses.ts';
 import { handshakeTimeoutMs } from '#limits.ts';
 import { handshakeLateMs, handshakesPerTurn } from './front-limits.ts';
 import type { Lulls } from './lulls.ts';

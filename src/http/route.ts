@@ -1,7 +1,7 @@
 // What a route is: its path, its method, who may call it and how it answers. The table of all
 // routes is data, so that tests can walk it.
 import type { IncomingMessage } from 'node:http';
-import type { Permission } from '#auth/permission.ts';
+import type { Permission } from '#auth/principal.ts';
 import type { ByteSource } from './backend.ts';
 import type { Exchange } from './exchange.ts';
 import { prettyJson } from './go-json.ts';

@@ -3,7 +3,7 @@
 
 import { isIPv6 } from 'node:net';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
-import { isPermission, type Permission, permissionNames } from '#auth/permission.ts';
+import { isPermission, type Permission, permissionNames } from '#auth/principal.ts';
 import { durationMsOf } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import type { QueueSettings } from '#http/queue/write-queue.ts';

@@ -16,13 +16,18 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import type { AuditEvent } from '#audit/audit-event.ts';
-import { auditFiles, changedFiles, olderName } from '#audit/audit-files.ts';
-import { AuditWriter } from '#audit/audit-writer.ts';
-import { verifyAudit } from '#audit/verify-audit.ts';
+import {
+  AuditWriter,
+  auditFiles,
+  changedFiles,
+  olderName,
+  overflowPath,
+} from '#audit/audit-writer.ts';
+import { verifyAudit } from '#audit/chain.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 
-const event = (user: string): AuditEvent => ({ event: 'denied', user, action: 'GET /status' });
+const event = (user: string): AuditEvent => ({ event: 'login', user, action: 'GET /status' });
 
 const opened = (context: TestContext, fileBytes = 1_000_000, filesMax = 3) => {
   const folder = mkdtempSync(join(tmpdir(), 'stockade-audit-'));
@@ -201,3 +206,20 @@ for (const left of ['', '{"v":1,"se']) {
     assert.deepEqual([fault, first, head.sequence, isBeginningCut], [undefined, 1, 6, false]);
   });
 }
+
+test('AUD-09 administration outlives any number of denials, also across restarts', (context) => {
+  const { path, open, lines, verify } = opened(context, 8000, 2);
+  for (let start = 0; start < 4; start++) {
+    const writer = open();
+    writer.append([{ event: 'administration', action: `remove n${start}` }]);
+    for (let batch = 0; batch < 20; batch++) {
+      writer.append(Array.from({ length: 5 }, () => ({ event: 'denied' })));
+    }
+    writer.close();
+  }
+  assert.equal(lines().filter((line) => line.includes('remove n')).length, 4);
+  const files = auditFiles(overflowPath(path), systemFiles);
+  const overflow = verifyAudit(files, systemFiles);
+  assert.deepEqual([files.length, overflow.fault, verify().fault], [2, undefined, undefined]);
+  assert.equal(verify().head.sequence + overflow.head.sequence, 404);
+});

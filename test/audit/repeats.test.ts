@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { AuditEvent } from '#audit/audit-event.ts';
-import { Repeats } from '#audit/repeats.ts';
+import { Repeats } from '#audit/audit-event.ts';
 
 const opened = () => {
   let nowMs = 0;
@@ -33,13 +33,13 @@ test('the first is written at once, the others are counted until ten seconds are
 
 test('different ones are bounded: with too many the oldest is written before its time', () => {
   const { repeats, written } = opened();
-  for (const key of ['first', 'first']) repeats.add(key, { event: 'denied', user: key });
+  for (const key of ['first', 'first']) repeats.add(key, { event: 'login', user: key });
   for (let count = 0; count < 10_000; count++) {
-    repeats.add(`k${count}`, { event: 'denied', user: `k${count}` });
+    repeats.add(`k${count}`, { event: 'login', user: `k${count}` });
   }
   assert.deepEqual(
     written.filter(({ repeated }) => repeated !== undefined),
-    [{ event: 'denied', user: 'first', repeated: 1 }],
+    [{ event: 'login', user: 'first', repeated: 1 }],
   );
 });
 
@@ -48,4 +48,24 @@ test('what is counted when the server stops is written', () => {
   for (const user of ['x', 'x', 'x']) repeats.add('x', { event: 'denied', user });
   repeats.flush(true);
   assert.equal(written[1]?.repeated, 2);
+});
+
+test('AUD-09 denials from countless addresses are bounded, counted, and hide no real user', () => {
+  const { repeats, written, advance } = opened();
+  for (let round = 0; round < 2; round++) {
+    for (let n = 0; n < 5000; n++) {
+      repeats.add(`k${n}`, { event: 'denied', address: `a${n}`, action: 'x'.repeat(8000) });
+    }
+    repeats.add('ada', { event: 'denied', user: 'ada' });
+    advance(10_000);
+    repeats.flush();
+    const lines = written.splice(0);
+    assert.equal(lines.length, 23);
+    assert.ok(JSON.stringify(lines).length < 8000);
+    assert.ok(lines.some(({ user }) => user === 'ada'));
+    assert.equal(
+      lines.reduce((sum, { repeated = 1 }) => sum + repeated, 0),
+      5001,
+    );
+  }
 });

@@ -1,8 +1,7 @@
 // Addresses and ranges of addresses: what is one, what is in one.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { addressRangeFrom, inRanges } from '#auth/address-range.ts';
-import { addressBytesFrom } from '#auth/ip-address.ts';
+import { addressRangeFrom, inRanges, sourceOf } from '#auth/addresses.ts';
 
 const within = (address: string, ...texts: readonly string[]): boolean =>
   inRanges(
@@ -13,21 +12,21 @@ const within = (address: string, ...texts: readonly string[]): boolean =>
     }),
   );
 
-test('addresses become bytes, IPv4 within IPv6 becomes IPv4', () => {
-  assert.deepEqual(addressBytesFrom('192.0.2.1'), [192, 0, 2, 1]);
-  assert.deepEqual(addressBytesFrom('::ffff:192.0.2.1'), [192, 0, 2, 1]);
-  assert.deepEqual(addressBytesFrom('::ffff:c000:201'), [192, 0, 2, 1]);
-  assert.deepEqual(addressBytesFrom('::1'), [...Array<number>(15).fill(0), 1]);
-  assert.deepEqual(addressBytesFrom('fe80::1%eth0')?.slice(0, 2), [0xfe, 0x80]);
-  assert.equal(addressBytesFrom('1:2:3:4:5:6:7:8')?.length, 16);
+test('BF-03 one IPv6 site is one source, whatever addresses it takes', () => {
+  assert.equal(sourceOf('2001:db8:0:1::5'), sourceOf('2001:db8:0:1:ffff:1:2:3'));
+  assert.notEqual(sourceOf('2001:db8:0:1::5'), sourceOf('2001:db8:0:2::5'));
+  assert.equal(sourceOf('::1'), '0:0:0:0::/64');
+  assert.equal(sourceOf('fe80::1%eth0'), 'fe80:0:0:0::/64');
+  assert.equal(sourceOf('::ffff:192.0.2.1'), '192.0.2.1');
+  assert.equal(sourceOf('::ffff:c000:201'), '192.0.2.1');
 });
 
-test('a text that is no address has no bytes', () => {
+test('a text that is no address is in no range', () => {
   for (const text of [
     ...['', ':', ':::', '::1::', '1.2.3', '1.2.3.4.5', '256.1.1.1', '01.2.3.4', '1.2.3.x'],
     ...['1:2:3', '1:2:3:4:5:6:7:8:9', '1:2:3:4:5:6:7::8:9', 'g::', '12345::', '::1.2.3', ' ::1'],
   ]) {
-    assert.equal(addressBytesFrom(text), undefined, text);
+    assert.equal(within(text, '0.0.0.0/0', '::/0'), false, text);
   }
 });
 

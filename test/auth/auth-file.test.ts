@@ -1,8 +1,8 @@
 // The auth file: what is read, and everything that must be refused.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { AuthFileRules } from '#auth/auth-file.ts';
 import { authFileFrom } from '#auth/auth-file.ts';
-import type { AuthFileRules } from '#auth/file-user.ts';
 import { CodedError } from '#errors.ts';
 
 const hash = `$2b$12$${'a'.repeat(53)}`;

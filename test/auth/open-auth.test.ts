@@ -52,14 +52,18 @@ const prove = (auth: Auth, header: string, address = '192.0.2.1'): Promise<AuthD
 const kindOf = async (auth: Auth, header: string, address?: string): Promise<string> =>
   (await prove(auth, header, address)).kind;
 
-test('a right password proves the user and is remembered until a reload', async (context) => {
-  const { auth } = await opened(context);
+test('a right password proves the user and is remembered until it changes', async (context) => {
+  const { auth, write } = await opened(context);
   const header = basic('ada', password);
   assert.equal(auth.remembered(header, '192.0.2.1'), undefined);
   const decision = await prove(auth, header);
   assert.ok(decision.kind === 'proved' && decision.login.principal.name === 'ada');
   assert.equal(auth.remembered(header, '192.0.2.1')?.principal.may('query'), true);
   assert.equal(auth.remembered(header, '192.0.2.1')?.principal.may('execute'), false);
+  write(fileOf(root, { ...ada, perms: [] }));
+  auth.reload();
+  assert.equal(auth.remembered(header, '192.0.2.1')?.principal.may('query'), false);
+  write(fileOf(root, { ...ada, password: 'another' }));
   auth.reload();
   assert.equal(auth.remembered(header, '192.0.2.1'), undefined);
 });
@@ -146,29 +150,65 @@ test('BF-01 past five failures the same source waits, another address does not',
   assert.equal(await kindOf(auth, basic('ada', password), '192.0.2.2'), 'proved');
 });
 
-test('BF-01 a user who was proved is served while others fail in the same name and place', async (context) => {
+test('BF-08 during a pause only the connection that proved the password recognizes it', async (context) => {
   const { auth } = await opened(context);
   const header = basic('ada', password);
-  await prove(auth, header);
-  for (let count = 0; count < 6; count++) await prove(auth, basic('ada', `wrong ${count}`));
-  assert.equal(auth.remembered(header, '192.0.2.1')?.principal.name, 'ada');
+  const own = { destroyed: false };
+  await new Promise((resolve) => auth.prove(header, '192.0.2.1', resolve, own));
+  for (const address of ['192.0.2.1', '192.0.2.2']) {
+    for (let n = 0; n < 5; n++) await prove(auth, basic('ada', `wrong ${n}`), address);
+    assert.equal(auth.remembered(header, address, { destroyed: false }), undefined);
+    assert.deepEqual(
+      await prove(auth, header, address),
+      await prove(auth, basic('ada', 'wrong 0'), address),
+    );
+  }
+  assert.equal(auth.remembered(header, '192.0.2.1', own)?.principal.name, 'ada');
 });
 
-test('one address that floods the hasher is told to wait; another is served after at most one job', async (context) => {
+test('BF-08 a burst of guesses gets five verdicts, even if the right one is cached or pending', async (context) => {
   const { auth } = await opened(context);
-  const order: string[] = [];
-  const flood = Array.from({ length: 12 }, async (_none, count) => {
-    const kind = await kindOf(auth, basic(`user${count}`, 'wrong'));
-    order.push(kind);
-    return kind;
-  });
-  const good = kindOf(auth, basic('ada', password), '192.0.2.2').then((kind) => order.push(kind));
-  const kinds = await Promise.all(flood);
-  await good;
-  // One runs, eight wait, the others are turned away at once.
-  assert.equal(kinds.filter((kind) => kind === 'wait').length, 3);
-  const hashed = order.filter((kind) => kind !== 'wait');
-  assert.ok(hashed.indexOf('proved') <= 2, hashed.join());
+  const header = basic('ada', password);
+  for (const address of ['192.0.2.1', '192.0.2.2']) {
+    const user = kindOf(auth, header, address);
+    const wrong = Array.from({ length: 50 }, (_, n) =>
+      kindOf(auth, basic('ada', `w${n}`), address),
+    );
+    assert.equal(auth.remembered(header, address), undefined);
+    assert.equal(await kindOf(auth, header, address), 'wait');
+    assert.equal((await Promise.all(wrong)).filter((kind) => kind === 'rejected').length, 5);
+    assert.equal(await user, 'proved');
+  }
+});
+
+test('BF-02 BF-09 a flood of invented names is delayed and keeps no user out, even at its address', async (context) => {
+  const { auth } = await opened(context);
+  const flood = (prefix: string) =>
+    Promise.all(Array.from({ length: 200 }, (_, n) => kindOf(auth, basic(`${prefix}${n}`, 'x'))));
+  const first = flood('a');
+  assert.equal(await kindOf(auth, basic('ada', password)), 'proved');
+  assert.deepEqual(new Set(await first), new Set(['rejected']));
+  context.mock.timers.enable({ apis: ['setTimeout'] });
+  const failures = [kindOf(auth, basic('ada', 'x')), flood('b')];
+  assert.equal(await Promise.race([...failures, kindOf(auth, basic('root', password))]), 'proved');
+  context.mock.timers.tick(2000);
+  await Promise.all(failures);
+});
+
+test('BF-10 repeating a wrong password is one guess, and it works once it becomes right', async (context) => {
+  const { auth, write } = await opened(context);
+  for (let n = 0; n < 50; n++) assert.equal(await kindOf(auth, basic('ada', 'old')), 'rejected');
+  assert.equal(await kindOf(auth, basic('ada', password)), 'proved');
+  write(fileOf(root, { ...ada, password: 'old' }));
+  auth.reload();
+  assert.equal(await kindOf(auth, basic('ada', 'old')), 'proved');
+});
+
+test('AUD-08 a decision never repeats a name that belongs to no user', async (context) => {
+  const { auth } = await opened(context);
+  for (const sent of ['', 'a', 'b', 'c', 'd', 'e', 'throttled']) {
+    assert.doesNotMatch(JSON.stringify(await prove(auth, basic('my-secret', sent))), /my-secret/);
+  }
 });
 
 test('many requests with the same new credentials cost one hash', async (context) => {
@@ -209,6 +249,8 @@ test('a reload says which users came, went and changed', async (context) => {
 test('a password changed while it is being proved proves nothing', async (context) => {
   const { auth, write } = await opened(context);
   const decision = prove(auth, basic('ada', password));
+  // Lets the comparison start.
+  await Promise.resolve();
   write(fileOf(root, { ...ada, password: hashPassword('another', 10) }));
   auth.reload();
   assert.equal((await decision).kind, 'rejected');

@@ -1,7 +1,7 @@
 // Which tables the rules of a user name.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { TableRules } from '#auth/table-rules.ts';
+import { TableRules } from '#auth/principal.ts';
 
 test('rules take names for equal as SQLite does: the case of ASCII, and no other', () => {
   const rules = new TableRules(['Löhne'], []);

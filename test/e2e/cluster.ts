@@ -7,7 +7,7 @@ import { Agent } from 'node:https';
 import { createServer, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { bcryptCostMin } from '#auth/password.ts';
+import { bcryptCostMin } from '#auth/credentials.ts';
 import { prepareFolder } from '#cli/up/prepare.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { request as httpsRequest } from 'node:https';
 import { type TestContext, test } from 'node:test';
-import { newToken } from '#auth/bearer-token.ts';
+import { newToken } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { eventually } from '../e2e/cluster.ts';

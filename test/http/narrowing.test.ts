@@ -2,7 +2,7 @@
 // deadline for its reads. Neither is got round by asking another node.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { newToken } from '#auth/bearer-token.ts';
+import { newToken } from '#auth/credentials.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { type Answer, jsonOf, openTestFront, type TestFront, testUsers } from './test-front.ts';
 

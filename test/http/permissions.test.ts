@@ -1,7 +1,7 @@
 // Who may call what: generated from the table of routes, so that a new route cannot be forgotten.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type Permission, permissionNames } from '#auth/permission.ts';
+import { type Permission, permissionNames } from '#auth/principal.ts';
 import type { Route } from '#http/route.ts';
 import { methodsByPath, routes } from '#http/route-table.ts';
 import { jsonOf, openTestFront, type Sent, testUsers } from './test-front.ts';
@@ -225,7 +225,7 @@ test('AUD-01 whoever is turned away is reported with name, address, route and re
   );
   assert.deepEqual(seen, [
     'POST /db/execute only-query permission_denied 127.0.0.1',
-    'GET /status nobody unauthenticated 127.0.0.1',
+    'GET /status  unauthenticated 127.0.0.1',
     'GET /status  unauthenticated 127.0.0.1',
   ]);
 });

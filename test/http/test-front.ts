@@ -9,7 +9,7 @@ import type { TestContext } from 'node:test';
 import type { AuditEvent } from '#audit/audit-event.ts';
 import { hashPassword } from '#auth/hash-password.ts';
 import { type Auth, openAuth } from '#auth/open-auth.ts';
-import { type Permission, permissionNames } from '#auth/permission.ts';
+import { type Permission, permissionNames } from '#auth/principal.ts';
 import { createAuthority } from '#certs-tool/authority.ts';
 import { issueHttps } from '#certs-tool/issue.ts';
 import type { Command } from '#command/command.ts';

@@ -5,8 +5,8 @@ import { mkdirSync, mkdtempSync, readFileSync, rmdirSync, rmSync, writeFileSync 
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { auditFiles } from '#audit/audit-files.ts';
-import { verifyAudit } from '#audit/verify-audit.ts';
+import { auditFiles } from '#audit/audit-writer.ts';
+import { verifyAudit } from '#audit/chain.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { Alarms } from '#node/alarms.ts';
 import { AuditLog } from '#node/audit-log.ts';

@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { duplexPair } from 'node:stream';
 import type { TestContext } from 'node:test';
-import { bcryptCostMin } from '#auth/password.ts';
+import { bcryptCostMin } from '#auth/credentials.ts';
 import { prepareFolder } from '#cli/up/prepare.ts';
 import { decodeProposal } from '#command/proposal-codec.ts';
 import type { ProposeReply } from '#http/backend.ts';

@@ -109,11 +109,10 @@ test('AUD-02 a flood of denials is a line and a number, whatever names and paths
     await send('GET', '/nodes');
   }
   const before = audited.length;
-  // Each name is another one; without any it is always the same.
-  assert.equal(audited.filter(({ user }) => user === undefined).length, 1);
+  assert.equal(before, 1);
   await front.close(0);
   const counted = audited.slice(before).find(({ user }) => user === undefined);
-  assert.equal(counted?.repeated, 59);
+  assert.equal(counted?.repeated, 119);
 });
 
 test('AUD-03 what the rules of a user forbid is in the audit log too', async (context) => {
@@ -145,11 +144,13 @@ test('LEAK-06 no line holds a password, a token, a statement or a parameter', as
   assert.doesNotMatch(text, /password of the tests|a wrong password|secretive|the parameter|stk_/);
 });
 
-test('LEAK-06 of a token that is sent as a name only the id is kept', async (context) => {
+test('LEAK-06 AUD-08 a token or password sent as the user name is not logged', async (context) => {
   const { send, audited, denials } = await opened(context);
-  const id = `stk_${'0a'.repeat(8)}`;
-  await send('GET', '/whoami', { user: `${id}_${'s'.repeat(43)}`, password: '' });
-  assert.deepEqual([audited[0]?.user, denials[0]?.user], [id, id]);
+  for (const user of [`stk_${'0a'.repeat(8)}_${'s'.repeat(43)}`, 'my-secret']) {
+    assert.equal((await send('GET', '/status', { user, password: 'admin' })).status, 401);
+  }
+  assert.equal(denials.length, 2);
+  assert.doesNotMatch(JSON.stringify([audited, denials]), /stk_|my-secret/);
 });
 
 test('AUD-01 a removal says of whom', async (context) => {

@@ -2,8 +2,8 @@
 // depends on the permissions of whoever is proved, and on nothing else about the proof.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { newToken } from '#auth/bearer-token.ts';
-import { type Permission, permissionNames } from '#auth/permission.ts';
+import { newToken } from '#auth/credentials.ts';
+import { type Permission, permissionNames } from '#auth/principal.ts';
 import { createAuthority } from '#certs-tool/authority.ts';
 import { issueNode, issueUser } from '#certs-tool/issue.ts';
 import type { Route } from '#http/route.ts';

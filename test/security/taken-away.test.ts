@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type TestContext, test } from 'node:test';
 import { connect, type TLSSocket } from 'node:tls';
-import { newToken } from '#auth/bearer-token.ts';
+import { newToken } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
 import { cryptoRandom } from '#io/random.ts';
 import {

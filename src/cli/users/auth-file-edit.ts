@@ -1,9 +1,9 @@
 // Edits the auth file as a whole: read, changed, judged as a server would judge it, and put in its
 // place in one step. What a change would break is refused before anything is written.
 import { dirname, resolve } from 'node:path';
+import type { AuthFileRules } from '#auth/auth-file.ts';
 import { authFileFrom } from '#auth/auth-file.ts';
-import type { AuthFileRules } from '#auth/file-user.ts';
-import { permissionNames } from '#auth/permission.ts';
+import { permissionNames } from '#auth/principal.ts';
 import { nodeFolder, standardFolder } from '#cli/cluster/node-folder.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
@@ -31,6 +31,7 @@ export interface RawUser {
   readonly allow_from?: readonly string[];
   readonly tables?: { readonly read?: readonly string[]; readonly write?: readonly string[] };
   readonly statement_deadline_ms?: number;
+  readonly write_timeout_ms?: number;
   readonly tokens?: readonly RawToken[];
 }
 

@@ -1,8 +1,7 @@
 // `stockade user list` and `check`: what is in the auth file, and whether a server would take it.
 
-import { authFileFrom } from '#auth/auth-file.ts';
-import type { AuthFileRules, FileUser } from '#auth/file-user.ts';
-import { bcryptCostDefault } from '#auth/password.ts';
+import { type AuthFileRules, authFileFrom, type FileUser } from '#auth/auth-file.ts';
+import { bcryptCostDefault } from '#auth/credentials.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { systemEffects } from '#node/node-effects.ts';
@@ -28,6 +27,7 @@ const shown = (user: RawUser) => ({
   read: user.tables === undefined ? ['*'] : (user.tables.read ?? []),
   write: user.tables === undefined ? ['*'] : (user.tables.write ?? []),
   statement_deadline_ms: user.statement_deadline_ms ?? null,
+  write_timeout_ms: user.write_timeout_ms ?? null,
 });
 
 const list = async (input: CommandInput): Promise<number> => {

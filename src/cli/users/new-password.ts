@@ -1,6 +1,6 @@
 // A new password for a user: from where it comes, and which are too weak to be taken. Lengths as
 // OWASP ASVS 5 has them (6.2.1: 15 characters, 8 when the operator insists).
-import { passwordFault } from '#auth/password.ts';
+import { passwordFault } from '#auth/credentials.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#node/node-effects.ts';

@@ -1,8 +1,9 @@
 // The users of rqlite's auth file as users of ours. rqlite lets an entry that leaves out password
 // or permissions inherit those of the entry before; nobody means that, so such a file is refused.
+
+import { bcryptCostOf, passwordFault } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
-import { bcryptCostOf, passwordFault } from '#auth/password.ts';
-import { isPermission } from '#auth/permission.ts';
+import { isPermission } from '#auth/principal.ts';
 import { type JsonNode, parseStrictJson } from '#auth/strict-json.ts';
 import { CodedError } from '#errors.ts';
 import { isUserName } from '#identity/user-name.ts';

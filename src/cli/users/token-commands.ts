@@ -1,7 +1,7 @@
 // `stockade user token add`, `list`, `revoke`: bearer tokens. A token is shown once, when it is
 // made; the auth file holds its digest only.
 
-import { newToken } from '#auth/bearer-token.ts';
+import { newToken } from '#auth/credentials.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { durationMsOf } from '#duration.ts';

@@ -1,6 +1,6 @@
 // A request for data and what becomes of it, apart from HTTP: the same for a client's request and
 // for one that another node forwards.
-import type { TableRules } from '#auth/table-rules.ts';
+import type { TableRules } from '#auth/principal.ts';
 import type { Statement } from '#command/command.ts';
 import type { ForwardKind, Level } from '#command/forward.ts';
 import type { CodedAnswer } from '#http/coded-answer.ts';

@@ -1,7 +1,7 @@
 // Asks what the guard says of a request's statements: from memory when every text is known, else
 // from a reader. A refusal of one statement refuses the request; nothing of it is done then.
 
-import type { TableRules } from '#auth/table-rules.ts';
+import type { TableRules } from '#auth/principal.ts';
 import { AddedRows } from '#command/added-rows.ts';
 import type { Statement } from '#command/command.ts';
 import type { SeenSchema } from '#command/seen-schema.ts';

@@ -2,7 +2,7 @@
 // that user may do is decided here, by this node's own auth file.
 
 import type { Auth } from '#auth/open-auth.ts';
-import type { Permission } from '#auth/permission.ts';
+import type { Permission } from '#auth/principal.ts';
 import type { ForwardReply, ForwardRequest } from '#command/forward.ts';
 import { decodeForwardRequest, encodeForwardReply } from '#command/forward-codec.ts';
 import {

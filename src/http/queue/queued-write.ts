@@ -1,5 +1,5 @@
 // One queued write, and how several of one user become one request for data.
-import type { TableRules } from '#auth/table-rules.ts';
+import type { TableRules } from '#auth/principal.ts';
 import type { Statement } from '#command/command.ts';
 import { renderBits } from '#command/outcome.ts';
 import type { Applied, ErrorCode } from '#errors.ts';

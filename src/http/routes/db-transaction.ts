@@ -2,7 +2,7 @@
 // statements in it, POST /db/transaction/:id/commit and DELETE /db/transaction/:id end it. The
 // leader holds it; other nodes pass each step on.
 
-import type { Permission } from '#auth/permission.ts';
+import type { Permission } from '#auth/principal.ts';
 import { isTransactionId } from '#command/command.ts';
 import type { ErrorCode } from '#errors.ts';
 import { codedAnswer } from '#http/coded-answer.ts';

@@ -1,8 +1,8 @@
 // Everything about a node that can be known before it starts, one line each. The start itself
 // refuses what is wrong here; this only says all of it at once, and what will be wrong soon.
 import { join } from 'node:path';
+import type { FileUser } from '#auth/auth-file.ts';
 import { anonymousPermissionsDefault, authFileFrom } from '#auth/auth-file.ts';
-import type { FileUser } from '#auth/file-user.ts';
 import { CodedError } from '#errors.ts';
 import { ageOf, endText } from '#http/certificate-ends.ts';
 import { requirePrivate } from '#io/private-path.ts';

@@ -2,7 +2,7 @@
 // loosened. Says what is; it changes and refuses nothing.
 
 import { isIP } from 'node:net';
-import { anonymousName, type FileUser } from '#auth/file-user.ts';
+import { anonymousName, type FileUser } from '#auth/auth-file.ts';
 import { isLoopback } from '#identity/loopback.ts';
 import { type Address, addressText, type NodeConfig } from '#node/config.ts';
 

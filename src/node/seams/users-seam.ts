@@ -1,7 +1,7 @@
 // What the node and its fronts say to each other about users and what they did. Goes over the same
 // pipe as the rest: its numbers start at 40.
 import type { AuditEvent } from '#audit/audit-event.ts';
-import type { Permission } from '#auth/permission.ts';
+import type { Permission } from '#auth/principal.ts';
 import type { UsersReply } from '#http/backend.ts';
 import { jsonCodec, type Method } from '#process/seam.ts';
 

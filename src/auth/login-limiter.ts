@@ -1,0 +1,174 @@
+// Limits password guessing without locking users out.
+//
+// Attempts for one user name from one source form a queue and are checked one at a time. After a
+// few wrong passwords, each further one pauses that queue. Other names and sources are unaffected.
+//
+// The limiter never sees a password. Whether an attempt runs, waits or is refused therefore says
+// nothing about whether its password is right.
+import { LRUCache } from 'lru-cache';
+
+const freeFailures = 5;
+const pauseMsFirst = 1000;
+/** Short, because the real user may share the guesser's address and wait in the same queue. */
+const pauseMsMax = 4000;
+const waitMsMax = 15_000;
+/** A connection pool may open all its connections at once. */
+const waitingMax = 4096;
+const waitingWhilePausedMax = 32;
+/** Failures are forgotten after this long without another. */
+const memoryMs = 15 * 60_000;
+const keysMax = 20_000;
+
+/** Identifies a client connection. A socket satisfies this interface. */
+export interface Connection {
+  readonly destroyed: boolean;
+}
+
+export interface Attempt {
+  /** The result of `sourceOf`. */
+  readonly source: string;
+  readonly user: string;
+  readonly userExists: boolean;
+  /** Without a connection, an attempt is refused rather than queued during a pause. */
+  readonly connection: Connection | undefined;
+}
+
+/** Permission to check one password, or the time after which the client should retry. */
+export type Turn =
+  | { readonly kind: 'granted'; readonly finish: (failed: boolean) => void }
+  | { readonly kind: 'refused'; readonly retryMs: number };
+
+interface Failures {
+  count: number;
+  lastMs: number;
+  readonly connections: WeakSet<Connection>;
+}
+
+interface Waiter {
+  readonly attempt: Attempt;
+  readonly resolve: (turn: Turn) => void;
+  readonly timeout: NodeJS.Timeout;
+}
+
+const keyOf = ({ source, user }: Attempt): string => `${source} ${user}`;
+
+export class LoginLimiter {
+  readonly #nowMs: () => number;
+  readonly #bySource = new LRUCache<string, Failures>({ max: keysMax });
+  readonly #byUser = new LRUCache<string, Failures>({ max: keysMax });
+  /** Separate, so that invented names cannot evict the failures of a real user. */
+  readonly #byUnknownName = new LRUCache<string, Failures>({ max: keysMax });
+  /** A queue exists while one of its attempts is running or waiting. */
+  readonly #queues = new Map<string, Set<Waiter>>();
+
+  /** @param nowMs a monotonic clock */
+  constructor(nowMs: () => number) {
+    this.#nowMs = nowMs;
+  }
+
+  /** The number of recent failures from a source, for all names. */
+  failuresFrom(source: string): number {
+    return this.#recent(this.#bySource, source)?.count ?? 0;
+  }
+
+  /** Whether the attempt would get its turn immediately. */
+  isIdle(attempt: Attempt): boolean {
+    return !this.#queues.has(keyOf(attempt)) && this.#pauseMs(attempt) === 0;
+  }
+
+  /** Waits for the attempt's turn. The caller must finish a granted turn. */
+  acquire(attempt: Attempt): Promise<Turn> {
+    const running = this.#queues.get(keyOf(attempt));
+    const queue = running ?? new Set<Waiter>();
+    if (!this.#mayWait(attempt, queue.size)) return Promise.resolve(this.#refusal(attempt));
+    return new Promise((resolve) => {
+      const timeout = setTimeout(() => {
+        queue.delete(waiter);
+        resolve(this.#refusal(attempt));
+      }, waitMsMax);
+      const waiter = { attempt, resolve, timeout };
+      queue.add(waiter);
+      if (running !== undefined) return;
+      this.#queues.set(keyOf(attempt), queue);
+      this.#advance(keyOf(attempt), queue);
+    });
+  }
+
+  /** During a pause, places in the queue are for connections that have not guessed wrong. */
+  #mayWait(attempt: Attempt, waiting: number): boolean {
+    if (this.#pauseMs(attempt) === 0) return waiting < waitingMax;
+    const { connection } = attempt;
+    if (connection === undefined || waiting >= waitingWhilePausedMax) return false;
+    return this.#failuresOf(attempt)?.connections.has(connection) !== true;
+  }
+
+  #advance(key: string, queue: Set<Waiter>): void {
+    for (const waiter of queue) {
+      const { attempt } = waiter;
+      const isRefused = attempt.connection?.destroyed === true || !this.#mayWait(attempt, 0);
+      const pauseMs = this.#pauseMs(attempt);
+      if (!isRefused && pauseMs > 0) {
+        setTimeout(() => this.#advance(key, queue), pauseMs).unref();
+        return;
+      }
+      queue.delete(waiter);
+      clearTimeout(waiter.timeout);
+      if (isRefused) {
+        waiter.resolve(this.#refusal(attempt));
+        continue;
+      }
+      const finish = (failed: boolean): void => {
+        // A success does not reset the count: a busy user would give a guesser unlimited tries.
+        if (failed) this.#countFailure(attempt);
+        this.#advance(key, queue);
+      };
+      waiter.resolve({ kind: 'granted', finish });
+      return;
+    }
+    this.#queues.delete(key);
+  }
+
+  #refusal(attempt: Attempt): Turn {
+    return { kind: 'refused', retryMs: Math.max(pauseMsFirst, this.#pauseMs(attempt)) };
+  }
+
+  #pauseMs(attempt: Attempt): number {
+    const failures = this.#failuresOf(attempt);
+    if (failures === undefined || failures.count < freeFailures) return 0;
+    const pauseMs = Math.min(pauseMsMax, pauseMsFirst * 2 ** (failures.count - freeFailures));
+    return Math.max(0, failures.lastMs + pauseMs - this.#nowMs());
+  }
+
+  #countFailure(attempt: Attempt): void {
+    this.#increment(this.#bySource, attempt.source);
+    const failures = this.#increment(this.#tableOf(attempt), keyOf(attempt));
+    if (attempt.connection !== undefined) failures.connections.add(attempt.connection);
+  }
+
+  #increment(table: LRUCache<string, Failures>, key: string): Failures {
+    const failures = this.#recent(table, key) ?? {
+      count: 0,
+      lastMs: 0,
+      connections: new WeakSet(),
+    };
+    failures.count += 1;
+    failures.lastMs = this.#nowMs();
+    table.set(key, failures);
+    return failures;
+  }
+
+  #failuresOf(attempt: Attempt): Failures | undefined {
+    return this.#recent(this.#tableOf(attempt), keyOf(attempt));
+  }
+
+  #tableOf({ userExists }: Attempt): LRUCache<string, Failures> {
+    return userExists ? this.#byUser : this.#byUnknownName;
+  }
+
+  #recent(table: LRUCache<string, Failures>, key: string): Failures | undefined {
+    const failures = table.get(key);
+    return failures !== undefined && this.#nowMs() - failures.lastMs <= memoryMs
+      ? failures
+      : undefined;
+  }
+}

@@ -3,14 +3,7 @@
 import { statementsMax } from '#limits.ts';
 import { pushBounded } from './bounded-list.ts';
 import type { Command, Idempotency, Interactive, Statement } from './command.ts';
-import {
-  checkCommandFormat,
-  checkCutFormat,
-  commandFormatOf,
-  formatVersion,
-  interactiveFormat,
-  keyedFormat,
-} from './format.ts';
+import { checkFormat, formatVersion } from './format.ts';
 import { checkIdempotency, readIdempotency, writeIdempotency } from './idempotency-codec.ts';
 import { checkInteractive, readInteractive, writeInteractive } from './interactive-codec.ts';
 import { checkTable, readStatement, writeStatement } from './statement-codec.ts';
@@ -28,13 +21,11 @@ const writer = new WireWriter();
  */
 export const encodeCommand = (command: Command): Buffer => {
   checkTable(command);
-  const { idempotency, interactive, cutAt } = command;
+  const { idempotency, interactive, foreignKeys } = command;
   if (idempotency !== undefined) checkIdempotency(idempotency);
   if (interactive !== undefined) checkInteractive(interactive);
-  const format = commandFormatOf(command);
-  if (cutAt !== undefined) checkCutFormat(format, command);
   writer.start();
-  writer.varintField(1, format);
+  writer.varintField(1, formatVersion);
   if (command.transaction) writer.varintField(2, 1);
   if (command.changesSchema) writer.varintField(3, 1);
   if (command.schemaIndex !== 0) writer.varintField(4, command.schemaIndex);
@@ -44,13 +35,9 @@ export const encodeCommand = (command: Command): Buffer => {
   for (const statement of command.statements) writeStatement(writer, 8, statement);
   if (idempotency !== undefined) writeIdempotency(writer, 9, idempotency);
   if (interactive !== undefined) writeInteractive(writer, 10, interactive);
-  if (command.small === true) writer.varintField(11, 1);
-  if (command.withoutForeignKeys === true) writer.varintField(12, 1);
-  if (cutAt !== undefined) writer.varintField(13, cutAt);
+  if (foreignKeys !== undefined) writer.varintField(11, Number(foreignKeys));
   return writer.finish();
 };
-
-const formats: ReadonlySet<number> = new Set([formatVersion, keyedFormat, interactiveFormat]);
 
 /** The request that bytes of a command are of; empty when they are no command, or say nothing. */
 export const requestIdOf = (input: Uint8Array): string => {
@@ -60,7 +47,7 @@ export const requestIdOf = (input: Uint8Array): string => {
     // It stands before texts and statements. A step of a load has its user there.
     if (tag === tagOf(1, varint)) {
       const format = reader.varint();
-      if (!formats.has(format)) return '';
+      if (format !== formatVersion) return '';
     } else if (tag === tagOf(6, bytes)) return reader.string();
     else if (tag === tagOf(7, bytes)) return '';
     else reader.skip(tag);
@@ -82,10 +69,8 @@ export const decodeCommand = (input: Uint8Array): Command => {
   let format = 0;
   let transaction = false;
   let changesSchema = false;
-  let small = false;
-  let withoutForeignKeys = false;
+  let foreignKeys: boolean | undefined;
   let schemaIndex = 0;
-  let cutAt = 0;
   let user = '';
   let requestId = '';
   let idempotency: Idempotency | undefined;
@@ -124,16 +109,10 @@ export const decodeCommand = (input: Uint8Array): Command => {
         interactive = readInteractive(reader, interactive);
         break;
       case tagOf(11, varint):
-        small = reader.varint() !== 0;
-        break;
-      case tagOf(12, varint):
-        withoutForeignKeys = reader.varint() !== 0;
-        break;
-      case tagOf(13, varint):
-        cutAt = reader.varint();
+        foreignKeys = reader.varint() !== 0;
         break;
       default:
-        reader.skip(tag, 13);
+        reader.skip(tag, 11);
     }
   }
   const command: { -readonly [Field in keyof Command]: Command[Field] } = {
@@ -145,13 +124,9 @@ export const decodeCommand = (input: Uint8Array): Command => {
     user,
     requestId,
   };
-  if (cutAt > 0 && interactive === undefined) {
-    checkCutFormat(format, command);
-    command.cutAt = cutAt;
-  } else checkCommandFormat(format, idempotency !== undefined, interactive !== undefined);
+  checkFormat('command', format);
   checkTable(command);
-  if (small) command.small = true;
-  if (withoutForeignKeys) command.withoutForeignKeys = true;
+  if (foreignKeys !== undefined) command.foreignKeys = foreignKeys;
   if (idempotency !== undefined) {
     checkIdempotency(idempotency);
     command.idempotency = idempotency;

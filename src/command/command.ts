@@ -25,15 +25,12 @@ export interface Idempotency {
   readonly render: number;
 }
 
-/**
- * The commit of an interactive transaction. Its statements were run before, by the leader, behind
- * entry `fence`: only there they do what their client saw.
- */
+/** The commit of an interactive transaction, or the question whether it has committed. */
 export interface Interactive {
   /** What {@link isTransactionId} accepts. */
   readonly id: string;
-  /** The command is carried out as entry `fence` + 1; anywhere else it is a conflict. */
-  readonly fence: number;
+  /** The encoded Commands of its requests that wrote, in order. Absent in a question. */
+  readonly steps?: readonly Uint8Array[];
   /** When it was opened, by the time of the log: 'now' in its statements, milliseconds. */
   readonly timeMs: number;
   /** 16 bytes: random() and randomblob() in its statements. */
@@ -59,21 +56,17 @@ export interface Command {
   readonly statements: readonly Statement[];
   /** All or nothing; without it each statement stands for itself. */
   readonly transaction: boolean;
-  /** Index of the last command that changed the schema when the statements were judged. */
+  /** The schema that the statements were authorized for. Only the leader compares it. */
   readonly schemaIndex: number;
-  /** Some statement changes the schema: the command is applied in a transaction of its own. */
+  /** Some statement changes the schema: if it fails, the later ones do not run. */
   readonly changesSchema: boolean;
   /** Who asked, and under which request id; for the audit, never for a decision at apply. */
   readonly user: string;
   readonly requestId: string;
   /** Absent: sent again it is applied again. */
   readonly idempotency?: Idempotency;
-  /** Absent: it is carried out wherever it stands in the log. */
+  /** If present, the command has no statements of its own. */
   readonly interactive?: Interactive;
-  /** It was judged to take little time. A hint: what comes of it is the same without. */
-  readonly small?: boolean;
-  /** A transaction of a dump that says `PRAGMA foreign_keys=OFF`: its tables come in any order. */
-  readonly withoutForeignKeys?: boolean;
-  /** An operator has cut it short: so many of its SQL statements run, 1 at least, and no more. */
-  readonly cutAt?: number;
+  /** PRAGMA foreign_keys at the start of the request. Absent: the cluster's setting. */
+  readonly foreignKeys?: boolean;
 }

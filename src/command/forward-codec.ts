@@ -3,7 +3,7 @@ import { invariant } from '#invariant.ts';
 import { statementsMax } from '#limits.ts';
 import { pushBounded } from './bounded-list.ts';
 import { isIdempotencyKey, isTransactionId, type Statement } from './command.ts';
-import { checkKeyedFormat, formatVersion, keyedFormat } from './format.ts';
+import { checkFormat, formatVersion } from './format.ts';
 import { type ForwardReply, type ForwardRequest, forwardKinds, type Level } from './forward.ts';
 import { checkTable, readStatement, writeStatement } from './statement-codec.ts';
 import { brokenMessage, noBytes, tagOf, WireReader, WireWriter, wireType } from './wire.ts';
@@ -38,7 +38,7 @@ export const encodeForwardRequest = (request: ForwardRequest): Buffer => {
   if (keyed) checkKey(idempotencyKey);
   checkTransaction(request.transactionId);
   writer.start();
-  writer.varintField(1, keyed ? keyedFormat : formatVersion);
+  writer.varintField(1, formatVersion);
   writer.varintField(2, forwardKinds.indexOf(request.kind) + 1);
   writer.varintField(3, levels.indexOf(request.level) + 1);
   if (request.render !== 0) writer.varintField(4, request.render);
@@ -171,7 +171,7 @@ const forwardRequestFrom = (
   table: Pick<ForwardRequest, 'texts' | 'statements'>,
 ): ForwardRequest => {
   const keyed = strings.idempotencyKey !== '';
-  checkKeyedFormat('forwarded request', numbers.format, keyed);
+  checkFormat('forwarded request', numbers.format);
   if (keyed) checkKey(strings.idempotencyKey);
   checkTransaction(strings.transactionId);
   const kind = forwardKinds[numbers.kind - 1];

@@ -15,30 +15,34 @@ export const checkInteractive = ({ id, seed }: Interactive): void => {
 export const writeInteractive = (
   writer: WireWriter,
   field: number,
-  { id, fence, timeMs, seed }: Interactive,
+  { id, steps, timeMs, seed }: Interactive,
 ): void => {
   const start = writer.begin(field);
   writer.stringField(1, id);
-  if (fence !== 0) writer.varintField(2, fence);
+  if (steps !== undefined) writer.varintField(2, 1);
   if (timeMs !== 0) writer.varintField(3, timeMs);
   writer.bytesField(4, seed);
+  for (const step of steps ?? []) writer.bytesField(5, step);
   writer.end(start);
 };
 
-const nothing: Interactive = { id: '', fence: 0, timeMs: 0, seed: Buffer.alloc(0) };
+const nothing: Interactive = { id: '', timeMs: 0, seed: Buffer.alloc(0) };
 
 /** Reads one whose tag was just read; `before` is what an earlier occurrence said. */
 export const readInteractive = (reader: WireReader, before = nothing): Interactive => {
-  let { id, fence, timeMs, seed } = before;
+  let { id, timeMs, seed } = before;
+  let commits = before.steps !== undefined;
+  const steps = [...(before.steps ?? [])];
   const outer = reader.enter();
   while (!reader.done) {
     const tag = reader.tag();
     if (tag === tagOf(1, bytes)) id = reader.string();
-    else if (tag === tagOf(2, varint)) fence = reader.varint();
+    else if (tag === tagOf(2, varint)) commits = reader.varint() !== 0;
     else if (tag === tagOf(3, varint)) timeMs = reader.varint();
     else if (tag === tagOf(4, bytes)) seed = reader.bytes();
-    else reader.skip(tag, 4);
+    else if (tag === tagOf(5, bytes)) steps.push(reader.bytes());
+    else reader.skip(tag, 5);
   }
   reader.leave(outer);
-  return { id, fence, timeMs, seed };
+  return commits ? { id, timeMs, seed, steps } : { id, timeMs, seed };
 };

@@ -1,7 +1,6 @@
 // What the leader lets every node do to its database now and then: it stands in the log where a
-// command stands. Its format number is none of a command's (1, 2, 4) or of a step of a load (3), so
+// command stands. Its format number is none of a command's (1) or of a step of a load (3), so
 // that no reader takes one for the other. The page docs/formats/command.md describes it.
-import { maintenanceFormat } from './format.ts';
 import { tagOf, WireReader, WireWriter, wireType } from './wire.ts';
 
 /**
@@ -11,6 +10,8 @@ export type MaintenanceKind = 'vacuum' | 'optimize';
 
 /** All of them; a place, counted from 1, is the number. */
 export const maintenanceKinds: readonly MaintenanceKind[] = ['vacuum', 'optimize'];
+
+const maintenanceFormat = 5;
 
 const { varint } = wireType;
 
@@ -28,7 +29,7 @@ export const encodeMaintenance = (kind: MaintenanceKind): Buffer => {
 export const isMaintenance = (input: Uint8Array): boolean =>
   input[0] === tagOf(1, varint) && input[1] === maintenanceFormat;
 
-/** Undefined for a kind that this version does not know: every replica does nothing then. */
+/** Undefined for a kind that this version does not know. */
 export const maintenanceFrom = (input: Uint8Array): MaintenanceKind | undefined => {
   const reader = new WireReader(input);
   reader.tag();

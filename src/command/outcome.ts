@@ -6,7 +6,7 @@ export type Outcome =
       readonly kind: 'results';
       /** The elements of `results`, comma separated, without the brackets; UTF-8. */
       readonly json: Uint8Array;
-      /** An error of the request as a whole (a COMMIT that failed); `json` is empty then. */
+      /** An error of the request as a whole: its transaction failed to commit or was left open. */
       readonly error: string;
       /** Time spent applying, microseconds. */
       readonly microseconds: number;
@@ -23,7 +23,7 @@ export type Outcome =
     }
   /** Its key was used for another request; nothing was done. */
   | { readonly kind: 'key-reused' }
-  /** The commit of an interactive transaction that stands elsewhere than its fence says. */
+  /** The interactive transaction that was asked about has not committed. */
   | { readonly kind: 'conflict' };
 
 /** How results are written; bits of one byte that travels beside a command, never in it. */

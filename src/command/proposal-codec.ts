@@ -2,7 +2,7 @@
 import { invariant } from '#invariant.ts';
 import { checkFormat, formatVersion } from './format.ts';
 import type { Allocate } from './lasting-bytes.ts';
-import type { Proposal } from './proposal.ts';
+import type { Execution, KeptOutcome, Proposal, RecordedFailure } from './proposal.ts';
 import { brokenMessage, noBytes, tagOf, WireReader, WireWriter, wireType } from './wire.ts';
 
 const { varint, bytes } = wireType;
@@ -19,7 +19,7 @@ export const encodeProposal = (proposal: Proposal, allocate?: Allocate): Buffer 
   writer.varintField(1, formatVersion);
   if (proposal.timeMs !== 0) writer.varintField(2, proposal.timeMs);
   writer.bytesField(3, proposal.seed);
-  if (proposal.featureLevel !== undefined) writer.varintField(5, proposal.featureLevel);
+  if (proposal.execution !== undefined) writeExecution(proposal.execution);
   return writer.finishWith(4, proposal.command, allocate);
 };
 
@@ -32,7 +32,7 @@ export const decodeProposal = (input: Uint8Array): Proposal => {
   const reader = new WireReader(input);
   let format = 0;
   let timeMs = 0;
-  let featureLevel = 0;
+  let execution: Execution | undefined;
   let seed: Uint8Array = noBytes;
   let command: Uint8Array = seed;
   while (!reader.done) {
@@ -50,8 +50,8 @@ export const decodeProposal = (input: Uint8Array): Proposal => {
       case tagOf(4, bytes):
         command = reader.bytes();
         break;
-      case tagOf(5, varint):
-        featureLevel = reader.varint();
+      case tagOf(5, bytes):
+        execution = readExecution(reader);
         break;
       default:
         reader.skip(tag, 5);
@@ -59,5 +59,74 @@ export const decodeProposal = (input: Uint8Array): Proposal => {
   }
   checkFormat('proposal', format);
   if (seed.length !== seedBytes) throw brokenMessage(`a seed of ${seed.length} bytes`);
-  return featureLevel === 0 ? { timeMs, seed, command } : { timeMs, seed, command, featureLevel };
+  return execution === undefined ? { timeMs, seed, command } : { timeMs, seed, command, execution };
+};
+
+const writeExecution = ({ digest, cpuMs, foreignKeys, failures, kept }: Execution): void => {
+  const start = writer.begin(5);
+  writer.bytesField(1, digest);
+  if (cpuMs !== 0) writer.varintField(2, cpuMs);
+  if (foreignKeys) writer.varintField(3, 1);
+  for (const { statement, code, message } of failures) {
+    const failure = writer.begin(4);
+    if (statement !== 0) writer.varintField(1, statement);
+    writer.stringField(2, code);
+    writer.stringField(3, message);
+    writer.end(failure);
+  }
+  if (kept !== undefined) {
+    const outcome = writer.begin(5);
+    if (kept.error !== '') writer.stringField(1, kept.error);
+    if (kept.results !== undefined) writer.stringField(2, kept.results);
+    writer.end(outcome);
+  }
+  writer.end(start);
+};
+
+const readExecution = (reader: WireReader): Execution => {
+  let digest: Uint8Array = noBytes;
+  let cpuMs = 0;
+  let foreignKeys = false;
+  let kept: KeptOutcome | undefined;
+  const failures: RecordedFailure[] = [];
+  const outer = reader.enter();
+  while (!reader.done) {
+    const tag = reader.tag();
+    if (tag === tagOf(1, bytes)) digest = reader.bytes();
+    else if (tag === tagOf(2, varint)) cpuMs = reader.varint();
+    else if (tag === tagOf(3, varint)) foreignKeys = reader.varint() !== 0;
+    else if (tag === tagOf(4, bytes)) failures.push(readFailure(reader));
+    else if (tag === tagOf(5, bytes)) kept = readKept(reader);
+    else reader.skip(tag, 5);
+  }
+  reader.leave(outer);
+  return { digest, cpuMs, foreignKeys, failures, kept };
+};
+
+const readFailure = (reader: WireReader): RecordedFailure => {
+  const failure = { statement: 0, code: '', message: '' };
+  const outer = reader.enter();
+  while (!reader.done) {
+    const tag = reader.tag();
+    if (tag === tagOf(1, varint)) failure.statement = reader.varint();
+    else if (tag === tagOf(2, bytes)) failure.code = reader.string();
+    else if (tag === tagOf(3, bytes)) failure.message = reader.string();
+    else reader.skip(tag, 3);
+  }
+  reader.leave(outer);
+  return failure;
+};
+
+const readKept = (reader: WireReader): KeptOutcome => {
+  let error = '';
+  let results: string | undefined;
+  const outer = reader.enter();
+  while (!reader.done) {
+    const tag = reader.tag();
+    if (tag === tagOf(1, bytes)) error = reader.string();
+    else if (tag === tagOf(2, bytes)) results = reader.string();
+    else reader.skip(tag, 2);
+  }
+  reader.leave(outer);
+  return { error, results };
 };

@@ -1,15 +1,12 @@
 // Applies the steps of a load: pieces are kept in the database until the last step says what they
 // are. A command is applied as if it had come whole; a database file becomes a generation of its
 // own, and the writer goes on in that.
-import { decodeCommand } from '#command/command-codec.ts';
 import type { LoadStep } from '#command/load-step.ts';
 import { decodeLoadStep } from '#command/load-step-codec.ts';
 import type { Outcome } from '#command/outcome.ts';
 import type { Proposal } from '#command/proposal.ts';
 import { CodedError } from '#errors.ts';
 import { meansNoRoom } from '#io/file-system.ts';
-import { applyWhole, type CommandContext } from './apply-command.ts';
-import { commandWork } from './apply-work.ts';
 import type { FileEffects } from './database-files.ts';
 import { type Engine, sqlErrorFrom } from './engine.ts';
 import { makeCurrent } from './generations.ts';
@@ -17,6 +14,7 @@ import { buildGeneration, loadGeneration } from './load/build-generation.ts';
 import { type LoadEnd, LoadStore } from './load/load-store.ts';
 import { MachineError, machineFault } from './machine-errors.ts';
 import type { Position, PositionStore } from './position.ts';
+import type { Ledger } from './writer/ledger.ts';
 import type { CommittedEntry } from './writer.ts';
 
 /** Where generations are made. */
@@ -26,7 +24,7 @@ export interface LoadEffects extends FileEffects {
 
 /** What steps are applied with. */
 export interface LoadContext {
-  readonly command: CommandContext;
+  readonly ledger: Ledger;
   readonly engine: Engine;
   readonly store: PositionStore;
   readonly effects: LoadEffects;
@@ -84,19 +82,17 @@ export class LoadApplier {
     if (this.#loads.isFinished(step)) return this.#record(entry, undefined);
     const problem = this.#loads.problemOf(step);
     if (problem !== undefined) return this.#record(entry, problem);
-    return step.kind === 'command'
-      ? this.#command(entry, step, endBatch)
-      : this.#database(entry, step, endBatch);
+    return this.#database(entry, step, endBatch);
   }
 
   #begin(): void {
-    const { ledger } = this.#context.command;
+    const { ledger } = this.#context;
     if (!ledger.begun) ledger.begin();
   }
 
   /** Within the batch: that the step was taken, or why not. */
   #record({ entry, proposal }: LoadEntry, problem: string | undefined): LoadApplied {
-    const { ledger } = this.#context.command;
+    const { ledger } = this.#context;
     this.#begin();
     ledger.startEntry(entry);
     ledger.chain.record(problem === undefined ? '' : 'LOAD_REFUSED', 0, 0n);
@@ -104,35 +100,9 @@ export class LoadApplier {
     return { kind: 'recorded', outcome: said(problem ?? '') };
   }
 
-  #command(
-    { entry, proposal, startedMs }: LoadEntry,
-    step: LoadEnd,
-    endBatch: () => void,
-  ): LoadApplied {
-    const whole = Buffer.concat([...this.#loads.pieces()]);
-    const { runner } = this.#context.command;
-    const work = readable(() => {
-      // What comes in pieces is all or nothing, or a restart could do a part of it twice.
-      if (!decodeCommand(whole).transaction) return undefined;
-      return commandWork({ ...proposal, command: whole }, runner.texts);
-    });
-    if (work === undefined) {
-      this.#begin();
-      this.#loads.clear();
-      return this.#record({ entry, proposal, startedMs }, 'it is no command to load');
-    }
-    endBatch();
-    const command = { entry, work, startedMs, render: entry.render };
-    const outcome = applyWhole(this.#context.command, command, ({ kind }) => {
-      this.#loads.clear(kind === 'results' ? step : undefined);
-    });
-    return { kind: 'command', outcome, touchesSchema: work.touchesSchema };
-  }
-
   #database(load: LoadEntry, step: LoadEnd, endBatch: () => void): LoadApplied {
     endBatch();
-    const { command, engine, effects } = this.#context;
-    const { ledger } = command;
+    const { ledger, engine, effects } = this.#context;
     const { entry, proposal } = load;
     ledger.startEntry(entry);
     ledger.chain.record('', 0, 0n);

@@ -20,8 +20,12 @@ export class ConnectionCounters {
   readonly #set: EngineStatement;
   readonly #clear: EngineStatement;
 
+  static createTable(engine: Engine): void {
+    engine.execute(`CREATE TABLE ${table}(unused)`);
+  }
+
   constructor(engine: Engine) {
-    engine.execute(`CREATE TABLE IF NOT EXISTS ${table}(unused)`);
+    ConnectionCounters.createTable(engine);
     this.#read = engine.prepare('SELECT changes(), last_insert_rowid()');
     this.#set = engine.prepare(setText);
     this.#clear = engine.prepare(`DELETE FROM ${table}`);
@@ -30,6 +34,15 @@ export class ConnectionCounters {
   read(): Counters {
     const [changes, rowid] = this.#read.all(noBindings, true)[0] ?? [];
     return { changes: BigInt(String(changes)), rowid: BigInt(String(rowid)) };
+  }
+
+  /** Runs `work`, and restores the counters if it changed them. @throws MachineError */
+  preserve<Result>(work: () => Result): Result {
+    const before = this.read();
+    const result = work();
+    const after = this.read();
+    if (after.changes !== before.changes || after.rowid !== before.rowid) this.set(before);
+    return result;
   }
 
   /** @throws MachineError */

@@ -1,7 +1,6 @@
 // Replaces, on the writer's connection, every SQL function whose result is not a function of its
 // arguments alone: time, random numbers, mathematics that differs by CPU. What cannot be replaced
 // is refused by the guard.
-import { faithfulLevel, featureLevel } from '#command/feature-level.ts';
 import { type Engine, openEngine, type SqlValue, StatementError } from './engine.ts';
 import { mathFunctions } from './math-functions.ts';
 import { RandomSource } from './random-source.ts';
@@ -14,8 +13,7 @@ import {
 
 /** The functions of one connection: set before each entry and each statement. */
 export interface DeterministicFunctions {
-  /** @param level see feature-level.ts; by default, and before any entry, the highest */
-  startEntry(timeMs: number, seed: Uint8Array, level?: number): void;
+  startEntry(timeMs: number, seed: Uint8Array): void;
   startStatement(number: number): void;
   /** How often 'now' was asked for so far. */
   clockReads(): number;
@@ -70,7 +68,6 @@ export const defineDeterministicFunctions = (engine: Engine): DeterministicFunct
   const side = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
   const clock: EntryClock = { timeMs: 0, reads: 0 };
   const source = new RandomSource();
-  let isFaithful = true;
   const define = (functions: readonly NamedFunction[], deterministic: boolean): void => {
     for (const { name, parameters, call } of functions) {
       engine.define(name, parameters, { deterministic, call });
@@ -79,14 +76,10 @@ export const defineDeterministicFunctions = (engine: Engine): DeterministicFunct
   // Constant for the length of a statement, so SQLite may compute them once. The guard keeps 'now'
   // out of indexes and generated columns.
   define(timeFunctions(side, clock), true);
-  define(
-    mathFunctions(side, () => isFaithful),
-    true,
-  );
+  define(mathFunctions(side), true);
   define([...currentFunctions(side, clock), ...randomFunctions(source), totalChanges], false);
   return {
-    startEntry: (timeMs, seed, level = featureLevel) => {
-      isFaithful = level >= faithfulLevel;
+    startEntry: (timeMs, seed) => {
       clock.timeMs = Math.min(Math.max(timeMs, 0), timeMsMax);
       source.startEntry(seed);
     },

@@ -60,7 +60,7 @@ export interface Engine {
   execute(text: string): void;
   /** The same without SQLite's defences against users: it lets nobody touch shadow tables. */
   executeUndefended(text: string): void;
-  /** Forgets the schema and the statistics in memory and reads them anew; in no transaction. */
+  /** Forgets the schema and the statistics in memory and reads them again. */
   readSchemaAnew(): void;
   /** The first value of the first row of a statement of our own making. */
   value(text: string): SqlValue;

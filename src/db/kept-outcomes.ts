@@ -2,6 +2,7 @@
 // what they did. Whether a request is a repetition decides what a replica applies, so it depends on
 // nothing but entries: sizes are counted by what was asked, never by what came of it.
 import type { Idempotency } from '#command/command.ts';
+import type { KeptOutcome } from '#command/proposal.ts';
 import { invariant } from '#invariant.ts';
 import { keptBytesMax, keptMs, keptRowsMax } from '#limits.ts';
 import { type Engine, type EngineStatement, noBindings, type SqlValue } from './engine.ts';
@@ -22,22 +23,12 @@ export const makeKeptTable = (engine: Engine): void => {
   ) STRICT`);
 };
 
-/** What came of a request. */
-export interface KeptOutcome {
-  /** An error of the request as a whole; otherwise empty. */
-  readonly error: string;
-  /** Elements of `results`; undefined when they were too many to be kept. */
-  readonly results: string | undefined;
-}
-
 /** What came of a request just now. */
 export interface Done extends KeptOutcome {
   /** A statement failed, and all of it was undone. */
   readonly undone: boolean;
   /** A statement failed, whatever became of the others. */
   readonly failed: boolean;
-  /** See `Command.cutAt`. */
-  readonly cutAt?: number | undefined;
 }
 
 /** A request that was carried out before. */
@@ -102,12 +93,11 @@ export class KeptOutcomes {
   }
 
   /** Remembers a request whose key is not known (any longer). */
-  keep(from: KeptFrom, outcome: Done): void {
+  keep(from: KeptFrom, { error, results }: KeptOutcome): void {
     const { entry, timeMs, user, idempotency, statements } = from;
     const { key, digest } = idempotency;
     const resultBytes = resultBytesFor(statements);
     const bytes = rowBytes + user.length + key.length + resultBytes;
-    const { error, results } = shortened(outcome, resultBytes);
     let { rows: kept, bytes: keptBytes } = this.#totals();
     const forget = (row: readonly SqlValue[], freed: number): void => {
       this.#delete.run({ anonymous: [numberFrom(row[0])] });
@@ -145,20 +135,19 @@ export class KeptOutcomes {
   }
 }
 
-/** What of it is kept in so many bytes. */
-const shortened = (done: Done, bytesMax: number): KeptOutcome => {
-  const { error, results, undone, failed, cutAt } = done;
-  if (cutAt !== undefined) {
-    return { error: `an operator cut the request: only ${cutAt} statements ran`, results: '' };
-  }
+/** What is stored of the outcome of a request with so many statements. */
+export const keptFormOf = (done: Done, statements: number): KeptOutcome => {
+  const { error, results, undone, failed } = done;
+  const bytesMax = resultBytesFor(statements);
   const fits = (text: string): boolean => Buffer.byteLength(text) <= bytesMax;
   if (results !== undefined && fits(results) && fits(error)) return { error, results };
   // Whoever asks again must not hear that something was applied.
-  if (undone || error !== '') return { error: failedBefore, results: '' };
+  if (undone) return { error: failedBefore, results: '' };
   return failed ? { error: partlyFailed, results: '' } : { error: '', results: undefined };
 };
 
-const partlyFailed = 'a statement failed when the request was sent first; any others stand';
+const partlyFailed =
+  'a statement failed when the request was sent first; others may have been applied';
 
 const failedBefore = 'the request failed when it was sent first; nothing was applied';
 

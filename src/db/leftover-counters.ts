@@ -22,7 +22,7 @@ export const pieceSeesCounters = ({ text }: Piece): boolean =>
   !plainStart.test(text) || inStatement.test(text);
 
 /** Whether its own text calls a function of this name. */
-export const pieceCalls = ({ text, tokens }: Piece, name: string): boolean =>
+const pieceCalls = ({ text, tokens }: Piece, name: string): boolean =>
   tokens.some((token, at) => tokens[at + 1]?.kind === 'open' && nameOf(text, token) === name);
 
 /** Whether its own text asks for one of them. */

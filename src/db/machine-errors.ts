@@ -1,8 +1,6 @@
 // Which errors of SQLite say something about this machine and which about the statement. The first
 // are never a command's result: another replica would not see them. Judged by extended result code.
 import { CodedError } from '#errors.ts';
-import type { FileSystem } from '#io/file-system.ts';
-import { grantsMemory } from '#io/memory-promise.ts';
 import { damageAdvice, tellsOfDamage } from './damage.ts';
 import { type SqlError, sqlErrorFrom } from './engine.ts';
 
@@ -45,18 +43,6 @@ export class MachineError extends Error {
     this.code = code;
   }
 }
-
-/** SQLite asks for less than 2 GiB at once; the rest is for what `malloc` adds. */
-const askedBytesMax = 2 ** 31 + 2 ** 26;
-
-/**
- * SQLite also says "out of memory" where a function would make a value of 2 GiB, on every machine
- * alike. That is all it can mean where no request for memory fails; elsewhere it is not known.
- */
-export const isValueTooLarge = (thrown: unknown, files: FileSystem): boolean =>
-  thrown instanceof MachineError &&
-  thrown.code === 'SQLITE_NOMEM' &&
-  grantsMemory(askedBytesMax, files);
 
 const adviceFor = ({ code }: SqlError): string =>
   tellsOfDamage(`(${code})`)

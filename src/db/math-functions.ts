@@ -64,17 +64,12 @@ const exponentMax = 1e300;
  * All of them.
  *
  * @param side an open `:memory:` connection that nothing else uses
- * @param isFaithful whether the entry is of the level at which these are as a query has them
  */
-export const mathFunctions = (
-  side: Engine,
-  isFaithful: () => boolean,
-): readonly NamedFunction[] => {
-  // A quotient of logarithms is not exact at powers of the base.
-  const log10 = positive((x) => (isFaithful() ? Math.log10(x) : Math.log(x) / Math.LN10));
-  const log2 = positive((x) => (isFaithful() ? Math.log2(x) : Math.log(x) / Math.LN2));
+export const mathFunctions = (side: Engine): readonly NamedFunction[] => {
+  const log10 = positive(Math.log10);
+  const log2 = positive(Math.log2);
   const pow = (x: number, y: number): number =>
-    power(x, isFaithful() ? Math.min(Math.max(y, -exponentMax), exponentMax) : y);
+    power(x, Math.min(Math.max(y, -exponentMax), exponentMax));
   const binary = { atan2: Math.atan2, pow, power: pow };
   const cast = castOn(side);
   const number = numberOf(cast);

@@ -3,13 +3,13 @@
 // merge stays equal (docs/SQL.md, "Merged inserts"). What fails is undone and left to the caller.
 // In case that somebody can tell after all, what is merged follows from command and schema alone.
 import { invariant } from '#invariant.ts';
-import type { Unit } from './apply-work.ts';
 import { sqlValue } from './bind-parameters.ts';
 import type { Engine, EngineStatement, SqlValue } from './engine.ts';
 import { statementErrorFrom } from './machine-errors.ts';
 import { type PlainInsert, plainInsertOf } from './plain-insert.ts';
 import type { Piece } from './statement-text.ts';
-import type { Transactions } from './transactions.ts';
+import type { Unit } from './writer/plan.ts';
+import type { Transactions } from './writer/transactions.ts';
 
 /** Rows of one statement: fewer gain little, more gain little more. */
 const rowsMin = 8;

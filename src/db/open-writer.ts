@@ -3,11 +3,11 @@
 // wraps it.
 import { basename, dirname } from 'node:path';
 import { CodedError } from '#errors.ts';
+import { invariant } from '#invariant.ts';
 import type { Clock } from '#io/clock.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import { resultBytesMax, rowsMax } from '#limits.ts';
-import { Applier } from './apply-entries.ts';
 import { forgetChanges } from './changes/change-store.ts';
 import { type CaptureSettings, captureFrom, type OpenCapture } from './changes/open-capture.ts';
 import { type ClusterSettings, openSettings } from './cluster-settings.ts';
@@ -49,6 +49,9 @@ import {
   WriteAheadLog,
   type WriteBackAside,
 } from './write-ahead-log.ts';
+import { Leader } from './writer/leader.ts';
+import { Marker } from './writer/marker.ts';
+import { StateMachine } from './writer/state-machine.ts';
 import type { AppliedBatch, CommittedEntry, Writer } from './writer.ts';
 
 /** How to open a writer. */
@@ -66,8 +69,6 @@ export interface WriterOptions {
   readonly foreignKeys?: boolean;
   /** What entries change is captured; undefined: it is not. */
   readonly changes?: CaptureSettings;
-  /** Hears how far the file has come when a transaction that had stayed open was committed. */
-  readonly onCommitted?: (index: number) => void;
   /** Who writes back much of the log while writes go on; without one they wait for it. */
   readonly aside?: (paths: DatabasePaths) => WriteBackAside;
   /** Rows and bytes of one request's results (defaults: limits.ts). */
@@ -118,7 +119,8 @@ interface OpenGeneration {
   readonly fingerprint: () => string;
   readonly usedBytes: () => number;
   readonly reusableBytes: () => number;
-  readonly applier: Applier;
+  readonly machine: StateMachine;
+  readonly leader: Leader;
   readonly store: PositionStore;
   readonly writeAheadLog: WriteAheadLog;
   readonly paths: DatabasePaths;
@@ -152,7 +154,7 @@ const openOn = (
     rowsMax: options.rowsMax ?? rowsMax,
     bytesMax: options.bytesMax ?? resultBytesMax,
   };
-  const applier = new Applier({
+  const machine = new StateMachine({
     engine,
     store,
     functions,
@@ -160,23 +162,20 @@ const openOn = (
     bounds,
     effects: options,
     oneByOne: options.changes !== undefined,
-    onCommitted: (index) => options.onCommitted?.(index),
     nowMs: () => options.clock.monotonicMs(),
-    processorMs: () => options.clock.processorMs(),
   });
   const capture =
     options.changes === undefined
       ? undefined
-      : captureFrom(options.changes, paths, applier.position.index, options);
+      : captureFrom(options.changes, paths, machine.position.index, options);
+  const marker = new Marker(options.dataFolder);
+  marker.write(0);
   return {
-    fingerprint: () => {
-      // Of the highest level, whatever the last entry had.
-      functions.startEntry(0, Buffer.alloc(16));
-      return engineFingerprint(engine);
-    },
+    fingerprint: () => engineFingerprint(engine),
     usedBytes: () => usedBytesOf(engine, store),
     reusableBytes: () => reusableBytesOf(engine),
-    applier,
+    machine,
+    leader: new Leader(machine, marker, options.clock),
     store,
     writeAheadLog,
     paths,
@@ -185,6 +184,7 @@ const openOn = (
       // A batch that broke off has committed entries as well.
       capture?.follow();
       capture?.secure();
+      marker.close();
       functions.close();
       writeAheadLog.settle();
       engine.close();
@@ -229,14 +229,22 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
   let open = openCurrent(options);
   let vacuumsSkipped = 0;
   const retired = new RetiredDatabases(dataFolder, files, () => options.clock.monotonicMs());
-  /** What a load leaves over of the entries is applied to the database that it has brought. */
-  const apply = (entries: readonly CommittedEntry[], mayGroup = false): AppliedBatch => {
+  /** Time spent on what the next commit stores. */
+  let workMs = 0;
+  const timed = <Result>(work: () => Result): Result => {
     const sinceMs = options.clock.monotonicMs();
-    const batch = open.applier.apply(entries, mayGroup);
-    if (options.clock.monotonicMs() - sinceMs > syncedFromMs) open.writeAheadLog.sync();
+    const result = work();
+    workMs += options.clock.monotonicMs() - sinceMs;
+    return result;
+  };
+  /** What a load leaves over of the entries is applied to the database that it has brought. */
+  const apply = (entries: readonly CommittedEntry[]): AppliedBatch => {
+    const batch = timed(() => open.machine.apply(entries));
+    if (workMs > syncedFromMs) open.writeAheadLog.sync();
+    workMs = 0;
     open.capture?.follow();
     if (!batch.replaced) return batch;
-    vacuumsSkipped += open.applier.vacuumsSkipped;
+    vacuumsSkipped += open.machine.vacuumsSkipped;
     open.close();
     open = openCurrent(options);
     const rest = apply(entries.filter(({ index }) => index > batch.appliedIndex));
@@ -245,64 +253,63 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
       marks: [...batch.marks, ...rest.marks],
       outcomes: [...batch.outcomes, ...rest.outcomes],
       replaced: true,
-      slow: [...batch.slow, ...rest.slow],
+      mismatches: [...batch.mismatches, ...rest.mismatches],
     };
   };
-  const commit = (): void => open.applier.commit();
-  const beforeWriteBack = (): void => {
-    commit();
-    open.capture?.secure();
-  };
+  const beforeWriteBack = (): void => open.capture?.secure();
   /**
    * Not with the next entry: in a log that it has not heard of capture finds none behind a crash.
    */
   const beginLog = (): void => {
-    open.applier.commitNothing();
+    open.machine.commitNothing();
     open.capture?.follow();
     open.capture?.secure();
   };
   return {
     get state() {
-      const { index, term, schemaIndex, statementsDone, timeMs, chain } = open.applier.position;
+      const { index, term, schemaIndex, timeMs, chain } = open.machine.position;
       return {
         appliedIndex: index,
         appliedTerm: term,
         schemaIndex,
-        statementsDone,
         outcomeChain: chain,
         timeMs,
         ...storedConfiguration(open.store),
       };
     },
     engine: () => open.fingerprint(),
-    apply,
-    commit,
-    rehearse: (commands, onBegin = () => undefined) => {
-      commit();
-      return open.applier.rehearse(commands, onBegin);
+    apply: (entries) => {
+      open.leader.rollback();
+      const next = open.machine.position.index + 1;
+      invariant(
+        entries.every(({ index }, at) => index === next + at),
+        'entries are applied in order',
+      );
+      return apply(entries);
     },
+    execute: (batch) => timed(() => open.leader.execute(batch)),
+    commit: () => apply(open.leader.takeEntries()),
+    rollback: () => open.leader.rollback(),
+    beginHeld: (begin) => open.leader.beginHeld(begin),
+    stepHeld: (step) => timed(() => open.leader.stepHeld(step)),
+    finishHeld: (finish) => open.leader.finishHeld(finish),
     usedBytes: () => open.usedBytes(),
     reusableBytes: () => open.reusableBytes(),
     maintained: () => ({
       lastMs: maintainedIn(open.store),
-      vacuumsSkipped: vacuumsSkipped + open.applier.vacuumsSkipped,
+      vacuumsSkipped: vacuumsSkipped + open.machine.vacuumsSkipped,
     }),
-    tryTransaction: (trial) => {
-      commit();
-      return open.applier.tryTransaction(trial);
-    },
     noteHighWater: (index) => open.capture?.noteHighWater(index),
     get captured() {
       return open.capture?.numbers();
     },
     maintain: () => {
       retired.step();
-      return open.writeAheadLog.maintain(beforeWriteBack, beginLog);
+      return open.leader.isIdle && open.writeAheadLog.maintain(beforeWriteBack, beginLog);
     },
     durableIndex: () => {
-      commit();
       // What is committed is in the WAL before this, so syncing the WAL makes all of it durable.
-      const { index } = open.applier.position;
+      const { index } = open.machine.position;
       open.writeAheadLog.sync();
       return index;
     },
@@ -314,10 +321,12 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
       beforeWriteBack();
       const generations = removeLeftovers(dataFolder, false, files);
       retired.removeAtOnce();
-      return { generations, checkpoints: open.writeAheadLog.writeBack() ? 1 : 0 };
+      return {
+        generations,
+        checkpoints: open.leader.isIdle && open.writeAheadLog.writeBack() ? 1 : 0,
+      };
     },
     close: () => {
-      commit();
       open.close();
       retired.close();
       lock.release();

@@ -22,26 +22,18 @@ export interface OutcomeMark {
 const digestBytes = 32;
 const headBytes = digestBytes + 8;
 
+// Asking for a buffer allocates memory outside the pool, at three times the cost.
+const sha256 = (bytes: Buffer): Buffer => Buffer.from(hash('sha256', bytes, 'binary'), 'binary');
+
 const viewOf = (bytes: Buffer): DataView =>
   new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 
 /** Collects the records of one entry. */
 export class OutcomeChain {
-  #bytes = Buffer.alloc(4096);
+  #bytes = Buffer.allocUnsafe(128);
   // A view writes 64-bit integers several times faster than the buffer's own methods.
   #view = viewOf(this.#bytes);
   #length = headBytes;
-
-  /** Begins entry `index` after the chain `previous`; `pending` are records it has already. */
-  start(previous: Buffer, index: number, pending: Buffer): void {
-    this.#length = headBytes;
-    this.#bytes.set(previous);
-    this.#view.setBigUint64(digestBytes, BigInt(index));
-    if (pending.length === 0) return;
-    this.#reserve(pending.length);
-    this.#bytes.set(pending, this.#length);
-    this.#length += pending.length;
-  }
 
   /** A statement's record; `code` is '' for success. */
   record(code: string, rowsAffected: number, lastInsertId: bigint): void {
@@ -56,20 +48,21 @@ export class OutcomeChain {
     this.#length += 16;
   }
 
-  /** The records so far, to be continued after a restart. */
-  pending(): Buffer {
-    return Buffer.from(this.#bytes.subarray(headBytes, this.#length));
+  /** 8 bytes that stand for the records alone. An entry carries its leader's. */
+  digest(): Buffer {
+    return sha256(this.#bytes.subarray(headBytes, this.#length)).subarray(0, 8);
   }
 
-  /** The chain after this entry. */
-  digest(): Buffer {
-    // Asked for as a buffer it comes in memory of its own, at three times the cost.
-    return Buffer.from(hash('sha256', this.#bytes.subarray(0, this.#length), 'binary'), 'binary');
+  /** The chain after this entry, which has `index` and follows the chain `previous`. */
+  link(previous: Buffer, index: number): Buffer {
+    this.#bytes.set(previous);
+    this.#view.setBigUint64(digestBytes, BigInt(index));
+    return sha256(this.#bytes.subarray(0, this.#length));
   }
 
   #reserve(bytes: number): void {
     if (this.#length + bytes <= this.#bytes.length) return;
-    const grown = Buffer.alloc(2 * (this.#length + bytes));
+    const grown = Buffer.allocUnsafe(2 * (this.#length + bytes));
     this.#bytes.copy(grown, 0, 0, this.#length);
     this.#bytes = grown;
     this.#view = viewOf(grown);

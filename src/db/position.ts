@@ -19,10 +19,6 @@ export interface Position {
   readonly schemaIndex: number;
   /** Outcome chain after `index`: 32 bytes. */
   readonly chain: Buffer;
-  /** Statements done of entry `index` + 1, when that one has a transaction for each of them. */
-  readonly statementsDone: number;
-  /** Their part of the outcome chain. */
-  readonly pending: Buffer;
 }
 
 /** The value beside the position that holds the last configuration entry's data. */
@@ -31,8 +27,6 @@ export const configurationKey = 'configuration';
 /** The value beside the position that says of which cluster the data is. */
 export const clusterKey = 'cluster';
 
-const empty = Buffer.alloc(0);
-
 /** Before the first entry. */
 const origin: Position = {
   index: 0,
@@ -40,8 +34,6 @@ const origin: Position = {
   timeMs: 0,
   schemaIndex: 0,
   chain: Buffer.alloc(32),
-  statementsDone: 0,
-  pending: empty,
 };
 
 /**
@@ -54,9 +46,7 @@ const createMeta = `
     applied_term INTEGER NOT NULL,
     time_ms INTEGER NOT NULL,
     schema_index INTEGER NOT NULL,
-    chain BLOB NOT NULL,
-    statements_done INTEGER NOT NULL,
-    pending BLOB NOT NULL
+    chain BLOB NOT NULL
   ) STRICT;`;
 
 const createValues = `
@@ -78,8 +68,8 @@ const bufferFrom = (value: SqlValue | undefined): Buffer => {
   return Buffer.from(value);
 };
 
-const selectPosition = `SELECT applied_index, applied_term, time_ms, schema_index, chain,
-  statements_done, pending FROM _stockade_meta`;
+const selectPosition = `SELECT applied_index, applied_term, time_ms, schema_index, chain
+  FROM _stockade_meta`;
 
 const positionFrom = (row: readonly SqlValue[]): Position => ({
   index: numberFrom(row[0]),
@@ -87,8 +77,6 @@ const positionFrom = (row: readonly SqlValue[]): Position => ({
   timeMs: numberFrom(row[2]),
   schemaIndex: numberFrom(row[3]),
   chain: bufferFrom(row[4]),
-  statementsDone: numberFrom(row[5]),
-  pending: bufferFrom(row[6]),
 });
 
 const ownTablesText = `SELECT count(*) FROM sqlite_schema WHERE type = 'table'
@@ -126,7 +114,6 @@ export class PositionStore {
   readonly #engine: Engine;
   readonly #select: EngineStatement;
   readonly #selectIndexes: EngineStatement;
-  readonly #replaceIndex: EngineStatement;
   readonly #replaceRow: EngineStatement;
   readonly #selectValue: EngineStatement;
   readonly #replaceValue: EngineStatement;
@@ -138,12 +125,7 @@ export class PositionStore {
     this.#engine = engine;
     this.#select = engine.prepare(selectPosition);
     this.#selectIndexes = engine.prepare('SELECT applied_index, schema_index FROM _stockade_meta');
-    this.#replaceIndex = engine.prepare(
-      "REPLACE INTO _stockade_meta VALUES (0, ?, ?, 0, 0, x'', 0, x'')",
-    );
-    this.#replaceRow = engine.prepare(
-      'REPLACE INTO _stockade_meta VALUES (0, ?, ?, ?, ?, ?, ?, ?)',
-    );
+    this.#replaceRow = engine.prepare('REPLACE INTO _stockade_meta VALUES (0, ?, ?, ?, ?, ?)');
     this.#selectValue = engine.prepare('SELECT value FROM _stockade_values WHERE name = ?');
     this.#replaceValue = engine.prepare('REPLACE INTO _stockade_values VALUES (?, ?)');
     this.#selectFence = engine.prepare(
@@ -158,7 +140,7 @@ export class PositionStore {
     return row === undefined ? origin : positionFrom(row);
   }
 
-  /** Of the stored position what every read needs. Amid a change the schema's is the higher one. */
+  /** Of the stored position what every read needs. */
   readIndexes(): Pick<Position, 'index' | 'schemaIndex'> {
     const row = this.#selectIndexes.all(noBindings, false)[0];
     return { index: numberFrom(row?.[0] ?? 0), schemaIndex: numberFrom(row?.[1] ?? 0) };
@@ -170,18 +152,10 @@ export class PositionStore {
     return { index: numberFrom(row?.[0] ?? 0), epoch: numberFrom(row?.[1]) };
   }
 
-  /**
-   * Stores the index, and nothing yet of the rest: no transaction commits without `write`. Sets
-   * last_insert_rowid() to 0 and changes() to 1.
-   */
-  writeIndex(index: number, term: number): void {
-    this.#replaceIndex.run({ anonymous: [index, term] });
-  }
-
-  /** Stores the whole position. */
-  write({ index, term, timeMs, schemaIndex, chain, statementsDone, pending }: Position): void {
+  /** Stores the position. Sets last_insert_rowid() to 0 and changes() to 1. */
+  write({ index, term, timeMs, schemaIndex, chain }: Position): void {
     this.#replaceRow.run({
-      anonymous: [index, term, timeMs, schemaIndex, chain, statementsDone, pending],
+      anonymous: [index, term, timeMs, schemaIndex, chain],
     });
   }
 

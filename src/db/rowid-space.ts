@@ -75,11 +75,13 @@ const guardedTables = (engine: Engine): ReturnType<typeof tablesOf> => {
 
 /** Of a table its name and text, the names of its columns, and the INTEGER PRIMARY KEY. */
 const tableText = `SELECT :name, :sql,
-  (SELECT group_concat(lower(name), char(0)) FROM temp.pragma_table_xinfo(:name)),
-  (SELECT max(name) FROM temp.pragma_table_info(:name) WHERE pk > 0 AND upper(type) = 'INTEGER'
+  (SELECT group_concat(lower(name), char(0)) FROM temp.pragma_table_xinfo(:name, :schema)),
+  (SELECT max(name) FROM temp.pragma_table_info(:name, :schema) WHERE pk > 0 AND upper(type) = 'INTEGER'
     HAVING count(*) = 1)`;
 
 const guardsText = "SELECT name, sql FROM sqlite_temp_schema WHERE type = 'trigger'";
+
+const temporaryTablesText = "SELECT name, sql FROM sqlite_temp_schema WHERE type = 'table'";
 
 const guardPrefix = '_stockade_rowids_';
 
@@ -93,6 +95,7 @@ type Guards = ReadonlyMap<string, string>;
 const guardsOf = (
   [name, sql, columns, primaryKey]: readonly SqlValue[],
   isShadow: boolean,
+  schema: string,
 ): Guards => {
   const table = String(name);
   const hidden = String(columns).split('\0');
@@ -106,12 +109,12 @@ const guardsOf = (
   const noted = isShadow ? ` WHERE ${noteRefusal}()` : '';
   const made = (event: string, kind: string, besides = ''): readonly [string, string] => {
     const body = `WHEN new.${quoted(rowid)} >= ${rowidEnd}${besides} BEGIN SELECT RAISE(ABORT, '${message}')${noted}; END`;
-    const trigger = `${guardPrefix}${kind}_${table}`;
-    const text = `CREATE TRIGGER ${quoted(trigger)} ${event} ON main.${quoted(table)} ${body}`;
+    const trigger = `${guardPrefix}${schema}_${kind}_${table}`;
+    const text = `CREATE TRIGGER ${quoted(trigger)} ${event} ON ${schema}.${quoted(table)} ${body}`;
     return [trigger, text];
   };
   // SQLite computes a rowid once for the trigger and once for the row: random() gets one past it.
-  const usedUp = ` OR (SELECT seq FROM main.sqlite_sequence
+  const usedUp = ` OR (SELECT seq FROM ${schema}.sqlite_sequence
     WHERE name = ${literal(table)}) >= ${rowidEnd}`;
   return new Map([
     made('AFTER INSERT', 'insert'),
@@ -134,13 +137,18 @@ const knownGuards = new WeakMap<Engine, Map<string, KnownGuards>>();
 
 const tableStatements = new WeakMap<Engine, EngineStatement>();
 
-const guardsFor = (engine: Engine, table: SchemaObject, isShadow = false): Guards => {
+const guardsFor = (
+  engine: Engine,
+  table: SchemaObject,
+  isShadow = false,
+  schema = 'main',
+): Guards => {
   if (!hasRowids(table)) return new Map();
   const { name, sql } = table;
   const statement = tableStatements.get(engine) ?? engine.prepare(tableText);
   tableStatements.set(engine, statement);
-  const [row = []] = statement.all({ anonymous: [], named: { name, sql } }, false);
-  return guardsOf(row, isShadow);
+  const [row = []] = statement.all({ anonymous: [], named: { name, sql, schema } }, false);
+  return guardsOf(row, isShadow, schema);
 };
 
 const wantedGuards = (engine: Engine): Map<string, string> => {
@@ -157,15 +165,25 @@ const wantedGuards = (engine: Engine): Map<string, string> => {
     for (const [trigger, text] of one.guards) wanted.set(trigger, text);
   }
   knownGuards.set(engine, known);
+  for (const [name, sql] of engine.prepare(temporaryTablesText).all(noBindings, false)) {
+    const table = { type: 'table', name: String(name), sql: String(sql) };
+    if (!isOfUsers(table.name)) continue;
+    for (const [trigger, text] of guardsFor(engine, table, false, 'temp'))
+      wanted.set(trigger, text);
+  }
   return wanted;
 };
 
 const making = (text: string): string => text.replace('CREATE', 'CREATE TEMP');
 
 /** Makes the guards that the schema wants and are missing, and drops those of other tables. */
-export const guardRowids = (engine: Engine): void => {
+export const guardRowids = (engine: Engine): void => setGuards(engine, wantedGuards(engine));
+
+/** Drops all guards, so that `guardRowids` creates them in the order of the schema. */
+export const dropGuards = (engine: Engine): void => setGuards(engine, new Map());
+
+const setGuards = (engine: Engine, missing: Map<string, string>): void => {
   const present = engine.prepare(guardsText).all(noBindings, false);
-  const missing = wantedGuards(engine);
   const changes: string[] = [];
   for (const [stored, sql] of present) {
     const name = String(stored);

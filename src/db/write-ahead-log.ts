@@ -56,10 +56,12 @@ export const busyTimeoutMs = 5000;
  * is in memory only, and a later sync alone would succeed without a write.
  */
 export const secureLeftLog = (path: string, files: FileSystem): void => {
-  const bytes = files.status(path)?.bytes ?? 0;
-  if (bytes === 0) return;
+  const size = files.status(path)?.bytes ?? 0;
+  if (size === 0) return;
   const file = files.open(path, 'write');
   try {
+    const bytes = withoutUncommittedTail(file, size);
+    if (bytes < size) file.truncate(bytes);
     const piece = Buffer.allocUnsafe(Math.min(bytes, mib));
     for (let at = 0; at < bytes; at += piece.length) {
       file.write([piece.subarray(0, file.read(piece, at))], at);
@@ -68,6 +70,22 @@ export const secureLeftLog = (path: string, files: FileSystem): void => {
   } finally {
     file.close();
   }
+};
+
+/**
+ * The size of a WAL without the frames after its last commit frame, if those are many: a writer that
+ * was killed in an endless write leaves gigabytes. See section 4.1 of SQLite's file format.
+ */
+const withoutUncommittedTail = (file: OpenFile, size: number): number => {
+  const [headerBytes, frameHeaderBytes] = [32, 24];
+  const field = Buffer.alloc(4);
+  const numberAt = (at: number): number => (file.read(field, at) === 4 ? field.readUInt32BE() : 0);
+  const pageBytes = numberAt(8);
+  if (pageBytes < 512 || pageBytes > 65_536 || (pageBytes & (pageBytes - 1)) !== 0) return size;
+  const frameBytes = frameHeaderBytes + pageBytes;
+  let end = size - ((size - headerBytes) % frameBytes);
+  while (end > headerBytes && numberAt(end - frameBytes + 4) === 0) end -= frameBytes;
+  return size - end > retryBytes ? end : size;
 };
 
 interface Checkpoint {

@@ -1,19 +1,18 @@
-// The main program of the writer process: opens the database, applies what the node sends, exits
-// when the pipe closes. It is reachable from a request only through the log.
-
+// The writer process: opens the database, serves the node's messages in order, and exits when the
+// pipe closes. The node starts a spare one ahead of time, which opens nothing until it is told to.
 import { generationsFolder, readCurrent } from '#db/database-files.ts';
 import { sqlErrorFrom } from '#db/engine.ts';
 import { isMachineError, machineFault } from '#db/machine-errors.ts';
 import { openWriter, type WriterOptions } from '#db/open-writer.ts';
 import { writeBackRetryMs } from '#db/write-ahead-log.ts';
-import type { Writer } from '#db/writer.ts';
+import type { AppliedBatch, Writer } from '#db/writer.ts';
 import { CodedError } from '#errors.ts';
 import { keepCodeCache } from '#io/code-cache.ts';
 import { meansNoRoom, systemErrorText } from '#io/file-system.ts';
-import { groupCommitEveryMs, resultFrameBytesMax } from '#limits.ts';
+import { resultFrameBytesMax } from '#limits.ts';
 import { pipeToParent } from '#process/child.ts';
 import { exitNow } from '#process/exit.ts';
-import { Seam } from '#process/seam.ts';
+import { type Method, Seam } from '#process/seam.ts';
 import { maintainedSamples } from './maintenance/maintained-samples.ts';
 import { systemEffects } from './node-effects.ts';
 import { ProcessNumbers } from './numbers/process-numbers.ts';
@@ -21,22 +20,22 @@ import { capturedSamples, WriterNumbers } from './numbers/writer-numbers.ts';
 import { endWithParent } from './orphan-guard.ts';
 import {
   applyEntries,
+  beginHeld,
   captureFailed,
   changesSent,
-  commitGroup,
+  commitBatch,
   durableIndexOf,
   engineOfWriter,
-  groupCommitted,
+  executeBatch,
+  finishHeld,
   reapFolder,
-  rehearsalStarted,
-  rehearseCommands,
   removeLeftovers,
   reusableBytesOf,
+  rollbackBatch,
   startedFrom,
   startWriter,
+  stepHeld,
   stopWriter,
-  trialStarted,
-  tryTransaction,
   usedBytesOf,
   type WriterFailure,
   type WriterStart,
@@ -49,14 +48,13 @@ import { writeBackAside } from './write-back-aside.ts';
 const guardAfterMs = 1000;
 
 let writer: Writer | undefined;
+let appliedIndex = 0;
 
 const nowMs = (): number => systemEffects.clock.monotonicMs();
 const numbers = new WriterNumbers(nowMs);
 const processNumbers = new ProcessNumbers('writer', systemEffects.files, nowMs);
 
-let hasCommitted = false;
 const maintain = (): void => {
-  hasCommitted = false;
   // Answers first: the checkpoint that may follow is nobody's wait.
   seam.flush();
   guarded(() => {
@@ -66,19 +64,9 @@ const maintain = (): void => {
 // Reads that held it up may end while nothing is written.
 setInterval(maintain, writeBackRetryMs).unref();
 
-const commit = (): void => guarded(() => writer?.commit());
-setInterval(commit, groupCommitEveryMs).unref();
-
-const onCommitted = (index: number): void => {
-  // At once: reads may wait for it, and what follows may take long.
-  seam.notify(groupCommitted, index);
-  seam.flush();
-};
-
 const seam = new Seam(pipeToParent(), {
   frameBytesMax: resultFrameBytesMax,
-  // Without a COMMIT the write-ahead log has not grown.
-  onBatchEnd: () => (hasCommitted ? maintain() : seam.flush()),
+  onBatchEnd: () => seam.flush(),
   onClose: () => {
     writer?.close();
     exitNow(0);
@@ -150,13 +138,13 @@ seam.serve(startWriter, (start, reply) => {
       dataFolder: start.folder,
       cluster: start.cluster,
       foreignKeys: start.foreignKeys,
-      onCommitted,
       aside: writeBackAside,
       ...changesOf(start),
       ...(start.generation === undefined ? {} : { generation: start.generation }),
       ...systemEffects,
     });
     writer = opened;
+    appliedIndex = opened.state.appliedIndex;
     reply(startedFrom(opened, readCurrent(generationsFolder(start.folder), systemEffects.files)));
   } catch (error) {
     const coded = error instanceof CodedError ? error : undefined;
@@ -173,49 +161,59 @@ seam.serve(startWriter, (start, reply) => {
   if (writer !== undefined) setTimeout(guardFromNowOn, guardAfterMs).unref();
 });
 
-seam.serve(applyEntries, ({ entries, mayGroup }, reply) => {
-  guarded(() => {
-    // The answer to a frame that came along with this one must not wait behind what may never end.
-    seam.flush();
+/** Serves a method on the open database. `then` runs after the reply. */
+const serve = <Request, Reply>(
+  method: Method<Request, Reply>,
+  work: (open: Writer, request: Request) => Reply,
+  then?: () => void,
+): void => {
+  seam.serve(method, (request, reply) => {
+    guarded(() => {
+      // Earlier replies must not wait for this work, which may never end.
+      seam.flush();
+      if (writer !== undefined) reply(work(writer, request));
+    });
+    then?.();
+  });
+};
+
+const commit = (work: () => AppliedBatch): AppliedBatch => {
+  const batch = numbers.commit(appliedIndex, work);
+  appliedIndex = batch.appliedIndex;
+  return batch;
+};
+
+serve(
+  applyEntries,
+  (open, entries) => {
     if (entries.some(({ kind }) => kind === 'command')) guardFromNowOn();
-    if (writer === undefined) return;
-    const batch = numbers.apply(writer, entries, mayGroup);
-    hasCommitted ||= !batch.grouped;
-    reply(batch);
-  });
+    return commit(() => open.apply(entries));
+  },
+  maintain,
+);
+
+serve(executeBatch, (open, batch) => {
+  guardFromNowOn();
+  return numbers.execute(() => open.execute(batch));
 });
 
-seam.hear(commitGroup, commit);
+// On a busy leader this is the only moment without an open transaction, as a checkpoint requires.
+serve(commitBatch, (open) => commit(() => open.commit()), maintain);
+seam.hear(rollbackBatch, () => guarded(() => writer?.rollback()));
 
-seam.hear(changesSent, ({ index }) => {
-  guarded(() => writer?.noteHighWater(index));
+seam.hear(beginHeld, (begin) => {
+  guardFromNowOn();
+  guarded(() => writer?.beginHeld(begin));
 });
+serve(stepHeld, (open, step) => open.stepHeld(step));
+serve(finishHeld, (open, finish) => open.finishHeld(finish));
 
-seam.serve(durableIndexOf, (_request, reply) => {
-  guarded(() => {
-    // It waits for the disk, for which no answer needs to wait.
-    seam.flush();
-    if (writer !== undefined) reply({ index: writer.durableIndex() });
-  });
-});
-
-seam.serve(usedBytesOf, (_request, reply) => {
-  guarded(() => {
-    if (writer !== undefined) reply(writer.usedBytes());
-  });
-});
-
-seam.serve(reusableBytesOf, (_request, reply) => {
-  guarded(() => {
-    if (writer !== undefined) reply(writer.reusableBytes());
-  });
-});
-
-seam.serve(engineOfWriter, (_request, reply) => {
-  guarded(() => {
-    if (writer !== undefined) reply({ engine: writer.engine() });
-  });
-});
+seam.hear(changesSent, ({ index }) => guarded(() => writer?.noteHighWater(index)));
+serve(durableIndexOf, (open) => ({ index: open.durableIndex() }));
+serve(usedBytesOf, (open) => open.usedBytes());
+serve(reusableBytesOf, (open) => open.reusableBytes());
+serve(engineOfWriter, (open) => ({ engine: open.engine() }));
+serve(reapFolder, (open) => open.reap());
 
 seam.serve(writerSamples, (_request, reply) => {
   const maintained = writer === undefined ? [] : maintainedSamples(writer.maintained());
@@ -230,36 +228,6 @@ seam.serve(writerSamples, (_request, reply) => {
 seam.serve(removeLeftovers, ({ temporary }, reply) => {
   guarded(() => writer?.removeLeftovers(temporary));
   reply(undefined);
-});
-
-seam.serve(reapFolder, (_request, reply) => {
-  guarded(() => {
-    if (writer !== undefined) reply(writer.reap());
-  });
-});
-
-seam.serve(rehearseCommands, (commands, reply) => {
-  guarded(() => {
-    // What was answered before must not wait behind a write that may never end.
-    writer?.commit();
-    guardFromNowOn();
-    const onBegin = (): void => {
-      seam.notify(rehearsalStarted, undefined);
-      seam.flush();
-    };
-    reply(writer?.rehearse(commands, onBegin) ?? '');
-  });
-});
-
-seam.serve(tryTransaction, (trial, reply) => {
-  guarded(() => {
-    // As with a rehearsal: what may never end keeps no answer back.
-    writer?.commit();
-    seam.notify(trialStarted, undefined);
-    seam.flush();
-    guardFromNowOn();
-    if (writer !== undefined) reply(writer.tryTransaction(trial));
-  });
 });
 
 seam.serve(stopWriter, (_request, reply) => {

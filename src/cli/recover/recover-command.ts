@@ -77,11 +77,9 @@ const runNeutralize = async (
   input: CommandInput,
 ): Promise<number> => {
   const index = input.whole('neutralize');
-  const keep = input.given('keep') ? input.whole('keep') : undefined;
-  const plan = await planNeutralize(nodes, index, keep);
+  const plan = await planNeutralize(nodes, index);
   say(`entry ${index} has term ${plan.term} and hash ${plan.digest}`);
-  if (plan.kept > 0) say(`its first ${plan.kept} statements were committed one by one, and stay`);
-  if (plan.found.every(({ kept }) => kept === plan.kept)) {
+  if (plan.found.every(({ isNeutral }) => isNeutral)) {
     say('it is neutral already');
     return exitCodes.done;
   }
@@ -91,12 +89,11 @@ const runNeutralize = async (
       hint: 'It is not the entry that the other machine has: do not neutralize it there either.',
     });
   }
-  if (!plan.isMajority && (expected === '' || keep === undefined)) {
+  if (!plan.isMajority && expected === '') {
     say(`these folders are of less than a majority of the voters (${plan.voters.join(', ')}).`);
     say('Name more folders. Where they are on other machines, look at all of them first; then run');
-    say('on each, a majority at least, the line with the highest --keep that any of them prints:');
-    const same = `--keep ${plan.kept} --expect ${plan.digest}`;
-    say(`  stockade recover DIR --neutralize ${index} ${same} --apply`);
+    say('this on a majority of them:');
+    say(`  stockade recover DIR --neutralize ${index} --expect ${plan.digest} --apply`);
     return exitCodes.guarded;
   }
   if (!input.on('apply')) {
@@ -187,14 +184,6 @@ export const recoverCommand: Command = {
       value: 'HASH',
       standard: '',
       meaning: 'with --neutralize: the hash that another machine printed for the entry',
-    },
-    {
-      name: 'keep',
-      kind: 'whole',
-      value: 'COUNT',
-      standard: '',
-      min: 0,
-      meaning: 'with --expect: so many of its statements stay, because a node has them committed',
     },
     {
       name: 'apply',

@@ -162,7 +162,7 @@ export declare type Idempotency = Message<"stockade.v1.Idempotency"> & {
 export declare const IdempotencySchema: GenMessage<Idempotency>;
 
 /**
- * The commit of an interactive transaction: under what its statements were run before.
+ * The commit of an interactive transaction.
  *
  * @generated from message stockade.v1.Interactive
  */
@@ -175,11 +175,11 @@ export declare type Interactive = Message<"stockade.v1.Interactive"> & {
   id: string;
 
   /**
-   * It is carried out as the entry right behind this one, and as no other.
+   * False: the command only asks whether the transaction has committed.
    *
-   * @generated from field: uint64 fence = 2;
+   * @generated from field: bool commits = 2;
    */
-  fence: bigint;
+  commits: boolean;
 
   /**
    * The meaning of 'now' in its statements, milliseconds since 1970.
@@ -194,6 +194,13 @@ export declare type Interactive = Message<"stockade.v1.Interactive"> & {
    * @generated from field: bytes seed = 4;
    */
   seed: Uint8Array;
+
+  /**
+   * The encoded Commands of its requests that wrote, in order.
+   *
+   * @generated from field: repeated bytes steps = 5;
+   */
+  steps: Uint8Array[];
 };
 
 /**
@@ -209,9 +216,7 @@ export declare const InteractiveSchema: GenMessage<Interactive>;
  */
 export declare type Command = Message<"stockade.v1.Command"> & {
   /**
-   * 1, or 2 when it has a key, or 4 when it commits an interactive transaction (3 is a step of a
-   * load), or 6 when it is cut. A reader refuses any other: a command that is half understood splits
-   * replicas.
+   * Always 1. In its place a step of a load has 3, and maintenance has 5.
    *
    * @generated from field: uint32 format = 1;
    */
@@ -255,39 +260,21 @@ export declare type Command = Message<"stockade.v1.Command"> & {
   statements: Statement[];
 
   /**
-   * Format 2, where it must be, and format 4.
-   *
    * @generated from field: stockade.v1.Idempotency idempotency = 9;
    */
   idempotency?: Idempotency | undefined;
 
   /**
-   * Format 4, and only there.
-   *
    * @generated from field: stockade.v1.Interactive interactive = 10;
    */
   interactive?: Interactive | undefined;
 
   /**
-   * It was judged to take little time. A hint: what comes of it is the same without.
+   * PRAGMA foreign_keys at the start of the request. Absent: the cluster's setting.
    *
-   * @generated from field: bool small = 11;
+   * @generated from field: optional bool foreign_keys = 11;
    */
-  small: boolean;
-
-  /**
-   * A transaction of a dump that says `PRAGMA foreign_keys=OFF`: its tables come in any order.
-   *
-   * @generated from field: bool without_foreign_keys = 12;
-   */
-  withoutForeignKeys: boolean;
-
-  /**
-   * Format 6, and only there: so many of its SQL statements run; an error stands for the rest.
-   *
-   * @generated from field: uint32 cut_at = 13;
-   */
-  cutAt: number;
+  foreignKeys?: boolean | undefined;
 };
 
 /**

@@ -80,8 +80,6 @@ export declare type ForwardRequest = Message<"stockade.v1.ForwardRequest"> & {
   statements: Statement[];
 
   /**
-   * Format 2, and only there.
-   *
    * @generated from field: string idempotency_key = 12;
    */
   idempotencyKey: string;

@@ -48,11 +48,11 @@ export declare type Proposal = Message<"stockade.v1.Proposal"> & {
   command: Uint8Array;
 
   /**
-   * By which rules it is applied; left out: 1. Written in front of the command.
+   * Written before the command. Absent for maintenance and the steps of a load.
    *
-   * @generated from field: uint32 feature_level = 5;
+   * @generated from field: stockade.v1.Execution execution = 5;
    */
-  featureLevel: number;
+  execution?: Execution | undefined;
 };
 
 /**
@@ -60,4 +60,103 @@ export declare type Proposal = Message<"stockade.v1.Proposal"> & {
  * Use `create(ProposalSchema)` to create a new message.
  */
 export declare const ProposalSchema: GenMessage<Proposal>;
+
+/**
+ * What the leader found when it executed the command.
+ *
+ * @generated from message stockade.v1.Execution
+ */
+export declare type Execution = Message<"stockade.v1.Execution"> & {
+  /**
+   * 8 bytes, of each statement's result code, rows changed and last insert id.
+   *
+   * @generated from field: bytes digest = 1;
+   */
+  digest: Uint8Array;
+
+  /**
+   * @generated from field: uint64 cpu_ms = 2;
+   */
+  cpuMs: bigint;
+
+  /**
+   * Whether the connection enforces foreign keys during this entry.
+   *
+   * @generated from field: bool foreign_keys = 3;
+   */
+  foreignKeys: boolean;
+
+  /**
+   * @generated from field: repeated stockade.v1.RecordedFailure failures = 4;
+   */
+  failures: RecordedFailure[];
+
+  /**
+   * What to store under the idempotency key, if it contains the results of reads.
+   *
+   * @generated from field: stockade.v1.KeptOutcome kept = 5;
+   */
+  kept?: KeptOutcome | undefined;
+};
+
+/**
+ * Describes the message stockade.v1.Execution.
+ * Use `create(ExecutionSchema)` to create a new message.
+ */
+export declare const ExecutionSchema: GenMessage<Execution>;
+
+/**
+ * A statement that followers do not execute: a failed read, or one that rolled a transaction back.
+ *
+ * @generated from message stockade.v1.RecordedFailure
+ */
+export declare type RecordedFailure = Message<"stockade.v1.RecordedFailure"> & {
+  /**
+   * Its number among the SQL statements of the entry, from 0.
+   *
+   * @generated from field: uint32 statement = 1;
+   */
+  statement: number;
+
+  /**
+   * @generated from field: string code = 2;
+   */
+  code: string;
+
+  /**
+   * @generated from field: string message = 3;
+   */
+  message: string;
+};
+
+/**
+ * Describes the message stockade.v1.RecordedFailure.
+ * Use `create(RecordedFailureSchema)` to create a new message.
+ */
+export declare const RecordedFailureSchema: GenMessage<RecordedFailure>;
+
+/**
+ * The response to a repeated request.
+ *
+ * @generated from message stockade.v1.KeptOutcome
+ */
+export declare type KeptOutcome = Message<"stockade.v1.KeptOutcome"> & {
+  /**
+   * @generated from field: string error = 1;
+   */
+  error: string;
+
+  /**
+   * Absent if they were too long to store.
+   *
+   * @generated from field: optional string results = 2;
+   */
+  results?: string | undefined;
+};
+
+/**
+ * Describes the message stockade.v1.KeptOutcome.
+ * Use `create(KeptOutcomeSchema)` to create a new message.
+ */
+export declare const KeptOutcomeSchema: GenMessage<KeptOutcome>;
 

@@ -10,7 +10,7 @@ import { fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
  * Describes the file proposal.proto.
  */
 export const file_proposal = /*@__PURE__*/
-  fileDesc("Cg5wcm9wb3NhbC5wcm90bxILc3RvY2thZGUudjEiYQoIUHJvcG9zYWwSDgoGZm9ybWF0GAEgASgNEg8KB3RpbWVfbXMYAiABKAQSDAoEc2VlZBgDIAEoDBIPCgdjb21tYW5kGAQgASgMEhUKDWZlYXR1cmVfbGV2ZWwYBSABKA1iBnByb3RvMw");
+  fileDesc("Cg5wcm9wb3NhbC5wcm90bxILc3RvY2thZGUudjEidQoIUHJvcG9zYWwSDgoGZm9ybWF0GAEgASgNEg8KB3RpbWVfbXMYAiABKAQSDAoEc2VlZBgDIAEoDBIPCgdjb21tYW5kGAQgASgMEikKCWV4ZWN1dGlvbhgFIAEoCzIWLnN0b2NrYWRlLnYxLkV4ZWN1dGlvbiKZAQoJRXhlY3V0aW9uEg4KBmRpZ2VzdBgBIAEoDBIOCgZjcHVfbXMYAiABKAQSFAoMZm9yZWlnbl9rZXlzGAMgASgIEi4KCGZhaWx1cmVzGAQgAygLMhwuc3RvY2thZGUudjEuUmVjb3JkZWRGYWlsdXJlEiYKBGtlcHQYBSABKAsyGC5zdG9ja2FkZS52MS5LZXB0T3V0Y29tZSJDCg9SZWNvcmRlZEZhaWx1cmUSEQoJc3RhdGVtZW50GAEgASgNEgwKBGNvZGUYAiABKAkSDwoHbWVzc2FnZRgDIAEoCSI+CgtLZXB0T3V0Y29tZRINCgVlcnJvchgBIAEoCRIUCgdyZXN1bHRzGAIgASgJSACIAQFCCgoIX3Jlc3VsdHNiBnByb3RvMw");
 
 /**
  * Describes the message stockade.v1.Proposal.
@@ -18,4 +18,25 @@ export const file_proposal = /*@__PURE__*/
  */
 export const ProposalSchema = /*@__PURE__*/
   messageDesc(file_proposal, 0);
+
+/**
+ * Describes the message stockade.v1.Execution.
+ * Use `create(ExecutionSchema)` to create a new message.
+ */
+export const ExecutionSchema = /*@__PURE__*/
+  messageDesc(file_proposal, 1);
+
+/**
+ * Describes the message stockade.v1.RecordedFailure.
+ * Use `create(RecordedFailureSchema)` to create a new message.
+ */
+export const RecordedFailureSchema = /*@__PURE__*/
+  messageDesc(file_proposal, 2);
+
+/**
+ * Describes the message stockade.v1.KeptOutcome.
+ * Use `create(KeptOutcomeSchema)` to create a new message.
+ */
+export const KeptOutcomeSchema = /*@__PURE__*/
+  messageDesc(file_proposal, 3);
 

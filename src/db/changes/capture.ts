@@ -7,7 +7,7 @@
 import { invariant } from '#invariant.ts';
 import type { OpenFile } from '#io/file-system.ts';
 import { entryEventBytesMax } from './bounds.ts';
-import { bytesOf, type ChangeEvent, type GapReason, gapEvent, isGap } from './change-event.ts';
+import { bytesOf, type GapReason, gapEvent } from './change-event.ts';
 import type { ChangeStore, EntryEvents, StoredPosition } from './change-store.ts';
 import { CommitReader } from './commit-changes.ts';
 import { PageVersions } from './page-versions.ts';
@@ -33,11 +33,6 @@ export class Capture {
   #reader: CommitReader;
   /** Every change up to this entry is stored or about to be. */
   #index: number;
-  /** Events of an entry whose first statements are committed; undefined: too many. */
-  #partial: ChangeEvent[] | undefined;
-  /** How many statements those are. */
-  #statementsDone: number;
-  #partialBytes = 0;
   #entries: EntryEvents[] = [];
   #waitingBytes = 0;
   /** What was read since the last append could be stored neither. */
@@ -51,24 +46,16 @@ export class Capture {
     this.#versions = new PageVersions(options.database, options.log);
     const stored = options.store.position;
     this.#index = stored.index;
-    this.#statementsDone = stored.statementsDone;
-    const { partial } = options.store;
-    this.#partial = partial.some(isGap) ? undefined : [...partial];
     if (this.#skipTo(stored)) {
       this.#reader = new CommitReader(this.#versions);
       this.follow();
       return;
     }
     this.#reader = this.#skipToEnd();
-    const { index, timeMs, statementsDone } = this.#reader.position;
+    const { index, timeMs } = this.#reader.position;
     const vacuumed = index === options.vacuumedAt && index === stored.index + 1;
     if (vacuumed && options.generation !== stored.generation) this.#index = index;
     if (index > this.#index) this.#gap(index, timeMs, 'missed');
-    // Of an entry that was broken off here what is not stored is not known.
-    if (index === this.#index && statementsDone > this.#statementsDone) {
-      this.#partial = undefined;
-      this.#statementsDone = statementsDone;
-    }
     this.#store();
   }
 
@@ -118,37 +105,19 @@ export class Capture {
 
   #take(written: WrittenPages): void {
     const { position, events } = this.#reader.read(written);
-    const { index, timeMs, statementsDone } = position;
+    const { index, timeMs } = position;
     // Where a power cut took back what was applied, the log brings the same entries again.
-    if (index < this.#index) return;
-    const ends = index > this.#index;
-    if (!ends && statementsDone <= this.#statementsDone) return;
-    this.#addPartial(events);
-    this.#statementsDone = ends ? 0 : statementsDone;
-    if (!ends) return;
-    if (this.#partial === undefined) {
+    if (index <= this.#index) return;
+    const bytes = events?.reduce((sum, event) => sum + bytesOf(event), 0) ?? 0;
+    if (events === undefined || bytes > entryEventBytesMax) {
       this.#gap(index, timeMs, 'too_large');
       return;
     }
-    if (this.#partial.length > 0) this.#entries.push({ index, timeMs, events: this.#partial });
-    this.#waitingBytes += this.#partialBytes;
-    this.#clearPartial();
+    if (events.length > 0) this.#entries.push({ index, timeMs, events });
+    this.#waitingBytes += bytes;
     this.#index = index;
     // A batch holds up to a thousand entries, each with as much as an entry may have.
     if (this.#waitingBytes > entryEventBytesMax) this.#store();
-  }
-
-  /** Events of one more statement; all together are bounded like those of one. */
-  #addPartial(events: readonly ChangeEvent[] | undefined): void {
-    for (const event of events ?? []) this.#partialBytes += bytesOf(event);
-    const fits = events !== undefined && this.#partialBytes <= entryEventBytesMax;
-    if (!fits) this.#partial = undefined;
-    else if (events.length > 0) this.#partial = this.#partial?.concat(events);
-  }
-
-  #clearPartial(): void {
-    this.#partial = [];
-    this.#partialBytes = 0;
   }
 
   /** Changes behind the last entry that is known, up to `index`, are missing. */
@@ -156,8 +125,6 @@ export class Capture {
     this.#gaps += 1;
     this.#entries.push({ index, timeMs, events: [gapEvent(this.#index + 1, reason)] });
     this.#index = index;
-    this.#clearPartial();
-    this.#statementsDone = 0;
   }
 
   /** Something was not as it must be: whatever follows is read from here on. */
@@ -167,11 +134,8 @@ export class Capture {
       this.#tail = new WalTail(log);
       this.#versions = new PageVersions(database, log);
       this.#reader = this.#skipToEnd();
-      const { index, timeMs, statementsDone } = this.#reader.position;
+      const { index, timeMs } = this.#reader.position;
       if (index > this.#index) this.#gap(index, timeMs, 'failed');
-      if (statementsDone === 0) return;
-      this.#partial = undefined;
-      this.#statementsDone = statementsDone;
     } catch (thrown) {
       this.#options.onProblem(thrown);
     }
@@ -183,11 +147,9 @@ export class Capture {
       ...this.#tail.position,
       generation,
       index: this.#index,
-      statementsDone: this.#statementsDone,
     };
-    const partial = this.#partial ?? [gapEvent(this.#index + 1, 'too_large')];
     try {
-      store.append(this.#withLost(), partial, position);
+      store.append(this.#withLost(), position);
       this.#lostFrom = 0;
     } catch (thrown) {
       this.#options.onProblem(thrown);

@@ -25,8 +25,6 @@ export interface EntryEvents {
 export interface StoredPosition extends WalPosition {
   /** Every change up to this entry is stored, or a gap in its place. */
   readonly index: number;
-  /** Statements of the entry behind it whose events are stored too, but not shown yet. */
-  readonly statementsDone: number;
   /** The generation of the database that was read; '' before the first. */
   readonly generation: string;
 }
@@ -42,7 +40,7 @@ export const forgetChanges = (dataFolder: string, files: FileSystem): void => {
   const engine = openEngine(path, { readonly: false, busyTimeoutMs: 5000 });
   try {
     engine.execute(`PRAGMA synchronous = FULL; BEGIN IMMEDIATE; ${tables} DELETE FROM events;
-      UPDATE position SET generation = '', stored_index = dropped_index, statements_done = 0,
+      UPDATE position SET generation = '', stored_index = dropped_index,
         bytes = 0; COMMIT`);
   } finally {
     engine.close();
@@ -57,7 +55,6 @@ const tables = `
     salts TEXT NOT NULL,
     frames INTEGER NOT NULL,
     stored_index INTEGER NOT NULL,
-    statements_done INTEGER NOT NULL,
     dropped_index INTEGER NOT NULL,
     high_water INTEGER NOT NULL,
     bytes INTEGER NOT NULL
@@ -81,8 +78,6 @@ export class ChangeStore {
   readonly #insert: EngineStatement;
   readonly #move: EngineStatement;
   #bytes: number;
-  /** Also when it is not known. */
-  #hasPartial = true;
 
   private constructor(engine: Engine, path: string, bytesMax: number, files: FileSystem) {
     this.#engine = engine;
@@ -92,7 +87,7 @@ export class ChangeStore {
     this.#insert = engine.prepare('INSERT INTO events VALUES (?, ?, ?, ?, ?, ?)');
     this.#move = engine.prepare(
       `UPDATE position SET generation = ?, salts = ?, frames = ?, stored_index = ?,
-        statements_done = ?, bytes = ?`,
+        bytes = ?`,
     );
     this.#bytes = Number(engine.value('SELECT bytes FROM position'));
   }
@@ -117,7 +112,7 @@ export class ChangeStore {
       engine.execute('PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL');
       engine.execute(`BEGIN IMMEDIATE; ${tables}`);
       engine
-        .prepare("INSERT OR IGNORE INTO position VALUES (0, ?, '', '', 0, ?, 0, ?, 0, 0)")
+        .prepare("INSERT OR IGNORE INTO position VALUES (0, ?, '', '', 0, ?, ?, 0, 0)")
         .run({ anonymous: [formatVersion, appliedIndex, appliedIndex] });
       engine.execute('COMMIT');
       const format = engine.value('SELECT format FROM position');
@@ -135,11 +130,10 @@ export class ChangeStore {
 
   get position(): StoredPosition {
     const [row] = this.#engine
-      .prepare('SELECT generation, salts, frames, stored_index, statements_done FROM position')
+      .prepare('SELECT generation, salts, frames, stored_index FROM position')
       .all(noBindings, false);
-    const [generation, salts, frames, index, statementsDone] = row ?? [];
+    const [generation, salts, frames, index] = row ?? [];
     return {
-      statementsDone: Number(statementsDone),
       generation: String(generation),
       salts: String(salts),
       frames: Number(frames),
@@ -147,52 +141,23 @@ export class ChangeStore {
     };
   }
 
-  /** The events of the entry behind the position, of the statements that are done. */
-  get partial(): readonly ChangeEvent[] {
-    return this.#engine
-      .prepare(
-        `SELECT table_name, head, images FROM events
-          WHERE entry > (SELECT stored_index FROM position) ORDER BY number`,
-      )
-      .all(noBindings, false)
-      .map((row) => row.map(String))
-      .map(([table = '', head = '', images = '']) => ({ table, head, images }));
-  }
-
-  /**
-   * Stores the events of entries, and where that leaves the reader of pages; all or nothing. The
-   * events of `partial` are those of the entry behind, which is not done.
-   */
-  append(
-    entries: readonly EntryEvents[],
-    partial: readonly ChangeEvent[],
-    position: StoredPosition,
-  ): void {
+  /** Stores the events of entries and the position after them, atomically. */
+  append(entries: readonly EntryEvents[], position: StoredPosition): void {
     const before = this.#bytes;
     try {
       this.#engine.execute('BEGIN IMMEDIATE');
-      this.#deletePartial();
       for (const entry of entries) this.#insertEntry(entry);
-      this.#insertEntry({ index: position.index + 1, timeMs: 0, events: partial });
-      this.#hasPartial = partial.length > 0;
       if (this.#bytes > this.#bytesMax) this.#dropOldest();
-      const { generation, salts, frames, index, statementsDone } = position;
+      const { generation, salts, frames, index } = position;
       this.#move.run({
-        anonymous: [generation, salts, frames, index, statementsDone, this.#bytes],
+        anonymous: [generation, salts, frames, index, this.#bytes],
       });
       this.#engine.execute('COMMIT');
     } catch (thrown) {
       this.#bytes = before;
-      this.#hasPartial = true;
       if (this.#engine.inTransaction) this.#engine.execute('ROLLBACK');
       throw thrown;
     }
-  }
-
-  #deletePartial(): void {
-    if (!this.#hasPartial) return;
-    for (const event of this.partial) this.#bytes -= bytesOf(event);
-    this.#engine.execute('DELETE FROM events WHERE entry > (SELECT stored_index FROM position)');
   }
 
   #insertEntry({ index, timeMs, events }: EntryEvents): void {

@@ -16,7 +16,6 @@ import type { WrittenPages } from './wal-tail.ts';
 export interface CommitPosition {
   readonly index: number;
   readonly timeMs: number;
-  readonly statementsDone: number;
 }
 
 /** What a transaction changed. */
@@ -32,12 +31,11 @@ const cookieAt = 40;
 const positionIn = (reader: PageReader, { metaRoot }: Shapes): CommitPosition => {
   const page = metaRoot === 0 ? undefined : readTreePage(reader, metaRoot);
   const cell = page?.cells()[0];
-  if (cell === undefined) return { index: 0, timeMs: 0, statementsDone: 0 };
-  const [, index, , timeMs, , , statementsDone] = valuesOf(payloadOf(reader, cell));
+  if (cell === undefined) return { index: 0, timeMs: 0 };
+  const [, index, , timeMs] = valuesOf(payloadOf(reader, cell));
   return {
     index: Number(index),
     timeMs: Number(timeMs),
-    statementsDone: Number(statementsDone),
   };
 };
 

@@ -1,6 +1,6 @@
 // What the writer process counts: batches of entries and write-backs of the write-ahead log, each
 // timed around the call.
-import type { CommittedEntry, Writer } from '#db/writer.ts';
+import type { AppliedBatch, Writer } from '#db/writer.ts';
 import type { Sample } from '#http/metrics/exposition.ts';
 import { Histogram } from '#http/metrics/histogram.ts';
 
@@ -21,22 +21,28 @@ export class WriterNumbers {
   readonly #batches = new Histogram();
   readonly #checkpoints = new Histogram();
   #entries = 0;
+  #executedMs = 0;
 
   /** @param nowMs a monotonic clock, milliseconds */
   constructor(nowMs: () => number) {
     this.#nowMs = nowMs;
   }
 
-  /** Applies a batch; what it throws is not counted. */
-  apply(
-    writer: Writer,
-    entries: readonly CommittedEntry[],
-    mayGroup: boolean,
-  ): ReturnType<Writer['apply']> {
+  /** Times the leader's execution of a batch. It is counted when the batch commits. */
+  execute<Result>(work: () => Result): Result {
     const since = this.#nowMs();
-    const batch = writer.apply(entries, mayGroup);
+    const result = work();
+    this.#executedMs = this.#nowMs() - since;
+    return result;
+  }
+
+  /** Times `Writer.apply` or `Writer.commit` of the entries after `appliedIndex`. */
+  commit(appliedIndex: number, work: () => AppliedBatch): AppliedBatch {
+    const since = this.#nowMs() - this.#executedMs;
+    const batch = work();
     this.#batches.observe((this.#nowMs() - since) / 1000);
-    this.#entries += entries.length;
+    this.#executedMs = 0;
+    this.#entries += batch.appliedIndex - appliedIndex;
     return batch;
   }
 

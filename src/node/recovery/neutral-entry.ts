@@ -4,7 +4,7 @@ import { decodeCommand, encodeCommand } from '#command/command-codec.ts';
 import { decodeLoadStep, encodeLoadStep, isLoadStep } from '#command/load-step-codec.ts';
 import { isMaintenance } from '#command/maintenance-codec.ts';
 import { decodeProposal, encodeProposal } from '#command/proposal-codec.ts';
-import { recordedError, takeApart } from '#db/statement-text.ts';
+import { recordedError } from '#db/statement-text.ts';
 import type { Entry } from '#raft/entry.ts';
 
 const nothing = recordedError('an operator neutralized this entry: nothing of it was applied');
@@ -17,50 +17,21 @@ const onlyAnError = (of: Pick<Command, 'schemaIndex' | 'user' | 'requestId'>): B
     statements: [{ text: 0, positional: [], named: [] }],
   });
 
-const neutralOf = (bytes: Uint8Array, kept: number): Uint8Array => {
+const neutralOf = (bytes: Uint8Array): Uint8Array => {
   if (isMaintenance(bytes)) return onlyAnError({ schemaIndex: 0, user: '', requestId: '' });
   if (isLoadStep(bytes)) {
     // Its pieces go with it.
     const { load, user, requestId } = decodeLoadStep(bytes);
     return encodeLoadStep({ kind: 'abandon', load, user, requestId });
   }
-  const command = decodeCommand(bytes);
-  return kept === 0 ? onlyAnError(command) : encodeCommand({ ...command, cutAt: kept });
+  return onlyAnError(decodeCommand(bytes));
 };
 
-/**
- * The neutral form of an entry of the kind `command`.
- *
- * @param kept how many of its statements stay, because a database has them committed
- */
-export const neutralEntry = (entry: Entry, kept: number): Entry => {
-  const proposal = decodeProposal(entry.data);
-  const command = neutralOf(proposal.command, kept);
-  return { ...entry, data: encodeProposal({ ...proposal, command }) };
+/** The neutral form of an entry of the kind `command`. */
+export const neutralEntry = (entry: Entry): Entry => {
+  const { timeMs, seed, command } = decodeProposal(entry.data);
+  return { ...entry, data: encodeProposal({ timeMs, seed, command: neutralOf(command) }) };
 };
 
-/** What an entry was before it was cut; only for one that has kept 1 statement or more. */
-export const uncutEntry = (entry: Entry): Entry => {
-  const proposal = decodeProposal(entry.data);
-  const { cutAt: _, ...whole } = decodeCommand(proposal.command);
-  return { ...entry, data: encodeProposal({ ...proposal, command: encodeCommand(whole) }) };
-};
-
-/** How many statements a neutral entry has kept; undefined for any other entry. */
-export const keptBy = (entry: Entry): number | undefined => {
-  const { command } = decodeProposal(entry.data);
-  if (isMaintenance(command)) return undefined;
-  if (isLoadStep(command)) return decodeLoadStep(command).kind === 'abandon' ? 0 : undefined;
-  const { texts, cutAt } = decodeCommand(command);
-  return texts.length === 1 && texts[0] === nothing ? 0 : cutAt;
-};
-
-/** How many statements a writer may have committed of it: all but one, without `transaction`. */
-export const keptMax = (entry: Entry): number => {
-  const { command } = decodeProposal(entry.data);
-  if (isMaintenance(command) || isLoadStep(command)) return 0;
-  const { transaction, texts, statements } = decodeCommand(command);
-  if (transaction) return 0;
-  const counts = texts.map((text) => (text === '' ? 0 : takeApart(text).pieces.length || 1));
-  return Math.max(0, statements.reduce((sum, { text }) => sum + (counts[text] ?? 0), 0) - 1);
-};
+export const isNeutral = (entry: Entry): boolean =>
+  Buffer.compare(neutralEntry(entry).data, entry.data) === 0;

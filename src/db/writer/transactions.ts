@@ -1,8 +1,6 @@
 // BEGIN, COMMIT and savepoints on the writer's connection.
-import type { Command } from '#command/command.ts';
-import { invariant } from '#invariant.ts';
-import { type Engine, type EngineStatement, noBindings, type SqlError } from './engine.ts';
-import { ofMachine, statementErrorFrom } from './machine-errors.ts';
+import { type Engine, type EngineStatement, noBindings, type SqlError } from '#db/engine.ts';
+import { MachineError, ofMachine, statementErrorFrom } from '#db/machine-errors.ts';
 
 /** A savepoint that is used again and again. */
 export class Savepoint {
@@ -32,6 +30,11 @@ export class Savepoint {
     return undefined;
   }
 
+  /** Undoes what happened since, and keeps the savepoint. */
+  rollBack(): void {
+    run(this.#rollbackTo);
+  }
+
   /** Keeps or undoes what happened since. */
   end(keep: boolean): void {
     if (!keep) run(this.#rollbackTo);
@@ -39,17 +42,19 @@ export class Savepoint {
   }
 }
 
+/** Deeper savepoints are prepared for each use. */
+const cachedDepthMax = 32;
+
 /** Transaction control of one connection. */
 export class Transactions {
-  /** Around a command, and around one of its statements. */
-  readonly command: Savepoint;
+  /** Surrounds one statement. */
   readonly statement: Savepoint;
+  readonly #nested: Savepoint[] = [];
   readonly #engine: Engine;
   readonly #begin: EngineStatement;
   readonly #commit: EngineStatement;
 
   constructor(engine: Engine) {
-    this.command = new Savepoint(engine, 'command');
     this.statement = new Savepoint(engine, 'statement');
     this.#engine = engine;
     this.#begin = engine.prepare('BEGIN IMMEDIATE');
@@ -66,32 +71,31 @@ export class Transactions {
     run(this.#begin);
   }
 
-  /**
-   * The error that statements caused at COMMIT (a deferred foreign key); all is rolled back then.
-   */
-  commit(): SqlError | undefined {
-    try {
-      this.#commit.run(noBindings);
-      return undefined;
-    } catch (thrown) {
-      const error = statementErrorFrom(thrown);
-      this.rollback();
-      return error;
-    }
+  /** A session's savepoint at this depth, counted from 1. Users' names never reach SQLite. */
+  nested(depth: number): Savepoint {
+    const savepoint = this.#nested[depth] ?? new Savepoint(this.#engine, `level${depth}`);
+    if (depth <= cachedDepthMax) this.#nested[depth] = savepoint;
+    return savepoint;
   }
 
-  /** Runs transactions of a command, without foreign keys if it says so; none may be open. */
-  under<Result>({ withoutForeignKeys }: Command, work: () => Result): Result {
-    if (withoutForeignKeys !== true || this.#engine.value('PRAGMA foreign_keys') === 0)
-      return work();
-    invariant(!this.open, 'foreign keys are turned off between transactions');
-    this.#engine.execute('PRAGMA foreign_keys = OFF');
+  /**
+   * Raft has committed the entries, so no statement may fail this. Should the probe have missed a
+   * violated foreign key, the commit is forced and false is returned.
+   *
+   * @throws MachineError
+   */
+  commit(): boolean {
     try {
-      return work();
-    } finally {
-      this.rollback();
-      this.#engine.execute('PRAGMA foreign_keys = ON');
+      this.#commit.run(noBindings);
+      return true;
+    } catch (thrown) {
+      const error = statementErrorFrom(thrown);
+      if (error.code !== 'SQLITE_CONSTRAINT_FOREIGNKEY') throw new MachineError(error);
     }
+    // This clears SQLite's count of violations.
+    this.#engine.execute('PRAGMA defer_foreign_keys = OFF');
+    run(this.#commit);
+    return false;
   }
 
   /** Ends an open transaction without a trace; nothing when none is open. */

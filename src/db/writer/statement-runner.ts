@@ -1,19 +1,17 @@
-// Runs one statement of a command on the writer and says what it did. It knows nothing of
-// transactions: whoever calls it has opened one and decides what an error means for it.
-import { faithfulLevel, firstLevel, guardedLevel } from '#command/feature-level.ts';
+// Runs single statements on the writer's connection, and keeps the connection's caches and guards
+// in step with the schema. The caller has opened a transaction and decides what an error undoes.
 import { renderBits } from '#command/outcome.ts';
-import { AddedObjects } from './added-objects.ts';
-import type { CommandWork, Unit } from './apply-work.ts';
-import { bindParameters } from './bind-parameters.ts';
-import { ConnectionCounters } from './connection-counters.ts';
-import { watchCrowding } from './crowded-index.ts';
-import type { DeterministicFunctions } from './deterministic-functions.ts';
-import type { Bindings, Engine, EngineStatement, SqlValue } from './engine.ts';
-import { explain } from './explain.ts';
-import { objectSeesCounters, schemaSeesCounters } from './leftover-counters.ts';
-import { statementErrorFrom, unlessFailing } from './machine-errors.ts';
-import { MergedInserts } from './merged-inserts.ts';
-import { isPlainCreate } from './plain-create.ts';
+import { AddedObjects } from '#db/added-objects.ts';
+import { bindParameters } from '#db/bind-parameters.ts';
+import { ConnectionCounters } from '#db/connection-counters.ts';
+import { watchCrowding } from '#db/crowded-index.ts';
+import type { DeterministicFunctions } from '#db/deterministic-functions.ts';
+import type { Bindings, Engine, EngineStatement, SqlError, SqlValue } from '#db/engine.ts';
+import { explain } from '#db/explain.ts';
+import { objectSeesCounters, schemaSeesCounters } from '#db/leftover-counters.ts';
+import { ofMachine, statementErrorFrom, unlessFailing } from '#db/machine-errors.ts';
+import { MergedInserts } from '#db/merged-inserts.ts';
+import { isPlainCreate } from '#db/plain-create.ts';
 import {
   errorText,
   nothingRead,
@@ -23,25 +21,31 @@ import {
   shortened,
   withinBytes,
   writeText,
-} from './result-text.ts';
+} from '#db/result-text.ts';
 import {
+  dropGuards,
   guardAddedRowids,
   guardRowids,
   rowidError,
   rowidErrorFrom,
   rowidsExhausted,
   watchGuards,
-} from './rowid-space.ts';
-import { forgetShadowStatistics } from './shadow-tables.ts';
-import { type Piece, touchesSchema } from './statement-text.ts';
-import { type PreparedPiece, TextCache } from './text-cache.ts';
+} from '#db/rowid-space.ts';
+import { forgetShadowStatistics } from '#db/shadow-tables.ts';
+import { type Piece, touchesSchema } from '#db/statement-text.ts';
+import { type PreparedPiece, TextCache } from '#db/text-cache.ts';
+import { withVisibleSchema } from '#db/visible-schema.ts';
+import { writesLast } from '#db/writes-last.ts';
+import { ForeignKeys } from './foreign-keys.ts';
+import type { Plan, Unit } from './plan.ts';
 import type { Transactions } from './transactions.ts';
-import { writesLast } from './writes-last.ts';
 
 /** What a statement did. */
-export interface PieceOutcome {
+export interface StatementOutcome {
   /** Result code by name; '' for success. */
   readonly code: string;
+  /** Set if it failed. */
+  readonly message?: string;
   readonly rowsAffected: number;
   readonly lastInsertId: bigint;
   /** Element of `results`; '' when nobody wants it. */
@@ -49,7 +53,7 @@ export interface PieceOutcome {
 }
 
 /** What statements are run with. */
-export interface PieceContext {
+export interface RunnerParts {
   readonly engine: Engine;
   readonly transactions: Transactions;
   readonly functions: DeterministicFunctions;
@@ -58,15 +62,16 @@ export interface PieceContext {
 }
 
 /** Runs statements on one connection. */
-export class PieceRunner {
+export class StatementRunner {
   readonly texts: TextCache;
+  readonly counters: ConnectionCounters;
+  readonly keys: ForeignKeys;
   readonly #engine: Engine;
   readonly #transactions: Transactions;
   readonly #functions: DeterministicFunctions;
   readonly #bounds: ResultBounds;
   #bytesLeft = 0;
   readonly #nowMs: () => number;
-  readonly #counters: ConnectionCounters;
   readonly #merged: MergedInserts;
   readonly #added: AddedObjects;
   /**
@@ -75,65 +80,122 @@ export class PieceRunner {
    */
   #virtual = false;
   #seesCounters = true;
-  #stale = false;
-  /** Of the command in work: nothing but this undoes a statement that fails. */
+  #needsReset = false;
+  /** The request-scoped pragmas that are on. All are off between entries. */
+  readonly #pragmas = new Set<string>();
+  /** The plan is not atomic, so a failed statement must be undone here. */
   #undoesFailed = false;
   #keepsCounters = false;
-  #level = firstLevel;
   readonly #guardHasRefused: () => boolean;
   #crowding: ReturnType<typeof watchCrowding> | undefined;
 
-  constructor({ engine, transactions, functions, bounds, nowMs }: PieceContext) {
-    this.texts = new TextCache(engine);
+  constructor({ engine, transactions, functions, bounds, nowMs }: RunnerParts) {
+    this.texts = new TextCache(engine, (piece) =>
+      piece.access === 'read' ? withVisibleSchema(piece) + piece.behind : piece.text,
+    );
     this.#engine = engine;
     this.#transactions = transactions;
     this.#functions = functions;
     this.#bounds = bounds;
     this.#nowMs = nowMs;
-    this.#counters = new ConnectionCounters(engine);
+    this.counters = new ConnectionCounters(engine);
+    this.keys = new ForeignKeys(engine, this.counters);
     this.#merged = new MergedInserts(engine, transactions);
     this.#added = new AddedObjects(engine);
     this.#guardHasRefused = watchGuards(engine);
-    this.forgetSchema();
+    this.#forgetSchema();
   }
 
-  /** Before the statements of a command: its results share one bound, of so many bytes at most. */
-  startCommand(work: CommandWork, bytesMax = this.#bounds.bytesMax): void {
-    this.#level = work.level;
-    this.#undoesFailed = work.level >= faithfulLevel && !work.command.transaction;
-    this.#keepsCounters = work.asksForCounters;
-    this.#bytesLeft = Math.min(bytesMax, this.#bounds.bytesMax);
+  /** The results of a plan share one bound. `isStep`: later steps may ask for the counters. */
+  startPlan(plan: Plan, isStep: boolean): void {
+    this.#undoesFailed = !plan.command.transaction;
+    this.#keepsCounters = isStep || plan.asksForCounters;
+    this.#bytesLeft = this.#bounds.bytesMax;
     this.#merged.startCommand();
   }
 
+  /** The transaction must end after the current entry, so that `reset` can reload the schema. */
+  get needsReset(): boolean {
+    return this.#needsReset;
+  }
+
   /**
-   * A write was undone, and virtual tables keep settings in memory that do not follow: the schema
-   * is to be read anew before the next command.
+   * Between transactions: makes the connection equal to a newly opened one. The order in which
+   * objects were created, and undone statistics, would otherwise live on in memory and show in
+   * query plans and in the order of triggers.
    */
-  get stale(): boolean {
-    return this.#stale;
+  reset(): void {
+    this.resetPragmas();
+    if (!this.#needsReset) return;
+    ofMachine(() => {
+      if (this.#engine.value(temporaryObjects) !== null) {
+        // Changing temp_store discards the TEMP database, including tables that cannot be dropped.
+        this.#engine.execute('PRAGMA temp_store = FILE; PRAGMA temp_store = MEMORY');
+        ConnectionCounters.createTable(this.#engine);
+        this.keys.createTables();
+      }
+      this.#engine.readSchemaAnew();
+      this.#forgetSchema();
+    });
+    this.#needsReset = false;
   }
 
-  /** Statements that had succeeded are undone, or may be. */
-  undone(): void {
-    this.#stale = this.#virtual;
+  /** Writes were undone, perhaps including changes of the schema in the open transaction. */
+  undone(withSchema: boolean): void {
+    // Virtual tables keep settings in memory that a rollback does not restore.
+    this.#needsReset ||= this.#virtual;
+    if (!withSchema) return;
+    this.#engine.readSchemaAnew();
+    this.#forgetSchema();
   }
 
-  /** Whether it could change a setting of a full-text index: those go through the column `rank`. */
-  maySetIndex({ cached, at }: Unit): boolean {
-    if (!this.#virtual) return false;
-    return (
-      /\brank\b/i.test(cached.pieces[at]?.text ?? '') || this.#engine.value(ranksInTriggers) === 1
-    );
+  /** Between transactions. */
+  enforceKeys(enforced: boolean): void {
+    if (enforced === this.keys.enforced) return;
+    this.keys.enforce(enforced);
+    this.texts.forgetPrepared();
   }
 
-  /** After a change of the schema, or one that was undone. */
-  forgetSchema(): void {
+  dependsOnKeys(piece: Piece): boolean {
+    return this.keys.affect(piece, this.#pragmas.has('legacy_alter_table'));
+  }
+
+  /** Sets a request-scoped pragma other than foreign_keys. */
+  setPragma(name: string, isOn: boolean): void {
+    if (this.#pragmas.has(name) === isOn) return;
+    this.#engine.execute(`PRAGMA ${name} = ${Number(isOn)}`);
+    if (isOn) this.#pragmas.add(name);
+    else this.#pragmas.delete(name);
+    this.texts.forgetPrepared();
+  }
+
+  resetPragmas(): void {
+    for (const name of this.#pragmas) this.setPragma(name, false);
+  }
+
+  /** Prepares transaction control without running it. */
+  syntaxErrorOf({ cached, at }: Unit): SqlError | undefined {
+    try {
+      this.texts.prepare(cached, at);
+      return undefined;
+    } catch (thrown) {
+      return statementErrorFrom(thrown);
+    }
+  }
+
+  /** The outcome of a statement that was emulated or skipped. */
+  report(render: number, error: SqlError | undefined, asRead = false): StatementOutcome {
+    if (error !== undefined) return this.#failed(render, error.code, error.message, asRead);
+    return { code: '', ...noEffect, text: render === 0 ? '' : writeText(render, 0n, 0, 0) };
+  }
+
+  #forgetSchema(): void {
+    const engine = this.#engine;
     this.#forgetStatements();
-    guardRowids(this.#engine);
-    this.#virtual = this.#engine.value(virtualTables) === 1;
-    this.#crowding = this.#virtual ? watchCrowding(this.#engine) : undefined;
-    this.#seesCounters = schemaSeesCounters(this.#engine);
+    guardRowids(engine);
+    this.#virtual = engine.value(virtualTables) === 1;
+    this.#crowding = this.#virtual ? watchCrowding(engine) : undefined;
+    this.#seesCounters = schemaSeesCounters(engine) || engine.value(temporaryObjects) !== null;
   }
 
   /** Whether these could see what ran before them; see leftover-counters.ts. */
@@ -146,9 +208,8 @@ export class PieceRunner {
    *
    * @throws MachineError
    */
-  run(unit: Unit, render: number): PieceOutcome {
-    const { cached, at } = unit;
-    const piece = cached.pieces[at];
+  run(unit: Unit, render: number): StatementOutcome {
+    const { cached, piece, at } = unit;
     const refusal = cached.refusal ?? piece?.refusal;
     if (refusal !== undefined) return this.#failed(render, 'REFUSED', refusal.reason);
     // A comment, or nothing but semicolons.
@@ -157,12 +218,16 @@ export class PieceRunner {
       const text = asRead ? nothingRead(render, 0) : writeText(render, 0n, 0, 0);
       return { code: '', ...noEffect, text };
     }
+    this.#needsReset ||= touchesSchema(piece);
     let prepared: PreparedPiece;
     try {
       const clockReads = this.#functions.clockReads();
       prepared = this.texts.prepare(cached, at);
       // With statistics a plan may follow from 'now': replicas must not keep those of other times.
-      if (this.#functions.clockReads() !== clockReads) cached.prepared[at] = undefined;
+      // A PRAGMA does much of its work while it is prepared.
+      if (this.#functions.clockReads() !== clockReads || piece.verb === 'PRAGMA') {
+        cached.prepared[at] = undefined;
+      }
     } catch (thrown) {
       const { code, message } = statementErrorFrom(thrown);
       return this.#failed(render, code, message);
@@ -176,7 +241,7 @@ export class PieceRunner {
       return this.#runWithin(piece, prepared, bound.bindings, render);
     }
     const mark = isPlainCreate(piece) ? this.#added.mark() : undefined;
-    const mayCascade = piece.verb === 'DROP' && this.#virtual && this.#level >= guardedLevel;
+    const mayCascade = piece.verb === 'DROP' && this.#virtual;
     const outcome = mayCascade
       ? this.#runWithin(piece, prepared, bound.bindings, render)
       : this.#runPrepared(piece, prepared, bound.bindings, render);
@@ -190,16 +255,11 @@ export class PieceRunner {
    *
    * @throws MachineError
    */
-  runMerged(
-    work: CommandWork,
-    from: number,
-    until: number,
-    render: number,
-  ): readonly PieceOutcome[] | undefined {
+  runMerged(plan: Plan, from: number, render: number): readonly StatementOutcome[] | undefined {
     // To undo a merge would make either read anew what it has in memory.
-    if (this.#virtual || work.touchesSchema) return undefined;
+    if (this.#virtual || plan.touchesSchema) return undefined;
     const started = this.#startedMs(render);
-    const rowids = this.#merged.run(work.units, from, until);
+    const rowids = this.#merged.run(plan.units, from, plan.units.length);
     if (rowids === undefined) return undefined;
     const seconds = this.#secondsSince(started) / rowids.length;
     return rowids.map((lastInsertId) => {
@@ -219,9 +279,9 @@ export class PieceRunner {
     prepared.runs += 1;
     if (prepared.runs === runsBeforeLook) {
       // EXPLAIN of a write sets changes(), and replicas come here at different times.
-      const counters = this.#counters.read();
-      prepared.writesLast = unlessFailing(() => writesLast(explain(this.#engine, piece)));
-      this.#counters.set(counters);
+      prepared.writesLast = this.counters.preserve(() =>
+        unlessFailing(() => writesLast(explain(this.#engine, piece))),
+      );
     }
     return true;
   }
@@ -232,33 +292,41 @@ export class PieceRunner {
     prepared: PreparedPiece,
     bindings: Bindings,
     render: number,
-  ): PieceOutcome {
+  ): StatementOutcome {
     this.#transactions.statement.begin();
     this.#guardHasRefused();
     const outcome = this.#runPrepared(piece, prepared, bindings, render);
     // RAISE(ROLLBACK) takes the savepoint along with the transaction.
     if (!this.#transactions.open) return outcome;
     // What virtual tables write as they are flushed sets them.
-    const counters = this.#virtual && this.#keepsCounters ? this.#counters.read() : undefined;
+    const counters = this.#virtual && this.#keepsCounters ? this.counters.read() : undefined;
     // Left to the next statement or the COMMIT it would be nobody's error.
     const flushed = this.#virtual ? this.#transactions.statement.flush() : undefined;
-    const isWatched = this.#level > firstLevel && piece.verb !== 'DROP';
-    const refused = this.#level >= guardedLevel && this.#guardHasRefused() ? rowidError : undefined;
+    const isWatched = piece.verb !== 'DROP';
+    const refused = this.#guardHasRefused() ? rowidError : undefined;
     const error = refused ?? flushed ?? (isWatched ? this.#crowding?.() : undefined);
     const { code } = outcome;
     const stands = this.#undoesFailed ? leavesWhatItShould(code) : code !== rowidsExhausted;
     this.#transactions.statement.end(error === undefined && stands);
-    if (counters !== undefined && counters.changes !== this.#counters.read().changes) {
-      this.#counters.set(counters);
+    if (counters !== undefined && counters.changes !== this.counters.read().changes) {
+      this.counters.set(counters);
     }
     return error === undefined ? outcome : this.#failed(render, error.code, error.message);
   }
 
   #schemaTouched({ verb }: Piece, mark: number | undefined): void {
     if (verb === 'ANALYZE') forgetShadowStatistics(this.#engine);
-    const added = mark === undefined ? undefined : this.#added.since(mark);
+    const temporary = this.#engine.value(temporaryObjects);
+    // ALTER TABLE reloads the schema, and SQLite then skips the guards of shadow tables.
+    if (verb === 'ALTER' && this.#virtual) this.#engine.readSchemaAnew();
+    if (temporary === 1) {
+      // TEMP triggers fire in an order that depends on when each guard was created.
+      dropGuards(this.#engine);
+      this.#engine.readSchemaAnew();
+    }
+    const added = mark === undefined || temporary !== null ? undefined : this.#added.since(mark);
     if (added === undefined) {
-      this.forgetSchema();
+      this.#forgetSchema();
       return;
     }
     // The same, without a look at the objects that were there before.
@@ -268,7 +336,7 @@ export class PieceRunner {
   }
 
   #forgetStatements(): void {
-    this.#stale = false;
+    this.keys.forgetSchema();
     this.texts.forgetPrepared();
     this.#merged.forgetSchema();
   }
@@ -278,7 +346,7 @@ export class PieceRunner {
     prepared: PreparedPiece,
     bindings: Bindings,
     render: number,
-  ): PieceOutcome {
+  ): StatementOutcome {
     try {
       return prepared.shape === undefined
         ? this.#runForEffect(piece, prepared.statement, bindings, render)
@@ -296,7 +364,7 @@ export class PieceRunner {
     statement: EngineStatement,
     bindings: Bindings,
     render: number,
-  ): PieceOutcome {
+  ): StatementOutcome {
     const started = this.#startedMs(render);
     const { changes, lastInsertRowid } = statement.run(bindings);
     const rowsAffected = piece.access === 'write' ? changes : 0;
@@ -313,7 +381,7 @@ export class PieceRunner {
     { statement, shape }: PreparedPiece,
     bindings: Bindings,
     render: number,
-  ): PieceOutcome {
+  ): StatementOutcome {
     const started = this.#startedMs(render);
     const show = render !== 0 && (piece.returning || (render & renderBits.rows) !== 0);
     // As in rqlite, what RETURNING gives keeps its plain names.
@@ -348,14 +416,14 @@ export class PieceRunner {
     return text;
   }
 
-  #failed(render: number, code: string, message: string, asRead = false): PieceOutcome {
+  #failed(render: number, code: string, message: string, asRead = false): StatementOutcome {
     const text = render === 0 ? '' : errorText(render, shortened(message, this.#bytesLeft), asRead);
     this.#bytesLeft = Math.max(0, this.#bytesLeft - Buffer.byteLength(text));
-    return { code, ...noEffect, text };
+    return { code, message, ...noEffect, text };
   }
 
   #effect(piece: Piece): Effect {
-    const { changes, rowid } = this.#counters.read();
+    const { changes, rowid } = this.counters.read();
     const inserted = inserts(piece) && changes > 0n;
     return { rowsAffected: Number(changes), lastInsertId: inserted ? rowid : 0n };
   }
@@ -369,7 +437,7 @@ export class PieceRunner {
   }
 }
 
-type Effect = Pick<PieceOutcome, 'rowsAffected' | 'lastInsertId'>;
+type Effect = Pick<StatementOutcome, 'rowsAffected' | 'lastInsertId'>;
 
 const noEffect: Effect = { rowsAffected: 0, lastInsertId: 0n };
 
@@ -384,8 +452,9 @@ const leavesWhatItShould = (code: string): boolean =>
 
 const virtualTables = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND rootpage = 0";
 
-const ranksInTriggers = `SELECT 1 FROM sqlite_schema
-  WHERE type = 'trigger' AND lower(sql) GLOB '*[^a-z0-9_]rank[^a-z0-9_]*'`;
+/** NULL if the user has no TEMP object, 1 if one of them is a trigger, otherwise 0. */
+const temporaryObjects = `SELECT max(type = 'trigger') FROM temp.sqlite_schema
+  WHERE name NOT GLOB '_stockade_*'`;
 
 const inserts = (piece: Piece): boolean => piece.verb === 'INSERT' || piece.verb === 'REPLACE';
 

@@ -1,0 +1,177 @@
+// Executes the command of one entry within the writer's transaction: detects a repeated request,
+// runs the statements in a session, and stores what a later repetition will be told.
+import type { Command } from '#command/command.ts';
+import { decodeCommand } from '#command/command-codec.ts';
+import type { Outcome } from '#command/outcome.ts';
+import type { KeptOutcome, Proposal } from '#command/proposal.ts';
+import type { DeterministicFunctions } from '#db/deterministic-functions.ts';
+import type { SqlError } from '#db/engine.ts';
+import { keptFormOf } from '#db/kept-outcomes.ts';
+import { isPragmaOn } from '#sql/pragmas.ts';
+import type { EntryPlace, Ledger } from './ledger.ts';
+import { isRead, type Plan, planOf } from './plan.ts';
+import { foreignKeyError, type PlanResult, Session } from './session.ts';
+import type { StatementRunner } from './statement-runner.ts';
+
+/** A command, with what its first execution has established. */
+export interface Job {
+  readonly proposal: Proposal;
+  readonly command: Command;
+  /** The request, or the steps of an interactive transaction. */
+  readonly plans: readonly Plan[];
+  readonly failures: Map<number, SqlError>;
+  /** Whether the connection enforces foreign keys while the command runs. */
+  foreignKeys: boolean;
+  /** The command has been executed before, here or on the leader. */
+  isReplay: boolean;
+  /** What is stored under the idempotency key, if reads went into it. */
+  kept: KeptOutcome | undefined;
+}
+
+export interface CommandParts {
+  readonly ledger: Ledger;
+  readonly runner: StatementRunner;
+  readonly functions: DeterministicFunctions;
+  /** A monotonic clock, milliseconds. */
+  readonly nowMs: () => number;
+}
+
+export const noResults: PlanResult = { texts: [], failure: undefined };
+
+/** Executes commands on one connection. Every method may throw MachineError. */
+export class Commands {
+  readonly #parts: CommandParts;
+
+  constructor(parts: CommandParts) {
+    this.#parts = parts;
+  }
+
+  /** @throws CodedError `bad_request` for bytes that are no command */
+  jobOf(proposal: Proposal, command = decodeCommand(proposal.command)): Job {
+    const { runner } = this.#parts;
+    const { execution } = proposal;
+    let number = 0;
+    const plans = (command.interactive?.steps?.map(decodeCommand) ?? [command]).map((step) => {
+      const plan = planOf(step, runner.texts, number);
+      number += plan.units.length;
+      return plan;
+    });
+    const initial = command.foreignKeys ?? runner.keys.byDefault;
+    return {
+      proposal,
+      command,
+      plans,
+      failures: new Map(execution?.failures.map((failure) => [failure.statement, failure])),
+      foreignKeys: execution?.foreignKeys ?? keysAtFirstWrite(plans[0]?.units ?? [], initial),
+      isReplay: execution !== undefined,
+      kept: execution?.kept,
+    };
+  }
+
+  /** The outcome of a command that is not executed, because its key or transaction is known. */
+  knownOutcome({ command, proposal }: Job): Outcome | undefined {
+    const { ledger } = this.#parts;
+    const { idempotency, interactive, user } = command;
+    if (interactive !== undefined) {
+      const ended = ledger.ended.find(user, interactive.id);
+      if (ended !== undefined) return repeated(ended.entry, { error: ended.error, results: '' });
+      if (interactive.steps === undefined) return { kind: 'conflict' };
+    }
+    if (idempotency === undefined) return undefined;
+    const kept = ledger.kept.find(user, idempotency.key, proposal.timeMs);
+    if (kept === undefined) return undefined;
+    const isSame = Buffer.compare(kept.digest, idempotency.digest) === 0;
+    return isSame ? repeated(kept.entry, kept) : { kind: 'key-reused' };
+  }
+
+  /**
+   * Executes the job as the next entry. Returns undefined if a statement rolled the writer's
+   * transaction back; the job then has one more recorded failure.
+   *
+   * @throws ForeignKeysConflict
+   */
+  execute(job: Job, place: EntryPlace, render: number): Outcome | undefined {
+    const { ledger, nowMs } = this.#parts;
+    const known = this.knownOutcome(job);
+    if (known !== undefined) {
+      ledger.startEntry(place);
+      ledger.chain.record(known.kind, 0, 0n);
+      ledger.moveTo(ledger.after(place, job.proposal.timeMs, false));
+      return known;
+    }
+    const startedMs = nowMs();
+    const { idempotency, interactive } = job.command;
+    const session = this.open(job);
+    let result = noResults;
+    for (const plan of job.plans) {
+      // The client of an interactive transaction has seen its results already.
+      if (interactive === undefined) result = session.run(plan, idempotency?.render ?? render);
+      else session.run(plan, 0);
+      if (!ledger.begun) return undefined;
+    }
+    return this.close(job, place, session, result, nowMs() - startedMs);
+  }
+
+  /** Opens the session of a job. */
+  open({ command, proposal, plans, failures, isReplay }: Job): Session {
+    const { ledger, runner, functions } = this.#parts;
+    const { interactive, transaction, foreignKeys = runner.keys.byDefault } = command;
+    if (interactive !== undefined || plans.some(({ units }) => runner.seesCounters(units))) {
+      // This write gives last_insert_rowid() and changes() the same values on every replica.
+      ledger.store.write(ledger.position);
+    }
+    const { timeMs, seed } = interactive ?? proposal;
+    functions.startEntry(timeMs, seed);
+    const mode = interactive !== undefined ? 'interactive' : transaction ? 'atomic' : 'autocommit';
+    return new Session(runner, ledger.transactions, { mode, foreignKeys, isReplay, failures });
+  }
+
+  /** Ends the session of a job, and advances the ledger past its entry. */
+  close(job: Job, place: EntryPlace, session: Session, result: PlanResult, elapsedMs = 0): Outcome {
+    const { ledger } = this.#parts;
+    const { idempotency, interactive, user, transaction } = job.command;
+    const { timeMs } = job.proposal;
+    const ended = session.end();
+    // As in rqlite, a failed COMMIT replaces the results.
+    const results = ended === foreignKeyError ? '' : result.texts.join(',');
+    // A failure usually is why COMMIT was never reached, and some clients show only this error.
+    const cause = result.failure === undefined ? '' : `${result.failure}; `;
+    const error = ended === undefined ? '' : cause + ended.message;
+    const entry = place.index;
+    if (interactive !== undefined)
+      ledger.ended.keep({ entry, timeMs, user, id: interactive.id, error });
+    if (idempotency !== undefined) {
+      const statements = job.command.statements.length;
+      const failed = result.failure !== undefined || ended !== undefined;
+      const kept =
+        job.kept ??
+        keptFormOf({ error, results, failed, undone: failed && transaction }, statements);
+      if (job.plans.some(({ units }) => units.some(isRead))) job.kept = kept;
+      ledger.kept.keep({ entry, timeMs, user, idempotency, statements }, kept);
+    }
+    ledger.startEntry(place, session.chain);
+    ledger.moveTo(ledger.after(place, timeMs, session.schemaChanged));
+    const microseconds = Math.round(elapsedMs * 1000);
+    return { kind: 'results', json: Buffer.from(results), error, microseconds };
+  }
+}
+
+const repeated = (index: number, { error, results }: KeptOutcome): Outcome => ({
+  kind: 'repeated',
+  index,
+  error,
+  json: Buffer.from(results ?? ''),
+  lost: results === undefined,
+});
+
+/** A guess that saves a second execution when a request begins with PRAGMA foreign_keys. */
+const keysAtFirstWrite = (units: Plan['units'], initial: boolean): boolean => {
+  let enforced = initial;
+  for (const { piece } of units) {
+    if (piece?.access === 'write' || piece?.verb === 'DROP') break;
+    if (piece?.access === 'connection' && piece.pragma?.name === 'foreign_keys') {
+      enforced = isPragmaOn(piece.pragma.argument ?? '');
+    }
+  }
+  return enforced;
+};

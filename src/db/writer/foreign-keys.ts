@@ -1,0 +1,149 @@
+// Foreign keys on a connection that always has a transaction open. SQLite checks deferred keys only
+// at COMMIT, which comes after replication, and ignores PRAGMA foreign_keys inside a transaction.
+import type { ConnectionCounters } from '#db/connection-counters.ts';
+import { type Engine, type EngineStatement, noBindings } from '#db/engine.ts';
+import { explain } from '#db/explain.ts';
+import { ofMachine, unlessFailing } from '#db/machine-errors.ts';
+import type { Piece } from '#db/statement-text.ts';
+import { keywordOf, nameOf } from '#db/tokenizer.ts';
+import { invariant } from '#invariant.ts';
+
+/**
+ * SQLite counts violated deferred keys, but its binding does not expose the count. Only while the
+ * count is not zero does inserting a parent row scan the children. The key of the one child here
+ * calls a function, so the scan can be observed. WITHOUT ROWID preserves `last_insert_rowid()`.
+ */
+const probeTables = `
+  CREATE TEMP TABLE _stockade_parent(id PRIMARY KEY) WITHOUT ROWID;
+  CREATE TEMP TABLE _stockade_child(id, parent AS (_stockade_scanned(id))
+    REFERENCES _stockade_parent DEFERRABLE INITIALLY DEFERRED);
+  INSERT INTO temp._stockade_child VALUES (1)`;
+
+/** A false match only costs probes. */
+const deferredText = "SELECT 1 FROM main.sqlite_schema WHERE sql LIKE '%deferred%'";
+
+/** Every table and index of a parent or a child: its table, root page, and whether of a parent. */
+const linkedText = (schema: string): string => `
+  WITH link AS MATERIALIZED (
+    SELECT lower(s.name) AS child, lower(k."table") AS parent
+    FROM ${schema}.sqlite_schema s, temp.pragma_foreign_key_list(s.name, '${schema}') k
+    WHERE s.type = 'table' AND s.sql LIKE '%references%')
+  SELECT lower(tbl_name), rootpage, lower(tbl_name) IN (SELECT parent FROM link)
+  FROM ${schema}.sqlite_schema
+  WHERE lower(tbl_name) IN (SELECT child FROM link UNION SELECT parent FROM link)`;
+
+interface LinkedTables {
+  /** Lower-case names of the tables that a key refers to. */
+  readonly parents: Set<string>;
+  /** `database:page` of the b-trees of parents and children. */
+  readonly roots: Set<string>;
+}
+
+/** The foreign keys of the writer's connection. */
+export class ForeignKeys {
+  /** The cluster's setting. */
+  readonly byDefault: boolean;
+  readonly #engine: Engine;
+  readonly #counters: ConnectionCounters;
+  readonly #insertParent: EngineStatement;
+  readonly #deleteParent: EngineStatement;
+  #enforced: boolean;
+  #scans = 0;
+  #hasDeferred: boolean | undefined;
+  #linked: LinkedTables | undefined;
+
+  constructor(engine: Engine, counters: ConnectionCounters) {
+    this.#engine = engine;
+    this.#counters = counters;
+    this.byDefault = engine.value('PRAGMA foreign_keys') === 1;
+    this.#enforced = this.byDefault;
+    const call = (): null => {
+      this.#scans += 1;
+      return null;
+    };
+    engine.define('_stockade_scanned', 1, { deterministic: true, call });
+    this.createTables();
+    this.#insertParent = engine.prepare('INSERT INTO temp._stockade_parent VALUES (1)');
+    this.#deleteParent = engine.prepare('DELETE FROM temp._stockade_parent');
+  }
+
+  /** Creates the probe in an empty TEMP database. */
+  createTables(): void {
+    this.#engine.execute(probeTables);
+  }
+
+  /** Whether the connection enforces keys now. */
+  get enforced(): boolean {
+    return this.#enforced;
+  }
+
+  enforce(enforced: boolean): void {
+    invariant(!this.#engine.inTransaction, 'foreign keys are switched between transactions');
+    this.#engine.execute(`PRAGMA foreign_keys = ${Number(enforced)}`);
+    this.#enforced = enforced;
+  }
+
+  forgetSchema(): void {
+    this.#hasDeferred = undefined;
+    this.#linked = undefined;
+  }
+
+  /** Whether the main schema may declare a deferred key. */
+  get hasDeferred(): boolean {
+    this.#hasDeferred ??= this.#engine.value(deferredText) === 1;
+    return this.#hasDeferred;
+  }
+
+  /** Whether COMMIT would fail now. @throws MachineError */
+  isViolated(): boolean {
+    return this.#counters.preserve(() =>
+      ofMachine(() => {
+        const before = this.#scans;
+        this.#insertParent.run(noBindings);
+        const scanned = this.#scans > before;
+        this.#deleteParent.run(noBindings);
+        return scanned;
+      }),
+    );
+  }
+
+  /** Whether enforcement could change what the statement does. It errs towards true. */
+  affect(piece: Piece, legacyAlterTable: boolean): boolean {
+    const { access, verb, text, tokens } = piece;
+    if (piece.refusal !== undefined) return false;
+    if (access === 'write') {
+      const { roots } = this.#linkedTables();
+      const program = this.#counters.preserve(() =>
+        unlessFailing(() => explain(this.#engine, piece)),
+      );
+      // Enforcement itself fails a statement whose key has no valid parent table.
+      if (program === undefined) return this.#enforced;
+      return program.some(
+        ({ opcode, p1, p2, p3 }) =>
+          (opcode === 'OpenWrite' && roots.has(`${p3}:${p2}`)) ||
+          (opcode === 'Clear' && roots.has(`${p2}:${p1}`)),
+      );
+    }
+    if (access !== 'schema' || keywordOf(text, tokens[1]) !== 'TABLE') return false;
+    const has = (word: string): boolean => tokens.some((token) => keywordOf(text, token) === word);
+    if (verb === 'ALTER' && has('REFERENCES') && has('DEFAULT')) return true;
+    const movesTable = verb === 'DROP' || (verb === 'ALTER' && legacyAlterTable && has('RENAME'));
+    return (
+      movesTable && tokens.some((token) => this.#linkedTables().parents.has(nameOf(text, token)))
+    );
+  }
+
+  #linkedTables(): LinkedTables {
+    if (this.#linked !== undefined) return this.#linked;
+    const linked: LinkedTables = { parents: new Set(), roots: new Set() };
+    for (const [database, schema] of ['main', 'temp'].entries()) {
+      const rows = this.#engine.prepare(linkedText(schema)).all(noBindings, false);
+      for (const [table, root, isParent] of rows) {
+        if (isParent === 1) linked.parents.add(String(table));
+        linked.roots.add(`${database}:${String(root)}`);
+      }
+    }
+    this.#linked = linked;
+    return linked;
+  }
+}

@@ -1,0 +1,395 @@
+// What only the leader's writer does: it executes requests that are not in the log yet, and turns
+// those that finish into entries. Their transaction stays open until Raft has committed them.
+import type { Command } from '#command/command.ts';
+import { decodeCommand, encodeCommand } from '#command/command-codec.ts';
+import type { Outcome } from '#command/outcome.ts';
+import { encodeOutcome } from '#command/outcome-codec.ts';
+import type { Execution } from '#command/proposal.ts';
+import { encodeProposal } from '#command/proposal-codec.ts';
+import { noBytes } from '#command/wire.ts';
+import { currentDatabaseFiles } from '#db/database-files.ts';
+import { sqlErrorFrom } from '#db/engine.ts';
+import { hasSoundPages } from '#db/image/find-damage.ts';
+import { isMachineError, MachineError, machineFault } from '#db/machine-errors.ts';
+import type {
+  CommittedEntry,
+  Executed,
+  HeldBegin,
+  HeldFinish,
+  HeldStep,
+  Refused,
+  RequestResult,
+  StepResult,
+  WriteBatch,
+  WriteRequest,
+} from '#db/writer.ts';
+import { CodedError, type ErrorCode } from '#errors.ts';
+import { invariant } from '#invariant.ts';
+import type { Clock } from '#io/clock.ts';
+import { batchOutcomesBytesMax, carriedBytesMax } from '#limits.ts';
+import { type Job, noResults } from './commands.ts';
+import type { EntryPlace } from './ledger.ts';
+import type { Marker } from './marker.ts';
+import { isRead, type Plan, planOf } from './plan.ts';
+import { ForeignKeysConflict, type PlanResult, type Session } from './session.ts';
+import { isSql, type StateMachine } from './state-machine.ts';
+
+/** A batch takes no further request after this long, or beyond this many bytes of entries. */
+const batchMsMax = 20;
+const batchBytesMax = 4 * 1024 * 1024;
+
+/** The largest command, with room for its header and recorded failures. */
+const entryBytesMax = carriedBytesMax + 256 * 1024;
+
+/** Checking the pages reads the whole file, so a user must not be able to repeat it at will. */
+const pageCheckEveryMs = 60_000;
+
+/** Reads that are not recorded are numbered from here, so they draw random numbers of their own. */
+const firstReadNumber = 2 ** 31;
+
+/** An open interactive transaction. */
+interface Held {
+  readonly begin: HeldBegin;
+  readonly job: Job;
+  /** The encoded commands of the steps that did more than read. */
+  readonly steps: Uint8Array[];
+  /** Opened by the first step. */
+  session: Session | undefined;
+  statements: number;
+  reads: number;
+  bytes: number;
+  readonly startedCpuMs: number;
+}
+
+/** Executes requests ahead of the log. See `Writer` for the methods. */
+export class Leader {
+  readonly #machine: StateMachine;
+  readonly #marker: Marker;
+  readonly #clock: Clock;
+  /** The entries that await their commit. */
+  #entries: CommittedEntry[] = [];
+  #held: Held | undefined;
+  #pagesCheckedMs = Number.NEGATIVE_INFINITY;
+
+  constructor(machine: StateMachine, marker: Marker, clock: Clock) {
+    this.#machine = machine;
+    this.#marker = marker;
+    this.#clock = clock;
+  }
+
+  get isIdle(): boolean {
+    return this.#entries.length === 0 && this.#held === undefined;
+  }
+
+  execute({ term, firstIndex, requests }: WriteBatch): readonly RequestResult[] {
+    const machine = this.#machine;
+    invariant(this.isIdle, 'one batch is open at a time');
+    invariant(firstIndex === machine.position.index + 1, 'a batch follows the applied entries');
+    const untilMs = this.#clock.monotonicMs() + batchMsMax;
+    const results: RequestResult[] = [];
+    let entryBytes = 0;
+    let outcomeBytes = 0;
+    for (const request of requests) {
+      if (entryBytes > 0 && entryBytes + request.command.length > batchBytesMax) break;
+      this.#marker.write(request.ticket);
+      const result = this.#executeRequest(request, {
+        index: firstIndex + this.#entries.length,
+        term,
+      });
+      if (result === undefined) break;
+      results.push(result);
+      if (result.kind === 'executed') {
+        entryBytes += result.data.length;
+        outcomeBytes += result.outcome.length;
+        if (!machine.ledger.begun || machine.runner.needsReset) break;
+      }
+      if (outcomeBytes > batchOutcomesBytesMax || this.#clock.monotonicMs() > untilMs) break;
+    }
+    this.#marker.write(0);
+    return results;
+  }
+
+  /** Hands over the entries of the batch, for `StateMachine.apply` to commit. */
+  takeEntries(): readonly CommittedEntry[] {
+    invariant(this.#held === undefined, 'an interactive transaction is finished before its commit');
+    if (this.#machine.options.oneByOne && this.#entries.length > 1) this.#machine.rollback();
+    return this.#entries.splice(0);
+  }
+
+  rollback(): void {
+    if (this.isIdle) return;
+    this.#entries = [];
+    this.#held = undefined;
+    this.#machine.rollback();
+  }
+
+  beginHeld(begin: HeldBegin): void {
+    invariant(this.isIdle, 'an interactive transaction has the writer to itself');
+    const proposal = { timeMs: begin.timeMs, seed: begin.seed, command: noBytes };
+    this.#held = {
+      begin,
+      job: this.#machine.commands.jobOf(proposal, heldCommand(begin, [], '')),
+      steps: [],
+      session: undefined,
+      statements: 0,
+      reads: 0,
+      bytes: 0,
+      startedCpuMs: this.#clock.processorMs(),
+    };
+  }
+
+  stepHeld({ ticket, command: bytes, render }: HeldStep): StepResult {
+    return this.#whileHeld(ticket, (held): StepResult => {
+      const { ledger, runner } = this.#machine;
+      const command = decodeCommand(bytes);
+      const { schemaIndex } = ledger.position;
+      if (command.schemaIndex !== schemaIndex) return { kind: 'stale', schemaIndex };
+      const plan = planOf(command, runner.texts, held.statements);
+      let result: PlanResult;
+      if (plan.units.every(isRead)) {
+        const reads = planOf(command, runner.texts, firstReadNumber + held.reads);
+        held.reads += reads.units.length;
+        result = this.#sessionOf(held).read(reads, render);
+      } else {
+        held.bytes += bytes.length;
+        if (held.bytes > carriedBytesMax) throw tooLarge();
+        result = this.#runStep(held, plan, render);
+        held.steps.push(bytes);
+        held.statements += plan.units.length;
+      }
+      const rolledBack = !ledger.begun;
+      if (rolledBack) this.rollback();
+      return {
+        kind: 'ran',
+        json: Buffer.from(result.texts.join(',')),
+        failed: result.failure !== undefined,
+        rolledBack,
+        schemaPrefix: held.session?.prefix ?? [],
+      };
+    });
+  }
+
+  finishHeld({ ticket, term, timeMs, requestId, preceding }: HeldFinish): Executed | Refused {
+    return this.#whileHeld(ticket, (held) => {
+      const machine = this.#machine;
+      const session = this.#sessionOf(held);
+      const command = heldCommand(held.begin, held.steps, requestId);
+      const proposal = machine.inTime({
+        timeMs,
+        seed: held.begin.seed,
+        command: encodeCommand(command),
+      });
+      const job = { ...held.job, command, proposal };
+      const index = machine.position.index + 1;
+      const outcome = machine.commands.close(job, { index, term }, session, noResults);
+      machine.add(job, { index, term });
+      this.#entries = [...preceding];
+      const place = { index: index + preceding.length, term };
+      const executed = this.#entryOf(job, place, outcome, held.startedCpuMs);
+      // The index that it took belongs to another entry, so the commit applies all from the log.
+      if (preceding.length > 0) machine.rollback();
+      this.#held = undefined;
+      return executed;
+    });
+  }
+
+  /** Returns undefined if the request must be the first of a batch. */
+  #executeRequest(request: WriteRequest, place: EntryPlace): RequestResult | undefined {
+    const machine = this.#machine;
+    const { timeMs, seed, command, render } = request;
+    const proposal = machine.inTime({ timeMs, seed, command });
+    const isFirst = this.#entries.length === 0;
+    try {
+      if (command.length === 0) {
+        const barrier: CommittedEntry = { ...place, kind: 'barrier', data: noBytes, render: 0 };
+        machine.record(barrier);
+        this.#entries.push(barrier);
+        return { kind: 'executed', data: noBytes, outcome: noBytes };
+      }
+      if (!isSql(command)) {
+        if (!isFirst) return undefined;
+        const data = encodeProposal(proposal);
+        this.#entries.push({ ...place, kind: 'command', data, render });
+        return { kind: 'executed', data, outcome: noBytes };
+      }
+      const startedCpuMs = this.#clock.processorMs();
+      const job = machine.commands.jobOf(proposal);
+      const { schemaIndex } = machine.ledger.position;
+      if (
+        job.command.schemaIndex !== schemaIndex &&
+        machine.commands.knownOutcome(job) === undefined
+      ) {
+        return { kind: 'stale', schemaIndex };
+      }
+      if (!isFirst && !machine.canJoin(job)) return undefined;
+      const outcome = this.#executeJob(job, place, render, isFirst);
+      return outcome && this.#entryOf(job, place, outcome, startedCpuMs);
+    } catch (thrown) {
+      return this.#refuse(thrown, place.index);
+    }
+  }
+
+  /** An entry runs with foreign keys on or off throughout. If one does not fit, tries the other. */
+  #executeJob(job: Job, place: EntryPlace, render: number, isFirst: boolean): Outcome | undefined {
+    try {
+      return this.#machine.execute(job, place, render);
+    } catch (thrown) {
+      if (!(thrown instanceof ForeignKeysConflict)) throw thrown;
+    }
+    this.#machine.discardFrom(place.index);
+    if (!isFirst) return undefined;
+    job.foreignKeys = !job.foreignKeys;
+    job.failures.clear();
+    return this.#machine.execute(job, place, render);
+  }
+
+  #runStep(held: Held, plan: Plan, render: number): PlanResult {
+    try {
+      return this.#sessionOf(held).run(plan, render);
+    } catch (thrown) {
+      if (!(thrown instanceof ForeignKeysConflict)) throw thrown;
+    }
+    // The earlier steps conflict in their turn, unless foreign keys make no difference to them.
+    this.#machine.rollback();
+    held.job.foreignKeys = !held.job.foreignKeys;
+    held.session = undefined;
+    const session = this.#sessionOf(held);
+    const soFar = heldCommand(held.begin, held.steps, '');
+    for (const step of this.#machine.commands.jobOf(held.job.proposal, soFar).plans) {
+      session.run(step, 0);
+      if (!this.#machine.ledger.begun) throw new ForeignKeysConflict();
+    }
+    return session.run(plan, render);
+  }
+
+  #sessionOf(held: Held): Session {
+    if (held.session === undefined) {
+      this.#machine.begin(held.job);
+      held.session = this.#machine.commands.open(held.job);
+    }
+    return held.session;
+  }
+
+  #whileHeld<Result>(ticket: number, work: (held: Held) => Result): Result | Refused {
+    const held = this.#held;
+    if (held === undefined) {
+      return refused('transaction_ended', 'the transaction was rolled back', 'Begin a new one.');
+    }
+    this.#marker.write(ticket);
+    try {
+      return work(held);
+    } catch (thrown) {
+      this.#held = undefined;
+      this.#entries = [];
+      return this.#refuse(thrown, 0);
+    } finally {
+      this.#marker.write(0);
+    }
+  }
+
+  /** Makes the entry of the job that has just finished. */
+  #entryOf(job: Job, place: EntryPlace, outcome: Outcome, startedCpuMs: number): Executed {
+    const execution: Execution = {
+      digest: this.#machine.ledger.chain.digest(),
+      cpuMs: Math.round(this.#clock.processorMs() - startedCpuMs),
+      foreignKeys: job.foreignKeys,
+      failures: Array.from(job.failures, ([statement, error]) => ({ ...error, statement })),
+      kept: job.kept,
+    };
+    const { timeMs, seed, command } = job.proposal;
+    const data = encodeProposal({ timeMs, seed, command, execution });
+    if (data.length > entryBytesMax) throw tooLarge();
+    this.#entries.push({ index: place.index, term: place.term, kind: 'command', data, render: 0 });
+    return { kind: 'executed', data, outcome: encodeOutcome(outcome) };
+  }
+
+  /**
+   * Undoes the request that would have been entry `index`, and says why. An error that depends on
+   * the machine never enters the log, even if the statement caused it.
+   *
+   * @throws CodedError `storage_failed` if the database file is damaged
+   */
+  #refuse(thrown: unknown, index: number): Refused {
+    const error = thrown instanceof MachineError ? thrown : sqlErrorFrom(thrown);
+    if (error?.code === 'SQLITE_CORRUPT' || error?.code === 'SQLITE_NOTADB') {
+      // The check is not on the request's clock.
+      this.#marker.write(0);
+      this.#machine.ledger.transactions.rollback();
+      if (!this.#hasSoundPages()) throw machineFault('the database cannot be written', error);
+    }
+    this.#machine.discardFrom(index);
+    if (thrown instanceof ForeignKeysConflict) return mixedForeignKeys;
+    if (thrown instanceof CodedError)
+      return refused(thrown.code, thrown.message, thrown.details.hint ?? '');
+    if (error === undefined) throw thrown;
+    const known = refusalByCode[error.code];
+    if (known !== undefined) return known;
+    const message = `the request could not be executed: ${error.message} (${error.code})`;
+    return isMachineError(error.code)
+      ? refused('storage_failed', message, "Check the leader's disk, then send the request again.")
+      : refused('statement_refused', message, 'Send its statements separately to find the cause.');
+  }
+
+  #hasSoundPages(): boolean {
+    if (this.#clock.monotonicMs() - this.#pagesCheckedMs < pageCheckEveryMs) return true;
+    const { dataFolder, files } = this.#machine.options.effects;
+    if (!hasSoundPages(currentDatabaseFiles(dataFolder, files).database)) return false;
+    this.#pagesCheckedMs = this.#clock.monotonicMs();
+    return true;
+  }
+}
+
+const heldCommand = (
+  begin: HeldBegin,
+  steps: readonly Uint8Array[],
+  requestId: string,
+): Command => {
+  const { id, user, timeMs, seed, foreignKeys } = begin;
+  return {
+    texts: [],
+    statements: [],
+    transaction: true,
+    schemaIndex: 0,
+    changesSchema: false,
+    user,
+    requestId,
+    interactive: { id, timeMs, seed, steps },
+    ...(foreignKeys === undefined ? {} : { foreignKeys }),
+  };
+};
+
+const refused = (code: ErrorCode, message: string, hint: string): Refused => ({
+  kind: 'refused',
+  code,
+  message,
+  hint,
+});
+
+const tooLarge = (): CodedError =>
+  new CodedError('body_too_large', `the writes exceed one log entry (${carriedBytesMax} bytes)`, {
+    hint: 'Split them into several transactions.',
+  });
+
+const mixedForeignKeys = refused(
+  'statement_refused',
+  'the request changes tables with foreign keys both while PRAGMA foreign_keys is ON and while it is OFF; nothing was applied',
+  'Send the statements from PRAGMA foreign_keys=OFF up to PRAGMA foreign_keys=ON, both included, as a request of their own.',
+);
+
+const refusalByCode: Readonly<Record<string, Refused>> = {
+  SQLITE_NOMEM: refused(
+    'statement_too_expensive',
+    'a statement ran out of memory, or would make a value of 2 GiB or more',
+    'Process less data in one statement.',
+  ),
+  SQLITE_FULL: refused(
+    'disk_full',
+    'database or disk is full',
+    "Free space on the leader's disk. SQLite also reports this when an AUTOINCREMENT counter is used up.",
+  ),
+  SQLITE_CORRUPT: refused(
+    'statement_refused',
+    'a statement found an index that does not match its table',
+    'Run REINDEX, then send the request again.',
+  ),
+};

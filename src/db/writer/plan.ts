@@ -1,0 +1,60 @@
+// Splits a command into the SQL statements to execute. A pure function of the command.
+import type { Command, Statement } from '#command/command.ts';
+import { type Piece, touchesSchema } from '#db/statement-text.ts';
+import type { CachedText, TextCache } from '#db/text-cache.ts';
+import { invariant } from '#invariant.ts';
+
+/** One SQL statement. An element of the request has several if its text does. */
+export interface Unit {
+  readonly cached: CachedText;
+  /** Undefined for a text that has only comments, or that stands for an error. */
+  readonly piece: Piece | undefined;
+  /** The position of `piece` in its text. */
+  readonly at: number;
+  readonly statement: Statement;
+  /** Parameters that earlier statements of the same text use up. */
+  readonly taken: number;
+  /** Its number in the entry. It feeds `random()` and identifies a recorded failure. */
+  readonly number: number;
+  /** It is the last of its text, so its result is the element's. */
+  readonly last: boolean;
+}
+
+/** A request, or one step of an interactive transaction. */
+export interface Plan {
+  readonly command: Command;
+  readonly units: readonly Unit[];
+  /** A text calls `last_insert_rowid()` or `changes()`. */
+  readonly asksForCounters: boolean;
+  /** It may change the schema or the statistics. */
+  readonly touchesSchema: boolean;
+}
+
+/** Plans a command whose first statement has the number `firstNumber`. */
+export const planOf = (command: Command, cache: TextCache, firstNumber = 0): Plan => {
+  const texts = command.texts.map((text) => cache.get(text));
+  const units: Unit[] = [];
+  for (const statement of command.statements) {
+    const cached = texts[statement.text];
+    invariant(cached !== undefined, 'a statement names a text of its command');
+    // As in rqlite, an empty text has no result.
+    if (command.texts[statement.text] === '') continue;
+    const count = Math.max(1, cached.pieces.length);
+    let taken = 0;
+    for (let at = 0; at < count; at++) {
+      const piece = cached.pieces[at];
+      const number = firstNumber + units.length;
+      units.push({ cached, piece, at, statement, taken, number, last: at === count - 1 });
+      taken += piece?.parameters.length ?? 0;
+    }
+  }
+  return {
+    command,
+    units,
+    asksForCounters: texts.some((text) => text.asksForCounters),
+    touchesSchema: texts.some(({ pieces }) => pieces.some(touchesSchema)),
+  };
+};
+
+/** Reads change nothing, so only the leader executes them. */
+export const isRead = ({ piece }: Unit): boolean => piece?.access === 'read';

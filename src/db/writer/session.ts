@@ -1,0 +1,397 @@
+// Makes one log entry behave like a short-lived SQLite connection, inside the writer's transaction.
+// The user's BEGIN and savepoints become the writer's savepoints, COMMIT probes the deferred foreign
+// keys, and pragmas are reset at the end. Leader and followers run the same code.
+import type { SqlError } from '#db/engine.ts';
+import { OutcomeChain } from '#db/outcome-chain.ts';
+import { errorText, shortened } from '#db/result-text.ts';
+import { affectsAuthorization, type Piece, touchesSchema } from '#db/statement-text.ts';
+import { keywordOf, nameOf } from '#db/tokenizer.ts';
+import { isPragmaOn } from '#sql/pragmas.ts';
+import { isRead, type Plan, type Unit } from './plan.ts';
+import type { StatementOutcome, StatementRunner } from './statement-runner.ts';
+import type { Transactions } from './transactions.ts';
+
+export interface SessionOptions {
+  /** `atomic`: the request has `transaction`. `interactive`: it consists of steps. */
+  readonly mode: 'autocommit' | 'atomic' | 'interactive';
+  /** PRAGMA foreign_keys at the start, as the user sees it. */
+  readonly foreignKeys: boolean;
+  /** The leader has executed the entry, so reads and checks that only it makes are skipped. */
+  readonly isReplay: boolean;
+  /** Recorded failures by statement number. The session adds those that it finds. */
+  readonly failures: Map<number, SqlError>;
+}
+
+/** What the statements of a plan did. */
+export interface PlanResult {
+  /** The elements of `results`. */
+  readonly texts: readonly string[];
+  /** The message of the last statement that failed; undefined if none did. */
+  readonly failure: string | undefined;
+}
+
+/** A statement needs the other value of PRAGMA foreign_keys, which takes a new transaction. */
+export class ForeignKeysConflict extends Error {
+  override readonly name = 'ForeignKeysConflict';
+}
+
+/** A point to roll back to. */
+interface Level {
+  /** The user's name for it; undefined for BEGIN and for the session's own. */
+  readonly name: string | undefined;
+  readonly depth: number;
+  readonly schemaChanged: boolean;
+}
+
+/** What to restore when an atomic plan fails. */
+interface Restore {
+  readonly level: Level;
+  readonly levels: readonly Level[];
+  readonly prefixLength: number;
+}
+
+export const foreignKeyError: SqlError = {
+  code: 'SQLITE_CONSTRAINT_FOREIGNKEY',
+  message: 'FOREIGN KEY constraint failed',
+};
+
+const sqlError = (message: string): SqlError => ({ code: 'SQLITE_ERROR', message });
+
+const unfinished = sqlError(
+  'the request ended inside a transaction, which was rolled back: send BEGIN and COMMIT in one request, or use /db/transaction',
+);
+
+const notRun = 'not run: a change of the schema before it in this request has failed';
+
+const isRequestPragma = (piece: Piece | undefined): boolean =>
+  piece?.access === 'connection' && piece.pragma !== undefined;
+
+/** One entry's connection state. Every method may throw MachineError. */
+export class Session {
+  /** The outcome of each statement. */
+  readonly chain = new OutcomeChain();
+  readonly #runner: StatementRunner;
+  readonly #transactions: Transactions;
+  readonly #options: SessionOptions;
+  /** Surrounds everything, except in autocommit mode. */
+  readonly #outer: Level | undefined;
+  /** The user's transaction and savepoints, outermost first. */
+  #levels: Level[] = [];
+  #restore: Restore | undefined;
+  /** How many savepoints SQLite has open for this session. */
+  #depth = 0;
+  #prefix: Piece[] = [];
+  #foreignKeys: boolean;
+  #schemaChanged = false;
+  #schemaTouched = false;
+  #hasDeferredAll = false;
+
+  /** Starts within the writer's open transaction. */
+  constructor(runner: StatementRunner, transactions: Transactions, options: SessionOptions) {
+    this.#runner = runner;
+    this.#transactions = transactions;
+    this.#options = options;
+    this.#foreignKeys = options.foreignKeys;
+    this.#outer = options.mode === 'autocommit' ? undefined : this.#open();
+  }
+
+  /** A change of the schema or the statistics has succeeded and was not undone. */
+  get schemaChanged(): boolean {
+    return this.#schemaChanged;
+  }
+
+  /** The statements that the authorizer must replay before an interactive transaction's next. */
+  get prefix(): readonly string[] {
+    return this.#prefix.map(({ text }) => text);
+  }
+
+  /**
+   * Executes a request or a step. If a statement makes SQLite roll the writer's transaction back,
+   * its failure is recorded and this returns at once: the caller starts over with a new session.
+   *
+   * @throws ForeignKeysConflict
+   */
+  run(plan: Plan, render: number): PlanResult {
+    const { units, command } = plan;
+    const { mode, failures } = this.#options;
+    this.#runner.startPlan(plan, mode === 'interactive');
+    if (command.transaction) this.#markRestore(mode === 'atomic' ? this.#outer : undefined);
+    const texts: string[] = [];
+    let failure: string | undefined;
+    for (let at = 0, unit = units[0]; unit !== undefined; unit = units[at]) {
+      const merged = this.#runMerged(plan, at, render, texts);
+      at += Math.max(1, merged);
+      if (merged > 0) continue;
+      const hadLevels = this.#levels.length > 0;
+      const outcome = this.#runUnit(unit, render);
+      this.chain.record(outcome.code, outcome.rowsAffected, outcome.lastInsertId);
+      if (render !== 0 && (outcome.code !== '' || unit.last)) texts.push(outcome.text);
+      if (outcome.code === '') continue;
+      failure = shortened(outcome.message ?? '', 1);
+      const isLost = !this.#transactions.open;
+      if (isLost || isRead(unit))
+        failures.set(unit.number, { code: outcome.code, message: failure });
+      if (isLost) return { texts, failure };
+      if (this.#restore !== undefined) {
+        this.#undoPlan(this.#restore);
+        break;
+      }
+      // As in sqlite3_exec(), the rest of the text is skipped.
+      const failedAt = at - 1;
+      while (units[at - 1]?.last === false) at += 1;
+      const rolledBack = hadLevels && this.#levels.length === 0;
+      if (this.#mustStop(plan, units.slice(failedAt, at), rolledBack)) {
+        const left = render === 0 ? [] : units.slice(at).filter(({ last }) => last);
+        texts.push(...left.map(() => errorText(render, notRun, false)));
+        break;
+      }
+    }
+    this.#restore = undefined;
+    this.#releaseUnused();
+    return { texts, failure };
+  }
+
+  /** Executes a step of nothing but reads. It leaves no trace in the session. */
+  read(plan: Plan, render: number): PlanResult {
+    this.#runner.startPlan(plan, true);
+    const texts: string[] = [];
+    let failure: string | undefined;
+    let failed: Unit | undefined;
+    for (const unit of plan.units) {
+      if (unit.statement === failed?.statement) continue;
+      const outcome = this.#runRead(unit, render);
+      if (outcome.code !== '' || unit.last) texts.push(outcome.text);
+      if (outcome.code === '') continue;
+      [failed, failure] = [unit, outcome.message];
+      if (plan.command.transaction || !this.#transactions.open) break;
+    }
+    return { texts, failure };
+  }
+
+  /** Closes the connection. Returns the error for which its transaction was rolled back. */
+  end(): SqlError | undefined {
+    const level = this.#outer ?? this.#levels[0];
+    let error: SqlError | undefined;
+    if (level !== undefined) {
+      if (this.#levels.length > 0 && this.#options.mode !== 'interactive') error = unfinished;
+      else if (this.#violatesKeys()) error = foreignKeyError;
+      if (error !== undefined) {
+        this.#rollBackTo(level);
+        this.chain.record(error.code, 0, 0n);
+      }
+      this.#transactions.nested(1).end(true);
+    }
+    this.#runner.resetPragmas();
+    return error;
+  }
+
+  /** Returns how many statements ran as one INSERT. */
+  #runMerged(plan: Plan, at: number, render: number, texts: string[]): number {
+    if (this.#schemaTouched || this.#hasDeferredAll || this.#wantsOtherKeys) return 0;
+    const outcomes = this.#runner.runMerged(plan, at, render);
+    if (outcomes === undefined) return 0;
+    for (const { code, rowsAffected, lastInsertId, text } of outcomes) {
+      this.chain.record(code, rowsAffected, lastInsertId);
+      if (render !== 0) texts.push(text);
+    }
+    return outcomes.length;
+  }
+
+  #runUnit(unit: Unit, render: number): StatementOutcome {
+    const { piece } = unit;
+    if (piece === undefined || (unit.cached.refusal ?? piece.refusal) !== undefined) {
+      return this.#runner.run(unit, render);
+    }
+    const recorded = this.#options.failures.get(unit.number);
+    let outcome: StatementOutcome;
+    if (isRead(unit)) {
+      const isSkipped = this.#options.isReplay || recorded !== undefined;
+      outcome = isSkipped
+        ? this.#runner.report(render, recorded, true)
+        : this.#runRead(unit, render);
+    } else if (recorded !== undefined) {
+      this.#rollBackTransaction();
+      this.#runner.counters.set({ ...this.#runner.counters.read(), changes: 0n });
+      outcome = this.#runner.report(render, recorded);
+    } else if (piece.access === 'connection') {
+      outcome = this.#runner.report(render, this.#control(unit, piece));
+    } else outcome = this.#runWrite(unit, piece, render);
+    // SQLite resets this pragma when a transaction ends, including an implicit one.
+    if (this.#hasDeferredAll && this.#isAutocommit && piece.pragma === undefined) {
+      this.#runner.setPragma('defer_foreign_keys', false);
+    }
+    return outcome;
+  }
+
+  #runRead(unit: Unit, render: number): StatementOutcome {
+    const runner = this.#runner;
+    if (unit.piece?.explained === true) {
+      // EXPLAIN of a write sets changes().
+      return runner.counters.preserve(() => runner.run(unit, render));
+    }
+    if (unit.piece?.pragma?.name !== 'foreign_keys') return runner.run(unit, render);
+    const cached = runner.texts.get(`SELECT ${Number(this.#foreignKeys)} AS foreign_keys`);
+    return runner.run({ ...unit, cached, piece: cached.pieces[0], at: 0 }, render);
+  }
+
+  #runWrite(unit: Unit, piece: Piece, render: number): StatementOutcome {
+    const runner = this.#runner;
+    if (this.#wantsOtherKeys && !this.#options.isReplay && runner.dependsOnKeys(piece)) {
+      throw new ForeignKeysConflict();
+    }
+    const changesRows = piece.access === 'write' || piece.verb === 'DROP';
+    const level =
+      changesRows && this.#isAutocommit && this.#mayDeferKeys ? this.#open() : undefined;
+    this.#schemaTouched ||= touchesSchema(piece);
+    let outcome = runner.run(unit, render);
+    if (!this.#transactions.open) return outcome;
+    if (level !== undefined && this.#violatesKeys()) {
+      this.#rollBackTo(level);
+      runner.counters.set({ ...runner.counters.read(), changes: 0n });
+      outcome = runner.report(render, foreignKeyError);
+    } else if (outcome.code !== '') runner.undone(this.#schemaTouched);
+    else if (touchesSchema(piece)) {
+      this.#schemaChanged = true;
+      if (affectsAuthorization(piece)) this.#prefix.push(piece);
+    }
+    if (level !== undefined) this.#releaseUnused();
+    return outcome;
+  }
+
+  /** Emulates transaction control or a request-scoped pragma, and returns its error. */
+  #control(unit: Unit, piece: Piece): SqlError | undefined {
+    const { pragma } = piece;
+    const restore = this.#restore;
+    if (pragma === undefined) {
+      const error = this.#runner.syntaxErrorOf(unit) ?? this.#controlTransaction(piece);
+      if (error !== undefined) return error;
+    } else {
+      const isOn = isPragmaOn(pragma.argument ?? '');
+      if (pragma.name === 'foreign_keys') this.#foreignKeys = isOn;
+      else this.#runner.setPragma(pragma.name, isOn);
+      this.#hasDeferredAll ||= pragma.name === 'defer_foreign_keys';
+    }
+    this.#prefix.push(piece);
+    // A step has rolled back past its own start, and that cannot be undone.
+    if (restore !== undefined && restore.level.depth > this.#depth) this.#markRestore(undefined);
+    this.#releaseUnused();
+    return undefined;
+  }
+
+  #controlTransaction({ verb, text, tokens }: Piece): SqlError | undefined {
+    const last = tokens.at(-1);
+    const name = nameOf(text, last);
+    if (verb === 'SAVEPOINT') {
+      this.#levels.push(this.#open(name));
+      return undefined;
+    }
+    if (verb === 'RELEASE' || tokens.some((token) => keywordOf(text, token) === 'TO')) {
+      const at = this.#levels.findLastIndex((level) => level.name === name);
+      const level = this.#levels[at];
+      if (level === undefined) {
+        return sqlError(
+          `no such savepoint: ${last?.kind === 'word' ? text.slice(last.start) : name}`,
+        );
+      }
+      if (verb === 'RELEASE') return this.#release(at);
+      this.#rollBackTo(level);
+      this.#levels.length = at + 1;
+      return undefined;
+    }
+    const isInteractive = this.#options.mode === 'interactive';
+    const isActive = isInteractive || this.#levels.length > 0;
+    if (verb === 'BEGIN') {
+      if (isActive) return sqlError('cannot start a transaction within a transaction');
+      this.#levels.push(this.#open());
+      return undefined;
+    }
+    const action = verb === 'ROLLBACK' ? 'rollback' : 'commit';
+    if (isInteractive)
+      return sqlError(`use the ${action} request to end an interactive transaction`);
+    if (!isActive) return sqlError(`cannot ${action} - no transaction is active`);
+    if (action === 'commit') return this.#release(0);
+    this.#rollBackTransaction();
+    return undefined;
+  }
+
+  /** Releasing the outermost level commits. If that fails, the transaction stays open. */
+  #release(at: number): SqlError | undefined {
+    if (at === 0 && this.#outer === undefined && this.#violatesKeys()) return foreignKeyError;
+    this.#levels.length = at;
+    return undefined;
+  }
+
+  #rollBackTransaction(): void {
+    const [outermost] = this.#levels;
+    if (outermost === undefined || this.#options.mode === 'interactive') return;
+    this.#rollBackTo(outermost);
+    this.#levels = [];
+    this.#releaseUnused();
+  }
+
+  #markRestore(level: Level | undefined): void {
+    const prefixLength = this.#prefix.length;
+    this.#restore = { level: level ?? this.#open(), levels: [...this.#levels], prefixLength };
+  }
+
+  #undoPlan({ level, levels, prefixLength }: Restore): void {
+    this.#rollBackTo(level);
+    this.#levels = [...levels];
+    // Pragmas are not transactional.
+    this.#prefix = this.#prefix.filter((piece, at) => at < prefixLength || isRequestPragma(piece));
+  }
+
+  #open(name?: string): Level {
+    this.#depth += 1;
+    this.#transactions.nested(this.#depth).begin();
+    return { name, depth: this.#depth, schemaChanged: this.#schemaChanged };
+  }
+
+  #rollBackTo({ depth, schemaChanged }: Level): void {
+    this.#transactions.nested(depth).rollBack();
+    this.#depth = depth;
+    this.#schemaChanged = schemaChanged;
+    this.#runner.undone(this.#schemaTouched);
+  }
+
+  /** Releases SQLite's savepoints above the innermost one that can still be rolled back to. */
+  #releaseUnused(): void {
+    const innermost = this.#levels.at(-1) ?? this.#outer;
+    const needed = Math.max(innermost?.depth ?? 0, this.#restore?.level.depth ?? 0);
+    if (this.#depth > needed) this.#transactions.nested(needed + 1).end(true);
+    this.#depth = needed;
+  }
+
+  get #isAutocommit(): boolean {
+    return this.#outer === undefined && this.#levels.length === 0;
+  }
+
+  get #wantsOtherKeys(): boolean {
+    return this.#foreignKeys !== this.#runner.keys.enforced;
+  }
+
+  get #mayDeferKeys(): boolean {
+    const { keys } = this.#runner;
+    return keys.enforced && (this.#hasDeferredAll || this.#schemaTouched || keys.hasDeferred);
+  }
+
+  #violatesKeys(): boolean {
+    return this.#mayDeferKeys && this.#runner.keys.isViolated();
+  }
+
+  /**
+   * Whether the rest of a request must not run after a failure. The authorizer assumed that its DDL,
+   * pragmas and transaction control succeed, so later statements could now mean something else.
+   *
+   * @param lost the failed statement and the skipped rest of its text
+   * @param rolledBack the failure rolled the user's transaction back
+   */
+  #mustStop({ command, units }: Plan, lost: readonly Unit[], rolledBack: boolean): boolean {
+    const deviates =
+      rolledBack || lost.some(({ piece }) => piece !== undefined && affectsAuthorization(piece));
+    if (!deviates) return false;
+    if (command.changesSchema) return true;
+    if (this.#options.mode === 'interactive' && this.#schemaTouched) return true;
+    return units.some(({ piece }) => isRequestPragma(piece));
+  }
+}

@@ -1,0 +1,333 @@
+// Applies log entries to one database file, several in one SQLite transaction. The same log gives
+// the same database, wherever transactions end and restarts happen (docs/SQL.md).
+import { decodeConfiguration, encodeConfiguration } from '#command/configuration-codec.ts';
+import { isLoadStep } from '#command/load-step-codec.ts';
+import { isMaintenance, maintenanceFrom } from '#command/maintenance-codec.ts';
+import type { Outcome } from '#command/outcome.ts';
+import { encodeOutcome } from '#command/outcome-codec.ts';
+import type { Proposal } from '#command/proposal.ts';
+import { decodeProposal } from '#command/proposal-codec.ts';
+import { brokenMessage, noBytes } from '#command/wire.ts';
+import { asMachine, LoadApplier, type LoadEffects, takeIntoUse } from '#db/apply-load.ts';
+import { requireSettings } from '#db/cluster-settings.ts';
+import { currentDatabaseFiles } from '#db/database-files.ts';
+import type { DeterministicFunctions } from '#db/deterministic-functions.ts';
+import type { Engine } from '#db/engine.ts';
+import { MachineError, machineFault } from '#db/machine-errors.ts';
+import { maintainedKey } from '#db/maintained.ts';
+import { type OutcomeMark, outcomeMarkStride } from '#db/outcome-chain.ts';
+import { configurationKey, type Position, type PositionStore } from '#db/position.ts';
+import type { ResultBounds } from '#db/result-text.ts';
+import { vacuumGeneration } from '#db/vacuum-generation.ts';
+import type { AppliedBatch, CommittedEntry } from '#db/writer.ts';
+import { invariant } from '#invariant.ts';
+import { batchOutcomesBytesMax } from '#limits.ts';
+import { Commands, type Job } from './commands.ts';
+import { type EntryPlace, Ledger } from './ledger.ts';
+import { StatementRunner } from './statement-runner.ts';
+
+export interface StateMachineOptions {
+  readonly engine: Engine;
+  readonly store: PositionStore;
+  readonly functions: DeterministicFunctions;
+  readonly epoch: number;
+  readonly bounds: ResultBounds;
+  readonly effects: LoadEffects;
+  /** Each entry is committed by itself, as change capture requires. */
+  readonly oneByOne: boolean;
+  /** A monotonic clock, milliseconds. */
+  readonly nowMs: () => number;
+}
+
+/** An entry in the open transaction. Barriers and configurations have no job. */
+type OpenEntry =
+  | { readonly job: Job; readonly entry: EntryPlace }
+  | { readonly job?: undefined; readonly entry: CommittedEntry };
+
+/** An outcome this short is returned even when the batch has used up its bytes. */
+const shortOutcomeBytes = 16 * 1024;
+
+/** Whether these command bytes are SQL, rather than maintenance or a step of a load. */
+export const isSql = (command: Uint8Array): boolean =>
+  !isMaintenance(command) && !isLoadStep(command);
+
+/** The state machine of one database file. Unless noted, methods throw MachineError. */
+export class StateMachine {
+  readonly ledger: Ledger;
+  readonly runner: StatementRunner;
+  readonly commands: Commands;
+  readonly loads: LoadApplier;
+  readonly options: StateMachineOptions;
+  /** How often there was no disk space for a VACUUM. */
+  vacuumsSkipped = 0;
+  #open: OpenEntry[] = [];
+  #replacedAt: Position | undefined;
+  #marks: OutcomeMark[] = [];
+  #mismatches: number[] = [];
+  #outcomes: AppliedBatch['outcomes'][number][] = [];
+  #outcomeBytes = 0;
+
+  constructor(options: StateMachineOptions) {
+    const { engine, store, functions, bounds, effects, nowMs } = options;
+    const ledger = new Ledger(engine, store, options.epoch);
+    const { transactions } = ledger;
+    this.options = options;
+    this.ledger = ledger;
+    this.runner = new StatementRunner({ engine, transactions, functions, bounds, nowMs });
+    this.commands = new Commands({ ledger, runner: this.runner, functions, nowMs });
+    this.loads = new LoadApplier({ ledger, engine, store, effects });
+  }
+
+  /** The committed position. */
+  get position(): Position {
+    return this.#replacedAt ?? this.ledger.committed;
+  }
+
+  /**
+   * Applies entries and commits them, together with those that are open. It stops after an entry
+   * that replaces the database file.
+   *
+   * @throws CodedError `storage_failed` or `disk_full` if the machine failed twice;
+   *   `config_invalid` if the cluster's settings differ from this database's
+   */
+  apply(entries: readonly CommittedEntry[]): AppliedBatch {
+    try {
+      this.#applyMissing(entries, this.options.oneByOne);
+    } catch (thrown) {
+      if (!(thrown instanceof MachineError)) throw thrown;
+      // One by one, so that everything before a failing entry is committed.
+      this.#orFault(() => {
+        this.rollback();
+        this.#applyMissing(entries, true);
+      });
+    }
+    const { index, term, schemaIndex, chain } = this.position;
+    this.#outcomeBytes = 0;
+    return {
+      appliedIndex: index,
+      appliedTerm: term,
+      schemaIndex,
+      outcomeChain: chain,
+      marks: this.#marks.splice(0),
+      outcomes: this.#outcomes.splice(0),
+      replaced: this.#replacedAt !== undefined,
+      mismatches: this.#mismatches.splice(0),
+    };
+  }
+
+  /** Commits a write that changes nothing, which restarts the WAL. @throws as `apply` */
+  commitNothing(): void {
+    const { ledger } = this;
+    this.#orFault(() => {
+      ledger.begin();
+      // SQLite does not write a row that is replaced by itself.
+      ledger.store.write({ ...ledger.position, chain: Buffer.alloc(0) });
+      ledger.commit();
+    });
+  }
+
+  /** Whether the job may share the open transaction with the entries before it. */
+  canJoin(job: Job): boolean {
+    return (
+      job.foreignKeys === this.runner.keys.enforced && !job.plans.some((plan) => plan.touchesSchema)
+    );
+  }
+
+  /** Opens a transaction for the job, unless one is open. */
+  begin(job: Job): void {
+    if (this.ledger.begun) return;
+    this.runner.enforceKeys(job.foreignKeys);
+    this.ledger.begin();
+  }
+
+  /** Executes the next entry without committing it. @throws ForeignKeysConflict */
+  execute(job: Job, entry: EntryPlace, render: number): Outcome {
+    for (;;) {
+      this.begin(job);
+      const known = job.failures.size;
+      const outcome = this.commands.execute(job, entry, render);
+      if (outcome !== undefined) {
+        this.add(job, entry);
+        return outcome;
+      }
+      invariant(job.failures.size > known, 'each lost transaction records another failure');
+      this.discardFrom(entry.index);
+    }
+  }
+
+  /** Notes that a job has finished in the open transaction. */
+  add(job: Job, entry: EntryPlace): void {
+    job.isReplay = true;
+    this.#open.push({ job, entry });
+    this.#mark();
+  }
+
+  /** Applies a barrier or a configuration without committing it. */
+  record(entry: CommittedEntry): void {
+    const { ledger } = this;
+    if (!ledger.begun) ledger.begin();
+    ledger.startEntry(entry);
+    if (entry.kind === 'configuration') {
+      ledger.store.writeValue(configurationKey, this.#configurationFrom(entry.data));
+    }
+    ledger.moveTo(ledger.after(entry, ledger.position.timeMs, false));
+    this.#open.push({ entry });
+    this.#mark();
+  }
+
+  /** Discards entry `index`: rolls back, and executes the open entries before it again. */
+  discardFrom(index: number): void {
+    const finished = this.#open.filter(({ entry }) => entry.index < index);
+    this.#rollBackTransaction();
+    for (const open of finished) {
+      if (open.job === undefined) this.record(open.entry);
+      else this.execute(open.job, open.entry, 0);
+    }
+  }
+
+  /** Discards everything that is not committed. */
+  rollback(): void {
+    this.#rollBackTransaction();
+    const last = this.position.index;
+    this.#outcomes = this.#outcomes.filter(({ index }) => index <= last);
+    this.#mismatches = this.#mismatches.filter((index) => index <= last);
+  }
+
+  /** Log time never goes back, whatever a leader's clock does. */
+  inTime(proposal: Proposal): Proposal {
+    const { timeMs } = this.ledger.position;
+    return proposal.timeMs < timeMs ? { ...proposal, timeMs } : proposal;
+  }
+
+  #rollBackTransaction(): void {
+    this.ledger.rollback();
+    this.#open = [];
+    this.#marks = this.#marks.filter(({ index }) => index <= this.position.index);
+    this.runner.undone(false);
+    this.runner.reset();
+  }
+
+  #commit(): void {
+    if (this.ledger.begun && !this.ledger.commit()) this.#mismatches.push(this.position.index);
+    this.#open = [];
+    this.runner.reset();
+  }
+
+  #orFault(work: () => void): void {
+    try {
+      asMachine(work);
+    } catch (thrown) {
+      if (!(thrown instanceof MachineError)) throw thrown;
+      this.ledger.rollback();
+      throw machineFault(
+        `entry ${this.position.index + 1} cannot be applied on this machine`,
+        thrown,
+      );
+    }
+  }
+
+  #applyMissing(entries: readonly CommittedEntry[], oneByOne: boolean): void {
+    asMachine(() => {
+      for (const entry of entries) {
+        if (entry.index <= this.ledger.position.index) continue;
+        if (entry.kind === 'command') this.#report(entry, this.#applyProposal(entry));
+        else this.record(entry);
+        if (this.#replacedAt !== undefined) return;
+        if (oneByOne || this.runner.needsReset) this.#commit();
+      }
+      this.#commit();
+    });
+  }
+
+  #applyProposal(entry: CommittedEntry): Outcome | undefined {
+    const proposal = this.inTime(decodeProposal(entry.data));
+    if (!isSql(proposal.command)) {
+      this.#commit();
+      const outcome = isMaintenance(proposal.command)
+        ? this.#maintain(entry, proposal)
+        : this.#load(entry, proposal);
+      this.#mark();
+      if (this.#replacedAt === undefined) this.#commit();
+      return outcome;
+    }
+    const job = this.commands.jobOf(proposal);
+    if (!this.canJoin(job)) this.#commit();
+    const outcome = this.execute(job, entry, entry.render);
+    const expected = proposal.execution?.digest;
+    if (expected !== undefined && !this.ledger.chain.digest().equals(expected)) {
+      this.#mismatches.push(entry.index);
+    }
+    return outcome;
+  }
+
+  #load(entry: CommittedEntry, proposal: Proposal): Outcome | undefined {
+    const applied = this.loads.apply({ entry, proposal, startedMs: 0 }, () => this.#commit());
+    if (applied.kind === 'replaced') this.#replacedAt = applied.position;
+    return applied.outcome;
+  }
+
+  #maintain(entry: CommittedEntry, proposal: Proposal): Outcome {
+    const { ledger } = this;
+    const kind = maintenanceFrom(proposal.command);
+    if (kind === undefined) throw brokenMessage('maintenance of an unknown kind');
+    if (kind === 'optimize') this.execute(this.commands.jobOf(proposal, analyze), entry, 0);
+    else this.#vacuum(entry, proposal);
+    if (ledger.begun) ledger.store.writeValue(maintainedKey(kind), proposal.timeMs);
+    return { kind: 'results', json: noBytes, error: '', microseconds: 0 };
+  }
+
+  #vacuum(entry: CommittedEntry, { timeMs }: Proposal): void {
+    const { ledger } = this;
+    const { effects } = this.options;
+    ledger.startEntry(entry);
+    ledger.chain.record('', 0, 0n);
+    const position = ledger.after(entry, timeMs, false);
+    const paths = currentDatabaseFiles(effects.dataFolder, effects.files);
+    const generation = vacuumGeneration({ ...effects, paths, position });
+    if (generation === undefined) {
+      // Without space for a second file, this replica keeps the first. The content is the same.
+      this.vacuumsSkipped += 1;
+      ledger.begin();
+      ledger.moveTo(position);
+      return;
+    }
+    takeIntoUse(generation, effects);
+    this.#replacedAt = position;
+  }
+
+  /** An entry that leaves a joint configuration has no member details, so the stored ones stay. */
+  #configurationFrom(data: Uint8Array): Uint8Array {
+    const next = decodeConfiguration(data);
+    requireSettings(this.ledger.store, next.context);
+    const stored = this.ledger.store.readValue(configurationKey);
+    if (next.context.length > 0 || !(stored instanceof Uint8Array)) return data;
+    return encodeConfiguration({ ...next, context: decodeConfiguration(stored).context });
+  }
+
+  #mark(): void {
+    const { index, chain } = this.#replacedAt ?? this.ledger.position;
+    const isDue = index % outcomeMarkStride === 0 && this.#marks.at(-1)?.index !== index;
+    if (isDue) this.#marks.push({ index, chain });
+  }
+
+  /** Each of a thousand entries may have megabytes of rows, so their total is bounded. */
+  #report({ index, render }: CommittedEntry, result: Outcome | undefined): void {
+    if (render === 0 || result === undefined) return;
+    const outcome = encodeOutcome(result);
+    if (outcome.length > shortOutcomeBytes) {
+      if (this.#outcomeBytes + outcome.length > batchOutcomesBytesMax) return;
+      this.#outcomeBytes += outcome.length;
+    }
+    this.#outcomes.push({ index, outcome });
+  }
+}
+
+const analyze: Job['command'] = {
+  texts: ['ANALYZE'],
+  statements: [{ text: 0, positional: [], named: [] }],
+  transaction: true,
+  schemaIndex: 0,
+  changesSchema: true,
+  user: '',
+  requestId: '',
+};

@@ -3,6 +3,7 @@
 // A follower calls `apply` with committed entries. A leader calls `execute`, proposes the entries
 // that it returns, and calls `commit` once Raft has committed all of them, or else `rollback`. An
 // interactive transaction replaces `execute` with `beginHeld`, `stepHeld` and `finishHeld`.
+import type { Idempotency } from '#command/command.ts';
 import type { ErrorCode } from '#errors.ts';
 import type { EntryKind } from '#raft/entry.ts';
 import type { Membership } from '#raft/membership.ts';
@@ -59,7 +60,7 @@ export interface WriteBatch {
 }
 
 /** The statements were authorized for another schema, and must be authorized again. */
-interface Stale {
+export interface Stale {
   readonly kind: 'stale';
   readonly schemaIndex: number;
 }
@@ -84,7 +85,10 @@ export interface Executed {
   readonly outcome: Uint8Array;
 }
 
-export type RequestResult = Executed | Stale | Refused;
+export type RequestResult = (Executed | Stale | Refused) & {
+  /** How long the request occupied the writer, in whole milliseconds. */
+  readonly wallMs: number;
+};
 
 /** Opens an interactive transaction. */
 export interface HeldBegin {
@@ -119,7 +123,7 @@ export type StepResult =
       readonly failed: boolean;
       /** SQLite rolled the whole transaction back (`OR ROLLBACK`), and the writer is idle. */
       readonly rolledBack: boolean;
-      /** The transaction's DDL and pragmas that are still in effect, for the authorizer. */
+      /** The transaction's successful DDL, pragmas and savepoint statements, for the authorizer. */
       readonly schemaPrefix: readonly string[];
     }
   | Stale
@@ -132,8 +136,7 @@ export interface HeldFinish {
   /** Log time of the entry. */
   readonly timeMs: number;
   readonly requestId: string;
-  /** Configuration and barrier entries appended since `beginHeld`. The entry follows them. */
-  readonly preceding: readonly CommittedEntry[];
+  readonly idempotency?: Idempotency | undefined;
 }
 
 /** The committed position of the database. */
@@ -191,7 +194,8 @@ export interface Writer {
   stepHeld(step: HeldStep): StepResult;
   /**
    * Continues like a batch of one request. If a deferred foreign key is violated, the entry changes
-   * nothing and its outcome has an `error`.
+   * nothing and its outcome has an `error`. If configuration entries have taken its index, call
+   * `rollback` and apply it from the log.
    */
   finishHeld(finish: HeldFinish): Executed | Refused;
   /** Bytes of the pages in use, less what users cannot delete: kept outcomes, chunks of a load. */

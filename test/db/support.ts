@@ -5,9 +5,8 @@ import { createHash } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Command, Idempotency, Interactive, Statement } from '#command/command.ts';
+import type { Command, Idempotency, Statement } from '#command/command.ts';
 import { encodeCommand } from '#command/command-codec.ts';
-import { featureLevel } from '#command/feature-level.ts';
 import type { Outcome } from '#command/outcome.ts';
 import { decodeOutcome } from '#command/outcome-codec.ts';
 import { encodeProposal } from '#command/proposal-codec.ts';
@@ -16,7 +15,8 @@ import type { Verdict } from '#command/verdict.ts';
 import { openReader } from '#db/open-reader.ts';
 import { openWriter, type WriterOptions } from '#db/open-writer.ts';
 import type { Reader, ReadRequest } from '#db/reader.ts';
-import type { CommittedEntry, Writer } from '#db/writer.ts';
+import type { CommittedEntry, RequestResult, WriteRequest, Writer } from '#db/writer.ts';
+import { CodedError } from '#errors.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
@@ -80,16 +80,12 @@ export interface CommandOptions {
   readonly schemaIndex?: number;
   readonly render?: number;
   readonly timeMs?: number;
-  readonly featureLevel?: number;
   readonly user?: string;
-  readonly small?: boolean;
   /** As a front says it that has judged them. */
   readonly changesSchema?: boolean;
-  readonly withoutForeignKeys?: boolean;
+  readonly foreignKeys?: boolean;
   /** A key under which this may be sent again; the digest is of the statements. */
   readonly key?: string | undefined;
-  /** It commits the interactive transaction of this number, behind that entry. */
-  readonly interactive?: { readonly number: number; readonly fence: number } | undefined;
 }
 
 /** The id of an interactive transaction in tests. */
@@ -132,53 +128,62 @@ const keyed = (key: string, statements: readonly Written[]): Idempotency => {
   return { key, digest: createHash('sha256').update(asked).digest(), render: 17 };
 };
 
-const interactiveOf = (from: { readonly number: number; readonly fence: number }): Interactive => ({
-  id: transactionIdOf(from.number),
-  fence: from.fence,
-  timeMs: entryTimeMs - from.number,
-  seed: seedOf(1000 + from.number),
-});
-
-/** A committed command. */
-export const commandEntry = (
+/** A request for the leader's writer, which would become entry `index`. */
+export const requestOf = (
   index: number,
   statements: readonly Written[],
   options: CommandOptions = {},
-): CommittedEntry => {
+): WriteRequest => {
   const command: Command = {
     ...tableOf(statements),
     transaction: options.transaction ?? false,
     schemaIndex: options.schemaIndex ?? 0,
     changesSchema: options.changesSchema ?? false,
-    withoutForeignKeys: options.withoutForeignKeys ?? false,
-    small: options.small ?? false,
+    ...(options.foreignKeys === undefined ? {} : { foreignKeys: options.foreignKeys }),
     user: options.user ?? 'ada',
     ...(options.key === undefined ? {} : { idempotency: keyed(options.key, statements) }),
-    ...(options.interactive === undefined
-      ? {}
-      : { interactive: interactiveOf(options.interactive) }),
     requestId: `r${index}`,
   };
-  const data = encodeProposal({
+  return {
+    ticket: index,
     timeMs: options.timeMs ?? entryTimeMs,
     seed: seedOf(index),
-    featureLevel: options.featureLevel ?? featureLevel,
     command: encodeCommand(command),
-  });
-  return { index, term: 1, kind: 'command', data, render: options.render ?? 1 };
+    render: options.render ?? 1,
+  };
 };
 
-/** Applies one command at the next index under the current schema and gives its outcome. */
+/** A committed command that no leader has executed, so it has no digest. */
+export const commandEntry = (
+  index: number,
+  statements: readonly Written[],
+  options: CommandOptions = {},
+): CommittedEntry => {
+  const request = requestOf(index, statements, options);
+  return { index, term: 1, kind: 'command', data: encodeProposal(request), render: request.render };
+};
+
+/** The outcome of a request. @throws CodedError if the writer refused it */
+export const outcomeOf = (result: RequestResult | undefined): Outcome => {
+  assert.ok(result);
+  if (result.kind === 'refused')
+    throw new CodedError(result.code, result.message, { hint: result.hint });
+  if (result.kind === 'stale') return { kind: 'schema-changed', schemaIndex: result.schemaIndex };
+  return decodeOutcome(result.outcome);
+};
+
+/** Executes and commits one request as a leader does, under the current schema. */
 export const execute = (
   writer: Writer,
   statements: readonly Written[],
   options: CommandOptions = {},
 ): Outcome => {
   const { appliedIndex, schemaIndex } = writer.state;
-  const entry = commandEntry(appliedIndex + 1, statements, { schemaIndex, ...options });
-  const [finished] = writer.apply([entry]).outcomes;
-  if (finished === undefined) throw new Error('no outcome');
-  return decodeOutcome(finished.outcome);
+  const firstIndex = appliedIndex + 1;
+  const request = requestOf(firstIndex, statements, { schemaIndex, ...options });
+  const [result] = writer.execute({ term: 1, firstIndex, requests: [request] });
+  if (result?.kind === 'executed') assert.deepEqual(writer.commit().mismatches, []);
+  return outcomeOf(result);
 };
 
 /** The `results` array as JSON text. */

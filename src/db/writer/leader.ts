@@ -19,6 +19,7 @@ import type {
   HeldStep,
   Refused,
   RequestResult,
+  Stale,
   StepResult,
   WriteBatch,
   WriteRequest,
@@ -85,7 +86,8 @@ export class Leader {
     const machine = this.#machine;
     invariant(this.isIdle, 'one batch is open at a time');
     invariant(firstIndex === machine.position.index + 1, 'a batch follows the applied entries');
-    const untilMs = this.#clock.monotonicMs() + batchMsMax;
+    let nowMs = this.#clock.monotonicMs();
+    const untilMs = nowMs + batchMsMax;
     const results: RequestResult[] = [];
     let entryBytes = 0;
     let outcomeBytes = 0;
@@ -97,13 +99,15 @@ export class Leader {
         term,
       });
       if (result === undefined) break;
-      results.push(result);
+      const startedMs = nowMs;
+      nowMs = this.#clock.monotonicMs();
+      results.push({ ...result, wallMs: Math.round(nowMs - startedMs) });
       if (result.kind === 'executed') {
         entryBytes += result.data.length;
         outcomeBytes += result.outcome.length;
         if (!machine.ledger.begun || machine.runner.needsReset) break;
       }
-      if (outcomeBytes > batchOutcomesBytesMax || this.#clock.monotonicMs() > untilMs) break;
+      if (outcomeBytes > batchOutcomesBytesMax || nowMs > untilMs) break;
     }
     this.#marker.write(0);
     return results;
@@ -169,32 +173,38 @@ export class Leader {
     });
   }
 
-  finishHeld({ ticket, term, timeMs, requestId, preceding }: HeldFinish): Executed | Refused {
+  finishHeld({ ticket, term, timeMs, requestId, idempotency }: HeldFinish): Executed | Refused {
     return this.#whileHeld(ticket, (held) => {
       const machine = this.#machine;
       const session = this.#sessionOf(held);
-      const command = heldCommand(held.begin, held.steps, requestId);
+      const command = {
+        ...heldCommand(held.begin, held.steps, requestId),
+        ...(idempotency && { idempotency }),
+      };
       const proposal = machine.inTime({
         timeMs,
         seed: held.begin.seed,
         command: encodeCommand(command),
       });
       const job = { ...held.job, command, proposal };
-      const index = machine.position.index + 1;
-      const outcome = machine.commands.close(job, { index, term }, session, noResults);
-      machine.add(job, { index, term });
-      this.#entries = [...preceding];
-      const place = { index: index + preceding.length, term };
-      const executed = this.#entryOf(job, place, outcome, held.startedCpuMs);
-      // The index that it took belongs to another entry, so the commit applies all from the log.
-      if (preceding.length > 0) machine.rollback();
+      const place = { index: machine.position.index + 1, term };
       this.#held = undefined;
-      return executed;
+      if (machine.commands.knownOutcome(job) !== undefined) {
+        // Its idempotency key is taken, so the entry must change nothing.
+        machine.rollback();
+        return this.#entryOf(job, place, machine.execute(job, place, 0), held.startedCpuMs);
+      }
+      const outcome = machine.commands.close(job, place, session, noResults);
+      machine.add(job, place);
+      return this.#entryOf(job, place, outcome, held.startedCpuMs);
     });
   }
 
   /** Returns undefined if the request must be the first of a batch. */
-  #executeRequest(request: WriteRequest, place: EntryPlace): RequestResult | undefined {
+  #executeRequest(
+    request: WriteRequest,
+    place: EntryPlace,
+  ): Executed | Stale | Refused | undefined {
     const machine = this.#machine;
     const { timeMs, seed, command, render } = request;
     const proposal = machine.inTime({ timeMs, seed, command });

@@ -196,6 +196,7 @@ const resultsCodec: SeamCodec<readonly RequestResult[]> = {
       if (result.kind === 'executed') {
         scratch.bytesField(2, result.data);
         scratch.bytesField(3, result.outcome);
+        scratch.varintField(5, result.wallMs);
       } else scratch.bytesField(4, serialize(result));
     }
     return scratch.lend();
@@ -206,7 +207,12 @@ const resultsCodec: SeamCodec<readonly RequestResult[]> = {
     while (!input.done) {
       results.push(
         number(input, 1) === 1
-          ? { kind: 'executed', data: buffer(input, 2), outcome: buffer(input, 3) }
+          ? {
+              kind: 'executed',
+              data: buffer(input, 2),
+              outcome: buffer(input, 3),
+              wallMs: number(input, 5),
+            }
           : (deserialize(buffer(input, 4)) as RequestResult),
       );
     }

@@ -1,12 +1,12 @@
-// Applies the steps of a load: pieces are kept in the database until the last step says what they
-// are. A command is applied as if it had come whole; a database file becomes a generation of its
-// own, and the writer goes on in that.
+// Applies the steps of a load. Chunks are kept in the database until the last step turns them into
+// a new generation, in which the writer continues.
 import type { LoadStep } from '#command/load-step.ts';
 import { decodeLoadStep } from '#command/load-step-codec.ts';
 import type { Outcome } from '#command/outcome.ts';
 import type { Proposal } from '#command/proposal.ts';
 import { CodedError } from '#errors.ts';
 import { meansNoRoom } from '#io/file-system.ts';
+import type { Ledger } from './writer/ledger.ts';
 import type { FileEffects } from './database-files.ts';
 import { type Engine, sqlErrorFrom } from './engine.ts';
 import { makeCurrent } from './generations.ts';
@@ -14,7 +14,6 @@ import { buildGeneration, loadGeneration } from './load/build-generation.ts';
 import { type LoadEnd, LoadStore } from './load/load-store.ts';
 import { MachineError, machineFault } from './machine-errors.ts';
 import type { Position, PositionStore } from './position.ts';
-import type { Ledger } from './writer/ledger.ts';
 import type { CommittedEntry } from './writer.ts';
 
 /** Where generations are made. */
@@ -34,15 +33,12 @@ export interface LoadContext {
 export interface LoadEntry {
   readonly entry: CommittedEntry;
   readonly proposal: Proposal;
-  readonly startedMs: number;
 }
 
 /** What a step came to. */
 export type LoadApplied =
   /** It has its place in the batch, or had a transaction of its own. */
   | { readonly kind: 'recorded'; readonly outcome: Outcome | undefined }
-  /** A command was applied; what is known of the schema may have changed. */
-  | { readonly kind: 'command'; readonly outcome: Outcome; readonly touchesSchema: boolean }
   /** Another database is in use from here on. */
   | { readonly kind: 'replaced'; readonly outcome: Outcome; readonly position: Position };
 
@@ -64,25 +60,30 @@ export class LoadApplier {
   }
 
   /**
-   * Applies one step; `endBatch` commits what came before.
+   * Applies one step. No transaction is open before it, and the caller commits after it.
    *
    * @throws MachineError
    */
-  apply(entry: LoadEntry, endBatch: () => void): LoadApplied {
-    return asMachine(() => this.#apply(entry, endBatch));
+  apply(entry: LoadEntry): LoadApplied {
+    return asMachine(() => this.#apply(entry));
   }
 
-  #apply(entry: LoadEntry, endBatch: () => void): LoadApplied {
+  #apply(entry: LoadEntry): LoadApplied {
     const step = stepOf(entry.proposal);
     if (step === undefined) return this.#record(entry, 'it cannot be read');
-    if (step.kind === 'piece' || step.kind === 'abandon') {
+    if (step.kind !== 'database') {
       this.#begin();
-      return this.#record(entry, this.#loads.take(step, entry.proposal.timeMs));
+      return this.#record(entry, this.#loads.take(step, entry.entry.index, entry.proposal.timeMs));
     }
     if (this.#loads.isFinished(step)) return this.#record(entry, undefined);
-    const problem = this.#loads.problemOf(step);
+    const problem = this.#loads.problemOf(step, entry.proposal.timeMs);
     if (problem !== undefined) return this.#record(entry, problem);
-    return this.#database(entry, step, endBatch);
+    return this.#database(entry, step);
+  }
+
+  /** Whether a load holds the write lock. The leader must then execute no user's request. */
+  blocksWrites(timeMs: number): boolean {
+    return asMachine(() => this.#loads.blocksWrites(timeMs));
   }
 
   #begin(): void {
@@ -100,8 +101,7 @@ export class LoadApplier {
     return { kind: 'recorded', outcome: said(problem ?? '') };
   }
 
-  #database(load: LoadEntry, step: LoadEnd, endBatch: () => void): LoadApplied {
-    endBatch();
+  #database(load: LoadEntry, step: LoadEnd): LoadApplied {
     const { ledger, engine, effects } = this.#context;
     const { entry, proposal } = load;
     ledger.startEntry(entry);

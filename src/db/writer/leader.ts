@@ -225,10 +225,10 @@ export class Leader {
       const startedCpuMs = this.#clock.processorMs();
       const job = machine.commands.jobOf(proposal);
       const { schemaIndex } = machine.ledger.position;
-      if (
-        job.command.schemaIndex !== schemaIndex &&
-        machine.commands.knownOutcome(job) === undefined
-      ) {
+      // A load takes its lock in a batch of its own, so one check serves a whole batch.
+      const isLocked = this.#entries.at(-1)?.kind !== 'command' && machine.loads.blocksWrites(proposal.timeMs);
+      if (isLocked) throw lockedByLoad();
+      if (job.command.schemaIndex !== schemaIndex && machine.commands.knownOutcome(job) === undefined) {
         return { kind: 'stale', schemaIndex };
       }
       if (!isFirst && !machine.canJoin(job)) return undefined;
@@ -274,6 +274,7 @@ export class Leader {
 
   #sessionOf(held: Held): Session {
     if (held.session === undefined) {
+      if (this.#machine.loads.blocksWrites(held.begin.timeMs)) throw lockedByLoad();
       this.#machine.begin(held.job);
       held.session = this.#machine.commands.open(held.job);
     }
@@ -378,6 +379,11 @@ const refused = (code: ErrorCode, message: string, hint: string): Refused => ({
 const tooLarge = (): CodedError =>
   new CodedError('body_too_large', `the writes exceed one log entry (${carriedBytesMax} bytes)`, {
     hint: 'Split them into several transactions.',
+  });
+
+const lockedByLoad = (): CodedError =>
+  new CodedError('not_ready', 'the database is locked for writes while a SQL dump is loaded', {
+    hint: 'Send the request again when the load has finished.',
   });
 
 const mixedForeignKeys = refused(

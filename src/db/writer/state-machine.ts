@@ -261,7 +261,7 @@ export class StateMachine {
   }
 
   #load(entry: CommittedEntry, proposal: Proposal): Outcome | undefined {
-    const applied = this.loads.apply({ entry, proposal, startedMs: 0 }, () => this.#commit());
+    const applied = this.loads.apply({ entry, proposal });
     if (applied.kind === 'replaced') this.#replacedAt = applied.position;
     return applied.outcome;
   }

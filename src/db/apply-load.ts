@@ -6,7 +6,6 @@ import type { Outcome } from '#command/outcome.ts';
 import type { Proposal } from '#command/proposal.ts';
 import { CodedError } from '#errors.ts';
 import { meansNoRoom } from '#io/file-system.ts';
-import type { Ledger } from './writer/ledger.ts';
 import type { FileEffects } from './database-files.ts';
 import { type Engine, sqlErrorFrom } from './engine.ts';
 import { makeCurrent } from './generations.ts';
@@ -14,6 +13,7 @@ import { buildGeneration, loadGeneration } from './load/build-generation.ts';
 import { type LoadEnd, LoadStore } from './load/load-store.ts';
 import { MachineError, machineFault } from './machine-errors.ts';
 import type { Position, PositionStore } from './position.ts';
+import type { Ledger } from './writer/ledger.ts';
 import type { CommittedEntry } from './writer.ts';
 
 /** Where generations are made. */

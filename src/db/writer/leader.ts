@@ -226,9 +226,13 @@ export class Leader {
       const job = machine.commands.jobOf(proposal);
       const { schemaIndex } = machine.ledger.position;
       // A load takes its lock in a batch of its own, so one check serves a whole batch.
-      const isLocked = this.#entries.at(-1)?.kind !== 'command' && machine.loads.blocksWrites(proposal.timeMs);
+      const isLocked =
+        this.#entries.at(-1)?.kind !== 'command' && machine.loads.blocksWrites(proposal.timeMs);
       if (isLocked) throw lockedByLoad();
-      if (job.command.schemaIndex !== schemaIndex && machine.commands.knownOutcome(job) === undefined) {
+      if (
+        job.command.schemaIndex !== schemaIndex &&
+        machine.commands.knownOutcome(job) === undefined
+      ) {
         return { kind: 'stale', schemaIndex };
       }
       if (!isFirst && !machine.canJoin(job)) return undefined;

@@ -6,7 +6,6 @@ import type { Outcome } from '#command/outcome.ts';
 import type { Proposal } from '#command/proposal.ts';
 import { CodedError } from '#errors.ts';
 import { meansNoRoom } from '#io/file-system.ts';
-import type { CommandContext } from './apply-command.ts';
 import type { FileEffects } from './database-files.ts';
 import { type Engine, sqlErrorFrom } from './engine.ts';
 import { makeCurrent } from './generations.ts';
@@ -14,6 +13,7 @@ import { buildGeneration, loadGeneration } from './load/build-generation.ts';
 import { type LoadEnd, LoadStore } from './load/load-store.ts';
 import { MachineError, machineFault } from './machine-errors.ts';
 import type { Position, PositionStore } from './position.ts';
+import type { Ledger } from './writer/ledger.ts';
 import type { CommittedEntry } from './writer.ts';
 
 /** Where generations are made. */
@@ -23,7 +23,7 @@ export interface LoadEffects extends FileEffects {
 
 /** What steps are applied with. */
 export interface LoadContext {
-  readonly command: CommandContext;
+  readonly ledger: Ledger;
   readonly engine: Engine;
   readonly store: PositionStore;
   readonly effects: LoadEffects;
@@ -33,7 +33,6 @@ export interface LoadContext {
 export interface LoadEntry {
   readonly entry: CommittedEntry;
   readonly proposal: Proposal;
-  readonly startedMs: number;
 }
 
 /** What a step came to. */
@@ -61,15 +60,15 @@ export class LoadApplier {
   }
 
   /**
-   * Applies one step; `endBatch` commits what came before.
+   * Applies one step. No transaction is open before it, and the caller commits after it.
    *
    * @throws MachineError
    */
-  apply(entry: LoadEntry, endBatch: () => void): LoadApplied {
-    return asMachine(() => this.#apply(entry, endBatch));
+  apply(entry: LoadEntry): LoadApplied {
+    return asMachine(() => this.#apply(entry));
   }
 
-  #apply(entry: LoadEntry, endBatch: () => void): LoadApplied {
+  #apply(entry: LoadEntry): LoadApplied {
     const step = stepOf(entry.proposal);
     if (step === undefined) return this.#record(entry, 'it cannot be read');
     if (step.kind !== 'database') {
@@ -79,7 +78,7 @@ export class LoadApplier {
     if (this.#loads.isFinished(step)) return this.#record(entry, undefined);
     const problem = this.#loads.problemOf(step, entry.proposal.timeMs);
     if (problem !== undefined) return this.#record(entry, problem);
-    return this.#database(entry, step, endBatch);
+    return this.#database(entry, step);
   }
 
   /** Whether a load holds the write lock. The leader must then execute no user's request. */
@@ -88,13 +87,13 @@ export class LoadApplier {
   }
 
   #begin(): void {
-    const { ledger } = this.#context.command;
+    const { ledger } = this.#context;
     if (!ledger.begun) ledger.begin();
   }
 
   /** Within the batch: that the step was taken, or why not. */
   #record({ entry, proposal }: LoadEntry, problem: string | undefined): LoadApplied {
-    const { ledger } = this.#context.command;
+    const { ledger } = this.#context;
     this.#begin();
     ledger.startEntry(entry);
     ledger.chain.record(problem === undefined ? '' : 'LOAD_REFUSED', 0, 0n);
@@ -102,10 +101,8 @@ export class LoadApplier {
     return { kind: 'recorded', outcome: said(problem ?? '') };
   }
 
-  #database(load: LoadEntry, step: LoadEnd, endBatch: () => void): LoadApplied {
-    endBatch();
-    const { command, engine, effects } = this.#context;
-    const { ledger } = command;
+  #database(load: LoadEntry, step: LoadEnd): LoadApplied {
+    const { ledger, engine, effects } = this.#context;
     const { entry, proposal } = load;
     ledger.startEntry(entry);
     ledger.chain.record('', 0, 0n);

@@ -1,6 +1,6 @@
 // What nodes ask each other besides Raft: to answer a client's data request, and how they are.
 
-import { formatMax } from '#command/format.ts';
+import { formatVersion } from '#command/format.ts';
 import type { BackendRefusal, ClusterNode, ReadIndexReply } from '#http/backend.ts';
 import { isNodeName, nodeNameFrom } from '#identity/node-name.ts';
 import type { Raft } from '#raft/raft.ts';
@@ -179,7 +179,7 @@ export const describeNode = (
 const ownDescription = (apiUrl: string): NodeDescription => ({
   version,
   apiUrl,
-  commandFormat: formatMax,
+  commandFormat: formatVersion,
 });
 
 const descriptionFrom = (payload: Buffer): NodeDescription => {

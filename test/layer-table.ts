@@ -105,6 +105,8 @@ export const doors: readonly Door[] = [
   { module: 'commander', only: ['command-line.ts', 'cli/', 'certs-tool/'] },
   { module: 'pino', only: ['node/'] },
   { module: '@bufbuild/', only: ['command/'] },
+  { module: '@aws-sdk/', only: ['store/s3-store.ts'] },
+  { module: 'lru-cache', only: effects },
   { module: 'js-yaml', only: ['io/yaml-text.ts'] },
   // The disk. certs-tool runs without a node and has one file of its own for it.
   { module: 'node:fs', only: ['io/', 'certs-tool/'] },

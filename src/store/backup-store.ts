@@ -1,30 +1,59 @@
-// A place for backups: names and bytes, nothing of what they mean. Two kinds: a folder, and
-// whatever speaks S3. An object is there whole or not at all.
+// The interface and settings of a backup store: a flat namespace of atomically written objects.
 
-/** A local file that is sent: read in parts, some of them more than once. */
-export interface SentFile {
+/** A local file to upload. It is read in chunks, possibly more than once. */
+export interface UploadSource {
   readonly bytes: number;
-  /** Fills `into` from `position` on; gives how many bytes there were. */
+  /** Fills `into` starting at file offset `position` and returns the number of bytes read. */
   read(into: Uint8Array, position: number): number;
 }
 
-/** What lies in a store. */
 export interface StoredObject {
   readonly name: string;
   readonly bytes: number;
 }
 
-/** See the head of this file. Every method throws CodedError `store_failed` with what to do. */
+/** Methods fail with CodedError `store_failed`, or `disk_full` for a full directory store. */
 export interface BackupStore {
-  /** For people and logs; holds no secret. */
+  /** The location, for messages and logs. Contains no credentials. */
   readonly description: string;
-  /** All names, in no order. Things that are no file of a backup may be among them. */
+  /** Lists all objects, including unrelated ones, in no particular order. */
   list(): Promise<readonly StoredObject[]>;
-  /** Puts a file under a name, in place of what is there. `onSent`: so many bytes are there now. */
-  put(name: string, file: SentFile, onSent?: (bytes: number) => void): Promise<void>;
-  /** The bytes of an object, in order; an error for one that ends early. */
+  /** Creates or replaces an object. `onProgress` receives the total bytes uploaded so far. */
+  put(name: string, source: UploadSource, onProgress?: (bytes: number) => void): Promise<void>;
+  /** Streams an object. A truncated transfer is an error. */
   get(name: string): AsyncIterable<Buffer>;
-  /** Removes an object; nothing there is fine. */
+  /** Deletes an object. Succeeds if it does not exist. */
   remove(name: string): Promise<void>;
   close(): void;
 }
+
+export interface S3Credentials {
+  readonly accessKeyId: string;
+  readonly secretAccessKey: string;
+  /** Empty for long-term credentials. */
+  readonly sessionToken: string;
+}
+
+export interface S3Settings {
+  readonly kind: 's3';
+  readonly endpoint: string;
+  readonly region: string;
+  readonly bucket: string;
+  /** Prepended to object names. Empty, or ends with a slash. */
+  readonly prefix: string;
+  /** Use `https://host/bucket/name` instead of `https://bucket.host/name`. */
+  readonly pathStyle: boolean;
+  /** Trusted CA certificates in PEM. Undefined selects the default CAs. */
+  readonly ca: string | undefined;
+  /** Undefined selects the AWS SDK's default credential chain. */
+  readonly credentials: S3Credentials | undefined;
+}
+
+/** May contain credentials: log {@link describeStore} instead. */
+export type StoreSettings = { readonly kind: 'directory'; readonly path: string } | S3Settings;
+
+/** The location of a store, without credentials. */
+export const describeStore = (settings: StoreSettings): string =>
+  settings.kind === 'directory'
+    ? settings.path
+    : `s3://${settings.bucket}/${settings.prefix} at ${new URL(settings.endpoint).host}`;

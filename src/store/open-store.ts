@@ -1,34 +1,182 @@
-// From settings to a store, with the time and chance of this machine.
+// Reads a store file (docs/BACKUPS.md) and opens the store that it describes. The file must be
+// private because it can contain credentials.
+import { dirname, resolve } from 'node:path';
+import { CodedError } from '#errors.ts';
+import { isLoopback } from '#identity/loopback.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import type { BackupStore } from './backup-store.ts';
-import { openFolderStore } from './folder-store.ts';
-import { openS3Store } from './s3-store.ts';
-import type { StoreSettings } from './store-settings.ts';
+import { readPrivateFile } from '#io/private-path.ts';
+import type { BackupStore, S3Credentials, S3Settings, StoreSettings } from './backup-store.ts';
+import { openDirectoryStore } from './directory-store.ts';
 
-/** Opens a store; nothing is asked yet. `signal` ends all that it does. */
-export const openStore = (
+const storeFileBytesMax = 64 * 1024;
+/** Large enough for a system CA bundle. */
+const caFileBytesMax = 1024 * 1024;
+
+/** Opens a store without contacting it. `signal` cancels its requests. */
+export const openStore = async (
   settings: StoreSettings,
   files: FileSystem,
   signal: AbortSignal,
-): BackupStore => {
-  if (settings.kind === 'folder') return openFolderStore(settings.path, files);
-  return openS3Store(settings, {
-    wallMs: () => Date.now(),
-    random: () => Math.random(),
-    wait: (ms) =>
-      new Promise((resolve) => {
-        const timer = setTimeout(resolve, ms);
-        signal.addEventListener('abort', () => {
-          clearTimeout(timer);
-          resolve();
-        });
-      }),
-    signal,
-  });
+): Promise<BackupStore> => {
+  if (settings.kind === 'directory') return openDirectoryStore(settings.path, files);
+  const { S3Store } = await import('./s3-store.ts');
+  return new S3Store(settings, signal);
 };
 
-/** For people and logs. */
-export const describeStore = (settings: StoreSettings): string =>
-  settings.kind === 'folder'
-    ? settings.path
-    : `s3://${settings.bucket}/${settings.prefix} at ${new URL(settings.endpoint).host}`;
+/**
+ * The variables that a child process needs for the AWS credential chain: `AWS_*`, `HOME` for
+ * profiles and `PATH` for `credential_process`.
+ */
+export const credentialEnvironment = (
+  environment: Readonly<Record<string, string | undefined>>,
+): Record<string, string> =>
+  Object.fromEntries(
+    Object.entries(environment).flatMap(([name, value]) =>
+      value !== undefined && /^(AWS_\w+|HOME|PATH)$/.test(name) ? [[name, value]] : [],
+    ),
+  );
+
+/**
+ * Reads and validates a store file. Relative paths are resolved against its directory.
+ *
+ * @throws CodedError `config_invalid`, or `file_permissions` if the file is not private
+ */
+export const readStoreSettings = (path: string, files: FileSystem): StoreSettings => {
+  const file = new StoreFile(
+    path,
+    readText(path, () => readPrivateFile(path, storeFileBytesMax, files)),
+  );
+  const type = file.string('type');
+  if (type === 's3') return parseS3Settings(file, files);
+  if (type !== 'directory')
+    throw file.error(`unknown type ${JSON.stringify(type)}`, 'Use "directory" or "s3".');
+  file.allowKeys(['type', 'path']);
+  return { kind: 'directory', path: file.path('path') };
+};
+
+/** Typed access to the fields of a store file. */
+class StoreFile {
+  readonly #path: string;
+  readonly #fields: Readonly<Record<string, unknown>>;
+
+  constructor(path: string, text: string) {
+    this.#path = path;
+    let value: unknown;
+    try {
+      value = JSON.parse(text);
+    } catch {
+      // The parser's message may quote a secret.
+      throw this.error('invalid JSON', 'Check its syntax.');
+    }
+    if (typeof value !== 'object' || value === null || Array.isArray(value)) {
+      throw this.error(
+        'expected a JSON object',
+        'For example: {"type": "directory", "path": "/srv/backups"}',
+      );
+    }
+    this.#fields = { ...value };
+  }
+
+  error(message: string, hint: string): CodedError {
+    return new CodedError('config_invalid', `${this.#path}: ${message}`, { hint });
+  }
+
+  allowKeys(known: readonly string[]): void {
+    const unknown = Object.keys(this.#fields).find((key) => !known.includes(key));
+    if (unknown === undefined) return;
+    throw this.error(`unknown key "${unknown}"`, `Valid keys: ${known.join(', ')}.`);
+  }
+
+  /** Without a fallback, the field is required and must not be empty. */
+  string(key: string, fallback?: string): string {
+    const value = this.#fields[key] ?? fallback;
+    if (typeof value === 'string' && (value !== '' || fallback !== undefined)) return value;
+    throw this.error(`"${key}" must be a non-empty string`, `Set "${key}".`);
+  }
+
+  path(key: string): string {
+    return resolve(dirname(this.#path), this.string(key));
+  }
+
+  boolean(key: string): boolean {
+    const value = this.#fields[key] ?? false;
+    if (typeof value === 'boolean') return value;
+    throw this.error(`"${key}" must be a boolean`, 'Use true or false, without quotes.');
+  }
+}
+
+const credentialKeys = ['accessKeyId', 'secretAccessKey', 'sessionToken'];
+const s3Keys = ['type', 'endpoint', 'region', 'bucket', 'prefix', 'pathStyle', 'ca', 'insecure'];
+
+const parseS3Settings = (file: StoreFile, files: FileSystem): S3Settings => {
+  file.allowKeys([...s3Keys, ...credentialKeys]);
+  const bucket = file.string('bucket');
+  if (!/^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(bucket)) {
+    throw file.error('invalid bucket name', 'Use lowercase letters, digits, dots and hyphens.');
+  }
+  const prefix = file.string('prefix', '').replace(/^\/+|\/+$/g, '');
+  if (!/^[A-Za-z0-9._/=@-]*$/.test(prefix) || prefix.split('/').includes('..')) {
+    throw file.error('invalid prefix', 'Use letters, digits and . _ - = @ / without "..".');
+  }
+  return {
+    kind: 's3',
+    endpoint: parseEndpoint(file),
+    region: file.string('region', '') || 'us-east-1',
+    bucket,
+    prefix: prefix === '' ? '' : `${prefix}/`,
+    pathStyle: file.boolean('pathStyle'),
+    ca: file.string('ca', '') === '' ? undefined : readCaFile(file.path('ca'), files),
+    credentials: parseCredentials(file),
+  };
+};
+
+const parseEndpoint = (file: StoreFile): string => {
+  const url = URL.parse(file.string('endpoint'));
+  if (url === null || url.pathname !== '/' || url.search !== '' || url.username !== '') {
+    throw file.error(
+      '"endpoint" must be a URL without a path, query or credentials',
+      'For example: https://s3.eu-central-1.amazonaws.com',
+    );
+  }
+  if (url.protocol === 'https:') return url.origin;
+  if (url.protocol === 'http:' && file.boolean('insecure') && isLoopback(url.hostname))
+    return url.origin;
+  throw file.error(
+    '"endpoint" must use https',
+    'Plain http is allowed only on loopback, with "insecure": true.',
+  );
+};
+
+/** Incomplete credentials are an error, so a mistake cannot silently select another identity. */
+const parseCredentials = (file: StoreFile): S3Credentials | undefined => {
+  if (credentialKeys.every((key) => file.string(key, '') === '')) return undefined;
+  return {
+    accessKeyId: file.string('accessKeyId'),
+    secretAccessKey: file.string('secretAccessKey'),
+    sessionToken: file.string('sessionToken', ''),
+  };
+};
+
+const readCaFile = (path: string, files: FileSystem): string =>
+  readText(path, () => {
+    const file = files.open(path, 'read');
+    try {
+      const content = Buffer.alloc(Math.min(file.status().bytes, caFileBytesMax));
+      return content.subarray(0, file.read(content, 0));
+    } finally {
+      file.close();
+    }
+  });
+
+const readText = (path: string, read: () => Buffer): string => {
+  try {
+    return read().toString('utf8');
+  } catch (cause) {
+    if (cause instanceof CodedError) throw cause;
+    const reason = cause instanceof Error ? cause.message : String(cause);
+    throw new CodedError('config_invalid', `${path} cannot be read: ${reason}`, {
+      hint: 'Check the path and its permissions.',
+      cause,
+    });
+  }
+};

@@ -1,178 +1,228 @@
-// Backups in a bucket of whatever speaks S3: one PUT for what is small, an upload in parts for the
-// rest. A part is all that is in memory; an upload that fails is aborted, so that nobody pays for
-// its parts.
-
+// A backup store in an S3-compatible bucket. The AWS SDK signs and retries requests and finds
+// credentials. It takes about 25 MiB, so only `openStore` imports this module, on demand.
+import { Agent } from 'node:https';
+import { Readable } from 'node:stream';
+import { type CompletedPart, S3, S3ServiceException } from '@aws-sdk/client-s3';
 import { CodedError } from '#errors.ts';
-import type { BackupStore, SentFile, StoredObject } from './backup-store.ts';
-import { listPagesMax, partBytesMax, partBytesMin, partsMax } from './bounds.ts';
-import { elementText, listPageFrom } from './s3-answers.ts';
-import type { Credentials } from './signature.ts';
-import { type Question, SignedClient, type StoreEffects } from './signed-client.ts';
+import {
+  type BackupStore,
+  describeStore,
+  type S3Settings,
+  type StoredObject,
+  type UploadSource,
+} from './backup-store.ts';
 
-/** A bucket and how it is reached. */
-export interface S3Place {
-  readonly endpoint: string;
-  readonly region: string;
-  readonly bucket: string;
-  /** Before every name; empty, or ends in a slash. */
-  readonly prefix: string;
-  /** `https://host/bucket/name` in place of `https://bucket.host/name`. */
-  readonly pathStyle: boolean;
-  /** PEM; undefined: the authorities of the system. */
-  readonly ca: string | undefined;
-  readonly credentials: Credentials;
-}
+const mib = 1024 * 1024;
+/** Larger files use a multipart upload. One part is in memory at a time. */
+const partBytesMin = 8 * mib;
+const partBytesMax = 64 * mib;
+/** S3's limit on the parts of one object. */
+const partsMax = 10_000;
+/** Limit on XML responses, which the SDK buffers. */
+const responseBytesMax = 2 * mib;
+/** A page holds up to 1,000 names. */
+const listPagesMax = 100;
+const idleTimeoutMs = 30_000;
+/** Enough for the largest part at 1 Mbit/s. */
+const requestTimeoutMs = 10 * 60_000;
+const attemptsMax = 4;
 
-const nothing = new Uint8Array(0);
-
-/** How large the parts of a file are: it fits into as many as S3 takes. */
+/** The smallest part size that keeps a file within S3's limit on the number of parts. */
 export const partBytesOf = (bytes: number): number =>
   Math.min(partBytesMax, Math.max(partBytesMin, Math.ceil(bytes / partsMax)));
 
-const broken = (what: string): CodedError =>
-  new CodedError('store_failed', `the store answers without ${what}`, {
-    hint: 'It does not speak S3 as this program knows it.',
-  });
-
-/** A part of the file, as bytes of its own. */
-const readPart = (file: SentFile, at: number, bytes: number): Buffer => {
-  const part = Buffer.alloc(Math.min(bytes, file.bytes - at));
-  if (file.read(part, at) === part.length) return part;
-  throw new CodedError('storage_failed', 'the backup on this machine ends early', {
-    hint: 'Check the disk.',
-  });
-};
-
-class S3Store implements BackupStore {
+export class S3Store implements BackupStore {
   readonly description: string;
-  readonly #client: SignedClient;
-  readonly #root: string;
-  readonly #prefix: string;
-  readonly #abortClient: SignedClient;
+  readonly #settings: S3Settings;
+  readonly #signal: AbortSignal;
+  readonly #s3: S3;
 
-  constructor(place: S3Place, effects: StoreEffects) {
-    const { bucket, prefix, pathStyle, region, ca, credentials } = place;
-    const endpoint = new URL(place.endpoint);
-    this.description = `s3://${bucket}/${prefix} at ${endpoint.host}`;
-    const options = {
-      endpoint,
-      host: pathStyle ? endpoint.host : `${bucket}.${endpoint.host}`,
-      ...{ region, ca, credentials },
-    };
-    this.#client = new SignedClient({ ...options, effects });
-    // An upload is aborted also when all other work is to end.
-    const { signal } = new AbortController();
-    this.#abortClient = new SignedClient({ ...options, effects: { ...effects, signal } });
-    this.#root = pathStyle ? `/${bucket}` : '';
-    this.#prefix = prefix;
+  /** Sends no request. `signal` cancels current and future requests. */
+  constructor(settings: S3Settings, signal: AbortSignal) {
+    this.description = describeStore(settings);
+    this.#settings = settings;
+    this.#signal = signal;
+    this.#s3 = createClient(settings);
   }
 
   async list(): Promise<readonly StoredObject[]> {
+    const { bucket, prefix } = this.#settings;
     const objects: StoredObject[] = [];
     let token: string | undefined;
-    for (let page = 0; page < listPagesMax; page++) {
-      const { text } = await this.#client.ask({
-        method: 'GET',
-        path: `${this.#root}/`,
-        query: [
-          ['list-type', '2'],
-          ['prefix', this.#prefix],
-          ...(token === undefined ? [] : ([['continuation-token', token]] as const)),
-        ],
-        payload: nothing,
-      });
-      const { objects: some, next } = listPageFrom(text);
-      for (const { name, bytes } of some) {
-        if (name.startsWith(this.#prefix)) {
-          objects.push({ name: name.slice(this.#prefix.length), bytes });
-        }
+    for (let pages = 0; pages < listPagesMax; pages++) {
+      const input = { Bucket: bucket, Prefix: prefix, ContinuationToken: token };
+      const page = await this.#call((options) => this.#s3.listObjectsV2(input, options));
+      for (const { Key: key, Size: bytes } of page.Contents ?? []) {
+        if (key?.startsWith(prefix) && bytes !== undefined)
+          objects.push({ name: key.slice(prefix.length), bytes });
       }
-      if (next === undefined) return objects;
-      token = next;
+      token = page.NextContinuationToken;
+      if (page.IsTruncated !== true || token === undefined) return objects;
     }
-    throw new CodedError('store_failed', `there are too many objects under ${this.description}`, {
-      hint: 'Give the backups a prefix of their own.',
+    throw new CodedError('store_failed', `${this.description} contains too many objects to list`, {
+      hint: 'Use a dedicated prefix for backups.',
     });
   }
 
   async put(
     name: string,
-    file: SentFile,
-    onSent: (bytes: number) => void = () => undefined,
+    source: UploadSource,
+    onProgress?: (bytes: number) => void,
   ): Promise<void> {
-    if (file.bytes > partBytesMin) {
-      await this.#putInParts(name, file, onSent);
+    if (source.bytes > partBytesMin) {
+      await this.#putMultipart(name, source, onProgress);
       return;
     }
-    await this.#client.ask(this.#question('PUT', name, [], readPart(file, 0, file.bytes)));
-    onSent(file.bytes);
+    const input = { ...this.#locate(name), Body: readPart(source, 0, source.bytes) };
+    await this.#call((options) => this.#s3.putObject(input, options));
+    onProgress?.(source.bytes);
   }
 
-  get(name: string): AsyncIterable<Buffer> {
-    return this.#client.open(this.#question('GET', name));
+  async *get(name: string): AsyncGenerator<Buffer> {
+    // A large download may take hours, so only the idle timeout applies to the body.
+    const { Body: body } = await this.#call(() =>
+      this.#s3.getObject(this.#locate(name), { abortSignal: this.#signal }),
+    );
+    try {
+      if (!(body instanceof Readable)) throw new Error('the response has no body');
+      yield* body;
+    } catch (cause) {
+      const message = `the download from ${this.description} was interrupted: ${String(cause)}`;
+      throw new CodedError('store_failed', message, { hint: 'Try again.', cause });
+    }
   }
 
   async remove(name: string): Promise<void> {
-    await this.#client.ask(this.#question('DELETE', name));
+    await this.#call((options) => this.#s3.deleteObject(this.#locate(name), options));
   }
 
   close(): void {
-    this.#client.close();
-    this.#abortClient.close();
+    this.#s3.destroy();
   }
 
-  #question(
-    method: string,
+  async #putMultipart(
     name: string,
-    query: Question['query'] = [],
-    payload: Uint8Array = nothing,
-  ): Question {
-    return { method, path: `${this.#root}/${this.#prefix}${name}`, query, payload };
-  }
-
-  async #putInParts(name: string, file: SentFile, onSent: (bytes: number) => void): Promise<void> {
-    const begun = await this.#client.ask(this.#question('POST', name, [['uploads', '']]));
-    const upload = elementText(begun.text, 'UploadId');
-    if (upload === undefined) throw broken('the id of an upload');
+    source: UploadSource,
+    onProgress?: (bytes: number) => void,
+  ): Promise<void> {
+    const object = this.#locate(name);
+    const created = await this.#call((options) => this.#s3.createMultipartUpload(object, options));
+    const upload = { ...object, UploadId: created.UploadId };
     try {
-      const tags = await this.#sendParts(name, file, upload, onSent);
-      const parts = tags.map(
-        (tag, at) => `<Part><PartNumber>${at + 1}</PartNumber><ETag>${tag}</ETag></Part>`,
-      );
-      const list = `<CompleteMultipartUpload>${parts.join('')}</CompleteMultipartUpload>`;
-      const query = [['uploadId', upload]] as const;
-      await this.#client.ask(this.#question('POST', name, query, Buffer.from(list)));
+      const parts: CompletedPart[] = [];
+      const partBytes = partBytesOf(source.bytes);
+      for (let offset = 0; offset < source.bytes; offset += partBytes) {
+        const part = {
+          ...upload,
+          PartNumber: parts.length + 1,
+          Body: readPart(source, offset, partBytes),
+        };
+        const response = await this.#call((options) => this.#s3.uploadPart(part, options));
+        parts.push({ PartNumber: part.PartNumber, ETag: response.ETag });
+        onProgress?.(offset + part.Body.length);
+      }
+      const input = { ...upload, MultipartUpload: { Parts: parts } };
+      await this.#call((options) => this.#s3.completeMultipartUpload(input, options));
     } catch (error) {
-      const abort = this.#question('DELETE', name, [['uploadId', upload]]);
-      await this.#abortClient.ask(abort).catch(() => undefined);
+      // Abandoned parts are billed, so abort the upload even after cancellation.
+      const abortSignal = AbortSignal.timeout(idleTimeoutMs);
+      await this.#s3.abortMultipartUpload(upload, { abortSignal }).catch(() => undefined);
       throw error;
     }
   }
 
-  async #sendParts(
-    name: string,
-    file: SentFile,
-    upload: string,
-    onSent: (bytes: number) => void,
-  ): Promise<readonly string[]> {
-    const tags: string[] = [];
-    const partBytes = partBytesOf(file.bytes);
-    for (let at = 0; at < file.bytes; at += partBytes) {
-      const part = readPart(file, at, partBytes);
-      const query = [
-        ['partNumber', String(tags.length + 1)],
-        ['uploadId', upload],
-      ] as const;
-      const { headers } = await this.#client.ask(this.#question('PUT', name, query, part));
-      const tag = headers.etag;
-      if (tag === undefined || /[<>&]/.test(tag)) throw broken('the tag of a part');
-      tags.push(tag);
-      onSent(at + part.length);
+  #locate(name: string) {
+    return { Bucket: this.#settings.bucket, Key: this.#settings.prefix + name };
+  }
+
+  /** Runs an SDK call with a deadline that covers its retries, and translates its error. */
+  async #call<T>(request: (options: { abortSignal: AbortSignal }) => Promise<T>): Promise<T> {
+    const deadline = AbortSignal.timeout(attemptsMax * requestTimeoutMs);
+    try {
+      return await request({ abortSignal: AbortSignal.any([this.#signal, deadline]) });
+    } catch (error) {
+      throw storeError(this.description, error);
     }
-    return tags;
   }
 }
 
-/** Opens it; nothing is asked yet. */
-export const openS3Store = (place: S3Place, effects: StoreEffects): BackupStore =>
-  new S3Store(place, effects);
+const createClient = ({ endpoint, region, pathStyle, ca, credentials }: S3Settings): S3 => {
+  const client = new S3({
+    endpoint,
+    region,
+    forcePathStyle: pathStyle,
+    ...(credentials === undefined ? {} : { credentials: { ...credentials } }),
+    maxAttempts: attemptsMax,
+    // The SDK rejects an explicit endpoint if the environment enables either of these.
+    useFipsEndpoint: false,
+    useDualstackEndpoint: false,
+    // Many S3-compatible services lack CRC checksums. The signature and the manifest each include
+    // a SHA-256 of the content.
+    requestChecksumCalculation: 'WHEN_REQUIRED',
+    responseChecksumValidation: 'WHEN_REQUIRED',
+    expectContinueHeader: false,
+    requestHandler: {
+      httpsAgent: new Agent({ keepAlive: true, minVersion: 'TLSv1.2', ca }),
+      connectionTimeout: idleTimeoutMs,
+      socketTimeout: idleTimeoutMs,
+      requestTimeout: requestTimeoutMs,
+      throwOnRequestTimeout: true,
+    },
+  });
+  client.middlewareStack.add(
+    (next, { commandName }) =>
+      async (args) => {
+        const result = await next(args);
+        const response = result.response as { statusCode: number; body: Readable };
+        const isDownload = commandName === 'GetObjectCommand' && response.statusCode < 300;
+        if (!isDownload) response.body = Readable.from(limitSize(response.body));
+        return result;
+      },
+    { name: 'limitResponseSize', step: 'deserialize', priority: 'low' },
+  );
+  return client;
+};
+
+async function* limitSize(body: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  let bytes = 0;
+  for await (const chunk of body) {
+    bytes += chunk.length;
+    if (bytes > responseBytesMax) throw new Error(`the response exceeds ${responseBytesMax} bytes`);
+    yield chunk;
+  }
+}
+
+const readPart = (source: UploadSource, offset: number, bytes: number): Buffer => {
+  const part = Buffer.alloc(Math.min(bytes, source.bytes - offset));
+  if (source.read(part, offset) === part.length) return part;
+  throw new CodedError('storage_failed', 'the local backup file is truncated', {
+    hint: 'Check the disk.',
+  });
+};
+
+const hints: readonly (readonly [errorCode: RegExp, hint: string])[] = [
+  [
+    /CredentialsProvider/,
+    'Set "accessKeyId" and "secretAccessKey" in the store file, or provide AWS credentials through the environment, a profile or an IAM role.',
+  ],
+  [/RequestTimeTooSkewed/, "Synchronize this machine's clock."],
+  [/SignatureDoesNotMatch/, 'Check "secretAccessKey" and "region" in the store file.'],
+  [/InvalidAccessKeyId/, 'Check "accessKeyId" in the store file.'],
+  [/AccessDenied/, 'Allow the credentials to list, read, write and delete under the prefix.'],
+  [/NoSuchBucket/, 'Create the bucket first.'],
+  [/Redirect|AuthorizationHeader/, 'Set the endpoint and region to those of the bucket.'],
+  [/CERT|SELF_SIGNED|UNABLE_TO_/, 'Set "ca" in the store file to the CA of the endpoint.'],
+];
+
+/** The SDK's error is not attached as the cause: it can quote the request and its session token. */
+const storeError = (store: string, cause: unknown): CodedError => {
+  const error: NodeJS.ErrnoException = cause instanceof Error ? cause : new Error(String(cause));
+  const code = error.code ?? error.name;
+  const status =
+    cause instanceof S3ServiceException ? `HTTP ${cause.$metadata.httpStatusCode}, ` : '';
+  const detail = error.message.replace(/\n.*/s, '').slice(0, 300);
+  const hint = hints.find(([pattern]) => pattern.test(code))?.[1];
+  return new CodedError('store_failed', `request to ${store} failed: ${status}${code}: ${detail}`, {
+    hint: hint ?? 'Check that the store is running and that "endpoint" is correct.',
+  });
+};

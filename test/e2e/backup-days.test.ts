@@ -70,7 +70,7 @@ test('backups: taken by the leader when something changed; a new cluster begins 
         const status = await statusOf(first, 0);
         return status.alarms.some(({ name }) => name === 'backup_failed') && status;
       });
-      assert.match(failing.backups.last_failure?.error ?? '', /AccessDenied.*prefix of the store/);
+      assert.match(failing.backups.last_failure?.error ?? '', /AccessDenied.*under the prefix/);
       assert.doesNotMatch(JSON.stringify(failing), /test\/secret/);
       const metrics = (await first.ask(0, '/metrics')).text;
       assert.match(metrics, /stockade_backup_runs_total\{result="failed"\} [1-9]/);

@@ -43,7 +43,7 @@ test('backups over three leaders: each by who leads, none twice, none of what di
   const store = join(nodes.folder, '..', 'store');
   mkdirSync(store);
   const storeFile = join(nodes.folder, '..', 'store.json');
-  writeFileSync(storeFile, JSON.stringify({ type: 'folder', path: store }));
+  writeFileSync(storeFile, JSON.stringify({ type: 'directory', path: store }));
   const more = [
     ...['--backup.auto.store', storeFile, '--backup.auto.interval', '1s'],
     // Who leads is to change when it is told to, and not before.

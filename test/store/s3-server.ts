@@ -1,6 +1,5 @@
-// A store that speaks as much of S3 as the program does, and believes nothing: it derives every
-// signature by itself from the bytes that came over the wire, refuses old dates, other payloads,
-// unsigned headers and uploads that S3 would refuse. It can be told to fail at any request.
+// A minimal S3 server with fault injection. It verifies each SigV4 signature, payload hash and
+// timestamp independently of the client, and enforces the rules for multipart uploads.
 import { createHash, createHmac, randomBytes } from 'node:crypto';
 import { createServer as createPlain, type IncomingMessage, type ServerResponse } from 'node:http';
 import { createServer as createSecure } from 'node:https';
@@ -8,29 +7,27 @@ import type { AddressInfo } from 'node:net';
 import type { TestContext } from 'node:test';
 import { testCertificate } from '../http/test-front.ts';
 
-/** A request as the store saw it. */
-interface Seen {
+interface RecordedRequest {
   readonly method: string;
   readonly url: string;
 }
 
-/** What it does in place of answering. */
+/** An error response, a dropped connection or a truncated download. */
 export type Fault = { readonly status: number; readonly code: string } | 'drop' | 'cut';
 
-/** How it is. */
 export interface S3ServerOptions {
   readonly plain?: boolean;
   readonly accessKeyId?: string;
   readonly secretAccessKey?: string;
   readonly sessionToken?: string;
   readonly region?: string;
-  /** Names on one page of a listing. */
+  /** Page size of listings. */
   readonly pageNames?: number;
-  /** The bucket is in the host's name. */
+  /** Expect virtual-hosted-style requests. */
   readonly virtualHost?: boolean;
 }
 
-/** Of S3: what is not the last part has at least so many bytes. */
+/** S3's minimum size for every part except the last. */
 const partBytesMin = 5 * 1024 * 1024;
 const skewMsMax = 15 * 60_000;
 
@@ -39,7 +36,7 @@ interface Upload {
   readonly parts: Map<number, Buffer>;
 }
 
-class Refusal extends Error {
+class S3Error extends Error {
   readonly status: number;
   readonly code: string;
 
@@ -52,7 +49,7 @@ class Refusal extends Error {
 
 const hex = (bytes: Buffer | string): string => createHash('sha256').update(bytes).digest('hex');
 
-/** RFC 3986, byte by byte: nothing here is taken from the program. */
+/** Percent-encoding as in RFC 3986. */
 const percent = (text: string): string =>
   [...Buffer.from(text, 'utf8')]
     .map((byte) => {
@@ -63,7 +60,7 @@ const percent = (text: string): string =>
     })
     .join('');
 
-/** Undefined: whoever asked is gone. */
+/** Returns undefined if the client disconnected. */
 const bodyOf = async (request: IncomingMessage): Promise<Buffer | undefined> => {
   const chunks: Buffer[] = [];
   try {
@@ -77,15 +74,15 @@ const bodyOf = async (request: IncomingMessage): Promise<Buffer | undefined> => 
 export class S3Server {
   readonly objects = new Map<string, Buffer>();
   readonly uploads = new Map<string, Upload>();
-  readonly seen: Seen[] = [];
+  readonly seen: RecordedRequest[] = [];
   readonly bucket = 'backups';
   readonly ca: string;
   endpoint = '';
-  /** Asked before each request; a fault it gives is what happens. */
-  fault: (request: Seen) => Fault | undefined = () => undefined;
-  /** By how much its clock is ahead. */
+  /** Selects the fault to inject into a request, if any. */
+  fault: (request: RecordedRequest) => Fault | undefined = () => undefined;
+  /** Offset of the server's clock. */
   aheadMs = 0;
-  /** Most bytes of one request. */
+  /** The largest request body received. */
   bodyBytesMax = 0;
   readonly #options: Required<S3ServerOptions>;
   readonly #server;
@@ -104,12 +101,12 @@ export class S3Server {
     const certificate = testCertificate();
     this.ca = certificate.ca;
     const answer = (request: IncomingMessage, response: ServerResponse): void => {
-      void this.#answer(request, response);
+      void this.#handle(request, response);
     };
     this.#server = this.#options.plain
       ? createPlain(answer)
       : createSecure({ cert: certificate.cert, key: certificate.key }, answer);
-    // One that ends an idle connection while a request comes would cost that request an attempt.
+    // Closing an idle connection could race with a request and cause an extra retry.
     this.#server.keepAliveTimeout = 0;
   }
 
@@ -127,7 +124,7 @@ export class S3Server {
     return store;
   }
 
-  /** The file that a node is given. */
+  /** The contents of a store file for this server. */
   settings(more: Readonly<Record<string, unknown>> = {}): Readonly<Record<string, unknown>> {
     const { accessKeyId, secretAccessKey, region } = this.#options;
     return {
@@ -138,7 +135,7 @@ export class S3Server {
     };
   }
 
-  async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #handle(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const body = await bodyOf(request);
     if (body === undefined) return;
     this.bodyBytesMax = Math.max(this.bodyBytesMax, body.length);
@@ -150,44 +147,44 @@ export class S3Server {
       return;
     }
     try {
-      if (typeof fault === 'object') throw new Refusal(fault.status, fault.code);
+      if (typeof fault === 'object') throw new S3Error(fault.status, fault.code);
       this.#authenticate(request, body);
       this.#serve(request, body, response, fault === 'cut');
     } catch (error) {
-      if (!(error instanceof Refusal)) throw error;
+      if (!(error instanceof S3Error)) throw error;
       response.writeHead(error.status, { 'content-type': 'application/xml' });
       response.end(`<Error><Code>${error.code}</Code><Message>${error.message}</Message></Error>`);
     }
   }
 
-  /** Task 1 to 4 of the documentation, from what came over the wire. */
+  /** Recomputes the signature from the received request. */
   #authenticate({ method, url = '', headers }: IncomingMessage, body: Buffer): void {
     const { accessKeyId, secretAccessKey, sessionToken, region } = this.#options;
-    const said =
-      /^AWS4-HMAC-SHA256 Credential=([^,]+),SignedHeaders=([^,]+),Signature=(\w{64})$/.exec(
+    const authorization =
+      /^AWS4-HMAC-SHA256 Credential=([^,]+), ?SignedHeaders=([^,]+), ?Signature=(\w{64})$/.exec(
         headers.authorization ?? '',
       );
-    if (said === null) throw new Refusal(403, 'AccessDenied', 'no signature');
-    const [, credential = '', names = '', signature = ''] = said;
+    if (authorization === null) throw new S3Error(403, 'AccessDenied', 'no signature');
+    const [, credential = '', names = '', signature = ''] = authorization;
     const [key, day = '', where, service, end] = credential.split('/');
-    if (key !== accessKeyId) throw new Refusal(403, 'InvalidAccessKeyId');
+    if (key !== accessKeyId) throw new S3Error(403, 'InvalidAccessKeyId');
     const time = String(headers['x-amz-date']);
     const scoped = where === region && service === 's3' && end === 'aws4_request';
-    if (!scoped || !time.startsWith(day)) throw new Refusal(400, 'AuthorizationHeaderMalformed');
+    if (!scoped || !time.startsWith(day)) throw new S3Error(400, 'AuthorizationHeaderMalformed');
     const at = Date.parse(
       time.replace(/^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z$/, '$1-$2-$3T$4:$5:$6Z'),
     );
     if (!(Math.abs(Date.now() + this.aheadMs - at) < skewMsMax)) {
-      throw new Refusal(403, 'RequestTimeTooSkewed');
+      throw new S3Error(403, 'RequestTimeTooSkewed');
     }
     if (String(headers['x-amz-security-token'] ?? '') !== sessionToken) {
-      throw new Refusal(403, 'InvalidToken');
+      throw new S3Error(403, 'InvalidToken');
     }
     const signed = names.split(';');
     const must = ['host', ...Object.keys(headers).filter((name) => name.startsWith('x-amz-'))];
-    if (must.some((name) => !signed.includes(name))) throw new Refusal(403, 'AccessDenied');
+    if (must.some((name) => !signed.includes(name))) throw new S3Error(403, 'AccessDenied');
     const payload = String(headers['x-amz-content-sha256']);
-    if (payload !== hex(body)) throw new Refusal(400, 'XAmzContentSHA256Mismatch');
+    if (payload !== hex(body)) throw new S3Error(400, 'XAmzContentSHA256Mismatch');
     const [path = '', query = ''] = url.split('?');
     const pairs = query === '' ? [] : query.split('&').map((pair) => pair.split('='));
     const canonicalQuery = pairs
@@ -207,7 +204,7 @@ export class S3Server {
     }
     const text = `AWS4-HMAC-SHA256\n${time}\n${scope}\n${hex(canonical)}`;
     const right = createHmac('sha256', secret).update(text).digest('hex');
-    if (signature !== right) throw new Refusal(403, 'SignatureDoesNotMatch');
+    if (signature !== right) throw new S3Error(403, 'SignatureDoesNotMatch');
   }
 
   #serve(
@@ -221,7 +218,7 @@ export class S3Server {
     const root = this.#options.virtualHost ? '/' : `/${this.bucket}/`;
     const host = String(headers.host).split('.')[0];
     if (!path.startsWith(root) || (this.#options.virtualHost && host !== this.bucket)) {
-      throw new Refusal(404, 'NoSuchBucket');
+      throw new S3Error(404, 'NoSuchBucket');
     }
     const key = path.slice(root.length);
     const xml = (text: string): void => {
@@ -230,13 +227,13 @@ export class S3Server {
     };
     const uploadId = searchParams.get('uploadId');
     const upload = uploadId === null ? undefined : this.uploads.get(uploadId);
-    if (uploadId !== null && upload?.key !== key) throw new Refusal(404, 'NoSuchUpload');
+    if (uploadId !== null && upload?.key !== key) throw new S3Error(404, 'NoSuchUpload');
     const asked = `${method} ${upload === undefined ? '' : 'upload'}`.trim();
     switch (asked) {
       case 'GET': {
         if (key === '') return xml(this.#list(searchParams));
         const object = this.objects.get(key);
-        if (object === undefined) throw new Refusal(404, 'NoSuchKey');
+        if (object === undefined) throw new S3Error(404, 'NoSuchKey');
         response.writeHead(200, { 'content-length': object.length });
         if (!cut) return void response.end(object);
         return response.write(object.subarray(0, object.length / 2), () => response.destroy());
@@ -248,7 +245,7 @@ export class S3Server {
         this.objects.delete(key);
         return void response.writeHead(204).end();
       case 'POST': {
-        if (!searchParams.has('uploads')) throw new Refusal(400, 'InvalidRequest');
+        if (!searchParams.has('uploads')) throw new S3Error(400, 'InvalidRequest');
         const id = `${randomBytes(8).toString('hex')}&+`;
         this.uploads.set(id, { key, parts: new Map() });
         return xml(`<R><UploadId>${id.replace('&', '&amp;')}</UploadId></R>`);
@@ -265,12 +262,12 @@ export class S3Server {
           `<CompleteMultipartUploadResult><Key>${key}</Key></CompleteMultipartUploadResult>`,
         );
       default:
-        throw new Refusal(405, 'MethodNotAllowed');
+        throw new S3Error(405, 'MethodNotAllowed');
     }
   }
 
   #list(parameters: URLSearchParams): string {
-    if (parameters.get('list-type') !== '2') throw new Refusal(400, 'InvalidArgument');
+    if (parameters.get('list-type') !== '2') throw new S3Error(400, 'InvalidArgument');
     const prefix = parameters.get('prefix') ?? '';
     const after = parameters.get('continuation-token') ?? '';
     const names = [...this.objects.keys()]
@@ -289,18 +286,20 @@ export class S3Server {
 
   #complete(id: string, list: string): void {
     const upload = this.uploads.get(id);
-    if (upload === undefined) throw new Refusal(404, 'NoSuchUpload');
-    const named = [...list.matchAll(/<PartNumber>(\d+)<\/PartNumber><ETag>"?(\w+)"?<\/ETag>/g)];
-    const bodies = named.map(([, number, tag], at) => {
+    if (upload === undefined) throw new S3Error(404, 'NoSuchUpload');
+    const named = list.split('<Part>').slice(1);
+    const bodies = named.map((xml, at) => {
+      const number = /<PartNumber>(\d+)</.exec(xml)?.[1];
+      const tag = /<ETag>(?:"|&quot;)(\w+)/.exec(xml)?.[1];
       const part = upload.parts.get(Number(number));
-      if (Number(number) !== at + 1) throw new Refusal(400, 'InvalidPartOrder');
+      if (Number(number) !== at + 1) throw new S3Error(400, 'InvalidPartOrder');
       if (part === undefined || hex(part).slice(0, 32) !== tag)
-        throw new Refusal(400, 'InvalidPart');
+        throw new S3Error(400, 'InvalidPart');
       const isLast = at === named.length - 1;
-      if (!isLast && part.length < partBytesMin) throw new Refusal(400, 'EntityTooSmall');
+      if (!isLast && part.length < partBytesMin) throw new S3Error(400, 'EntityTooSmall');
       return part;
     });
-    if (bodies.length === 0) throw new Refusal(400, 'MalformedXML');
+    if (bodies.length === 0) throw new S3Error(400, 'MalformedXML');
     this.objects.set(upload.key, Buffer.concat(bodies));
     this.uploads.delete(id);
   }

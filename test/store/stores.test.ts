@@ -1,6 +1,4 @@
-// Both kinds of store: what is put comes back, in parts when it is large; faults that pass are
-// tried again, others end it, and nothing is left over. The S3 here checks every signature by
-// itself.
+// The S3 and directory stores, and the store file.
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { chmodSync, mkdirSync, readdirSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -8,16 +6,16 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import type { BackupStore, SentFile } from '#store/backup-store.ts';
-import { openFolderStore } from '#store/folder-store.ts';
-import { openS3Store, partBytesOf, type S3Place } from '#store/s3-store.ts';
-import { readStoreSettings } from '#store/store-settings.ts';
+import type { BackupStore, S3Credentials, S3Settings, UploadSource } from '#store/backup-store.ts';
+import { openDirectoryStore } from '#store/directory-store.ts';
+import { readStoreSettings } from '#store/open-store.ts';
+import { partBytesOf, S3Store } from '#store/s3-store.ts';
 import { temporaryFolder } from '../db/support.ts';
 import { S3Server, type S3ServerOptions } from './s3-server.ts';
 
 const mib = 1024 * 1024;
 
-const fileOf = (content: Buffer): SentFile => ({
+const fileOf = (content: Buffer): UploadSource => ({
   bytes: content.length,
   read: (into, position) => content.copy(into, 0, position),
 });
@@ -28,46 +26,25 @@ const contentOf = async (store: BackupStore, name: string): Promise<Buffer> => {
   return Buffer.concat(chunks);
 };
 
-interface Opened {
-  readonly store: BackupStore;
-  readonly server: S3Server;
-  readonly waits: number[];
-  readonly abort: () => void;
-}
-
-const opened = async (
+const openS3 = async (
   t: TestContext,
   options: S3ServerOptions = {},
-  place: Partial<S3Place> = {},
-): Promise<Opened> => {
+  overrides: Partial<S3Settings> = {},
+) => {
   const server = await S3Server.start(t, options);
-  const settings = server.settings() as unknown as S3Place & S3Place['credentials'];
-  const waits: number[] = [];
-  const end = new AbortController();
+  const settings = server.settings() as unknown as S3Settings & S3Credentials;
   const { accessKeyId, secretAccessKey } = settings;
-  const store = openS3Store(
-    {
-      ...settings,
-      prefix: 'own/',
-      ca: server.ca,
-      credentials: { accessKeyId, secretAccessKey, sessionToken: options.sessionToken ?? '' },
-      ...place,
-    },
-    {
-      wallMs: () => Date.now(),
-      random: () => 0,
-      wait: (ms) => {
-        waits.push(ms);
-        return Promise.resolve();
-      },
-      signal: end.signal,
-    },
+  const credentials = { accessKeyId, secretAccessKey, sessionToken: options.sessionToken ?? '' };
+  const controller = new AbortController();
+  const store = new S3Store(
+    { ...settings, kind: 's3', prefix: 'own/', ca: server.ca, credentials, ...overrides },
+    controller.signal,
   );
   t.after(() => store.close());
-  return { store, server, waits, abort: () => end.abort() };
+  return { store, server, abort: () => controller.abort() };
 };
 
-const refusal = (code: string, pattern: RegExp) => (error: unknown) => {
+const codedError = (code: string, pattern: RegExp) => (error: unknown) => {
   assert.ok(error instanceof CodedError);
   assert.equal(error.code, code);
   assert.match(`${error.message} ${error.details.hint}`, pattern);
@@ -78,8 +55,8 @@ const refusal = (code: string, pattern: RegExp) => (error: unknown) => {
 const signedPuts = (server: S3Server): number =>
   server.seen.filter(({ method }) => method === 'PUT').length;
 
-test('a small file goes in one request, is listed and comes back; removing it twice is fine', async (t) => {
-  const { store, server } = await opened(t, { sessionToken: 'temporary' });
+test('a small file is uploaded in one request, listed, downloaded and deleted idempotently', async (t) => {
+  const { store, server } = await openS3(t, { sessionToken: 'temporary' });
   server.objects.set('own/strange & <name>', Buffer.from('x'));
   server.objects.set('other/backup', Buffer.from('x'));
   const content = randomBytes(3 * mib);
@@ -102,8 +79,8 @@ test('a small file goes in one request, is listed and comes back; removing it tw
   assert.equal((await store.list()).length, 1);
 });
 
-test('a large file goes in parts, of which one at a time is in memory', async (t) => {
-  const { store, server } = await opened(t);
+test('a large file is uploaded in parts of bounded size', async (t) => {
+  const { store, server } = await openS3(t);
   const content = randomBytes(20 * mib);
   const sent: number[] = [];
   await store.put('large', fileOf(content), (bytes) => sent.push(bytes));
@@ -114,20 +91,20 @@ test('a large file goes in parts, of which one at a time is in memory', async (t
   assert.equal(partBytesOf(100e9), Math.ceil(100e9 / 10_000));
 });
 
-test('a listing of several pages is read to its end', async (t) => {
-  const { store, server } = await opened(t, { pageNames: 2 });
+test('listings follow continuation tokens', async (t) => {
+  const { store, server } = await openS3(t, { pageNames: 2 });
   for (let at = 0; at < 7; at++) server.objects.set(`own/${at}`, Buffer.from('x'));
   assert.equal((await store.list()).length, 7);
 });
 
-test('with the bucket in the host name requests are signed for that host', async (t) => {
-  const { store, server } = await opened(
+test('without pathStyle the bucket is part of the host name', async (t) => {
+  const { store, server } = await openS3(
     t,
     { virtualHost: true },
     { pathStyle: false, ca: undefined },
   );
-  // No such name resolves here, so the request ends before TLS: what it asks for is what counts.
-  await assert.rejects(store.list(), refusal('store_failed', /backups\.localhost/));
+  // The name does not resolve, so the error reveals which host was requested.
+  await assert.rejects(store.list(), codedError('store_failed', /backups\.localhost/));
   assert.equal(server.seen.length, 0);
 });
 
@@ -136,78 +113,86 @@ for (const fault of [
   { status: 429, code: 'Busy' },
   'drop',
 ] as const) {
-  test(`${typeof fault === 'string' ? fault : fault.status}: tried again with longer and longer pauses, then given up`, async (t) => {
-    const { store, server, waits } = await opened(t);
+  test(`${typeof fault === 'string' ? fault : fault.status}: a transient failure is retried, up to four attempts`, async (t) => {
+    const { store, server } = await openS3(t);
     let left = 2;
     server.fault = () => (left-- > 0 ? fault : undefined);
     await store.put('x', fileOf(Buffer.from('x')));
-    assert.deepEqual(waits, [500, 1000]);
+    assert.equal(server.seen.length, 3);
     server.fault = () => fault;
-    await assert.rejects(store.list(), refusal('store_failed', /4 times/));
-    assert.deepEqual(waits, [500, 1000, 500, 1000, 2000]);
+    await assert.rejects(
+      store.list(),
+      codedError('store_failed', new RegExp(fault === 'drop' ? 'ECONNRESET' : fault.code)),
+    );
+    assert.equal(server.seen.length, 3 + 4);
   });
 }
 
-test('a refusal is not tried again and says what to do', async (t) => {
+test('an authentication failure is not retried and has a hint', async (t) => {
   const wrong = { accessKeyId: 'TESTKEY', secretAccessKey: 'another', sessionToken: '' };
-  const { store, server, waits } = await opened(t, {}, { credentials: wrong });
+  const { store, server } = await openS3(t, {}, { credentials: wrong });
   await assert.rejects(
     store.list(),
-    refusal('store_failed', /SignatureDoesNotMatch.*secretAccessKey/),
+    codedError('store_failed', /SignatureDoesNotMatch.*secretAccessKey/),
   );
   assert.equal(server.seen.length, 1);
-  assert.deepEqual(waits, []);
 });
 
-test('a clock that is off, another region and another bucket are told apart', async (t) => {
-  const { store, server } = await opened(t);
+test('clock skew, a wrong region and a missing bucket have distinct errors', async (t) => {
+  const { store, server } = await openS3(t);
   server.aheadMs = 3_600_000;
-  await assert.rejects(store.list(), refusal('store_failed', /RequestTimeTooSkewed.*clock/));
-  const elsewhere = await opened(t, {}, { region: 'us-west-2' });
+  await assert.rejects(store.list(), codedError('store_failed', /RequestTimeTooSkewed.*clock/));
+  const elsewhere = await openS3(t, {}, { region: 'us-west-2' });
   await assert.rejects(
     elsewhere.store.list(),
-    refusal('store_failed', /AuthorizationHeaderMalformed/),
+    codedError('store_failed', /AuthorizationHeaderMalformed/),
   );
-  const other = await opened(t, {}, { bucket: 'another' });
+  const other = await openS3(t, {}, { bucket: 'another' });
   await assert.rejects(
     other.store.list(),
-    refusal('store_failed', /NoSuchBucket.*Make the bucket/),
+    codedError('store_failed', /NoSuchBucket.*Create the bucket/),
   );
 });
 
-test('a redirect is not followed: the signature is for one host', async (t) => {
-  const { store, server } = await opened(t);
+test('an oversized XML response is rejected', async (t) => {
+  const { store, server } = await openS3(t);
+  server.objects.set(`own/${'x'.repeat(3 * mib)}`, Buffer.from('x'));
+  await assert.rejects(store.list(), codedError('store_failed', /response exceeds/));
+});
+
+test('redirects are not followed', async (t) => {
+  const { store, server } = await openS3(t);
   server.fault = () => ({ status: 301, code: 'PermanentRedirect' });
-  await assert.rejects(store.list(), refusal('store_failed', /endpoint and region/));
+  await assert.rejects(store.list(), codedError('store_failed', /endpoint and region/));
   assert.equal(server.seen.length, 1);
 });
 
-test('a store whose certificate nobody vouches for is sent nothing', async (t) => {
-  const { store, server } = await opened(t, {}, { ca: undefined });
-  await assert.rejects(store.list(), refusal('store_failed', /not to be trusted.*ca/));
+test('no request is sent to a server with an untrusted certificate', async (t) => {
+  const { store, server } = await openS3(t, {}, { ca: undefined });
+  await assert.rejects(store.list(), codedError('store_failed', /certificate.*"ca"/));
   assert.equal(server.seen.length, 0);
 });
 
-test('an upload in parts that fails is aborted: no parts are left', async (t) => {
-  const { store, server } = await opened(t);
+test('a failed multipart upload is aborted', async (t) => {
+  const { store, server } = await openS3(t);
   const file = fileOf(randomBytes(20 * mib));
   server.fault = ({ url }) =>
     url.includes('partNumber=2') ? { status: 403, code: 'AccessDenied' } : undefined;
-  await assert.rejects(store.put('large', file), refusal('store_failed', /AccessDenied/));
+  await assert.rejects(store.put('large', file), codedError('store_failed', /AccessDenied/));
   assert.equal(server.uploads.size, 0);
   server.fault = ({ method, url }) =>
     method === 'POST' && url.includes('uploadId') ? { status: 200, code: 'Odd' } : undefined;
   await assert.rejects(
     store.put('large', file),
-    refusal('store_failed', /Odd/),
-    'a 200 with an error',
+    codedError('store_failed', /Odd/),
+    'an error in a 200 response',
   );
   assert.equal(server.uploads.size, 0);
   assert.equal(server.objects.size, 0);
 });
 
-test('an upload that is given up is aborted all the same', async (t) => {
-  const { store, server, abort } = await opened(t);
+test('a cancelled multipart upload is aborted', async (t) => {
+  const { store, server, abort } = await openS3(t);
   server.fault = ({ url }) => {
     if (url.includes('partNumber=2')) abort();
     return undefined;
@@ -216,23 +201,23 @@ test('an upload that is given up is aborted all the same', async (t) => {
   assert.equal(server.uploads.size, 0);
 });
 
-test('an object that ends early is an error, never a shorter object', async (t) => {
-  const { store, server } = await opened(t);
+test('a truncated download is an error', async (t) => {
+  const { store, server } = await openS3(t);
   server.objects.set('own/x', randomBytes(4 * mib));
   server.fault = ({ method }) => (method === 'GET' ? 'cut' : undefined);
-  await assert.rejects(contentOf(store, 'x'), refusal('store_failed', /broke off/));
+  await assert.rejects(contentOf(store, 'x'), codedError('store_failed', /interrupted/));
 });
 
-test('a folder takes files whole, private, and only when it is there', async (t) => {
-  const folder = temporaryFolder(t);
-  const store = openFolderStore(folder, systemFiles);
+test('a directory store writes private files atomically and requires an existing directory', async (t) => {
+  const directory = temporaryFolder(t);
+  const store = openDirectoryStore(directory, systemFiles);
   const content = randomBytes(3 * mib);
   await store.put('x', fileOf(content));
   await store.put('x', fileOf(content));
   assert.deepEqual(await contentOf(store, 'x'), content);
-  assert.equal(statSync(join(folder, 'x')).mode & 0o777, 0o600);
-  mkdirSync(join(folder, 'folder'));
-  symlinkSync('/etc/passwd', join(folder, 'link'));
+  assert.equal(statSync(join(directory, 'x')).mode & 0o777, 0o600);
+  mkdirSync(join(directory, 'directory'));
+  symlinkSync('/etc/passwd', join(directory, 'link'));
   assert.deepEqual(await store.list(), [{ name: 'x', bytes: content.length }]);
   const broken = {
     bytes: 10,
@@ -240,67 +225,71 @@ test('a folder takes files whole, private, and only when it is there', async (t)
       throw new Error('the disk');
     },
   };
-  await assert.rejects(store.put('y', broken), refusal('store_failed', /the disk/));
+  await assert.rejects(store.put('y', broken), codedError('store_failed', /the disk/));
   await store.remove('x');
   await store.remove('x');
-  assert.deepEqual(readdirSync(folder).sort(), ['folder', 'link']);
-  const none = openFolderStore(join(folder, 'none'), systemFiles);
-  await assert.rejects(none.put('x', fileOf(content)), refusal('store_failed', /no such folder/));
+  assert.deepEqual(readdirSync(directory).sort(), ['directory', 'link']);
+  const none = openDirectoryStore(join(directory, 'none'), systemFiles);
+  await assert.rejects(
+    none.put('x', fileOf(content)),
+    codedError('store_failed', /no such directory/),
+  );
 });
 
-test('the file of a store: private, without unknown keys, over TLS unless it says otherwise on loopback', (t) => {
-  const folder = temporaryFolder(t);
-  const path = join(folder, 'store.json');
-  const read = (content: unknown, environment = {}) => {
+test('a store file must be private and valid, and use TLS except on loopback', (t) => {
+  const directory = temporaryFolder(t);
+  const path = join(directory, 'store.json');
+  const read = (content: unknown) => {
     writeFileSync(path, typeof content === 'string' ? content : JSON.stringify(content), {
       mode: 0o600,
     });
-    return readStoreSettings(path, environment, systemFiles);
+    return readStoreSettings(path, systemFiles);
   };
   const s3 = {
-    ...{ type: 's3', endpoint: 'https://s3.example', bucket: 'own-backups', prefix: '/prod/' },
-    ...{ accessKeyId: 'A', secretAccessKey: 'S' },
+    type: 's3',
+    endpoint: 'https://s3.example',
+    bucket: 'own-backups',
+    prefix: '/prod/',
+    accessKeyId: 'A',
+    secretAccessKey: 'S',
   };
   assert.deepEqual(read(s3), {
-    ...{ kind: 's3', endpoint: 'https://s3.example', region: 'us-east-1', bucket: 'own-backups' },
-    ...{ prefix: 'prod/', pathStyle: false, ca: undefined },
+    kind: 's3',
+    endpoint: 'https://s3.example',
+    region: 'us-east-1',
+    bucket: 'own-backups',
+    prefix: 'prod/',
+    pathStyle: false,
+    ca: undefined,
     credentials: { accessKeyId: 'A', secretAccessKey: 'S', sessionToken: '' },
   });
-  assert.deepEqual(read({ type: 'folder', path: 'b' }), {
-    kind: 'folder',
-    path: join(folder, 'b'),
+  assert.deepEqual(read({ type: 'directory', path: 'b' }), {
+    kind: 'directory',
+    path: join(directory, 'b'),
   });
   const wrong: readonly (readonly [unknown, RegExp])[] = [
-    ['{', /not JSON/],
-    ['[]', /no object/],
-    [{ type: 'gcs' }, /no type "gcs"/],
-    [{ type: 'folder' }, /path is no text/],
-    [{ type: 'folder', path: 'b', bucket: 'x' }, /no bucket here/],
-    [{ ...s3, acessKeyId: 'A' }, /no acessKeyId/],
-    [{ ...s3, endpoint: 'http://s3.example' }, /not https/],
-    [{ ...s3, endpoint: 'http://127.0.0.1:9000' }, /not https/],
-    [{ ...s3, endpoint: 'http://s3.example', insecure: true }, /not https/],
-    [{ ...s3, endpoint: 'https://s3.example/path' }, /endpoint is none/],
-    [{ ...s3, endpoint: 'https://u:p@s3.example' }, /endpoint is none/],
-    [{ ...s3, bucket: '../x' }, /bucket is no name/],
+    ['{', /invalid JSON/],
+    ['[]', /expected a JSON object/],
+    [{ type: 'gcs' }, /unknown type "gcs"/],
+    [{ type: 'directory' }, /"path" must be/],
+    [{ type: 'directory', path: 'b', bucket: 'x' }, /unknown key "bucket"/],
+    [{ ...s3, acessKeyId: 'A' }, /unknown key "acessKeyId"/],
+    [{ ...s3, endpoint: 'http://s3.example' }, /must use https/],
+    [{ ...s3, endpoint: 'http://127.0.0.1:9000' }, /must use https/],
+    [{ ...s3, endpoint: 'http://s3.example', insecure: true }, /must use https/],
+    [{ ...s3, endpoint: 'https://s3.example/path' }, /must be a URL/],
+    [{ ...s3, endpoint: 'https://u:p@s3.example' }, /must be a URL/],
+    [{ ...s3, bucket: '../x' }, /invalid bucket/],
     [{ ...s3, prefix: 'a/../b' }, /prefix/],
     [{ ...s3, pathStyle: 'yes' }, /pathStyle/],
-    [{ ...s3, accessKeyId: '' }, /no key/],
+    [{ ...s3, accessKeyId: '' }, /"accessKeyId" must be/],
     [{ ...s3, ca: 'none.pem' }, /cannot be read/],
   ];
   for (const [content, pattern] of wrong) assert.throws(() => read(content), pattern);
   const clear = read({ ...s3, endpoint: 'http://127.0.0.1:9000', insecure: true });
   assert.equal(clear.kind === 's3' && clear.endpoint, 'http://127.0.0.1:9000');
   const { accessKeyId: _id, secretAccessKey: _key, ...keyless } = s3;
-  const environment = {
-    AWS_ACCESS_KEY_ID: 'E',
-    AWS_SECRET_ACCESS_KEY: 'F',
-    AWS_SESSION_TOKEN: 'G',
-  };
-  const taken = read(keyless, environment);
-  assert.deepEqual(taken.kind === 's3' && taken.credentials, {
-    ...{ accessKeyId: 'E', secretAccessKey: 'F', sessionToken: 'G' },
-  });
+  assert.deepEqual(read(keyless), { ...read(s3), credentials: undefined });
   chmodSync(path, 0o640);
-  assert.throws(() => readStoreSettings(path, {}, systemFiles), /mode 0640/);
+  assert.throws(() => readStoreSettings(path, systemFiles), /mode 0640/);
 });

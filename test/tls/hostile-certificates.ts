@@ -66,8 +66,8 @@ export interface Leaf {
   readonly key: string;
 }
 
-export const uriOf = (name: string, kind = 'node', ofCluster: string = cluster): string =>
-  `spiffe://${ofCluster}/${kind}/${name}`;
+export const uriOf = (name: string, kind = 'node', filterByCluster: string = cluster): string =>
+  `spiffe://${filterByCluster}/${kind}/${name}`;
 
 /** Exactly these URIs, as they are. */
 export const urisOf = (...uris: readonly string[]): DerValue =>

@@ -3,7 +3,7 @@
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError } from '#errors.ts';
-import { backupsIn, type ListedBackup } from '#store/catalogue.ts';
+import { completeBackups, type ListedBackup } from '#store/catalog.ts';
 import { tableText } from '#table.ts';
 import { storeOption, withStore } from './open-store-file.ts';
 
@@ -23,7 +23,7 @@ const run = async (input: CommandInput): Promise<number> => {
   if (!input.given('store')) {
     throw new CodedError('usage', '--store is missing', { hint: `For example: ${example}` });
   }
-  const backups = backupsIn(await withStore(input, (store) => store.list()));
+  const backups = completeBackups(await withStore(input, (store) => store.list()));
   process.stdout.write(
     input.on('json')
       ? `${JSON.stringify(backups, undefined, 2)}\n`

@@ -1,11 +1,10 @@
 // The store that a command is told of with `--store FILE`: the file that nodes have.
+
 import { resolve } from 'node:path';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { processEnvironment } from '#node/process-environment.ts';
 import type { BackupStore } from '#store/backup-store.ts';
-import { openStore } from '#store/open-store.ts';
-import { readStoreSettings } from '#store/store-settings.ts';
+import { openStore, readStoreSettings } from '#store/open-store.ts';
 
 /** Names the file. */
 export const storeOption: CommandOption = {
@@ -22,8 +21,8 @@ export const withStore = async <Value>(
   work: (store: BackupStore) => Promise<Value>,
 ): Promise<Value> => {
   const path = resolve(input.text('store'));
-  const settings = readStoreSettings(path, processEnvironment(), systemFiles);
-  const store = openStore(settings, systemFiles, new AbortController().signal);
+  const settings = readStoreSettings(path, systemFiles);
+  const store = await openStore(settings, systemFiles, new AbortController().signal);
   try {
     return await work(store);
   } finally {

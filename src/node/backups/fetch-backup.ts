@@ -1,6 +1,7 @@
 // Takes a backup out of a store, or from a file, into a file of this machine, and looks whether it
 // is what it should be, before anybody uses it: size and digest of what was stored, a sound
 // database, and the content hash of the state that it was taken from.
+
 import { createHash } from 'node:crypto';
 import { dirname } from 'node:path';
 import { removeBackupFile } from '#db/backup/backup-copy.ts';
@@ -10,8 +11,7 @@ import { requireRoom } from '#db/image/require-room.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
 import type { BackupStore } from '#store/backup-store.ts';
-import { chosenBackup, readManifest } from '#store/catalogue.ts';
-import type { Manifest } from '#store/manifest.ts';
+import { type Manifest, readManifest, selectBackup } from '#store/catalog.ts';
 
 /** Room on the disk is looked at this often while something of unknown size is written. */
 const roomEveryBytes = 16 * 1024 * 1024;
@@ -140,7 +140,7 @@ export const fetchBackup = async (
   path: string,
   files: FileSystem,
 ): Promise<FetchedBackup> => {
-  const { name } = chosenBackup(await store.list(), wanted, store.description);
+  const { name } = selectBackup(await store.list(), wanted, store.description);
   const manifest = await readManifest(store, name);
   const content = await fetchChunks(store.get(name), manifest, path, files);
   return { name, manifest, ...content };

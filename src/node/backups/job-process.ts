@@ -1,10 +1,13 @@
 // A process that works on one scheduled backup or fetches one, seen from the node: started, let go
 // of, at last killed.
+
 import { fileURLToPath } from 'node:url';
 import { frameBytesMax } from '#limits.ts';
 import { letGo } from '#node/let-go.ts';
+import { processEnvironment } from '#node/process-environment.ts';
 import { spawnChild } from '#process/child.ts';
 import { Seam } from '#process/seam.ts';
+import { credentialEnvironment } from '#store/open-store.ts';
 
 /** One that was let go of aborts its upload and removes its files; by then it is killed. */
 const cleanUpMs = 60_000;
@@ -31,6 +34,7 @@ export const startJob = (
     title,
     takesHandle: false,
     shellLimits: limits,
+    environment: credentialEnvironment(processEnvironment()),
   });
   const seam = new Seam(child.stream, { frameBytesMax, onClose: () => undefined });
   return { pid: child.pid, seam, release: letGo(child, seam, cleanUpMs) };

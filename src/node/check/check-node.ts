@@ -1,5 +1,6 @@
 // Everything about a node that can be known before it starts, one line each. The start itself
 // refuses what is wrong here; this only says all of it at once, and what will be wrong soon.
+
 import { join } from 'node:path';
 import type { FileUser } from '#auth/auth-file.ts';
 import { anonymousPermissionsDefault, authFileFrom } from '#auth/auth-file.ts';
@@ -12,8 +13,8 @@ import type { NodeEffects } from '#node/node-effects.ts';
 import { readIdentity, readPrivateText } from '#node/node-files.ts';
 import { requireLog } from '#node/store-memory.ts';
 import { openHttpsMaterial, openPeerMaterial } from '#node/tls-material.ts';
-import { describeStore } from '#store/open-store.ts';
-import { readStoreSettings } from '#store/store-settings.ts';
+import { describeStore } from '#store/backup-store.ts';
+import { readStoreSettings } from '#store/open-store.ts';
 import { endsOfHttps, endsOfPeer, type FileEnd } from '#tls/certificate-ends.ts';
 import { refuseAuthorityKeys } from './authority-keys.ts';
 import { refuseWeakening } from './environment.ts';
@@ -168,7 +169,7 @@ export const checkNode = async (options: CheckOptions): Promise<Checked> => {
       : [
           lookAt(
             'store of backups',
-            () => readStoreSettings(path, environment, files),
+            () => readStoreSettings(path, files),
             (settings) => `${describeStore(settings)}; the file is private`,
           ),
         ],

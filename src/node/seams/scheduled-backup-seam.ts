@@ -2,7 +2,7 @@
 // Settings of a store may hold its key: they go through the pipe, never through arguments.
 import type { BackupEnd, BackupProgress, BackupTask } from '#node/backups/scheduled/take-backup.ts';
 import { bytesCodec, jsonCodec, type Method, type SeamEvent } from '#process/seam.ts';
-import type { StoreSettings } from '#store/store-settings.ts';
+import type { StoreSettings } from '#store/backup-store.ts';
 import type { BackupFailed } from './backup-seam.ts';
 import { type ImagePiece, pieceCodec } from './image-seam.ts';
 

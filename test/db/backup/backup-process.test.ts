@@ -10,7 +10,7 @@ import { openBackup } from '#node/backups/open-backup.ts';
 import { execute, executed, temporaryFolder, writerIn } from '../support.ts';
 import { assertSameContent, writerWithEverything } from './support.ts';
 
-const backupsIn = (folder: string): readonly string[] => readdirSync(join(folder, 'backups'));
+const completeBackups = (folder: string): readonly string[] => readdirSync(join(folder, 'backups'));
 
 test('a file and a dump arrive whole, chunk by chunk, and leave nothing behind', async (t) => {
   const folder = temporaryFolder(t);
@@ -51,7 +51,7 @@ test('a file and a dump arrive whole, chunk by chunk, and leave nothing behind',
   t.after(() => loaded.close());
   loaded.exec(Buffer.concat(parts).toString());
   assertSameContent(folder, loaded);
-  assert.deepEqual(backupsIn(folder), []);
+  assert.deepEqual(completeBackups(folder), []);
 });
 
 test('a dump that nobody takes any more is removed, with its process', async (t) => {
@@ -64,13 +64,13 @@ test('a dump that nobody takes any more is removed, with its process', async (t)
     tables: [],
     compress: false,
   });
-  assert.equal(backupsIn(folder).length, 1);
+  assert.equal(completeBackups(folder).length, 1);
   for await (const chunk of dump.chunks) {
     assert.ok(chunk.length > 0);
     break;
   }
   await dump.ended;
-  assert.deepEqual(backupsIn(folder), []);
+  assert.deepEqual(completeBackups(folder), []);
 });
 
 test('what cannot be made is an error with its code: no database, an index that keeps no text', async (t) => {
@@ -86,7 +86,7 @@ test('what cannot be made is an error with its code: no database, an index that 
       openBackup({ folder, format: 'sql', vacuum: false, tables: [], compress }),
       (error) => error instanceof CodedError && error.code === 'bad_request',
     );
-    assert.deepEqual(backupsIn(folder), []);
+    assert.deepEqual(completeBackups(folder), []);
   }
 });
 
@@ -95,12 +95,12 @@ test('the copy of a process that is killed is removed, and no other', async (t) 
   writerWithEverything(t, folder);
   const request = { folder, format: 'sql', vacuum: false, tables: [], compress: false } as const;
   const killed = await openBackup(request);
-  const [name = ''] = backupsIn(folder);
+  const [name = ''] = completeBackups(folder);
   const other = await openBackup(request);
   process.kill(Number.parseInt(name, 10), 'SIGKILL');
   await killed.ended;
   assert.deepEqual(
-    backupsIn(folder).map((left) => left === name),
+    completeBackups(folder).map((left) => left === name),
     [false],
   );
   other.release();

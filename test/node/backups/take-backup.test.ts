@@ -17,12 +17,16 @@ import {
   type BackupTask,
   takeBackup,
 } from '#node/backups/scheduled/take-backup.ts';
-import { backupNameFrom, manifestNameOf } from '#store/backup-name.ts';
 import type { BackupStore } from '#store/backup-store.ts';
-import { backupsIn, namesToRemove, readManifest } from '#store/catalogue.ts';
-import { openFolderStore } from '#store/folder-store.ts';
-import { openStore } from '#store/open-store.ts';
-import { readStoreSettings } from '#store/store-settings.ts';
+import {
+  completeBackups,
+  expiredObjects,
+  manifestNameOf,
+  parseBackupName,
+  readManifest,
+} from '#store/catalog.ts';
+import { openDirectoryStore } from '#store/directory-store.ts';
+import { openStore, readStoreSettings } from '#store/open-store.ts';
 import { writerWithEverything } from '../../db/backup/support.ts';
 import { effects, executed, temporaryFolder } from '../../db/support.ts';
 import { S3Server } from '../../store/s3-server.ts';
@@ -92,13 +96,13 @@ const refusal = (code: string, pattern: RegExp) => (error: unknown) => {
 test('a backup holds the state that its description names; an unchanged state is not stored again', async (t) => {
   const { folder, writer, take, pass } = database(t);
   const place = temporaryFolder(t);
-  const store = openFolderStore(place, systemFiles);
+  const store = openDirectoryStore(place, systemFiles);
   const phases: string[] = [];
   const first = stored(await take(store, {}, ({ phase }) => phases.push(phase)));
   assert.deepEqual([...new Set(phases)], ['looking', 'copying', 'sending', 'verifying', 'tidying']);
   assert.equal(first.content, contentHashOf(folder));
   assert.deepEqual(readdirSync(join(folder, 'backups')), []);
-  assert.deepEqual(backupNameFrom(first.name), {
+  assert.deepEqual(parseBackupName(first.name), {
     takenMs: first.lastMs,
     cluster: cluster.slice(0, 8),
     index: writer.state.appliedIndex,
@@ -141,7 +145,7 @@ test('a backup holds the state that its description names; an unchanged state is
 test('only so many and so young backups stay, never none, and nothing of another cluster goes', async (t) => {
   const { writer, take, pass } = database(t);
   const place = temporaryFolder(t);
-  const store = openFolderStore(place, systemFiles);
+  const store = openDirectoryStore(place, systemFiles);
   const foreign = 'stockade-20200101T000000Z-ffffffff-7.sqlite.gz';
   const unfinished = `stockade-20200101T000000Z-${cluster.slice(0, 8)}-7.sqlite.gz`;
   for (const name of [foreign, `${foreign}.json`, 'notes.txt', unfinished]) {
@@ -167,9 +171,9 @@ test('only so many and so young backups stay, never none, and nothing of another
   assert.equal(last.removed, 4);
   assert.deepEqual(readdirSync(place).sort(), whole(last.name));
   const objects = await store.list();
-  const never = namesToRemove(objects, cluster, { count: 1, ageMs: 1 }, Date.now() + 999 * dayMs);
+  const never = expiredObjects(objects, cluster, { count: 1, ageMs: 1 }, Date.now() + 999 * dayMs);
   assert.deepEqual(never, [], 'the newest stays however old it is');
-  const half = namesToRemove(
+  const half = expiredObjects(
     [{ name: unfinished, bytes: 1 }, ...objects],
     cluster,
     { count: 1, ageMs: 1 },
@@ -181,7 +185,7 @@ test('only so many and so young backups stay, never none, and nothing of another
 test('a backup that the store damages is never described, and goes away', async (t) => {
   const { take } = database(t);
   const place = temporaryFolder(t);
-  const plain = openFolderStore(place, systemFiles);
+  const plain = openDirectoryStore(place, systemFiles);
   const damaging: BackupStore = {
     ...plain,
     put: async (name, file, onSent) => {
@@ -198,7 +202,7 @@ test('a backup that the store damages is never described, and goes away', async 
 test('what is fetched is refused: damaged, cut off, too long, another content, no database', async (t) => {
   const { take, folder } = database(t);
   const place = temporaryFolder(t);
-  const store = openFolderStore(place, systemFiles);
+  const store = openDirectoryStore(place, systemFiles);
   const { name } = stored(await take(store));
   const manifest = await readManifest(store, name);
   const good = readFileSync(join(place, name));
@@ -238,8 +242,8 @@ test('to a store that speaks S3: signed, verified, and a failure leaves nothing 
     JSON.stringify(server.settings({ ca: 'ca.pem', prefix: 'a/b' })),
     { mode: 0o600 },
   );
-  const settings = readStoreSettings(join(folder, 'store.json'), {}, systemFiles);
-  const store = openStore(settings, systemFiles, new AbortController().signal);
+  const settings = readStoreSettings(join(folder, 'store.json'), systemFiles);
+  const store = await openStore(settings, systemFiles, new AbortController().signal);
   t.after(() => store.close());
   const { name, content } = stored(await take(store));
   assert.deepEqual([...server.objects.keys()].sort(), [`a/b/${name}`, `a/b/${name}.json`]);
@@ -254,13 +258,13 @@ test('to a store that speaks S3: signed, verified, and a failure leaves nothing 
     method === 'DELETE' ? { status: 403, code: 'AccessDenied' } : undefined;
   const kept = stored(await take(store, { keep: { count: 1, ageMs: undefined } }));
   assert.match(kept.tidyingFailed, /AccessDenied/, 'the backup counts all the same');
-  assert.equal(backupsIn(await store.list()).length, 2);
+  assert.equal(completeBackups(await store.list()).length, 2);
 });
 
 test('a description that is not one is refused', async (t) => {
   const { take } = database(t);
   const place = temporaryFolder(t);
-  const store = openFolderStore(place, systemFiles);
+  const store = openDirectoryStore(place, systemFiles);
   const { name } = stored(await take(store));
   const path = join(place, manifestNameOf(name));
   const good = JSON.parse(readFileSync(path, 'utf8')) as Record<string, unknown>;
@@ -276,7 +280,7 @@ test('a description that is not one is refused', async (t) => {
   ];
   for (const content of wrong) {
     writeFileSync(path, typeof content === 'string' ? content : JSON.stringify(content));
-    await assert.rejects(readManifest(store, name), refusal('backup_invalid', /description of/));
+    await assert.rejects(readManifest(store, name), refusal('backup_invalid', /manifest of/));
   }
   assert.ok(wholeSecond(Number(good['takenMs'])) === good['takenMs']);
 });

@@ -51,7 +51,7 @@ const contentFrom = async (
     const { rows, digest } = await fetchChunks(stream, undefined, path, files);
     return { name: basename(origin.path), rows, content: digest };
   }
-  const store = openStore(origin.store, files, givenUp.signal);
+  const store = await openStore(origin.store, files, givenUp.signal);
   try {
     const { name, rows, digest } = await fetchBackup(store, origin.name, path, files);
     return { name, rows, content: digest };

@@ -11,9 +11,8 @@ import { proposeFileStep } from '#http/data/propose-step.ts';
 import type { RestoreConfig } from '#node/backup-config.ts';
 import type { Logger } from '#node/logger.ts';
 import type { NodeEffects } from '#node/node-effects.ts';
-import { processEnvironment } from '#node/process-environment.ts';
 import type { BackupOrigin } from '#node/seams/scheduled-backup-seam.ts';
-import { readStoreSettings } from '#store/store-settings.ts';
+import { readStoreSettings } from '#store/open-store.ts';
 import { type OpenFetched, openFetched } from './open-fetched.ts';
 import { hasRestoreMark, removeRestoreMark, writeRestoreMark } from './restore-mark.ts';
 
@@ -125,7 +124,7 @@ const answered = async (
 const originOf = ({ from }: RestoreConfig, effects: NodeEffects): BackupOrigin => {
   if (from.kind === 'file') return from;
   const { storeFile, name } = from;
-  const store = readStoreSettings(storeFile, processEnvironment(), effects.files);
+  const store = readStoreSettings(storeFile, effects.files);
   return { kind: 'store', store, name };
 };
 

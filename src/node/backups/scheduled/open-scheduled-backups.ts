@@ -4,9 +4,9 @@ import type { NodeConfig } from '#node/config.ts';
 import type { FolderIdentity } from '#node/identity-file.ts';
 import type { Logger } from '#node/logger.ts';
 import type { NodeEffects } from '#node/node-effects.ts';
-import { processEnvironment } from '#node/process-environment.ts';
 import { version } from '#node/version.ts';
-import { readStoreSettings, type StoreSettings } from '#store/store-settings.ts';
+import type { StoreSettings } from '#store/backup-store.ts';
+import { readStoreSettings } from '#store/open-store.ts';
 import { ScheduledBackups } from './scheduled-backups.ts';
 
 /** What they are opened with. */
@@ -27,8 +27,7 @@ export const openScheduledBackups = (
   const { config, effects, identity, log, alarms, mayRun, monotonicMs } = options;
   if (config.backup === undefined) return undefined;
   const { storeFile, intervalMs, compress, vacuum, readBack, keep } = config.backup;
-  const store = (): StoreSettings =>
-    readStoreSettings(storeFile, processEnvironment(), effects.files);
+  const store = (): StoreSettings => readStoreSettings(storeFile, effects.files);
   const { name: node, cluster } = identity;
   return new ScheduledBackups({
     store,

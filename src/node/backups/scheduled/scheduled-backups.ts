@@ -8,8 +8,7 @@ import { errorOf } from '#node/backups/failure.ts';
 import { type JobProcess, startJob } from '#node/backups/job-process.ts';
 import type { Logger } from '#node/logger.ts';
 import { scheduledProgress, takeScheduled } from '#node/seams/scheduled-backup-seam.ts';
-import { describeStore } from '#store/open-store.ts';
-import type { StoreSettings } from '#store/store-settings.ts';
+import { describeStore, type StoreSettings } from '#store/backup-store.ts';
 import { backupMsMax, lookEveryMs, retryMsMax, retryMsMin, settleMs } from './bounds.ts';
 import type { BackupEnd, BackupProgress, BackupTask } from './take-backup.ts';
 

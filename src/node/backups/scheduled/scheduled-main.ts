@@ -26,10 +26,11 @@ const seam = new Seam(pipeToParent(), {
 standBack();
 
 seam.serve(takeScheduled, ({ task, store: settings }, reply) => {
-  const store = openStore(settings, systemEffects.files, givenUp.signal);
-  work = takeBackup(task, store, systemEffects, (progress) => {
-    if (!givenUp.signal.aborted) seam.notify(scheduledProgress, progress);
-  })
-    .then(reply, (error: unknown) => reply(failureOf(error)))
-    .finally(() => store.close());
+  work = openStore(settings, systemEffects.files, givenUp.signal)
+    .then((store) =>
+      takeBackup(task, store, systemEffects, (progress) => {
+        if (!givenUp.signal.aborted) seam.notify(scheduledProgress, progress);
+      }).finally(() => store.close()),
+    )
+    .then(reply, (error: unknown) => reply(failureOf(error)));
 });

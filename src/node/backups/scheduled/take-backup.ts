@@ -7,16 +7,20 @@ import { positionIn, type TakenState, takenStateOf } from '#db/backup/taken-stat
 import { CodedError } from '#errors.ts';
 import { fetchChunks } from '#node/backups/fetch-backup.ts';
 import type { NodeEffects } from '#node/node-effects.ts';
-import { backupNameOf, clusterInName, manifestNameOf } from '#store/backup-name.ts';
-import type { BackupStore, SentFile } from '#store/backup-store.ts';
+import type { BackupStore, UploadSource } from '#store/backup-store.ts';
 import {
-  backupsIn,
-  namesToRemove,
-  ofCluster,
+  completeBackups,
+  encodeManifest,
+  expiredObjects,
+  filterByCluster,
+  formatBackupName,
+  type Manifest,
+  manifestFormat,
+  manifestNameOf,
   type Retention,
   readManifest,
-} from '#store/catalogue.ts';
-import { type Manifest, manifestFormat, manifestText } from '#store/manifest.ts';
+  shortClusterId,
+} from '#store/catalog.ts';
 
 /** What is to be backed up, and how. */
 export interface BackupTask {
@@ -64,7 +68,7 @@ export type BackupEnd =
 class Unchanged extends Error {}
 
 const lastBackup = async (store: BackupStore, cluster: string): Promise<Manifest | undefined> => {
-  const [newest] = ofCluster(backupsIn(await store.list()), cluster);
+  const [newest] = filterByCluster(completeBackups(await store.list()), cluster);
   return newest === undefined ? undefined : readManifest(store, newest.name);
 };
 
@@ -72,7 +76,7 @@ const lastBackup = async (store: BackupStore, cluster: string): Promise<Manifest
 const isEarly = (last: Manifest | undefined, intervalMs: number, nowMs: number): boolean =>
   last !== undefined && last.takenMs <= nowMs && nowMs - last.takenMs < intervalMs;
 
-const bytesOf = (text: string): SentFile => {
+const bytesOf = (text: string): UploadSource => {
   const content = Buffer.from(text);
   return {
     bytes: content.length,
@@ -80,7 +84,7 @@ const bytesOf = (text: string): SentFile => {
   };
 };
 
-async function* chunksOf(file: SentFile): AsyncGenerator<Buffer> {
+async function* chunksOf(file: UploadSource): AsyncGenerator<Buffer> {
   const chunkBytes = 1024 * 1024;
   for (let at = 0; at < file.bytes; ) {
     const chunk = Buffer.allocUnsafe(Math.min(chunkBytes, file.bytes - at));
@@ -158,7 +162,7 @@ class Taking {
     const { cluster, node, version, compress: compressed } = this.#task;
     const { index, term, takenMs, databaseBytes, digest: content, rows } = taken;
     const { bytes, sha256 } = form;
-    const name = backupNameOf({ takenMs, cluster: clusterInName(cluster), index, compressed });
+    const name = formatBackupName({ takenMs, cluster: shortClusterId(cluster), index, compressed });
     const manifest: Manifest = {
       format: manifestFormat,
       ...{ cluster, node, version, index, term, takenMs, content, rows },
@@ -171,7 +175,7 @@ class Taking {
     });
     try {
       if (this.#task.readBack) await this.#verify(this.#store.get(name), manifest);
-      await this.#store.put(manifestNameOf(name), bytesOf(manifestText(manifest)));
+      await this.#store.put(manifestNameOf(name), bytesOf(encodeManifest(manifest)));
     } catch (error) {
       await this.#store.remove(name).catch(() => undefined);
       throw error;
@@ -198,7 +202,7 @@ class Taking {
     try {
       const { cluster, keep } = this.#task;
       const objects = await this.#store.list();
-      for (const name of namesToRemove(objects, cluster, keep, this.#effects.clock.wallMs())) {
+      for (const name of expiredObjects(objects, cluster, keep, this.#effects.clock.wallMs())) {
         await this.#store.remove(name);
         removed += 1;
       }

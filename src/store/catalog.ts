@@ -1,0 +1,200 @@
+// The catalog of a backup store: object names, manifests and retention (docs/formats/backup.md).
+// A backup consists of a database file and a manifest. The manifest is written last and deleted
+// first, so its presence marks a complete backup. Names include the cluster ID, which lets clusters
+// share a store.
+import { CodedError } from '#errors.ts';
+import type { BackupStore, StoredObject } from './backup-store.ts';
+
+/** The fields encoded in a backup's object name. */
+export interface BackupName {
+  /** Milliseconds since the Unix epoch. */
+  readonly takenMs: number;
+  readonly cluster: string;
+  /** Index of the last log entry in the backup. */
+  readonly index: number;
+  readonly compressed: boolean;
+}
+
+const namePattern =
+  /^stockade-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z-([0-9a-f]{8})-(\d{1,16})\.sqlite(\.gz)?$/;
+
+/** The prefix of a cluster ID that appears in object names. */
+export const shortClusterId = (cluster: string): string => cluster.replaceAll('-', '').slice(0, 8);
+
+/** Names sort by time, with a resolution of one second. */
+export const formatBackupName = ({ takenMs, cluster, index, compressed }: BackupName): string => {
+  const time = `${new Date(takenMs).toISOString().slice(0, 19).replaceAll(/[-:]/g, '')}Z`;
+  return `stockade-${time}-${cluster}-${index}.sqlite${compressed ? '.gz' : ''}`;
+};
+
+/** Returns undefined if `name` is not a backup name. */
+export const parseBackupName = (name: string): BackupName | undefined => {
+  const found = namePattern.exec(name);
+  if (found === null) return undefined;
+  const [, year, month, day, hour, minute, second, cluster = '', index, gz] = found;
+  const takenMs = Date.parse(`${year}-${month}-${day}T${hour}:${minute}:${second}Z`);
+  if (Number.isNaN(takenMs)) return undefined;
+  return { takenMs, cluster, index: Number(index), compressed: gz !== undefined };
+};
+
+/** The object name of a backup's manifest. */
+export const manifestNameOf = (name: string): string => `${name}.json`;
+
+const manifestBytesMax = 64 * 1024;
+
+export const manifestFormat = 1;
+
+/** The origin and checksums of a backup. */
+export interface Manifest {
+  readonly format: typeof manifestFormat;
+  readonly cluster: string;
+  readonly node: string;
+  /** The Stockade version that took the backup. */
+  readonly version: string;
+  /** Index of the last log entry in the backup. */
+  readonly index: number;
+  readonly term: number;
+  /** Milliseconds since the Unix epoch. */
+  readonly takenMs: number;
+  /** Content hash of the database (docs/formats/database.md), in hexadecimal. */
+  readonly content: string;
+  readonly rows: number;
+  /** Size before compression. */
+  readonly databaseBytes: number;
+  readonly compressed: boolean;
+  readonly bytes: number;
+  /** Hash of the stored object, in hexadecimal. */
+  readonly sha256: string;
+}
+
+export const encodeManifest = (manifest: Manifest): string =>
+  `${JSON.stringify(manifest, undefined, 2)}\n`;
+
+const isCount = (value: unknown): value is number =>
+  typeof value === 'number' && Number.isSafeInteger(value) && value >= 0;
+
+const isDigest = (value: unknown): boolean =>
+  typeof value === 'string' && /^[0-9a-f]{64}$/.test(value);
+
+const countKeys = ['index', 'term', 'takenMs', 'rows', 'databaseBytes', 'bytes'] as const;
+const textKeys = ['cluster', 'node', 'version'] as const;
+
+const parseManifest = (name: string, text: string): Manifest => {
+  const invalid = (why: string): CodedError =>
+    new CodedError('backup_invalid', `the manifest of ${name} ${why}`, {
+      hint: 'Choose another backup.',
+    });
+  let value: unknown;
+  try {
+    value = JSON.parse(text);
+  } catch {
+    throw invalid('is not JSON');
+  }
+  if (typeof value !== 'object' || value === null) throw invalid('is not an object');
+  const fields = value as Readonly<Record<string, unknown>>;
+  if (fields['format'] !== manifestFormat) {
+    throw invalid(
+      `has format ${String(fields['format'])}, but this build supports only format ${manifestFormat}`,
+    );
+  }
+  const invalidKey =
+    countKeys.find((key) => !isCount(fields[key])) ??
+    textKeys.find((key) => typeof fields[key] !== 'string') ??
+    (['content', 'sha256'] as const).find((key) => !isDigest(fields[key]));
+  if (invalidKey !== undefined) throw invalid(`has an invalid "${invalidKey}" field`);
+  if (typeof fields['compressed'] !== 'boolean') throw invalid('has an invalid "compressed" field');
+  return fields as unknown as Manifest;
+};
+
+export interface ListedBackup extends BackupName {
+  readonly name: string;
+  readonly bytes: number;
+}
+
+/** The backups that have a manifest, newest first. */
+export const completeBackups = (objects: readonly StoredObject[]): readonly ListedBackup[] => {
+  const names = new Set(objects.map(({ name }) => name));
+  return objects
+    .flatMap(({ name, bytes }): readonly ListedBackup[] => {
+      const parsed = names.has(manifestNameOf(name)) ? parseBackupName(name) : undefined;
+      return parsed === undefined ? [] : [{ ...parsed, name, bytes }];
+    })
+    .sort((left, right) => right.takenMs - left.takenMs || right.index - left.index);
+};
+
+/** The backups of the cluster with this full ID. */
+export const filterByCluster = (
+  backups: readonly ListedBackup[],
+  cluster: string,
+): readonly ListedBackup[] =>
+  backups.filter((backup) => backup.cluster === shortClusterId(cluster));
+
+export interface Retention {
+  /** Number of backups to keep; 0 means unlimited. */
+  readonly count: number;
+  /** Maximum age; undefined means unlimited. */
+  readonly ageMs: number | undefined;
+}
+
+/** A backup that has no manifest after this long is considered abandoned. */
+const unfinishedMsMax = 24 * 3_600_000;
+
+/** The cluster's objects to delete, in deletion order. The newest backup is always kept. */
+export const expiredObjects = (
+  objects: readonly StoredObject[],
+  cluster: string,
+  { count, ageMs }: Retention,
+  nowMs: number,
+): readonly string[] => {
+  const [newest, ...older] = filterByCluster(completeBackups(objects), cluster);
+  if (newest === undefined) return [];
+  const tooMany = count === 0 ? [] : older.slice(count - 1);
+  const tooOld = older.filter(({ takenMs }) => ageMs !== undefined && nowMs - takenMs > ageMs);
+  const complete = new Set([newest, ...older].map(({ name }) => name));
+  const unfinished = objects.flatMap(({ name }) => {
+    const parsed = parseBackupName(name);
+    const own = parsed?.cluster === shortClusterId(cluster) && !complete.has(name);
+    return own && nowMs - parsed.takenMs > unfinishedMsMax ? [name] : [];
+  });
+  const expired = new Set([...tooMany, ...tooOld].map(({ name }) => name));
+  return [...[...expired].flatMap((name) => [manifestNameOf(name), name]), ...unfinished];
+};
+
+/** Downloads and validates a manifest. @throws CodedError `store_failed`, `backup_invalid` */
+export const readManifest = async (store: BackupStore, name: string): Promise<Manifest> => {
+  const chunks: Buffer[] = [];
+  let bytes = 0;
+  for await (const chunk of store.get(manifestNameOf(name))) {
+    bytes += chunk.length;
+    if (bytes > manifestBytesMax) break;
+    chunks.push(chunk);
+  }
+  return parseManifest(name, Buffer.concat(chunks).toString('utf8'));
+};
+
+/**
+ * Selects the named backup, or by default the newest.
+ *
+ * @throws CodedError `not_found` if there is none, or if several clusters make it ambiguous
+ */
+export const selectBackup = (
+  objects: readonly StoredObject[],
+  wanted: string | undefined,
+  location: string,
+): ListedBackup => {
+  const backups = completeBackups(objects);
+  const found = wanted === undefined ? backups[0] : backups.find(({ name }) => name === wanted);
+  if (found === undefined) {
+    const what = wanted === undefined ? 'no backup' : `no backup ${wanted}`;
+    throw new CodedError('not_found', `there is ${what} in ${location}`, {
+      hint: 'List the backups: stockade backups --store FILE',
+    });
+  }
+  const clusters = new Set(backups.map(({ cluster }) => cluster));
+  if (wanted === undefined && clusters.size > 1) {
+    throw new CodedError('not_found', `${location} holds backups of ${clusters.size} clusters`, {
+      hint: 'Specify a backup by name. List them with: stockade backups --store FILE',
+    });
+  }
+  return found;
+};

@@ -1,0 +1,107 @@
+// A backup store in a local or mounted directory. Objects are written to a temporary file, synced
+// and renamed.
+import { join } from 'node:path';
+import { CodedError } from '#errors.ts';
+import { type FileSystem, meansNoRoom } from '#io/file-system.ts';
+import type { BackupStore, UploadSource } from './backup-store.ts';
+
+const chunkBytes = 1024 * 1024;
+const partSuffix = '.part';
+
+const storeError = (path: string, cause: unknown): CodedError => {
+  const full = meansNoRoom(cause);
+  const reason = cause instanceof Error ? cause.message : String(cause);
+  return new CodedError(full ? 'disk_full' : 'store_failed', `${path} cannot be used: ${reason}`, {
+    hint: full
+      ? 'Free some disk space.'
+      : 'Create the directory, owned by the user that the server runs as.',
+    cause,
+  });
+};
+
+const copyInto = (
+  path: string,
+  file: UploadSource,
+  files: FileSystem,
+  onProgress: (bytes: number) => void,
+): void => {
+  const target = files.create(path);
+  try {
+    const chunk = Buffer.allocUnsafe(chunkBytes);
+    for (let offset = 0; offset < file.bytes; ) {
+      const length = file.read(chunk, offset);
+      target.write([chunk.subarray(0, length)], offset);
+      offset += length;
+      onProgress(offset);
+    }
+    target.syncData();
+  } finally {
+    target.close();
+  }
+};
+
+async function* readChunks(path: string, files: FileSystem): AsyncGenerator<Buffer> {
+  const file = files.open(path, 'read');
+  try {
+    for (let offset = 0; ; ) {
+      const chunk = Buffer.allocUnsafe(chunkBytes);
+      const length = file.read(chunk, offset);
+      if (length === 0) return;
+      offset += length;
+      yield chunk.subarray(0, length);
+    }
+  } finally {
+    file.close();
+  }
+}
+
+/** The directory must exist: creating it could put backups on the wrong disk if a mount storeError. */
+export const openDirectoryStore = (directory: string, files: FileSystem): BackupStore => {
+  const inDirectory = <Value>(work: () => Value): Value => {
+    try {
+      if (files.status(directory)?.kind !== 'folder') throw new Error('no such directory');
+      return work();
+    } catch (error) {
+      throw storeError(directory, error);
+    }
+  };
+  const removeIfExists = (path: string): void => {
+    if (files.status(path) !== undefined) files.remove(path);
+  };
+  return {
+    description: directory,
+    list: async () =>
+      inDirectory(() =>
+        files.list(directory).flatMap((name) => {
+          const status = files.status(join(directory, name));
+          return status?.kind === 'file' ? [{ name, bytes: status.bytes }] : [];
+        }),
+      ),
+    put: async (name, file, onProgress = () => undefined) =>
+      inDirectory(() => {
+        const path = join(directory, name);
+        removeIfExists(path + partSuffix);
+        try {
+          copyInto(path + partSuffix, file, files, onProgress);
+          files.rename(path + partSuffix, path);
+        } catch (error) {
+          removeIfExists(path + partSuffix);
+          throw error;
+        }
+        files.syncFolder(directory);
+      }),
+    get: async function* (name) {
+      try {
+        yield* readChunks(join(directory, name), files);
+      } catch (error) {
+        throw storeError(join(directory, name), error);
+      }
+    },
+    remove: async (name) =>
+      inDirectory(() => {
+        removeIfExists(join(directory, name));
+        files.syncFolder(directory);
+      }),
+    close: () => undefined,
+  };
+};

@@ -1,5 +1,6 @@
 // Texts that were taken apart, with their prepared statements: a bulk of equal INSERTs costs one of
 // each. Nothing that is computed from data may depend on what is in here.
+import { LRUCache } from 'lru-cache';
 import { invariant } from '#invariant.ts';
 import { type Engine, type EngineStatement, StatementError } from './engine.ts';
 import { pieceAsksForCounters, pieceSeesCounters } from './leftover-counters.ts';
@@ -56,8 +57,12 @@ export class TextCache {
   readonly #engine: Engine;
   readonly #textOf: (piece: Piece) => string;
   #preparations = 0;
-  readonly #texts = new Map<string, CachedText>();
-  #characters = 0;
+  readonly #texts = new LRUCache<string, CachedText>({
+    max: textsMax,
+    maxSize: charactersMax,
+    maxEntrySize: cachedTextLengthMax,
+    sizeCalculation: (_cached, text) => Math.max(1, text.length),
+  });
   #generation = 0;
 
   /** `textOf` gives what is prepared for a piece, when that is not its own text. */
@@ -84,19 +89,8 @@ export class TextCache {
       seesCounters,
       asksForCounters,
     };
-    if (text.length > cachedTextLengthMax) return made;
     this.#texts.set(text, made);
-    this.#characters += text.length;
-    this.#forgetOldest();
     return made;
-  }
-
-  #forgetOldest(): void {
-    for (const text of this.#texts.keys()) {
-      if (this.#texts.size <= textsMax && this.#characters <= charactersMax) return;
-      this.#texts.delete(text);
-      this.#characters -= text.length;
-    }
   }
 
   /** The prepared statement of piece `at`. @throws what `sqlErrorFrom` understands */

@@ -1,7 +1,7 @@
 // Entry of `stockade-certs`: hands the real effects to the program and exits with its status.
 import { randomBytes } from 'node:crypto';
-import { diskFiles, programVersion, readStandardInput } from './files.ts';
 import { runProgram } from './program.ts';
+import { diskFiles, programVersion, readStandardInput } from './system.ts';
 
 const nodeMajorMin = 24;
 

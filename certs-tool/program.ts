@@ -2,20 +2,16 @@
 // sentences (what happened, why, what to do) and an exit status.
 
 import type { Command as Parser } from 'commander';
+import { caNew, rotate } from '#certs-tool/commands/ca.ts';
+import type { Command, Machine, Report, Typed } from '#certs-tool/commands/command.ts';
+import { inspect, list } from '#certs-tool/commands/inspect.ts';
+import { client, csr, https, node, sign } from '#certs-tool/commands/issue.ts';
+import { renew } from '#certs-tool/commands/renew.ts';
+import { crl, revoke } from '#certs-tool/commands/revoke.ts';
+import { check, verify } from '#certs-tool/commands/verify.ts';
 import { addCommand, createProgram, parseCommandLine } from '#command-line.ts';
 import { CodedError, type ErrorCode } from '#errors.ts';
-import type { Command, Machine, Report, Typed } from './command.ts';
-import { caNew } from './command-ca-new.ts';
-import { check } from './command-check.ts';
-import { inspect } from './command-inspect.ts';
-import { client, https, node } from './command-issue.ts';
-import { list } from './command-list.ts';
-import { renew } from './command-renew.ts';
-import { csr, sign } from './command-request.ts';
-import { crl, revoke } from './command-revoke.ts';
-import { rotate } from './command-rotate.ts';
-import { verify } from './command-verify.ts';
-import { GuardRefusal } from './guard-refusal.ts';
+import { GuardRefusal } from './messages.ts';
 
 const programName = 'stockade-certs';
 

@@ -128,7 +128,7 @@ test('an import that the table allows is no fault', () => {
     ['src/db/x.ts', "import Database from 'better-sqlite3';"],
     ['src/http/x.ts', "import helmet from '@fastify/helmet';"],
     ['src/cli/x.ts', "import { configFrom } from '#node/config.ts';"],
-    ['src/cli/x.ts', "import { issue } from '#certs-tool/issue.ts';"],
+    ['src/cli/x.ts', "import { issue } from '#certs-tool/pki/authority.ts';"],
     ['src/http/console/x.js', "import { y } from './y.js';"],
     ['src/cli/up/x.ts', "import type { Command } from '#cli/command.ts';"],
   ] as const) {

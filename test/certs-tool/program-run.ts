@@ -4,10 +4,10 @@ import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import type { TestContext } from 'node:test';
-import type { Machine } from '#certs-tool/command.ts';
-import { diskFiles } from '#certs-tool/files.ts';
+import type { Machine } from '#certs-tool/commands/command.ts';
 import { runProgram } from '#certs-tool/program.ts';
-import { temporaryFolder } from './temporary-folder.ts';
+import { diskFiles } from '#certs-tool/system.ts';
+import { temporaryFolder } from './fixture.ts';
 
 /** What a run printed and how it ended. */
 export interface Run {

@@ -15,22 +15,20 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { buildCertificate, leafName } from '#certs-tool/build-certificate.ts';
-import { copyOf } from '#certs-tool/der-writer.ts';
+import { revocationListFrom } from '#certs-tool/pki/crl.ts';
+import { isSealedKey } from '#certs-tool/pki/sealed-key.ts';
+import { buildCertificate, certificateFrom, leafName } from '#certs-tool/x509/certificate.ts';
+import { copyOf, pemBlocksFrom } from '#certs-tool/x509/der.ts';
 import {
   authorityKeyIdentifier,
   extendedKeyUsage,
   leafConstraints,
   leafKeyUsage,
   subjectAltName,
-} from '#certs-tool/extensions.ts';
-import { hostsFrom } from '#certs-tool/host.ts';
-import { keyPinOf, newKeyPair } from '#certs-tool/key-pair.ts';
-import { oidClientAuth, oidServerAuth } from '#certs-tool/oid.ts';
-import { pemBlocksFrom } from '#certs-tool/pem.ts';
-import { certificateFrom } from '#certs-tool/read-certificate.ts';
-import { revocationListFrom } from '#certs-tool/read-revocation-list.ts';
-import { isSealedKey } from '#certs-tool/sealed-key.ts';
+} from '#certs-tool/x509/extensions.ts';
+import { hostsFrom } from '#certs-tool/x509/host.ts';
+import { keyPinOf, newKeyPair } from '#certs-tool/x509/key-pair.ts';
+import { oidClientAuth, oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { cluster, failure, placeFor, problemsIn, settled, text } from './program-run.ts';
 
 test('the program itself runs, keeps data and messages apart and makes files nobody else reads', (context) => {

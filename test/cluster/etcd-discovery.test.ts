@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
-import { createAuthority } from '#certs-tool/authority.ts';
+import { createAuthority } from '#certs-tool/pki/authority.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
 import { etcdDiscovery } from '#cluster/discovery/etcd-discovery.ts';
 import { askStore, type StoreAccess } from '#cluster/discovery/json-request.ts';

@@ -1,13 +1,13 @@
 // A real etcd on loopback (Debian: etcd-server): TLS with a certificate of ours, plain HTTP between
 // its members of which there is one.
+
 import { type ChildProcess, spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { createAuthority } from '#certs-tool/authority.ts';
-import { issueHttps } from '#certs-tool/issue.ts';
+import { createAuthority, issueHttps } from '#certs-tool/pki/authority.ts';
 import { clusterIdFromBytes } from '#identity/cluster-id.ts';
 import { eventually } from '#test/e2e/cluster.ts';
 

@@ -5,21 +5,20 @@ import { createPrivateKey, createPublicKey } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { createAuthority } from '#certs-tool/authority.ts';
-import { leafName, signed as signedDer } from '#certs-tool/build-certificate.ts';
+import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
+import { leafName, signed as signedDer } from '#certs-tool/x509/certificate.ts';
 import {
   type DerValue,
   objectIdentifier,
+  pemOf,
   sequence,
   setOf,
   smallInteger,
   tagged,
-} from '#certs-tool/der-writer.ts';
-import { authorityConstraints, subjectAltName } from '#certs-tool/extensions.ts';
-import { issueNode } from '#certs-tool/issue.ts';
-import { publicKeyInfo } from '#certs-tool/key-pair.ts';
-import { oidExtensionRequest } from '#certs-tool/oid.ts';
-import { pemOf } from '#certs-tool/pem.ts';
+} from '#certs-tool/x509/der.ts';
+import { authorityConstraints, subjectAltName } from '#certs-tool/x509/extensions.ts';
+import { publicKeyInfo } from '#certs-tool/x509/key-pair.ts';
+import { oidExtensionRequest } from '#certs-tool/x509/oid.ts';
 import { openJoinListener } from '#cluster/join-listener.ts';
 import { showProbe } from '#cluster/reach-back.ts';
 import { type JoinToken, tokenFrom, tokenText } from '#cluster/token.ts';

@@ -9,7 +9,7 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import { after, before, type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { issueUser } from '#certs-tool/issue.ts';
+import { issueUser } from '#certs-tool/pki/authority.ts';
 import { families } from '#http/metrics/families.ts';
 import { clusterIdFrom } from '#identity/cluster-id.ts';
 import { userNameFrom } from '#identity/user-name.ts';

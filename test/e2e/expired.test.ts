@@ -7,7 +7,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { oidServerAuth } from '#certs-tool/oid.ts';
+import { oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { certsProgram } from '../programs.ts';
 import { type Changes, issueHostile, namesOf, uriOf } from '../tls/hostile-certificates.ts';
 import { eventually, whenLed } from './cluster.ts';

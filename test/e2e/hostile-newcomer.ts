@@ -2,8 +2,8 @@
 
 import { X509Certificate } from 'node:crypto';
 import { connect, type TLSSocket } from 'node:tls';
-import { newKeyPair } from '#certs-tool/key-pair.ts';
-import { createRequest } from '#certs-tool/request.ts';
+import { createRequest } from '#certs-tool/pki/csr.ts';
+import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
 import { grantKeyFrom } from '#cluster/grant-key.ts';
 import {
   bindingBytes,

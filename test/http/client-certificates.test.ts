@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import { Agent, get } from 'node:https';
 import { type TestContext, test } from 'node:test';
-import { createAuthority } from '#certs-tool/authority.ts';
-import { issueUser } from '#certs-tool/issue.ts';
+import { createAuthority, issueUser } from '#certs-tool/pki/authority.ts';
 import { userNameFrom } from '#identity/user-name.ts';
 import { identifyUser } from '#tls/user-identity.ts';
 import {

@@ -1,4 +1,5 @@
 // A whole front for tests: real TLS on loopback, a real auth file, and the local backend behind it.
+
 import { mkdtempSync, rmSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import type { IncomingHttpHeaders } from 'node:http';
@@ -10,8 +11,7 @@ import type { AuditEvent } from '#audit/audit-event.ts';
 import { hashPassword } from '#auth/hash-password.ts';
 import { type Auth, openAuth } from '#auth/open-auth.ts';
 import { type Permission, permissionNames } from '#auth/principal.ts';
-import { createAuthority } from '#certs-tool/authority.ts';
-import { issueHttps } from '#certs-tool/issue.ts';
+import { createAuthority, issueHttps } from '#certs-tool/pki/authority.ts';
 import type { Command } from '#command/command.ts';
 import { decodeCommand } from '#command/command-codec.ts';
 import { createFront, type Denial, type Front, type FrontOptions } from '#http/front.ts';

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { createAuthority } from '#certs-tool/authority.ts';
+import { createAuthority } from '#certs-tool/pki/authority.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
 import { refuseAuthorityKeys } from '#node/check/authority-keys.ts';
 import { cluster, issueHostile } from '../tls/hostile-certificates.ts';

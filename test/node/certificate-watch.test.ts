@@ -2,9 +2,8 @@
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
-import { createAuthority } from '#certs-tool/authority.ts';
-import { issueNode } from '#certs-tool/issue.ts';
-import { keyPinOf } from '#certs-tool/key-pair.ts';
+import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
+import { keyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom } from '#identity/cluster-id.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';

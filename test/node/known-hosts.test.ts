@@ -1,8 +1,7 @@
 // Which names a node answers to.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { createAuthority } from '#certs-tool/authority.ts';
-import { issueNode } from '#certs-tool/issue.ts';
+import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { knownHosts } from '#node/known-hosts.ts';
 import { testCluster as cluster } from '../http/test-front.ts';

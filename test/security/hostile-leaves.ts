@@ -1,6 +1,6 @@
 // Leaf certificates that must open nothing, whoever they are shown to: each is in order but for one
 // thing. One table for all listeners and all that dials.
-import { createAuthority } from '#certs-tool/authority.ts';
+import { createAuthority } from '#certs-tool/pki/authority.ts';
 import {
   bitString,
   type DerValue,
@@ -8,9 +8,9 @@ import {
   objectIdentifier,
   octetString,
   sequence,
-} from '#certs-tool/der-writer.ts';
-import { newKeyPair } from '#certs-tool/key-pair.ts';
-import { oidClientAuth, oidKeyUsage, oidServerAuth } from '#certs-tool/oid.ts';
+} from '#certs-tool/x509/der.ts';
+import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
+import { oidClientAuth, oidKeyUsage, oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';
 import {

@@ -6,7 +6,7 @@ import { createServer as createHttps, request } from 'node:https';
 import { type AddressInfo, connect as connectPlain } from 'node:net';
 import { after, test } from 'node:test';
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
-import { issueHttps } from '#certs-tool/issue.ts';
+import { issueHttps } from '#certs-tool/pki/authority.ts';
 import { openJoinListener } from '#cluster/join-listener.ts';
 import { joinFrame } from '#cluster/join-messages.ts';
 import { configFrom } from '#node/config.ts';

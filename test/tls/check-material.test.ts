@@ -2,11 +2,10 @@
 // reload.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { createAuthority } from '#certs-tool/authority.ts';
-import { authorityKeyUsage, leafKeyUsage } from '#certs-tool/extensions.ts';
-import { issueHttps } from '#certs-tool/issue.ts';
-import { newKeyPair } from '#certs-tool/key-pair.ts';
-import { oidClientAuth, oidServerAuth } from '#certs-tool/oid.ts';
+import { createAuthority, issueHttps } from '#certs-tool/pki/authority.ts';
+import { authorityKeyUsage, leafKeyUsage } from '#certs-tool/x509/extensions.ts';
+import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
+import { oidClientAuth, oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { CodedError } from '#errors.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { checkHttpsMaterial, checkPeerMaterial } from '#tls/check-material.ts';

@@ -2,9 +2,8 @@
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
-import { createAuthority } from '#certs-tool/authority.ts';
-import { issueNode } from '#certs-tool/issue.ts';
-import { certificateFrom } from '#certs-tool/read-certificate.ts';
+import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
+import { certificateFrom } from '#certs-tool/x509/certificate.ts';
 import type { DeniedRecord } from '#command/member.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { canonicalSerial, denialOf, marksOf } from '#tls/deny-list.ts';

@@ -1,5 +1,6 @@
 // Certificates that a careful authority would never sign, built part by part: everything is as the
 // product makes it except for what a test changes.
+
 import {
   createPrivateKey,
   createPublicKey,
@@ -7,22 +8,28 @@ import {
   type KeyObject,
   randomBytes,
 } from 'node:crypto';
-import { type Authority, createAuthority } from '#certs-tool/authority.ts';
-import { leafName, signatureAlgorithm, signed } from '#certs-tool/build-certificate.ts';
-import { derFrom } from '#certs-tool/der-reader.ts';
+import { type Authority, createAuthority } from '#certs-tool/pki/authority.ts';
+import {
+  certificateFrom,
+  leafName,
+  signatureAlgorithm,
+  signed,
+} from '#certs-tool/x509/certificate.ts';
 import {
   copyOf,
   type DerValue,
+  derFrom,
   derOf,
   objectIdentifier,
   octetString,
+  pemOf,
   sequence,
   smallInteger,
   tagged,
   taggedBytes,
   time,
   unsignedInteger,
-} from '#certs-tool/der-writer.ts';
+} from '#certs-tool/x509/der.ts';
 import {
   authorityConstraints,
   authorityKeyUsage,
@@ -31,11 +38,9 @@ import {
   leafConstraints,
   leafKeyUsage,
   subjectAltName,
-} from '#certs-tool/extensions.ts';
-import { hostsFrom } from '#certs-tool/host.ts';
-import { oidClientAuth, oidServerAuth, oidSubjectAltName } from '#certs-tool/oid.ts';
-import { pemOf } from '#certs-tool/pem.ts';
-import { certificateFrom } from '#certs-tool/read-certificate.ts';
+} from '#certs-tool/x509/extensions.ts';
+import { hostsFrom } from '#certs-tool/x509/host.ts';
+import { oidClientAuth, oidServerAuth, oidSubjectAltName } from '#certs-tool/x509/oid.ts';
 import { clusterIdFrom } from '#identity/cluster-id.ts';
 
 export const cluster = clusterIdFrom('0123456789abcdef0123456789abcdef');

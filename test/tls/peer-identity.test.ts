@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { hash, X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
-import { leafKeyUsage } from '#certs-tool/extensions.ts';
-import { oidClientAuth, oidServerAuth } from '#certs-tool/oid.ts';
+import { leafKeyUsage } from '#certs-tool/x509/extensions.ts';
+import { oidClientAuth, oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { peerIdentityOf } from '#tls/peer-identity.ts';
 import { userIdentityOf } from '#tls/user-identity.ts';

@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ConnectionOptions, TlsOptions } from 'node:tls';
-import { createAuthority } from '#certs-tool/authority.ts';
-import { issueHttps, issueUser } from '#certs-tool/issue.ts';
+import { createAuthority, issueHttps, issueUser } from '#certs-tool/pki/authority.ts';
 import { userNameFrom } from '#identity/user-name.ts';
 import {
   httpsServerOptions,

@@ -1,8 +1,8 @@
 // Transports of one test cluster: real certificates, real TLS on loopback, ports chosen by the
 // kernel. Records what each node hears; tests wait for conditions, never for time to pass.
+
 import { hash } from 'node:crypto';
-import { createAuthority } from '#certs-tool/authority.ts';
-import { issueNode } from '#certs-tool/issue.ts';
+import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
 import { clusterIdFrom } from '#identity/cluster-id.ts';
 import { type NodeName, nodeNameFrom } from '#identity/node-name.ts';
 import { storeIdFrom } from '#identity/store-id.ts';

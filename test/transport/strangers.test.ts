@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { type AddressInfo, connect as connectPlain, createServer as createPlain } from 'node:net';
 import { test } from 'node:test';
 import { type ConnectionOptions, createServer } from 'node:tls';
-import { createAuthority } from '#certs-tool/authority.ts';
+import { createAuthority } from '#certs-tool/pki/authority.ts';
 import {
   bitString,
   type DerValue,
@@ -12,8 +12,8 @@ import {
   objectIdentifier,
   octetString,
   sequence,
-} from '#certs-tool/der-writer.ts';
-import { oidClientAuth, oidKeyUsage, oidServerAuth } from '#certs-tool/oid.ts';
+} from '#certs-tool/x509/der.ts';
+import { oidClientAuth, oidKeyUsage, oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { foreignCertificate } from '#tls/foreign-certificate.ts';
 import { type PeerMaterial, peerServerOptions } from '#tls/tls-options.ts';

@@ -1,7 +1,7 @@
 // Which server a client command talks to and as whom: a URL, a `cluster.json`, or a folder that
 // `up`, `init` or `join` made. Reads what is named there and nothing else.
 import { join, resolve } from 'node:path';
-import { diskFiles } from '#certs-tool/files.ts';
+import { diskFiles } from '#certs-tool/system.ts';
 import { nodeFolder } from '#cli/cluster/node-folder.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { canAsk, secretFromFile, secretsFromTerminal } from '#cli/users/secret-input.ts';

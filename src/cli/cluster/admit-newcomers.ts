@@ -2,7 +2,7 @@
 // they come, and ends when all are members or the time is up. It holds the CA's key; the node asks
 // it over the node's own socket.
 import { randomBytes } from 'node:crypto';
-import type { AuthorityFolder } from '#certs-tool/authority-folder.ts';
+import type { AuthorityFolder } from '#certs-tool/ca/directory.ts';
 import { say } from '#cli/progress.ts';
 import type { StopRequest } from '#cli/stop-request.ts';
 import { grantKeyFrom } from '#cluster/grant-key.ts';

@@ -1,7 +1,6 @@
 // The authority folder as `init` and `admit` use it: this is the process that holds the CA's key;
 // no server ever opens it.
 import { randomBytes } from 'node:crypto';
-import type { AuthorityKind } from '#certs-tool/authority.ts';
 import {
   type AuthorityFolder,
   certificatePath,
@@ -9,14 +8,15 @@ import {
   signingAuthority,
   stateOf,
   trustText,
-} from '#certs-tool/authority-folder.ts';
-import type { Machine } from '#certs-tool/command.ts';
-import { diskFiles, readStandardInput } from '#certs-tool/files.ts';
-import { issueFor } from '#certs-tool/issuing.ts';
-import { keyPinOf } from '#certs-tool/key-pair.ts';
-import { certificatesFrom } from '#certs-tool/read-certificate.ts';
-import { judgeRequest } from '#certs-tool/request.ts';
-import { stageOf } from '#certs-tool/rotation.ts';
+} from '#certs-tool/ca/directory.ts';
+import { issueFor } from '#certs-tool/ca/issuance.ts';
+import { stageOf } from '#certs-tool/ca/rotation.ts';
+import type { Machine } from '#certs-tool/commands/command.ts';
+import type { AuthorityKind } from '#certs-tool/pki/authority.ts';
+import { judgeRequest } from '#certs-tool/pki/csr.ts';
+import { diskFiles, readStandardInput } from '#certs-tool/system.ts';
+import { certificatesFrom } from '#certs-tool/x509/certificate.ts';
+import { keyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { CodedError } from '#errors.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import type { SignedCertificates, SignRequest } from '#node/seams/admin-seam.ts';

@@ -2,9 +2,9 @@
 // file to carry back. Signs with the CA keys beside it, or takes certificates that were signed
 // elsewhere.
 import { join, resolve } from 'node:path';
-import type { AuthorityFolder } from '#certs-tool/authority-folder.ts';
-import { keyPinOf } from '#certs-tool/key-pair.ts';
-import { judgeRequest } from '#certs-tool/request.ts';
+import type { AuthorityFolder } from '#certs-tool/ca/directory.ts';
+import { judgeRequest } from '#certs-tool/pki/csr.ts';
+import { keyPinOf } from '#certs-tool/x509/key-pair.ts';
 import type { CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { say } from '#cli/progress.ts';

@@ -2,7 +2,7 @@
 // request file here, `--certificate` takes the file that came back. No key leaves this machine, and
 // what comes back is checked as an answer over the network is.
 import { join, resolve } from 'node:path';
-import { publicKeyFrom, publicKeyPinOf } from '#certs-tool/key-pair.ts';
+import { publicKeyFrom, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
 import type { CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { say } from '#cli/progress.ts';

@@ -2,7 +2,7 @@
 // beside it. Keys are made here and never leave.
 import { connect } from 'node:net';
 import { resolve } from 'node:path';
-import { publicKeyFrom, publicKeyPinOf } from '#certs-tool/key-pair.ts';
+import { publicKeyFrom, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { say } from '#cli/progress.ts';
 import { probeBytes } from '#cluster/bounds.ts';

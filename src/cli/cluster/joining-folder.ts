@@ -2,7 +2,7 @@
 // when something goes wrong on the way, so that the same command can be run again and is the same
 // node. Configuration comes last: with it the folder is done.
 import { join } from 'node:path';
-import { newKeyPair } from '#certs-tool/key-pair.ts';
+import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
 import { type FolderEffects, makeWholeFolder, publicMode, textWriter } from '#cli/whole-folder.ts';
 import type { JoinAnswer } from '#cluster/join-messages.ts';
 import { CodedError } from '#errors.ts';

@@ -1,5 +1,5 @@
 // The two certificate requests of a newcomer: for its peer port and for its API.
-import { createRequest } from '#certs-tool/request.ts';
+import { createRequest } from '#certs-tool/pki/csr.ts';
 import type { ClusterId } from '#identity/cluster-id.ts';
 import type { NodeName } from '#identity/node-name.ts';
 import type { JoiningFolder } from './joining-folder.ts';

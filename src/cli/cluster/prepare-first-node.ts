@@ -1,10 +1,10 @@
 // Makes the folder of a cluster's first node: authorities, certificates, the first administrator,
 // configuration, and the cluster's first entry. Nothing is there before all of it is.
 import { join } from 'node:path';
-import { trustText } from '#certs-tool/authority-folder.ts';
-import type { Holder } from '#certs-tool/holder.ts';
-import { type IssuedFor, issueFor } from '#certs-tool/issuing.ts';
-import { createAuthorityFolder } from '#certs-tool/new-authority-folder.ts';
+import { trustText } from '#certs-tool/ca/directory.ts';
+import { createAuthorityFolder } from '#certs-tool/ca/generations.ts';
+import { type IssuedFor, issueFor } from '#certs-tool/ca/issuance.ts';
+import type { Holder } from '#certs-tool/pki/holder.ts';
 import { adminName, newAdministrator } from '#cli/administrator.ts';
 import { nodeConfigText } from '#cli/node-config-text.ts';
 import { type FolderEffects, makeWholeFolder, publicMode, textWriter } from '#cli/whole-folder.ts';

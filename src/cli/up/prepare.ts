@@ -1,10 +1,10 @@
 // Makes the folder of `stockade up`: two CAs, certificates, an administrator, one configuration a
 // node. An interrupted run leaves nothing half done (whole-folder.ts).
 import { join } from 'node:path';
-import { type AuthorityFolder, signingAuthority, trustText } from '#certs-tool/authority-folder.ts';
-import type { Holder } from '#certs-tool/holder.ts';
-import { type IssuedFor, issueFor } from '#certs-tool/issuing.ts';
-import { createAuthorityFolder } from '#certs-tool/new-authority-folder.ts';
+import { type AuthorityFolder, signingAuthority, trustText } from '#certs-tool/ca/directory.ts';
+import { createAuthorityFolder } from '#certs-tool/ca/generations.ts';
+import { type IssuedFor, issueFor } from '#certs-tool/ca/issuance.ts';
+import type { Holder } from '#certs-tool/pki/holder.ts';
 import { adminName, newAdministrator } from '#cli/administrator.ts';
 import { authorityMachine, noPassphrase } from '#cli/cluster/authority.ts';
 import { nodeConfigText } from '#cli/node-config-text.ts';

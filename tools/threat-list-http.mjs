@@ -75,6 +75,18 @@ export const httpThreats = [
     'a flood of denials displaces the audit log',
     'bounded in rate and size; denials rotate separately',
   ),
+  t(
+    'USR-01',
+    'a revoked credential is used at another node',
+    'users are replicated; a node has them before it is ready',
+  ),
+  t('USR-02', 'auth files drift apart, or an edit has no effect', 'an alarm'),
+  t(
+    'USR-03',
+    'password hashes in query results or backups',
+    'internal tables are unreadable, and erased from backups',
+  ),
+  t('USR-04', 'the quorum is lost', 'local access is possible; recovery keeps revocations'),
   t('CFG-01', 'an open node by accident', 'no start'),
   t('CFG-02', 'an unknown setting', 'no start; the nearest name is told'),
   t('CFG-03', 'an environment that weakens the process', 'no start'),

@@ -2,6 +2,7 @@
 //
 // Parsing is strict, because a mistake could grant more than intended. Duplicates, unknown keys,
 // unknown permissions and missing fields are reported with their line.
+import { hash } from 'node:crypto';
 import { CodedError } from '#errors.ts';
 import { isUserName } from '#identity/user-name.ts';
 import { type AddressRange, addressRangeFrom } from './addresses.ts';
@@ -25,6 +26,12 @@ import { type JsonNode, parseStrictJson } from './strict-json.ts';
 
 /** What anonymous requests may always be given. */
 export const anonymousPermissionsDefault: readonly Permission[] = ['ready'];
+
+/** Accepts every file that some node could accept. */
+export const lenientRules: AuthFileRules = {
+  plaintextPasswords: true,
+  anonymousPermissions: permissionNames,
+};
 
 const depthMax = 8;
 const usersMax = 10_000;
@@ -397,3 +404,26 @@ const describeRules = (user: FileUser): string =>
     user.deadlineMs,
     user.writeTimeoutMs,
   ]);
+
+/**
+ * A digest of an auth file that ignores its formatting and the order of its users.
+ *
+ * @throws CodedError `auth_file_invalid`
+ */
+export const usersDigest = (text: string): string => {
+  const users = [...authFileFrom(text, lenientRules).values()];
+  const lines = users.map((user) =>
+    JSON.stringify([user.name, user.credential, describeRules(user)]),
+  );
+  return hash('sha256', lines.sort().join('\n'));
+};
+
+/** Removes from a valid auth file the permissions of `*` that `rules` do not allow. */
+export const restrictAnonymous = (text: string, rules: AuthFileRules): string => {
+  const users = JSON.parse(text) as { username: string; perms: Permission[] }[];
+  const anonymous = users.find(({ username }) => username === anonymousName);
+  const isAllowed = (name: Permission): boolean => rules.anonymousPermissions.includes(name);
+  if (anonymous === undefined || anonymous.perms.every(isAllowed)) return text;
+  anonymous.perms = anonymous.perms.filter(isAllowed);
+  return JSON.stringify(users);
+};

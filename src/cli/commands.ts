@@ -20,7 +20,7 @@ import { runCommand } from './run-command.ts';
 import { shellCommand } from './shell/shell-command.ts';
 import { upCommand } from './up/up-command.ts';
 import { userEditCommands } from './users/edit-commands.ts';
-import { userImportCommand } from './users/import-command.ts';
+import { userApplyCommand, userExportCommand, userImportCommand } from './users/import-command.ts';
 import { userListCommands } from './users/list-commands.ts';
 import { userTokenCommands } from './users/token-commands.ts';
 
@@ -41,6 +41,8 @@ export const commands: readonly Command[] = [
   denyCommand,
   ...userEditCommands,
   ...userListCommands,
+  userApplyCommand,
+  userExportCommand,
   userImportCommand,
   ...userTokenCommands,
   auditVerifyCommand,

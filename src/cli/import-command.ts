@@ -44,7 +44,7 @@ const run = async (input: CommandInput): Promise<number> => {
       hint: `For example: ${example}`,
     });
   }
-  if (input.given('auth')) importUsersFrom(resolve(input.text('auth')), input);
+  if (input.given('auth')) await importUsersFrom(resolve(input.text('auth')), input);
   if (input.given('database')) await importDatabase(input);
   return exitCodes.done;
 };

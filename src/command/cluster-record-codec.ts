@@ -109,6 +109,7 @@ export const encodeClusterRecord = (record: ClusterRecord): Buffer => {
     later(denial.later);
     writer.end(start);
   }
+  text(7, record.users ?? '');
   later(record.later);
   return writer.finish();
 };
@@ -223,6 +224,7 @@ export const decodeClusterRecord = (input: Uint8Array): ClusterRecord => {
   const denied: DeniedRecord[] = [];
   const unknown = new Later();
   let settings: Pick<ClusterRecord, 'settings'> = {};
+  let users = '';
   let format = 0;
   while (!reader.done) {
     const tag = reader.tag();
@@ -238,10 +240,11 @@ export const decodeClusterRecord = (input: Uint8Array): ClusterRecord => {
       pushBounded(tombstones, readTombstone(reader), tombstonesMax, 'tombstones');
     } else if (tag === tagOf(6, bytes)) {
       pushBounded(denied, readDenied(reader), deniedMax, 'denials');
-    } else unknown.add(reader.skipped(tag, 6));
+    } else if (tag === tagOf(7, bytes)) users = reader.string();
+    else unknown.add(reader.skipped(tag, 7));
   }
   checkFormat('cluster record', format);
   const record = { members, ...settings, grants, tombstones, denied, ...unknown.kept };
   checkRecord(record);
-  return record;
+  return users === '' ? record : { ...record, users };
 };

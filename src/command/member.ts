@@ -68,6 +68,8 @@ export interface ClusterRecord extends Extensible {
   readonly grants: readonly GrantRecord[];
   readonly tombstones: readonly TombstoneRecord[];
   readonly denied: readonly DeniedRecord[];
+  /** The replicated users, as the text of an auth file. Absent: each node uses its own file. */
+  readonly users?: string;
 }
 
 /** What is known before the first configuration. */

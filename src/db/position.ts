@@ -191,7 +191,11 @@ export class PositionStore {
   }
 
   writeValue(name: string, value: SqlValue): void {
+    // The configuration holds password hashes, and a backup copies free pages too.
+    const isSecret = name === configurationKey;
+    if (isSecret) this.#engine.execute('PRAGMA secure_delete = ON');
     this.#replaceValue.run({ anonymous: [name, value] });
+    if (isSecret) this.#engine.execute('PRAGMA secure_delete = OFF');
   }
 
   /** Takes office: from now on older writers of this file find another epoch and stop. */

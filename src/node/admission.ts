@@ -116,7 +116,7 @@ export class Admission {
     const users = authFile();
     await membership.admitCarried(newcomer, readReplica);
     log.info({ audit: 'joined', name: newcomer.name, from: 'a file', keyPin }, 'a node joined');
-    const record = Buffer.from(encodeClusterRecord(members.committed));
+    const record = Buffer.from(encodeClusterRecord({ ...members.committed, users: '' }));
     return { authFile: users, clusterRecord: record.toString('base64') };
   }
 
@@ -200,7 +200,7 @@ export class Admission {
     return {
       ...signed,
       authFile: users,
-      clusterRecord: encodeClusterRecord(members.committed),
+      clusterRecord: encodeClusterRecord({ ...members.committed, users: '' }),
     };
   }
 

@@ -18,6 +18,8 @@ export const alarmNames = [
   'cdc_failed',
   'audit_failed',
   'audit_changed',
+  'users_differ',
+  'auth_file_ignored',
 ] as const;
 
 /** One of them. */

@@ -57,7 +57,7 @@ export interface NodeConfig {
   };
   /** First contact of newcomers. `advertise` undefined: the peer's host and the listener's port. */
   readonly join: { readonly listen: Address; readonly advertise: Address | undefined };
-  readonly auth: { readonly file: string };
+  readonly auth: { readonly file: string; readonly replicate: boolean };
   readonly cluster: ClusterConfig;
   readonly audit: {
     readonly file: string;
@@ -164,7 +164,7 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
       listen: own.join,
       advertise: text('join.advertise') === '' ? undefined : address('join.advertise'),
     },
-    auth: { file: text('auth.file') },
+    auth: { file: text('auth.file'), replicate: text('auth.source') === 'cluster' },
     audit: {
       file: optional('audit.file') ?? join(text('node.data'), 'audit', 'audit.log'),
       refuses: text('audit.onFailure') === 'refuse',

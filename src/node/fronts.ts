@@ -89,21 +89,17 @@ export class Fronts {
     });
   }
 
-  /**
-   * Gives all fronts the users of a text, or none: they are of one version and one configuration,
-   * so what the first one takes, all take.
-   */
+  /** Sends validated users to all API servers before it returns; resolves when they have them. */
   async replaceUsers(text: string): Promise<UsersReply> {
-    const [first, ...others] = this.#running.filter((front) => front !== undefined);
-    if (first === undefined) throw new CodedError('not_ready', 'no front runs at the moment');
-    const reply = await first.replaceUsers(text);
-    if (reply.kind === 'kept') return reply;
-    // One that is lost meanwhile starts anew, with the text in force by then.
+    // A server that ends meanwhile restarts with the users in force by then.
     const replies = await Promise.all(
-      others.map((front) => front.replaceUsers(text).catch(() => undefined)),
+      this.#running.map((front) => front?.replaceUsers(text).catch(() => undefined)),
     );
-    const cut = replies.map((other) => (other?.kind === 'reloaded' ? other.cutOff : 0));
-    return { ...reply, cutOff: cut.reduce((sum, count) => sum + count, reply.cutOff) };
+    const reply = replies.find((each) => each !== undefined);
+    if (reply === undefined) throw new CodedError('not_ready', 'no API server is running');
+    if (reply.kind === 'kept') return reply;
+    const cut = replies.map((each) => (each?.kind === 'reloaded' ? each.cutOff : 0));
+    return { ...reply, cutOff: cut.reduce((sum, count) => sum + count, 0) };
   }
 
   /** Reads certificates anew in every front; what each reports. */

@@ -58,7 +58,9 @@ export class Introductions {
   answer(method: number, reply: (payload: Uint8Array) => void): boolean {
     if (method !== peerCalls.introduce) return false;
     const { record } = this.#context.members.latest;
-    reply(encodeClusterRecord({ ...record, members: record.members.map(this.#whereItIs) }));
+    reply(
+      encodeClusterRecord({ ...record, users: '', members: record.members.map(this.#whereItIs) }),
+    );
     return true;
   }
 

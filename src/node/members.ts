@@ -31,6 +31,7 @@ export class Members {
   #records: ClusterRecords;
   #byName = new Map<string, MemberRecord>();
   #onDenied: (denied: readonly DeniedRecord[]) => void = () => undefined;
+  #onUsers: () => void = () => undefined;
   /** Not on record here, but on that of a member that was asked. */
   #introduced = new Map<string, MemberRecord>();
   /** Addresses that nodes told of themselves. */
@@ -60,6 +61,7 @@ export class Members {
     if (!changed) return false;
     this.#forgetRemoved();
     if (this.committed.denied !== before) this.#onDenied(this.committed.denied);
+    this.#onUsers();
     return true;
   }
 
@@ -69,12 +71,18 @@ export class Members {
     this.#index();
     this.#forgetRemoved();
     this.#onDenied(this.committed.denied);
+    this.#onUsers();
   }
 
   /** Is told the committed deny-list now and whenever it changes; one listener. */
   watchDenied(listener: (denied: readonly DeniedRecord[]) => void): void {
     this.#onDenied = listener;
     listener(this.committed.denied);
+  }
+
+  /** Sets the one listener that is called whenever the committed users may have changed. */
+  watchUsers(listener: () => void): void {
+    this.#onUsers = listener;
   }
 
   /** Why the cluster shuts out a node, for its log; undefined when it does not. */

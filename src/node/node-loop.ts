@@ -27,7 +27,7 @@ import type { NodeLoopOptions, Opened } from './node-loop-options.ts';
 import { nodeNumbersOf, PeerRefusals } from './numbers/node-samples.ts';
 import { ProcessNumbers } from './numbers/process-numbers.ts';
 import { observeEntries } from './observe-entries.ts';
-import { answerPeer, type PeerCallsContext } from './peer-calls.ts';
+import { answerPeer, type PeerCallsContext, peerCalls } from './peer-calls.ts';
 import { askEveryMs } from './peer-vitals.ts';
 import { Permits } from './permits.ts';
 import { refused } from './proposals.ts';
@@ -56,6 +56,7 @@ export class NodeLoop {
   readonly #readyIndex: number;
   readonly #timers: NodeJS.Timeout[] = [];
   #fronts: Fronts | undefined;
+  #users: { readonly digest: string } | undefined;
   #audit: Pick<AuditLog, 'state'> | undefined;
   readonly #self: NodeId;
   readonly #permits = new Permits();
@@ -118,6 +119,19 @@ export class NodeLoop {
 
   /** What is wrong at the moment. */
   readonly alarms = () => this.#parts.agreement.alarms.standing;
+
+  get alarmRegistry(): LoopParts['agreement']['alarms'] {
+    return this.#parts.agreement.alarms;
+  }
+
+  get transport(): LoopParts['transport'] {
+    return this.#parts.transport;
+  }
+
+  /** From now on peers can compare their users with these. */
+  attachUsers(users: { readonly digest: string }): void {
+    this.#users = users;
+  }
 
   /** Works off what the core has to say. */
   drain(): void {
@@ -362,6 +376,10 @@ export class NodeLoop {
   /** A peer asks something. */
   onCall(...[from, method, payload, reply]: Parameters<TransportOptions['onCall']>): void {
     if (this.#parts.agreement.answer(from, method, payload, reply)) return;
+    if (method === peerCalls.usersDigest && this.#users !== undefined) {
+      reply(Buffer.from(this.#users.digest));
+      return;
+    }
     if (this.#parts.vitals.answer(method, reply)) return;
     if (this.#parts.own.answer(from, method, payload, reply)) return;
     answerPeer(this.#callsContext(), this.#fronts, method, payload, reply);

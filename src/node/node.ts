@@ -23,7 +23,7 @@ import { bindAddress, type ListeningHandle } from './listening-handle.ts';
 import type { Logger } from './logger.ts';
 import type { NodeEffects } from './node-effects.ts';
 import { forgetBootstrap, readBootstrap, readIdentity, readPrivateText } from './node-files.ts';
-import { openNodeUsers } from './node-users.ts';
+import { NodeUsers } from './node-users.ts';
 import { openAdmin } from './open-admin.ts';
 import { openDiscovery } from './open-discovery.ts';
 import { type OpenedNodeLoop, openNodeLoop } from './open-node-loop.ts';
@@ -206,7 +206,8 @@ const startOnHandle = (
   return closingOnFailure(
     () => audit.close({ event: 'stop' }),
     () => {
-      const users = openNodeUsers({ ...options, audit });
+      const rules = frontStartOf(options.config, opened.identity.cluster);
+      const users = new NodeUsers({ ...options, rules, audit, cluster: peers });
       return closingOnFailure(
         async () => users.close(),
         () => startWithUsers(options, opened, peers, { ...door, audit, users }),
@@ -220,7 +221,7 @@ interface Doors {
   readonly handle: ListeningHandle;
   readonly mayListen: Promise<void>;
   readonly audit: AuditLog;
-  readonly users: ReturnType<typeof openNodeUsers>;
+  readonly users: NodeUsers;
 }
 
 const startWithUsers = async (
@@ -237,19 +238,20 @@ const startWithUsers = async (
     handle: mayListen.then(() => handle),
     log,
     view: () => loop.view(),
-    authText: users.text,
+    authText: () => users.text,
     denied: () => members.committed.denied,
     certificates: () => endsOfPeer(material.current()),
     onSeam: (seam) => {
       loop.serveFront(seam);
-      users.serve(seam);
+      users.serveFront(seam);
     },
     onBatchEnd: () => loop.drain(),
   });
   // Its thread would have kept the fronts from getting ready.
   audit.begin();
+  users.attach(fronts);
+  loop.attachUsers(users);
   loop.attachFronts(fronts, audit);
-  users.attach(fronts, (names) => loop.usersChanged(names));
   members.watchDenied((denied) => {
     log.info({ audit: 'deny-list', denied: denied.length }, 'whom the cluster shuts out');
     fronts.tell(pushDenied, denied);
@@ -269,7 +271,8 @@ const startWithUsers = async (
       certificates.stop();
       await fronts.stop(0);
     },
-    () => openAdmin({ ...options, identity, material: () => material.current() }, peers, audit),
+    () =>
+      openAdmin({ ...options, identity, material: () => material.current() }, peers, audit, users),
   );
   return {
     serving: loop.serving,

@@ -5,8 +5,8 @@ import { openAdminSocket } from './admin-socket.ts';
 import { Admission } from './admission.ts';
 import type { AuditLog } from './audit-log.ts';
 import { auditedBy } from './audited.ts';
-import { readPrivateText } from './node-files.ts';
 import type { NodeLoopOptions } from './node-loop-options.ts';
+import type { NodeUsers } from './node-users.ts';
 import type { OpenedNodeLoop } from './open-node-loop.ts';
 
 /** Open until closed. */
@@ -19,6 +19,7 @@ export const openAdmin = async (
   options: Pick<NodeLoopOptions, 'config' | 'effects' | 'log' | 'identity' | 'material'>,
   { loop, members, membership }: OpenedNodeLoop,
   audit: AuditLog,
+  users: NodeUsers,
 ): Promise<OpenAdmin> => {
   const { config, effects, log, identity, material } = options;
   const admission = new Admission({
@@ -27,18 +28,20 @@ export const openAdmin = async (
     material,
     members,
     membership,
-    authFile: () => readPrivateText(config.auth.file, effects.files),
+    authFile: () => users.text,
     log,
     wallMs: () => effects.clock.wallMs(),
   });
   const socket = await openAdminSocket(config.node.data, effects.files, log, (seam) => {
+    const audited = auditedBy(audit, config.audit.refuses);
+    users.serveAdmin(seam, audited);
     serveAdmin(seam, {
       self: identity.name,
       cluster: identity.cluster,
       members,
       membership,
       admission,
-      audited: auditedBy(audit, config.audit.refuses),
+      audited,
       view: () => loop.view(),
       alarms: () => loop.alarms().map(({ name, message }) => `${name}: ${message}`),
     });

@@ -209,6 +209,14 @@ export const settings: readonly Setting[] = [
   reapAfter('cluster.reap.voter', 'A voter', ', while three voters or more are left'),
   reapAfter('cluster.reap.readReplica', 'A read replica', ''),
   path('auth.file', 'The auth file: users, bcrypt hashes, permissions (mode 0600).'),
+  {
+    key: 'auth.source',
+    kind: 'choice',
+    standard: 'cluster',
+    choices: ['cluster', 'file'],
+    meaning:
+      '`cluster`: users are replicated from the first `stockade user` change on; `file`: this node always follows its own auth file.',
+  },
   path('audit.file', 'The audit log (mode 0600); empty: audit/audit.log in the data folder.', ''),
   {
     key: 'audit.onFailure',

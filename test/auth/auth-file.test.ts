@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { AuthFileRules } from '#auth/auth-file.ts';
-import { authFileFrom } from '#auth/auth-file.ts';
+import { authFileFrom, restrictAnonymous, usersDigest } from '#auth/auth-file.ts';
 import { CodedError } from '#errors.ts';
 
 const hash = `$2b$12$${'a'.repeat(53)}`;
@@ -194,4 +194,18 @@ test('a user whose password is null has none; the field cannot be left out', () 
     strict,
   );
   assert.deepEqual(users.get('u')?.credential, { kind: 'none' });
+});
+
+test('USR-02 the digest ignores formatting and order, but no rule', () => {
+  const text = rules('"tokens": []');
+  const reordered = JSON.stringify((JSON.parse(text) as object[]).reverse(), null, 2);
+  assert.equal(usersDigest(reordered), usersDigest(text));
+  for (const rule of ['"allow_from": ["::1"]', '"tables": {}', '"write_timeout_ms": 50']) {
+    assert.notEqual(usersDigest(rules(rule)), usersDigest(text));
+  }
+});
+
+test('AZ-06 replicated users give * no more than this node allows', () => {
+  const text = restrictAnonymous(`[${admin},{"username":"*","perms":["ready","all"]}]`, strict);
+  assert.deepEqual(authFileFrom(text, strict).get('*')?.permissions, new Set(['ready']));
 });

@@ -363,6 +363,7 @@ const clusterRecordPair = pairOf({
   values: record<Required<Omit<ClusterRecord, 'later'>>>({
     members: fc.array(member, { maxLength: 4 }),
     settings: blob,
+    users: text,
     grants: fc.array(
       record({
         name,
@@ -386,22 +387,30 @@ const clusterRecordPair = pairOf({
         })),
       { maxLength: 4 },
     ),
-  }).map(({ settings, ...rest }): ClusterRecord => ({ ...rest, ...settingsOf(settings) })),
+  }).map(
+    ({ settings, users, ...rest }): ClusterRecord => ({
+      ...rest,
+      ...settingsOf(settings),
+      ...(users ? { users } : {}),
+    }),
+  ),
   encode: encodeClusterRecord,
   decode: (bytes): ClusterRecord => {
-    const { members, settings, grants, tombstones, denied } = decodeClusterRecord(bytes);
+    const { members, settings, grants, tombstones, denied, users } = decodeClusterRecord(bytes);
     return {
       ...settingsOf(settings),
+      ...(users ? { users } : {}),
       members: members.map(known),
       grants: grants.map(known),
       tombstones: tombstones.map(known),
       denied: denied.map(known),
     };
   },
-  toMessage: ({ members, settings, grants, tombstones, denied }) =>
+  toMessage: ({ members, settings, grants, tombstones, denied, users }) =>
     create(ClusterRecordSchema, {
       format: 1,
       ...settingsOf(settings),
+      ...(users ? { users } : {}),
       members: members.map((fields) => create(MemberSchema, fields)),
       grants: grants.map((fields) =>
         create(GrantSchema, {
@@ -415,8 +424,9 @@ const clusterRecordPair = pairOf({
         create(DeniedSchema, { ...fields, deniedMs: BigInt(fields.deniedMs) }),
       ),
     }),
-  fromMessage: ({ members, settings, grants, tombstones, denied }) => ({
+  fromMessage: ({ members, settings, grants, tombstones, denied, users }) => ({
     ...settingsOf(settings),
+    ...(users ? { users } : {}),
     members: members.map(({ readReplica, ...fields }) => ({
       ...fieldsOf(fields),
       ...(readReplica ? { readReplica } : {}),

@@ -84,8 +84,8 @@ export class FormedCluster {
     return { run, tokens: await tokensOf(run, names.length) };
   }
 
-  /** One request to node `at` as the administrator. */
-  ask(at: number, path: string, body?: string): Promise<FormedAnswer> {
+  /** One request to node `at` as the administrator, unless `authorization` is given. */
+  ask(at: number, path: string, body?: string, authorization?: string): Promise<FormedAnswer> {
     const password = readFileSync(join(this.data(0), 'admin.password'), 'utf8').trim();
     return new Promise((resolve, reject) => {
       const asked = request(
@@ -111,6 +111,7 @@ export class FormedCluster {
           response.on('error', reject);
         },
       );
+      if (authorization !== undefined) asked.setHeader('Authorization', authorization);
       asked.on('timeout', () => asked.destroy(new Error('no answer in time')));
       asked.on('error', reject);
       asked.end(body);

@@ -78,3 +78,31 @@ test('AUD-01 AUD-06 what was done is in the audit log of the node, and it verifi
   assert.equal(changed.code, 1);
   assert.match(changed.stderr, /line \d+: it was changed/);
 });
+
+test('BF-09 AUD-09 during a flood of invented names a user at that address logs in, and the logs stay small', async () => {
+  const [node = assert.fail()] = cluster.file.nodes;
+  const users = JSON.parse(readFileSync(cluster.file.auth, 'utf8')) as object[];
+  const names = ['first', 'second', 'third'];
+  writeFileSync(
+    cluster.file.auth,
+    JSON.stringify([...users, ...names.map((username) => ({ ...entry, username }))]),
+  );
+  await cluster.ask(0, '/auth/reload', { method: 'POST' });
+  const audit = (): string => readFileSync(join(node.data, 'audit', 'audit.log'), 'utf8');
+  const bytesBefore = audit().length;
+  for (const name of names) {
+    const flood = Array.from({ length: 50 }, (_, n) =>
+      cluster.ask(0, n % 2 === 0 ? '/status' : '/invented-path', {
+        user: { name: `invented-${name}-${n}${n < 25 ? '' : '\u0001'.repeat(700)}`, password },
+      }),
+    );
+    assert.equal(await statusOf(name), 200);
+    await Promise.all(flood);
+  }
+  await eventually('the last login is recorded', async () => audit().includes('"user":"third"'));
+  assert.ok(audit().length - bytesBefore < 15_000);
+  assert.doesNotMatch(
+    audit() + readFileSync(join(node.data, '..', 'node.log'), 'utf8'),
+    /invented/,
+  );
+});

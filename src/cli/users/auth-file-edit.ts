@@ -1,9 +1,7 @@
-// Edits the auth file as a whole: read, changed, judged as a server would judge it, and put in its
-// place in one step. What a change would break is refused before anything is written.
+// Reads and edits an auth file on disk. A change is validated first and written atomically.
 import { dirname, resolve } from 'node:path';
 import type { AuthFileRules } from '#auth/auth-file.ts';
-import { authFileFrom } from '#auth/auth-file.ts';
-import { permissionNames } from '#auth/principal.ts';
+import { authFileFrom, lenientRules } from '#auth/auth-file.ts';
 import { nodeFolder, standardFolder } from '#cli/cluster/node-folder.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
@@ -60,29 +58,23 @@ export const fileOptions: readonly CommandOption[] = [
   },
 ];
 
-/** What `user add` and the others accept that only some servers do: they judge by themselves. */
-const lenient: AuthFileRules = {
-  plaintextPasswords: true,
-  anonymousPermissions: permissionNames,
-};
-
 /** The file that a command is about, and what its node allows where the configuration is named. */
 export const authFileOf = (
   input: CommandInput,
-): { readonly path: string; readonly rules: AuthFileRules | undefined } => {
+): { readonly path: string; readonly rules: AuthFileRules | undefined; readonly data?: string } => {
   if (input.given('file')) return { path: resolve(input.text('file')), rules: undefined };
   if (!input.given('config')) {
     return { path: nodeFolder(resolve(input.text('data'))).auth, rules: undefined };
   }
   const path = input.text('config');
-  const { auth, compat, insecure } = configFrom({
+  const { auth, node, compat, insecure } = configFrom({
     flags: new Map(),
     environment: processEnvironment(),
     file: { path, text: readPublicText(path, systemEffects.files) },
   });
   const { plaintextPasswords } = compat;
   const anonymousPermissions = ['ready' as const, ...insecure.anonymous];
-  return { path: auth.file, rules: { plaintextPasswords, anonymousPermissions } };
+  return { path: auth.file, data: node.data, rules: { plaintextPasswords, anonymousPermissions } };
 };
 
 const textOf = (path: string): string => {
@@ -98,12 +90,12 @@ const textOf = (path: string): string => {
 const administering: readonly string[] = ['all', 'admin'];
 
 /** The users of a text that has been judged. */
-const usersIn = (text: string): readonly RawUser[] => JSON.parse(text) as readonly RawUser[];
+export const usersIn = (text: string): readonly RawUser[] => JSON.parse(text) as readonly RawUser[];
 
 /** The users of a file. @throws CodedError `auth_file_invalid`, `file_permissions`, `usage` */
 export const readUsers = (path: string): readonly RawUser[] => {
   const text = textOf(path);
-  authFileFrom(text, lenient);
+  authFileFrom(text, lenientRules);
   return usersIn(text);
 };
 
@@ -122,8 +114,8 @@ export const editUsers = (
 ): void => {
   for (let attempt = 0; attempt < attemptsMax; attempt++) {
     const before = textOf(path);
-    authFileFrom(before, lenient);
-    const after = judgedText(change(usersIn(before)));
+    authFileFrom(before, lenientRules);
+    const after = formatUsers(change(usersIn(before)));
     if (textOf(path) !== before) continue;
     writeFileAtomically({ path, content: Buffer.from(after) }, systemEffects);
     return;
@@ -152,10 +144,11 @@ export const createUsers = (path: string, users: readonly RawUser[]): void => {
       hint: 'Run the same command as that user: runuser -u NAME -- stockade ...',
     });
   }
-  writeNewFile({ path, content: Buffer.from(judgedText(users)) }, systemEffects);
+  writeNewFile({ path, content: Buffer.from(formatUsers(users)) }, systemEffects);
 };
 
-const judgedText = (users: readonly RawUser[]): string => {
+/** Formats users as an auth file. @throws CodedError `last_administrator`, `auth_file_invalid` */
+export const formatUsers = (users: readonly RawUser[]): string => {
   const text = `${JSON.stringify(users, null, 2)}\n`;
   const administrators = users.filter(
     ({ username, perms }) => username !== '*' && perms.some((name) => administering.includes(name)),
@@ -165,7 +158,7 @@ const judgedText = (users: readonly RawUser[]): string => {
       hint: 'Give another user the permission admin first: stockade user grant NAME admin',
     });
   }
-  authFileFrom(text, lenient);
+  authFileFrom(text, lenientRules);
   return text;
 };
 

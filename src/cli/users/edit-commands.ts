@@ -1,5 +1,4 @@
-// `stockade user add`, `passwd`, `remove`, `grant`, `revoke`, `rules`: edits of the auth file.
-// A node that runs takes what they write within two seconds.
+// `stockade user add`, `passwd`, `remove`, `grant`, `revoke`, `rules`.
 import { dirname } from 'node:path';
 import { hashPassword } from '#auth/hash-password.ts';
 import { nodeFolder } from '#cli/cluster/node-folder.ts';
@@ -10,17 +9,15 @@ import { isUserName } from '#identity/user-name.ts';
 import { systemFiles } from '#io/file-system.ts';
 import {
   authFileOf,
-  createUsers,
-  editUsers,
   fileOptions,
   mayCreateFor,
   type RawUser,
-  readUsers,
   userNamed,
   withUser,
 } from './auth-file-edit.ts';
 import { newPassword, passwordOptions } from './new-password.ts';
 import { listFrom, oneName, permissionsFrom, ruledBy, ruleOptions } from './user-options.ts';
+import { openUserStore } from './user-store.ts';
 
 const say = (sentence: string): number => {
   process.stderr.write(`${sentence}\n`);
@@ -60,30 +57,30 @@ const add = async (input: CommandInput): Promise<number> => {
       hint: 'Use 1 to 64 letters, digits and the characters . _ @ -',
     });
   }
-  const { path } = authFileOf(input);
+  const store = await openUserStore(input);
   const perms = permissionsFrom(listFrom(input.text('perms')));
-  const isNewFile = mayCreateFor(path, { username: name, perms });
-  if (!isNewFile) requireFree(readUsers(path), name);
+  const isNewFile = !store.exists && mayCreateFor(store.name, { username: name, perms });
+  if (!isNewFile) requireFree(store.read(), name);
   const user = ruledBy(input, { username: name, password: await hashOf(input, name), perms });
   if (isNewFile) {
-    createUsers(path, [user]);
-    return say(`${path} is made, with ${name} alone`);
+    await store.replace([user]);
+    return say(`${store.name} is made, with ${name} alone`);
   }
-  editUsers(path, (users) => {
+  await store.edit((users) => {
     requireFree(users, name);
     return [...users, user];
   });
-  return say(`${name} is added to ${path}`);
+  return say(`${name} is added to ${store.name}`);
 };
 
 const passwd = async (input: CommandInput): Promise<number> => {
   const name = oneName(input, 'user', 'stockade user passwd app');
-  const { path } = authFileOf(input);
-  requirePerson(userNamed(readUsers(path), name));
+  const store = await openUserStore(input);
+  requirePerson(userNamed(store.read(), name));
   const password = await hashOf(input, name);
-  editUsers(path, (users) => withUser(users, { ...userNamed(users, name), password }));
+  await store.edit((users) => withUser(users, { ...userNamed(users, name), password }));
   say(`${name} has ${password === null ? 'no password any longer' : 'a new password'}`);
-  const kept = nodeFolder(dirname(path)).adminPassword;
+  const kept = nodeFolder(dirname(authFileOf(input).path)).adminPassword;
   if (name === 'admin' && systemFiles.status(kept) !== undefined) {
     say(`${kept} still has the old one: commands that take the folder for --server read it there`);
   }
@@ -96,12 +93,12 @@ const requirePerson = ({ username }: RawUser): void => {
 
 const remove = async (input: CommandInput): Promise<number> => {
   const name = oneName(input, 'user', 'stockade user remove app');
-  const { path } = authFileOf(input);
-  editUsers(path, (users) => {
+  const store = await openUserStore(input);
+  await store.edit((users) => {
     userNamed(users, name);
     return users.filter(({ username }) => username !== name);
   });
-  return say(`${name} is removed from ${path}; its open connections end when the file is taken`);
+  return say(`${name} is removed from ${store.name}`);
 };
 
 /** A user and at least one permission. */
@@ -119,7 +116,8 @@ const namedPermissions = (
 
 const grant = async (input: CommandInput): Promise<number> => {
   const { name, perms } = namedPermissions(input, 'grant');
-  editUsers(authFileOf(input).path, (users) => {
+  const store = await openUserStore(input);
+  await store.edit((users) => {
     const user = userNamed(users, name);
     return withUser(users, { ...user, perms: [...new Set([...user.perms, ...perms])] });
   });
@@ -128,7 +126,8 @@ const grant = async (input: CommandInput): Promise<number> => {
 
 const revoke = async (input: CommandInput): Promise<number> => {
   const { name, perms } = namedPermissions(input, 'revoke');
-  editUsers(authFileOf(input).path, (users) => {
+  const store = await openUserStore(input);
+  await store.edit((users) => {
     const user = userNamed(users, name);
     const missing = perms.find((perm) => !user.perms.includes(perm));
     if (missing !== undefined) {
@@ -148,7 +147,8 @@ const rules = async (input: CommandInput): Promise<number> => {
     'user',
     'stockade user rules app --read orders --allow-from 10.0.0.0/8',
   );
-  editUsers(authFileOf(input).path, (users) => {
+  const store = await openUserStore(input);
+  await store.edit((users) => {
     const user = userNamed(users, name);
     const { tables: _tables, ...everywhere } = user;
     return withUser(users, ruledBy(input, input.on('all-tables') ? everywhere : user));
@@ -177,7 +177,7 @@ const command = (
 export const userEditCommands: readonly Command[] = [
   command(
     'add',
-    'add a user to the auth file',
+    'add a user',
     'NAME',
     'app --perms query,execute',
     [permsOption, ...passwordOptions, noPasswordOption, ...ruleOptions],

@@ -1,25 +1,27 @@
-// `stockade user import`: takes the users of rqlite's auth file over and hashes their passwords.
+// Commands on a whole set of users: `stockade user import`, `apply` and `export`.
+import { authFileFrom, lenientRules } from '#auth/auth-file.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#node/node-effects.ts';
-import { readPrivateText } from '#node/node-files.ts';
-import { authFileOf, createUsers, editUsers, fileOptions } from './auth-file-edit.ts';
+import { readPrivateText, readPublicText } from '#node/node-files.ts';
+import { authFileOf, fileOptions, formatUsers, usersIn } from './auth-file-edit.ts';
 import { rqliteUsersFrom } from './rqlite-users.ts';
 import { oneName } from './user-options.ts';
+import { openUserStore } from './user-store.ts';
 
 /**
  * Takes the users of rqlite's file over into the auth file of the options; `replace` replaces.
  *
  * @throws CodedError `auth_file_invalid`, `already_exists`, `file_permissions`
  */
-export const importUsersFrom = (source: string, input: CommandInput): void => {
-  const { path } = authFileOf(input);
+export const importUsersFrom = async (source: string, input: CommandInput): Promise<void> => {
+  const store = await openUserStore(input);
   const { users, remarks } = rqliteUsersFrom(readPrivateText(source, systemEffects.files));
   const names = new Set(users.map(({ username }) => username));
-  if (systemEffects.files.status(path) === undefined) createUsers(path, users);
+  if (!store.exists) await store.replace(users);
   else {
-    editUsers(path, (before) => {
+    await store.edit((before) => {
       const both = before.find(({ username }) => names.has(username));
       if (both !== undefined && !input.on('replace')) {
         throw new CodedError('already_exists', `there is a user ${both.username} already`, {
@@ -31,19 +33,18 @@ export const importUsersFrom = (source: string, input: CommandInput): void => {
   }
   for (const remark of remarks) process.stderr.write(`${remark}\n`);
   process.stderr.write(
-    `${users.length} users are in ${path}; ${source} still holds their passwords in plain text\n`,
+    `${users.length} users are in ${store.name}; ${source} still holds their passwords in plain text\n`,
   );
 };
 
 const importUsers = async (input: CommandInput): Promise<number> => {
-  importUsersFrom(
+  await importUsersFrom(
     oneName(input, "file of rqlite's", 'stockade user import /etc/rqlite/auth.json'),
     input,
   );
   return exitCodes.done;
 };
 
-/** The command. */
 export const userImportCommand: Command = {
   name: 'user import',
   summary: "take over the users of rqlite's auth file, with their passwords hashed",
@@ -61,4 +62,37 @@ export const userImportCommand: Command = {
     ...fileOptions,
   ],
   run: importUsers,
+};
+
+export const userApplyCommand: Command = {
+  name: 'user apply',
+  summary: 'replace all users and tokens with those of an auth file',
+  usage: 'stockade user apply FILE [OPTIONS]',
+  example: 'stockade user apply auth.json',
+  takesSettings: false,
+  options: fileOptions,
+  run: async (input) => {
+    const source = oneName(input, 'auth file', 'stockade user apply auth.json');
+    const text = readPublicText(source, systemEffects.files);
+    const { rules = { ...lenientRules, plaintextPasswords: false } } = authFileOf(input);
+    const { size } = authFileFrom(text, rules);
+    const store = await openUserStore(input);
+    await store.replace(usersIn(text));
+    process.stderr.write(`${store.name} now has the ${size} users of ${source}\n`);
+    return exitCodes.done;
+  },
+};
+
+export const userExportCommand: Command = {
+  name: 'user export',
+  takesNoWords: true,
+  summary: 'print the users as an auth file, including password hashes',
+  usage: 'stockade user export [OPTIONS]',
+  example: 'stockade user export',
+  takesSettings: false,
+  options: fileOptions,
+  run: async (input) => {
+    process.stdout.write(formatUsers((await openUserStore(input)).read()));
+    return exitCodes.done;
+  },
 };

@@ -7,8 +7,9 @@ import { exitCodes } from '#cli/exit-code.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import { readPrivateText } from '#node/node-files.ts';
 import { tableText } from '#table.ts';
-import { authFileOf, fileOptions, type RawUser, readUsers } from './auth-file-edit.ts';
+import { authFileOf, fileOptions, type RawUser } from './auth-file-edit.ts';
 import { jsonOption } from './user-options.ts';
+import { openUserStore } from './user-store.ts';
 
 /** What a server takes that was not told otherwise. */
 const strict: AuthFileRules = { plaintextPasswords: false, anonymousPermissions: ['ready'] };
@@ -31,7 +32,7 @@ const shown = (user: RawUser) => ({
 });
 
 const list = async (input: CommandInput): Promise<number> => {
-  const users = readUsers(authFileOf(input).path).map(shown);
+  const users = (await openUserStore(input)).read().map(shown);
   if (input.on('json')) {
     process.stdout.write(`${JSON.stringify(users, null, 2)}\n`);
     return exitCodes.done;
@@ -81,7 +82,7 @@ export const userListCommands: readonly Command[] = [
   {
     name: 'user list',
     takesNoWords: true,
-    summary: 'list the users of the auth file',
+    summary: 'list the users',
     usage: 'stockade user list [--json] [OPTIONS]',
     example: 'stockade user list',
     takesSettings: false,

@@ -8,16 +8,9 @@ import { durationMsOf } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import { tableText } from '#table.ts';
-import {
-  authFileOf,
-  editUsers,
-  fileOptions,
-  type RawToken,
-  readUsers,
-  userNamed,
-  withUser,
-} from './auth-file-edit.ts';
+import { fileOptions, type RawToken, userNamed, withUser } from './auth-file-edit.ts';
 import { jsonOption, listFrom, oneName, permissionsFrom } from './user-options.ts';
+import { openUserStore } from './user-store.ts';
 
 /** Longer than a year is for ever to those who hand tokens out. */
 const lifeMsMax = 366 * 86_400_000;
@@ -43,7 +36,8 @@ const add = async (input: CommandInput): Promise<number> => {
     ...(note === '' ? {} : { note }),
     ...(perms.length === 0 ? {} : { perms }),
   };
-  editUsers(authFileOf(input).path, (users) => {
+  const store = await openUserStore(input);
+  await store.edit((users) => {
     const user = userNamed(users, name);
     return withUser(users, { ...user, tokens: [...(user.tokens ?? []), listed] });
   });
@@ -57,7 +51,7 @@ const add = async (input: CommandInput): Promise<number> => {
 
 const list = async (input: CommandInput): Promise<number> => {
   const [name] = input.words;
-  const users = readUsers(authFileOf(input).path);
+  const users = (await openUserStore(input)).read();
   const chosen = name === undefined ? users : [userNamed(users, name)];
   const tokens = chosen.flatMap(({ username, tokens: own = [] }) =>
     own.map(({ id, expires, note = '', perms = [] }) => ({
@@ -83,7 +77,8 @@ const revoke = async (input: CommandInput): Promise<number> => {
   const id = oneName(input, 'token by its id', 'stockade user token revoke 9f86d081884c7d65');
   // Whoever pastes the whole token means it too.
   const wanted = /^stk_([0-9a-f]{16})_/.exec(id)?.[1] ?? id;
-  editUsers(authFileOf(input).path, (users) => {
+  const store = await openUserStore(input);
+  await store.edit((users) => {
     const owner = users.find(({ tokens = [] }) => tokens.some((token) => token.id === wanted));
     if (owner === undefined) {
       throw new CodedError('usage', `there is no token ${JSON.stringify(wanted)}`, {
@@ -93,7 +88,7 @@ const revoke = async (input: CommandInput): Promise<number> => {
     const tokens = (owner.tokens ?? []).filter((token) => token.id !== wanted);
     return withUser(users, { ...owner, tokens });
   });
-  process.stderr.write(`token ${wanted} is revoked; its connections end when the file is taken\n`);
+  process.stderr.write(`token ${wanted} is revoked in ${store.name}\n`);
   return exitCodes.done;
 };
 

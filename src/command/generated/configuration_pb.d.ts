@@ -293,6 +293,13 @@ export declare type ClusterRecord = Message<"stockade.v1.ClusterRecord"> & {
    * @generated from field: repeated stockade.v1.Denied denied = 6;
    */
   denied: Denied[];
+
+  /**
+   * The replicated users, as the text of an auth file. Empty: each node uses its own file.
+   *
+   * @generated from field: string users = 7;
+   */
+  users: string;
 };
 
 /**

@@ -184,3 +184,31 @@ export const adminTransfer: Method<
   { readonly to: string },
   AdminReply<{ readonly leader: string }>
 > = { kind: 7, request: jsonCodec(), reply: reply() };
+
+/** Exists in the data directory of a node that uses replicated users. */
+export const replicatedUsersMarker = 'users.replicated';
+
+/** The users in force, as the text of an auth file; null with `auth.source: file`. */
+export const adminGetUsers: Method<undefined, AdminReply<{ readonly text: string } | null>> = {
+  kind: 30,
+  request: emptyCodec,
+  reply: reply(),
+};
+
+export interface UsersChange {
+  readonly text: string;
+  /** The `usersDigest` of the users that were edited. Absent: replace them unconditionally. */
+  readonly basedOn?: string;
+}
+
+export interface UsersChanged {
+  /** Members that have not confirmed that they enforce the change. */
+  readonly unconfirmed: readonly string[];
+}
+
+/** Replaces the users of the cluster. Fails with `transaction_conflict` if `basedOn` is stale. */
+export const adminSetUsers: Method<UsersChange, AdminReply<UsersChanged>> = {
+  kind: 31,
+  request: jsonCodec(),
+  reply: reply(),
+};

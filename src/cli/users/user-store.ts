@@ -1,0 +1,135 @@
+// Where `stockade user` reads and writes users: the running cluster, or else an auth file.
+import { dirname, join } from 'node:path';
+import { usersDigest } from '#auth/auth-file.ts';
+import { bcryptCostOf } from '#auth/credentials.ts';
+import { hashPassword } from '#auth/hash-password.ts';
+import { openAdminClient } from '#cli/cluster/admin-client.ts';
+import { nodeFolder } from '#cli/cluster/node-folder.ts';
+import type { CommandInput } from '#cli/command.ts';
+import { CodedError } from '#errors.ts';
+import { systemFiles } from '#io/file-system.ts';
+import {
+  type AdminReply,
+  adminGetUsers,
+  adminSetUsers,
+  replicatedUsersMarker,
+  type UsersChange,
+} from '#node/seams/admin-seam.ts';
+import type { Method } from '#process/seam.ts';
+import {
+  authFileOf,
+  createUsers,
+  editUsers,
+  formatUsers,
+  type RawUser,
+  readUsers,
+  usersIn,
+} from './auth-file-edit.ts';
+
+type Users = readonly RawUser[];
+
+export interface UserStore {
+  /** "the cluster", or the path of the file. */
+  readonly name: string;
+  /** False for a file that has yet to be created. */
+  readonly exists: boolean;
+  read(): Users;
+  /** Calls `change` again if another command changed the users in the meantime. */
+  edit(change: (users: Users) => Users): Promise<void>;
+  replace(users: Users): Promise<void>;
+}
+
+/** Of several concurrent commands, at least one succeeds per attempt. */
+const attemptsMax = 50;
+
+/** @throws CodedError `unreachable` if the users are replicated and the node is not running */
+export const openUserStore = async (input: CommandInput): Promise<UserStore> => {
+  const { path, data } = authFileOf(input);
+  const directories = data === undefined ? dataDirectoriesBeside(path) : [data];
+  const isReplicated = directories.some((directory) =>
+    exists(join(directory, replicatedUsersMarker)),
+  );
+  if (input.given('file') && !isReplicated) return fileStore(path);
+  for (const directory of directories) {
+    try {
+      const users = await ask(directory, adminGetUsers, undefined);
+      return users === null ? fileStore(path) : clusterStore(directory, users.text);
+    } catch (error) {
+      if (!(error instanceof CodedError) || error.code !== 'unreachable') throw error;
+    }
+  }
+  if (!isReplicated) return fileStore(path);
+  throw new CodedError('unreachable', 'the users are replicated, and this node is not running', {
+    hint: 'Start it, or run the command on another voter. Without a quorum, see "Regaining access" in docs/USERS.md.',
+  });
+};
+
+const exists = (path: string): boolean => systemFiles.status(path) !== undefined;
+
+/** The nodes that use this auth file in the layouts of `init`, `join` and `up`. */
+const dataDirectoriesBeside = (path: string): readonly string[] => {
+  const { root, auth, data } = nodeFolder(dirname(path));
+  if (path !== auth) return [];
+  if (!exists(join(root, 'up.json'))) return [data];
+  const directories: string[] = [];
+  for (let n = 1; exists(join(root, `n${n}`)); n++)
+    directories.push(nodeFolder(join(root, `n${n}`)).data);
+  return directories;
+};
+
+const fileStore = (path: string): UserStore => ({
+  name: path,
+  exists: exists(path),
+  read: () => readUsers(path),
+  edit: async (change) => editUsers(path, change),
+  replace: async (users) =>
+    exists(path) ? editUsers(path, () => users) : createUsers(path, users),
+});
+
+const clusterStore = (directory: string, text: string): UserStore => ({
+  name: 'the cluster',
+  exists: true,
+  read: () => usersIn(text),
+  edit: async (change) => {
+    let before = text;
+    for (let attempt = 1; ; attempt++) {
+      const after = formatUsers(change(usersIn(before)).map(withHash));
+      try {
+        return await commit(directory, { text: after, basedOn: usersDigest(before) });
+      } catch (error) {
+        const isConflict = error instanceof CodedError && error.code === 'transaction_conflict';
+        if (!isConflict || attempt === attemptsMax) throw error;
+      }
+      before = (await ask(directory, adminGetUsers, undefined))?.text ?? before;
+    }
+  },
+  replace: (users) => commit(directory, { text: formatUsers(users.map(withHash)) }),
+});
+
+/** Plaintext passwords (`compat.plaintextPasswords`) never enter the Raft log. */
+const withHash = (user: RawUser): RawUser => {
+  const password = user.password ?? '';
+  if (password === '' || bcryptCostOf(password) !== undefined) return user;
+  return { ...user, password: hashPassword(password) };
+};
+
+const commit = async (directory: string, change: UsersChange): Promise<void> => {
+  const { unconfirmed } = await ask(directory, adminSetUsers, change);
+  if (unconfirmed.length === 0) return;
+  process.stderr.write(
+    `not yet in force on ${unconfirmed.join(', ')}: a node applies the change when it catches up, unless its auth.source is "file"\n`,
+  );
+};
+
+const ask = async <Request, Value>(
+  directory: string,
+  method: Method<Request, AdminReply<Value>>,
+  request: Request,
+): Promise<Value> => {
+  const client = await openAdminClient(directory);
+  try {
+    return await client.ask(method, request);
+  } finally {
+    client.close();
+  }
+};

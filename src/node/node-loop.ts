@@ -1,6 +1,7 @@
 // The loop of one node: consensus, its peers, the way to the writer and what fronts ask, joined.
 // Every event ends in `drain`, so that all that one turn brought leaves in one batch.
 
+import { decodeProposal } from '#command/proposal-codec.ts';
 import type { TakenImage } from '#db/image/take-image.ts';
 import type { AppliedBatch } from '#db/writer.ts';
 import type { BackendRefusal } from '#http/backend.ts';
@@ -11,6 +12,7 @@ import { logIndex } from '#raft/log-index.ts';
 import type { Message } from '#raft/message.ts';
 import { type NodeId, nodeId } from '#raft/node-id.ts';
 import type { SoftState } from '#raft/ready.ts';
+import { refused } from '#replication/write-request.ts';
 import type {
   ImageAnnouncement,
   IncomingImage,
@@ -26,11 +28,9 @@ import { deposed, joinParts, type LoopParts, stopParts } from './loop-parts.ts';
 import type { NodeLoopOptions, Opened } from './node-loop-options.ts';
 import { nodeNumbersOf, PeerRefusals } from './numbers/node-samples.ts';
 import { ProcessNumbers } from './numbers/process-numbers.ts';
-import { decodeProposal } from '#command/proposal-codec.ts';
-import { answerPeer, type PeerCallsContext } from './peer-calls.ts';
+import { answerPeer, type PeerCallsContext, peerCalls } from './peer-calls.ts';
 import { askEveryMs } from './peer-vitals.ts';
 import { Permits } from './permits.ts';
-import { refused } from '#replication/write-request.ts';
 import { removedAdvice } from './removal-word.ts';
 import type { StepDownRequest } from './seams/front-admin-seam.ts';
 import type { ViewPush } from './seams/front-seam.ts';
@@ -55,6 +55,7 @@ export class NodeLoop {
   readonly #readyIndex: number;
   readonly #timers: NodeJS.Timeout[] = [];
   #fronts: Fronts | undefined;
+  #users: { readonly digest: string } | undefined;
   #audit: Pick<AuditLog, 'state'> | undefined;
   readonly #self: NodeId;
   readonly #permits = new Permits();
@@ -115,6 +116,19 @@ export class NodeLoop {
 
   /** What is wrong at the moment. */
   readonly alarms = () => this.#parts.agreement.alarms.standing;
+
+  get alarmRegistry(): LoopParts['agreement']['alarms'] {
+    return this.#parts.agreement.alarms;
+  }
+
+  get transport(): LoopParts['transport'] {
+    return this.#parts.transport;
+  }
+
+  /** From now on peers can compare their users with these. */
+  attachUsers(users: { readonly digest: string }): void {
+    this.#users = users;
+  }
 
   /** Works off what the core has to say. */
   drain(): void {
@@ -236,7 +250,7 @@ export class NodeLoop {
         writes.sequencer.writerLost(failure && refused(failure.code, failure.message));
         // A write that is killed must not take the node out of a load balancer.
         if (killed) return;
-this.#ready = false;
+        this.#ready = false;
         writes.probeDatabase();
       },
       onFatal: this.#options.onFatal,
@@ -314,7 +328,8 @@ this.#ready = false;
     // An empty database belongs to nobody yet: the first entry says who the members are.
     if (own.isRestoring || catchUp.isBehind) return;
     if (this.#ready || feed.appliedIndex < Math.max(1, this.#readyIndex)) return;
-    if (consensus.raft.softState.leader === undefined || this.#options.keeper.current === undefined) return;
+    if (consensus.raft.softState.leader === undefined || this.#options.keeper.current === undefined)
+      return;
     this.#ready = true;
     this.#onServing();
   }
@@ -322,9 +337,9 @@ this.#ready = false;
   #roleChanged({ role, term, leader }: SoftState): void {
     this.#options.log.info({ role, term, leader }, 'role');
     if (role !== 'leader') {
-deposed(this.#parts);
-this.#options.keeper.dropSpare();
-}
+      deposed(this.#parts);
+      this.#options.keeper.dropSpare();
+    }
     this.#maybeReady();
     this.#fronts?.push(this.view());
   }
@@ -363,6 +378,10 @@ this.#options.keeper.dropSpare();
   /** A peer asks something. */
   onCall(...[from, method, payload, reply]: Parameters<TransportOptions['onCall']>): void {
     if (this.#parts.agreement.answer(from, method, payload, reply)) return;
+    if (method === peerCalls.usersDigest && this.#users !== undefined) {
+      reply(Buffer.from(this.#users.digest));
+      return;
+    }
     if (this.#parts.vitals.answer(method, reply)) return;
     if (this.#parts.own.answer(from, method, payload, reply)) return;
     answerPeer(this.#callsContext(), this.#fronts, method, payload, reply);

@@ -36,43 +36,14 @@ export const readerResidentBytesMax = 1024 * mib;
 export const writerFramesInFlightMax = 64;
 export const writerBytesInFlightMax = 8 * mib;
 
-/** Bytes a write may make out of little (numbers, parameters) without being tried out first. */
-export const amplifiedBytesMax = mib;
-
-/**
- * Bytes of constants, and of what is made of little, that the writes of a request may walk through
- * or write again and again without being tried out first: some 20 ms.
- */
-export const repeatedBytesMax = 16 * mib;
-
 /**
  * How many times as long as before a request may make what is stored, feeding on what it has
  * written itself, without being tried out first.
  */
 export const growthMax = 16;
 
-/**
- * Statements that work on what is stored: of one request that is not tried out first. How long the
- * values are no verdict knows, and each may take a millisecond for each megabyte of them.
- */
-export const storedWritesMax = 1000;
 /** The same of all such requests that are on their way at once: sixteen bulks of a hundred fit. */
 export const storedWritesUnderWayMax = 2000;
-
-/** Steps (turns of loops) of a write that need no second thought: 50 ms at worst. */
-export const stepsSmallMax = 50_000;
-
-/**
- * What the changes of the schema in one request, but for the first, may take every writer, as
- * schema-meter.ts estimates it: 200 columns can be added to a schema of 500 usual objects.
- */
-export const schemaWorkMsMax = 1200;
-
-/**
- * To look for a text in another takes the product of their lengths: so many pairs of characters
- * take some 50 ms at worst.
- */
-export const searchedPairsMax = 64 * mib;
 
 /** Request bodies and results a front holds at once. */
 export const frontInFlightBytesMax = 32 * mib;

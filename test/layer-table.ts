@@ -102,6 +102,7 @@ export const doors: readonly Door[] = [
   { module: '@fastify/', only: ['http/'] },
   { module: 'node-forge', only: ['certs-tool/'] },
   { module: 'bcryptjs', only: ['auth/'] },
+  { module: 'lru-cache', only: effects },
   { module: 'commander', only: ['command-line.ts', 'cli/', 'certs-tool/'] },
   { module: 'pino', only: ['node/'] },
   { module: '@bufbuild/', only: ['command/'] },

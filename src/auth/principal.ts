@@ -21,7 +21,6 @@ export const permissionNames = [
   'transaction',
   'changes',
   'kill',
-  'heavy',
   'admin',
 ] as const;
 
@@ -72,14 +71,9 @@ export class Principal {
     return this.#allowFrom === undefined || inRanges(address, this.#allowFrom);
   }
 
-  /**
-   * Whether this user holds the permission, by its name or by `all`. `heavy` is not part of `all`:
-   * a write without a bound that was let through stops every node of the cluster, so whoever may do
-   * that was given it by name.
-   */
+  /** Whether this user holds the permission, by its name or by `all`. */
   may(permission: Permission): boolean {
-    if (this.permissions.has(permission)) return true;
-    return permission !== 'heavy' && this.permissions.has('all');
+    return this.permissions.has(permission) || this.permissions.has('all');
   }
 
   /** This user, restricted to the intersection of its permissions and `permissions`. */

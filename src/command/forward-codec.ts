@@ -52,7 +52,6 @@ export const encodeForwardRequest = (request: ForwardRequest): Buffer => {
   if (keyed) writer.stringField(12, idempotencyKey);
   if (linearizableTimeoutMs !== 0) writer.varintField(13, linearizableTimeoutMs);
   if (dbTimeoutMs !== 0) writer.varintField(14, dbTimeoutMs);
-  if (request.withoutHeavy) writer.varintField(15, 1);
   if (request.transactionId !== '') writer.stringField(16, request.transactionId);
   return writer.finish();
 };
@@ -84,7 +83,6 @@ export const decodeForwardRequest = (input: Uint8Array): ForwardRequest => {
     timeoutMs: 0,
     linearizableTimeoutMs: 0,
     dbTimeoutMs: 0,
-    withoutHeavy: 0,
   };
   const strings = {
     user: '',
@@ -138,9 +136,6 @@ export const decodeForwardRequest = (input: Uint8Array): ForwardRequest => {
       case tagOf(14, varint):
         numbers.dbTimeoutMs = reader.varint();
         break;
-      case tagOf(15, varint):
-        numbers.withoutHeavy = reader.varint();
-        break;
       case tagOf(16, bytes):
         strings.transactionId = reader.string();
         break;
@@ -159,8 +154,7 @@ type NumberName =
   | 'transaction'
   | 'timeoutMs'
   | 'linearizableTimeoutMs'
-  | 'dbTimeoutMs'
-  | 'withoutHeavy';
+  | 'dbTimeoutMs';
 
 const forwardRequestFrom = (
   numbers: Readonly<Record<NumberName, number>>,
@@ -184,9 +178,8 @@ const forwardRequestFrom = (
   if (longestMs > timeoutMsMax) throw brokenMessage(`a timeout of ${longestMs} ms`);
   checkTable(table);
   const transaction = numbers.transaction !== 0;
-  const withoutHeavy = numbers.withoutHeavy !== 0;
   const timeouts = { timeoutMs, linearizableTimeoutMs, dbTimeoutMs };
-  return { kind, level, render, transaction, withoutHeavy, ...timeouts, ...strings, ...table };
+  return { kind, level, render, transaction, ...timeouts, ...strings, ...table };
 };
 
 /** A reply's bytes; the body is copied once unless there is a warning. */

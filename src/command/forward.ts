@@ -42,8 +42,6 @@ export interface ForwardRequest {
   /** Whole milliseconds; 0: as the leader has it. */
   readonly linearizableTimeoutMs: number;
   readonly dbTimeoutMs: number;
-  /** Without the permission `heavy`, whatever the leader's file says: a token may hold less. */
-  readonly withoutHeavy: boolean;
   /** The transaction that a step is of; '' for everything else. */
   readonly transactionId: string;
 }

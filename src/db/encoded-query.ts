@@ -1,6 +1,6 @@
 // A query whose rows SQLite itself writes as JSON: handing values over one by one costs more than
 // finding them. It writes integers, texts and NULL as we do; for any other value, and any doubt,
-// there is no result here, and the query is run as it was sent (docs/SQL.md, "Encoded queries").
+// there is no result here, and the query is run as it was sent.
 import {
   type Bindings,
   type Engine,
@@ -23,11 +23,9 @@ export interface QueryToEncode {
   readonly statement: EngineStatement;
   /** Any values for its parameters. */
   readonly bindings: Bindings;
-  /** It is known to return few rows: they need no bound, which costs a third. */
-  readonly fewRows: boolean;
 }
 
-/** Of a query that may return any number of rows: 5 MB before escapes. */
+/** At most 5 MB before escapes. */
 export const encodedRowsMax = 5000;
 const rowBytesMax = 1024;
 
@@ -54,14 +52,14 @@ const areStored = (engine: Engine, statement: EngineStatement): boolean => {
     .every(({ table, column }) => stored.all({ anonymous: [table, column] }, false).length > 0);
 };
 
-const wrapped = ({ text, statement, fewRows }: QueryToEncode): string => {
+const wrapped = ({ text, statement }: QueryToEncode): string => {
   const names = statement.columns().map((_column, at) => `_stockade_${at}`);
   // BLOBs sort behind all else. Some would be taken for binary JSON.
   const unfit = names.map((name) => `${name} >= x''`);
   const bytes = names.map((name) => `iif(${name} >= '', octet_length(${name}), 0)`);
-  if (!fewRows) unfit.push(`${bytes.join(' + ')} > ${rowBytesMax}`);
+  unfit.push(`${bytes.join(' + ')} > ${rowBytesMax}`);
   // A sum: by a number SQLite may choose another index for other values, which reorders ties.
-  const rows = fewRows ? sent : `(SELECT * FROM ${sent} LIMIT ${encodedRowsMax} + 1) AS ${bounded}`;
+  const rows = `(SELECT * FROM ${sent} LIMIT ${encodedRowsMax} + 1) AS ${bounded}`;
   // Under an aggregate other than count, min and max a subquery keeps its ORDER BY.
   const json = `group_concat(iif(${unfit.join(' OR ')}, ${giveUp}, json_array(${names.join()})))`;
   return `WITH ${sent}(${names.join()}) AS (${text}\n) SELECT count(*),

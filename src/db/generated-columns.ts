@@ -1,6 +1,6 @@
 // The generated columns in the text of a table, and what ALTER TABLE may not compute.
-import { replacedFunctions } from './function-list.ts';
-import { argumentsOf, closeOf } from './schema-rules.ts';
+import { replacedFunctions } from '#sql/functions.ts';
+import { argumentsOf, closeOf, createdKind } from './schema-rules.ts';
 import type { Refusal } from './statement-class.ts';
 import type { Piece } from './statement-text.ts';
 import { keywordOf, nameOf, type Token, tokensOf } from './tokenizer.ts';
@@ -89,8 +89,9 @@ const hasCommentBeforeAlways = (text: string, tokens: readonly Token[]): boolean
   );
 
 /** Of a table with columns that would have one value in an index and another one in the row. */
-export const refuseUnsteady = ({ verb, text, tokens }: Piece): Refusal | undefined => {
-  const makesTable = verb === 'CREATE' && keywordOf(text, tokens[1]) === 'TABLE';
+export const refuseUnsteady = (piece: Piece): Refusal | undefined => {
+  const { verb, text, tokens } = piece;
+  const makesTable = createdKind(piece) === 'TABLE';
   if (!makesTable && verb !== 'ALTER') return undefined;
   if (hasCommentBeforeAlways(text, tokens)) {
     return { reason: 'a comment stands within GENERATED ALWAYS', hint: 'put it elsewhere' };

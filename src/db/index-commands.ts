@@ -1,8 +1,6 @@
-// Commands to full-text indexes (`INSERT INTO ft(ft, rank) VALUES('merge', 4)`), read from tokens.
-// One of them may not go through: an index of 2,000 segments takes no more rows, and SQLite says
-// then that the disk is full, which every writer would take for its own. With `crisismerge` near
-// that number some thousand small writes lead there. So a command has to be written out. (A trigger
-// on the table of settings cannot watch over it: SQLite recurses without end then.)
+// Settings of FTS5 indexes (`INSERT INTO ft(ft, rank) VALUES('pgsz', 4072)`), read from tokens. Some
+// values damage the index or make replicas differ, so a setting must be a literal. A trigger on the
+// table of settings cannot check them: SQLite would recurse without end.
 import type { Refusal } from './statement-class.ts';
 import { keywordOf, nameOf, type Token } from './tokenizer.ts';
 
@@ -79,8 +77,8 @@ const rowsFrom = (
 };
 
 const unreadable: Refusal = {
-  reason: 'a command to a full-text index has to be written out',
-  hint: "name it in the text: VALUES('optimize')",
+  reason: 'the name of an FTS5 setting must be a literal',
+  hint: "write it as in VALUES('automerge', 8)",
 };
 
 const tooHigh: Refusal = {
@@ -88,20 +86,10 @@ const tooHigh: Refusal = {
   hint: 'give a smaller number, in the text',
 };
 
-const pilesUp: Refusal = {
-  reason: 'a merge that may be negative could leave segments behind until the index takes no rows',
-  hint: "write a plain positive number in the text, or give the command 'optimize'",
-};
-
 const twoSpellings: Refusal = {
   reason:
     'a setting of a full-text index in capitals would be kept beside the one in small letters',
   hint: 'write its name in small letters',
-};
-
-const tooOften: Refusal = {
-  reason: 'a trigger would go through a whole full-text index each time',
-  hint: 'send such a command by itself',
 };
 
 /** What the text commands; `value` is NaN where that is no plain number. */
@@ -133,7 +121,7 @@ const commandsAt = (
   if (tokens[open]?.kind !== 'open') return [];
   const columns = listAt(tokens, open).map(([column]) => nameOf(text, column));
   const command = columns.indexOf(index);
-  if (command < 0 || !isIndex(index)) return [];
+  if (command < 0 || !columns.includes('rank') || !isIndex(index)) return [];
   if (new Set(columns).size < columns.length) return undefined;
   const rank = columns.indexOf('rank');
   const rows = rowsFrom(text, tokens, behind(tokens, open));
@@ -152,13 +140,6 @@ const commandsAt = (
   return found?.length === rows?.length ? found : undefined;
 };
 
-/** Pages that a `merge` may write without a second thought. */
-const mergedPagesMax = 1000;
-
-const walksIndex = ({ name, value }: IndexCommand): boolean =>
-  ['rebuild', 'optimize', 'integrity-check'].includes(name) ||
-  (name === 'merge' && value > mergedPagesMax);
-
 const isTooHigh = ({ name, value }: IndexCommand): boolean =>
   settingsMax.has(name) && !(value >= 0 && value <= (settingsMax.get(name) ?? 0));
 
@@ -168,31 +149,20 @@ const actions = /^(?:delete|delete-all|rebuild|optimize|merge|integrity-check|fl
 /** Of two spellings a writer has the last that was set, and one that starts the last by order. */
 const refusalOf = (command: IndexCommand): Refusal | undefined => {
   if (isTooHigh(command)) return tooHigh;
-  if (command.name === 'merge' && !(command.value >= 0 && command.value < 2 ** 31)) return pilesUp;
   return command.hasCapitals && !actions.test(command.name) ? twoSpellings : undefined;
 };
 
-/** What is to be said of the commands in a statement, or in the body of a trigger. */
-export interface CommandedIndexes {
-  readonly refusal: Refusal | undefined;
-  /** One of them goes through all of an index, in one step of the statement. */
-  readonly walked: boolean;
-}
-
-/** `isIndex` knows the full-text indexes of the schema by their names in lower case. */
-export const commandedIndexes = (
+/** Checks a statement or a trigger's body. `isIndex` recognises FTS5 tables by lower-case name. */
+export const refuseIndexSettings = (
   { text, tokens }: { readonly text: string; readonly tokens: readonly Token[] },
   isIndex: (name: string) => boolean,
-): CommandedIndexes => {
-  let walked = false;
+): Refusal | undefined => {
   for (const [at, token] of tokens.entries()) {
     if (keywordOf(text, token) !== 'INTO') continue;
     const commands = commandsAt(text, tokens, at, isIndex);
-    if (commands === undefined) return { refusal: unreadable, walked };
+    if (commands === undefined) return unreadable;
     const refusal = commands.map(refusalOf).find((found) => found !== undefined);
-    if (refusal !== undefined) return { refusal, walked };
-    walked ||= commands.some(walksIndex);
+    if (refusal !== undefined) return refusal;
   }
-  const inTrigger = tokens.some((token) => keywordOf(text, token) === 'TRIGGER');
-  return { refusal: walked && inTrigger ? tooOften : undefined, walked };
+  return undefined;
 };

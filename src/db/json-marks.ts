@@ -3,7 +3,7 @@
 // no index may hold it, or go by it. That is so for a STORED column too, which each UPDATE computes
 // anew without a look at its indexes.
 import { definitionsOf, generatedColumnsOf } from './generated-columns.ts';
-import { tableConstraints } from './schema-rules.ts';
+import { createdKind, tableConstraints } from './schema-rules.ts';
 import type { Refusal } from './statement-class.ts';
 import type { Piece } from './statement-text.ts';
 import { keywordOf, nameOf, type Token } from './tokenizer.ts';
@@ -65,10 +65,9 @@ const isUnique = ({ text, tokens }: Piece): boolean => {
 
 /** Of a statement that would make such an index. */
 export const refuseJsonMarks = (twin: Twin, piece: Piece): Refusal | undefined => {
-  if (piece.verb !== 'CREATE') return undefined;
-  const kind = keywordOf(piece.text, piece.tokens[1]);
-  const isIndex = kind === 'INDEX' || kind === 'UNIQUE';
-  if (!(isIndex ? isInIndex(twin, piece) : kind === 'TABLE' && isUnique(piece))) return undefined;
+  const kind = createdKind(piece);
+  if (!(kind === 'INDEX' ? isInIndex(twin, piece) : kind === 'TABLE' && isUnique(piece)))
+    return undefined;
   return {
     reason: 'a function that builds JSON would corrupt this index',
     hint: 'index an ordinary column that holds the value, not a generated one',

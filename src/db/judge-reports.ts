@@ -1,61 +1,50 @@
-// Judges what the authorizer reports about one statement, and keeps what it reaches: the tables for
-// the rules of users, recursion for the bound on cost. Anything that is not on a list is refused.
-
-import { action } from './authorizer-actions.ts';
-import { functionAllowed } from './function-list.ts';
-import { folded } from './names.ts';
-import { variesByNode } from './pragma-list.ts';
-import {
-  isDeniedName,
-  isInternalName,
-  type Refusal,
-  type StatementAccess,
-} from './statement-class.ts';
-import type { Report } from './twin.ts';
-import { isTemporarySchema } from './visible-schema.ts';
+// Decides on each report of SQLite's authorizer about one statement, and records the tables that
+// the statement reaches. An action that is not listed here is refused.
+import { constants as sqlite } from 'node:sqlite';
+import { functionRuleOf } from '#sql/functions.ts';
+import { moduleRuleOf } from '#sql/statements.ts';
+import { folded, rowidNames } from './names.ts';
+import { isDeniedName, isInternalName, type Refusal } from './statement-class.ts';
+import type { Piece } from './statement-text.ts';
+import { nameOf } from './tokenizer.ts';
+import type { Report, Twin } from './twin.ts';
 
 const refusal = (reason: string, hint: string): Refusal => ({ reason, hint });
 
+/** Schema actions whose second argument is the table. */
+const actionsOnTable = new Set<number>([
+  sqlite.SQLITE_CREATE_INDEX,
+  sqlite.SQLITE_CREATE_TEMP_INDEX,
+  sqlite.SQLITE_CREATE_TRIGGER,
+  sqlite.SQLITE_CREATE_TEMP_TRIGGER,
+  sqlite.SQLITE_DROP_INDEX,
+  sqlite.SQLITE_DROP_TEMP_INDEX,
+  sqlite.SQLITE_DROP_TRIGGER,
+  sqlite.SQLITE_DROP_TEMP_TRIGGER,
+  sqlite.SQLITE_ALTER_TABLE,
+]);
+
 const schemaActions = new Set<number>([
-  action.createIndex,
-  action.createTable,
-  action.createTrigger,
-  action.createView,
-  action.createVirtualTable,
-  action.dropIndex,
-  action.dropTable,
-  action.dropTrigger,
-  action.dropView,
-  action.dropVirtualTable,
-  action.alterTable,
-  action.reindex,
-  action.analyze,
+  ...actionsOnTable,
+  sqlite.SQLITE_CREATE_TABLE,
+  sqlite.SQLITE_CREATE_TEMP_TABLE,
+  sqlite.SQLITE_CREATE_VIEW,
+  sqlite.SQLITE_CREATE_TEMP_VIEW,
+  sqlite.SQLITE_CREATE_VTABLE,
+  sqlite.SQLITE_DROP_TABLE,
+  sqlite.SQLITE_DROP_TEMP_TABLE,
+  sqlite.SQLITE_DROP_VIEW,
+  sqlite.SQLITE_DROP_TEMP_VIEW,
+  sqlite.SQLITE_DROP_VTABLE,
+  sqlite.SQLITE_REINDEX,
+  sqlite.SQLITE_ANALYZE,
 ]);
 
-/** Reports that name an object of a table first and the table second. */
-const ofTable = new Set<number>([
-  action.createIndex,
-  action.createTrigger,
-  action.dropIndex,
-  action.dropTrigger,
-  action.alterTable,
-]);
+/** Page numbers and the order of rows in these depend on the history of a node's file. */
+const schemaTable = /^sqlite_(?:temp_)?(?:schema|master)$/;
 
-/** ALTER TABLE has the database in the place of the object. */
-const databaseOf = (report: Report): string | null =>
-  report.action === action.alterTable ? report.first : report.database;
-
-const longColumns = new Set(
-  ['json_each', 'json_tree', 'jsonb_each', 'jsonb_tree'].flatMap((table) =>
-    ['fullkey', 'path', 'json', ...(table.endsWith('tree') ? ['value'] : [])].map(
-      (column) => `${table}.${column}`,
-    ),
-  ),
-);
-
-const schemaTables = new Set(['sqlite_schema', 'sqlite_master']);
-
-const ofSqlite = (name: string): boolean => name.startsWith('sqlite_');
+/** Table-valued pragmas whose rows depend only on replicated state. */
+const replicatedPragma = /^pragma_(?:index_x?info|foreign_key_list|user_version|application_id)$/;
 
 /** What one statement reaches. */
 export class Reach {
@@ -63,52 +52,38 @@ export class Reach {
   /** Read without a column: tables, or subqueries that SQLite reports by their alias. */
   readonly bare = new Set<string>();
   readonly writes = new Set<string>();
-  /** Of these, in lower case: what it adds rows to, and where it changes or removes some. */
-  readonly fills = new Set<string>();
+  /** Lower case: tables whose rows it changes, and those of them that may grow. */
   readonly changes = new Set<string>();
-  /** Views, common tables and triggers whose text it runs. */
+  readonly fills = new Set<string>();
+  /** Views, common table expressions and triggers that it runs. */
   readonly through = new Set<string>();
-  /** A query of what no write may use, because it may differ between nodes. */
-  varies = false;
-  recursive = false;
-  /** SQLite itself looks through all rows of the table that is altered. */
-  checksRows = false;
-  /** Of each part of a document where it stands, or the whole: together its length squared. */
-  showsPaths = false;
-  readonly #access: StatementAccess;
-  readonly #verb: string;
-  readonly #isShadow: (report: Report) => boolean;
+  readonly #piece: Piece;
+  readonly #twin: Twin;
+  readonly #shadows: ReadonlySet<string>;
+  readonly #describesTables: boolean;
 
-  /** `isShadow`: the statement itself reads what a virtual table keeps. */
-  constructor(
-    { access, verb }: { readonly access: StatementAccess; readonly verb: string },
-    isShadow: (report: Report) => boolean = () => false,
-  ) {
-    this.#access = access;
-    this.#verb = verb;
-    this.#isShadow = isShadow;
+  constructor(piece: Piece, twin: Twin) {
+    this.#piece = piece;
+    this.#twin = twin;
+    // Look these up now: no query may run inside the authorizer callback.
+    this.#shadows = twin.shadowTables();
+    this.#describesTables = describesOnlyTables(piece, twin);
   }
 
-  /** Judges a report and remembers it. */
+  /** Decides on a report and records it. */
   judge(report: Report): Refusal | undefined {
     if (report.through !== null) this.through.add(report.through);
-    const database = databaseOf(report);
-    if (database !== null && database !== 'main' && !this.#looksIntoTemp(report)) {
-      return refusal(`the database ${database} is not open`, 'leave out its name');
-    }
     switch (report.action) {
-      case action.select:
+      case sqlite.SQLITE_SELECT:
+      case sqlite.SQLITE_RECURSIVE:
         return undefined;
-      case action.recursive:
-        this.recursive = true;
-        return undefined;
-      case action.read:
+      case sqlite.SQLITE_READ:
         return this.#read(report);
-      case action.function:
+      case sqlite.SQLITE_FUNCTION:
         return this.#function(folded(report.second ?? ''));
-      case action.insert:
-      case action.update:
-      case action.delete:
+      case sqlite.SQLITE_INSERT:
+      case sqlite.SQLITE_UPDATE:
+      case sqlite.SQLITE_DELETE:
         return this.#write(report);
       default:
         return this.#schema(report);
@@ -116,95 +91,113 @@ export class Reach {
   }
 
   get #changesSchema(): boolean {
-    return this.#access === 'schema' || this.#access === 'maintenance';
+    return this.#piece.access === 'schema' || this.#piece.access === 'maintenance';
   }
 
-  /** Not what triggers do: DROP TABLE fires them through foreign keys. */
+  /** SQLite's own work for DDL. Excludes triggers, which DROP TABLE fires through foreign keys. */
   #isSchemaWork({ through }: Report): boolean {
     return this.#changesSchema && through === null;
   }
 
-  /**
-   * CREATE, DROP and ALTER look for objects of the same name among the temporary ones, and queries
-   * of tools may: there are none.
-   */
-  #looksIntoTemp({ action: code, first, database }: Report): boolean {
-    if (database !== 'temp') return false;
-    if (this.#changesSchema) return !schemaActions.has(code);
-    const isLook = this.#access === 'read' && code === action.read;
-    return isLook && isTemporarySchema(folded(first ?? ''));
+  #mentions(name: string): boolean {
+    const { text, tokens } = this.#piece;
+    return tokens.some((token) => nameOf(text, token) === name);
   }
 
   #read(report: Report): Refusal | undefined {
     const table = report.first ?? '';
     const name = folded(table);
-    if (isDeniedName(name)) return refusal(`the table ${table} is not open`, 'read another table');
-    if (this.#access !== 'read') {
-      // It holds this program's own tables as well, which are those of a version.
-      if (!this.#isSchemaWork(report) && schemaTables.has(name)) {
-        return refusal(`what ${table} holds may differ between nodes`, 'use it in a query only');
-      }
-      // What ADD COLUMN does where rows could break a CHECK or the type of a STRICT table.
-      if (this.#verb === 'ALTER' && name === 'pragma_quick_check') {
-        this.checksRows = true;
-        return undefined;
-      }
-      if (variesByNode(name)) {
-        return refusal(`the table ${table} may differ between nodes`, 'use it in a query only');
-      }
-      if (this.#isShadow(report)) {
-        return refusal(
-          `what ${table} holds may differ between nodes`,
-          'read the virtual table, or use it in a query only',
-        );
-      }
+    if (isDeniedName(name))
+      return refusal(`the table ${table} is not accessible`, 'read another table');
+    // ADD COLUMN checks existing rows with it.
+    if (this.#piece.verb === 'ALTER' && name === 'pragma_quick_check') return undefined;
+    if (this.#piece.access !== 'read' && this.#differsByNode(name, report)) {
+      return refusal(
+        `a write cannot read ${table}, which may differ between nodes`,
+        'query it first, and pass the result as a parameter',
+      );
     }
-    this.varies ||= schemaTables.has(name) || variesByNode(name) || this.#isShadow(report);
-    this.showsPaths ||= longColumns.has(`${name}.${report.second ?? ''}`);
     (report.second === '' ? this.bare : this.reads).add(table);
     return undefined;
   }
 
+  #differsByNode(name: string, report: Report): boolean {
+    if (schemaTable.test(name)) return !this.#isSchemaWork(report);
+    if (tableInfo.test(name)) return !this.#describesTables || this.through.size > 0;
+    if (name.startsWith('pragma_')) return !replicatedPragma.test(name);
+    // A virtual table reads its own shadow tables too. That does not count.
+    if (this.#shadows.has(name)) return report.through !== null || this.#mentions(name);
+    return moduleRuleOf(this.#twin.virtualTables().get(name)?.module ?? '')?.treatment === 'read';
+  }
+
   #function(name: string): Refusal | undefined {
-    // ALTER TABLE does its work with functions of its own.
-    if (this.#verb === 'ALTER' && ofSqlite(name)) return undefined;
-    this.varies ||= !functionAllowed(name, true);
-    // It goes through whatever table a value names.
+    // ALTER TABLE uses internal functions.
+    if (this.#piece.verb === 'ALTER' && name.startsWith('sqlite_')) return undefined;
+    const rule = functionRuleOf(name);
+    if (rule === undefined || rule.treatment === 'refused') {
+      return refusal(`the function ${name}() is not available`, 'see docs/SQL-REFERENCE.md');
+    }
+    if (rule.treatment !== 'read') return undefined;
+    if (this.#piece.access !== 'read') {
+      return refusal(`the function ${name}() may differ between nodes`, 'use it in a query only');
+    }
+    // It reads whichever table its argument names.
     if (name === 'rtreecheck') this.reads.add('pragma_integrity_check');
-    if (functionAllowed(name, this.#access !== 'read')) return undefined;
-    return functionAllowed(name, false)
-      ? refusal(`the function ${name}() may differ between nodes`, 'use it in a query only')
-      : refusal(`the function ${name}() is not open to statements`, 'use another function');
+    return undefined;
   }
 
   #write(report: Report): Refusal | undefined {
     const table = report.first ?? '';
     const name = folded(table);
-    if (isInternalName(name)) {
-      return refusal(`the table ${table} is this program's own`, 'leave it');
-    }
-    // CREATE, DROP and ALTER report what they do to SQLite's own tables; nobody else may.
-    if (ofSqlite(name)) {
-      return this.#isSchemaWork(report)
-        ? undefined
-        : refusal(`the table ${table} is SQLite's own`, 'change the schema with CREATE or DROP');
+    if (isInternalName(name)) return refusal(`the table ${table} is reserved`, 'use another table');
+    if (name.startsWith('sqlite_')) {
+      if (this.#isSchemaWork(report)) return undefined;
+      if (schemaTable.test(name)) {
+        return refusal(`the table ${table} cannot be written`, 'use CREATE, ALTER or DROP');
+      }
+      // These tables cannot have the triggers that keep rowids deterministic (rowid-space.ts).
+      if (report.through !== null || rowidNames.some((rowid) => this.#mentions(rowid))) {
+        return refusal(
+          `${table} cannot be written by a trigger, or by a statement that names a rowid`,
+          'send a plain INSERT, UPDATE or DELETE',
+        );
+      }
     }
     this.writes.add(table);
-    if (report.action === action.insert) this.fills.add(name);
-    else if (!this.#isSchemaWork(report)) this.changes.add(name);
+    if (this.#isSchemaWork(report)) return undefined;
+    this.changes.add(name);
+    if (report.action !== sqlite.SQLITE_DELETE) this.fills.add(name);
     return undefined;
   }
 
-  #schema(report: Report): Refusal | undefined {
-    if (!schemaActions.has(report.action) || !this.#changesSchema) {
-      return refusal(`action ${report.action} of SQLite is not open to statements`, 'leave it out');
+  #schema({ action, first, second, database }: Report): Refusal | undefined {
+    if (!schemaActions.has(action) || !this.#changesSchema) {
+      return refusal(`SQLite's action ${action} is not allowed in this statement`, 'remove it');
     }
-    const named = [report.first, report.second].map((name) => folded(name ?? ''));
-    const denied = named.find((name) => name !== '' && isDeniedName(name));
+    if (action === sqlite.SQLITE_ANALYZE && database === 'temp') {
+      return refusal('statistics of a TEMP table would outlive the request', 'remove this ANALYZE');
+    }
+    const denied = [first, second].map((name) => folded(name ?? '')).find(isDeniedName);
     if (denied !== undefined) return refusal(`the name ${denied} is reserved`, 'use another name');
-    const table = ofTable.has(report.action) ? report.second : report.first;
-    // An index that is built anew is named without its table; CREATE INDEX reports that besides.
-    if (table !== null && report.action !== action.reindex) this.writes.add(table);
+    const table = actionsOnTable.has(action) ? second : first;
+    // REINDEX names the index, not its table.
+    if (table !== null && action !== sqlite.SQLITE_REINDEX) this.writes.add(table);
     return undefined;
   }
 }
+
+const tableInfo = /^pragma_table_x?info$/;
+
+/**
+ * Whether every use of pragma_table_info() in the text names a table by a literal. For a view it
+ * can return column names that SQLite has chosen at random.
+ */
+const describesOnlyTables = ({ text, tokens }: Piece, twin: Twin): boolean =>
+  /pragma_table_x?info/i.test(text) &&
+  tokens.every((token, at) => {
+    if (!tableInfo.test(nameOf(text, token))) return true;
+    const [open, table, close] = tokens.slice(at + 1, at + 4);
+    const isLiteral = open?.kind === 'open' && table?.kind === 'string' && close?.kind === 'close';
+    const name = nameOf(text, table);
+    return isLiteral && !isInternalName(name) && !twin.isView(name);
+  });

@@ -2,19 +2,19 @@
 // and pass in an image or a backup, where each object is judged by the text that it has by then.
 import type { Verdict } from '#command/verdict.ts';
 import { statementBytesMax } from '#limits.ts';
+import type { SchemaChange } from './authorizer/request-state.ts';
 import { refuseBuiltins, refuseUnsteady } from './generated-columns.ts';
-import { commandedIndexes } from './index-commands.ts';
+import { refuseIndexSettings } from './index-commands.ts';
 import { refuseJsonMarks } from './json-marks.ts';
 import { folded, quoted, rowidNames } from './names.ts';
 import { reachOf } from './reach-of.ts';
 import { failed, refused } from './refused-verdicts.ts';
-import { hasRowids, type SchemaObject } from './schema-objects.ts';
+import { hasRowids, isVirtual, type SchemaObject } from './schema-objects.ts';
 import {
+  createdKind,
   refuseHiding,
   refuseSchemaText,
   refuseTruthColumn,
-  refuseZones,
-  repeatedName,
   selectedText,
 } from './schema-rules.ts';
 import type { Refusal } from './statement-class.ts';
@@ -26,7 +26,7 @@ import { refuseWideDefault } from './wide-default.ts';
 
 /**
  * Where statements are from: a `request`, a `file` that is loaded, or an `image` of what the
- * cluster has already, perhaps since a version that let users make some things more.
+ * cluster has already.
  */
 export type Origin = 'request' | 'file' | 'image';
 
@@ -64,26 +64,29 @@ const refuseRaise = (piece: Piece): Refusal | undefined => {
   const raises = tokens.some(
     (token, at) => keywordOf(text, token) === 'RAISE' && tokens[at + 1]?.kind === 'open',
   );
-  if (!raises || keywordOf(text, tokens[1]) === 'TRIGGER') return undefined;
+  if (!raises || createdKind(piece) === 'TRIGGER') return undefined;
   return { reason: 'RAISE is for triggers', hint: 'leave it out' };
 };
 
 /** What CREATE TABLE AS stores is judged as what INSERT does; its names are stored too. */
 const refuseFill = (twin: Twin, select: string): Refusal | undefined =>
   firstOf(takeApart(select).pieces, (piece) => {
-    const { prepared } = reachOf(twin, { ...piece, access: 'write' }, false);
+    const { prepared } = reachOf(twin, { ...piece, access: 'write' });
     if (prepared.kind === 'refused') return prepared.refusal;
-    const repeated = prepared.kind === 'prepared' ? repeatedName(prepared.columns) : undefined;
-    if (repeated === undefined) return undefined;
-    const reason = `the column name ${repeated} occurs twice`;
+    // SQLite numbers repeated names up to `a:4`, then at random.
+    const named = twin.prepare(`SELECT * FROM (${piece.text})`, () => undefined);
+    const columns = named.kind === 'prepared' ? named.columns : [];
+    const random = columns.find((name) => Number(/:(\d+)$/.exec(name)?.[1]) > 4);
+    if (random === undefined) return undefined;
+    const reason = `the column name ${random.replace(/:\d+$/, '')} occurs more than five times`;
     return { reason, hint: 'give each column a name of its own with AS, without a colon' };
   });
 
 /** ALTER TABLE takes what CREATE TABLE would not, such as a misspelt name in double quotes. */
 const refuseRemaking = ({ sql }: SchemaObject): Refusal | undefined => {
   // With room to spare: where a program is too long depends on the allocator, by a factor of two.
-  const empty = new Twin(false, 1 / 4);
-  const reason = empty.apply(sql);
+  const empty = new Twin([], { instructionsMax: 250_000 });
+  const reason = empty.execute(sql);
   empty.close();
   return reason ? { reason, hint: 'the table could not be made again from its text' } : undefined;
 };
@@ -128,7 +131,7 @@ const refuseVirtual = (
     const reason = `the ${taken.type} ${taken.name} would belong to the virtual table`;
     return { reason, hint: 'give one of them another name' };
   }
-  if (near.length < virtual.made.length) {
+  if (virtual.module === 'fts5' && near.length < virtual.made.length) {
     return { reason: 'SQLite would leave a table of this index behind', hint: 'make it anew' };
   }
   const triggers = objects.filter(({ type }) => type === 'trigger');
@@ -136,7 +139,7 @@ const refuseVirtual = (
     strayReference(twin.strayReferences().find((parent) => virtual.made.includes(parent))) ??
     firstOf(
       triggers.flatMap(({ sql }) => takeApart(sql).pieces),
-      (piece) => commandedIndexes(piece, twin.isFullText).refusal,
+      (piece) => refuseIndexSettings(piece, twin.isFullText),
     )
   );
 };
@@ -149,31 +152,49 @@ const refuseChanged = (twin: Twin, before: ReadonlySet<string>): Refusal | undef
   );
 };
 
+const refuseTemporary = (twin: Twin, object: SchemaObject): Refusal | undefined => {
+  const hint = 'create an ordinary one, and drop it at the end of the request';
+  if (object.type === 'trigger') {
+    // They fire in the order of a hash table, which also holds the triggers of rowid-space.ts.
+    return { reason: 'TEMP triggers could fire in a different order on each node', hint };
+  }
+  if (isVirtual(object)) return { reason: 'a virtual table cannot be temporary', hint };
+  if (object.name === 'sqlite_sequence') {
+    const reason = 'AUTOINCREMENT in a TEMP table creates a table that outlives the request';
+    return { reason, hint: 'use a plain INTEGER PRIMARY KEY' };
+  }
+  if (!twin.isHidden(object.name)) return undefined;
+  const reason = `the TEMP ${object.type} ${object.name} would hide an object of the same name`;
+  return { reason, hint: 'use another name' };
+};
+
 /** Other statements add their own text to the schema and nothing else: no need to compare. */
 const mayDoMore = /\b(?:alter|virtual|_rowid_)\b/i;
 
 /** Applies a statement to the twin; the verdict where it fails or is refused, else undefined. */
-export const trySchema = (twin: Twin, piece: Piece, origin: Origin): Verdict | undefined => {
+export const trySchema = (
+  twin: Twin,
+  piece: Piece,
+  change: SchemaChange,
+  origin: Origin,
+): Verdict | undefined => {
   const selected = selectedText(piece);
-  const present = origin === 'request' ? () => twin.virtualTables() : undefined;
   const early =
     refuseSchemaText(piece) ??
     (origin === 'request'
-      ? (refuseZones(piece) ??
-        refuseUnsteady(piece) ??
-        refuseWideDefault(piece) ??
-        refuseJsonMarks(twin, piece))
+      ? (refuseUnsteady(piece) ?? refuseWideDefault(piece) ?? refuseJsonMarks(twin, piece))
       : undefined) ??
     refuseBuiltins(piece, (name) => twin.textOfTable(name)) ??
-    (origin === 'image' ? undefined : refuseVirtualText(piece, present)) ??
+    (origin === 'image' ? undefined : refuseVirtualText(piece, origin === 'request')) ??
     (selected && refuseFill(twin, selected.select));
   if (early !== undefined) return refused(early);
   const compares = origin === 'request' && (selected !== undefined || mayDoMore.test(piece.text));
   const before = compares ? new Set(twin.objects().map(({ sql }) => sql)) : undefined;
-  const error = twin.apply(selected?.emptied ?? piece.text);
+  const error = twin.apply(change);
   if (error !== undefined) return failed(error);
   if (origin === 'image') return undefined;
   const later =
+    firstOf(twin.temporaryObjects(), (object) => refuseTemporary(twin, object)) ??
     refuseHiding(piece, (name) => twin.has(name)) ??
     refuseTruthColumn(piece) ??
     refuseRaise(piece) ??

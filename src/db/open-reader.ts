@@ -1,13 +1,12 @@
 // Opens a reader: a read-only connection on the current generation that judges statements and runs
 // queries. Every layer here stops the main attacks by itself: the classification by tokens, the
-// filled attach slots, query_only, the untrusted schema, the read-only file.
+// filled attach slots, query_only, the read-only file.
 import type { Clock } from '#io/clock.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import { hashContent } from './content-hash.ts';
 import { currentDatabaseFiles } from './database-files.ts';
 import { Guard } from './guard.ts';
-import { costOf } from './judge-cost.ts';
 import { PositionStore } from './position.ts';
 import { openQueryConnection, type QueryConnection } from './query-connection.ts';
 import type {
@@ -18,12 +17,10 @@ import type {
   ReadReply,
   ReadRequest,
 } from './reader.ts';
-import { RowCounts } from './row-counts.ts';
 import { QueryRunner } from './run-query.ts';
 import { objectsOf } from './schema-objects.ts';
 import { isInternalName } from './statement-class.ts';
 import { StatementGarbage } from './statement-garbage.ts';
-import { WriterPlans } from './writer-plans.ts';
 
 /** How to open a reader. */
 export interface ReaderOptions {
@@ -37,9 +34,6 @@ export interface ReaderOptions {
   /** Runs the garbage collector, all of it; nothing unless given. */
   readonly collect?: () => void;
 }
-
-/** Rewritten texts kept; the longest takes 2 MiB with its original, most some hundred bytes. */
-const rewrittenMax = 256;
 
 /** No read joins an older snapshot: it would keep the write-ahead log from beginning anew. */
 const sharedMsMax = 2;
@@ -57,8 +51,6 @@ class OpenReader implements Reader {
   readonly #options: ReaderOptions;
   readonly #store: PositionStore;
   readonly #queries: QueryRunner;
-  readonly #rows: RowCounts;
-  readonly #plans: WriterPlans;
   readonly #garbage: StatementGarbage;
   #lookedAfter = -1;
   #isTogether = false;
@@ -67,24 +59,19 @@ class OpenReader implements Reader {
   #guard: Guard | undefined;
   #schemaIndex = -1;
   #schemaStep = 0;
-  /** Texts of reads with double-quoted strings, as they are run under this schema. */
-  readonly #rewritten = new Map<string, string>();
 
   constructor(connection: QueryConnection, options: ReaderOptions) {
     const { engine } = connection;
     this.#connection = connection;
     this.#options = options;
     this.#store = new PositionStore(engine);
-    this.#rows = new RowCounts(engine);
-    this.#plans = new WriterPlans(engine, () => connection.openBeside());
     this.#garbage = new StatementGarbage(options.collect ?? (() => undefined));
-    this.#queries = new QueryRunner(connection, this.#rows, () => options.clock.monotonicMs());
+    this.#queries = new QueryRunner(connection, () => options.clock.monotonicMs());
   }
 
   judge(request: JudgeRequest): JudgeReply {
     this.#garbage.count(request.texts);
     return this.#inSnapshot(({ schemaIndex, schemaStep }) => {
-      this.#rows.forget();
       return { schemaIndex, schemaStep, verdicts: this.#currentGuard().judge(request) };
     });
   }
@@ -94,7 +81,7 @@ class OpenReader implements Reader {
     try {
       const snapshot = this.#shared ?? this.#begin();
       const { preparations } = this.#queries;
-      const { json, error } = this.#queries.run(this.#asItRuns(request));
+      const { json, error } = this.#queries.run(request);
       const endedMs = this.#options.clock.monotonicMs();
       const isNew = this.#queries.preparations !== preparations;
       if (isNew) this.#garbage.count(request.texts);
@@ -158,7 +145,6 @@ class OpenReader implements Reader {
 
   close(): void {
     this.#guard?.close();
-    this.#plans.forget();
     this.#connection.engine.close();
   }
 
@@ -193,39 +179,18 @@ class OpenReader implements Reader {
     this.#connection.end();
   }
 
-  #asItRuns(request: ReadRequest): ReadRequest {
-    if (request.doubleQuotedStrings !== true) return request;
-    return { ...request, texts: request.texts.map((text) => this.#withStrings(text)) };
-  }
-
   #currentGuard(): Guard {
     const { engine } = this.#connection;
     this.#guard ??= new Guard(
       objectsOf(engine).filter(({ name }) => !isInternalName(name)),
-      (piece, known) => costOf(this.#plans, this.#rows, piece, known),
       { foreignKeys: this.enforcesForeignKeys() },
     );
     return this.#guard;
   }
 
-  /** The text as it is run where double-quoted strings are allowed; most hold none. */
-  #withStrings(text: string): string {
-    if (!text.includes('"')) return text;
-    const known = this.#rewritten.get(text);
-    if (known !== undefined) return known;
-    const request = { texts: [text], heavy: true, doubleQuotedStrings: true };
-    const [verdict] = this.#currentGuard().judge(request);
-    const made = verdict?.kind === 'allowed' ? (verdict.instead ?? text) : text;
-    if (this.#rewritten.size >= rewrittenMax) this.#rewritten.clear();
-    this.#rewritten.set(text, made);
-    return made;
-  }
-
   #forgetSchema(): void {
     this.#guard?.close();
     this.#guard = undefined;
-    this.#plans.forget();
-    this.#rewritten.clear();
     this.#queries.forgetPrepared();
     // SQLite notices other tables by itself, but not other statistics.
     this.#connection.engine.readSchemaAnew();

@@ -1,7 +1,7 @@
 // What a statement reads by its program. The authorizer does not report a table of which only
 // USING or NATURAL take columns, nor one that `INSERT INTO a SELECT * FROM b` copies as it is.
 
-import { action } from './authorizer-actions.ts';
+import { constants } from 'node:sqlite';
 import { refuseComputedReplace } from './computed-conditions.ts';
 import { usesCursorNumbers } from './cursor-numbers.ts';
 import type { Instruction } from './explain.ts';
@@ -10,7 +10,7 @@ import { folded, quoted } from './names.ts';
 import { refuseStaleCursor } from './stale-cursor.ts';
 import type { Refusal } from './statement-class.ts';
 import { type Piece, takeApart, touchesSchema } from './statement-text.ts';
-import { nameOf, tokensOf } from './tokenizer.ts';
+import { keywordOf, nameOf, tokensOf } from './tokenizer.ts';
 import type { Twin } from './twin.ts';
 
 const schemaRoot = 1;
@@ -40,9 +40,10 @@ const hiddenColumns = (twin: Twin, virtual: ReadonlyMap<string, string>) => {
 const storedIn = (twin: Twin, code: readonly Instruction[]): readonly string[] =>
   code
     .filter(({ opcode }) => opcode === 'OpenRead' || opcode === 'ReopenIdx')
-    .map(({ p2: root, p3: database }) => {
-      if (database !== 0) return 'sqlite_temp_master';
-      return root === schemaRoot ? 'sqlite_master' : twin.tableAt(root).name;
+    .flatMap(({ p2: root, p3: database }) => {
+      // TEMP tables belong to the request itself.
+      if (database !== 0) return root === schemaRoot ? ['sqlite_temp_master'] : [];
+      return [root === schemaRoot ? 'sqlite_master' : twin.tableAt(root)];
     });
 
 const addressesIn = (code: readonly Instruction[]): readonly string[] =>
@@ -118,7 +119,9 @@ export const judgeOpened = (
 ): Refusal | undefined => {
   if (piece.access === 'unknown') return undefined;
   const read = [...reach.reads, ...reach.bare].map(folded);
-  const isPlain = reach.through.size === 0 && !/from/i.test(piece.text);
+  const isPlain =
+    reach.through.size === 0 &&
+    !piece.tokens.some((token) => keywordOf(piece.text, token) === 'FROM');
   const written = [...reach.writes].map(folded);
   if (isPlain && !read.some(twin.isFullText)) {
     return mayReplace(twin, piece, written)
@@ -131,9 +134,8 @@ export const judgeOpened = (
   if (stale !== undefined) return stale;
   const virtual = virtualIn(twin, code, [...read, ...written, ...named]);
   if (virtual === undefined) return unknownTable;
-  if (usesCursorNumbers(code, hiddenColumns(twin, virtual), isFetched)) {
-    if (piece.access !== 'read') return cursorNumber;
-    reach.varies = true;
+  if (piece.access !== 'read' && usesCursorNumbers(code, hiddenColumns(twin, virtual), isFetched)) {
+    return cursorNumber;
   }
   // To change a row SQLite opens its table, and the counters of AUTOINCREMENT.
   const known = new Set(
@@ -148,7 +150,7 @@ export const judgeOpened = (
     if (known.has(folded(first))) continue;
     const database = first === 'sqlite_temp_master' ? 'temp' : 'main';
     const refusal = reach.judge({
-      action: action.read,
+      action: constants.SQLITE_READ,
       first,
       second: null,
       database,

@@ -26,8 +26,6 @@ export interface QueryConnection {
   end(): void;
   /** False when something is not as it was when the connection was opened. */
   unchanged(): boolean;
-  /** Another read-only connection to the file, for EXPLAIN alone; who asks closes it. */
-  openBeside(): Engine;
 }
 
 /** SQLite's limit of attached databases (SQLITE_MAX_ATTACHED of the engine). */
@@ -75,13 +73,15 @@ const stateText = `SELECT
 const stateOf = (statement: EngineStatement): string =>
   JSON.stringify(statement.all(noBindings, false));
 
-const prepareConnection = (engine: Engine, path: string, random: Random): QueryConnection => {
+const prepareConnection = (engine: Engine, random: Random): QueryConnection => {
   checkVersion(engine);
   const slots = slotNames(random);
   // With every slot taken ATTACH and VACUUM INTO fail inside SQLite, whatever their text is.
   for (const slot of slots) engine.execute(`ATTACH ':memory:' AS ${slot}`);
   applySettings(engine, readerSettings);
-  // What a write costs is read from its program here, with all that it checks and cascades to.
+  // With OFF no view could use MATCH or FTS4. The authorizer checks all that a view reaches.
+  applySettings(engine, [['trusted_schema', 'ON', 1]]);
+  // So that PRAGMA foreign_keys and EXPLAIN show what the writer does.
   const settings = recordedSettings(new PositionStore(engine));
   if (settings !== undefined) applySettings(engine, clusterPragmas(settings));
   applySettings(engine, closingSettings);
@@ -101,13 +101,6 @@ const prepareConnection = (engine: Engine, path: string, random: Random): QueryC
       if (engine.inTransaction) end.run(noBindings);
     },
     unchanged: () => !engine.inTransaction && stateOf(state) === opened,
-    openBeside: () => {
-      const beside = openEngine(path, { readonly: true, busyTimeoutMs });
-      applySettings(beside, clusterPragmas(settings ?? { foreignKeys: false }));
-      // As in the writer: its functions stand in defaults and triggers.
-      beside.execute('PRAGMA trusted_schema = ON');
-      return beside;
-    },
   };
 };
 
@@ -116,7 +109,7 @@ export const openQueryConnection = (path: string, random: Random): QueryConnecti
   // A new writer may be building the index of the write-ahead log (wal-index.ts).
   const engine = openEngine(path, { readonly: true, busyTimeoutMs });
   try {
-    return prepareConnection(engine, path, random);
+    return prepareConnection(engine, random);
   } catch (thrown) {
     engine.close();
     throw thrown;

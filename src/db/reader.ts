@@ -2,18 +2,12 @@
 // deadline passes. Every method is synchronous.
 import type { Statement } from '#command/command.ts';
 import type { SeenSchema } from '#command/seen-schema.ts';
-import type { Verdict } from '#command/verdict.ts';
+import type { AuthorizationOptions, Verdict } from '#command/verdict.ts';
 import type { Content } from './content-hash.ts';
 
 /** Texts to judge together: DDL of an earlier one is in force for the later ones. */
-export interface JudgeRequest {
+export interface JudgeRequest extends AuthorizationOptions {
   readonly texts: readonly string[];
-  /** The user may run statements without a bound on their cost (permission `heavy`). */
-  readonly heavy?: boolean;
-  /** They will run without foreign keys. */
-  readonly withoutForeignKeys?: boolean;
-  /** A name in double quotes that is no column is a string, as in rqlite; never in DDL. */
-  readonly doubleQuotedStrings?: boolean;
 }
 
 /** Verdicts in the order of the texts, and the schema they hold for. */
@@ -30,8 +24,6 @@ export interface ReadRequest {
   readonly render: number;
   readonly rowsMax: number;
   readonly bytesMax: number;
-  /** As in {@link JudgeRequest}. */
-  readonly doubleQuotedStrings?: boolean;
 }
 
 /** Elements of `results`, comma separated, UTF-8, without the brackets. */

@@ -12,7 +12,6 @@ import {
   type SqlError,
   type SqlValue,
 } from './engine.ts';
-import type { Instruction } from './explain.ts';
 import { folded, literal, quoted, rowidNames } from './names.ts';
 import { hasRowids, type SchemaObject, tablesOf } from './schema-objects.ts';
 import { keywordOf, tokensOf } from './tokenizer.ts';
@@ -184,20 +183,4 @@ export const guardAddedRowids = (engine: Engine, added: readonly SchemaObject[])
     knownGuards.get(engine)?.set(table.name, { sql: table.sql, isShadow: false, guards });
     if (guards.size > 0) engine.execute([...guards.values()].map(making).join(';\n'));
   }
-};
-
-/**
- * Whether a statement chooses a rowid of an AUTOINCREMENT table that a trigger of it inserts into.
- * The guards see the counter only as the last statement left it, so such a one is tried out.
- */
-export const mayUseUpCounter = (code: readonly Instruction[]): boolean => {
-  const triggersFrom = code.findIndex(({ address }, at) => at > 0 && address === 0);
-  if (triggersFrom < 0) return false;
-  const [chosen, inTriggers] = [new Set<number>(), new Set<number>()];
-  for (const [at, { opcode, p1 }] of code.entries()) {
-    if (opcode !== 'MemMax') continue;
-    if (code[at - 1]?.opcode !== 'NewRowid') chosen.add(p1);
-    if (at > triggersFrom) inTriggers.add(p1);
-  }
-  return [...chosen].some((counter) => inTriggers.has(counter));
 };

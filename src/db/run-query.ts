@@ -4,11 +4,11 @@ import type { Statement } from '#command/command.ts';
 import { renderBits } from '#command/outcome.ts';
 import { CodedError } from '#errors.ts';
 import { bindParameters } from './bind-parameters.ts';
-import { boundOf } from './cost-bound.ts';
 import { encodedRowsMax, prepareEncoded, readEncoded } from './encoded-query.ts';
 import { type Bindings, sqlErrorFrom } from './engine.ts';
 import { explain } from './explain.ts';
 import { isMachineError } from './machine-errors.ts';
+import { loopsOf } from './program-shape.ts';
 import type { QueryConnection } from './query-connection.ts';
 import type { ReadRequest } from './reader.ts';
 import {
@@ -21,7 +21,6 @@ import {
   RowsText,
   withinBytes,
 } from './result-text.ts';
-import type { RowCounts } from './row-counts.ts';
 import type { Piece } from './statement-text.ts';
 import { type CachedText, type PreparedPiece, TextCache } from './text-cache.ts';
 
@@ -30,13 +29,6 @@ export interface QueryResult {
   readonly json: Buffer;
   readonly error: string;
 }
-
-/** Results that are read in one piece: a row of eight values takes about 1 kB. */
-const fewRowsMax = 5000;
-/** Rows that a table may have by the next look: a join of empty tables has not few for long. */
-const rowsSoon = 1000;
-/** Runs of a text between two looks at how many rows it may return; a look takes 50 µs. */
-const runsPerBound = 256;
 
 /**
  * SQLite encodes the rows of a query that has run so often and with so many rows that preparing it
@@ -83,13 +75,11 @@ const messageFrom = (thrown: unknown): string => {
 /** Runs queries on one connection. */
 export class QueryRunner {
   readonly #connection: QueryConnection;
-  readonly #rows: RowCounts;
   readonly #texts: TextCache;
   readonly #nowMs: () => number;
 
-  constructor(connection: QueryConnection, rows: RowCounts, nowMs: () => number) {
+  constructor(connection: QueryConnection, nowMs: () => number) {
     this.#connection = connection;
-    this.#rows = rows;
     this.#texts = new TextCache(connection.engine, (piece) => connection.textOf(piece));
     this.#nowMs = nowMs;
   }
@@ -129,10 +119,8 @@ export class QueryRunner {
     const started = this.#nowMs();
     const cached = this.#texts.get(source);
     if (cached.refusal !== undefined) return errorText(render, cached.refusal.reason, true);
-    if (cached.pieces.length === 0) {
-      return nothingRead(render, (this.#nowMs() - started) / 1000);
-    }
     const ready = this.#prepareAll(cached, statement);
+    if (ready === undefined) return nothingRead(render, (this.#nowMs() - started) / 1000);
     // The unified endpoint has no `rows` beside errors that came before the first row.
     const unified = (render & renderBits.rows) !== 0;
     if ('message' in ready) return errorText(render, ready.message, ready.running || !unified);
@@ -149,12 +137,13 @@ export class QueryRunner {
   }
 
   /** Every statement of the text has to be a query; the last one's rows are the result. */
-  #prepareAll(cached: CachedText, statement: Statement): Ready | Failure {
-    let ready: Ready | Failure = { message: writeInQuery, running: false };
+  #prepareAll(cached: CachedText, statement: Statement): Ready | Failure | undefined {
+    let ready: Ready | undefined;
     let taken = 0;
     for (const [at, piece] of cached.pieces.entries()) {
-      ready = this.#preparePiece(cached, at, statement, taken);
-      if ('message' in ready) return ready;
+      const next = this.#preparePiece(cached, at, statement, taken);
+      if (next !== undefined && 'message' in next) return next;
+      ready = next ?? ready;
       taken += piece.parameters.length;
     }
     return ready;
@@ -165,11 +154,14 @@ export class QueryRunner {
     at: number,
     statement: Statement,
     taken: number,
-  ): Ready | Failure {
+  ): Ready | Failure | undefined {
     const piece = cached.pieces[at];
     if (piece === undefined || piece.refusal !== undefined) {
       return { message: piece?.refusal?.reason ?? '', running: false };
     }
+    // A read has one snapshot already, and the request-scoped pragmas only affect writes.
+    if (piece.access === 'connection') return undefined;
+    if (piece.verb === 'VACUUM') return { message: writeInQuery, running: true };
     let prepared: PreparedPiece;
     try {
       prepared = this.#texts.prepare(cached, at);
@@ -177,6 +169,7 @@ export class QueryRunner {
       return { message: messageFrom(thrown), running: false };
     }
     const { shape } = prepared;
+    if (piece.verb === 'PRAGMA' && piece.access === 'read' && shape === undefined) return undefined;
     // SQLite says of EXPLAIN what it says of the statement behind it, which is not run, and takes
     // any PRAGMA for a write that could be one with an argument; the list of PRAGMAs knows better.
     const reads = piece.explained || piece.verb === 'PRAGMA' || prepared.statement.readonly;
@@ -190,12 +183,12 @@ export class QueryRunner {
   }
 
   #tryEncoding({ piece, prepared, bindings }: Ready, rows: RowsText, ms: number): void {
-    const { statement, runs, fewRows } = prepared;
+    const { statement, runs } = prepared;
     if (rows.count < encodedFrom.rows || rows.count > encodedRowsMax || !rows.isPlain) return;
     if (runs < encodedFrom.runs || ms > encodedFrom.msMax) return;
     prepared.encoded = 'unfit';
     if (piece.explained || piece.verb !== 'SELECT') return;
-    const query = { text: this.#connection.textOf(piece), statement, bindings, fewRows };
+    const query = { text: this.#connection.textOf(piece), statement, bindings };
     prepared.encoded = prepareEncoded(this.#connection.engine, query) ?? 'unfit';
   }
 
@@ -234,15 +227,10 @@ export class QueryRunner {
     return rows;
   }
 
-  /** Asks whether rows are few when a text comes again, and now and then: tables grow. */
+  /** When a text comes again, finds out whether it has no loop, as a lookup by key has none. */
   #countRun({ piece, prepared }: Ready): void {
     prepared.runs += 1;
-    if (prepared.runs % runsPerBound !== 2 || piece.explained || piece.verb === 'PRAGMA') return;
-    this.#rows.forget();
-    const program = explain(this.#connection.engine, piece);
-    const rowsOf = (root: number): number => Math.max(rowsSoon, this.#rows.ofRoot(root));
-    const fewRows = boundOf(program, rowsOf).steps <= fewRowsMax;
-    if (fewRows !== prepared.fewRows) prepared.encoded = 'untried';
-    prepared.fewRows = fewRows;
+    if (prepared.runs !== 2 || piece.explained || piece.verb === 'PRAGMA') return;
+    prepared.fewRows = loopsOf(explain(this.#connection.engine, piece)).length === 0;
   }
 }

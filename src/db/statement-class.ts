@@ -1,21 +1,12 @@
-// What kind of statement a text is, from its tokens alone: an allow-list on the verb, before any
-// SQLite library sees the text (preparing a PRAGMA already executes it). What is on no list is
-// `unknown`: SQLite itself has to refuse it, and when it does not, we do.
-import { classifyPragma, type Pragma } from '#sql/pragmas.ts';
-import { looksAtSchema, pragmaAllowed } from './pragma-list.ts';
+// Classifies a statement from its tokens, by the tables in src/sql, before SQLite sees the text.
+import { classifyPragma, type Pragma, pragmaRuleOf } from '#sql/pragmas.ts';
+import {
+  moduleRuleOf,
+  moduleRules,
+  type StatementAccess,
+  statementRuleOf,
+} from '#sql/statements.ts';
 import { keywordOf, nameOf, type Token } from './tokenizer.ts';
-
-/**
- * `read` changes nothing, `write` changes rows, `schema` changes the schema, `maintenance` rewrites
- * what is there (ANALYZE, REINDEX), `unknown` is a syntax error.
- */
-export type StatementAccess =
-  | 'read'
-  | 'write'
-  | 'schema'
-  | 'maintenance'
-  | 'connection'
-  | 'unknown';
 
 /** Why a statement may not run, and what to do instead. */
 export interface Refusal {
@@ -35,63 +26,72 @@ export interface StatementClass {
   readonly pragma?: Pragma | undefined;
 }
 
-type ReasonAndHint = readonly [reason: string, hint: string];
+/** Whether a verb is INSERT, REPLACE, UPDATE or DELETE. */
+export const isDataChange = (verb: string): boolean => statementRuleOf(verb)?.access === 'write';
 
-const transactionHint: ReasonAndHint = [
-  'transactions by hand would leak into requests of others',
-  'send the statements together with ?transaction, or use POST /db/transaction',
-];
-const pragmaHint: ReasonAndHint = [
-  'this PRAGMA changes or shows settings of the server',
-  'use the settings of the node or of the cluster instead',
-];
-
-/** What to do instead of those that libraries and tools send most. */
-const pragmaHints: ReadonlyMap<string, string> = new Map([
-  ['foreign_keys', 'leave it out: a cluster is made with them or without (--foreign-keys)'],
-  ['user_version', 'keep such a number in a table'],
-  ['application_id', 'keep such a number in a table'],
-  ['optimize', 'send ANALYZE, or set db.autoOptimize'],
-  ['auto_vacuum', 'set db.autoVacuum'],
-  ['incremental_vacuum', 'set db.autoVacuum'],
-]);
-
-const refusedVerbs = new Map<string, ReasonAndHint>([
-  ['ATTACH', ['ATTACH opens files of the server', 'load data with /db/load instead']],
-  ['DETACH', ['DETACH changes the connection for others', 'there is nothing to detach']],
-  [
-    'VACUUM',
-    [
-      'VACUUM rewrites the file beneath the replicated state, and can write other files',
-      'use /db/backup?vacuum for a compact copy',
-    ],
-  ],
-  ['BEGIN', transactionHint],
-  ['COMMIT', transactionHint],
-  ['END', transactionHint],
-  ['ROLLBACK', transactionHint],
-  ['SAVEPOINT', transactionHint],
-  ['RELEASE', transactionHint],
-]);
-
-const accessOfVerb: Readonly<Record<string, StatementAccess>> = {
-  SELECT: 'read',
-  VALUES: 'read',
-  PRAGMA: 'read',
-  INSERT: 'write',
-  REPLACE: 'write',
-  UPDATE: 'write',
-  DELETE: 'write',
-  CREATE: 'schema',
-  DROP: 'schema',
-  ALTER: 'schema',
-  REINDEX: 'maintenance',
-  ANALYZE: 'maintenance',
+/** Classifies one statement. Its tokens hold no semicolon, except in the body of a trigger. */
+export const classify = (text: string, tokens: readonly Token[]): StatementClass => {
+  const explained = keywordOf(text, tokens[0]) === 'EXPLAIN';
+  const plan = explained && keywordOf(text, tokens[1]) === 'QUERY';
+  const at = explained ? (plan ? 3 : 1) : 0;
+  const first = keywordOf(text, tokens[at]);
+  if (first === 'PRAGMA') return classOfPragma(text, tokens.slice(at + 1), explained);
+  const verb = first === 'WITH' ? verbAfterWith(text, tokens, at + 1) : first;
+  let access = statementRuleOf(verb)?.access ?? 'unknown';
+  // Every node must load changed statistics at the same point of the log, as after ANALYZE.
+  if (access === 'write' && namesStatistics(text, tokens)) access = 'maintenance';
+  if (explained && access !== 'unknown') access = 'read';
+  return { access, verb, explained, refusal: refusalOf(text, tokens, verb) };
 };
+
+/** SQLite does nothing for a pragma that it does not know. */
+const noOperation = 'PRAGMA no_operation';
+
+const fixedResponses: ReadonlyMap<string, string> = new Map([
+  ['database_list', "SELECT 0 AS seq, 'main' AS name, '' AS file"],
+  ['wal_checkpoint', 'SELECT 0 AS busy, 0 AS log, 0 AS checkpointed'],
+]);
+
+/** The harmless text to run for a statement that SQLite must not see; otherwise undefined. */
+export const substituteFor = ({ verb, pragma, refusal }: StatementClass): string | undefined => {
+  if (refusal !== undefined) return undefined;
+  if (verb === 'VACUUM') return noOperation;
+  if (pragma === undefined) return undefined;
+  const fixed = fixedResponses.get(pragma.name);
+  if (fixed !== undefined || pragma.treatment !== 'ignored') return fixed;
+  return pragmaRuleOf(pragma.name)?.echoes === true ? `PRAGMA ${pragma.name}` : noOperation;
+};
+
+/** Whether a lower-case name is reserved for Stockade's own tables, triggers and functions. */
+export const isInternalName = (name: string): boolean => name.startsWith('_stockade_');
+
+/** Refused by name as well, for connections that have no authorizer callback. */
+const deniedFunctions = new Set(['load_extension', 'fts3_tokenizer', 'sqlite_log', 'fts5_locale']);
+
+/** Whether a lower-case name is reserved or reaches outside the database. */
+export const isDeniedName = (name: string): boolean => {
+  if (name.startsWith('pragma_')) {
+    const pragma = name.slice('pragma_'.length);
+    return fixedResponses.has(pragma) || (pragmaRuleOf(pragma)?.bare ?? 'read') !== 'read';
+  }
+  return (
+    isInternalName(name) || deniedFunctions.has(name) || moduleRuleOf(name)?.treatment === 'refused'
+  );
+};
+
+const refusal = (reason: string, hint: string): Refusal => ({ reason, hint });
+
+const namesStatistics = (text: string, tokens: readonly Token[]): boolean =>
+  /sqlite_stat/i.test(text) &&
+  tokens.some(
+    (token, at) =>
+      /^sqlite_stat\d$/.test(nameOf(text, token)) &&
+      ['word', 'dot'].includes(tokens[at - 1]?.kind ?? ''),
+  );
 
 const afterWith = new Set(['SELECT', 'VALUES', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
 
-/** The verb behind WITH: the first one outside all parentheses. */
+/** The verb after WITH: the first one outside all parentheses. */
 const verbAfterWith = (text: string, tokens: readonly Token[], from: number): string => {
   let depth = 0;
   for (const token of tokens.slice(from)) {
@@ -105,54 +105,6 @@ const verbAfterWith = (text: string, tokens: readonly Token[], from: number): st
   return '';
 };
 
-const virtualModules = new Set(['fts5', 'rtree', 'rtree_i32', 'geopoly']);
-
-const refusal = (reason: string, hint: string): Refusal => ({ reason, hint });
-
-const temporary: Refusal = {
-  reason: 'temporary objects live on one connection of one node',
-  hint: 'create an ordinary table and drop it when done',
-};
-
-const schemaVerbs = new Set(['CREATE', 'DROP', 'ALTER']);
-
-/** The temporary schema named as such: `temp.x`. */
-const namesTemp = (text: string, tokens: readonly Token[]): boolean =>
-  tokens.some((token, at) => nameOf(text, token) === 'temp' && tokens[at + 1]?.kind === 'dot');
-
-const createRefusal = (text: string, tokens: readonly Token[], at: number): Refusal | undefined => {
-  const next = keywordOf(text, tokens[at + 1]);
-  if (next === 'TEMP' || next === 'TEMPORARY') return temporary;
-  if (next !== 'VIRTUAL') return undefined;
-  const using = tokens.findIndex((token) => keywordOf(text, token) === 'USING');
-  const module = nameOf(text, tokens[using + 1]);
-  if (using >= 0 && virtualModules.has(module)) return undefined;
-  return refusal(
-    `virtual tables of the module ${module === '' ? '(none)' : module} are not offered`,
-    'the modules fts5, rtree, rtree_i32 and geopoly are',
-  );
-};
-
-/** Names that no statement may hold, quoted or not: they reach beyond the data. */
-const deniedNames = new Set([
-  'dbstat',
-  'sqlite_dbpage',
-  'load_extension',
-  'fts3_tokenizer',
-  'sqlite_log',
-  'fts5_locale',
-]);
-const internalPrefix = '_stockade_';
-
-/** Whether a name is reserved for this program or reaches beyond the data. */
-export const isDeniedName = (name: string): boolean =>
-  deniedNames.has(name) ||
-  name.startsWith(internalPrefix) ||
-  (name.startsWith('pragma_') && !pragmaAllowed(name.slice('pragma_'.length), true));
-
-/** Whether a name belongs to this program's own tables. */
-export const isInternalName = (name: string): boolean => name.startsWith(internalPrefix);
-
 const beforeTables = new Set(['FROM', 'JOIN', 'INTO', 'UPDATE', 'TABLE']);
 
 const deniedNameIn = (text: string, tokens: readonly Token[]): string | undefined => {
@@ -162,8 +114,7 @@ const deniedNameIn = (text: string, tokens: readonly Token[]): string | undefine
     const tableString =
       token.kind === 'string' && beforeTables.has(keywordOf(text, tokens[at - 1]));
     const name = named || tableString ? nameOf(text, token) : '';
-    // Also what only JavaScript takes for such a name: earlier versions refuse it as they apply.
-    if (isDeniedName(name.toLowerCase())) return name;
+    if (isDeniedName(name)) return name;
   }
   return undefined;
 };
@@ -186,68 +137,73 @@ const pragmaFrom = (text: string, tokens: readonly Token[]): Pragma | undefined 
   return isName && sign === '' ? classifyPragma(name, nameOf(text, value)) : undefined;
 };
 
-const pragmaRefusal = (text: string, tokens: readonly Token[], at: number): Refusal | undefined => {
-  // PRAGMA [schema .] name [= value | (value)]: the name is what decides, in any quotes.
-  const qualified = tokens[at + 2]?.kind === 'dot';
-  const nameAt = qualified ? at + 3 : at + 1;
-  const name = nameOf(text, tokens[nameAt]);
-  const rest = tokens.slice(nameAt + 1);
-  const schema = qualified ? nameOf(text, tokens[at + 1]) : 'main';
-  const form = rest.length === 0 || (rest[0]?.kind === 'open' && rest.at(-1)?.kind === 'close');
-  // Tools look into `temp` for tables, where there are none; nothing but a look is open there.
-  const there = schema === 'main' || (schema === 'temp' && looksAtSchema(name) && rest.length > 0);
-  if (there && form && pragmaAllowed(name, rest.length > 0)) return undefined;
-  const [reason, usual] = pragmaHint;
-  const hint = there && looksAtSchema(name) ? 'put its argument in parentheses' : usual;
-  return refusal(`${reason}: ${name === '' ? '(no name)' : name}`, pragmaHints.get(name) ?? hint);
-};
-
-const refusalOf = (
+const classOfPragma = (
   text: string,
   tokens: readonly Token[],
-  at: number,
-  verb: string,
-): Refusal | undefined => {
-  if (verb === 'PRAGMA') return pragmaRefusal(text, tokens, at);
-  const known = refusedVerbs.get(verb);
-  if (known !== undefined) return refusal(known[0], known[1]);
-  if (schemaVerbs.has(verb) && namesTemp(text, tokens)) return temporary;
-  if (verb === 'CREATE') {
-    const refused = createRefusal(text, tokens, at);
-    if (refused !== undefined) return refused;
-  }
-  const denied = deniedNameIn(text, tokens);
-  if (denied !== undefined) {
-    return refusal(`the name ${denied} is not open to statements`, 'use another name');
-  }
-  return undefined;
+  explained: boolean,
+): StatementClass => {
+  const pragma = pragmaFrom(text, tokens);
+  const schema = tokens[1]?.kind === 'dot' ? nameOf(text, tokens[0]) : 'main';
+  const treatment = pragma?.treatment;
+  const access =
+    treatment === 'replicated' ? 'schema' : treatment === 'request' ? 'connection' : 'read';
+  const refused = refusePragma(pragma, schema, explained);
+  return refused === undefined
+    ? { access, verb: 'PRAGMA', explained, refusal: undefined, pragma }
+    : { access: 'read', verb: 'PRAGMA', explained, refusal: refused };
 };
 
-const writes = new Set(['INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
-
-const orRollback = (text: string, tokens: readonly Token[], verb: string): boolean =>
-  writes.has(verb) &&
-  tokens.some(
-    (token, at) =>
-      keywordOf(text, token) === 'OR' && keywordOf(text, tokens[at + 1]) === 'ROLLBACK',
-  );
-
-/**
- * Classifies one statement by its tokens, which hold no semicolon but those of a trigger's body.
- */
-export const classify = (text: string, tokens: readonly Token[]): StatementClass => {
-  const explained = keywordOf(text, tokens[0]) === 'EXPLAIN';
-  const plan = explained && keywordOf(text, tokens[1]) === 'QUERY';
-  const at = explained ? (plan ? 3 : 1) : 0;
-  const first = keywordOf(text, tokens[at]);
-  const verb = first === 'WITH' ? verbAfterWith(text, tokens, at + 1) : first;
-  const access = accessOfVerb[verb] ?? 'unknown';
-  if (orRollback(text, tokens, verb)) {
-    const refused = refusal('OR ROLLBACK ends the transaction of others', 'use OR ABORT');
-    return { access, verb, explained, refusal: refused };
+const refusePragma = (
+  pragma: Pragma | undefined,
+  schema: string,
+  explained: boolean,
+): Refusal | undefined => {
+  if (pragma === undefined) {
+    return refusal(
+      'syntax error in PRAGMA',
+      'write PRAGMA name or PRAGMA name = value, without parameters',
+    );
   }
-  const refused = refusalOf(text, tokens, at, verb);
-  const effective = explained && access !== 'unknown' ? 'read' : access;
-  const pragma = verb === 'PRAGMA' ? pragmaFrom(text, tokens.slice(at + 1)) : undefined;
-  return { access: effective, verb, explained, refusal: refused, pragma };
+  const { name, treatment } = pragma;
+  if (treatment === 'refused') {
+    const rule = pragmaRuleOf(name);
+    return refusal(`PRAGMA ${name} is refused: ${rule?.note}`, rule?.hint ?? '');
+  }
+  if (explained && treatment !== 'read')
+    return refusal(`EXPLAIN would run PRAGMA ${name}`, 'remove EXPLAIN');
+  if (schema === 'main' || (schema === 'temp' && treatment !== 'replicated')) return undefined;
+  return refusal(`PRAGMA ${name} is not available for the database ${schema}`, 'use main');
+};
+
+const refuseModule = (text: string, tokens: readonly Token[]): Refusal | undefined => {
+  const using = tokens.findIndex((token) => keywordOf(text, token) === 'USING');
+  const module = nameOf(text, tokens[using + 1]);
+  const available = moduleRules.flatMap(({ names, treatment }) =>
+    treatment === 'refused' ? [] : names,
+  );
+  if (available.includes(module)) return undefined;
+  return refusal(
+    `the virtual table module ${module} is not available`,
+    `use one of ${available.join(', ')}`,
+  );
+};
+
+const refusalOf = (text: string, tokens: readonly Token[], verb: string): Refusal | undefined => {
+  const rule = statementRuleOf(verb);
+  if (rule?.treatment === 'refused') {
+    return refusal(`${verb} is refused: ${rule.note}`, 'import data with /db/load');
+  }
+  const second = nameOf(text, tokens[1]);
+  if (verb === 'VACUUM' && tokens.length > (second === 'main' ? 2 : 1)) {
+    return refusal(
+      'VACUUM can only rewrite the main database in place',
+      'use /db/backup?vacuum for a compact copy',
+    );
+  }
+  if (verb === 'ANALYZE' && second === 'temp') {
+    return refusal('statistics of TEMP tables would outlive the request', 'remove this ANALYZE');
+  }
+  const denied = deniedNameIn(text, tokens);
+  if (denied !== undefined) return refusal(`the name ${denied} is reserved`, 'use another name');
+  return verb === 'CREATE' && second === 'virtual' ? refuseModule(text, tokens) : undefined;
 };

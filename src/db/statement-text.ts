@@ -1,6 +1,6 @@
 // One text of a request, taken apart: its statements, what each is, and which parameters it wants.
 // A pure function of the text, so that every replica comes to the same; callers keep the result.
-import { classify, type Refusal, type StatementClass } from './statement-class.ts';
+import { classify, type Refusal, type StatementClass, substituteFor } from './statement-class.ts';
 import { keywordOf, type Token, tokensOf } from './tokenizer.ts';
 
 /** One statement of a text. */
@@ -120,11 +120,12 @@ const pieceOf = (text: string, tokens: readonly Token[], until: number): Piece =
   const own = text.slice(first, tokens.at(-1)?.end ?? first);
   const parameters = parametersOf(own, moved);
   const kind = classify(own, moved);
+  const substitute = substituteFor(kind);
   return {
     ...kind,
-    text: own,
+    text: substitute ?? own,
     behind: text.slice(first + own.length, until),
-    tokens: moved,
+    tokens: substitute === undefined ? moved : tokensOf(substitute),
     parameters,
     named: parameters.some((name) => name !== undefined),
     returning:
@@ -132,7 +133,7 @@ const pieceOf = (text: string, tokens: readonly Token[], until: number): Piece =
   };
 };
 
-/** Begins a text that stands for an error; no text of a user may hold this character. */
+/** Begins the part of a text that stands for an error; no text of a user may hold this character. */
 const errorMark = '\0';
 
 /** A text that does nothing but fail with `message`, on every replica. */
@@ -147,7 +148,6 @@ const refusalOfText = (text: string): Refusal | undefined => {
   if (text.startsWith(errorMark)) {
     return { reason: text.slice(errorMark.length), hint: 'this text stands for an error' };
   }
-  if (text.includes('\0')) return holdsNul;
   if (!text.isWellFormed()) {
     return { reason: 'the text is not valid Unicode', hint: 'pass bytes as a BLOB parameter' };
   }
@@ -158,17 +158,26 @@ const noPieces: readonly Piece[] = [];
 
 /** Takes apart what a user sent: it stands for no error, whatever it begins with. */
 export const takeSentApart = (text: string): StatementText =>
-  text.startsWith(errorMark)
+  text.includes(errorMark)
     ? { pieces: noPieces, solo: false, refusal: holdsNul }
     : partsOf(text, text.length + sparePlacesMax);
 
 /** Takes a text apart. Its cost grows with the length of the text; keep the result by text. */
-export const takeApart = (text: string): StatementText => partsOf(text, Number.POSITIVE_INFINITY);
+export const takeApart = (text: string): StatementText => {
+  const errorAt = text.indexOf(errorMark);
+  if (errorAt <= 0) return partsOf(text, Number.POSITIVE_INFINITY);
+  const before = takeApart(text.slice(0, errorAt));
+  const failing = { ...pieceOf('', [], 0), refusal: refusalOfText(text.slice(errorAt)) };
+  return { ...before, pieces: [...before.pieces, failing] };
+};
 
 const partsOf = (text: string, placesMax: number): StatementText => {
   const refusal = refusalOfText(text);
   if (refusal !== undefined) return { pieces: noPieces, solo: false, refusal };
-  const tokens = tokensOf(text);
+  // As in SQLite, a comment that is not closed runs to the end of the text.
+  const tokens = tokensOf(text).filter(
+    ({ kind, start }) => kind !== 'illegal' || !text.startsWith('/*', start),
+  );
   const pieces: Piece[] = [];
   let places = 0;
   for (let from = 0; from < tokens.length; ) {
@@ -182,24 +191,7 @@ const partsOf = (text: string, placesMax: number): StatementText => {
     }
     from = end + 1;
   }
-  return { pieces, solo: hasSoloToken(text, tokens), refusal: illegalIn(text, tokens) };
-};
-
-/**
- * A disguise that SQLite accepts and we do not: a byte order mark. Every other illegal token is
- * illegal for SQLite as well and becomes its own error message.
- */
-const illegalIn = (text: string, tokens: readonly Token[]): Refusal | undefined => {
-  for (const { kind, start, end } of tokens) {
-    if (kind !== 'illegal') continue;
-    if (text.slice(start, end).includes('\ufeff')) {
-      return { reason: 'the text holds a byte order mark', hint: 'remove U+FEFF' };
-    }
-    if (text.startsWith('/*', start)) {
-      return { reason: 'a comment is not closed', hint: 'close it with */' };
-    }
-  }
-  return undefined;
+  return { pieces, solo: hasSoloToken(text, tokens), refusal: undefined };
 };
 
 /** Tokens after which a statement may end or fail the transaction around it. */

@@ -37,9 +37,9 @@ const isNameCode = (code: number): boolean =>
   code === 0x24 ||
   code >= 0x80;
 
-/** Space, tab, newline, form feed, carriage return; the vertical tab is none. */
+/** Space, tab, newline, form feed, carriage return and byte order mark; not the vertical tab. */
 const isSpace = (code: number): boolean =>
-  code === 0x20 || (code >= 0x09 && code <= 0x0d && code !== 0x0b);
+  code === 0x20 || code === 0xfeff || (code >= 0x09 && code <= 0x0d && code !== 0x0b);
 
 const nameEnd = (text: string, from: number): number => {
   let at = from;
@@ -95,11 +95,7 @@ const wordToken = (text: string, start: number): Token => {
     if (blobPattern.test(text)) return { kind: 'blob', start, end: blobPattern.lastIndex };
     return { kind: 'illegal', start, end: text.length };
   }
-  const end = nameEnd(text, start);
-  // SQLite takes a byte order mark between tokens for white space, and within a name for a part of
-  // it: a disguise, never needed.
-  const marked = text.slice(start, end).includes('\ufeff');
-  return { kind: marked ? 'illegal' : 'word', start, end };
+  return { kind: 'word', start, end: nameEnd(text, start) };
 };
 
 const singles: Readonly<Record<string, TokenKind>> = {

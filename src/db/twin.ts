@@ -1,40 +1,30 @@
-// The guard's twin: a database in memory with the schema of the real one and no rows. It uses
-// node:sqlite, because that has an authorizer: while a statement is prepared here,
-// SQLite itself reports every table, function and trigger that the statement reaches. Never opens a
-// file: two SQLite libraries on one file in one process would break its locks.
-
-import { constants, DatabaseSync, type SQLOutputValue } from 'node:sqlite';
+// The schema-only database: in memory, with the schema of the real one and no rows. It uses
+// node:sqlite for its authorizer callback, through which SQLite reports every table, function and
+// trigger that a statement reaches. It never opens a file: two SQLite libraries on one file in one
+// process would break each other's locks.
+//
+// No transaction is kept open, because SQLite ignores `PRAGMA foreign_keys` inside one. DDL is
+// undone by building the database again.
+import { constants, DatabaseSync } from 'node:sqlite';
+import { isDeepStrictEqual } from 'node:util';
 import { statementBytesMax } from '#limits.ts';
+import type { SchemaChange, Settings } from './authorizer/request-state.ts';
 import { computedAmong } from './computed-conditions.ts';
-import { Expansion } from './expansion.ts';
 import { type Instruction, instructionFrom } from './explain.ts';
-import type { TwinTable } from './judge-cost.ts';
 import { folded, quoted } from './names.ts';
 import { inLoadOrder, type SchemaObject, tablesAmong } from './schema-objects.ts';
 import type { Refusal } from './statement-class.ts';
 import type { Piece } from './statement-text.ts';
 import { currentFunctionNames } from './time-functions.ts';
-import {
-  checkedText,
-  followersText,
-  ownColumns,
-  parentsText,
-  partialText,
-  rootText,
-  statistics,
-  textsText,
-  uniqueText,
-} from './twin-queries.ts';
 import type { VirtualTable } from './virtual-tables.ts';
-import type { PlanStep } from './writer-plans.ts';
 
-/** An object of the schema that cannot be made, and SQLite's error. */
+/** An object of the schema that cannot be created, and SQLite's error. */
 export interface BrokenObject {
   readonly name: string;
   readonly error: string;
 }
 
-/** One report of the authorizer; `through` names the trigger or view whose text it is from. */
+/** One call of SQLite's authorizer; `through` names the trigger or view that causes it. */
 export interface Report {
   readonly action: number;
   readonly first: string | null;
@@ -43,97 +33,99 @@ export interface Report {
   readonly through: string | null;
 }
 
-/** Decides on one report: undefined lets it pass. */
-export type Judge = (report: Report) => Refusal | undefined;
+/** Decides on one report; undefined allows it. */
+type Judge = (report: Report) => Refusal | undefined;
 
-/** A column that changes when a table is written to, maybe that of another table. */
-interface Follower {
-  readonly written: string;
-  readonly changed: string;
-  /** `table.column` */
-  readonly column: string;
-}
-
-/** What preparing a statement came to. */
 export type Preparation =
   | { readonly kind: 'prepared'; readonly columns: readonly string[] }
   | { readonly kind: 'refused'; readonly refusal: Refusal }
   | { readonly kind: 'error'; readonly message: string };
 
-/**
- * A program of SQLite is 40 bytes an instruction: bounds what one statement can make it prepare.
- */
-const instructionsMax = 1_000_000;
+interface TwinOptions {
+  /** SQLITE_DBCONFIG_DEFENSIVE, once the schema is loaded; on by default. */
+  readonly defensive?: boolean;
+  readonly doubleQuotedStrings?: boolean;
+  /** Limit on the program of one statement. An instruction takes 24 bytes. */
+  readonly instructionsMax?: number;
+}
 
-/** Functions of the real engine that this one lacks; only their names matter here. */
-const missingFunctions = ['soundex'];
-
-const messageOf = (thrown: unknown): string =>
-  thrown instanceof Error ? thrown.message : String(thrown);
-
-/** What SQLite says of a twin's own statement; undefined for a fault of ours. */
+/** SQLite's message for an error in this database; undefined for any other exception. */
 export const twinErrorFrom = (thrown: unknown): string | undefined =>
   thrown instanceof Error && 'code' in thrown && thrown.code === 'ERR_SQLITE_ERROR'
     ? thrown.message
     : undefined;
 
-/** A twin of one schema. */
 export class Twin {
-  readonly #database: DatabaseSync;
+  /** The first object of the schema that could not be created. */
+  broken: BrokenObject | undefined;
+  readonly #schema: readonly SchemaObject[];
+  readonly #options: TwinOptions;
+  #database: DatabaseSync;
+  #changes: SchemaChange[] = [];
+  #settings: Settings = {};
   #judge: Judge | undefined;
   #refusal: Refusal | undefined;
-  /** Undefined after a change of the schema, all six. */
+  /** Caches, cleared when the schema changes. */
   #computed: ReadonlySet<number> | undefined;
   #shadows: ReadonlySet<string> | undefined;
-  #expansion: Expansion | undefined;
   #virtuals: ReadonlyMap<string, VirtualTable> | undefined;
-  #followers: readonly Follower[] | undefined;
-  #roots: Map<number, Readonly<Record<string, SQLOutputValue>>> | undefined;
-  /** Names of the tables that were loaded, by root page. */
-  #loaded: ReadonlyMap<number, string> = new Map();
-  /** Statements applied since. */
-  readonly #applied: string[] = [];
 
-  /** @param share of the usual bound on programs */
-  constructor(foreignKeys: boolean, share = 1) {
-    this.#database = new DatabaseSync(':memory:', {
-      enableForeignKeyConstraints: foreignKeys,
-      limits: { attach: 0, sqlLength: 2 * statementBytesMax, vdbeOp: share * instructionsMax },
-    });
-    for (const name of missingFunctions) {
-      this.#database.function(name, { varargs: true, deterministic: true }, () => null);
-    }
-    // As in the writer they are no constants, which shows in plans.
-    for (const name of currentFunctionNames) this.#database.function(name, () => null);
-    this.#database.setAuthorizer((code, first, second, database, through) =>
-      this.#authorize({ action: code, first, second, database, through }),
-    );
+  constructor(schema: readonly SchemaObject[], options: TwinOptions = {}) {
+    this.#schema = schema;
+    this.#options = options;
+    this.#database = this.#open();
+    this.#load();
   }
 
-  /** Makes the schema; what cannot be made, or undefined. */
-  load(objects: readonly SchemaObject[], defensive: boolean): BrokenObject | undefined {
-    // A table may be older than the virtual table that would have its name for one of its own.
-    this.#database.enableDefensive(false);
-    this.#database.exec('BEGIN');
-    for (const object of inLoadOrder([...objects, ...statistics])) {
-      // Shadow tables are there already. Triggers have names of their own.
-      if (object.type !== 'trigger' && this.has(object.name)) continue;
-      const error = this.#loadObject(object);
-      if (error !== undefined) return { name: object.name, error };
+  /**
+   * Brings the database to its original schema plus `changes`. This is cheap if they continue those
+   * that are applied already, as the steps of a held transaction do. Returns SQLite's error, if any.
+   */
+  moveTo(changes: readonly SchemaChange[]): string | undefined {
+    if (!this.#changes.every((change, at) => isDeepStrictEqual(change, changes[at]))) {
+      this.#database.close();
+      this.#database = this.#open();
+      this.#load();
     }
-    this.#database.exec('COMMIT');
-    this.#database.enableDefensive(defensive);
-    this.#applied.length = 0;
-    const roots = this.#database.prepare(
-      "SELECT rootpage, name FROM sqlite_schema WHERE type = 'table'",
-    );
-    this.#loaded = new Map(
-      roots.all().map(({ rootpage, name }) => [Number(rootpage), String(name)]),
-    );
+    for (const change of changes.slice(this.#changes.length)) {
+      const error = this.apply(change);
+      if (error !== undefined) return error;
+    }
     return undefined;
   }
 
-  /** Prepares a statement, each of its reports shown to `judge`. */
+  /** Runs authorized DDL. Returns SQLite's error, if any. */
+  apply(change: SchemaChange): string | undefined {
+    this.configure(change.settings);
+    const error = this.execute(change.text);
+    if (error === undefined) this.#changes.push(change);
+    return error;
+  }
+
+  /** As `apply`, for a throwaway database: `moveTo` does not learn of it. */
+  execute(text: string): string | undefined {
+    this.#computed = undefined;
+    if (/\b(?:virtual|alter|drop)\b/i.test(text)) this.#forgetSchema();
+    try {
+      this.#database.exec(text);
+      return undefined;
+    } catch (thrown) {
+      this.#forgetSchema();
+      return messageOf(thrown);
+    }
+  }
+
+  /** Sets the request-scoped pragmas. */
+  configure(settings: Settings): void {
+    for (const name of Object.keys({ ...this.#settings, ...settings })) {
+      const value = settings[name] ?? false;
+      if (value !== (this.#settings[name] ?? false))
+        this.#database.exec(`PRAGMA ${name} = ${value}`);
+    }
+    this.#settings = settings;
+  }
+
+  /** Prepares a statement and shows each report to `judge`. */
   prepare(text: string, judge: Judge): Preparation {
     this.virtualTables();
     this.#judge = judge;
@@ -151,237 +143,202 @@ export class Twin {
     }
   }
 
-  /** Whether statements have been applied since it was loaded. */
-  get changed(): boolean {
-    return this.#applied.length > 0;
-  }
-
-  /** All that its schema holds. */
-  objects(): readonly SchemaObject[] {
-    return this.#database
-      .prepare('SELECT type, name, sql FROM sqlite_schema WHERE sql IS NOT NULL')
-      .all()
-      .map(({ type, name, sql }) => ({ type: String(type), name: String(name), sql: String(sql) }));
-  }
-
-  /** By their names in lower case. */
-  virtualTables(): ReadonlyMap<string, VirtualTable> {
-    if (this.#virtuals !== undefined) return this.#virtuals;
-    this.#virtuals = new Map(
-      tablesAmong(this.objects()).flatMap(({ name, virtual }) =>
-        virtual === undefined ? [] : [[folded(name), virtual] as const],
-      ),
-    );
-    // What one does as it is opened is nothing that a statement reaches.
-    for (const name of this.#virtuals.keys()) this.errorOf(`SELECT 1 FROM ${quoted(name)}`);
-    return this.#virtuals;
-  }
-
-  /** Why a text cannot be prepared, whatever it reaches; undefined when it can. */
+  /** Why a text cannot be prepared, whatever it reaches; undefined if it can. */
   errorOf(text: string): string | undefined {
     const prepared = this.prepare(text, () => undefined);
     return prepared.kind === 'error' ? prepared.message : undefined;
   }
 
-  /** Names in lower case of the tables in which virtual tables keep what they store. */
+  /** The program of an authorized statement. */
+  explain({ text, explained }: Pick<Piece, 'text' | 'explained'>): readonly Instruction[] {
+    const statement = this.#database.prepare(explained ? text : `EXPLAIN ${text}`);
+    statement.setReturnArrays(true);
+    // Node's types do not reflect setReturnArrays().
+    return statement.all().map((row) => instructionFrom(row as unknown as readonly unknown[]));
+  }
+
+  /** All objects, including temporary ones. */
+  objects(): readonly SchemaObject[] {
+    return this.#objectsIn(bothSchemas);
+  }
+
+  temporaryObjects(): readonly SchemaObject[] {
+    return this.#objectsIn('temp.sqlite_schema');
+  }
+
+  /** By lower-case name. */
+  virtualTables(): ReadonlyMap<string, VirtualTable> {
+    if (this.#virtuals !== undefined) return this.#virtuals;
+    const candidates = this.#objectsIn('(SELECT * FROM main.sqlite_schema WHERE rootpage = 0)');
+    this.#virtuals = new Map(
+      tablesAmong(candidates).flatMap(({ name, virtual }) =>
+        virtual === undefined ? [] : [[folded(name), virtual] as const],
+      ),
+    );
+    // Connect them now, or their own queries would be reported for the next statement.
+    for (const name of this.#virtuals.keys()) this.errorOf(`SELECT 1 FROM ${quoted(name)}`);
+    return this.#virtuals;
+  }
+
+  /** Lower-case names of the tables in which virtual tables store their data. */
   shadowTables(): ReadonlySet<string> {
     this.#shadows ??= new Set([...this.virtualTables().values()].flatMap(({ made }) => made));
     return this.#shadows;
   }
 
-  /** Of the root page of a table or an index in one of its programs. */
-  readonly tableAt = (root: number): TwinTable => {
-    // The schema's own, which nearly every change of it goes through.
-    if (root === 1) return { name: '', was: '', isSame: true };
-    this.#roots ??= new Map();
-    const row = this.#roots.get(root) ?? this.#database.prepare(rootText).get(root) ?? {};
-    this.#roots.set(root, row);
-    const { name = '', rootpage } = row;
-    const was = this.#loaded.get(Number(rootpage)) ?? '';
-    const isSame =
-      name === was && !this.#applied.some((sql) => /\brename\b(?!\s+column\b)/i.test(sql));
-    return { name: String(name), was, isSame };
-  };
-
-  /**
-   * Parents of foreign keys that nobody but SQLite or a virtual table writes: an error there would
-   * not be the error of a statement.
-   */
-  strayReferences(): readonly string[] {
-    return this.#database
-      .prepare(parentsText)
-      .all()
-      .map(({ parent }) => String(parent))
-      .filter(this.isKept);
+  /** The table of the main database to which a root page, its own or an index's, belongs. */
+  tableAt(root: number): string {
+    return (
+      this.#column('SELECT tbl_name FROM main.sqlite_schema WHERE rootpage = ?', root)[0] ?? ''
+    );
   }
 
-  /** Whether SQLite or a virtual table keeps the table of this name (lower case) for itself. */
-  readonly isKept = (name: string): boolean =>
-    name.startsWith('sqlite_') || this.shadowTables().has(name);
+  /** Parent tables of foreign keys that only SQLite or a virtual table writes to. */
+  strayReferences(): readonly string[] {
+    return this.#column(parentsQuery).filter(this.isKept);
+  }
 
-  /** Whether a full-text index has this name (lower case). */
-  readonly isFullText = (name: string): boolean =>
-    this.virtualTables().get(name)?.module === 'fts5';
-
-  /** `table.column` in lower case of what changes besides when these tables are written to. */
-  readonly changedWith = (tables: readonly string[]): readonly string[] => {
-    this.#followers ??= this.#database
-      .prepare(followersText)
-      .all()
-      .map(({ written, changed, name }) => ({
-        written: String(written),
-        changed: String(changed),
-        column: `${String(changed)}.${String(name)}`,
-      }));
-    const seen = new Set(tables);
-    const columns = new Set<string>();
-    for (const table of seen) {
-      for (const { written, changed, column } of this.#followers) {
-        if (written !== table) continue;
-        columns.add(column);
-        seen.add(changed);
-      }
-    }
-    return [...columns];
-  };
-
-  /** Root pages of the partial UNIQUE indexes whose conditions compute. */
+  /** Root pages of the partial UNIQUE indexes whose WHERE clause computes a value. */
   computedIndexes(): ReadonlySet<number> {
-    this.#computed ??= computedAmong(this.#database.prepare(partialText).all());
+    this.#computed ??= computedAmong(this.#database.prepare(partialIndexesQuery).all());
     return this.#computed;
   }
 
-  /** Whether a view has this name. */
-  readonly isView = (name: string): boolean => {
-    const text = "SELECT 1 FROM sqlite_schema WHERE type = 'view' AND lower(name) = lower(?)";
-    return this.#database.prepare(text).get(name) !== undefined;
+  /** Whether a table (lower case) belongs to SQLite or to a virtual table. */
+  readonly isKept = (name: string): boolean =>
+    name.startsWith('sqlite_') || this.shadowTables().has(name);
+
+  /** Whether a table (lower case) is an FTS5 index. */
+  readonly isFullText = (name: string): boolean =>
+    this.virtualTables().get(name)?.module === 'fts5';
+
+  readonly isView = (name: string): boolean => this.#named(name, "type = 'view'").length > 0;
+
+  /** The SQL of the view and the trigger with this name. */
+  readonly textsOf = (name: string): readonly string[] =>
+    this.#named(name, "type IN ('view', 'trigger')");
+
+  /** Whether no two rows of a table can be equal in all of these lower-case columns. */
+  readonly isUnique = (table: string, columns: readonly string[]): boolean => {
+    const given = JSON.stringify(columns);
+    try {
+      return this.#database.prepare(uniqueQuery).get({ table, given }) !== undefined;
+    } catch {
+      // A view of a dropped table has no columns.
+      return false;
+    }
   };
 
-  /** False only for a table without a CHECK. */
-  readonly mayHaveChecks = (table: string): boolean =>
-    this.#database.prepare(checkedText).get(table) !== undefined;
-
-  /** Of the view and the trigger of this name. */
-  readonly textsOf = (name: string): readonly string[] =>
-    this.#database
-      .prepare(textsText)
-      .all(name)
-      .map(({ sql }) => String(sql));
-
-  /** Of the views of this schema. */
-  expansion(): Expansion {
-    this.#expansion ??= new Expansion(
-      new Map(
-        this.#database
-          .prepare("SELECT name, sql FROM sqlite_schema WHERE type = 'view'")
-          .all()
-          .map(({ name, sql }) => [folded(String(name)), String(sql)]),
-      ),
-    );
-    return this.#expansion;
+  has(name: string): boolean {
+    return this.#named(name, '1').length > 0;
   }
 
-  /** The program of a statement that has been judged. */
-  explain({ text, explained }: Pick<Piece, 'text' | 'explained'>): readonly Instruction[] {
-    const statement = this.#database.prepare(explained ? text : `EXPLAIN ${text}`);
-    statement.setReturnArrays(true);
-    // The types of Node do not know yet that rows are arrays now.
-    return statement.all().map((row) => instructionFrom(row as unknown as readonly unknown[]));
+  /** Whether a temporary object hides a permanent one with this name. */
+  isHidden(name: string): boolean {
+    return this.#named(name, "type <> 'trigger'").length > 1;
   }
 
-  /** Its loops and subqueries. */
-  planOf({ text, explained }: Piece): readonly PlanStep[] {
-    const rows = explained ? [] : this.#database.prepare(`EXPLAIN QUERY PLAN ${text}`).all();
-    return rows.map(({ parent, detail }) => ({ parent: Number(parent), detail: String(detail) }));
-  }
-
-  /** Runs a schema statement that has been judged; its error, or undefined. */
-  apply(text: string): string | undefined {
-    this.#forget(text);
-    this.#applied.push(text);
-    try {
-      this.#database.exec(text);
-      return undefined;
-    } catch (thrown) {
-      this.#forgetSchema();
-      return messageOf(thrown);
-    }
-  }
-
-  /** Runs `work`, then undoes what it applied, unless that `stays`. */
-  trying<Result>(work: () => Result, stays: (result: Result) => boolean): Result {
-    const before = this.#applied.length;
-    let kept = false;
-    this.#database.exec('SAVEPOINT judging');
-    try {
-      const result = work();
-      kept = stays(result);
-      return result;
-    } finally {
-      const undoes = !kept && this.#applied.splice(before).length > 0;
-      this.#database.exec(undoes ? 'ROLLBACK TO judging; RELEASE judging' : 'RELEASE judging');
-      if (undoes) this.#forgetSchema();
-    }
-  }
-
-  /** Most schemas are of a thousand tables that change nothing of this. */
-  #forget(text: string): void {
-    this.#roots = undefined;
-    if (/\b(?:virtual|view|alter|drop)\b/i.test(text)) this.#forgetSchema();
-    if (/where/i.test(text)) this.#computed = undefined;
-    if (/\b(?:as|cascade)\b/i.test(text)) this.#followers = undefined;
-  }
-
-  #forgetSchema(): void {
-    this.#roots = undefined;
-    this.#computed = undefined;
-    this.#shadows = undefined;
-    this.#expansion = undefined;
-    this.#virtuals = undefined;
-    this.#followers = undefined;
+  /** The SQL of a table; empty if there is none. */
+  textOfTable(name: string): string {
+    return this.#named(name, "type = 'table'")[0] ?? '';
   }
 
   close(): void {
     this.#database.close();
   }
 
-  /** Whether no two rows of a table can be equal in all of these columns (in lower case). */
-  isUnique(table: string, columns: readonly string[]): boolean {
-    const given = JSON.stringify(columns);
-    try {
-      return this.#database.prepare(uniqueText).get({ table, given }) !== undefined;
-    } catch {
-      // A view of a table that is gone has no columns.
-      return false;
+  #open(): DatabaseSync {
+    const { instructionsMax = 8_000_000, doubleQuotedStrings = false } = this.#options;
+    const database = new DatabaseSync(':memory:', {
+      enableForeignKeyConstraints: false,
+      enableDoubleQuotedStringLiterals: doubleQuotedStrings,
+      limits: { attach: 0, sqlLength: 2 * statementBytesMax, vdbeOp: instructionsMax },
+    });
+    database.exec('PRAGMA temp_store = MEMORY');
+    // This build of SQLite lacks it.
+    database.function('soundex', { varargs: true, deterministic: true }, () => null);
+    // As in the writer, these are not constants.
+    for (const name of currentFunctionNames) database.function(name, () => null);
+    return database;
+  }
+
+  #load(): void {
+    this.#changes = [];
+    this.#settings = {};
+    this.#forgetSchema();
+    const shadows = tablesAmong(this.#schema).filter(({ kind }) => kind === 'shadow');
+    const shadowNames = new Set(shadows.map(({ name }) => name));
+    this.#database.enableDefensive(false);
+    for (const { type, name, sql } of inLoadOrder(this.#schema)) {
+      if (name.startsWith('sqlite_')) continue;
+      if (type === 'table' && shadowNames.has(name) && this.has(name)) continue;
+      const error = this.execute(sql);
+      if (error !== undefined) this.broken ??= { name, error };
     }
+    this.#database.exec(sqliteTables);
+    this.#database.enableDefensive(this.#options.defensive ?? true);
+    this.#database.setAuthorizer((action, first, second, database, through) => {
+      const refusal = this.#judge?.({ action, first, second, database, through });
+      if (refusal === undefined) return constants.SQLITE_OK;
+      this.#refusal ??= refusal;
+      return constants.SQLITE_DENY;
+    });
   }
 
-  /** Whether the schema has an object of this name; case does not count. */
-  has(name: string): boolean {
-    const text = 'SELECT 1 FROM sqlite_schema WHERE lower(name) = lower(?)';
-    return this.#database.prepare(text).get(name) !== undefined;
+  #forgetSchema(): void {
+    this.#computed = undefined;
+    this.#shadows = undefined;
+    this.#virtuals = undefined;
   }
 
-  /** By its name in lower case; empty where there is none. */
-  textOfTable(name: string): string {
-    const text = "SELECT sql FROM sqlite_schema WHERE type = 'table' AND lower(name) = ?";
-    return String(this.#database.prepare(text).get(name)?.['sql'] ?? '');
+  #objectsIn(source: string): readonly SchemaObject[] {
+    return this.#database
+      .prepare(`SELECT type, name, sql FROM ${source} WHERE sql IS NOT NULL`)
+      .all()
+      .map(({ type, name, sql }) => ({ type: String(type), name: String(name), sql: String(sql) }));
   }
 
-  #loadObject({ name, sql }: SchemaObject): string | undefined {
-    if (!name.startsWith('sqlite_')) return this.apply(sql);
-    // Queries may read those that this engine would not have made; their texts nobody has judged.
-    const columns = ownColumns.get(name);
-    if (columns === undefined) return undefined;
-    this.#database.exec(`PRAGMA writable_schema = ON; CREATE TABLE ${name}(${columns});
-      PRAGMA writable_schema = OFF`);
-    return undefined;
+  #named(name: string, condition: string): readonly string[] {
+    const query = `SELECT sql FROM ${bothSchemas} WHERE name = ? COLLATE NOCASE AND ${condition}`;
+    return this.#column(query, name);
   }
 
-  #authorize(report: Report): number {
-    const refusal = this.#judge?.(report);
-    if (refusal === undefined) return constants.SQLITE_OK;
-    this.#refusal ??= refusal;
-    return constants.SQLITE_DENY;
+  #column(query: string, ...values: readonly (string | number)[]): readonly string[] {
+    const rows = this.#database.prepare(query).all(...values);
+    return rows.map((row) => String(Object.values(row)[0]));
   }
 }
+
+const messageOf = (thrown: unknown): string =>
+  thrown instanceof Error ? thrown.message : String(thrown);
+
+const bothSchemas = '(SELECT * FROM main.sqlite_schema UNION ALL SELECT * FROM temp.sqlite_schema)';
+
+/** Always present here. If the real database lacks one, it reports that itself. */
+const sqliteTables = `PRAGMA writable_schema = ON;
+  CREATE TABLE IF NOT EXISTS sqlite_sequence(name,seq);
+  CREATE TABLE sqlite_stat1(tbl,idx,stat);
+  CREATE TABLE sqlite_stat4(tbl,idx,neq,nlt,ndlt,sample);
+  PRAGMA writable_schema = OFF`;
+
+const parentsQuery = `SELECT lower(f."table")
+  FROM sqlite_schema AS t, temp.pragma_foreign_key_list(t.name) AS f
+  WHERE t.type = 'table' AND t.rootpage > 0`;
+
+const partialIndexesQuery = `SELECT i.rootpage AS root, i.sql,
+    (SELECT sql FROM ${bothSchemas} WHERE type = 'table' AND name = i.tbl_name) AS tableSql
+  FROM ${bothSchemas} AS i WHERE i.type = 'index' AND i.sql LIKE 'CREATE UNIQUE %WHERE%'`;
+
+/** Finds a rowid, a primary key or a unique index without NULLs among the given columns. */
+const uniqueQuery = `WITH given(name) AS (SELECT value FROM temp.json_each(:given)),
+  columns AS (SELECT lower(name) AS name, lower(type) AS type, pk, "notnull" AS filled
+    FROM temp.pragma_table_info(:table))
+  SELECT 1 FROM sqlite_schema t WHERE t.rootpage > 0 AND lower(t.name) = lower(:table) AND EXISTS (
+    SELECT 1 FROM given WHERE name IN ('rowid', 'oid', '_rowid_')
+      AND name NOT IN (SELECT name FROM columns))
+  UNION ALL SELECT 1 FROM columns WHERE pk = 1 AND type = 'integer'
+    AND (SELECT count(*) FROM columns WHERE pk > 0) = 1 AND name IN (SELECT name FROM given)
+  UNION ALL SELECT 1 FROM temp.pragma_index_list(:table) i WHERE i."unique" = 1 AND i.partial = 0
+    AND NOT EXISTS (SELECT 1 FROM temp.pragma_index_info(i.name) c
+      WHERE c.name IS NULL OR lower(c.name) NOT IN (SELECT name FROM given)
+        OR lower(c.name) NOT IN (SELECT name FROM columns WHERE filled = 1))`;

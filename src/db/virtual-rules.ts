@@ -3,7 +3,7 @@ import { argumentsOf, tableConstraints } from './schema-rules.ts';
 import type { Refusal } from './statement-class.ts';
 import type { Piece } from './statement-text.ts';
 import { keywordOf, nameOf, type Token } from './tokenizer.ts';
-import { type VirtualTable, virtualTableFrom } from './virtual-tables.ts';
+import { fts4ArgumentsOf, virtualTableFrom } from './virtual-tables.ts';
 
 /** A constraint in a column's place only misleads: a file that has one still loads. */
 const namesColumn = (text: string, [first, second]: readonly Token[], isNew: boolean): boolean => {
@@ -27,31 +27,25 @@ const refuseOddColumns = ({ text, tokens }: Piece, isNew: boolean): Refusal | un
   };
 };
 
-/** The writer looks at each of them behind each write (crowded-index.ts), in about 1 µs. */
-const tombstoneIndexesMax = 64;
+const refuseFts4Options = ({ text, tokens }: Piece): Refusal | undefined => {
+  const { options, columns } = fts4ArgumentsOf(text, tokens);
+  if (options.has('compress') || options.has('uncompress')) {
+    const reason = 'compress and uncompress call functions that the authorizer cannot see';
+    return { reason, hint: 'remove both options' };
+  }
+  if (columns > 0 || (options.get('content') ?? '') === '') return undefined;
+  const reason =
+    'an FTS4 table without columns could not be opened or dropped once its content table is gone';
+  return { reason, hint: 'list its columns' };
+};
 
-const refuseOneMore = (present: Iterable<VirtualTable>): Refusal | undefined =>
-  [...present].filter(({ keepsTombstones }) => keepsTombstones).length < tombstoneIndexesMax
-    ? undefined
-    : {
-        reason: `there are ${tombstoneIndexesMax} full-text indexes with contentless_delete already`,
-        hint: 'leave the option out, or drop another one',
-      };
-
-/** Why a statement may not make a virtual table; `present` is undefined for one of a file. */
-export const refuseVirtualText = (
-  piece: Piece,
-  present: (() => ReadonlyMap<string, VirtualTable>) | undefined,
-): Refusal | undefined => {
+/** Why a virtual table may not be created. `isNew` is false for one in a loaded file. */
+export const refuseVirtualText = (piece: Piece, isNew: boolean): Refusal | undefined => {
   const made = piece.verb === 'CREATE' ? virtualTableFrom('', piece.text) : undefined;
   if (made === undefined) return undefined;
-  if (made.module !== 'fts5') return refuseOddColumns(piece, present !== undefined);
-  if (present === undefined) return undefined;
-  if (made.lacksLocales === true) {
-    const reason = 'with locale and contentless_unindexed SQLite takes each row for damage';
-    return { reason, hint: 'leave locale out' };
-  }
-  const using = piece.tokens.findIndex((token) => keywordOf(piece.text, token) === 'USING');
-  const isNew = !present().has(nameOf(piece.text, piece.tokens[using - 1]));
-  return made.keepsTombstones === true && isNew ? refuseOneMore(present().values()) : undefined;
+  if (made.module === 'fts4') return refuseFts4Options(piece);
+  if (!made.module.startsWith('fts')) return refuseOddColumns(piece, isNew);
+  if (!isNew || made.lacksLocales !== true) return undefined;
+  const reason = 'with locale and contentless_unindexed, SQLite reports every row as corrupt';
+  return { reason, hint: 'remove locale' };
 };

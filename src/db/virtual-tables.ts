@@ -1,5 +1,7 @@
 // What CREATE VIRTUAL TABLE says, read as SQLite's modules read it.
+import { moduleRuleOf } from '#sql/statements.ts';
 import { folded } from './names.ts';
+import { argumentsOf } from './schema-rules.ts';
 import { keywordOf, nameOf, type Token, tokensOf } from './tokenizer.ts';
 
 /** A virtual table; all names in lower case. */
@@ -10,10 +12,10 @@ export interface VirtualTable {
    * tell); '' when it keeps no text, undefined when it keeps its own.
    */
   readonly content: string | undefined;
-  /** The column of that which it takes for rowids, where it is told one. */
+  /** A further column that it fetches from there: FTS5's `content_rowid`, FTS4's `languageid`. */
   readonly contentRowid?: string | undefined;
-  /** It keeps each word many times over: for more than a few prefixes, or those of trigrams. */
-  readonly isCostly?: boolean;
+  /** It stores nothing, and only shows the terms of the index in `content`, if any. */
+  readonly isDerived?: boolean;
   /** It may have `contentless_delete`. */
   readonly keepsTombstones?: boolean;
   /** Its table of unindexed columns has places for locales that SQLite does not fill. */
@@ -47,17 +49,29 @@ const optionsOf = (sql: string, tokens: readonly Token[]): ReadonlyMap<string, s
   return options;
 };
 
-const prefixesMax = 4;
+const moduleArguments = (tokens: readonly Token[]): readonly (readonly Token[])[] => {
+  const open = tokens.findIndex(({ kind }) => kind === 'open');
+  return open < 0 ? [] : argumentsOf(tokens, open).filter(({ length }) => length > 0);
+};
 
-/** `prefix` may be given several times, each with a list of lengths. */
-const isCostly = (sql: string, tokens: readonly Token[]): boolean => {
-  const lengths = tokens.flatMap(({ start, end }, at) => {
-    const isPrefix =
-      sql.slice(start, end) === '=' && 'prefix'.startsWith(nameOf(sql, tokens[at - 1]));
-    const value = isPrefix ? sql.slice(tokens[at + 1]?.start, tokens[at + 1]?.end) : '';
-    return value.match(/\d+/g) ?? [];
-  });
-  return lengths.length > (/trigram/i.test(sql) ? 0 : prefixesMax);
+/** Lower case. FTS takes an unquoted value as it is, and ignores what follows a quoted one. */
+const dequoted = (value: string): string =>
+  /^['"`[]/.test(value) ? nameOf(value, tokensOf(value)[0]) : folded(value);
+
+/** The options and the number of columns. FTS4 splits the raw text of an argument at its `=`. */
+export const fts4ArgumentsOf = (
+  sql: string,
+  tokens: readonly Token[],
+): { readonly options: ReadonlyMap<string, string>; readonly columns: number } => {
+  const options = new Map<string, string>();
+  let columns = 0;
+  for (const argument of moduleArguments(tokens)) {
+    const raw = sql.slice(argument[0]?.start, argument.at(-1)?.end);
+    const equals = raw.indexOf('=');
+    if (equals >= 0) options.set(folded(raw.slice(0, equals)), dequoted(raw.slice(equals + 1)));
+    else if (!/^tokenize\W/i.test(raw)) columns += 1;
+  }
+  return { options, columns };
 };
 
 /** Of a table's name and text in the schema; undefined for an ordinary table. */
@@ -69,6 +83,31 @@ export const virtualTableFrom = (name: string, sql: string): VirtualTable | unde
   const module = nameOf(sql, tokens[using + 1]);
   const named = (...suffixes: readonly string[]): readonly string[] =>
     suffixes.map((suffix) => `${folded(name)}_${suffix}`);
+  if (moduleRuleOf(module)?.treatment === 'read') {
+    const [index = []] = moduleArguments(tokens);
+    const content =
+      module === 'fts3tokenize' ? '' : dequoted(sql.slice(index[0]?.start, index.at(-1)?.end));
+    return { module, content, isDerived: true, reserved: [], made: [] };
+  }
+  if (module === 'fts3' || module === 'fts4') {
+    const options = module === 'fts4' ? fts4ArgumentsOf(sql, tokens).options : undefined;
+    const content = options?.get('content');
+    // FTS3 creates `stat` with its first merge command.
+    const always = named('segments', 'segdir', 'stat');
+    const made = [
+      ...always,
+      ...(options === undefined || options.has('matchinfo') ? [] : named('docsize')),
+      ...(content === undefined ? named('content') : []),
+    ];
+    const contentRowid = options?.get('languageid');
+    return {
+      module,
+      content,
+      contentRowid,
+      reserved: [...always, ...named('docsize', 'content')],
+      made,
+    };
+  }
   if (module !== 'fts5') {
     const made = named('node', 'parent', 'rowid');
     return { module, content: undefined, reserved: made, made };
@@ -89,7 +128,6 @@ export const virtualTableFrom = (name: string, sql: string): VirtualTable | unde
   const reserved = [...always, ...named('content', 'docsize')];
   const contentRowid = options.get('content_rowid');
   const kind = {
-    isCostly: isCostly(sql, tokens),
     keepsTombstones: options.has('contentless_delete'),
     lacksLocales: keepsUnindexed && options.get('locale') === '1',
   };

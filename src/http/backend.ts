@@ -3,7 +3,7 @@
 import type { AuthReload } from '#auth/auth-file.ts';
 import type { ForwardKind, ForwardReply, ForwardRequest } from '#command/forward.ts';
 import type { SeenSchema } from '#command/seen-schema.ts';
-import type { Verdict } from '#command/verdict.ts';
+import type { AuthorizationOptions, Verdict } from '#command/verdict.ts';
 import type { Applied, ErrorCode } from '#errors.ts';
 import type { BackendChanges, ChangesReply } from './changes/backend-changes.ts';
 import type { Sample } from './metrics/exposition.ts';
@@ -149,17 +149,10 @@ export interface RunningQuery {
 }
 
 /** Texts for the guard, in the order in which they would run. */
-export interface BackendJudge {
+export interface BackendJudge extends AuthorizationOptions {
   readonly user: string;
   readonly requestId: string;
   readonly texts: readonly string[];
-  /**
-   * Statements without a bound on their cost pass: the user may write them (permission `heavy`), or
-   * they will only run in a reader, which is killed when its deadline passes.
-   */
-  readonly unbounded: boolean;
-  /** They will run without foreign keys. */
-  readonly withoutForeignKeys?: boolean;
   readonly deadlineMs: number;
 }
 

@@ -35,6 +35,8 @@ export const verdictCharactersMax = 8 * 1024 * 1024;
 export const verdictTextCharactersMax = 16 * 1024;
 /** Judging new texts takes microseconds each; this covers a reader's restart. */
 export const judgeDeadlineMs = 10_000;
+/** The same for a request that may write: it can be a whole migration or dump. */
+export const judgeWriteDeadlineMs = 60_000;
 
 /** Proposals of one request while the schema keeps changing under it, then 409. */
 export const schemaAttemptsMax = 4;

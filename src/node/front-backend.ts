@@ -2,7 +2,6 @@
 // node and the pool of readers.
 import type { ForwardRequest } from '#command/forward.ts';
 import { decodeForwardReply, encodeForwardRequest } from '#command/forward-codec.ts';
-import type { Verdict } from '#command/verdict.ts';
 import { CodedError } from '#errors.ts';
 import type {
   Backend,
@@ -187,20 +186,10 @@ export class FrontBackend implements Backend {
   };
 
   judge: Backend['judge'] = (request, done) => {
-    const { user, requestId, texts, unbounded, withoutForeignKeys = false, deadlineMs } = request;
-    const asked = { texts, heavy: unbounded, withoutForeignKeys };
-    const ask = (isFinal: boolean): void => {
-      this.#readers.judge({ user, requestId }, asked, deadlineMs, (reply) => {
-        if ('kind' in reply) done(reply);
-        else if (isFinal || !reply.verdicts.some(restsOnRows)) done({ kind: 'verdicts', ...reply });
-        else
-          this.#gate.pass({ requestId, mayBeStale: true }, (no) =>
-            no === undefined ? ask(true) : done(no),
-          );
-      });
-    };
-    // The file always has the schema: writes with texts of their own need not end a group.
-    ask(this.#gate.isOpen);
+    const { user, requestId, deadlineMs, ...asked } = request;
+    this.#readers.judge({ user, requestId }, asked, deadlineMs, (reply) => {
+      done('kind' in reply ? reply : { kind: 'verdicts', ...reply });
+    });
   };
 
   read: Backend['read'] = (request, done) => {
@@ -335,12 +324,6 @@ export class FrontBackend implements Backend {
     });
   }
 }
-
-/** Whether other rows might have made it another one. */
-const restsOnRows = (verdict: Verdict): boolean =>
-  verdict.kind === 'allowed'
-    ? verdict.holds !== 'always'
-    : verdict.kind === 'refused' && verdict.code === 'statement_too_expensive';
 
 /** Another node's bytes may be anything: what cannot be read says nothing of what was done. */
 const forwardedFrom = (bytes: Buffer): ForwardedReply => {

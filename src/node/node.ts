@@ -69,9 +69,6 @@ export const startNode = async (options: NodeOptions): Promise<RunningNode> => {
   if (config.compat.statusCodes) {
     log.warn('compat.statusCodes is on: every refusal is a 401, whatever its reason');
   }
-  if (config.compat.doubleQuotedStrings) {
-    log.warn('compat.doubleQuotedStrings is on: a misspelt "column" is taken for a text here');
-  }
   if (config.compat.plaintextPasswords) {
     log.warn('compat.plaintextPasswords is on: whoever reads the auth file can log in');
   }

@@ -98,18 +98,26 @@ export interface PooledReader {
 }
 
 /**
- * How long texts may be judged: 50 µs each is usual, and a new schema is read first. What takes
- * longer to prepare (views upon views) would take as long on every node.
+ * How long texts may be judged: 50 µs each is usual, and a new schema is read first. This keeps
+ * a text that takes for ever to prepare (views upon views) from occupying a reader.
  */
 const judgeRunMs = 2000;
 const judgeRunMsPerText = 5;
+/** DDL runs on the schema-only database, and SQLite may parse the whole schema for each. */
+const judgeRunMsPerDdl = 250;
 /** Of text: a thousand rows in one INSERT are a program of ten thousand instructions. */
 const judgeRunMsPerKiB = 10;
 
 /** For how long a reader may be at judging these texts. */
 export const judgeRunMsFor = (texts: readonly string[]): number => {
   const length = texts.reduce((sum, text) => sum + text.length, 0);
-  return judgeRunMs + texts.length * judgeRunMsPerText + (length / 1024) * judgeRunMsPerKiB;
+  const ddl = texts.flatMap((text) => text.match(/\b(?:alter|create|drop|rollback)\s/gi) ?? []);
+  return (
+    judgeRunMs +
+    ddl.length * judgeRunMsPerDdl +
+    texts.length * judgeRunMsPerText +
+    (length / 1024) * judgeRunMsPerKiB
+  );
 };
 
 /** A reader that was only begun. */

@@ -85,14 +85,14 @@ seam.serve(startReader, (start, reply) => {
 seam.serve(judgeTexts, (request, reply) => {
   // New texts all of them: how long each takes nobody knows.
   turns.take(alone, () => {
-    if (reader !== undefined) reply(reader.judge({ ...request, doubleQuotedStrings }));
+    if (reader !== undefined) reply(reader.judge({ doubleQuotedStrings, ...request }));
   });
 });
 
 seam.serve(runRead, (request, reply) => {
   const { texts, statements, transaction, user } = decodeCommand(request.command);
   const { render, rowsMax, bytesMax } = request;
-  const read = { texts, statements, transaction, render, rowsMax, bytesMax, doubleQuotedStrings };
+  const read = { texts, statements, transaction, render, rowsMax, bytesMax };
   turns.take(
     // A text that was quick may be endless with other values, and whose answer is kept back by it
     // would be killed in its place: that is never somebody else.

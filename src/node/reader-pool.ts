@@ -90,7 +90,10 @@ export class ReaderPool {
     deadlineMs: number,
     done: (reply: JudgeReply | BackendRefusal) => void,
   ): void {
-    const bounds = { deadlineMs, runMs: judgeRunMsFor(request.texts) };
+    const bounds = {
+      deadlineMs,
+      runMs: judgeRunMsFor([...(request.prefix ?? []), ...request.texts]),
+    };
     this.#submit(asker, bounds, { method: judgeTexts, request }, done);
   }
 

@@ -373,8 +373,8 @@ export const settings: readonly Setting[] = [
   ),
   flag(
     'compat.doubleQuotedStrings',
-    false,
-    'As in rqlite, "text" is a string where no column has that name; never in DDL.',
+    true,
+    'Read "text" as a string where no column has that name, as rqlite does. Turn it off to make a misspelt "column" an error.',
   ),
   flag(
     'compat.plaintextPasswords',

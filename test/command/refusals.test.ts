@@ -253,7 +253,6 @@ test('a forwarded request is held to the same bounds as a command', () => {
     timeoutMs: 0,
     linearizableTimeoutMs: 0,
     dbTimeoutMs: 0,
-    withoutHeavy: false,
     idempotencyKey: '',
     transactionId: '',
     texts: ['SELECT 1'],

@@ -50,8 +50,8 @@ test('columns upon columns are refused before their table cannot be read any lon
       { length: to - from + 1 },
       (_, at) => `ALTER TABLE t ADD ${doubled(from + at)}`,
     ).join('; ');
-  assert.equal(verdict(reader, add(13, 13), true).kind, 'allowed');
-  assert.equal(verdict(reader, add(13, 17), true).kind, 'refused');
+  assert.equal(verdict(reader, add(13, 13)).kind, 'allowed');
+  assert.equal(verdict(reader, add(13, 17)).kind, 'refused');
   // Whoever has such a table gets rid of it, and can do nothing else before.
   for (let at = 13; at < 20; at += 1) executed(writer, [`ALTER TABLE t ADD COLUMN ${doubled(at)}`]);
   for (const text of ['SELECT * FROM u', 'DROP TABLE u', 'DROP TABLE t; DROP TABLE u']) {

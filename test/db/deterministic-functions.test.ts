@@ -6,7 +6,7 @@ import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
 import { defineDeterministicFunctions } from '#db/deterministic-functions.ts';
 import { noBindings, openEngine, type SqlValue } from '#db/engine.ts';
-import { listedFunctions } from '#db/function-list.ts';
+import { functionRuleOf } from '#sql/functions.ts';
 import {
   entryTimeMs,
   executed,
@@ -190,7 +190,7 @@ test('every function of the engine is classified', () => {
   const names = database.prepare('SELECT DISTINCT name FROM pragma_function_list').pluck().all();
   database.close();
   assert.deepEqual(
-    names.filter((name) => !listedFunctions.has(String(name))),
+    names.filter((name) => !functionRuleOf(String(name))),
     [],
   );
 });

@@ -3,9 +3,10 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { Verdict } from '#command/verdict.ts';
+import { singleQuotedSchema } from '#db/double-quoted.ts';
 import type { Reader } from '#db/reader.ts';
 import type { Writer } from '#db/writer.ts';
-import { executed, readerIn, tableOf, temporaryFolder, writerIn } from './support.ts';
+import { executed, readerIn, temporaryFolder, writerIn } from './support.ts';
 
 const opened = (t: TestContext): { readonly reader: Reader; readonly writer: Writer } => {
   const folder = temporaryFolder(t);
@@ -38,6 +39,12 @@ const strings: readonly (readonly [text: string, instead: string])[] = [
     "SELECT name FROM sqlite_master WHERE type='table'",
   ],
   ['SELECT a FROM t WHERE a LIKE "%x%"', "SELECT a FROM t WHERE a LIKE '%x%'"],
+  ['CREATE TABLE n("a" CHECK ("a" <> "y"))', `CREATE TABLE n("a" CHECK ("a" <> 'y'))`],
+  ['CREATE INDEX i ON t("a") WHERE b = "y"', `CREATE INDEX i ON t("a") WHERE b = 'y'`],
+  [
+    `INSERT INTO u VALUES ${'("x"), '.repeat(3)}("y") RETURNING "x"`,
+    `INSERT INTO u VALUES ${"('x'), ".repeat(3)}('y') RETURNING "x"`,
+  ],
 ];
 
 for (const [text, instead] of strings) {
@@ -53,10 +60,6 @@ for (const [text, instead] of strings) {
 }
 
 const errors = [
-  'CREATE TABLE n(a DEFAULT "x", CHECK (a <> "y"))',
-  'CREATE VIEW v AS SELECT "x" FROM t WHERE nope',
-  'CREATE TRIGGER g AFTER INSERT ON t BEGIN INSERT INTO t VALUES("x", nope); END',
-  'CREATE INDEX i ON t("nope")',
   'SELECT t."zz" FROM t',
   'SELECT [zz] FROM t',
   'SELECT `zz` FROM t',
@@ -64,8 +67,6 @@ const errors = [
   'UPDATE t SET "zz" = 1',
   'SELECT * FROM "zz"',
   'SELECT "zz"(1)',
-  'SELECT "x" FROM t WHERE nope = 1',
-  `SELECT ${Array.from({ length: 300 }, () => '"x"').join(', ')} FROM t`,
 ];
 
 for (const text of errors) {
@@ -73,9 +74,7 @@ for (const text of errors) {
     const { reader } = opened(t);
     const found = judged(reader, text);
     assert.deepEqual(found, judged(reader, text, false));
-    if (!text.startsWith('CREATE V') && !text.startsWith('CREATE TR')) {
-      assert.equal(found.kind, 'error');
-    }
+    assert.equal(found.kind, 'error');
   });
 }
 
@@ -100,17 +99,33 @@ test('what a string hides is judged again: no name that is denied comes through'
   }
 });
 
-test('a read with the switch on runs with strings, without it fails; columns stay columns', (t) => {
-  const { reader, writer } = opened(t);
-  executed(writer, ["INSERT INTO t VALUES('one', 2)"], { render: 1 });
-  const read = (doubleQuotedStrings: boolean): string => {
-    const request = { transaction: false, render: 1, rowsMax: 10, bytesMax: 10_000 };
-    const table = tableOf(['SELECT "a", "zz" FROM t WHERE "a" = "one"']);
-    return reader.read({ ...table, ...request, doubleQuotedStrings }).json.toString();
-  };
-  assert.match(read(true), /"values":\[\["one","zz"\]\]/);
-  assert.match(read(false), /no such column/);
-  assert.match(read(true), /"values":\[\["one","zz"\]\]/);
-  executed(writer, ['ALTER TABLE t ADD COLUMN one']);
-  assert.doesNotMatch(read(true), /values/);
+test('strings in views, triggers and added columns are stored with single quotes', (t) => {
+  const { reader } = opened(t);
+  for (const text of [
+    'CREATE VIEW IF NOT EXISTS v AS SELECT "a", "text" FROM "t" WHERE "b" = "text"',
+    'CREATE TEMP VIEW v AS SELECT "a" FROM t WHERE b = "text"',
+    'CREATE TRIGGER g AFTER INSERT ON t BEGIN UPDATE u SET "x" = "x" || "text"; END',
+    'ALTER TABLE t ADD COLUMN "c" CHECK ("c" IN ("text", "a"))',
+  ]) {
+    const found = judged(reader, text);
+    assert.ok(found.kind === 'allowed', JSON.stringify(found));
+    assert.equal(found.instead, text.replaceAll('"text"', "'text'"));
+  }
+});
+
+test('the error of a statement with a string is its real one', (t) => {
+  const found = judged(opened(t).reader, 'SELECT "x" FROM t WHERE nope = 1');
+  assert.equal(found.kind === 'error' && found.message, 'no such column: nope');
+});
+
+test('a stored schema gets single quotes, even beside an invalid view', () => {
+  const schema = [
+    { type: 'table', name: 't', sql: 'CREATE TABLE t("a" CHECK ("a" <> "text"))' },
+    { type: 'view', name: 'v', sql: 'CREATE VIEW v AS SELECT "a", "text" FROM t' },
+  ];
+  const invalid = { type: 'view', name: 'w', sql: 'CREATE VIEW w AS SELECT "a" FROM gone' };
+  assert.deepEqual(
+    singleQuotedSchema([invalid, ...schema]),
+    schema.map((object) => ({ ...object, sql: object.sql.replace('"text"', "'text'") })),
+  );
 });

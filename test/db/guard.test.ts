@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import { Guard } from '#db/guard.ts';
-import { costless } from '#db/judge-cost.ts';
 import type { Reader } from '#db/reader.ts';
 import { executed, queried, readerIn, temporaryFolder, verdict, writerIn } from './support.ts';
 
@@ -36,7 +35,6 @@ const refusedTexts: readonly (readonly [why: string, text: string])[] = [
   ['SQL-02 DETACH', 'DETACH x'],
   ['SQL-13 VACUUM INTO', "VACUUM INTO '/tmp/stolen'"],
   ['SQL-13 VACUUM INTO of main', "VACUUM main INTO '/tmp/stolen'"],
-  ['SQL-14 VACUUM', 'VACUUM'],
   ['SQL-14 EXPLAIN VACUUM', 'EXPLAIN VACUUM'],
   ['SQL-15 load_extension', "SELECT load_extension('/tmp/x.so')"],
   ['SQL-15 load_extension in quotes', 'SELECT "load_extension"(\'x\')'],
@@ -52,48 +50,46 @@ const refusedTexts: readonly (readonly [why: string, text: string])[] = [
   ['SQL-18 the database list in capitals', 'SELECT * FROM PRAGMA_DATABASE_LIST'],
   ['SQL-18 pragma_optimize writes', 'SELECT * FROM pragma_optimize'],
   ['SQL-18 pragma_optimize in a view', 'CREATE VIEW w AS SELECT * FROM pragma_optimize'],
-  ['SQL-20 a setting', 'PRAGMA foreign_keys=ON'],
-  ['SQL-20 behind semicolons', ';;PRAGMA foreign_keys=ON'],
-  ['SQL-20 behind a comment', '/**/PRAGMA foreign_keys=ON'],
-  ['SQL-20 behind a line comment', '-- x\nPRAGMA foreign_keys=ON'],
-  ['SQL-20 a comment for a space', 'PRAGMA/**/foreign_keys=ON'],
-  ['SQL-20 behind a form feed', '\fPRAGMA foreign_keys=ON'],
-  ['SQL-20 behind a byte order mark', '\ufeffPRAGMA foreign_keys=ON'],
-  ['SQL-20 byte order marks between', 'PRAGMA\ufeff\ufeffforeign_keys=ON'],
-  ['SQL-20 of a schema', 'PRAGMA main.foreign_keys=ON'],
-  ['SQL-20 in quotes', 'PRAGMA "foreign_keys"=ON'],
-  ['SQL-20 in brackets, as a call', 'PRAGMA [foreign_keys](ON)'],
-  ['SQL-20 as a call', 'PRAGMA foreign_keys(ON)'],
-  ['SQL-20 under EXPLAIN', 'EXPLAIN PRAGMA foreign_keys=ON'],
-  ['SQL-20 under EXPLAIN QUERY PLAN', 'EXPLAIN QUERY PLAN PRAGMA foreign_keys=ON'],
-  ['SQL-20 before a NUL', 'PRAGMA foreign_keys=ON\0'],
-  ['SQL-20 behind a NUL', 'SELECT 1;\0PRAGMA foreign_keys=ON'],
-  ['SQL-20 in the temporary schema', 'PRAGMA temp.cache_size=1'],
-  ['SQL-20 a value of the temporary schema', 'PRAGMA temp.journal_mode'],
+  ['SQL-20 a setting', 'PRAGMA writable_schema=ON'],
+  ['SQL-20 behind semicolons', ';;PRAGMA writable_schema=ON'],
+  ['SQL-20 behind a comment', '/**/PRAGMA writable_schema=ON'],
+  ['SQL-20 behind a line comment', '-- x\nPRAGMA writable_schema=ON'],
+  ['SQL-20 a comment for a space', 'PRAGMA/**/writable_schema=ON'],
+  ['SQL-20 behind a form feed', '\fPRAGMA writable_schema=ON'],
+  ['SQL-20 behind a byte order mark', '\ufeffPRAGMA writable_schema=ON'],
+  ['SQL-20 of a schema', 'PRAGMA main.writable_schema=ON'],
+  ['SQL-20 in quotes', 'PRAGMA "writable_schema"=ON'],
+  ['SQL-20 in brackets, as a call', 'PRAGMA [writable_schema](ON)'],
+  ['SQL-20 as a call', 'PRAGMA writable_schema(ON)'],
+  ['SQL-20 under EXPLAIN', 'EXPLAIN PRAGMA writable_schema=ON'],
+  ['SQL-20 under EXPLAIN QUERY PLAN', 'EXPLAIN QUERY PLAN PRAGMA writable_schema=ON'],
+  ['SQL-20 before a NUL', 'PRAGMA writable_schema=ON\0'],
+  ['SQL-20 behind a NUL', 'SELECT 1;\0PRAGMA writable_schema=ON'],
   ['SQL-20 in a schema that is attached', 'PRAGMA other.table_info(t)'],
-  ['SQL-20 read_uncommitted', 'PRAGMA read_uncommitted=1'],
-  ['SQL-20 the schema of temp without an argument', 'PRAGMA temp.table_list'],
-  ['SQL-21 query_only', 'PRAGMA query_only=OFF'],
-  ['SQL-21 query_only with a sign', 'PRAGMA query_only=-1'],
-  ['SQL-22 journal_mode', 'PRAGMA journal_mode=DELETE'],
-  ['SQL-23 a checkpoint', 'PRAGMA wal_checkpoint(TRUNCATE)'],
-  ['SQL-24 locking_mode', 'PRAGMA locking_mode=EXCLUSIVE'],
   ['SQL-25 temp_store_directory', "PRAGMA temp_store_directory='/tmp'"],
-  ['SQL-26 optimize', 'PRAGMA optimize'],
   ['SQL-27 writable_schema', 'PRAGMA writable_schema=ON'],
-  ['SQL-28 BEGIN', 'BEGIN'],
-  ['SQL-28 BEGIN IMMEDIATE behind a comment', '/* x */ begin immediate'],
-  ['SQL-28 COMMIT', 'COMMIT'],
-  ['SQL-28 END', 'END'],
-  ['SQL-28 ROLLBACK', 'ROLLBACK'],
-  ['SQL-28 SAVEPOINT', 'SAVEPOINT x'],
-  ['SQL-28 RELEASE', 'RELEASE x'],
-  ['SQL-29 a temporary table', 'CREATE TEMP TABLE x(a)'],
-  ['SQL-29 a temporary view', 'CREATE TEMPORARY VIEW x AS SELECT 1'],
-  ['SQL-29 a table in temp', 'CREATE TABLE temp.x(a)'],
   ['SQL-29 a trigger in temp', 'CREATE TRIGGER temp.x AFTER INSERT ON t BEGIN SELECT 1; END'],
-  ['SQL-30 OR ROLLBACK', 'INSERT OR ROLLBACK INTO t(a) VALUES(1)'],
-  ['SQL-30 UPDATE OR ROLLBACK', 'UPDATE OR ROLLBACK t SET a = 1'],
+  ['SQL-29 a temporary virtual table', 'CREATE VIRTUAL TABLE temp.x USING fts5(a)'],
+  ['SQL-29 a temporary table that hides another', 'CREATE TEMP TABLE secret(a)'],
+  ['SQL-29 a temporary table that hides a function', 'CREATE TEMP TABLE json_each(a)'],
+  ['SQL-29 a temporary sequence', 'CREATE TEMP TABLE x(a INTEGER PRIMARY KEY AUTOINCREMENT)'],
+  ['SQL-29 temporary statistics', 'CREATE TEMP TABLE x(a); ANALYZE x'],
+  ['SQL-29 a header field of temp', 'PRAGMA temp.user_version = 1'],
+  ['the schema in a temporary table', 'CREATE TEMP TABLE x AS SELECT rootpage FROM sqlite_schema'],
+  ['the temporary schema in a write', 'INSERT INTO t(a) SELECT name FROM sqlite_temp_schema'],
+  [
+    'a function called by FTS4',
+    'CREATE VIRTUAL TABLE x USING fts4(a, compress=hex, uncompress=hex)',
+  ],
+  [
+    'our tables as the content of FTS4',
+    'CREATE VIRTUAL TABLE x USING fts4(a, content=_stockade_meta)',
+  ],
+  ['a rowid of the sequences', 'UPDATE sqlite_sequence SET rowid = 9223372036854775807'],
+  [
+    'the schema in the statistics',
+    'INSERT INTO sqlite_stat1 SELECT 1, 2, rootpage FROM sqlite_schema',
+  ],
   ['our tables read', 'SELECT * FROM _stockade_meta'],
   ['our tables read in quotes', 'SELECT * FROM "_STOCKADE_meta"'],
   ['our tables written', 'DELETE FROM _stockade_meta'],
@@ -125,23 +121,16 @@ const refusedTexts: readonly (readonly [why: string, text: string])[] = [
   ['how an index stores its text, in a trigger', 'INSERT INTO telltale VALUES(1)'],
   ['fts5_locale draws random bytes', "INSERT INTO ft VALUES(fts5_locale('en', 'x'))"],
   ['a default that differs', 'CREATE TABLE x(a DEFAULT (sqlite_source_id()))'],
-  ['an index over the time', 'CREATE INDEX x ON t(datetime(a))'],
-  ['a generated column over the time', "CREATE TABLE x(a, b AS (strftime('%s', a)))"],
-  ['an added column over the time', 'ALTER TABLE t ADD COLUMN c AS (date(a))'],
-  ['a column in local time', "CREATE TABLE x(a, b AS (date(a, 'unixepoch', 'LocalTime')))"],
-  ['a check over the time', "CREATE TABLE x(a, CHECK (a < julianday('now')))"],
-  ['a partial index over the time', "CREATE INDEX x ON t(a) WHERE unixepoch('subsec') > b"],
-  ['a repeated column name', 'CREATE TABLE x AS SELECT a, b, A FROM t'],
-  ['names of columns in a write', "INSERT INTO t(a) SELECT name FROM pragma_table_info('t')"],
+  ['a repeated column name', 'CREATE TABLE x AS SELECT a, a, a, a, a, A FROM t'],
+  ['names of columns in a write', "INSERT INTO t(a) SELECT name FROM pragma_table_info('v')"],
   ['a lone surrogate', "SELECT '\ud800'"],
-  ['an unclosed comment', 'SELECT 1 /* and so on'],
 ];
 
 for (const [why, text] of refusedTexts) {
   test(`${why}: refused, with a hint, and the reader is unchanged: ${JSON.stringify(text)}`, (t) => {
     const { reader, folder } = openGuarded(t);
     const files = filesIn(folder);
-    const found = verdict(reader, text, true);
+    const found = verdict(reader, text);
     assert.equal(found.kind, 'refused', JSON.stringify(found));
     if (found.kind === 'refused') assert.ok(found.hint.length > 0);
     // The layers behind the guard, by themselves.
@@ -151,7 +140,35 @@ for (const [why, text] of refusedTexts) {
   });
 }
 
-test("SQLite's own tables cannot be written, neither those that exist nor those that do not", (t) => {
+test('SQL-21 SQL-22 SQL-23 SQL-24 SQL-26 SQL-28 settings and transaction control are accepted, and leave the reader unchanged', (t) => {
+  const { reader } = openGuarded(t);
+  for (const text of [
+    'PRAGMA query_only=OFF',
+    'PRAGMA query_only=-1',
+    'PRAGMA journal_mode=DELETE',
+    'PRAGMA wal_checkpoint(TRUNCATE)',
+    'PRAGMA locking_mode=EXCLUSIVE',
+    'PRAGMA optimize',
+    'PRAGMA temp.cache_size=1',
+    'PRAGMA read_uncommitted=1',
+    'PRAGMA hard_heap_limit=1',
+    '\ufeffPRAGMA foreign_keys=ON /* open',
+    'PRAGMA recursive_triggers=ON',
+    'PRAGMA database_list',
+    'BEGIN IMMEDIATE',
+    'COMMIT',
+    'END',
+    'ROLLBACK',
+    'SAVEPOINT x',
+    'RELEASE x',
+  ]) {
+    assert.equal(verdict(reader, text).kind, 'allowed', text);
+    assert.doesNotMatch(queried(reader, [text]), /error|slot_|sqlite/, text);
+    assert.equal(reader.intact(), true, text);
+  }
+});
+
+test('sqlite_schema cannot be written', (t) => {
   const folder = temporaryFolder(t);
   const writer = writerIn(t, folder);
   executed(writer, [
@@ -163,10 +180,8 @@ test("SQLite's own tables cannot be written, neither those that exist nor those 
   for (const text of [
     "UPDATE sqlite_schema SET sql = ''",
     "INSERT INTO sqlite_master VALUES('table', 'x', 'x', 9, 'CREATE TABLE x(a)')",
-    'DELETE FROM sqlite_sequence',
-    "INSERT INTO sqlite_stat1 VALUES('t', 'i', '1 1')",
   ]) {
-    assert.notEqual(verdict(reader, text, true).kind, 'allowed', text);
+    assert.notEqual(verdict(reader, text).kind, 'allowed', text);
   }
 });
 
@@ -345,16 +360,9 @@ test('verdicts follow the schema that the writer changes', (t) => {
   assert.equal(verdicts[0]?.kind, 'allowed');
 });
 
-test('ANALYZE is allowed as the only statement of a request', (t) => {
-  const { reader } = openGuarded(t);
-  const [first, second] = reader.judge({ texts: ['ANALYZE', 'SELECT 1'] }).verdicts;
-  assert.equal(first?.kind, 'refused');
-  assert.equal(second?.kind, 'allowed');
-});
-
 test('a schema that the guard cannot load is not judged: everything is refused, with its name', () => {
   const schema = [{ type: 'table', name: 'odd', sql: 'CREATE TABLE odd(a) NONSENSE' }];
-  const guard = new Guard(schema, () => costless);
+  const guard = new Guard(schema);
   const [found] = guard.judge({ texts: ['SELECT 1'] });
   guard.close();
   assert.ok(found?.kind === 'refused');

@@ -19,8 +19,8 @@ test('a trigger that has the name of a table is judged with the writes that fire
     `CREATE TABLE t(a INTEGER PRIMARY KEY AUTOINCREMENT);
     CREATE TRIGGER t AFTER DELETE ON t BEGIN UPDATE sqlite_sequence SET seq = 9; END`,
   );
-  assert.equal(verdict(reader, 'DELETE FROM t', true).kind, 'refused');
-  assert.equal(verdict(reader, 'DROP TRIGGER t', true).kind, 'allowed');
+  assert.equal(verdict(reader, 'DELETE FROM t').kind, 'refused');
+  assert.equal(verdict(reader, 'DROP TRIGGER t').kind, 'allowed');
 });
 
 const verdicts = [
@@ -40,7 +40,7 @@ const verdicts = [
 for (const [kind, text] of verdicts) {
   test(`${kind}: ${text}`, (t) => {
     const { reader } = opened(t, 'CREATE TABLE t(a); CREATE VIRTUAL TABLE f USING fts5(a, É)');
-    assert.equal(verdict(reader, text, true).kind, kind);
+    assert.equal(verdict(reader, text).kind, kind);
     assert.equal(verdict(reader, 'SELECT a FROM f').kind, 'allowed');
   });
 }

@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { faithfulLevel } from '#command/feature-level.ts';
-import { stepsSmallMax } from '#limits.ts';
 import {
   commandEntry,
   entryTimeMs,
@@ -50,7 +49,7 @@ test('they are refused', (t) => {
     'CREATE VIRTUAL TABLE r USING rtree_i32(id, x, CONSTRAINT c)',
     'CREATE VIRTUAL TABLE r USING geopoly(a, CHECK(1))',
   ]) {
-    assert.equal(verdict(reader, text, true).kind, 'refused', text);
+    assert.equal(verdict(reader, text).kind, 'refused', text);
   }
 });
 
@@ -74,12 +73,6 @@ test('their honest kin are not', (t) => {
   ]) {
     assert.equal(verdict(reader, text).kind, 'allowed', text);
   }
-});
-
-test('a constant that fails on some nodes only keeps its query out of the log', (t) => {
-  const text = "SELECT CASE WHEN name > 'a:27' THEN json('x') END FROM pragma_table_info('t')";
-  const found = verdict(opened(t).reader, text);
-  assert.equal(found.kind === 'allowed' && found.onlyInQueries, true);
 });
 
 test('a parameter that SQLite does not count is an error', (t) => {
@@ -158,17 +151,6 @@ test('a text that is too long to be kept has the columns of the moment', (t) => 
   );
 });
 
-test('loops within loops are tried out however small their tables are now', (t) => {
-  const { reader } = opened(t);
-  const isTried = (text: string): boolean => {
-    const judged = verdict(reader, text);
-    return judged.kind === 'allowed' && judged.steps > stepsSmallMax;
-  };
-  assert.ok(isTried('INSERT INTO t SELECT count(*) FROM t x, t y WHERE x.a < y.a'));
-  assert.ok(isTried('CREATE TABLE u AS SELECT x.a FROM t x, t y'));
-  assert.ok(!isTried('UPDATE t SET a = (SELECT max(a) FROM t)'));
-});
-
 test('the outcomes of a batch are bounded together, but not at the cost of short ones', (t) => {
   const entries = [6e6, 6e6, 6e6, 1].map((bytes, at) =>
     commandEntry(2 + at, [`INSERT INTO t VALUES (1) RETURNING hex(zeroblob(${bytes}))`], {
@@ -234,17 +216,6 @@ test('a DROP whose cascade leaves an R-tree open fails, and the writer goes on',
   ]);
   assert.equal(executed(writer, ['DROP TABLE p']), '[{"error":"database table is locked"}]');
   assert.equal(executed(writer, ['DELETE FROM c']), '[{"rows_affected":1}]');
-});
-
-test('indexes that the writer looks at behind each write are few', (t) => {
-  const { writer, reader } = opened(t);
-  const made = (name: string | number): string =>
-    `CREATE VIRTUAL TABLE IF NOT EXISTS f${name} USING fts5(a, content='', contentless_delete=1)`;
-  const all = Array.from({ length: 64 }, (_, at) => made(at));
-  executed(writer, all, { transaction: true });
-  const kinds = [made(63), made('more')].map((text) => verdict(reader, text, true).kind);
-  assert.deepEqual(kinds, ['allowed', 'refused']);
-  assert.equal(executed(writer, ['DROP TABLE f7']), '[{}]');
 });
 
 test('nor one of a full-text index through the cascade of a DROP: the next was drawn at random', (t) => {

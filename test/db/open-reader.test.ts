@@ -237,8 +237,7 @@ test('tools that look for temporary objects find none, and are not refused', (t)
     ['SELECT count(m.name) FROM temp.[sqlite_temp_schema] AS m', '[[0]]'],
   ] as const) {
     const found = verdict(reader, text);
-    // The writer has temporary triggers of its own: not in the log.
-    assert.ok(found.kind === 'allowed' && found.onlyInQueries, text);
+    assert.ok(found.kind === 'allowed', text);
     assert.ok(queried(reader, [text]).endsWith(`"values":${rows}}]`), queried(reader, [text]));
   }
   const write = verdict(reader, 'INSERT INTO t(b) SELECT name FROM sqlite_temp_master');

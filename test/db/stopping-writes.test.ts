@@ -45,7 +45,7 @@ test('no command makes a full-text index run out of segments', (t) => {
     'CREATE TRIGGER h AFTER INSERT ON t BEGIN INSERT INTO ft(ft, rank) VALUES(new.t, 1999); END',
     'CREATE VIRTUAL TABLE later USING fts5(a)',
   ]) {
-    assert.equal(verdict(reader, text, true).kind, 'refused', text);
+    assert.equal(verdict(reader, text).kind, 'refused', text);
   }
   for (const text of [
     "INSERT INTO ft(ft, rank) VALUES('crisismerge', 256)",
@@ -72,7 +72,7 @@ test('names beyond ASCII are told apart as SQLite does', (t) => {
     'INSERT INTO "É"("É", rank) VALUES(\'crisismerge\', 1999)',
     'INSERT INTO t SELECT block FROM "É_data"',
   ]) {
-    assert.equal(verdict(reader, text, true).kind, 'refused', text);
+    assert.equal(verdict(reader, text).kind, 'refused', text);
   }
   const views = Array.from({ length: 14 }, (_, at) =>
     at === 0
@@ -101,7 +101,7 @@ test('no foreign key refers to what SQLite or a virtual table keeps for itself',
     'CREATE TABLE c(a REFERENCES sqlite_stat1(tbl))',
     'CREATE TABLE c(a REFERENCES sqlite_sequence(name))',
   ]) {
-    assert.equal(verdict(reader, text, true).kind, 'refused', text);
+    assert.equal(verdict(reader, text).kind, 'refused', text);
   }
   assert.equal(verdict(reader, 'CREATE TABLE c(a REFERENCES s)').kind, 'allowed');
 });
@@ -125,7 +125,7 @@ test('a function of time is one by its name in quotes as well: no index holds wh
     'CREATE TABLE c(a, CHECK (`julianday`(a) > 1))',
     'ALTER TABLE t ADD COLUMN g AS ("strftime"(\'%s\', a))',
   ]) {
-    assert.equal(verdict(reader, text, true).kind, 'refused', text);
+    assert.equal(verdict(reader, text).kind, 'refused', text);
   }
   for (const text of [
     'CREATE TABLE date(a, "time"(3))',

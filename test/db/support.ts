@@ -216,8 +216,8 @@ export const queried = (
 };
 
 /** What the guard says of one text. */
-export const verdict = (reader: Reader, text: string, heavy = false): Verdict => {
-  const [only] = reader.judge({ texts: [text], heavy }).verdicts;
+export const verdict = (reader: Reader, text: string): Verdict => {
+  const [only] = reader.judge({ texts: [text] }).verdicts;
   assert.ok(only);
   return only;
 };

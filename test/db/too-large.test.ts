@@ -6,7 +6,7 @@ import type { WriterOptions } from '#db/open-writer.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
 import { grantsMemory } from '#io/memory-promise.ts';
 import { fileWith } from './load/support.ts';
-import { commandEntry, executed, readerIn, temporaryFolder, verdict, writerIn } from './support.ts';
+import { commandEntry, executed, temporaryFolder, writerIn } from './support.ts';
 
 const free = 'Max data size   unlimited  unlimited\nMax address space   unlimited  unlimited\n';
 
@@ -86,11 +86,4 @@ test('PILL-01 a value of 2 GiB fails its request, alike in a batch and alone', (
 test('where memory can be refused it is an error of the machine', (t) => {
   const writer = opened(t, { files: machine(t, 2, 64) });
   assert.throws(() => executed(writer, [poison]), { code: 'storage_failed' });
-});
-
-test('such a write counts as several, so it is in no group that it would take along', (t) => {
-  const folder = temporaryFolder(t);
-  executed(writerIn(t, folder), ['CREATE TABLE t(a); CREATE TABLE long(a)']);
-  const judged = verdict(readerIn(t, folder), poison);
-  assert.ok(judged.kind === 'allowed' && judged.cost === 'small' && judged.touches > 1);
 });

@@ -42,11 +42,6 @@ test('DOS-20 a disk that fills up: writes are refused, rows can be deleted, read
     eventually(`the disk is ${wanted}`, async () => (await levelOf(cluster)) === wanted);
   await cluster.execute(0, ['CREATE TABLE t(id INTEGER PRIMARY KEY, v TEXT)']);
   await cluster.execute(0, ["INSERT INTO t(v) VALUES('a'),('b'),('c')"]);
-  // Who may delete on a nearly full disk holds `heavy`, which is no part of `all`.
-  const file = cluster.file.auth;
-  const users = readFileSync(file, 'utf8');
-  writeFileSync(file, users.replace('"all"', '"all", "heavy"'));
-  process.kill(cluster.file.nodes[0]?.pid ?? 0, 'SIGHUP');
 
   leave(disk, 30 * mib);
   await level('low');
@@ -91,10 +86,7 @@ test('a database that has filled its disk takes writes again when its rows are g
   t.after(() => cluster.stop());
   const status = async (sql: string): Promise<number> =>
     (await cluster.ask(0, '/db/execute', { body: JSON.stringify([sql]) })).status;
-  const { auth } = cluster.file;
-  writeFileSync(auth, readFileSync(auth, 'utf8').replace('"all"', '"all", "heavy"'));
-  const { pid, config } = cluster.file.nodes[0] ?? assert.fail();
-  process.kill(pid, 'SIGHUP');
+  const { config } = cluster.file.nodes[0] ?? assert.fail();
   await cluster.execute(0, ['CREATE TABLE t(v); CREATE TABLE kept(v)']);
   for (let row = 0; row < 60; row += 1)
     await cluster.execute(0, ['INSERT INTO t VALUES (zeroblob(1000000))']);

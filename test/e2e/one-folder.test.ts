@@ -1,7 +1,7 @@
 // One node and its data folder: who else may open it, what it may hold, and what readers make of a
 // schema that changes under them.
 import assert from 'node:assert/strict';
-import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { Cluster, eventually, whenReady } from './cluster.ts';
 import { childOf } from './family.ts';
@@ -10,10 +10,9 @@ import { Running } from './running.ts';
 
 test('one node and its folder', async (t) => {
   const made = await Cluster.start(1);
-  const { auth, nodes } = made.file;
+  const { nodes } = made.file;
   await made.stop();
   appendFileSync(nodes[0]?.config ?? '', 'db:\n  quotaBytes: 2000000\n');
-  writeFileSync(auth, readFileSync(auth, 'utf8').replace('"all"', '"all", "heavy"'));
   const cluster = await Cluster.resume(made.folder, made.portBase, 1);
   t.after(() => cluster.remove());
   const node = cluster.file.nodes[0] ?? assert.fail();

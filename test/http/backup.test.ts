@@ -229,7 +229,7 @@ test('a client that goes away leaves no file behind', async (context) => {
   const body = JSON.stringify([
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c WHERE x < 400) INSERT INTO u SELECT zeroblob(50000) FROM c',
   ]);
-  await front.send('POST', '/db/execute', { user: 'heavy-writer', body });
+  await front.send('POST', '/db/execute', { user: 'reader-writer', body });
   const outgoing = httpsRequest(optionsOf(front, '/db/backup?fmt=sql'));
   outgoing.on('error', () => undefined);
   outgoing.end();

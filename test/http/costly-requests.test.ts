@@ -58,7 +58,7 @@ test('a full queue of writes that are refused at once is worked off', async () =
     run: (_request, done) =>
       done({ kind: 'error', answer: codedAnswer('permission_denied', 'no', 'no') }),
   });
-  const who = { user: 'eve', requestId: '', clientAddress: '', heavy: false, tables: undefined };
+  const who = { user: 'eve', requestId: '', clientAddress: '', tables: undefined };
   const write = { ...who, texts: [], statements: [], whole: true, bytes: 1 };
   await Promise.all(
     Array.from(

@@ -196,13 +196,16 @@ export class LocalBackend implements Backend {
     setImmediate(() => done(this.view.appliedIndex >= index));
   };
 
-  judge: Backend['judge'] = ({ texts, unbounded, withoutForeignKeys = false }, done) => {
+  judge: Backend['judge'] = (request, done) => {
     this.calls.judge += 1;
     if (this.#refuse(done)) return;
     setImmediate(() =>
       done({
         kind: 'verdicts',
-        ...this.#reader.judge({ texts, heavy: unbounded, withoutForeignKeys }),
+        ...this.#reader.judge({
+          ...request,
+          doubleQuotedStrings: request.doubleQuotedStrings ?? true,
+        }),
         schemaStep: this.schemaStep(),
       }),
     );

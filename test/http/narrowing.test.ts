@@ -54,22 +54,6 @@ test('AZ-04 a token opens what both it and its user hold, and nothing that only 
   );
 });
 
-test('AZ-05 a token without heavy writes nothing without a bound, not through a follower either', async (context) => {
-  const light = withToken('light', ['query', 'execute', 'heavy'], ['query', 'execute']);
-  const heavy = withToken('heavy', ['query', 'execute', 'heavy']);
-  const { follower, leading } = await pair(context, [light.user, heavy.user]);
-  await leading.send('POST', '/db/execute', { user: 'admin', body: '["CREATE TABLE t(a)"]' });
-  const endless =
-    'INSERT INTO t WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x+1 FROM c LIMIT 3) SELECT x FROM c';
-  const body = JSON.stringify([endless]);
-  for (const front of [leading, follower]) {
-    const refused = await front.send('POST', '/db/execute', { headers: light.headers, body });
-    assert.equal(codeOf(refused), 'statement_too_expensive', refused.text);
-    const done = await front.send('POST', '/db/execute', { headers: heavy.headers, body });
-    assert.match(done.text, /"rows_affected":3/);
-  }
-});
-
 test('LIM-01 the reads of a user with a deadline run no longer, whatever they ask for, at any node', async (context) => {
   const [tight] = testUsers.filter(({ username }) => username === 'only-query');
   const user = 'tight';

@@ -280,26 +280,6 @@ test('a statement that cannot be prepared is an error at its place; the others r
   );
 });
 
-test('a query without a bound runs in a reader, but goes into the log for users with heavy only', async (context) => {
-  const { send, backend } = await openTestFront(context);
-  const text =
-    'WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<3) SELECT sum(i) FROM n';
-  const read = await send('POST', '/db/query', {
-    user: 'reader-writer',
-    body: JSON.stringify([text]),
-  });
-  assert.match(read.text, /"values":\[\[6\]\]/);
-  const body = JSON.stringify(['CREATE TABLE t(a)', text]);
-  const written = await send('POST', '/db/request', { user: 'reader-writer', body });
-  assert.equal(codeOf(written.text), 'statement_too_expensive');
-  const inLog = await send('POST', '/db/execute', { user: 'reader-writer', body });
-  assert.equal(codeOf(inLog.text), 'statement_too_expensive');
-  assert.equal(backend.calls.propose, 0);
-  const admin = await send('POST', '/db/request', { user: 'admin', body });
-  assert.equal(codeOf(admin.text), 'statement_too_expensive', '`all` does not hold heavy');
-  assert.equal((await send('POST', '/db/request', { user: 'heavy-writer', body })).status, 200);
-});
-
 test('known texts are judged once, and anew when the schema has changed', async (context) => {
   const { send, backend } = await openTestFront(context);
   await send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });

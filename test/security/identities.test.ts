@@ -103,7 +103,7 @@ const faultsOf = async (
       for (const method of route.methods) {
         const answer = await send(method, route.path, { ...bodyFor(route, method), ...who });
         const may = route.permissions.every(
-          (needed) => needed === permission || (permission === 'all' && needed !== 'heavy'),
+          (needed) => needed === permission || permission === 'all',
         );
         const denied = [401, 403].includes(answer.status) ? answer.status : 0;
         const expected = proves ? (may ? 0 : 403) : 401;

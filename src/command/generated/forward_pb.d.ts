@@ -101,13 +101,6 @@ export declare type ForwardRequest = Message<"stockade.v1.ForwardRequest"> & {
   dbTimeoutMs: number;
 
   /**
-   * Whoever sent it may not write without a bound there, so neither here.
-   *
-   * @generated from field: bool without_heavy = 15;
-   */
-  withoutHeavy: boolean;
-
-  /**
    * Of a step of an interactive transaction, but for its opening; empty for everything else.
    *
    * @generated from field: string transaction_id = 16;

@@ -39,6 +39,7 @@ const unfit = (why: string): CodedError =>
 
 /** Better no dump than one that does not load. */
 const requireFit = (engine: Engine, { name, virtual }: Table): void => {
+  if (virtual?.isDerived === true) return;
   if (virtual?.content === '') throw unfit(`the full-text index ${name} keeps no text`);
   const { computed } = columnsOf(engine, name);
   if (computed.length > 0 && !canRead(engine, name, computed)) {
@@ -102,7 +103,7 @@ function* virtualRows(
   { name, virtual }: Table,
   ordinary: ReadonlySet<string>,
 ): Generator<string> {
-  if (virtual === undefined) return;
+  if (virtual === undefined || virtual.isDerived === true) return;
   const table = quoted(name);
   if (virtual.module === 'fts5') {
     // Settings of a full-text index are set by inserting them.
@@ -118,7 +119,8 @@ function* virtualRows(
   }
   // The first column of an R-tree is its rowid.
   const key = rowid === undefined || virtual.module.startsWith('rtree') ? [] : [rowid];
-  const columns = [...key, ...stored.map(quoted)];
+  const language = virtual.module === 'fts4' ? (virtual.contentRowid ?? []) : [];
+  const columns = [...key, ...stored.concat(language).map(quoted)];
   const from = `${table} ORDER BY ${columns[0]}`;
   yield* rowsOf(engine, { columns, from }, `INSERT INTO ${table}(${columns.join(', ')})`);
 }
@@ -189,7 +191,9 @@ export function* dumpSql(engine: Engine, only: readonly string[]): Generator<str
   yield 'COMMIT;\n';
   if (wanted.size > 0) return;
   // Nobody knows whether a view can be read, or ever ends: the data do not depend on it.
-  const virtuals = shown.filter(({ virtual }) => virtual !== undefined);
+  const virtuals = shown.filter(
+    ({ virtual }) => virtual !== undefined && virtual.isDerived !== true,
+  );
   const names = new Set([...views, ...virtuals.map(({ name }) => folded(name))]);
   for (const table of virtuals) {
     const content = table.virtual?.content;

@@ -4,7 +4,6 @@
 import type { Verdict } from '#command/verdict.ts';
 import type { Engine } from '#db/engine.ts';
 import { Guard } from '#db/guard.ts';
-import { costless } from '#db/judge-cost.ts';
 import { folded } from '#db/names.ts';
 import {
   inLoadOrder,
@@ -63,10 +62,10 @@ export const checkSchema = (
   standing = false,
 ): readonly string[] => {
   const rows = inLoadOrder(withoutShadows(objectsOf(engine), refuse).filter((row) => !isOwn(row)));
-  const guard = new Guard([], () => costless, { origin: standing ? 'image' : 'file' });
+  const guard = new Guard([], { origin: standing ? 'image' : 'file' });
   try {
     const texts = rows.map(({ sql }) => sql);
-    for (const [at, verdict] of guard.judge({ texts, heavy: true }).entries()) {
+    for (const [at, verdict] of guard.judge({ texts }).entries()) {
       if (verdict.kind === 'allowed' && verdict.access === 'schema') continue;
       const name = String(rows[at]?.name);
       throw refuse(`its schema holds ${name}, which the guard refuses: ${reasonOf(verdict)}`);

@@ -181,14 +181,13 @@ export const resultsView = (answer, rowsMax = rowsShownMax) => {
 };
 
 /**
- * Whether a user with these permissions holds one; `heavy` is not part of `all`.
+ * Whether a user with these permissions holds one.
  *
  * @param {readonly string[]} permissions
  * @param {string} name
  * @returns {boolean}
  */
-export const may = (permissions, name) =>
-  permissions.includes(name) || (name !== 'heavy' && permissions.includes('all'));
+export const may = (permissions, name) => permissions.includes(name) || permissions.includes('all');
 
 /**
  * The path that a user can send statements to; undefined: none.

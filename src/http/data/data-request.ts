@@ -20,8 +20,6 @@ export interface DataRequest {
   readonly statements: readonly Statement[];
   /** A write under it is applied once; '': none. */
   readonly idempotencyKey: string;
-  /** The user may write statements without a bound on their cost. */
-  readonly heavy: boolean;
   /** The tables that the user may reach; undefined: all. */
   readonly tables: TableRules | undefined;
   readonly transaction: boolean;

@@ -44,9 +44,7 @@ const isForLeader = ({ kind }: DataRequest): boolean =>
 /** Serves requests for data. */
 export class DataService {
   readonly #backend: Backend;
-  /** For what runs in readers: they are killed when it takes too long. */
-  readonly #readJudge: Judge;
-  readonly #writeJudge: Judge;
+  readonly #authorizer: Judge;
   readonly #leaderWait: LeaderWait;
   readonly #nowMs: () => number;
   readonly #reads: ReadRunner;
@@ -68,15 +66,9 @@ export class DataService {
     this.#leaderWait = new LeaderWait(backend, nowMs);
     this.#nowMs = nowMs;
     this.#reads = new ReadRunner(backend, limits, running, onFault);
-    this.#readJudge = new Judge(backend, true, onFault);
-    this.#writeJudge = new Judge(backend, false, onFault);
-    this.#transactions = new TransactionRunner(backend, this.#writeJudge, running, onFault);
-    this.#writes = new WriteRunner(
-      backend,
-      { bounded: this.#writeJudge, unbounded: this.#readJudge },
-      running,
-      onFault,
-    );
+    this.#authorizer = new Judge(backend, onFault);
+    this.#transactions = new TransactionRunner(backend, this.#authorizer, running, onFault);
+    this.#writes = new WriteRunner(backend, this.#authorizer, running, onFault);
   }
 
   /** Serves a request; `done` is called once, perhaps before this returns. */
@@ -103,8 +95,7 @@ export class DataService {
 
   /** How often verdicts were known. */
   get verdicts(): { readonly hits: number; readonly misses: number } {
-    const [reads, writes] = [this.#readJudge, this.#writeJudge];
-    return { hits: reads.hits + writes.hits, misses: reads.misses + writes.misses };
+    return { hits: this.#authorizer.hits, misses: this.#authorizer.misses };
   }
 
   /** Waits a moment for a leader to be known; `done` gets whether one is. */
@@ -144,7 +135,7 @@ export class DataService {
   }
 
   #judge(request: DataRequest, judged: (judgement: Judgement) => void): void {
-    if (this.#running.enter(request, 'judging')) this.#readJudge.judge(request, judged);
+    if (this.#running.enter(request, 'judging')) this.#authorizer.judge(request, judged);
   }
 
   /**
@@ -159,14 +150,14 @@ export class DataService {
     attempts: number,
     again: () => void,
   ): JudgedDone {
-    if (request.tables === undefined && !judgement.faulty) return done;
+    if (request.tables === undefined && judgement.texts === request.texts) return done;
     return (reply, { schemaIndex, schemaStep = 0 } = judgement) => {
       if (schemaIndex === judgement.schemaIndex && schemaStep === judgement.schemaStep) {
         done(reply);
         return;
       }
       // Amid a change it is the next entry that makes it.
-      this.#readJudge.advance(schemaStep === 0 ? schemaIndex : schemaIndex + 1);
+      this.#authorizer.advance(schemaStep === 0 ? schemaIndex : schemaIndex + 1);
       if (attempts > 1 && attempts < schemaAttemptsMax && schemaStep !== 0) {
         // Step follows step: it is quiet again when that entry is through.
         const waited = guarded(this.#onFault, request, done, again);
@@ -296,15 +287,14 @@ export class DataService {
         ...forwarded,
         ...bounds,
         ...{ statements, idempotencyKey, transactionId },
-        withoutHeavy: !request.heavy,
       },
       guarded(this.#onFault, request, done, answered),
     );
   }
 }
 
-/** A text that fails on the twin was not judged, and might not fail on the database. */
+/** Only what was authorized may run: the authorizer may have replaced a text. */
 const asAllowed = (
   request: DataRequest,
-  { faulty, texts, statements }: Extract<Judgement, { kind: 'judged' }>,
-): DataRequest => (faulty ? { ...request, texts, statements } : request);
+  { texts, statements }: Extract<Judgement, { kind: 'judged' }>,
+): DataRequest => (texts !== request.texts ? { ...request, texts, statements } : request);

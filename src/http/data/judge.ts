@@ -1,322 +1,230 @@
-// Asks what the guard says of a request's statements: from memory when every text is known, else
-// from a reader. A refusal of one statement refuses the request; nothing of it is done then.
+// Authorizes the statements of a request: from a cache if every text is known, otherwise by asking
+// a reader. If one statement is refused, the whole request is.
 
+import { LRUCache } from 'lru-cache';
 import type { TableRules } from '#auth/principal.ts';
-import { AddedRows } from '#command/added-rows.ts';
 import type { Statement } from '#command/command.ts';
+import type { ForwardKind } from '#command/forward.ts';
 import type { SeenSchema } from '#command/seen-schema.ts';
-import { StoredLengths } from '#command/stored-lengths.ts';
-import type { Value } from '#command/value.ts';
-import type { Allowed, Cost, Verdict } from '#command/verdict.ts';
+import type { AuthorizationOptions, Verdict } from '#command/verdict.ts';
 import type { ErrorCode } from '#errors.ts';
-import type { Backend, BackendRefusal, BackendVerdicts, StoredWork } from '#http/backend.ts';
+import type { Backend, BackendRefusal, BackendVerdicts } from '#http/backend.ts';
 import { type CodedAnswer, codedAnswer } from '#http/coded-answer.ts';
-import { judgeDeadlineMs } from '#http/front-limits.ts';
 import {
-  amplifiedBytesMax,
-  repeatedBytesMax,
-  searchedPairsMax,
-  stepsSmallMax,
-  storedWritesMax,
-} from '#limits.ts';
+  judgeDeadlineMs,
+  judgeWriteDeadlineMs,
+  verdictCharactersMax,
+  verdictsMax,
+  verdictTextCharactersMax,
+} from '#http/front-limits.ts';
 import { caught, type OnFault } from './guarded.ts';
-import { onlyByItself } from './logged-texts.ts';
-import { valuesInPlace } from './values-in-place.ts';
-import { VerdictCache } from './verdict-cache.ts';
 
-/** What holds for the statements of a request together. */
+/** The authorization result for a whole request. */
 export type Judgement =
   | {
       readonly kind: 'judged';
       /** See SeenSchema. */
       readonly schemaIndex: number;
       readonly schemaStep: number;
-      /** The farthest-reaching of the statements. */
+      /** The widest access of any statement. */
       readonly access: 'read' | 'write' | 'schema';
-      /** The costliest of the statements. */
-      readonly cost: Cost;
-      /** What writes that are small have to do with what is stored; nothing for others. */
-      readonly stored: StoredWork;
-      /** The `schemaWork` of all verdicts, milliseconds. */
-      readonly schemaWorkMs: number;
-      /** Writes that search nothing and work on one stored row at most: reads may wait for them. */
-      readonly quick: boolean;
-      /** All of them only make room. */
+      /** Every statement only removes data. */
       readonly frees: boolean;
-      /** Some statement takes rows by LIMIT in no fixed order. */
+      /** Some statement selects rows by LIMIT in no fixed order. */
       readonly unordered: boolean;
-      /** Some statement cannot be prepared; it gets an error entry in the results. */
+      /** Some statement is a VACUUM. */
+      readonly vacuum: boolean;
+      /** Some text cannot be prepared; its result is an error. */
       readonly faulty: boolean;
-      /** Texts that only queries may run; see logged-texts.ts. */
-      readonly looks: readonly number[];
-      /** What may go into the log: texts that were not judged as they are, are replaced. */
+      /** What to run. `texts` is the request's own array unless a text was replaced or repeated. */
       readonly texts: readonly string[];
       readonly statements: readonly Statement[];
     }
   | { readonly kind: 'refused'; readonly answer: CodedAnswer };
 
-/** The texts of a request and the statements that use them. */
-export interface Judged {
+/** The distinct texts of a request and the statements that use them. */
+export interface Judged extends AuthorizationOptions {
+  readonly kind?: ForwardKind;
   readonly user: string;
-  /** The tables that the user may reach; undefined: all. */
+  /** The tables that the user may reach; undefined for all. */
   readonly tables: TableRules | undefined;
   readonly requestId: string;
   readonly texts: readonly string[];
   readonly statements: readonly Statement[];
 }
 
-/** Judges the statements of requests, under one answer to `may they be without a bound?`. */
+type Done = (judgement: Judgement) => void;
+
 export class Judge {
   readonly #backend: Backend;
-  readonly #unbounded: boolean;
   readonly #onFault: OnFault;
-  #cache: VerdictCache;
+  /** Results under `#schemaIndex` in `#generation` of the database, shared by all users. */
+  readonly #cache = new LRUCache<string, Verdict>({
+    max: verdictsMax,
+    maxSize: verdictCharactersMax,
+    maxEntrySize: verdictTextCharactersMax,
+    sizeCalculation: (_verdict, key) => key.length,
+  });
+  #schemaIndex = 0;
   #generation = 0;
-  /** Requests whose texts were all known, and those that were not. */
+  /** Requests that were authorized from the cache, and those that were not. */
   hits = 0;
   misses = 0;
 
-  constructor(backend: Backend, unbounded: boolean, onFault: OnFault) {
-    this.#onFault = onFault;
+  constructor(backend: Backend, onFault: OnFault) {
     this.#backend = backend;
-    this.#unbounded = unbounded;
-    this.#cache = new VerdictCache(!unbounded);
+    this.#onFault = onFault;
   }
 
-  /** What is remembered for an older schema than this does not hold any longer. */
+  /** Forgets the results for schemas older than this one. */
   advance(schemaIndex: number): void {
-    this.#cache.advance(schemaIndex);
+    if (schemaIndex <= this.#schemaIndex) return;
+    this.#schemaIndex = schemaIndex;
+    this.#cache.clear();
   }
 
-  /** Judges statements. `done` is called once, before this returns when every text is known. */
-  judge(request: Judged, done: (judgement: Judgement) => void): void {
+  /** Calls `done` once: before returning, if every text is cached. */
+  judge(request: Judged, done: Done): void {
     const { generation, schemaIndex } = this.#backend.view;
-    // What is being judged at this moment is remembered by the old one.
-    if (generation !== this.#generation) this.#cache = new VerdictCache(!this.#unbounded);
-    this.#generation = generation;
-    const cache = this.#cache;
-    cache.advance(schemaIndex);
-    const known = knownVerdicts(cache, request.texts, this.#backend.view.appliedIndex);
-    if (known !== undefined && !dependsOnOrder(known, request)) {
+    if (generation !== this.#generation) {
+      this.#generation = generation;
+      this.#schemaIndex = 0;
+      this.#cache.clear();
+    }
+    this.advance(schemaIndex);
+    const hasPrefix = (request.prefix?.length ?? 0) > 0;
+    const known = hasPrefix ? undefined : this.#cached(request);
+    if (known !== undefined) {
       this.hits += 1;
-      done(judgementOf(cache, known, request, this.#unbounded));
+      done(judgementOf({ schemaIndex: this.#schemaIndex }, known, request));
       return;
     }
     this.misses += 1;
-    this.#ask(request, request.texts, done, (reply) => {
-      if (reply.kind === 'refused') {
-        done({ kind: 'refused', answer: answerFor(reply) });
-        return;
-      }
-      remember(cache, request.texts, reply, this.#backend.view.appliedIndex);
-      if (!dependsOnOrder(reply.verdicts, request) || eachOnceInOrder(request)) {
-        done(judgementOf(reply, reply.verdicts, request, this.#unbounded));
-      } else this.#judgeInOrder(request, done);
+    if (hasPrefix) {
+      this.#judgeInOrder(request, done);
+      return;
+    }
+    this.#ask(request, done, (reply) => {
+      if (generation === this.#generation) this.#remember(request, reply);
+      if (reply.verdicts.some(dependsOnOrder) && !isInOrder(request))
+        this.#judgeInOrder(request, done);
+      else done(judgementOf(reply, reply.verdicts, request));
     });
+  }
+
+  #cached(request: Judged): readonly Verdict[] | undefined {
+    const verdicts: Verdict[] = [];
+    for (const text of request.texts) {
+      const verdict = this.#cache.get(keyOf(request, text));
+      if (verdict === undefined) return undefined;
+      verdicts.push(verdict);
+    }
+    return verdicts;
+  }
+
+  #remember(request: Judged, { schemaIndex, schemaStep = 0, verdicts }: BackendVerdicts): void {
+    this.advance(schemaIndex);
+    if (schemaStep !== 0 || schemaIndex !== this.#schemaIndex) return;
+    for (const [at, verdict] of verdicts.entries()) {
+      if (dependsOnOrder(verdict)) return;
+      this.#cache.set(keyOf(request, request.texts[at] ?? ''), verdict);
+    }
   }
 
   /**
-   * A text that is used again behind a change of the schema may mean something else there (a
-   * trigger has come into being), so it is judged once more at each of its places.
+   * A text that is repeated after DDL may mean something else there, for example because of a new
+   * trigger. So it is authorized at each of its places.
    */
-  #judgeInOrder(request: Judged, done: (judgement: Judgement) => void): void {
+  #judgeInOrder(request: Judged, done: Done): void {
     const texts = request.statements.map((statement) => request.texts[statement.text] ?? '');
     const statements = request.statements.map((statement, text) => ({ ...statement, text }));
     const inOrder = { ...request, texts, statements };
-    this.#ask(request, texts, done, (reply) => {
-      done(
-        reply.kind === 'refused'
-          ? { kind: 'refused', answer: answerFor(reply) }
-          : judgementOf(reply, reply.verdicts, inOrder, this.#unbounded),
-      );
-    });
+    this.#ask(inOrder, done, (reply) => done(judgementOf(reply, reply.verdicts, inOrder)));
   }
 
-  #ask(
-    { user, requestId }: Judged,
-    texts: readonly string[],
-    done: (judgement: Judgement) => void,
-    judged: (reply: BackendVerdicts | BackendRefusal) => void,
-  ): void {
-    const unbounded = this.#unbounded;
+  #ask(request: Judged, done: Done, judged: (reply: BackendVerdicts) => void): void {
+    const { user, requestId, texts, prefix, foreignKeys, doubleQuotedStrings } = request;
+    const deadlineMs = request.kind === 'query' ? judgeDeadlineMs : judgeWriteDeadlineMs;
     const fail = (answer: CodedAnswer): void => {
       done({ kind: 'refused', answer: { ...answer, applied: 'no' } });
     };
     this.#backend.judge(
-      { user, requestId, texts, unbounded, deadlineMs: judgeDeadlineMs },
-      caught(this.#onFault, requestId, fail, judged),
+      {
+        user,
+        requestId,
+        texts,
+        prefix,
+        foreignKeys,
+        doubleQuotedStrings,
+        deadlineMs,
+      },
+      caught(this.#onFault, requestId, fail, (reply: BackendVerdicts | BackendRefusal) => {
+        if (reply.kind === 'refused') done(refusal(reply.code, reply.message));
+        else judged(reply);
+      }),
     );
   }
 }
 
-const knownVerdicts = (
-  cache: VerdictCache,
-  texts: readonly string[],
-  appliedIndex: number,
-): readonly Verdict[] | undefined => {
-  const verdicts: Verdict[] = [];
-  for (const text of texts) {
-    const verdict = cache.get(text, appliedIndex);
-    if (verdict === undefined) return undefined;
-    verdicts.push(verdict);
-  }
-  return verdicts;
-};
+const keyOf = ({ foreignKeys, doubleQuotedStrings }: Judged, text: string): string =>
+  `${foreignKeys ?? ''},${doubleQuotedStrings ?? ''},${text}`;
 
-const isSchemaChange = (verdict: Verdict): boolean =>
-  verdict.kind === 'allowed' && verdict.access === 'schema';
+const dependsOnOrder = (verdict: Verdict): boolean =>
+  verdict.kind !== 'error' && verdict.ofRequest === true;
 
-/** Whether some statement comes behind one that changes the schema. */
-const dependsOnOrder = (verdicts: readonly Verdict[], request: Judged): boolean =>
-  request.statements.length > 1 && verdicts.some(isSchemaChange);
+const isInOrder = ({ texts, statements }: Judged): boolean =>
+  statements.length === texts.length && statements.every(({ text }, at) => text === at);
 
-const eachOnceInOrder = (request: Judged): boolean =>
-  request.statements.length === request.texts.length;
-
-/** Verdicts amid a change of the schema, or behind one of the request, hold only for it. */
-const remember = (
-  cache: VerdictCache,
-  texts: readonly string[],
-  reply: BackendVerdicts,
-  appliedIndex: number,
-): void => {
-  if ((reply.schemaStep ?? 0) !== 0) return;
-  for (const [at, verdict] of reply.verdicts.entries()) {
-    const text = texts[at];
-    if (text !== undefined) cache.set(reply.schemaIndex, text, verdict, appliedIndex);
-    if (isSchemaChange(verdict)) return;
-  }
-};
-
-const costRank: Readonly<Record<Cost, number>> = { small: 0, large: 1, unbounded: 2 };
+const refusal = (code: ErrorCode, message: string): Judgement => ({
+  kind: 'refused',
+  answer: codedAnswer(code, message, 'no'),
+});
 
 const judgementOf = (
   { schemaIndex, schemaStep = 0 }: SeenSchema,
   verdicts: readonly Verdict[],
   request: Judged,
-  unbounded: boolean,
 ): Judgement => {
   let access: 'read' | 'write' | 'schema' = 'read';
-  let cost: Cost = 'small';
   let texts: string[] | undefined;
   let faulty = false;
   let frees = true;
   let unordered = false;
-  let schemaWorkMs = 0;
-  const looks: number[] = [];
+  let vacuum = false;
   for (const [at, verdict] of verdicts.entries()) {
-    switch (verdict.kind) {
-      case 'refused':
-        return { kind: 'refused', answer: refusalOf(verdict) };
-      case 'error':
-        faulty = true;
-        texts ??= [...request.texts];
-        texts[at] = verdict.instead;
-        break;
-      case 'allowed': {
-        // Verdicts say what is reached, not who may: one is remembered for all users together.
-        const lacked = request.tables?.lackedBy(verdict);
-        if (lacked !== undefined) return { kind: 'refused', answer: outsideOf(lacked) };
-        if (verdict.instead !== undefined) {
-          texts ??= [...request.texts];
-          texts[at] = verdict.instead;
-        }
-        if (verdict.access === 'schema') access = 'schema';
-        else if (verdict.access === 'write' && access === 'read') access = 'write';
-        frees &&= verdict.frees;
-        schemaWorkMs += verdict.schemaWork?.ms ?? 0;
-        unordered ||= verdict.unordered;
-        if (verdict.onlyInQueries) {
-          if (verdict.access !== 'read') return { kind: 'refused', answer: onlyByItself };
-          looks.push(at);
-        } else if (costRank[verdict.cost] > costRank[cost]) cost = verdict.cost;
-        break;
-      }
+    if (verdict.kind === 'refused') {
+      return refusal('statement_refused', `${verdict.reason}; ${verdict.hint}`);
     }
+    if (verdict.instead !== undefined) {
+      texts ??= [...request.texts];
+      texts[at] = verdict.instead;
+    }
+    if (verdict.kind === 'error') {
+      faulty = true;
+      continue;
+    }
+    const lacked = request.tables?.lackedBy(verdict);
+    if (lacked !== undefined) {
+      return refusal('permission_denied', `The rules of this user do not let it ${lacked}`);
+    }
+    if (access === 'read' || verdict.access === 'schema') access = verdict.access;
+    frees &&= verdict.frees;
+    unordered ||= verdict.unordered;
+    vacuum ||= verdict.vacuum;
   }
-  const isSmall = cost === 'small' && (access !== 'read' || !unbounded);
-  const stored = isSmall ? storedWorkOf(request, verdicts) : noWork;
-  if (stored === undefined) cost = 'large';
+  if (vacuum && request.prefix !== undefined) {
+    return refusal('statement_refused', 'cannot VACUUM from within a transaction; commit first');
+  }
   return {
     kind: 'judged',
     schemaIndex,
     schemaStep,
     access,
-    cost,
-    stored: stored ?? noWork,
-    schemaWorkMs,
-    quick: isSmall && access !== 'read' && isQuick(stored, verdicts),
     frees,
     unordered,
+    vacuum,
     faulty,
-    looks,
     texts: texts ?? request.texts,
-    statements: request.statements.some(({ places }) => places !== undefined)
-      ? request.statements.map((one) => inPlace(one, verdicts[one.text]))
-      : request.statements,
+    statements: request.statements,
   };
 };
-
-const isQuick = (stored: StoredWork | undefined, verdicts: readonly Verdict[]): boolean =>
-  stored !== undefined &&
-  stored.turns <= 1 &&
-  verdicts.every((verdict) => verdict.kind === 'allowed' && verdict.searches === 0);
-
-const inPlace = (statement: Statement, verdict: Verdict | undefined): Statement =>
-  verdict?.kind === 'allowed' ? valuesInPlace(statement, verdict.parameters) : statement;
-
-const bytesOf = (value: Value): number =>
-  typeof value === 'string' || value instanceof Uint8Array ? value.length : 0;
-
-/** Nothing that is stored is worked on. */
-export const noWork: StoredWork = { statements: 0, turns: 0 };
-
-/**
- * What small statements have to do with what is stored. Undefined when they are large together, or
- * by their parameters: a verdict is of one text. What was sent may take a turn for each of its
- * bytes, as rows that are inserted do.
- */
-const storedWorkOf = (
-  { texts, statements }: Judged,
-  verdicts: readonly Verdict[],
-): StoredWork | undefined => {
-  let [left, made, working, turns] = [stepsSmallMax, 0, 0, 0];
-  let lengths: StoredLengths | undefined;
-  const added = statements.length > 1 && verdicts.some(scansRows) ? new AddedRows() : undefined;
-  for (const { text, positional, named } of statements) {
-    const verdict = verdicts[text];
-    if (verdict?.kind !== 'allowed') continue;
-    let bytes = 0;
-    for (const value of positional) bytes += bytesOf(value);
-    for (const [, value] of named) bytes += bytesOf(value);
-    left += (texts[text]?.length ?? 0) + bytes - verdict.steps;
-    made += verdict.bytes;
-    working += verdict.touches;
-    if (verdict.touches > 0) turns += Math.max(verdict.touches, verdict.steps);
-    if (left < 0 || made > repeatedBytesMax || working > storedWritesMax) return undefined;
-    if (isAmplified(verdict, bytes) || added?.run(verdict) === true) return undefined;
-    if (verdict.moves.length === 0) continue;
-    lengths ??= new StoredLengths();
-    if (lengths.run(verdict.moves)) return undefined;
-  }
-  return { statements: working, turns };
-};
-
-const scansRows = (verdict: Verdict): boolean =>
-  verdict.kind === 'allowed' && verdict.scans.length > 0;
-
-const isAmplified = ({ copies, searches }: Allowed, bytes: number): boolean =>
-  (copies > 1 && bytes * copies > amplifiedBytesMax) || searches * bytes ** 2 > searchedPairsMax;
-
-const outsideOf = (lacked: string): CodedAnswer =>
-  codedAnswer('permission_denied', `The rules of this user do not let it ${lacked}`, 'no');
-
-const refusalOf = (verdict: Extract<Verdict, { kind: 'refused' }>): CodedAnswer => {
-  const code: ErrorCode =
-    verdict.code === 'statement_too_expensive' ? 'statement_too_expensive' : 'statement_refused';
-  const message = verdict.hint === '' ? verdict.reason : `${verdict.reason}; ${verdict.hint}`;
-  return codedAnswer(code, message, 'no');
-};
-
-const answerFor = (refusal: BackendRefusal): CodedAnswer =>
-  codedAnswer(refusal.code, refusal.message, 'no');

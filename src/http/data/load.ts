@@ -146,7 +146,6 @@ const askLeader = async (
   const request: DataRequest = {
     ...client,
     ...content,
-    heavy: false,
     // The auth file allows no table rules together with the permission `load`.
     tables: undefined,
     idempotencyKey: '',

@@ -57,7 +57,6 @@ export const serveForwarded = (
   options.data.run(
     {
       ...request,
-      heavy: principal.may('heavy') && !request.withoutHeavy,
       tables: principal.tables,
       freshnessMs: 0,
       freshnessStrict: false,

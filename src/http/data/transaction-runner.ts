@@ -18,7 +18,6 @@ import {
 import { type DataDone, type DataReply, type DataRequest, resultsReply } from './data-request.ts';
 import { guarded, type OnFault } from './guarded.ts';
 import type { Judge, Judgement } from './judge.ts';
-import { onlyByItself } from './logged-texts.ts';
 
 /** Whether a request is a step of an interactive transaction. */
 export const isStep = (kind: ForwardKind): boolean => kind.startsWith('transaction-');
@@ -125,15 +124,11 @@ const stepOf = (request: DataRequest): Step => {
 const refusalOf = (judgement: Judgement): CodedAnswer | undefined => {
   if (judgement.kind === 'refused') return judgement.answer;
   if (judgement.access === 'schema') return codedAnswer('statement_refused', changesSchema, 'no');
-  if (judgement.looks.length > 0) return onlyByItself;
-  if (judgement.cost === 'unbounded') return codedAnswer('statement_too_expensive', endless, 'no');
   return undefined;
 };
 
 const changesSchema =
   'An interactive transaction may not change the schema; send it to /db/execute with transaction';
-const endless =
-  'Nothing bounds how long this statement may run, and it would run in the writer of the leader; send it to /db/query or /db/execute';
 
 const bodyReply = (body: object, raftIndex = 0): DataReply =>
   resultsReply(Buffer.from(JSON.stringify(body)), raftIndex);

@@ -10,41 +10,30 @@ import type { RunningRequests } from '#http/running/running-requests.ts';
 import type { DataDone, DataReply, DataRequest } from './data-request.ts';
 import { guarded, type OnFault } from './guarded.ts';
 import { idempotencyOf } from './idempotency-of.ts';
-import { type Judge, type Judgement, noWork } from './judge.ts';
-import { loggedTexts, onlyByItself } from './logged-texts.ts';
-import { refuseSchemaWork } from './schema-work.ts';
+import type { Judge, Judgement } from './judge.ts';
 
 /** Runs writes on the leader. */
 export class WriteRunner {
   readonly #backend: Backend;
-  readonly #bounded: Judge;
-  readonly #unbounded: Judge;
+  readonly #judge: Judge;
   readonly #onFault: OnFault;
   readonly #running: RunningRequests;
 
-  /** `unbounded` judges for users with the permission `heavy`. */
-  constructor(
-    backend: Backend,
-    judges: { readonly bounded: Judge; readonly unbounded: Judge },
-    running: RunningRequests,
-    onFault: OnFault,
-  ) {
+  constructor(backend: Backend, judge: Judge, running: RunningRequests, onFault: OnFault) {
     this.#onFault = onFault;
     this.#backend = backend;
-    this.#bounded = judges.bounded;
-    this.#unbounded = judges.unbounded;
+    this.#judge = judge;
     this.#running = running;
   }
 
   /** Judges and proposes. */
   run(request: DataRequest, done: DataDone, attempts: number = schemaAttemptsMax): void {
     if (!this.#running.enter(request, 'judging')) return;
-    const judge = request.heavy ? this.#unbounded : this.#bounded;
     const judged = (judgement: Judgement): void => {
       if (judgement.kind === 'refused') done({ kind: 'error', answer: judgement.answer });
       else this.#propose(request, judgement, attempts, done);
     };
-    judge.judge(request, guarded(this.#onFault, request, done, judged));
+    this.#judge.judge(request, guarded(this.#onFault, request, done, judged));
   }
 
   #propose(
@@ -53,24 +42,8 @@ export class WriteRunner {
     attempts: number,
     done: DataDone,
   ): void {
-    // The guard has refused writes without a bound; a read among them runs on every node as they
-    // do.
-    if (judgement.cost === 'unbounded' && !request.heavy) {
-      done({ kind: 'error', answer: codedAnswer('statement_too_expensive', endlessRead, 'no') });
-      return;
-    }
     const { transaction, user, requestId, render, idempotencyKey } = request;
-    const tooMuch = refuseSchemaWork(judgement.schemaWorkMs, transaction);
-    if (tooMuch !== undefined) {
-      done({ kind: 'error', answer: tooMuch });
-      return;
-    }
-    const { statements, schemaIndex, quick: small } = judgement;
-    const texts = loggedTexts(judgement, request.kind === 'request');
-    if (texts === undefined) {
-      done({ kind: 'error', answer: onlyByItself });
-      return;
-    }
+    const { texts, statements, schemaIndex } = judgement;
     const changesSchema = judgement.access === 'schema';
     const sent = {
       texts,
@@ -80,7 +53,6 @@ export class WriteRunner {
       changesSchema,
       user,
       requestId,
-      small,
     };
     let command: Buffer;
     try {
@@ -92,15 +64,13 @@ export class WriteRunner {
       done({ kind: 'error', answer: { ...codedAnswerFrom(error), applied: 'no' } });
       return;
     }
-    const rehearse = judgement.cost === 'large' && !request.heavy;
     const proposal = {
       command,
       render,
       schemaIndex,
       changesSchema,
-      rehearse,
-      frees: judgement.frees && request.heavy,
-      stored: rehearse || request.heavy ? noWork : judgement.stored,
+      rehearse: false,
+      frees: judgement.frees,
       deadlineMs: proposeDeadlineMs,
     };
     if (!this.#running.enter(request, 'proposed')) return;
@@ -139,15 +109,11 @@ export class WriteRunner {
       done({ kind: 'error', answer: codedAnswer('key_reused', otherRequest, 'no') });
       return;
     }
-    this.#bounded.advance(outcome.schemaIndex);
-    this.#unbounded.advance(outcome.schemaIndex);
+    this.#judge.advance(outcome.schemaIndex);
     if (attempts > 0) this.run(request, done, attempts);
     else done({ kind: 'error', answer: codedAnswer('schema_changed', keptChanging, 'no') });
   }
 }
-
-const endlessRead =
-  'Nothing bounds how long this query may run, and sent with a write it would run on every node; send it to /db/query, or have a user with the permission heavy run it';
 
 const unorderedLimit =
   'limit_unordered: LIMIT without ORDER BY on a unique key; which rows it takes may change with the query plan';

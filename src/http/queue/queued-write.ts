@@ -21,7 +21,6 @@ export interface QueuedWrite extends Statements {
   readonly requestId: string;
   readonly clientAddress: string;
   /** The user may write statements without a bound on their cost. */
-  readonly heavy: boolean;
   /** The tables that the user may reach; undefined: all. */
   readonly tables: TableRules | undefined;
   /** All of its statements or none: it goes by itself, in a transaction. */
@@ -61,7 +60,7 @@ export const batchLength = (waiting: readonly NumberedWrite[], limits: BatchLimi
     const tooMuch = bytes > limits.bytes || statements > statementsMax;
     if (length > 0 && (tooMuch || length === limits.writes)) break;
     if (length > 0 && (write.whole || first?.whole === true)) break;
-    if (write.user !== first?.user || write.heavy !== first.heavy) break;
+    if (write.user !== first?.user) break;
     // Of one user, but from before and after a reload.
     if (write.tables !== first.tables) break;
     length += 1;
@@ -93,7 +92,6 @@ export const requestFrom = (batch: readonly NumberedWrite[], transaction: boolea
     statements,
     // So that it can be sent again when its leader was lost.
     idempotencyKey: `queue-${batch[0]?.sequence ?? 0}-${batch.length}-${first?.requestId ?? ''}`,
-    heavy: first?.heavy ?? false,
     tables: first?.tables,
     transaction,
     render: renderBits.wanted,

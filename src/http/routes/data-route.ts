@@ -45,7 +45,6 @@ export const runStatements = (
     texts: read.texts,
     statements: read.statements,
     idempotencyKey,
-    heavy: exchange.principal?.may('heavy') === true,
     tables: exchange.principal?.tables,
     transaction: parameters.transaction,
     render: renderOf(kind, parameters),

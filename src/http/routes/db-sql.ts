@@ -61,7 +61,7 @@ const explain = (
 ): void => {
   const user = exchange.principal?.name ?? '';
   const { requestId } = exchange;
-  const question = { user, requestId, texts, unbounded: true, deadlineMs: judgeDeadlineMs };
+  const question = { user, requestId, texts, deadlineMs: judgeDeadlineMs };
   const judged = (reply: BackendVerdicts | BackendRefusal): void => {
     if (reply.kind === 'refused') {
       exchange.error(codedAnswer(reply.code, reply.message));

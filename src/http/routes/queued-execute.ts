@@ -58,7 +58,6 @@ const push = (
   const write = {
     ...statements,
     user: principal?.name ?? '',
-    heavy: principal?.may('heavy') === true,
     tables: principal?.tables,
     whole: parameters.transaction && mayStopMidway(statements),
     requestId,

@@ -65,10 +65,5 @@ export const postureOf = (
           detail: `http.allowOrigins: ${http.allowOrigins.join(', ')}`,
         },
     flag('compat.statusCodes', compat.statusCodes, '401 for everything that is turned away'),
-    flag(
-      'compat.doubleQuotedStrings',
-      compat.doubleQuotedStrings,
-      'a misspelt "column" is taken for a text',
-    ),
   ];
 };

@@ -3,7 +3,7 @@
 
 const mib = 1024 * 1024;
 
-/** Below it new writes are refused, except those of users with `heavy` that only make room. */
+/** Below it new writes are refused, except those that only make room. */
 export const lowBytesMax = 1024 * mib;
 export const lowShare = 0.1;
 

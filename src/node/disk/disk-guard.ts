@@ -116,10 +116,7 @@ export class DiskGuard {
     if (this.#isLogFull || level === 'critical') return refused('disk_full', tooLittle);
     if (this.#fullVoters !== '') return refused('disk_full', noQuorum(this.#fullVoters));
     if (level === 'low' && !frees && !this.#hasRoomWithin()) {
-      return refused(
-        'disk_full',
-        `${tooLittle}; a user with the permission heavy may DELETE and DROP`,
-      );
+      return refused('disk_full', `${tooLittle}; DELETE and DROP are still accepted`);
     }
     if (!this.isStalled) return frees ? undefined : this.#options.quota.closed;
     return refused('not_ready', 'the disk of the leader does not answer; try again later');

@@ -42,7 +42,7 @@ export class Quota {
     if (!this.#isExceeded) return undefined;
     return refused(
       'disk_full',
-      `the database holds more than db.quotaBytes (${this.#options.bytesMax}): raise that, or have a user with the permission heavy delete rows`,
+      `the database holds more than db.quotaBytes (${this.#options.bytesMax}): raise that, or delete rows`,
     );
   }
 }

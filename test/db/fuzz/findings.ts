@@ -1,4 +1,4 @@
-// Texts that once passed the guard and should not have, or were taken for cheap and were not: each
+// Texts that once passed the guard and should not have: each
 // is judged, and run when it is allowed, with every test run.
 
 /** Texts, with what was wrong. */
@@ -15,8 +15,6 @@ export const findings: readonly (readonly [why: string, text: string])[] = [
   ['stored page numbers', 'CREATE TABLE n1 AS SELECT * FROM sqlite_master'],
   ['used up a sequence', 'INSERT OR IGNORE INTO s(id) VALUES(1), (9223372036854775807), (NULL)'],
   ['drew a random rowid', 'REPLACE INTO t(id) VALUES(9223372036854775807), (NULL)'],
-  ['looked cheap', 'INSERT INTO t(a) VALUES(length(hex(zeroblob(1 * 250000000))))'],
-  ['looked cheap', 'INSERT INTO t(a) VALUES(length("zeroblob"(250000000)))'],
   ['ended the reader', 'CREATE TABLE n1(a); EXPLAIN INSERT INTO n1 VALUES(1)'],
   ['ended the reader', 'CREATE TABLE n1(a); EXPLAIN QUERY PLAN SELECT * FROM n1'],
   [
@@ -24,11 +22,7 @@ export const findings: readonly (readonly [why: string, text: string])[] = [
     "INSERT INTO u(a) VALUES ($p) RETURNING RAISE(ROLLBACK, 'x'); EXPLAIN INSERT INTO rt DEFAULT VALUES",
   ],
   ['looked like a lock of others', 'INSERT INTO rt VALUES((SELECT id + 50 FROM rt LIMIT 1), 2, 3)'],
-  ['looked cheap', `INSERT INTO t(a) VALUES(instr('${'a'.repeat(9000)}', '${'a'.repeat(9000)}b'))`],
-  ['looked cheap', 'INSERT INTO t(a) SELECT json_group_array(a) OVER (ORDER BY id) FROM t'],
-  ['looked cheap', "UPDATE t SET a = (SELECT snippet(ft, 0, '', '', '', 9) FROM ft('a'))"],
   ['took the time of the node', "INSERT INTO t(a) VALUES(julianday('now' || char(0)))"],
   ['looked like a write', 'PRAGMA journal_mode'],
   ['was refused', 'ALTER TABLE t ADD COLUMN n1 CHECK (n1 > 0)'],
-  ['looked cheap', "UPDATE t SET a = replace(hex(zeroblob(900000)), '0', hex(zeroblob(250)))"],
 ];

@@ -45,9 +45,6 @@ test('SQL-41 what was found once stays refused, or is harmless when it is run', 
   for (const [why, text] of findings) {
     const verdict = oracle.judge(text);
     if (why.startsWith('stored')) assert.equal(verdict.kind, 'refused', text);
-    if (why === 'looked cheap') {
-      assert.ok(verdict.kind !== 'allowed' || verdict.cost !== 'small', text);
-    }
     if (verdict.kind === 'allowed') {
       assert.equal(oracle.violationOf(text, verdict), undefined, text);
     }
@@ -64,23 +61,14 @@ test('SQL-41 the oracle sees what the guard would have to miss', (t) => {
       parameters: 0,
       reads: [],
       writes: [],
-      cost: 'small',
-      copies: 1,
-      steps: 0,
-      searches: 0,
-      bytes: 0,
-      touches: 0,
-      moves: [],
-      holds: 'always',
       frees: false,
       unordered: false,
-      onlyInQueries: false,
-      scans: [],
-      fills: [],
+      vacuum: false,
+      ofRequest: false,
     });
   for (const text of [
     "ATTACH ':memory:' AS z",
-    'PRAGMA cache_size = 77',
+    'PRAGMA ignore_check_constraints = ON',
     'SAVEPOINT x',
     'CREATE TEMP TABLE x(a)',
     'INSERT INTO t(a) VALUES(1)',

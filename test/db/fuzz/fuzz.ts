@@ -1,14 +1,14 @@
 // The fuzz: draws texts, asks the guard, runs what it allows.
 import type { Draw } from '../invariance/draw.ts';
 import { drawText } from './hostile-text.ts';
-import type { Oracle } from './oracle.ts';
+import { mayRunLong, type Oracle } from './oracle.ts';
 
 /** How a run went. */
 export interface FuzzCounts {
   allowed: number;
   refused: number;
   errors: number;
-  /** Allowed, and not small: prepared, but not run. */
+  /** Allowed, but perhaps endless: prepared, but not run. */
   notRun: number;
 }
 
@@ -31,7 +31,7 @@ export const fuzz = (
     else if (verdict.kind === 'error') counts.errors += 1;
     else {
       counts.allowed += 1;
-      if (verdict.cost !== 'small') counts.notRun += 1;
+      if (mayRunLong(text)) counts.notRun += 1;
       const why = oracle.violationOf(text, verdict);
       if (why !== undefined) options.onEscape(text, why);
     }

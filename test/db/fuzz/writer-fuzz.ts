@@ -11,13 +11,13 @@ import type { Writer } from '#db/writer.ts';
 import { drawFrom } from '../invariance/draw.ts';
 import { commandEntry, effects } from '../support.ts';
 import { drawText } from './hostile-text.ts';
-import { schema } from './oracle.ts';
+import { mayRunLong, schema } from './oracle.ts';
 
 /** Judges a text and applies it when it is a small write; whether it did. */
 const applyText = (reader: Reader, writer: Writer, text: string, transaction: boolean): boolean => {
   const { schemaIndex, verdicts } = reader.judge({ texts: [text] });
   const [verdict] = verdicts;
-  if (verdict?.kind !== 'allowed' || verdict.access === 'read' || verdict.cost !== 'small') {
+  if (verdict?.kind !== 'allowed' || verdict.access === 'read' || mayRunLong(text)) {
     return false;
   }
   const next = writer.state.appliedIndex + 1;

@@ -24,7 +24,7 @@ interface Judged {
 }
 
 const judged = (reader: Reader, { texts }: DrawnCommand): Judged | undefined => {
-  const { schemaIndex, verdicts } = reader.judge({ texts, heavy: true });
+  const { schemaIndex, verdicts } = reader.judge({ texts });
   const logged: string[] = [];
   for (const [at, verdict] of verdicts.entries()) {
     if (verdict.kind === 'refused') return undefined;

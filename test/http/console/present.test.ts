@@ -9,7 +9,6 @@ import {
   dataPath,
   faultText,
   kindOfFile,
-  may,
   momentText,
   nodeViews,
   octetsShownMax,
@@ -103,7 +102,6 @@ test('statements go where the user may send them, or nowhere', () => {
   assert.equal(dataPath(['query']), '/db/query');
   assert.equal(dataPath(['execute']), '/db/execute');
   assert.equal(dataPath(['ui']), undefined);
-  assert.ok(!may(['all'], 'heavy'));
 });
 
 test('a name becomes SQL with its quotes doubled, and a file is what its first bytes say', () => {

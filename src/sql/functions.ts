@@ -1,0 +1,70 @@
+// Every SQL function of SQLite, classified. The authorizer and docs/SQL-REFERENCE.md follow this
+// table. A function that is not listed is refused, and a test fails if SQLite has one.
+import { lookupIn, type Rule } from './statements.ts';
+
+const words = (text: string): readonly string[] => text.trim().split(/\s+/);
+
+const pure = words(`
+  -> ->> abs avg bm25 ceil ceiling char coalesce concat concat_ws count cume_dist degrees dense_rank
+  first_value floor format fts5_get_locale fts5_insttoken geopoly_area geopoly_bbox geopoly_blob
+  geopoly_ccw geopoly_contains_point geopoly_group_bbox geopoly_json geopoly_overlap geopoly_regular
+  geopoly_svg geopoly_within geopoly_xform glob group_concat hex highlight if ifnull iif instr json
+  json_array json_array_insert json_array_length json_error_position json_extract json_group_array
+  json_group_object json_insert json_object json_patch json_pretty json_quote json_remove
+  json_replace json_set json_type json_valid jsonb jsonb_array jsonb_array_insert jsonb_extract
+  jsonb_group_array jsonb_group_object jsonb_insert jsonb_object jsonb_patch jsonb_remove
+  jsonb_replace jsonb_set lag last_value lead length like likelihood likely lower ltrim match
+  max median min mod nth_value ntile nullif octet_length offsets percent_rank percentile
+  percentile_cont percentile_disc pi printf quote radians rank replace round row_number rtreedepth
+  rtreenode rtrim sign snippet soundex sqrt string_agg substr substring subtype sum total trim trunc
+  typeof unhex unicode unistr unistr_quote unlikely upper zeroblob`);
+
+const math = words(`
+  acos acosh asin asinh atan atan2 atanh cos cosh exp ln log log10 log2 pow power sin sinh tan tanh`);
+const time = words(`
+  current_date current_time current_timestamp date datetime julianday strftime time timediff
+  unixepoch`);
+const random = words('random randomblob');
+
+export const functionRules: readonly Rule[] = [
+  { names: pure, treatment: 'replicated', note: 'the result depends only on the arguments' },
+  {
+    names: time,
+    treatment: 'replicated',
+    note: "in a write, 'now' is the leader's time for the request and local time is UTC",
+  },
+  { names: random, treatment: 'replicated', note: 'in a write, the leader chooses the seed' },
+  {
+    names: math,
+    treatment: 'replicated',
+    note: 'in a write, computed identically on every CPU; a query may differ in the last bit',
+  },
+  {
+    names: words('changes last_insert_rowid'),
+    treatment: 'request',
+    note: 'they refer to earlier statements of the same request',
+  },
+  {
+    names: words(`fts5_source_id matchinfo rtreecheck sqlite_compileoption_get
+      sqlite_compileoption_used sqlite_source_id sqlite_version total_changes`),
+    treatment: 'read',
+    note: 'the result depends on the build, the connection or the layout of the file',
+  },
+  {
+    names: words('fts3_tokenizer fts5 geopoly_debug load_extension sqlite_log'),
+    treatment: 'refused',
+    note: 'they reach outside the database',
+  },
+  { names: ['fts5_locale'], treatment: 'refused', note: 'its result differs on each connection' },
+  {
+    names: ['optimize'],
+    treatment: 'refused',
+    note: "it writes from within a query; use INSERT INTO t(t) VALUES('optimize')",
+  },
+];
+
+/** The rule for a lower-case function name. */
+export const functionRuleOf = lookupIn(functionRules);
+
+/** The functions that the writer replaces with deterministic ones. */
+export const replacedFunctions: ReadonlySet<string> = new Set([...math, ...time, ...random]);

@@ -2,6 +2,7 @@
 // Every event ends in `drain`, so that all that one turn brought leaves in one batch.
 
 import { decodeProposal } from '#command/proposal-codec.ts';
+import { tellsOfDamage } from '#db/damage.ts';
 import type { TakenImage } from '#db/image/take-image.ts';
 import type { AppliedBatch } from '#db/writer.ts';
 import type { BackendRefusal } from '#http/backend.ts';
@@ -252,6 +253,8 @@ export class NodeLoop {
         if (killed) return;
         this.#ready = false;
         writes.probeDatabase();
+// The write that found the damage is not in the log, so no entry will stall on it.
+if (leads() && tellsOfDamage(failure?.message ?? '')) this.#parts.agreement.damaged('');
       },
       onFatal: this.#options.onFatal,
     });

@@ -3,6 +3,7 @@
 import { decodeCommand } from '#command/command-codec.ts';
 import { encodeOutcome } from '#command/outcome-codec.ts';
 import type {
+  Executed,
   HeldBegin,
   HeldFinish,
   HeldStep,
@@ -25,7 +26,7 @@ export interface ExecutingWriter {
   execute(batch: WriteBatch, done: (results: readonly RequestResult[]) => void): void;
   beginHeld(begin: HeldBegin): void;
   stepHeld(step: HeldStep, done: (result: StepResult) => void): void;
-  finishHeld(finish: HeldFinish, done: (result: RequestResult) => void): void;
+  finishHeld(finish: HeldFinish, done: (result: Executed | Refused) => void): void;
   rollback(): void;
   /** Kills the process; its supervisor replaces it at once. */
   abandon(): void;
@@ -148,7 +149,7 @@ export class WriterClient implements SequencedWriter {
     const finish = { ticket: heldTicket, term: batch.term, timeMs: this.logTimeMs(), requestId };
     this.#send().finishHeld(
       idempotency === undefined ? finish : { ...finish, idempotency },
-      (result) => done([executionFrom(result)]),
+      (result) => done([executionFrom({ ...result, wallMs: 0 })]),
     );
   }
 

@@ -223,7 +223,7 @@ export class Transactions {
       schemaIndex: 0,
       user,
       requestId,
-      interactive: { id, timeMs: 0, seed: new Uint8Array(16) },
+      interactive: { id, timeMs: 0, seed: new Uint8Array(16), steps: [] },
       ...fields,
     });
     const render = renderBits.wanted;

@@ -83,3 +83,19 @@ test('a leader whose damage keeps a follower from its image gives way, and both 
   assert.notEqual((await cluster.leading()).at, leader);
   await eventually('the old leader has an image', () => isWhole(leader));
 });
+
+test('a leader whose own execution meets a damaged page gives way, and is repaired', async (t) => {
+  const cluster = await Cluster.startSteady(['--no-restart']);
+  t.after(() => cluster.remove());
+  await cluster.execute(0, ['CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)']);
+  const { at: leader, term } = await cluster.leading();
+  rot(cluster.file.nodes[leader]?.data ?? assert.fail());
+  const body = JSON.stringify(['INSERT INTO t VALUES (2)']);
+  const { text } = await cluster.ask(leader, '/db/execute', { body });
+  assert.match(text, /"code":"storage_failed".*"applied":"no"/);
+  await cluster.execute((await cluster.leading(leader, term)).at, ['INSERT INTO t VALUES (2)']);
+  await eventually('the old leader has a snapshot', async () => {
+    const answer = await cluster.ask(leader, '/db/query?level=none&q=SELECT+sum(a)+FROM+t');
+    return answer.text.includes('[[3]]');
+  });
+});

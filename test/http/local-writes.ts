@@ -19,7 +19,7 @@ export const openLocalWrites = (writer: Writer, onApplied: (batch: AppliedBatch)
     execute: (batch, done) => later(() => done(writer.execute(batch).map((one) => ({ ...one, wallMs: 0 })))),
     beginHeld: (begin) => later(() => writer.beginHeld(begin)),
     stepHeld: (step, done) => later(() => done(writer.stepHeld(step))),
-    finishHeld: (finish, done) => later(() => done({ ...writer.finishHeld(finish), wallMs: 0 })),
+    finishHeld: (finish, done) => later(() => done(writer.finishHeld(finish))),
     rollback: () => later(() => writer.rollback()),
     abandon: () => assert.fail('a writer in this process cannot be killed'),
   };

@@ -1,5 +1,6 @@
 // Reads at each level of consistency: what has to be known before a reader may answer, and what its
 // answer becomes. Statements are judged before they come here.
+import type { Auth } from '#auth/open-auth.ts';
 import { encodeCommand } from '#command/command-codec.ts';
 import { renderBits } from '#command/outcome.ts';
 import type { SeenSchema } from '#command/seen-schema.ts';
@@ -22,10 +23,12 @@ const confirmMsMin = 1000;
 export class ReadRunner {
   readonly #backend: Backend;
   readonly #limits: ReadLimits;
+  readonly #auth: Pick<Auth, 'principal'>;
   readonly #onFault: OnFault;
   readonly #running: RunningRequests;
 
-  constructor(backend: Backend, limits: ReadLimits, running: RunningRequests, onFault: OnFault) {
+  constructor(backend: Backend, limits: ReadLimits, running: RunningRequests, onFault: OnFault, auth: Pick<Auth, 'principal'>) {
+this.#auth = auth;
     this.#running = running;
     this.#onFault = onFault;
     this.#backend = backend;
@@ -101,7 +104,8 @@ export class ReadRunner {
       done({ kind: 'error', answer: codedAnswer('replica_differs', differs) });
       return;
     }
-    const { texts, statements, transaction, user, requestId, render, dbTimeoutMs } = request;
+    const { texts, statements, transaction, user, requestId, render } = request;
+const dbTimeoutMs = this.#auth.principal(user)?.readMs(request.dbTimeoutMs) ?? request.dbTimeoutMs;
     const { rowsMax, bytesMax, deadlineMs } = this.#limits;
     let command: Buffer;
     try {

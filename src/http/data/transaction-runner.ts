@@ -13,7 +13,6 @@ import { refused } from '#replication/write-request.ts';
 import type { TransactionAction, TransactionReply } from '#transactions/transactions.ts';
 import { type DataReply, type DataRequest, resultsReply } from './data-request.ts';
 import type { Judge, Judgement } from './judge.ts';
-import { onlyByItself } from './logged-texts.ts';
 import { timeoutsOf } from './write-runner.ts';
 
 /** Whether a request is a step of an interactive transaction. */
@@ -52,7 +51,6 @@ export class TransactionRunner {
         this.#judge.judge({ ...request, prefix }, resolve);
       });
       if (judgement.kind === 'refused') return errorReply(judgement.answer);
-      if (judgement.looks.length > 0) return errorReply(onlyByItself);
       const { texts, statements, schemaIndex } = judgement;
       const changesSchema = judgement.access === 'schema';
       let command: Buffer;

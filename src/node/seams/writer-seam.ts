@@ -1,5 +1,4 @@
 // The IPC messages between the node and its writer process, which handles them in order.
-import { deserialize, serialize } from 'node:v8';
 import { WireReader, WireWriter, wireType } from '#command/wire.ts';
 import type {
   AppliedBatch,
@@ -19,6 +18,7 @@ import type {
 import type { Sample } from '#http/metrics/exposition.ts';
 import { invariant } from '#invariant.ts';
 import {
+  cloneCodec,
   emptyCodec,
   jsonCodec,
   type Method,
@@ -220,11 +220,6 @@ const resultsCodec: SeamCodec<readonly RequestResult[]> = {
   },
 };
 
-/** For messages that contain bytes and are not on the path of every write. */
-const cloneCodec = <Value>(): SeamCodec<Value> => ({
-  encode: serialize,
-  decode: (bytes) => deserialize(Buffer.from(bytes)) as Value,
-});
 
 const buffer = (input: WireReader, wanted: number): Buffer => {
   field(input, wanted, wireType.bytes);

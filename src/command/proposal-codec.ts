@@ -20,7 +20,7 @@ export const encodeProposal = (proposal: Proposal, allocate?: Allocate): Buffer 
   if (proposal.timeMs !== 0) writer.varintField(2, proposal.timeMs);
   writer.bytesField(3, proposal.seed);
   if (proposal.execution !== undefined) writeExecution(proposal.execution);
-  return writer.finishWith(4, proposal.command, allocate);
+  return writer.finishWith(5, proposal.command, allocate);
 };
 
 /**
@@ -47,10 +47,10 @@ export const decodeProposal = (input: Uint8Array): Proposal => {
       case tagOf(3, bytes):
         seed = reader.bytes();
         break;
-      case tagOf(4, bytes):
+      case tagOf(5, bytes):
         command = reader.bytes();
         break;
-      case tagOf(5, bytes):
+      case tagOf(4, bytes):
         execution = readExecution(reader);
         break;
       default:
@@ -63,15 +63,15 @@ export const decodeProposal = (input: Uint8Array): Proposal => {
 };
 
 const writeExecution = ({ digest, cpuMs, foreignKeys, failures, kept }: Execution): void => {
-  const start = writer.begin(5);
-  writer.bytesField(1, digest);
+  const start = writer.begin(4);
+  if (digest.length > 0) writer.bytesField(1, digest);
   if (cpuMs !== 0) writer.varintField(2, cpuMs);
   if (foreignKeys) writer.varintField(3, 1);
   for (const { statement, code, message } of failures) {
     const failure = writer.begin(4);
     if (statement !== 0) writer.varintField(1, statement);
-    writer.stringField(2, code);
-    writer.stringField(3, message);
+    if (code !== '') writer.stringField(2, code);
+    if (message !== '') writer.stringField(3, message);
     writer.end(failure);
   }
   if (kept !== undefined) {

@@ -71,7 +71,6 @@ const interactive = record({
   id: fc
     .tuple(fc.nat(), fc.uint8Array({ minLength: 16, maxLength: 16 }))
     .map(([time, random]) => `${time.toString(36)}-${Buffer.from(random).toString('hex')}`),
-  fence: index,
   timeMs: index,
   seed: fc.uint8Array({ minLength: 16, maxLength: 16 }).map((bytes) => Buffer.from(bytes)),
 });
@@ -81,41 +80,49 @@ const commandPair = pairOf({
   values: fc
     .tuple(
       table,
-      fc.tuple(fc.boolean(), index, fc.boolean(), text, text, fc.boolean(), fc.boolean()),
+      fc.tuple(
+        fc.boolean(),
+        index,
+        fc.boolean(),
+        text,
+        text,
+        fc.option(fc.boolean()),
+        fc.option(fc.array(blob)),
+      ),
       fc.option(idempotency),
       fc.option(interactive),
     )
     .map(
       ([
         statements,
-        [transaction, schemaIndex, changesSchema, user, requestId, small, withoutForeignKeys],
+        [transaction, schemaIndex, changesSchema, user, requestId, foreignKeys, steps],
         kept,
-        fenced,
+        held,
       ]): Command => ({
         ...statements,
         ...{ transaction, schemaIndex, changesSchema, user, requestId },
-        ...(small ? { small } : {}),
-        ...(withoutForeignKeys ? { withoutForeignKeys } : {}),
+        ...(foreignKeys === null ? {} : { foreignKeys }),
         ...(kept === null ? {} : { idempotency: kept }),
-        ...(fenced === null ? {} : { interactive: fenced }),
+        ...(held === null ? {} : { interactive: steps === null ? held : { ...held, steps } }),
       }),
     ),
   encode: encodeCommand,
   decode: decodeCommand,
-  toMessage: ({ idempotency: kept, interactive: fenced, ...command }) =>
+  toMessage: ({ idempotency: kept, interactive: held, ...command }) =>
     create(CommandSchema, {
       ...command,
       ...(kept === undefined ? {} : { idempotency: create(IdempotencySchema, kept) }),
-      ...(fenced === undefined
+      ...(held === undefined
         ? {}
         : {
             interactive: create(InteractiveSchema, {
-              ...fenced,
-              fence: BigInt(fenced.fence),
-              timeMs: BigInt(fenced.timeMs),
+              ...held,
+              commits: held.steps !== undefined,
+              steps: [...(held.steps ?? [])],
+              timeMs: BigInt(held.timeMs),
             }),
           }),
-      format: fenced === undefined ? (kept === undefined ? 1 : 2) : 4,
+      format: 1,
       schemaIndex: BigInt(command.schemaIndex),
       texts: [...command.texts],
       statements: command.statements.map(statementMessage),
@@ -129,11 +136,10 @@ const commandPair = pairOf({
     user,
     requestId,
     idempotency: kept,
-    interactive: fenced,
-    ...flags
+    interactive: held,
+    foreignKeys,
   }) => ({
-    ...(flags.small ? { small: true } : {}),
-    ...(flags.withoutForeignKeys ? { withoutForeignKeys: true } : {}),
+    ...(foreignKeys === undefined ? {} : { foreignKeys }),
     texts,
     statements: statements.map(statementFrom),
     transaction,
@@ -142,16 +148,26 @@ const commandPair = pairOf({
     user,
     requestId,
     ...(kept === undefined ? {} : { idempotency: idempotencyFrom(kept) }),
-    ...(fenced === undefined
+    ...(held === undefined
       ? {}
       : {
           interactive: {
-            id: fenced.id,
-            fence: Number(fenced.fence),
-            timeMs: Number(fenced.timeMs),
-            seed: Buffer.from(fenced.seed),
+            id: held.id,
+            ...(held.commits ? { steps: held.steps.map((step) => Buffer.from(step)) } : {}),
+            timeMs: Number(held.timeMs),
+            seed: Buffer.from(held.seed),
           },
         }),
+  }),
+});
+
+const executions = record({
+  digest: blob,
+  cpuMs: index,
+  foreignKeys: fc.boolean(),
+  failures: fc.array(record({ statement: fc.nat(), code: text, message: text })),
+  kept: fc.option(record({ error: text, results: fc.option(text, { nil: undefined }) }), {
+    nil: undefined,
   }),
 });
 
@@ -161,15 +177,40 @@ const proposalPair = pairOf({
     timeMs: index,
     seed: fc.uint8Array({ minLength: 16, maxLength: 16 }).map((bytes) => Buffer.from(bytes)),
     command: blob,
-  }),
+    execution: fc.option(executions),
+  }).map(
+    ({ execution, ...rest }): Proposal => (execution === null ? rest : { ...rest, execution }),
+  ),
   encode: encodeProposal,
   decode: decodeProposal,
-  toMessage: (proposal: Proposal) =>
-    create(ProposalSchema, { ...proposal, format: 1, timeMs: BigInt(proposal.timeMs) }),
-  fromMessage: ({ timeMs, seed, command }) => ({
+  toMessage: ({ execution, ...proposal }: Proposal) =>
+    create(ProposalSchema, {
+      ...proposal,
+      format: 1,
+      timeMs: BigInt(proposal.timeMs),
+      execution: execution && {
+        ...execution,
+        cpuMs: BigInt(execution.cpuMs),
+        failures: [...execution.failures],
+      },
+    }),
+  fromMessage: ({ timeMs, seed, command, execution }) => ({
     timeMs: Number(timeMs),
     seed: Buffer.from(seed),
     command: Buffer.from(command),
+    ...(execution && {
+      execution: {
+        digest: Buffer.from(execution.digest),
+        cpuMs: Number(execution.cpuMs),
+        foreignKeys: execution.foreignKeys,
+        failures: execution.failures.map(({ statement, code, message }) => ({
+          statement,
+          code,
+          message,
+        })),
+        kept: execution.kept && { error: execution.kept.error, results: execution.kept.results },
+      },
+    }),
   }),
 });
 
@@ -266,7 +307,7 @@ const requestPair = pairOf({
   toMessage: (request) =>
     create(ForwardRequestSchema, {
       ...request,
-      format: request.idempotencyKey === '' ? 1 : 2,
+      format: 1,
       kind: kinds.indexOf(request.kind) + 1,
       level: levels.indexOf(request.level) + 1,
       texts: [...request.texts],

@@ -317,17 +317,11 @@ test('a member without a name, or too many of them, is refused by both', () => {
   }
 });
 
-test('a key in format 1, format 2 without a key, and what cannot be a key are refused', () => {
+test('what cannot be an idempotency key is refused', () => {
   const digest = '00'.repeat(32);
-  const keyed = `4a25 0a016b 1220${digest}`;
-  assert.doesNotThrow(() => decodeCommand(bytesOf(`0802 ${keyed}`)));
-  assert.throws(() => decodeCommand(bytesOf(`0801 ${keyed}`)), badRequest);
-  assert.throws(() => decodeCommand(bytesOf('0802')), badRequest);
-  assert.throws(() => decodeCommand(bytesOf(`0803 ${keyed}`)), badRequest);
-  assert.throws(() => decodeCommand(bytesOf(`0802 4a25 0a0120 1220${digest}`)), badRequest);
-  assert.throws(() => decodeCommand(bytesOf('0802 4a03 0a016b')), badRequest);
-  assert.throws(() => decodeForwardRequest(bytesOf('0801 1001 1801 62016b')), badRequest);
-  assert.throws(() => decodeForwardRequest(bytesOf('0802 1001 1801')), badRequest);
-  assert.throws(() => decodeForwardRequest(bytesOf('0802 1001 1801 620120')), badRequest);
-  assert.doesNotThrow(() => decodeForwardRequest(bytesOf('0802 1001 1801 62016b')));
+  assert.doesNotThrow(() => decodeCommand(bytesOf(`0801 4a25 0a016b 1220${digest}`)));
+  assert.throws(() => decodeCommand(bytesOf(`0801 4a25 0a0120 1220${digest}`)), badRequest);
+  assert.throws(() => decodeCommand(bytesOf('0801 4a03 0a016b')), badRequest);
+  assert.throws(() => decodeForwardRequest(bytesOf('0801 1001 1801 620120')), badRequest);
+  assert.doesNotThrow(() => decodeForwardRequest(bytesOf('0801 1001 1801 62016b')));
 });

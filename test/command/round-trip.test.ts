@@ -78,11 +78,11 @@ test('a command with every kind of parameter at its edges is read as it was writ
   assert.deepEqual(decodeCommand(encodeCommand(command)), command);
 });
 
-test('a command with a key has format 2, one without has format 1', () => {
+test('a command with a key has the same format as one without', () => {
   const idempotency = { key: 'k-1', digest: Buffer.alloc(32, 7), render: 17 };
   const keyed = encodeCommand({ ...command, idempotency });
   assert.deepEqual(decodeCommand(keyed), { ...command, idempotency });
-  assert.equal(keyed.subarray(0, 2).toString('hex'), '0802');
+  assert.equal(keyed.subarray(0, 2).toString('hex'), '0801');
   assert.equal(encodeCommand(command).subarray(0, 2).toString('hex'), '0801');
 });
 
@@ -209,19 +209,4 @@ test('fields of a later version in a cluster record survive being read and writt
   const record = decodeClusterRecord(bytes);
   assert.equal(record.members[0]?.name, 'n');
   assert.deepEqual(encodeClusterRecord(record), bytes);
-});
-
-test('a command that is cut has a format of its own, with a key or without, and is no transaction', () => {
-  const cut: Command = {
-    ...{ texts: ['a; b'], statements: [{ text: 0, positional: [], named: [] }], cutAt: 1 },
-    ...{ transaction: false, schemaIndex: 0, changesSchema: false, user: '', requestId: '' },
-  };
-  const idempotency = { key: 'k', digest: Buffer.alloc(32), render: 1 };
-  for (const command of [cut, { ...cut, idempotency }]) {
-    const bytes = encodeCommand(command);
-    assert.deepEqual([bytes[1], decodeCommand(bytes)], [6, command]);
-    assert.throws(() => decodeCommand(bytes.subarray(0, -2)), /format 6/);
-    assert.throws(() => decodeCommand(bytes.fill(1, 1, 2)), /cannot be cut/);
-  }
-  assert.throws(() => encodeCommand({ ...cut, transaction: true }), /cannot be cut/);
 });

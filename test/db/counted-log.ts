@@ -8,18 +8,15 @@ import { systemFiles } from '#io/file-system.ts';
 import { commandEntry } from './support.ts';
 
 const insert = 'INSERT INTO counted(entry) VALUES(?)';
-/** The word makes the command one of its own transactions, one a statement. */
-const insertAlone = 'INSERT INTO counted(entry) SELECT ? AS deferred';
 
 /** How often an entry inserts its row. */
 const timesOf = (entry: number): number => (entry % 7 === 0 ? 3 : 1);
 
-/** Entry `index` of the log; every seventh has a transaction for each of its three statements. */
+/** Entry `index` of the log; every seventh has three statements. */
 export const countedEntry = (index: number): CommittedEntry => {
   if (index === 1) return commandEntry(1, ['CREATE TABLE counted(entry INTEGER, data)']);
-  const text = timesOf(index) > 1 ? insertAlone : insert;
-  const statements = Array.from({ length: timesOf(index) }, () => [text, BigInt(index)] as const);
-  return commandEntry(index, statements, { schemaIndex: 1, render: 1, small: true });
+  const statements = Array.from({ length: timesOf(index) }, () => [insert, BigInt(index)] as const);
+  return commandEntry(index, statements, { schemaIndex: 1, render: 1 });
 };
 
 /** Entries `from` to `through`, both included. */

@@ -2,15 +2,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
-import { featureLevel, firstLevel } from '#command/feature-level.ts';
-import { encodeLoadStep } from '#command/load-step-codec.ts';
-import { encodeMaintenance } from '#command/maintenance-codec.ts';
-import { encodeProposal } from '#command/proposal-codec.ts';
 import { openEngine } from '#db/engine.ts';
 import { explain } from '#db/explain.ts';
 import { takeApart } from '#db/statement-text.ts';
 import { writesLast } from '#db/writes-last.ts';
-import { executed, queried, readerIn, seedOf, temporaryFolder, writerIn } from './support.ts';
+import { executed, queried, readerIn, temporaryFolder, writerIn } from './support.ts';
 
 const filled = (options: string): readonly string[] => [
   `CREATE TABLE t(id INTEGER PRIMARY KEY, n INTEGER UNIQUE, j TEXT) ${options}`,
@@ -58,27 +54,6 @@ for (const [where, schema] of [
     }
   });
 }
-
-test('an entry of the first level does what it did, and one of an unknown level nothing', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
-  executed(writer, filled('STRICT'));
-  executed(writer, ['UPDATE OR REPLACE t SET n = n * 1.1'], { featureLevel: firstLevel });
-  const query = ['SELECT n, log10(1000) < 3 FROM t WHERE id = 1'];
-  assert.match(executed(writer, query, { featureLevel: firstLevel, render: 17 }), /\[\[11,1\]\]/);
-  assert.throws(
-    () => executed(writer, query, { featureLevel: featureLevel + 1 }),
-    /feature level 4/,
-  );
-  const index = writer.state.appliedIndex + 1;
-  const step = { kind: 'abandon', load: seedOf(1), user: '', requestId: '' } as const;
-  const steps = [encodeMaintenance('vacuum'), encodeLoadStep(step)];
-  for (const command of steps) {
-    const data = encodeProposal({ timeMs: 1, seed: seedOf(1), featureLevel: 4, command });
-    const entry = { index, term: 1, kind: 'command', data, render: 0 } as const;
-    assert.throws(() => writer.apply([entry]), /feature level 4/);
-  }
-});
 
 test('only what changes one row, and can fail at nothing behind that, goes without a savepoint', (t) => {
   const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });

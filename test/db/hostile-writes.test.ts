@@ -2,7 +2,6 @@
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { faithfulLevel } from '#command/feature-level.ts';
 import { stepsSmallMax } from '#limits.ts';
 import {
   commandEntry,
@@ -142,14 +141,6 @@ test('a plan does not depend on the time at which a replica first met its text',
   assert.equal(known, fresh);
 });
 
-test('a trial says when a ROLLBACK has taken from it what would stay', (t) => {
-  const { writer } = opened(t);
-  executed(writer, ['CREATE TABLE r(a NOT NULL ON CONFLICT ROLLBACK)']);
-  const texts = ['CREATE TABLE x(a)', 'INSERT INTO r VALUES (NULL)', 'DROP TABLE f'];
-  assert.match(writer.rehearse([commandEntry(3, texts).data]), /ROLLBACK/);
-  assert.equal(writer.rehearse([commandEntry(3, texts.slice(1)).data]), '');
-});
-
 test('a text that is too long to be kept has the columns of the moment', (t) => {
   const insert = `INSERT INTO t(a) VALUES (1) ${' '.repeat(20_000)} RETURNING *`;
   assert.match(
@@ -191,17 +182,6 @@ test('who repeats a write that failed with a long error does not hear that it wa
   assert.ok(again.kind === 'repeated' && !again.lost && again.error.includes('failed'));
 });
 
-test('a trial says when a setting that was undone lives on in it', (t) => {
-  const { writer } = opened(t);
-  const tried = (failing: string): string =>
-    writer.rehearse([commandEntry(2, ['CREATE TABLE x(a)', failing, 'SELECT 1']).data]);
-  assert.match(
-    tried("INSERT INTO f(f, rank) VALUES ('rank', 'bm25(9.0)'), ('no', 1)"),
-    /full-text/,
-  );
-  assert.equal(tried("INSERT INTO f VALUES (json('x'))"), '');
-});
-
 test('OR IGNORE gets no rowid past the guard of an R-tree: no backup would load', (t) => {
   const { writer, reader } = opened(t);
   executed(writer, [
@@ -220,7 +200,6 @@ test('OR IGNORE gets no rowid past the guard of an R-tree: no backup would load'
   }
   assert.doesNotMatch(executed(writer, ['INSERT INTO t VALUES(7)']), /error/);
   assert.match(queried(reader, ['SELECT id FROM r']), /\[\[7\]\]/);
-  assert.equal(executed(writer, texts.slice(0, 1), { featureLevel: faithfulLevel }), '[{}]');
 });
 
 test('a DROP whose cascade leaves an R-tree open fails, and the writer goes on', (t) => {

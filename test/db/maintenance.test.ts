@@ -228,15 +228,10 @@ test('an optimize leaves statistics', (t) => {
   assert.ok(stats(hashOf(folder)) > stats(before));
 });
 
-test('an optimize outdates verdicts by itself, from the third feature level on', (t) => {
+test('an optimize advances the schema index, so that readers load the statistics', (t) => {
   const { writer } = withHoles(t);
-  const outdates = (featureLevel: number): boolean => {
-    const command = encodeMaintenance('optimize');
-    const data = encodeProposal({ timeMs, seed: Buffer.alloc(16), featureLevel, command });
-    writer.apply([{ ...entryOf(writer, 'optimize'), data }]);
-    return writer.state.schemaIndex === writer.state.appliedIndex;
-  };
-  assert.deepEqual([outdates(2), outdates(3)], [false, true]);
+  writer.apply([entryOf(writer, 'optimize')]);
+  assert.equal(writer.state.schemaIndex, writer.state.appliedIndex);
 });
 
 test('statistics say nothing of what virtual tables keep for themselves', (t) => {

@@ -17,6 +17,7 @@ import {
   executed,
   queried,
   readerIn,
+  requestOf,
   temporaryFolder,
   writerIn,
 } from './support.ts';
@@ -111,14 +112,14 @@ test('state says what was applied, and still does after a restart', (t) => {
       schemaIndex: 3,
       marks: [],
       outcomes: [3],
-      ...{ replaced: false, grouped: false, slow: batch.slow },
+      replaced: false,
+      mismatches: [],
     },
   );
   const expected = {
     appliedIndex: 3,
     appliedTerm: 1,
     schemaIndex: 3,
-    statementsDone: 0,
     outcomeChain: batch.outcomeChain,
     timeMs: 1234,
     membership: {
@@ -223,14 +224,14 @@ test('the schema of a transaction that failed is undone, and the schema index st
   assert.equal(executed(writer, ['DROP TABLE t']), '[{"error":"no such table: t"}]');
 });
 
-test('a command judged under another schema is a recorded refusal, nothing is executed', (t) => {
+test('a request authorized for another schema is neither executed nor logged', (t) => {
   const writer = writerIn(t, temporaryFolder(t));
   executed(writer, ['CREATE TABLE t(a)']);
   const stale = execute(writer, ['INSERT INTO t VALUES(1)', 'DROP TABLE t'], { schemaIndex: 0 });
   assert.deepEqual(stale, { kind: 'schema-changed', schemaIndex: 1 });
   const data = execute(writer, ['INSERT INTO t VALUES(1)'], { schemaIndex: 0 });
   assert.deepEqual(data, { kind: 'schema-changed', schemaIndex: 1 });
-  assert.equal(writer.state.appliedIndex, 3);
+  assert.equal(writer.state.appliedIndex, 1);
   assert.match(executed(writer, ['SELECT count(*) FROM t'], { render: 17 }), /\[\[0\]\]/);
 });
 
@@ -349,7 +350,7 @@ test('what durableIndex reports is in the files: a copy of them holds it', (t) =
   database.close();
 });
 
-test('a rehearsal runs a command and leaves no trace of it, whatever it does', (t) => {
+test('a batch that is rolled back leaves no trace, whatever it did', (t) => {
   const folder = temporaryFolder(t);
   const writer = writerIn(t, folder);
   executed(writer, [
@@ -368,7 +369,9 @@ test('a rehearsal runs a command and leaves no trace of it, whatever it does', (
   ];
   for (const statements of commands) {
     for (const transaction of [true, false]) {
-      writer.rehearse([commandEntry(2, statements, { transaction, schemaIndex: 1 }).data]);
+      const requests = [requestOf(2, statements, { transaction, schemaIndex: 1 })];
+      assert.equal(writer.execute({ term: 1, firstIndex: 2, requests })[0]?.kind, 'executed');
+      writer.rollback();
       assert.deepEqual(writer.state, before);
     }
   }

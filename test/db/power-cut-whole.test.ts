@@ -24,7 +24,7 @@ import {
   survivor,
   watchedFiles,
 } from './power-cut-files.ts';
-import { commandEntry, effects, temporaryFolder, writerIn } from './support.ts';
+import { effects, requestOf, temporaryFolder, writerIn } from './support.ts';
 
 const batches = Number(process.env['STOCKADE_POWER_CUT_BATCHES'] ?? 40);
 
@@ -86,9 +86,9 @@ const assertStarts = (t: TestContext, { disk, files, acknowledged, chain, seed }
 };
 
 /** Leaves nothing but a write-ahead log that is large enough to be written back. */
-const large = commandEntry(1, ['INSERT INTO counted VALUES(0, zeroblob(34000000))'], {
+const large = requestOf(1, ['INSERT INTO counted VALUES(0, zeroblob(34000000))'], {
   schemaIndex: 1,
-}).data;
+});
 
 const chainNow = (folder: string): string => {
   const database = lookInto(folder);
@@ -107,7 +107,7 @@ test('a cut of power at any sync of log and database loses nothing that was ackn
       synced = filesOf(folder).writeAheadLog;
     },
   );
-  // No group ends because this machine is slow.
+  // No sync is added because this machine is slow.
   const clock = { ...effects.clock, monotonicMs: () => 1 };
   const writer: Writer = writerIn(t, folder, { files, clock });
   const other = temporaryFolder(t);
@@ -117,7 +117,6 @@ test('a cut of power at any sync of log and database loses nothing that was ackn
   let acknowledged = 0;
   let durable = 0;
   let trims = 0;
-  let groups = 0;
   let checkpoints = 0;
   const losses: number[] = [];
   const cut = (chain: string | undefined, now = filesOf(folder)): void => {
@@ -132,12 +131,13 @@ test('a cut of power at any sync of log and database loses nothing that was ackn
     log.append({ entries: entries.map(loggedOf) });
     acknowledged = last;
     cut(undefined);
-    if (writer.apply(entries, draw(3) > 0).grouped) groups += 1;
+    writer.apply(entries);
     undisturbed.apply(entries);
     const chain = chainNow(other);
     cut(chain);
     if (batch % batchesPerCheckpoint === 0) {
-      writer.rehearse([large]);
+      writer.execute({ term: 1, firstIndex: last + 1, requests: [large] });
+      writer.rollback();
       const before = filesOf(folder);
       writer.maintain();
       checkpoints += 1;
@@ -155,9 +155,9 @@ test('a cut of power at any sync of log and database loses nothing that was ackn
       cut(chain);
     }
   }
-  assert.ok(trims >= batches / 10 && checkpoints > 0 && groups >= batches / 10);
+  assert.ok(trims >= batches / 10 && checkpoints > 0);
   assert.ok(new Set(losses).size > 5, 'the cuts lose something each time, and not the same');
   t.diagnostic(
-    `${batches} batches (${groups} left uncommitted), ${losses.length} cuts, ${trims} trims, ${checkpoints} checkpoints, at most ${Math.max(...losses)} entries lost by the database`,
+    `${batches} batches, ${losses.length} cuts, ${trims} trims, ${checkpoints} checkpoints, at most ${Math.max(...losses)} entries lost by the database`,
   );
 });

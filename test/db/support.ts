@@ -5,7 +5,7 @@ import { createHash } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Command, Idempotency, Statement } from '#command/command.ts';
+import type { Command, Idempotency, Interactive, Statement } from '#command/command.ts';
 import { encodeCommand } from '#command/command-codec.ts';
 import type { Outcome } from '#command/outcome.ts';
 import { decodeOutcome } from '#command/outcome-codec.ts';
@@ -86,6 +86,7 @@ export interface CommandOptions {
   readonly foreignKeys?: boolean;
   /** A key under which this may be sent again; the digest is of the statements. */
   readonly key?: string | undefined;
+  readonly interactive?: Interactive;
 }
 
 /** The id of an interactive transaction in tests. */
@@ -128,6 +129,13 @@ const keyed = (key: string, statements: readonly Written[]): Idempotency => {
   return { key, digest: createHash('sha256').update(asked).digest(), render: 17 };
 };
 
+/** Asks whether the interactive transaction of this number has committed. */
+export const interactiveOf = (number: number): Interactive => ({
+  id: transactionIdOf(number),
+  timeMs: entryTimeMs - number,
+  seed: seedOf(1000 + number),
+});
+
 /** A request for the leader's writer, which would become entry `index`. */
 export const requestOf = (
   index: number,
@@ -142,6 +150,7 @@ export const requestOf = (
     ...(options.foreignKeys === undefined ? {} : { foreignKeys: options.foreignKeys }),
     user: options.user ?? 'ada',
     ...(options.key === undefined ? {} : { idempotency: keyed(options.key, statements) }),
+    ...(options.interactive === undefined ? {} : { interactive: options.interactive }),
     requestId: `r${index}`,
   };
   return {

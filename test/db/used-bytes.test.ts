@@ -6,6 +6,7 @@ import {
   type CommandOptions,
   commandEntry,
   executed,
+  interactiveOf,
   temporaryFolder,
   writerIn,
 } from './support.ts';
@@ -36,7 +37,7 @@ test('the pieces of a load that is not over do not count against the quota', (t)
 
 const remembered: Readonly<Record<string, (index: number) => CommandOptions>> = {
   'outcomes under idempotency keys': (index) => ({ key: `key-${index}` }),
-  'ended transactions': (index) => ({ interactive: { number: index, fence: index - 1 } }),
+  'ended transactions': (index) => ({ interactive: { ...interactiveOf(index), steps: [] } }),
 };
 
 for (const [what, optionsAt] of Object.entries(remembered)) {

@@ -229,11 +229,7 @@ const applyIn = async (
     assert.equal(started.kind, 'open', JSON.stringify(started));
     const isKilled = starts % 2 === 1;
     for (let count = 0; count < restartEvery && from < entries.length; count += 1) {
-      const applied = await seam.ask(applyEntries, {
-        entries: entries.slice(from, from + batch),
-        // No node is here that would send a lost group anew.
-        mayGroup: !isKilled,
-      });
+      const applied = await seam.ask(applyEntries, entries.slice(from, from + batch));
       from = applied.appliedIndex;
       chain = Buffer.from(applied.outcomeChain).toString('hex');
     }

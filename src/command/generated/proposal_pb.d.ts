@@ -40,19 +40,19 @@ export declare type Proposal = Message<"stockade.v1.Proposal"> & {
   seed: Uint8Array;
 
   /**
+   * Absent for maintenance and the steps of a load.
+   *
+   * @generated from field: stockade.v1.Execution execution = 4;
+   */
+  execution?: Execution | undefined;
+
+  /**
    * An encoded Command; bytes, so that relaying does not take it apart. Last, so that it is copied
    * once.
    *
-   * @generated from field: bytes command = 4;
+   * @generated from field: bytes command = 5;
    */
   command: Uint8Array;
-
-  /**
-   * Written before the command. Absent for maintenance and the steps of a load.
-   *
-   * @generated from field: stockade.v1.Execution execution = 5;
-   */
-  execution?: Execution | undefined;
 };
 
 /**

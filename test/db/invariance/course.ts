@@ -1,14 +1,15 @@
 // A course: where the batches of a log end, where the writer is opened anew, what it is asked for
 // in between, when it breaks off. Applies a log along one, in this process.
+
+import assert from 'node:assert/strict';
 import { decodeCommand, encodeCommand } from '#command/command-codec.ts';
 import { renderBits } from '#command/outcome.ts';
-import { decodeProposal, encodeProposal } from '#command/proposal-codec.ts';
+import { decodeProposal } from '#command/proposal-codec.ts';
 import type { CaptureSettings } from '#db/changes/open-capture.ts';
 import { openWriter } from '#db/open-writer.ts';
-import type { Trial } from '#db/try-transaction.ts';
-import type { CommittedEntry, Writer } from '#db/writer.ts';
+import type { AppliedBatch, CommittedEntry, Writer } from '#db/writer.ts';
 import type { Clock } from '#io/clock.ts';
-import { effects } from '../support.ts';
+import { effects, interactiveOf } from '../support.ts';
 import type { Draw } from './draw.ts';
 import type { JudgedLog } from './judged-log.ts';
 
@@ -17,8 +18,10 @@ export interface Stop {
   /** Index of the last entry of the batch. */
   readonly through: number;
   readonly restart: boolean;
-  /** Index of an entry that is rehearsed there, and run as a transaction; 0 for none. */
-  readonly rehearse: number;
+  /** The writer executes the batch first, as a leader, instead of applying it. */
+  readonly leads: boolean;
+  /** Index of an entry that is then executed out of turn and rolled back; 0 for none. */
+  readonly abandoned: number;
 }
 
 /** Random batches of one to ten entries. */
@@ -26,8 +29,8 @@ export const drawStops = (draw: Draw, entries: number): readonly Stop[] => {
   const stops: Stop[] = [];
   for (let through = 0; through < entries; ) {
     through = Math.min(entries, through + 1 + draw.below(draw.chance(20) ? 10 : 4));
-    const rehearse = draw.chance(20) ? 1 + draw.below(entries) : 0;
-    stops.push({ through, restart: draw.chance(20), rehearse });
+    const abandoned = draw.chance(20) ? 1 + draw.below(entries) : 0;
+    stops.push({ through, restart: draw.chance(20), leads: draw.chance(50), abandoned });
   }
   return stops;
 };
@@ -48,15 +51,44 @@ const breakingClock = (reads: number): Clock => {
   };
 };
 
-/** The entry's command as an interactive transaction of one step. */
-const trialOf = ({ data }: CommittedEntry): Trial => {
+/** Executes the entry's command twice in a batch and once interactively, and commits none. */
+const abandon = (writer: Writer, { data }: CommittedEntry): void => {
+  const { appliedIndex, schemaIndex } = writer.state;
   const proposal = decodeProposal(data);
-  const command = { ...decodeCommand(proposal.command), transaction: true };
-  const statements = command.statements.length;
-  return {
-    data: encodeProposal({ ...proposal, command: encodeCommand(command) }),
-    steps: [{ statements, render: renderBits.wanted, digest: Buffer.alloc(0) }],
-  };
+  const command = encodeCommand({ ...decodeCommand(proposal.command), schemaIndex });
+  const request = { ...proposal, command, ticket: 1, render: renderBits.wanted };
+  writer.execute({ term: 1, firstIndex: appliedIndex + 1, requests: [request, request] });
+  writer.rollback();
+  writer.beginHeld({ ...interactiveOf(0), user: 'ada' });
+  writer.stepHeld(request);
+  writer.rollback();
+};
+
+const executionOf = (data: Uint8Array): object => ({
+  ...decodeProposal(Buffer.from(data)).execution,
+  cpuMs: 0,
+});
+
+/** Executes the requests of some first entries. They must become the same entries again. */
+const lead = (writer: Writer, entries: readonly CommittedEntry[]): AppliedBatch => {
+  const requests = entries.map(({ index, data, render }) => ({
+    ...decodeProposal(data),
+    ticket: index,
+    render,
+  }));
+  const held = requests.findIndex(
+    ({ command }) => decodeCommand(command).interactive !== undefined,
+  );
+  if (held === 0) return writer.apply(entries.slice(0, 1));
+  if (held > 0) requests.length = held;
+  const firstIndex = writer.state.appliedIndex + 1;
+  const outcomes = writer.execute({ term: 1, firstIndex, requests }).map((result, at) => {
+    const entry = entries[at];
+    assert.ok(result.kind === 'executed' && entry !== undefined, result.kind);
+    assert.deepEqual(executionOf(result.data), executionOf(entry.data));
+    return { index: entry.index, outcome: result.outcome };
+  });
+  return { ...writer.commit(), outcomes };
 };
 
 /** Applies the batches from where the database stands. */
@@ -67,21 +99,21 @@ export const applyStops = (
   onBatch: (applied: ReturnType<Writer['apply']>) => void,
 ): Stop | undefined => {
   for (const stop of stops) {
-    const from = writer.state.appliedIndex;
-    const mayGroup = stop.through % 3 !== 0;
-    if (stop.through > from) onBatch(writer.apply(entries.slice(from, stop.through), mayGroup));
-    const rehearsed = entries[stop.rehearse - 1];
-    if (rehearsed !== undefined) {
-      writer.rehearse([rehearsed.data, rehearsed.data]);
-      writer.tryTransaction(trialOf(rehearsed));
+    while (writer.state.appliedIndex < stop.through) {
+      const batch = entries.slice(writer.state.appliedIndex, stop.through);
+      const applied = stop.leads ? lead(writer, batch) : writer.apply(batch);
+      assert.deepEqual(applied.mismatches, []);
+      onBatch(applied);
     }
+    const abandoned = entries[stop.abandoned - 1];
+    if (abandoned !== undefined) abandon(writer, abandoned);
     if (stop.restart) return stop;
   }
   return undefined;
 };
 
 /**
- * Applies a log along random batches, with restarts, rehearsals and breaks in the middle of
+ * Applies a log along random batches, with restarts, rollbacks and breaks in the middle of
  * statements; what was answered, by index.
  */
 export const applyAlong = (

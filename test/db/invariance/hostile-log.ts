@@ -201,3 +201,32 @@ export const drawLog = (draw: Draw): DrawnLog => {
   const rest = Array.from({ length: 12 + draw.below(20) }, () => command(draw, features));
   return { foreignKeys: draw.chance(70), commands: [...first, ...rest] };
 };
+
+/** Statements to put before and after those of a request. */
+const surroundings = (draw: Draw): readonly (readonly string[])[] =>
+  draw.pick([
+    [['BEGIN'], ['COMMIT']],
+    [['BEGIN'], draw.pick([['ROLLBACK'], []])],
+    [['SAVEPOINT s'], ['ROLLBACK TO s', insert(draw), 'RELEASE s']],
+    [['SAVEPOINT s', schemaChange(draw), 'ROLLBACK TO s'], ['RELEASE s']],
+    [
+      ['SAVEPOINT s', 'ANALYZE'],
+      ['ROLLBACK TO s', insert(draw), 'RELEASE s'],
+    ],
+    [['BEGIN', 'PRAGMA defer_foreign_keys = ON'], ['COMMIT']],
+    [['PRAGMA foreign_keys = OFF'], ['PRAGMA foreign_keys = ON', insert(draw)]],
+    [[`PRAGMA ${draw.pick(['foreign_keys', 'legacy_alter_table'])} = ON`], []],
+    [['CREATE TEMP TABLE s AS SELECT u, a FROM t1'], ['INSERT INTO t2(u, a) SELECT * FROM s']],
+    [['g1', 'g2'].map((name) => drawTrigger(draw, name).replace('CREATE', 'CREATE TEMP')), []],
+    [[], [`INSERT OR ROLLBACK INTO t0(u) VALUES (${draw.below(4)})`, insert(draw)]],
+  ]);
+
+/** The log, with connection state in most of the requests that do not create its schema. */
+export const withSessions = (draw: Draw, { foreignKeys, commands }: DrawnLog): DrawnLog => ({
+  foreignKeys,
+  commands: commands.map((plain) => {
+    if (plain.texts[0]?.startsWith('CREATE') === true || draw.chance(25)) return plain;
+    const [before = [], after = []] = surroundings(draw);
+    return { ...plain, texts: [...before, ...plain.texts, ...after] };
+  }),
+});

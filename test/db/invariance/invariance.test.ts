@@ -1,4 +1,4 @@
-// The same log gives the same database, whatever its batches, restarts, rehearsals and kills were.
+// The same log gives the same database, whatever its batches, leaders, rollbacks and kills were.
 // `node test/db/invariance/invariance-main.ts --seeds 10000 --naive` runs many more.
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -43,7 +43,7 @@ test('what is remembered of requests under keys is the same too, and none of the
     const log = judgeLog(join(parent, String(at)), drawLog(drawFrom(20_001 + at)), true);
     return [...log.outcomes.values()].map((bytes) => decodeOutcome(bytes).kind);
   }).flat();
-  for (const kind of ['results', 'repeated', 'key-reused', 'conflict'] as const) {
+  for (const kind of ['results', 'repeated', 'key-reused'] as const) {
     assert.ok(kinds.includes(kind), kind);
   }
 });
@@ -63,6 +63,15 @@ test('many more constructs of SQL end alike in batches, restarts, kills and anot
   // With 21 a trigger on what a full-text index keeps for itself ended the process.
   for (const seed of [21, 40_001, 40_002, 40_003, 40_004, 40_005]) {
     const { difference } = await runSeed(seed, { victims, wide: true });
+    assert.equal(difference, undefined, `seed ${seed}`);
+  }
+});
+
+test('transactions, savepoints, pragmas and TEMP objects within requests end alike', async (t) => {
+  const victims = new Victims(25);
+  t.after(() => victims.close());
+  for (let seed = 50_001; seed <= 50_010; seed++) {
+    const { difference } = await runSeed(seed, { victims, keyed: true, sessions: true });
     assert.equal(difference, undefined, `seed ${seed}`);
   }
 });

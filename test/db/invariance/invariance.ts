@@ -1,16 +1,17 @@
-// One log in three variants: entry by entry as its leader applied it; in random batches with
-// restarts, rehearsals and breaks; in random batches by processes that are killed.
+// One log in three variants: entry by entry on its leader; in random batches, as leader or follower,
+// with restarts, rollbacks and breaks; the same in processes that are killed.
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { decodeOutcome } from '#command/outcome-codec.ts';
+import { decodeProposal } from '#command/proposal-codec.ts';
 import { openWriter } from '#db/open-writer.ts';
 import { eventsIn } from '../changes/events.ts';
 import { capturing, effects } from '../support.ts';
 import { applyAlong, drawStops } from './course.ts';
 import { contentIn } from './database-content.ts';
 import { type Draw, drawFrom } from './draw.ts';
-import { drawLog } from './hostile-log.ts';
+import { drawLog, withSessions } from './hostile-log.ts';
 import { type JudgedLog, judgeLog } from './judged-log.ts';
 import { applyNaively } from './naive-loop.ts';
 import type { Victims } from './victims.ts';
@@ -53,7 +54,9 @@ const outcomesDiffer = (
 ): string | undefined => {
   for (const [index, outcome] of found) {
     const expected = log.outcomes.get(index);
-    if (expected === undefined) continue;
+    // Under a key the rows of reads are shown, which only a leader has. The stored ones are compared.
+    const entry = log.entries[index - 1];
+    if (expected === undefined || (entry && decodeProposal(entry.data).execution?.kept)) continue;
     const difference = firstDifference(`outcome ${index}`, seen(expected), seen(outcome));
     if (difference !== undefined) return difference;
   }
@@ -90,12 +93,14 @@ export const runSeed = async (
     readonly keyed?: boolean;
     readonly captured?: boolean;
     readonly wide?: boolean;
+    readonly sessions?: boolean;
   } = {},
 ): Promise<SeedResult> => {
   const draw = drawFrom(seed);
   const parent = mkdtempSync(join(tmpdir(), 'stockade-invariance-'));
   const folder = (name: string): string => join(parent, name);
-  const drawn = options.wide === true ? drawWideLog(draw) : drawLog(draw);
+  const plain = options.wide === true ? drawWideLog(draw) : drawLog(draw);
+  const drawn = options.sessions === true ? withSessions(draw, plain) : plain;
   try {
     const log = judgeLog(folder('alone'), drawn, options.keyed);
     const expected = contentIn(folder('alone'));

@@ -1,11 +1,11 @@
 // Makes a log as a leader does: each command judged by the guard under the schema of the moment,
-// then applied alone. What the guard refuses is in no log.
+// then executed and committed alone. What the guard refuses is in no log.
 import { renderBits } from '#command/outcome.ts';
 import { openReader } from '#db/open-reader.ts';
 import { openWriter } from '#db/open-writer.ts';
 import type { Reader } from '#db/reader.ts';
-import type { CommittedEntry } from '#db/writer.ts';
-import { commandEntry, effects, entryTimeMs } from '../support.ts';
+import type { CommittedEntry, Executed, Writer } from '#db/writer.ts';
+import { type CommandOptions, effects, entryTimeMs, interactiveOf, requestOf } from '../support.ts';
 import type { DrawnCommand, DrawnLog } from './hostile-log.ts';
 
 /** A log, and what its leader answered, by index. */
@@ -43,16 +43,44 @@ const keyAt = (index: number): { readonly key: string | undefined; readonly time
   return { key: index % 13 === 0 ? 'k1' : `k${index}`, times: index % 3 === 0 ? 2 : 1 };
 };
 
-/**
- * The transaction that the command at an index commits, of half of those that are all or nothing:
- * most stand right behind their fence, those that are sent twice only once.
- */
-const fenceAt = (index: number): { readonly number: number; readonly fence: number } | undefined =>
-  index % 4 < 2 ? { number: index, fence: index - (index % 5 === 0 ? 2 : 1) } : undefined;
+/** Executes the texts as entry `index`; undefined if the writer does not make an entry of them. */
+type Execute = (
+  writer: Writer,
+  index: number,
+  texts: readonly string[],
+  options: CommandOptions,
+) => Executed | undefined;
+
+const asRequest: Execute = (writer, index, texts, options) => {
+  const [result] = writer.execute({
+    term: 1,
+    firstIndex: index,
+    requests: [requestOf(index, texts, options)],
+  });
+  return result?.kind === 'executed' ? result : undefined;
+};
+
+/** A step for each text, with reads between them that the log does not have. */
+const asSteps: Execute = (writer, index, texts, options) => {
+  writer.beginHeld({ ...interactiveOf(index), user: 'ada' });
+  for (const text of texts.flatMap((one) => [
+    one,
+    'SELECT random(), json(a) FROM t0; SELECT * FROM ft',
+  ])) {
+    writer.stepHeld(requestOf(index, [text], options));
+  }
+  const result = writer.finishHeld({
+    ticket: index,
+    term: 1,
+    timeMs: options.timeMs ?? 0,
+    requestId: '',
+  });
+  return result.kind === 'executed' ? result : undefined;
+};
 
 /**
- * Applies a drawn log to the folder, entry by entry, and gives it; `keyed`: some under keys or with
- * fences.
+ * Applies a drawn log to the folder, entry by entry, and gives it; `keyed`: some under keys or as
+ * interactive transactions.
  */
 export const judgeLog = (
   folder: string,
@@ -71,21 +99,27 @@ export const judgeLog = (
         refused += 1;
         continue;
       }
-      const interactive = keyed && command.transaction ? fenceAt(entries.length + 1) : undefined;
+      const interactive = keyed && entries.length % 4 === 1;
       const { key, times } = keyed ? keyAt(entries.length + 1) : { key: undefined, times: 1 };
       for (let time = 0; time < times; time++) {
         const index = entries.length + 1;
-        const entry = commandEntry(index, known.texts, {
+        const executed = (interactive ? asSteps : asRequest)(writer, index, known.texts, {
           schemaIndex: known.schemaIndex,
           transaction: command.transaction,
           render: renderBits.wanted,
           timeMs: entryTimeMs + index * 1234,
-          small: index % 11 !== 0,
           key,
-          interactive,
         });
-        entries.push(entry);
-        for (const { outcome } of writer.apply([entry]).outcomes) outcomes.set(index, outcome);
+        if (executed === undefined) break;
+        writer.commit();
+        entries.push({
+          index,
+          term: 1,
+          kind: 'command',
+          data: executed.data,
+          render: renderBits.wanted,
+        });
+        outcomes.set(index, executed.outcome);
       }
     }
   } finally {

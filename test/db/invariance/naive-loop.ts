@@ -1,12 +1,13 @@
 // How a state machine over SQLite is written at first: a transaction for each batch, in it one
 // statement after the other. The proof that the rules of the real one are needed.
 
+import { decodeCommand } from '#command/command-codec.ts';
 import { decodeProposal } from '#command/proposal-codec.ts';
-import { commandWork } from '#db/apply-work.ts';
 import { bindParameters } from '#db/bind-parameters.ts';
 import { defineDeterministicFunctions } from '#db/deterministic-functions.ts';
 import { type Engine, openEngine, sqlErrorFrom } from '#db/engine.ts';
 import { TextCache } from '#db/text-cache.ts';
+import { planOf } from '#db/writer/plan.ts';
 import { contentOn } from './database-content.ts';
 import type { JudgedLog } from './judged-log.ts';
 
@@ -35,8 +36,9 @@ export const applyNaively = (
   const texts = new TextCache(engine);
   for (const { index, data } of entries) {
     if (!engine.inTransaction) engine.execute('BEGIN');
-    const { units, functionsOf } = commandWork(decodeProposal(data), texts);
-    functions.startEntry(functionsOf.timeMs, functionsOf.seed);
+    const { timeMs, seed, command } = decodeProposal(data);
+    const { units } = planOf(decodeCommand(command), texts);
+    functions.startEntry(timeMs, seed);
     for (const { cached, at, statement, taken, number } of units) {
       const piece = cached.pieces[at];
       if (piece === undefined) continue;

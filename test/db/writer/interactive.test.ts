@@ -14,13 +14,21 @@ test('followers store what the client saw, although its reads are not replicated
   const db = new Replicas(t, table);
   const before = contentIn(db.directory);
   db.begin();
-  for (const value of ['random() % 1000000', 'hex(randomblob(4))', "datetime('now')", 'changes() + last_insert_rowid()']) {
+  for (const value of [
+    'random() % 1000000',
+    'hex(randomblob(4))',
+    "datetime('now')",
+    'changes() + last_insert_rowid()',
+  ]) {
     db.step(['SELECT random()', 'EXPLAIN DELETE FROM t', "SELECT json('x')"]);
     assert.equal(db.step([insert(value)]).failed, false);
   }
   const { values } = JSON.parse(db.step(['SELECT a FROM t ORDER BY rowid']).text);
   assert.deepEqual(values.slice(2), [['2026-01-02 03:04:05'], [4]]);
-  assert.match(db.step(["SELECT name FROM sqlite_schema WHERE type = 'table'"]).text, /\[\["t"\]\]/);
+  assert.match(
+    db.step(["SELECT name FROM sqlite_schema WHERE type = 'table'"]).text,
+    /\[\["t"\]\]/,
+  );
   assert.equal(contentIn(db.directory), before);
   assert.equal(db.finish(), '[]');
   assert.deepEqual(db.rows('SELECT a FROM t ORDER BY rowid'), values);
@@ -32,7 +40,10 @@ test('a failed atomic step is undone with its savepoint statements, and the rest
   db.step([insert(1), 'SAVEPOINT a', insert(2)], atomic);
   const failed = db.step(['RELEASE a', 'CREATE TABLE u(a)', insert(3), "SELECT json('x')"], atomic);
   assert.deepEqual([failed.failed, failed.schemaPrefix], [true, ['SAVEPOINT a']]);
-  assert.deepEqual(db.step(['ROLLBACK TO a', insert(4), insert(1)], atomic).schemaPrefix, ['SAVEPOINT a', 'ROLLBACK TO a']);
+  assert.deepEqual(db.step(['ROLLBACK TO a', insert(4), insert(1)], atomic).schemaPrefix, [
+    'SAVEPOINT a',
+    'ROLLBACK TO a',
+  ]);
   db.step([insert(5), insert(1), insert(6)]);
   for (const text of ['COMMIT', 'ROLLBACK', 'BEGIN']) assert.ok(db.step([text]).failed, text);
   db.finish();
@@ -43,7 +54,11 @@ test('a failed atomic step is undone with its savepoint statements, and the rest
 test('a migration turns foreign keys off after other steps, and changes the schema', (t) => {
   const db = new Replicas(t, pets);
   db.begin();
-  for (const text of ['INSERT INTO history VALUES (1)', 'PRAGMA foreign_keys=OFF', ...rebuildOwner]) {
+  for (const text of [
+    'INSERT INTO history VALUES (1)',
+    'PRAGMA foreign_keys=OFF',
+    ...rebuildOwner,
+  ]) {
     assert.equal(db.step([text], atomic).failed, false);
   }
   db.finish();
@@ -58,7 +73,11 @@ test('a migration turns foreign keys off after other steps, and changes the sche
 test('OR ROLLBACK ends the transaction, and no later step runs by itself', (t) => {
   const db = new Replicas(t, table);
   db.begin();
-  const { rolledBack, text } = db.step([insert(1), 'INSERT OR ROLLBACK INTO t VALUES (1)', insert(2)]);
+  const { rolledBack, text } = db.step([
+    insert(1),
+    'INSERT OR ROLLBACK INTO t VALUES (1)',
+    insert(2),
+  ]);
   assert.ok(rolledBack);
   assert.match(text, /UNIQUE constraint failed: t.a"\}$/);
   assert.equal(db.tryStep([insert(3)]).kind, 'refused');
@@ -68,7 +87,10 @@ test('OR ROLLBACK ends the transaction, and no later step runs by itself', (t) =
 test('a violated deferred key fails the commit, which changes nothing', (t) => {
   const db = new Replicas(t, pets);
   db.begin();
-  assert.equal(db.step(['PRAGMA defer_foreign_keys=ON', 'INSERT INTO pet VALUES (3, 9)']).failed, false);
+  assert.equal(
+    db.step(['PRAGMA defer_foreign_keys=ON', 'INSERT INTO pet VALUES (3, 9)']).failed,
+    false,
+  );
   assert.equal(db.finish(), '[] error: FOREIGN KEY constraint failed');
   assert.deepEqual(db.rows('SELECT count(*) FROM pet'), [[2]]);
 });
@@ -97,10 +119,14 @@ test('a commit under an idempotency key that is taken changes nothing', (t) => {
 
 test('its user can ask for an hour whether a transaction has committed', (t) => {
   const db = new Replicas(t, table);
-  const ask = (number: number, user = 'ada'): string => db.send([], { interactive: interactiveOf(number), user, schemaIndex: 0 });
+  const ask = (number: number, user = 'ada'): string =>
+    db.send([], { interactive: interactiveOf(number), user, schemaIndex: 0 });
   db.begin(1);
   db.finish({ timeMs: entryTimeMs });
-  assert.deepEqual([ask(1), ask(1, 'eve'), ask(2), ask(2)], ['repeated', 'conflict', 'conflict', 'conflict']);
+  assert.deepEqual(
+    [ask(1), ask(1, 'eve'), ask(2), ask(2)],
+    ['repeated', 'conflict', 'conflict', 'conflict'],
+  );
   db.begin(3);
   db.finish({ timeMs: entryTimeMs + keptMs + 1 });
   assert.deepEqual([ask(1), ask(3)], ['conflict', 'repeated']);

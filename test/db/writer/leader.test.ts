@@ -34,8 +34,20 @@ test('OR ROLLBACK is recorded in its entry, and the rest of the batch stands', (
   const results = db.execute([[insert(1)], [insert(2), insert(1), insert(3)], [insert(4)]]);
   db.commit(results);
   assert.deepEqual(
-    results.map((result) => result.kind === 'executed' && decodeProposal(result.data).execution?.failures),
-    [[], [{ statement: 1, code: 'SQLITE_CONSTRAINT_UNIQUE', message: 'UNIQUE constraint failed: t.a' }], []],
+    results.map(
+      (result) => result.kind === 'executed' && decodeProposal(result.data).execution?.failures,
+    ),
+    [
+      [],
+      [
+        {
+          statement: 1,
+          code: 'SQLITE_CONSTRAINT_UNIQUE',
+          message: 'UNIQUE constraint failed: t.a',
+        },
+      ],
+      [],
+    ],
   );
   assert.deepEqual(db.rows('SELECT a FROM t'), [[1], [2], [3], [4]]);
 });
@@ -54,14 +66,20 @@ test('a repeated idempotency key is found within one batch, and a rollback frees
   const db = new Replicas(t, table);
   for (let round = 0; round < 2; round++) {
     const results = db.execute([[insert(1)], [insert(1)], [insert(2)]], { key: 'k' });
-    assert.deepEqual(results.map((result) => outcomeOf(result).kind), ['results', 'repeated', 'key-reused']);
+    assert.deepEqual(
+      results.map((result) => outcomeOf(result).kind),
+      ['results', 'repeated', 'key-reused'],
+    );
     db.leader.rollback();
   }
 });
 
 test('DDL is a batch by itself', (t) => {
   const db = new Replicas(t, table);
-  for (const batch of [[[insert(1)], ['DROP TABLE t']], [['DROP TABLE t'], [insert(1)]]]) {
+  for (const batch of [
+    [[insert(1)], ['DROP TABLE t']],
+    [['DROP TABLE t'], [insert(1)]],
+  ]) {
     assert.equal(db.execute(batch).length, 1);
     db.leader.rollback();
   }
@@ -98,7 +116,10 @@ test('the marker names each request while it executes, and a slow one ends the b
   const writer = writerIn(t, directory, { clock: { ...effects.clock, monotonicMs } });
   const requests = [7, 8, 9].map((ticket) => requestOf(ticket, ['SELECT 1']));
   const results = writer.execute({ term: 1, firstIndex: 1, requests });
-  assert.deepEqual(results.map(({ wallMs }) => wallMs), [0, 49]);
+  assert.deepEqual(
+    results.map(({ wallMs }) => wallMs),
+    [0, 49],
+  );
   assert.deepEqual([...seen, marker.read()], [0, 7, 8, 0]);
 });
 
@@ -107,7 +128,8 @@ test('the uncommitted frames of a killed writer are cut off, and the committed o
   db.execute([['INSERT INTO t VALUES (zeroblob(30000000))']]);
   const copy = temporaryFolder(t);
   writerIn(t, copy).close();
-  for (const suffix of ['', '-wal']) cpSync(databaseIn(db.directory) + suffix, databaseIn(copy) + suffix);
+  for (const suffix of ['', '-wal'])
+    cpSync(databaseIn(db.directory) + suffix, databaseIn(copy) + suffix);
   const walBytes = (): number => statSync(`${databaseIn(copy)}-wal`).size;
   assert.ok(walBytes() > 10e6);
   const next = writerIn(t, copy);

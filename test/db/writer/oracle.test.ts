@@ -12,7 +12,11 @@ const seeds = Number(process.env.ORACLE_SEEDS ?? 20);
 
 const schemaOf = (draw: Draw): string => {
   const conflict = (): string => draw.pick(['ROLLBACK', 'ABORT', 'FAIL', 'IGNORE', 'REPLACE']);
-  const deferred = draw.pick(['', 'DEFERRABLE INITIALLY DEFERRED', 'DEFERRABLE INITIALLY DEFERRED']);
+  const deferred = draw.pick([
+    '',
+    'DEFERRABLE INITIALLY DEFERRED',
+    'DEFERRABLE INITIALLY DEFERRED',
+  ]);
   return `CREATE TABLE p(id INTEGER PRIMARY KEY, v UNIQUE ON CONFLICT ${conflict()});
     CREATE TABLE c(id INTEGER PRIMARY KEY, v REFERENCES p ${draw.pick(['', 'ON DELETE CASCADE'])} ${deferred});
     CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT, v NOT NULL ON CONFLICT ${conflict()});
@@ -22,7 +26,19 @@ const schemaOf = (draw: Draw): string => {
     CREATE TRIGGER trail AFTER DELETE ON p BEGIN INSERT INTO f VALUES (old.v); END`;
 };
 
-const control = ['BEGIN', 'BEGIN IMMEDIATE', 'COMMIT', 'END', 'ROLLBACK', 'SAVEPOINT a', 'SAVEPOINT "B"', 'RELEASE A', 'RELEASE SAVEPOINT b', 'ROLLBACK TO a', 'ROLLBACK TRANSACTION TO SAVEPOINT b'];
+const control = [
+  'BEGIN',
+  'BEGIN IMMEDIATE',
+  'COMMIT',
+  'END',
+  'ROLLBACK',
+  'SAVEPOINT a',
+  'SAVEPOINT "B"',
+  'RELEASE A',
+  'RELEASE SAVEPOINT b',
+  'ROLLBACK TO a',
+  'ROLLBACK TRANSACTION TO SAVEPOINT b',
+];
 
 const definitions = [
   'CREATE TEMP TABLE s AS SELECT * FROM p',
@@ -62,7 +78,10 @@ const resultOn = (database: Database.Database, text: string): object => {
     if (statement.reader) return { values: statement.raw().all() };
     const { changes, lastInsertRowid } = statement.run();
     if (changes === 0 || !/^(INSERT|UPDATE|DELETE)/.test(text)) return {};
-    return { rows_affected: changes, ...(text.startsWith('INSERT') ? { last_insert_id: lastInsertRowid } : {}) };
+    return {
+      rows_affected: changes,
+      ...(text.startsWith('INSERT') ? { last_insert_id: lastInsertRowid } : {}),
+    };
   } catch (error) {
     assert.ok(error instanceof Database.SqliteError);
     return { error: error.message };
@@ -80,7 +99,8 @@ const onPlainSqlite = (path: string, texts: readonly string[], transaction: bool
       results.push(result);
       if (transaction && 'error' in result) return { results, failed: false };
     }
-    if (transaction && 'error' in resultOn(database, 'COMMIT')) return { results: [], failed: true };
+    if (transaction && 'error' in resultOn(database, 'COMMIT'))
+      return { results: [], failed: true };
     return { results, failed: database.inTransaction };
   } finally {
     database.close();
@@ -105,7 +125,9 @@ test('random requests in random batches do what they do on plain SQLite', (t) =>
         assert.ok(outcome.kind === 'results');
         const json = `[${Buffer.from(outcome.json).toString()}]`;
         seen += json + outcome.error;
-        const results: unknown = JSON.parse(json, (key, value: unknown) => (key === 'columns' || key === 'types' ? undefined : value));
+        const results: unknown = JSON.parse(json, (key, value: unknown) =>
+          key === 'columns' || key === 'types' ? undefined : value,
+        );
         const texts = batch[at] ?? [];
         const context = { seed, schema, texts, transaction };
         assert.deepEqual(
@@ -116,11 +138,22 @@ test('random requests in random batches do what they do on plain SQLite', (t) =>
     }
     for (const table of ['p', 'c', 't', 'f', 'sqlite_sequence']) {
       const query = `SELECT rowid, * FROM ${table} ORDER BY 1`;
-      assert.deepEqual(replicas.rows(query), plain.prepare(query).raw().all(), `seed ${seed}, ${table}`);
+      assert.deepEqual(
+        replicas.rows(query),
+        plain.prepare(query).raw().all(),
+        `seed ${seed}, ${table}`,
+      );
     }
     for (const open of [plain, replicas.leader, replicas.follower]) open.close();
   }
-  for (const kind of ['three', 'UNIQUE', '"FOREIGN KEY', '[]FOREIGN KEY', 'no such savepoint', 'ended inside']) {
+  for (const kind of [
+    'three',
+    'UNIQUE',
+    '"FOREIGN KEY',
+    '[]FOREIGN KEY',
+    'no such savepoint',
+    'ended inside',
+  ]) {
     assert.ok(seen.includes(kind), kind);
   }
 });

@@ -10,17 +10,35 @@ const orphan = 'INSERT INTO pet VALUES (NULL, 9)';
 
 test('user_version is replicated, and rolled back with its transaction', (t) => {
   const db = new Replicas(t, pets);
-  assert.equal(db.send(['CREATE TABLE t(a)', 'PRAGMA user_version = 7'], { transaction: true }), '[{},{}]');
+  assert.equal(
+    db.send(['CREATE TABLE t(a)', 'PRAGMA user_version = 7'], { transaction: true }),
+    '[{},{}]',
+  );
   db.send(['BEGIN; PRAGMA user_version = 8; ROLLBACK']);
   assert.deepEqual(db.rows('PRAGMA user_version'), [[7]]);
 });
 
 const migrations: Readonly<Record<string, readonly string[]>> = {
   'as separate statements': [off, ...rebuildOwner, on],
-  'as one text around BEGIN and COMMIT': [[off, 'BEGIN', ...rebuildOwner, 'PRAGMA foreign_key_check', 'COMMIT', on].join(';')],
-  'between writes to other tables': [note, off, ...rebuildOwner, on, note, 'CREATE INDEX i ON pet(owner)'],
+  'as one text around BEGIN and COMMIT': [
+    [off, 'BEGIN', ...rebuildOwner, 'PRAGMA foreign_key_check', 'COMMIT', on].join(';'),
+  ],
+  'between writes to other tables': [
+    note,
+    off,
+    ...rebuildOwner,
+    on,
+    note,
+    'CREATE INDEX i ON pet(owner)',
+  ],
   'after BEGIN': ['BEGIN', off, ...rebuildOwner, 'COMMIT'],
-  'with deferred keys': ['PRAGMA defer_foreign_keys=ON', off, ...rebuildOwner, on, 'PRAGMA defer_foreign_keys=OFF'],
+  'with deferred keys': [
+    'PRAGMA defer_foreign_keys=ON',
+    off,
+    ...rebuildOwner,
+    on,
+    'PRAGMA defer_foreign_keys=OFF',
+  ],
 };
 
 for (const [name, texts] of Object.entries(migrations)) {
@@ -36,7 +54,10 @@ for (const [name, texts] of Object.entries(migrations)) {
 
 test('a request that needs foreign keys both on and off is refused whole, with advice', (t) => {
   const db = new Replicas(t, pets);
-  for (const texts of [[note, off, ...rebuildOwner, on, orphan], [note, 'DELETE FROM owner', off, orphan]]) {
+  for (const texts of [
+    [note, off, ...rebuildOwner, on, orphan],
+    [note, 'DELETE FROM owner', off, orphan],
+  ]) {
     assert.throws(() => db.send(texts), { code: 'statement_refused', message: /both while/ });
   }
   assert.deepEqual(db.rows('SELECT count(*), (SELECT count(*) FROM history) FROM pet'), [[2, 0]]);
@@ -46,7 +67,10 @@ test('a request can enforce foreign keys in a cluster that does not', (t) => {
   const db = new Replicas(t, pets, false);
   assert.match(db.send([note, on, orphan]), /FOREIGN KEY/);
   assert.match(db.send([orphan], { foreignKeys: true }), /FOREIGN KEY/);
-  assert.match(db.send([note, 'PRAGMA foreign_keys', on, 'PRAGMA foreign_keys']), /\[\[0\]\].*\[\[1\]\]/);
+  assert.match(
+    db.send([note, 'PRAGMA foreign_keys', on, 'PRAGMA foreign_keys']),
+    /\[\[0\]\].*\[\[1\]\]/,
+  );
   assert.doesNotMatch(db.send([orphan]), /error/);
 });
 
@@ -58,7 +82,12 @@ test('nothing runs after a failure that skipped foreign_keys=OFF', (t) => {
 
 test('nothing runs after OR ROLLBACK has undone a change of the schema', (t) => {
   const db = new Replicas(t, pets);
-  const texts = ['BEGIN', 'DROP TABLE pet', "INSERT OR ROLLBACK INTO owner VALUES (1, 'b')", 'DELETE FROM owner'];
+  const texts = [
+    'BEGIN',
+    'DROP TABLE pet',
+    "INSERT OR ROLLBACK INTO owner VALUES (1, 'b')",
+    'DELETE FROM owner',
+  ];
   assert.match(db.send(texts, { changesSchema: true }), /UNIQUE.*not run/);
   assert.deepEqual(db.rows('SELECT count(*) FROM pet'), [[2]]);
 });
@@ -75,19 +104,26 @@ test('BEGIN, savepoints and COMMIT work in one text, whatever the savepoint is c
 test('a transaction that is left open is rolled back, and the error names the cause', (t) => {
   const db = new Replicas(t, pets);
   assert.match(db.send([note, 'BEGIN', note]), /\] error: the request ended inside a transaction/);
-  assert.match(db.send([`BEGIN; ${note}; ${orphan}; COMMIT`]), /\] error: FOREIGN KEY .*ended inside/);
+  assert.match(
+    db.send([`BEGIN; ${note}; ${orphan}; COMMIT`]),
+    /\] error: FOREIGN KEY .*ended inside/,
+  );
   assert.deepEqual(db.rows('SELECT count(*) FROM history'), [[1]]);
 });
 
 test('TEMP objects work within their request, and none is left for the next', (t) => {
-  const db = new Replicas(t, 'CREATE TABLE stock(id INTEGER PRIMARY KEY AUTOINCREMENT, n); INSERT INTO stock VALUES (1, 0), (2, 4)');
+  const db = new Replicas(
+    t,
+    'CREATE TABLE stock(id INTEGER PRIMARY KEY AUTOINCREMENT, n); INSERT INTO stock VALUES (1, 0), (2, 4)',
+  );
   const texts = [
     'CREATE TEMPORARY TABLE picked AS SELECT id FROM stock WHERE n = 0',
     'DELETE FROM stock WHERE id IN (SELECT id FROM picked)',
     'CREATE TABLE temp.counted(id INTEGER PRIMARY KEY AUTOINCREMENT)',
     'CREATE TEMP TRIGGER g AFTER INSERT ON stock BEGIN DELETE FROM stock; END',
   ];
-  for (const transaction of [true, false]) assert.doesNotMatch(db.send(texts, { transaction }), /error/);
+  for (const transaction of [true, false])
+    assert.doesNotMatch(db.send(texts, { transaction }), /error/);
   db.send(['INSERT INTO stock(n) VALUES (5)']);
   assert.deepEqual(db.rows('SELECT id FROM stock'), [[2], [3]]);
   assert.deepEqual(db.rows('SELECT seq FROM sqlite_sequence'), [[3]]);
@@ -103,7 +139,10 @@ test('the end of the rowids is guarded in TEMP tables, and after DDL was rolled 
     ['ALTER TABLE t ADD b', 'f'],
   ] as const;
   for (const [before, table] of cases) {
-    assert.match(db.send([before, `INSERT INTO ${table}(rowid) VALUES (9223372036854775807)`]), /^\[\{\},.*rowid_space_exhausted/);
+    assert.match(
+      db.send([before, `INSERT INTO ${table}(rowid) VALUES (9223372036854775807)`]),
+      /^\[\{\},.*rowid_space_exhausted/,
+    );
   }
 });
 
@@ -127,7 +166,12 @@ test('defer_foreign_keys lasts until the end of the transaction', (t) => {
 
 test('only the leader runs reads, and every replica stores their results under the key', (t) => {
   const db = new Replicas(t, pets);
-  const texts = [note, 'SELECT count(*) AS n FROM sqlite_schema', 'EXPLAIN QUERY PLAN DELETE FROM pet', 'INSERT INTO history VALUES (changes())'];
+  const texts = [
+    note,
+    'SELECT count(*) AS n FROM sqlite_schema',
+    'EXPLAIN QUERY PLAN DELETE FROM pet',
+    'INSERT INTO history VALUES (changes())',
+  ];
   assert.match(db.send(texts, { key: 'k' }), /\[\[3\]\]/);
   assert.equal(db.send(texts, { key: 'k' }), 'repeated');
   assert.deepEqual(db.rows('SELECT version FROM history'), [[1], [1]]);

@@ -3,7 +3,20 @@ import assert from 'node:assert/strict';
 import { decodeOutcome } from '#command/outcome-codec.ts';
 import type { HeldFinish, RequestResult, StepResult, Writer } from '#db/writer.ts';
 import { contentIn } from '../invariance/database-content.ts';
-import { type CommandOptions, type Ending, effects, entryTimeMs, outcomeOf, requestOf, resultsText, seedOf, temporaryFolder, transactionIdOf, type Written, writerIn } from '../support.ts';
+import {
+  type CommandOptions,
+  type Ending,
+  effects,
+  entryTimeMs,
+  outcomeOf,
+  requestOf,
+  resultsText,
+  seedOf,
+  temporaryFolder,
+  transactionIdOf,
+  type Written,
+  writerIn,
+} from '../support.ts';
 
 /** With this clock, no batch ends because the machine is slow. */
 const clock = { ...effects.clock, monotonicMs: () => 1 };
@@ -26,10 +39,15 @@ export class Replicas {
   }
 
   /** Executes a batch on the leader, and leaves it open. */
-  execute(batch: readonly (readonly Written[])[], options: CommandOptions = {}): readonly RequestResult[] {
+  execute(
+    batch: readonly (readonly Written[])[],
+    options: CommandOptions = {},
+  ): readonly RequestResult[] {
     const { appliedIndex, schemaIndex } = this.leader.state;
     const firstIndex = appliedIndex + 1;
-    const requests = batch.map((texts, at) => requestOf(firstIndex + at, texts, { schemaIndex, render, ...options }));
+    const requests = batch.map((texts, at) =>
+      requestOf(firstIndex + at, texts, { schemaIndex, render, ...options }),
+    );
     return this.leader.execute({ term: 1, firstIndex, requests });
   }
 
@@ -38,7 +56,13 @@ export class Replicas {
     const first = this.leader.state.appliedIndex + 1;
     const entries = results
       .filter((result) => result.kind === 'executed')
-      .map(({ data }, at) => ({ index: first + at, term: 1, kind: 'command' as const, data, render: 0 }));
+      .map(({ data }, at) => ({
+        index: first + at,
+        term: 1,
+        kind: 'command' as const,
+        data,
+        render: 0,
+      }));
     const committed = this.leader.commit();
     assert.deepEqual(committed.mismatches, []);
     assert.deepEqual(this.follower.apply(entries), committed);
@@ -60,7 +84,12 @@ export class Replicas {
   }
 
   begin(number = 1): void {
-    this.leader.beginHeld({ id: transactionIdOf(number), user: 'ada', timeMs: entryTimeMs, seed: seedOf(number) });
+    this.leader.beginHeld({
+      id: transactionIdOf(number),
+      user: 'ada',
+      timeMs: entryTimeMs,
+      seed: seedOf(number),
+    });
   }
 
   tryStep(statements: readonly Written[], options: CommandOptions = {}): StepResult {
@@ -76,7 +105,13 @@ export class Replicas {
 
   /** Commits the interactive transaction on both. */
   finish(options: Partial<HeldFinish> = {}): string {
-    const result = this.leader.finishHeld({ ticket: 1, term: 1, timeMs: entryTimeMs + 5000, requestId: 'r', ...options });
+    const result = this.leader.finishHeld({
+      ticket: 1,
+      term: 1,
+      timeMs: entryTimeMs + 5000,
+      requestId: 'r',
+      ...options,
+    });
     assert.ok(result.kind === 'executed', JSON.stringify(result));
     this.commit([{ ...result, wallMs: 0 }]);
     return resultsText(decodeOutcome(result.outcome));

@@ -106,11 +106,7 @@ test('the writer counts batches, entries and write-backs; the disk is told by it
   prepareDatabaseFiles(folder, effects);
   const writer = openWriter({ dataFolder: folder, ...effects });
   const numbers = new WriterNumbers(() => 0);
-  numbers.apply(
-    writer,
-    barriers(1, 2).map((entry) => ({ ...entry, render: 0 })),
-    false,
-  );
+  numbers.commit(0, () => writer.apply(barriers(1, 2).map((entry) => ({ ...entry, render: 0 }))));
   numbers.maintain(writer);
   const samples = numbers.samples();
   assert.equal(numberOf(samples, 'stockade_writer_batch_duration_seconds_count'), 1);

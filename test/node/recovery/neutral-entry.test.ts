@@ -9,32 +9,19 @@ import { commandEntry, execute, executed, temporaryFolder, writerIn } from '../.
 const request = [1, 2, 3].map((value) => `INSERT INTO u VALUES (${value})`);
 
 /** What the second try under the same key hears, and the rows behind it. */
-const retried = (t: TestContext, kept: number, changesSchema: boolean) => {
+const retried = (t: TestContext) => {
   const writer = writerIn(t, temporaryFolder(t));
   execute(writer, ['CREATE TABLE u (b)']);
-  const options = { key: 'k', schemaIndex: 1, changesSchema };
+  const options = { key: 'k', schemaIndex: 1 };
   const { data } = commandEntry(2, request, options);
-  const neutral = neutralEntry({ index: logIndex(2), term: term(1), kind: 'command', data }, kept);
+  const neutral = neutralEntry({ index: logIndex(2), term: term(1), kind: 'command', data });
   writer.apply([{ ...neutral, render: 0 }]);
   const outcome = execute(writer, request, options);
   return { outcome, rows: executed(writer, ['SELECT b FROM u'], { render: 17 }) };
 };
 
-test('a request that was cut is told under its key how much of it ran, and runs no further', (t) => {
-  // In a batch, and with a transaction for each statement.
-  for (const changesSchema of [false, true]) {
-    const { outcome, rows } = retried(t, 2, changesSchema);
-    assert.ok(outcome.kind === 'repeated', outcome.kind);
-    assert.deepEqual(
-      [outcome.index, outcome.error, outcome.lost],
-      [2, 'an operator cut the request: only 2 statements ran', false],
-    );
-    assert.match(rows, /"values":\[\[1\],\[2\]\]/);
-  }
-});
-
-test('a request of which nothing was kept has not used up its key', (t) => {
-  const { outcome, rows } = retried(t, 0, false);
+test('a neutralized request has not used up its key', (t) => {
+  const { outcome, rows } = retried(t);
   assert.equal(outcome.kind, 'results');
   assert.match(rows, /"values":\[\[1\],\[2\],\[3\]\]/);
 });

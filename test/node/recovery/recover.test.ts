@@ -11,7 +11,6 @@ import { encodeLoadStep } from '#command/load-step-codec.ts';
 import { encodeMaintenance } from '#command/maintenance-codec.ts';
 import { type MemberRecord, noClusterRecord } from '#command/member.ts';
 import { decodeProposal, encodeProposal } from '#command/proposal-codec.ts';
-import { openWriter } from '#db/open-writer.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom } from '#identity/cluster-id.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
@@ -168,55 +167,10 @@ const finished = async (t: TestContext, folders: readonly string[], query: strin
   return folders.map((folder) => queried(readerIn(t, folder), [query]));
 };
 
-const neutralized = (folders: readonly string[], index: number, keep?: number): Promise<void> =>
+const neutralized = (folders: readonly string[], index: number): Promise<void> =>
   within(folders, async (nodes) => {
-    await neutralize(await planNeutralize(nodes, index, keep), systemEffects.files);
+    await neutralize(await planNeutralize(nodes, index), systemEffects.files);
   });
-
-/** As a writer that is killed in the entry, when so many of its statements are committed. */
-const breakOff = (folder: string, broken: Entry, statements: number): void => {
-  const monotonicMs = (): number => {
-    if (writer?.state.statementsDone === statements) throw new Error('killed');
-    return 0;
-  };
-  let writer: ReturnType<typeof openWriter> | undefined;
-  const clock = { ...systemEffects.clock, monotonicMs };
-  writer = openWriter({ dataFolder: folder, ...systemEffects, clock });
-  assert.throws(() => writer?.apply([{ ...broken, render: 0xff }]), /killed/);
-  const open = writer;
-  writer = undefined;
-  open.close();
-};
-
-test('what one node has committed of a neutralized entry stays on all, and no more of it runs', async (t) => {
-  const insert = 'INSERT INTO u VALUES (random()); INSERT INTO u VALUES (?)';
-  const request = ['CREATE TABLE u (b)', [insert, 'endless'], 'DROP TABLE u'] as const;
-  const poison = entry(2, 'command', commandEntry(2, request, { changesSchema: true }).data);
-  const entries = [first, poison, entry(3, 'barrier', Buffer.alloc(0))];
-  const [stuck = '', behind = '', wrong = ''] = await Promise.all(
-    names.map((name) => folderOf(t, name, entries)),
-  );
-  breakOff(stuck, poison, 2);
-  await assert.rejects(neutralized([stuck], 2, 1), refused(/holds 2 statements of entry 2/));
-  await neutralized([wrong], 2);
-  await assert.rejects(neutralized([stuck, wrong], 2), refused(/with 0 of its statements kept/));
-  await assert.rejects(neutralized([behind], 2, 4), refused(/no node can have committed 4/));
-  // Too many, the endless one among them: that can be taken back.
-  for (const keep of [3, 2, undefined]) await neutralized([behind, stuck], 2, keep);
-  const [one, other] = await finished(t, [stuck, behind], 'SELECT b, count(*) FROM u');
-  assert.match(one ?? '', /"values":\[\[-?\d+,1\]\]/);
-  assert.equal(one, other);
-});
-
-test('an entry that was cut has the hash that it had, so that --expect lets it be cut anew', async (t) => {
-  const request = ['CREATE TABLE u (b)', 'INSERT INTO u VALUES (1)', 'endless'];
-  const { data } = commandEntry(2, request, { changesSchema: true, key: 'k' });
-  const folders = [await folderOf(t, 'n1', [first, entry(2, 'command', data)])];
-  const digest = async () => (await within(folders, (nodes) => planNeutralize(nodes, 2))).digest;
-  const whole = await digest();
-  await neutralized(folders, 2, 1);
-  assert.equal(await digest(), whole);
-});
 
 test('the end of a load, and maintenance, are neutralized too; nothing of them can be kept', async (t) => {
   const whole = decodeProposal(

@@ -1,8 +1,7 @@
-// last_insert_rowid() and changes() in a request whose statements have a transaction each.
+// last_insert_rowid() and changes() are not disturbed by the writer's own statements.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { systemClock } from '#io/clock.ts';
-import { commandEntry, executed, queried, readerIn, temporaryFolder, writerIn } from './support.ts';
+import { executed, queried, readerIn, temporaryFolder, writerIn } from '../support.ts';
 
 const tables = ['CREATE TABLE parent(id INTEGER PRIMARY KEY)', 'CREATE TABLE seen(id, count)'];
 const deferred = 'CREATE TABLE other(a REFERENCES parent DEFERRABLE INITIALLY DEFERRED)';
@@ -41,37 +40,9 @@ for (const [name, schema] of [
 ] as const) {
   test(`they are those of the statement before, ${name}`, (t) => {
     const folder = temporaryFolder(t);
-    const writer = writerIn(t, folder);
+    const writer = writerIn(t, folder, { foreignKeys: true });
     executed(writer, schema);
     executed(writer, request);
     assert.deepEqual(seenIn(t, folder), expected);
   });
 }
-
-test('they are the same wherever the writer is replaced', (t) => {
-  const stops = new Set<number>();
-  for (let looks = 1; looks < 40; looks += 1) {
-    const folder = temporaryFolder(t);
-    let left = Number.POSITIVE_INFINITY;
-    const monotonicMs = (): number => {
-      left -= 1;
-      if (left === 0) throw new Error('broken off');
-      return 1;
-    };
-    const first = writerIn(t, folder, { clock: { ...systemClock, monotonicMs } });
-    executed(first, [...tables, deferred]);
-    const entry = commandEntry(2, request, { schemaIndex: 1, render: 0xff });
-    left = looks;
-    try {
-      first.apply([entry]);
-      break;
-    } catch {
-      first.close();
-    }
-    const next = writerIn(t, folder);
-    stops.add(next.state.statementsDone);
-    if (next.state.appliedIndex === 1) next.apply([entry]);
-    assert.deepEqual(seenIn(t, folder), expected);
-  }
-  assert.ok(stops.size >= 7, [...stops].join());
-});

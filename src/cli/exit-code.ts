@@ -55,6 +55,7 @@ export const exitCodeOf = (code: ErrorCode): number => {
     case 'replica_differs':
     case 'schema_changed':
     case 'transaction_ended':
+    case 'users_changed':
     case 'queue_full':
     case 'shutting_down':
     case 'result_too_large':

@@ -33,6 +33,7 @@ export const statusOf = (code: ErrorCode): number => {
       return 405;
     case 'schema_changed':
     case 'transaction_ended':
+    case 'users_changed':
     // Not a 500: nobody should send again by itself what was ended on purpose.
     case 'killed':
     case 'not_killable':

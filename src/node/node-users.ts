@@ -160,7 +160,7 @@ export class NodeUsers {
       if (record.users === text) return { changes: [], record };
       if (basedOn !== undefined && basedOn !== usersDigest(record.users ?? this.#file.text)) {
         throw new CodedError(
-          'transaction_conflict',
+          'users_changed',
           'another command changed the users meanwhile',
           {
             hint: 'Nothing was changed. Run the command again.',

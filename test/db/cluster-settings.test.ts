@@ -96,7 +96,7 @@ test('a node whose log says that it is configured differently ends: no writer is
   const fatal = new Promise((resolve) => {
     keeper.attach({ onReady: () => undefined, onLost: () => undefined, onFatal: resolve });
   });
-  writer.apply([configuration(1, enforcing)], false, () => undefined);
+  writer.apply([configuration(1, enforcing)], () => undefined);
   assert.ok(invalid(await fatal));
   assert.equal(keeper.pid, 0);
 });

@@ -85,10 +85,10 @@ test('a writer that the disk fails names the entry and the reason, whatever else
   const start = { folder, cluster: 'c', foreignKeys: false, changeBytes: 0, generation: undefined };
   const writer = await WriterProcess.start(start, log, { onLost }, child);
   t.after(() => writer.kill());
-  writer.apply([commandEntry(1, ['CREATE TABLE t(a)'])], false, () => undefined);
+  writer.apply([commandEntry(1, ['CREATE TABLE t(a)'])], () => undefined);
   for (let index = 2; index < 400; index++) {
     const text = 'INSERT INTO t VALUES(randomblob(3000))';
-    writer.apply([commandEntry(index, [text], { schemaIndex: 1 })], false, () => undefined);
+    writer.apply([commandEntry(index, [text], { schemaIndex: 1 })], () => undefined);
   }
   assert.match(String(await lost), /entry \d+ cannot be applied on this machine: .*\(SQLITE_/);
 });

@@ -75,7 +75,7 @@ test('a writer killed behind a COMMIT and before its answer, again and again: ea
     assert.equal(appliedIndex, appliedIn(database));
     for (let frame = 0; frame < framesPerRound; frame++) {
       const from = appliedIndex + 1 + frame * entriesPerFrame;
-      writer.apply(countedEntries(from, from + entriesPerFrame - 1), false, () => undefined);
+      writer.apply(countedEntries(from, from + entriesPerFrame - 1), () => undefined);
     }
     // The frames leave; from here to the kill this process hears no answer.
     await new Promise(setImmediate);
@@ -89,7 +89,7 @@ test('a writer killed behind a COMMIT and before its answer, again and again: ea
   const last = await untilStarted(t, folder);
   const through = last.started.appliedIndex + 9;
   const finished = new Promise((resolve) => {
-    last.apply(countedEntries(last.started.appliedIndex + 1, through), false, resolve);
+    last.apply(countedEntries(last.started.appliedIndex + 1, through), resolve);
   });
   assert.ok((await finished) !== undefined);
   assertEachOnce(database, through);
@@ -104,8 +104,8 @@ test('what came along with an entry that never ends is answered before that one 
     'WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
   const poison = commandEntry(2, [`INSERT INTO counted(entry) ${endless}`], { schemaIndex: 1 });
   // Both leave in one write, as from a node that sends what is committed in one turn.
-  const answered = new Promise((resolve) => writer.apply(countedEntries(1, 1), false, resolve));
-  writer.apply([poison], false, () => undefined);
+  const answered = new Promise((resolve) => writer.apply(countedEntries(1, 1), resolve));
+  writer.apply([poison], () => undefined);
   assert.ok((await answered) !== undefined);
 });
 
@@ -178,7 +178,7 @@ test('while an orphan with entries in its pipe is only halted nobody else may wr
   t.diagnostic(`the orphan applied ${appliedIndex} entries before it ended`);
   const through = appliedIndex + 100;
   await new Promise((resolve) => {
-    writer.apply(countedEntries(appliedIndex + 1, through), false, resolve);
+    writer.apply(countedEntries(appliedIndex + 1, through), resolve);
   });
   const database = lookInto(folder);
   t.after(() => database.close());
@@ -197,7 +197,7 @@ test('a second server on one folder is refused and disturbs nothing; once the fi
       error.details.hint !== '',
   );
   const batch = await new Promise((resolve) => {
-    first.apply(countedEntries(1, 10), false, resolve);
+    first.apply(countedEntries(1, 10), resolve);
   });
   assert.ok(batch !== undefined);
   await first.kill();

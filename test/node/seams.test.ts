@@ -7,7 +7,6 @@ import * as frontSeam from '#node/seams/front-seam.ts';
 import * as imageSeam from '#node/seams/image-seam.ts';
 import * as queriesSeam from '#node/seams/queries-seam.ts';
 import * as readerSeam from '#node/seams/reader-seam.ts';
-import * as transactionSeam from '#node/seams/transaction-seam.ts';
 import * as usersSeam from '#node/seams/users-seam.ts';
 import * as writerSeam from '#node/seams/writer-seam.ts';
 
@@ -19,8 +18,7 @@ const kindsOf = (seam: Readonly<Record<string, unknown>>): readonly (readonly [n
 
 /** Over one pipe. */
 const frontPipe = {
-  ...{ ...frontSeam, ...frontAdminSeam, ...queriesSeam },
-  ...{ ...usersSeam, ...transactionSeam },
+...frontSeam, ...frontAdminSeam, ...queriesSeam, ...usersSeam
 };
 
 for (const [what, seam] of Object.entries({ frontPipe, imageSeam, readerSeam, writerSeam })) {

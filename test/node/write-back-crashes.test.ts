@@ -73,12 +73,12 @@ test('a writer that is killed in the middle of a round loses nothing and repeats
     // An empty log: all that follows is held up, and whatever reaches the file is the thread's.
     await writer.reap();
     const endRead = readIn(folder);
-    await new Promise((done) => writer.apply(entriesBehind(appliedIndex, backlog), false, done));
+    await new Promise((done) => writer.apply(entriesBehind(appliedIndex, backlog), done));
     answered = appliedIndex + backlog;
     const { database } = currentDatabaseFiles(folder, effects.files);
     const changedNs = (): bigint => statSync(database, { bigint: true }).mtimeNs;
     const before = changedNs();
-    for (const entry of entriesBehind(answered, 5)) writer.apply([entry], false, () => undefined);
+    for (const entry of entriesBehind(answered, 5)) writer.apply([entry], () => undefined);
     await new Promise(setImmediate);
     endRead();
     while (changedNs() === before) process.hrtime();

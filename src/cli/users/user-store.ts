@@ -97,7 +97,7 @@ const clusterStore = (directory: string, text: string): UserStore => ({
       try {
         return await commit(directory, { text: after, basedOn: usersDigest(before) });
       } catch (error) {
-        const isConflict = error instanceof CodedError && error.code === 'transaction_conflict';
+        const isConflict = error instanceof CodedError && error.code === 'users_changed';
         if (!isConflict || attempt === attemptsMax) throw error;
       }
       before = (await ask(directory, adminGetUsers, undefined))?.text ?? before;

@@ -206,7 +206,7 @@ export interface UsersChanged {
   readonly unconfirmed: readonly string[];
 }
 
-/** Replaces the users of the cluster. Fails with `transaction_conflict` if `basedOn` is stale. */
+/** Replaces the users of the cluster. Fails with `users_changed` if `basedOn` is stale. */
 export const adminSetUsers: Method<UsersChange, AdminReply<UsersChanged>> = {
   kind: 31,
   request: jsonCodec(),

@@ -1,4 +1,5 @@
 // The IPC messages between the node and its writer process, which handles them in order.
+import { deserialize, serialize } from 'node:v8';
 import { WireReader, WireWriter, wireType } from '#command/wire.ts';
 import type {
   AppliedBatch,

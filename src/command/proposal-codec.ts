@@ -51,7 +51,7 @@ export const decodeProposal = (input: Uint8Array): Proposal => {
         command = reader.bytes();
         break;
       case tagOf(4, bytes):
-        execution = readExecution(reader);
+        execution = readExecution(reader, execution);
         break;
       default:
         reader.skip(tag, 5);
@@ -83,12 +83,13 @@ const writeExecution = ({ digest, cpuMs, foreignKeys, failures, kept }: Executio
   writer.end(start);
 };
 
-const readExecution = (reader: WireReader): Execution => {
-  let digest: Uint8Array = noBytes;
-  let cpuMs = 0;
-  let foreignKeys = false;
-  let kept: KeptOutcome | undefined;
-  const failures: RecordedFailure[] = [];
+/** `before` is an earlier occurrence of the field: protobuf merges them. */
+const readExecution = (reader: WireReader, before: Execution | undefined): Execution => {
+  let digest = before?.digest ?? noBytes;
+  let cpuMs = before?.cpuMs ?? 0;
+  let foreignKeys = before?.foreignKeys ?? false;
+  let kept = before?.kept;
+  const failures = [...(before?.failures ?? [])];
   const outer = reader.enter();
   while (!reader.done) {
     const tag = reader.tag();
@@ -96,7 +97,7 @@ const readExecution = (reader: WireReader): Execution => {
     else if (tag === tagOf(2, varint)) cpuMs = reader.varint();
     else if (tag === tagOf(3, varint)) foreignKeys = reader.varint() !== 0;
     else if (tag === tagOf(4, bytes)) failures.push(readFailure(reader));
-    else if (tag === tagOf(5, bytes)) kept = readKept(reader);
+    else if (tag === tagOf(5, bytes)) kept = readKept(reader, kept);
     else reader.skip(tag, 5);
   }
   reader.leave(outer);
@@ -108,7 +109,7 @@ const readFailure = (reader: WireReader): RecordedFailure => {
   const outer = reader.enter();
   while (!reader.done) {
     const tag = reader.tag();
-    if (tag === tagOf(1, varint)) failure.statement = reader.varint();
+    if (tag === tagOf(1, varint)) failure.statement = reader.varint() >>> 0;
     else if (tag === tagOf(2, bytes)) failure.code = reader.string();
     else if (tag === tagOf(3, bytes)) failure.message = reader.string();
     else reader.skip(tag, 3);
@@ -117,9 +118,9 @@ const readFailure = (reader: WireReader): RecordedFailure => {
   return failure;
 };
 
-const readKept = (reader: WireReader): KeptOutcome => {
-  let error = '';
-  let results: string | undefined;
+const readKept = (reader: WireReader, before: KeptOutcome | undefined): KeptOutcome => {
+  let error = before?.error ?? '';
+  let results = before?.results;
   const outer = reader.enter();
   while (!reader.done) {
     const tag = reader.tag();

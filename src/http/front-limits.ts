@@ -35,11 +35,13 @@ export const verdictCharactersMax = 8 * 1024 * 1024;
 export const verdictTextCharactersMax = 16 * 1024;
 /** Judging new texts takes microseconds each; this covers a reader's restart. */
 export const judgeDeadlineMs = 10_000;
+/** The same for a request that may write: it can be a whole migration or dump. */
+export const judgeWriteDeadlineMs = 60_000;
 
 /** Proposals of one request while the schema keeps changing under it, then 409. */
 export const schemaAttemptsMax = 4;
 
-/** How long a write may take from proposal to result before its fate is called unknown. */
+/** How long a write may wait for the writer, and then for its commit. */
 export const proposeDeadlineMs = 30_000;
 
 /** Seconds after which a client that was turned away for load should try again. */

@@ -185,7 +185,7 @@ export const createFront = async (options: FrontOptions): Promise<Front> => {
     abandon: (requestId) => backend.abandon(requestId),
     onSlow: options.onSlow ?? (() => {}),
   });
-  const data = new DataService(backend, options.reads, nowMs, running, onFault);
+  const data = new DataService(backend, options.reads, nowMs, running, onFault, options.auth);
   const queue = new WriteQueue({
     ...options.queue,
     firstSequence: options.firstSequence,

@@ -57,7 +57,7 @@ export interface NodeConfig {
   };
   /** First contact of newcomers. `advertise` undefined: the peer's host and the listener's port. */
   readonly join: { readonly listen: Address; readonly advertise: Address | undefined };
-  readonly auth: { readonly file: string };
+  readonly auth: { readonly file: string; readonly replicate: boolean };
   readonly cluster: ClusterConfig;
   readonly audit: {
     readonly file: string;
@@ -79,6 +79,10 @@ export interface NodeConfig {
     readonly maintenance: MaintenanceIntervals;
     readonly readers: number;
     readonly statementDeadlineMs: number;
+    readonly writeTimeoutMs: number;
+    readonly schemaTimeoutMs: number;
+    readonly writeMemoryBytes: number;
+    readonly transactionBlockMs: number;
     /** 0: nothing is slow. */
     readonly slowStatementMs: number;
     readonly rowsMax: number;
@@ -164,7 +168,7 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
       listen: own.join,
       advertise: text('join.advertise') === '' ? undefined : address('join.advertise'),
     },
-    auth: { file: text('auth.file') },
+    auth: { file: text('auth.file'), replicate: text('auth.source') === 'cluster' },
     audit: {
       file: optional('audit.file') ?? join(text('node.data'), 'audit', 'audit.log'),
       refuses: text('audit.onFailure') === 'refuse',
@@ -187,6 +191,10 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
       },
       readers: whole('db.readers'),
       statementDeadlineMs: whole('db.statementDeadlineMs'),
+      writeTimeoutMs: whole('db.writeTimeoutMs'),
+      schemaTimeoutMs: whole('db.schemaTimeoutMs'),
+      writeMemoryBytes: whole('db.writeMemoryBytes'),
+      transactionBlockMs: whole('db.transactionBlockMs'),
       slowStatementMs: whole('db.slowStatementMs'),
       rowsMax: whole('db.rowsMax'),
       bytesMax: whole('db.bytesMax'),

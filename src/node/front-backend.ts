@@ -2,7 +2,6 @@
 // node and the pool of readers.
 import type { ForwardRequest } from '#command/forward.ts';
 import { decodeForwardReply, encodeForwardRequest } from '#command/forward-codec.ts';
-import type { Verdict } from '#command/verdict.ts';
 import { CodedError } from '#errors.ts';
 import type {
   Backend,
@@ -11,15 +10,15 @@ import type {
   NodeView,
   ProposeReply,
   ReadIndexReply,
-  TransactionReply,
 } from '#http/backend.ts';
 import { carriedBytesMax } from '#limits.ts';
 import type { Answer, Seam } from '#process/seam.ts';
+import type { TransactionReply } from '#transactions/transactions.ts';
 import { openBackup } from './backups/open-backup.ts';
 import { Deadlines } from './deadlines.ts';
 import { openLoad } from './loads/open-load.ts';
 import { oneAtATime } from './one-at-a-time.ts';
-import { refused } from './proposals.ts';
+import { refused } from '#replication/write-request.ts';
 import type { ReaderPool } from './reader-pool.ts';
 import {
   beginWork,
@@ -34,12 +33,13 @@ import {
   takeSnapshot,
   type WorkKind,
 } from './seams/front-admin-seam.ts';
-import { type FrontStart, forward, propose, readIndex, type ViewPush } from './seams/front-seam.ts';
+import { type FrontStart, forward, propose, readIndex, transact, type ViewPush } from './seams/front-seam.ts';
 import { abandonQuery, killQuery, listQueries } from './seams/queries-seam.ts';
-import { beginReads, endReads } from './seams/reads-seam.ts';
-import { transact } from './seams/transaction-seam.ts';
 import { reloadAuthFile } from './seams/users-seam.ts';
 import { ReadGate } from './visibility/read-gate.ts';
+
+/** A running node pushes its view every 20 ms. */
+const nodeSilenceMs = 30_000;
 
 const gone: BackendRefusal = {
   kind: 'refused',
@@ -76,7 +76,7 @@ export class FrontBackend implements Backend {
   readonly electionMs: number;
   readonly #seam: Seam;
   readonly #readers: ReaderPool;
-  readonly #gate: ReadGate;
+  readonly #gate = new ReadGate();
   readonly #deadlines: Deadlines;
   readonly #nowMs: () => number;
   readonly #indexWaiters = new Set<IndexWaiter>();
@@ -101,11 +101,6 @@ export class FrontBackend implements Backend {
     this.#captures = capturesChanges;
     this.#seam = seam;
     this.#readers = readers;
-    this.#gate = new ReadGate({
-      // A front whose node is gone ends.
-      beginReads: (done) => seam.call(beginReads, undefined, done),
-      endReads: () => seam.notify(endReads, undefined),
-    });
     this.#nowMs = nowMs;
     this.#saidMs = nowMs();
     this.#deadlines = new Deadlines(nowMs);
@@ -134,7 +129,7 @@ export class FrontBackend implements Backend {
     if (view.generation !== this.view.generation) this.#readers.renew();
     this.view = { name: this.view.name, ...view };
     this.#saidMs = this.#nowMs() - (machineNowMs - atMs);
-    this.#gate.update(push.appliedIndex, catchingUp);
+    this.#gate.update(catchingUp);
     for (const { index, done } of this.#indexWaiters) if (index <= push.appliedIndex) done(true);
   }
 
@@ -147,19 +142,19 @@ export class FrontBackend implements Backend {
       done(tooLarge);
       return;
     }
-    this.#within<ProposeReply>(proposal.deadlineMs, late('unknown'), done, (answered) => {
+    this.#whileNodeRuns<ProposeReply>(late('unknown'), done, (answered) => {
       this.#seam.call(propose, proposal, (answer) => answered(replyOf(answer)));
     });
   };
 
-  transact: Backend['transact'] = ({ deadlineMs, ...step }, done) => {
+  transact: Backend['transact'] = (step, done) => {
     if (step.kind === 'run' && step.command.length > carriedBytesMax) {
       done(tooLarge);
       return;
     }
     // Only a commit can have changed anything by then.
     const applied = step.kind === 'commit' ? 'unknown' : 'no';
-    this.#within<TransactionReply>(deadlineMs, late(applied), done, (answered) => {
+    this.#whileNodeRuns<TransactionReply>(late(applied), done, (answered) => {
       this.#seam.call(transact, step, (answer) => answered(replyOf(answer)));
     });
   };
@@ -187,20 +182,10 @@ export class FrontBackend implements Backend {
   };
 
   judge: Backend['judge'] = (request, done) => {
-    const { user, requestId, texts, unbounded, withoutForeignKeys = false, deadlineMs } = request;
-    const asked = { texts, heavy: unbounded, withoutForeignKeys };
-    const ask = (isFinal: boolean): void => {
-      this.#readers.judge({ user, requestId }, asked, deadlineMs, (reply) => {
-        if ('kind' in reply) done(reply);
-        else if (isFinal || !reply.verdicts.some(restsOnRows)) done({ kind: 'verdicts', ...reply });
-        else
-          this.#gate.pass({ requestId, mayBeStale: true }, (no) =>
-            no === undefined ? ask(true) : done(no),
-          );
-      });
-    };
-    // The file always has the schema: writes with texts of their own need not end a group.
-    ask(this.#gate.isOpen);
+    const { user, requestId, deadlineMs, ...asked } = request;
+    this.#readers.judge({ user, requestId }, asked, deadlineMs, (reply) => {
+      done('kind' in reply ? reply : { kind: 'verdicts', ...reply });
+    });
   };
 
   read: Backend['read'] = (request, done) => {
@@ -314,6 +299,28 @@ export class FrontBackend implements Backend {
     }
   }
 
+  /** Like `#within`, for calls whose deadlines the node enforces: gives up only if it falls silent. */
+  #whileNodeRuns<Reply>(
+    otherwise: Reply,
+    done: (reply: Reply) => void,
+    start: (answered: (reply: Reply) => void) => void,
+  ): void {
+    let open = true;
+    const finish = (reply: Reply): void => {
+      if (open) done(reply);
+      open = false;
+    };
+    const check = (): void => {
+      if (this.viewAgeMs() > nodeSilenceMs / 2) finish(otherwise);
+      else deadline = this.#deadlines.after(nodeSilenceMs, check);
+    };
+    let deadline = this.#deadlines.after(nodeSilenceMs, check);
+    start((reply) => {
+      if (open) deadline.cancel();
+      finish(reply);
+    });
+  }
+
   /** Calls `done` with what `start` answers, or with `otherwise` when the time is over first. */
   #within<Reply>(
     ms: number,
@@ -335,12 +342,6 @@ export class FrontBackend implements Backend {
     });
   }
 }
-
-/** Whether other rows might have made it another one. */
-const restsOnRows = (verdict: Verdict): boolean =>
-  verdict.kind === 'allowed'
-    ? verdict.holds !== 'always'
-    : verdict.kind === 'refused' && verdict.code === 'statement_too_expensive';
 
 /** Another node's bytes may be anything: what cannot be read says nothing of what was done. */
 const forwardedFrom = (bytes: Buffer): ForwardedReply => {

@@ -1,6 +1,8 @@
 // The loop of one node: consensus, its peers, the way to the writer and what fronts ask, joined.
 // Every event ends in `drain`, so that all that one turn brought leaves in one batch.
 
+import { decodeProposal } from '#command/proposal-codec.ts';
+import { tellsOfDamage } from '#db/damage.ts';
 import type { TakenImage } from '#db/image/take-image.ts';
 import type { AppliedBatch } from '#db/writer.ts';
 import type { BackendRefusal } from '#http/backend.ts';
@@ -11,6 +13,7 @@ import { logIndex } from '#raft/log-index.ts';
 import type { Message } from '#raft/message.ts';
 import { type NodeId, nodeId } from '#raft/node-id.ts';
 import type { SoftState } from '#raft/ready.ts';
+import { refused } from '#replication/write-request.ts';
 import type {
   ImageAnnouncement,
   IncomingImage,
@@ -26,11 +29,9 @@ import { deposed, joinParts, type LoopParts, stopParts } from './loop-parts.ts';
 import type { NodeLoopOptions, Opened } from './node-loop-options.ts';
 import { nodeNumbersOf, PeerRefusals } from './numbers/node-samples.ts';
 import { ProcessNumbers } from './numbers/process-numbers.ts';
-import { observeEntries } from './observe-entries.ts';
-import { answerPeer, type PeerCallsContext } from './peer-calls.ts';
+import { answerPeer, type PeerCallsContext, peerCalls } from './peer-calls.ts';
 import { askEveryMs } from './peer-vitals.ts';
 import { Permits } from './permits.ts';
-import { refused } from './proposals.ts';
 import { removedAdvice } from './removal-word.ts';
 import type { StepDownRequest } from './seams/front-admin-seam.ts';
 import type { ViewPush } from './seams/front-seam.ts';
@@ -39,7 +40,6 @@ import { statusOf } from './status.ts';
 import { stepDown } from './step-down.ts';
 import { version } from './version.ts';
 import { viewOf } from './view.ts';
-import type { WriterProcess } from './writer-process.ts';
 
 /** Fronts hear how the node stands, and links are judged anew (certificates expire), this often. */
 const viewEveryMs = 20;
@@ -56,6 +56,7 @@ export class NodeLoop {
   readonly #readyIndex: number;
   readonly #timers: NodeJS.Timeout[] = [];
   #fronts: Fronts | undefined;
+  #users: { readonly digest: string } | undefined;
   #audit: Pick<AuditLog, 'state'> | undefined;
   readonly #self: NodeId;
   readonly #permits = new Permits();
@@ -64,7 +65,6 @@ export class NodeLoop {
   readonly #refusals = new PeerRefusals();
   readonly #processNumbers: ProcessNumbers;
   #ready = false;
-  #writer: WriterProcess | undefined;
   #stopping = false;
   #setPeersScheduled = false;
   #onServing: () => void = () => undefined;
@@ -80,7 +80,6 @@ export class NodeLoop {
       this.#onServing = resolve;
     });
     this.#parts = joinParts(options, opened, {
-      writer: () => this.#writer,
       schemaIndex: () => this.#schemaIndex,
       closed: (frees) => this.#closed(frees),
       applied: (batch, entries) => this.#applied(batch, entries),
@@ -119,6 +118,19 @@ export class NodeLoop {
   /** What is wrong at the moment. */
   readonly alarms = () => this.#parts.agreement.alarms.standing;
 
+  get alarmRegistry(): LoopParts['agreement']['alarms'] {
+    return this.#parts.agreement.alarms;
+  }
+
+  get transport(): LoopParts['transport'] {
+    return this.#parts.transport;
+  }
+
+  /** From now on peers can compare their users with these. */
+  attachUsers(users: { readonly digest: string }): void {
+    this.#users = users;
+  }
+
   /** Works off what the core has to say. */
   drain(): void {
     this.#parts.driver.drain();
@@ -139,12 +151,12 @@ export class NodeLoop {
       keeper: this.#options.keeper,
       calls: this.#callsContext(),
       permits: this.#permits,
+      closed: (frees) => this.#closed(frees),
       handOver: () => this.#handOver(),
       queries: () => ({
-        ...this.#parts,
+        sequencer: this.#parts.writes.sequencer,
         fronts: this.#fronts,
         leader: this.view().leader?.apiUrl ?? '',
-        afterwards: () => this.drain(),
       }),
       electionMs: this.#options.config.raft.electionMs,
       numbers: () =>
@@ -182,7 +194,7 @@ export class NodeLoop {
       startedMs: this.#startedMs,
       nowMs: effects.clock.wallMs(),
       files: effects.files,
-      proposalsInFlight: this.#parts.proposals.size,
+      proposalsInFlight: this.#parts.writes.sequencer.size,
       outcomes: this.#parts.agreement.outcomes,
       alarms: this.#parts.agreement.alarms.standing,
       ...this.#parts.own.status,
@@ -220,26 +232,29 @@ export class NodeLoop {
 
   /** Starts ticking; called once. */
   start(): void {
-    const { consensus, feed, groups, proposals, driver, removal } = this.#parts;
+    const { consensus, feed, writes, driver, removal } = this.#parts;
     const leads = (): boolean => consensus.raft.softState.role === 'leader';
     this.#options.keeper.attach({
       onReady: (writer) => {
-        this.#writer = writer;
         this.#schemaIndex = writer.started.schemaIndex;
         const appliedIndex = logIndex(writer.started.appliedIndex);
         this.#parts.agreement.started(appliedIndex, writer.started.outcomeChain);
-        feed.attach(groups.attach(writer, appliedIndex, consensus.raft.lastIndex), appliedIndex);
+        feed.attach(writer, appliedIndex);
         this.#parts.trimmer.forgetDoubted(feed.settledIndex);
-        proposals.observeTime(writer.started.timeMs);
-        proposals.resultsLost(appliedIndex);
-        this.#parts.transactions.applied();
+        writes.writer.observeTime(writer.started.timeMs);
         this.#maybeReady();
         this.#fronts?.push(this.view());
+        writes.sequencer.writerReady({ index: appliedIndex, term: writer.started.appliedTerm });
       },
-      onLost: () => {
-        this.#writer = undefined;
+      onLost: ({ killed, failure }) => {
         feed.detach();
+        writes.sequencer.writerLost(failure && refused(failure.code, failure.message));
+        // A write that is killed must not take the node out of a load balancer.
+        if (killed) return;
         this.#ready = false;
+        writes.probeDatabase();
+// The write that found the damage is not in the log, so no entry will stall on it.
+if (leads() && tellsOfDamage(failure?.message ?? '')) this.#parts.agreement.damaged('');
       },
       onFatal: this.#options.onFatal,
     });
@@ -284,13 +299,14 @@ export class NodeLoop {
   #appended(entries: readonly Entry[]): void {
     if (this.#parts.membership.appended(entries)) this.setPeersLater();
     if (this.#parts.consensus.raft.softState.role === 'leader') return;
-    observeEntries(entries, (timeMs) => this.#parts.proposals.observeTime(timeMs));
+    const newest = entries.findLast(({ kind }) => kind === 'command');
+    if (newest) this.#parts.writes.writer.observeTime(decodeProposal(newest.data).timeMs);
   }
 
   /** An image takes the place of the database; no entry behind it has been appended yet. */
   #restarted({ index, clusterRecord }: TakenImage): void {
     this.#parts.trimmer.restarted(logIndex(index));
-    this.#parts.proposals.outcomesUnknown(index);
+    this.#parts.writes.sequencer.outcomesUnknown(index);
     this.#parts.membership.restarted(logIndex(index), Buffer.from(clusterRecord, 'base64'));
     this.setPeersLater();
   }
@@ -306,24 +322,27 @@ export class NodeLoop {
     this.#maybeReady();
     // Fronts learn the new state before the outcomes: who reads next sees its own write.
     this.#fronts?.push(this.view());
-    this.#parts.proposals.applied(entries, batch.outcomes);
-    this.#parts.transactions.applied();
+    this.#parts.writes.sequencer.applied(entries, batch.outcomes);
     this.#parts.driver.drain();
   }
 
   #maybeReady(): void {
-    const { feed, consensus, own, groups, catchUp } = this.#parts;
+    const { feed, consensus, own, catchUp } = this.#parts;
     // An empty database belongs to nobody yet: the first entry says who the members are.
-    if (own.isRestoring || groups.isReplaying || catchUp.isBehind) return;
+    if (own.isRestoring || catchUp.isBehind) return;
     if (this.#ready || feed.appliedIndex < Math.max(1, this.#readyIndex)) return;
-    if (consensus.raft.softState.leader === undefined || this.#writer === undefined) return;
+    if (consensus.raft.softState.leader === undefined || this.#options.keeper.current === undefined)
+      return;
     this.#ready = true;
     this.#onServing();
   }
 
   #roleChanged({ role, term, leader }: SoftState): void {
     this.#options.log.info({ role, term, leader }, 'role');
-    if (role !== 'leader') deposed(this.#parts);
+    if (role !== 'leader') {
+      deposed(this.#parts);
+      this.#options.keeper.dropSpare();
+    }
     this.#maybeReady();
     this.#fronts?.push(this.view());
   }
@@ -362,6 +381,10 @@ export class NodeLoop {
   /** A peer asks something. */
   onCall(...[from, method, payload, reply]: Parameters<TransportOptions['onCall']>): void {
     if (this.#parts.agreement.answer(from, method, payload, reply)) return;
+    if (method === peerCalls.usersDigest && this.#users !== undefined) {
+      reply(Buffer.from(this.#users.digest));
+      return;
+    }
     if (this.#parts.vitals.answer(method, reply)) return;
     if (this.#parts.own.answer(from, method, payload, reply)) return;
     answerPeer(this.#callsContext(), this.#fronts, method, payload, reply);
@@ -369,8 +392,8 @@ export class NodeLoop {
 
   #closed(frees: boolean): BackendRefusal | undefined {
     if (this.#stopping) return refused('shutting_down', 'this node is stopping');
-    const { disk, backlog, own, agreement } = this.#parts;
-    return disk.closed(frees) ?? backlog.closed ?? own.closed ?? agreement.closed;
+    const { disk, own, agreement } = this.#parts;
+    return disk.closed(frees) ?? own.closed ?? agreement.closed;
   }
 
   #handOver(): HandOver {

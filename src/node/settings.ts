@@ -209,6 +209,14 @@ export const settings: readonly Setting[] = [
   reapAfter('cluster.reap.voter', 'A voter', ', while three voters or more are left'),
   reapAfter('cluster.reap.readReplica', 'A read replica', ''),
   path('auth.file', 'The auth file: users, bcrypt hashes, permissions (mode 0600).'),
+  {
+    key: 'auth.source',
+    kind: 'choice',
+    standard: 'cluster',
+    choices: ['cluster', 'file'],
+    meaning:
+      '`cluster`: users are replicated from the first `stockade user` change on; `file`: this node always follows its own auth file.',
+  },
   path('audit.file', 'The audit log (mode 0600); empty: audit/audit.log in the data folder.', ''),
   {
     key: 'audit.onFailure',
@@ -276,6 +284,10 @@ export const settings: readonly Setting[] = [
     3_600_000,
     'A read that runs longer is killed.',
   ),
+  whole('db.writeTimeoutMs', 5000, 10, 86_400_000, 'CPU time of one write request or transaction. All other writes wait while it runs.'),
+  whole('db.schemaTimeoutMs', 60_000, 10, 86_400_000, 'The same for a request that changes the schema or loads SQL text.'),
+  whole('db.writeMemoryBytes', 2 ** 30, 2 ** 27, 2 ** 40, 'Memory of the writer process above which a write is stopped. Every node needs this much to spare.'),
+  whole('db.transactionBlockMs', 5000, 10, 120_000, 'An interactive transaction is rolled back when its pauses have kept other writes waiting this long.'),
   whole(
     'db.slowStatementMs',
     1000,
@@ -365,8 +377,8 @@ export const settings: readonly Setting[] = [
   ),
   flag(
     'compat.doubleQuotedStrings',
-    false,
-    'As in rqlite, "text" is a string where no column has that name; never in DDL.',
+    true,
+    'Read "text" as a string where no column has that name, as rqlite does. Turn it off to make a misspelt "column" an error.',
   ),
   flag(
     'compat.plaintextPasswords',

@@ -290,7 +290,6 @@ const requestPair = pairOf({
         timeoutMs: fc.nat(2 ** 32 - 1),
         linearizableTimeoutMs: fc.nat(2 ** 32 - 1),
         dbTimeoutMs: fc.nat(2 ** 32 - 1),
-        withoutHeavy: fc.boolean(),
         idempotencyKey: fc.oneof(fc.constant(''), key),
         user: text,
         requestId: text,
@@ -404,6 +403,7 @@ const clusterRecordPair = pairOf({
   values: record<Required<Omit<ClusterRecord, 'later'>>>({
     members: fc.array(member, { maxLength: 4 }),
     settings: blob,
+    users: text,
     grants: fc.array(
       record({
         name,
@@ -427,22 +427,30 @@ const clusterRecordPair = pairOf({
         })),
       { maxLength: 4 },
     ),
-  }).map(({ settings, ...rest }): ClusterRecord => ({ ...rest, ...settingsOf(settings) })),
+  }).map(
+    ({ settings, users, ...rest }): ClusterRecord => ({
+      ...rest,
+      ...settingsOf(settings),
+      ...(users ? { users } : {}),
+    }),
+  ),
   encode: encodeClusterRecord,
   decode: (bytes): ClusterRecord => {
-    const { members, settings, grants, tombstones, denied } = decodeClusterRecord(bytes);
+    const { members, settings, grants, tombstones, denied, users } = decodeClusterRecord(bytes);
     return {
       ...settingsOf(settings),
+      ...(users ? { users } : {}),
       members: members.map(known),
       grants: grants.map(known),
       tombstones: tombstones.map(known),
       denied: denied.map(known),
     };
   },
-  toMessage: ({ members, settings, grants, tombstones, denied }) =>
+  toMessage: ({ members, settings, grants, tombstones, denied, users }) =>
     create(ClusterRecordSchema, {
       format: 1,
       ...settingsOf(settings),
+      ...(users ? { users } : {}),
       members: members.map((fields) => create(MemberSchema, fields)),
       grants: grants.map((fields) =>
         create(GrantSchema, {
@@ -456,8 +464,9 @@ const clusterRecordPair = pairOf({
         create(DeniedSchema, { ...fields, deniedMs: BigInt(fields.deniedMs) }),
       ),
     }),
-  fromMessage: ({ members, settings, grants, tombstones, denied }) => ({
+  fromMessage: ({ members, settings, grants, tombstones, denied, users }) => ({
     ...settingsOf(settings),
+    ...(users ? { users } : {}),
     members: members.map(({ readReplica, ...fields }) => ({
       ...fieldsOf(fields),
       ...(readReplica ? { readReplica } : {}),

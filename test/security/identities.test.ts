@@ -4,8 +4,7 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { newToken } from '#auth/credentials.ts';
 import { type Permission, permissionNames } from '#auth/principal.ts';
-import { createAuthority } from '#certs-tool/authority.ts';
-import { issueNode, issueUser } from '#certs-tool/issue.ts';
+import { createAuthority, issueNode, issueUser } from '#certs-tool/pki/authority.ts';
 import type { Route } from '#http/route.ts';
 import { routes } from '#http/route-table.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
@@ -104,7 +103,7 @@ const faultsOf = async (
       for (const method of route.methods) {
         const answer = await send(method, route.path, { ...bodyFor(route, method), ...who });
         const may = route.permissions.every(
-          (needed) => needed === permission || (permission === 'all' && needed !== 'heavy'),
+          (needed) => needed === permission || permission === 'all',
         );
         const denied = [401, 403].includes(answer.status) ? answer.status : 0;
         const expected = proves ? (may ? 0 : 403) : 401;

@@ -1,5 +1,6 @@
 // Decides where a request for data is served (here, at the leader, nowhere) and hands it to whoever
 // does it: reads to `ReadRunner`, writes to `WriteRunner`, the rest to the leader.
+import type { Auth } from '#auth/open-auth.ts';
 import type { Backend, ForwardedReply } from '#http/backend.ts';
 import { codedAnswer } from '#http/coded-answer.ts';
 import { leaderWaitMs, schemaAttemptsMax } from '#http/front-limits.ts';
@@ -13,7 +14,7 @@ import { nothingDone } from './nothing-done.ts';
 import { proposeFileStep } from './propose-step.ts';
 import { type JudgedDone, ReadRunner } from './read-runner.ts';
 import { replyAtOnce } from './reply-at-once.ts';
-import { isStep, olderLeaderSaid, TransactionRunner } from './transaction-runner.ts';
+import { isStep, TransactionRunner } from './transaction-runner.ts';
 import { WriteRunner } from './write-runner.ts';
 
 /** A read waits so long for a request that changes the schema step by step, then tries anyway. */
@@ -44,9 +45,7 @@ const isForLeader = ({ kind }: DataRequest): boolean =>
 /** Serves requests for data. */
 export class DataService {
   readonly #backend: Backend;
-  /** For what runs in readers: they are killed when it takes too long. */
-  readonly #readJudge: Judge;
-  readonly #writeJudge: Judge;
+  readonly #authorizer: Judge;
   readonly #leaderWait: LeaderWait;
   readonly #nowMs: () => number;
   readonly #reads: ReadRunner;
@@ -60,23 +59,16 @@ export class DataService {
     limits: ReadLimits,
     nowMs: () => number,
     running: RunningRequests,
-    onFault: OnFault,
-  ) {
+    onFault: OnFault, auth: Pick<Auth, 'principal'>) {
     this.#onFault = onFault;
     this.#running = running;
     this.#backend = backend;
     this.#leaderWait = new LeaderWait(backend, nowMs);
     this.#nowMs = nowMs;
-    this.#reads = new ReadRunner(backend, limits, running, onFault);
-    this.#readJudge = new Judge(backend, true, onFault);
-    this.#writeJudge = new Judge(backend, false, onFault);
-    this.#transactions = new TransactionRunner(backend, this.#writeJudge, running, onFault);
-    this.#writes = new WriteRunner(
-      backend,
-      { bounded: this.#writeJudge, unbounded: this.#readJudge },
-      running,
-      onFault,
-    );
+    this.#reads = new ReadRunner(backend, limits, running, onFault, auth);
+    this.#authorizer = new Judge(backend, onFault);
+    this.#transactions = new TransactionRunner(backend, this.#authorizer, running, auth);
+    this.#writes = new WriteRunner(backend, this.#authorizer, running, onFault, auth);
   }
 
   /** Serves a request; `done` is called once, perhaps before this returns. */
@@ -103,8 +95,7 @@ export class DataService {
 
   /** How often verdicts were known. */
   get verdicts(): { readonly hits: number; readonly misses: number } {
-    const [reads, writes] = [this.#readJudge, this.#writeJudge];
-    return { hits: reads.hits + writes.hits, misses: reads.misses + writes.misses };
+    return { hits: this.#authorizer.hits, misses: this.#authorizer.misses };
   }
 
   /** Waits a moment for a leader to be known; `done` gets whether one is. */
@@ -144,7 +135,7 @@ export class DataService {
   }
 
   #judge(request: DataRequest, judged: (judgement: Judgement) => void): void {
-    if (this.#running.enter(request, 'judging')) this.#readJudge.judge(request, judged);
+    if (this.#running.enter(request, 'judging')) this.#authorizer.judge(request, judged);
   }
 
   /**
@@ -159,14 +150,14 @@ export class DataService {
     attempts: number,
     again: () => void,
   ): JudgedDone {
-    if (request.tables === undefined && !judgement.faulty) return done;
+    if (request.tables === undefined && judgement.texts === request.texts) return done;
     return (reply, { schemaIndex, schemaStep = 0 } = judgement) => {
       if (schemaIndex === judgement.schemaIndex && schemaStep === judgement.schemaStep) {
         done(reply);
         return;
       }
       // Amid a change it is the next entry that makes it.
-      this.#readJudge.advance(schemaStep === 0 ? schemaIndex : schemaIndex + 1);
+      this.#authorizer.advance(schemaStep === 0 ? schemaIndex : schemaIndex + 1);
       if (attempts > 1 && attempts < schemaAttemptsMax && schemaStep !== 0) {
         // Step follows step: it is quiet again when that entry is through.
         const waited = guarded(this.#onFault, request, done, again);
@@ -244,7 +235,10 @@ export class DataService {
       return;
     }
     if (isStep(request.kind)) {
-      this.#transactions.run(request, retry);
+      const failed = guarded(this.#onFault, request, done, (error: unknown) => {
+        throw error;
+      });
+      this.#transactions.run(request).then(retry).catch(failed);
       return;
     }
     if (request.kind === 'load-step') {
@@ -286,9 +280,7 @@ export class DataService {
         return;
       }
       const { status, json, error, raftIndex, servedBy, warning } = reply;
-      const older = olderLeaderSaid(kind, reply);
       if (status === 200) done({ kind: 'results', json, error, raftIndex, servedBy, warning });
-      else if (older !== undefined) done({ kind: 'error', answer: older });
       else done({ kind: 'relayed', status, json });
     };
     this.#backend.forward(
@@ -296,15 +288,14 @@ export class DataService {
         ...forwarded,
         ...bounds,
         ...{ statements, idempotencyKey, transactionId },
-        withoutHeavy: !request.heavy,
       },
       guarded(this.#onFault, request, done, answered),
     );
   }
 }
 
-/** A text that fails on the twin was not judged, and might not fail on the database. */
+/** Only what was authorized may run: the authorizer may have replaced a text. */
 const asAllowed = (
   request: DataRequest,
-  { faulty, texts, statements }: Extract<Judgement, { kind: 'judged' }>,
-): DataRequest => (faulty ? { ...request, texts, statements } : request);
+  { texts, statements }: Extract<Judgement, { kind: 'judged' }>,
+): DataRequest => (texts !== request.texts ? { ...request, texts, statements } : request);

@@ -57,12 +57,11 @@ export const serveForwarded = (
   options.data.run(
     {
       ...request,
-      heavy: principal.may('heavy') && !request.withoutHeavy,
       tables: principal.tables,
       freshnessMs: 0,
       freshnessStrict: false,
       linearizableTimeoutMs: request.linearizableTimeoutMs || linearizableTimeoutMs,
-      dbTimeoutMs: principal.readMs(request.dbTimeoutMs || undefined),
+      dbTimeoutMs: request.dbTimeoutMs || undefined,
       redirect: false,
       forwarded: true,
     },

@@ -5,7 +5,7 @@ import type { FileSystem } from '#io/file-system.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import type { Alarms } from '#node/alarms.ts';
 import type { Logger } from '#node/logger.ts';
-import { refused } from '#node/proposals.ts';
+import { refused } from '#replication/write-request.ts';
 import { handOverEveryMs, lookEveryMs, segmentsAhead } from './bounds.ts';
 import { type DiskState, DiskWatch, levelOf } from './disk-watch.ts';
 import { LogStall } from './log-stall.ts';
@@ -116,10 +116,7 @@ export class DiskGuard {
     if (this.#isLogFull || level === 'critical') return refused('disk_full', tooLittle);
     if (this.#fullVoters !== '') return refused('disk_full', noQuorum(this.#fullVoters));
     if (level === 'low' && !frees && !this.#hasRoomWithin()) {
-      return refused(
-        'disk_full',
-        `${tooLittle}; a user with the permission heavy may DELETE and DROP`,
-      );
+      return refused('disk_full', `${tooLittle}; DELETE and DROP are still accepted`);
     }
     if (!this.isStalled) return frees ? undefined : this.#options.quota.closed;
     return refused('not_ready', 'the disk of the leader does not answer; try again later');

@@ -96,9 +96,6 @@ export const handshakeTimeoutMs = 5000;
  * there already and was not read.
  */
 export const handshakeGraceMs = 1000;
-/** Sockets of the peer port in all and from one address before a peer has identified itself. */
-export const peerConnectionsMax = 256;
-export const peerConnectionsPerAddressMax = 64;
 
 /**
  * What is remembered of requests under an idempotency key: for an hour by the time of the log, and

@@ -106,6 +106,51 @@ export const threats = [
   t('ID-08', "a node's certificate as a login", 'another CA, another kind of URI'),
   t('ID-09', 'a node of another cluster', 'the cluster is in the URI and in the hello'),
   t(
+    'PEER-01',
+    'a peer sends what its role does not allow',
+    'one table by role covers every frame, call and handshake field; the rest is dropped',
+  ),
+  t(
+    'PEER-02',
+    'a peer tells a node that it was removed',
+    'only voters are believed, on a connection that the node dialled; the alarm advises keeping the data',
+  ),
+  t(
+    'PEER-03',
+    'a read replica acts as leader or raises the term',
+    'dropped unless a voter confirms its promotion; SECURITY.md has the exception for an isolated node',
+  ),
+  t(
+    'PEER-04',
+    'a member sends a term that would end elections',
+    'a term that no election or recovery can have reached is dropped, with an alarm',
+  ),
+  t(
+    'PEER-05',
+    'a read replica forwards writes as any user',
+    'the leader audits the node that vouched; `cluster.replicaWrites: false` refuses them',
+  ),
+  t(
+    'PEER-06',
+    'a flood uses up the connections of the peer port, the join port or the admin socket',
+    'old unauthenticated connections are evicted; members and token holders have a handshake lane of their own',
+  ),
+  t(
+    'PEER-07',
+    'an unauthenticated client fills the log or chooses its text through those listeners',
+    '60 lines per topic, then one in 10 s; no line quotes the client',
+  ),
+  t(
+    'JOIN-01',
+    'a joining node chooses the hosts in its certificates',
+    'only hosts that the operator named or at which the node was reached; the host of another member must be named',
+  ),
+  t(
+    'READ-01',
+    'a user has readers killed, so that all reads wait for a process to start',
+    'the user cannot take the last running reader until the replacement is ready; a repeat offender also waits',
+  ),
+  t(
     'REV-01',
     'a stolen certificate makes a new connection',
     'replicated deny-list, asked right after the handshake and with every request',

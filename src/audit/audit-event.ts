@@ -5,11 +5,12 @@ export interface AuditEvent {
   /**
    * `denied`: turned away. `login`: somebody was recognised. `administration`: about to be done;
    * `administered`: it was. `users`: the auth file was read anew. `start`, `stop`: of the node.
-   * `lost`: events that could not be kept.
+   * `lost`: events that could not be kept. `forwarded`: a node vouched for a user's write.
    */
   readonly event:
     | 'denied'
     | 'login'
+    | 'forwarded'
     | 'administration'
     | 'administered'
     | 'users'

@@ -16,8 +16,6 @@ export const joinRequestBytesMax = 16 * kib;
 /** A node's answer: certificates, the cluster's record, the auth file. */
 export const joinAnswerBytesMax = 4 * 1024 * kib;
 
-/** Connections of newcomers at one time: a grant is for one of them. */
-export const joinConnectionsMax = 16;
 /** A newcomer that has not sent its request by then is no newcomer. */
 export const joinRequestTimeoutMs = 10_000;
 /** All of it: signing (a person may have to confirm), a quorum's commit, the answer. */

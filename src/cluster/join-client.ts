@@ -8,6 +8,7 @@ import { keyPinOf } from '#tls/certificate.ts';
 import { identifyJoinServer } from '#tls/join-identity.ts';
 import { joinDialOptions, joinFetchOptions } from '#tls/tls-options.ts';
 import { FrameLink, frameOf } from '#transport/frame-link.ts';
+import { priorityName } from '#transport/handshake-queue.ts';
 import { addressesOf, hostPortFrom } from '#transport/peer-address.ts';
 import { joinAnswerBytesMax, joinFirstWordTimeoutMs, joinTimeoutMs } from './bounds.ts';
 import { grantKeyFrom } from './grant-key.ts';
@@ -67,6 +68,8 @@ export const joinCluster = async (newcomer: Newcomer): Promise<Joined> => {
   });
 };
 
+const serverNameOf = ({ seed }: JoinToken): string => priorityName(grantKeyFrom(seed).publicKey);
+
 interface FetchedAuthority {
   readonly pem: string;
 }
@@ -78,7 +81,8 @@ const fetchAuthority = async (
   token: JoinToken,
   address: string,
 ): Promise<FetchedAuthority | string> => {
-  const heard = await conversation({ ...joinFetchOptions(), host, port }, joinFirstWordTimeoutMs);
+  const options = { ...joinFetchOptions(), host, port, servername: serverNameOf(token) };
+  const heard = await conversation(options, joinFirstWordTimeoutMs);
   if (heard.kind === 'nothing') return heard.why;
   const offer = heard.frame === joinFrame.offer ? decodeOffer(heard.payload) : undefined;
   const pinned = offer?.kind === 'ok' ? authorityWithPin(offer.value, token.caPin) : undefined;
@@ -111,7 +115,12 @@ const ask = async (
   { token, claim, certificate, key }: Newcomer,
 ): Promise<Joined> => {
   let by = '';
-  const options = { ...joinDialOptions({ certificate, key, ca }), host, port };
+  const options = {
+    ...joinDialOptions({ certificate, key, ca }),
+    host,
+    port,
+    servername: serverNameOf(token),
+  };
   const heard = await conversation(options, joinTimeoutMs, (socket) => {
     const server = identifyJoinServer(socket, token.cluster);
     if (server.kind === 'refused') return server.reason;

@@ -8,12 +8,8 @@ import { awakeTimeout } from '#io/awake-timeout.ts';
 import { identifyApplicant } from '#tls/join-identity.ts';
 import { joinServerOptions, type PeerMaterial } from '#tls/tls-options.ts';
 import { FrameLink, frameOf } from '#transport/frame-link.ts';
-import {
-  joinConnectionsMax,
-  joinRequestBytesMax,
-  joinRequestTimeoutMs,
-  joinTimeoutMs,
-} from './bounds.ts';
+import { HandshakeQueue, listenBacklog, priorityName } from '#transport/handshake-queue.ts';
+import { joinRequestBytesMax, joinRequestTimeoutMs, joinTimeoutMs } from './bounds.ts';
 import {
   bindingBytes,
   bindingLabel,
@@ -42,6 +38,8 @@ export interface JoinListenerOptions {
   readonly host: string;
   readonly port: number;
   readonly material: () => PeerMaterial;
+  /** Public keys of the open join tokens. Their holders get priority during a flood. */
+  readonly grantKeys?: () => readonly string[];
   /** Makes a member of it. @throws CodedError what the newcomer is told */
   readonly admit: (application: Application) => Promise<JoinAnswer>;
   readonly onRefused: (from: string, reason: string) => void;
@@ -55,19 +53,21 @@ export interface JoinListener {
 
 /** @throws CodedError `address_in_use`, `config_invalid` */
 export const openJoinListener = async (options: JoinListenerOptions): Promise<JoinListener> => {
-  const secure = createSecureServer(joinServerOptions(options.material()));
-  const open = new Set<{ destroy(): void }>();
-  const server = createServer((socket) => {
-    open.add(socket);
-    socket.once('close', () => open.delete(socket));
-    const overdue = setTimeout(() => socket.destroy(), joinTimeoutMs);
-    socket.once('close', () => clearTimeout(overdue));
-    // Whoever resets the connection in the middle of a handshake.
-    socket.on('error', () => undefined);
-    secure.setSecureContext(joinServerOptions(options.material()));
-    secure.emit('connection', socket);
+  let material = options.material();
+  const secure = createSecureServer(joinServerOptions(material));
+  const queue = new HandshakeQueue({
+    priorityNames: () => options.grantKeys?.().map(priorityName) ?? [],
+    onDropped: (socket, reason) => options.onRefused(socket.remoteAddress ?? 'unknown', reason),
+    startHandshake: (socket) => {
+      const overdue = setTimeout(() => socket.destroy(), joinTimeoutMs);
+      socket.once('close', () => clearTimeout(overdue));
+      const current = options.material();
+      if (current !== material) secure.setSecureContext(joinServerOptions(current));
+      material = current;
+      secure.emit('connection', socket);
+    },
   });
-  server.maxConnections = joinConnectionsMax;
+  const server = createServer((socket) => queue.accept(socket));
   secure.on('tlsClientError', (error, socket) => {
     options.onRefused(socket.remoteAddress ?? 'unknown', error.message);
     socket.destroy();
@@ -78,7 +78,7 @@ export const openJoinListener = async (options: JoinListenerOptions): Promise<Jo
     port: (server.address() as AddressInfo).port,
     close: () => {
       server.close();
-      for (const socket of open) socket.destroy();
+      queue.close();
     },
   };
 };
@@ -158,7 +158,7 @@ const listening = (server: Server, { host, port }: JoinListenerOptions): Promise
         ),
       );
     });
-    server.listen({ host, port }, () => {
+    server.listen({ host, port, backlog: listenBacklog }, () => {
       server.removeAllListeners('error');
       server.on('error', () => undefined);
       resolve();

@@ -1,6 +1,8 @@
 // Whether a newcomer can be reached where it says: asked before it becomes a member, because a
 // member that nobody can dial is only seen when it is missed. The newcomer shows a few random bytes
 // to whoever connects; the node that admits it connects and compares.
+
+import { hash } from 'node:crypto';
 import { createServer, connect as dial, type Socket } from 'node:net';
 import { CodedError } from '#errors.ts';
 import { awakeTimeout } from '#io/awake-timeout.ts';
@@ -9,6 +11,13 @@ import { probeBytes, reachBackTimeoutMs } from './bounds.ts';
 
 /** All members of a cluster dial a newcomer that asks a second time, with two connections each. */
 const visitorsMax = 128;
+
+/**
+ * What a joining node serves for its probe. It is a hash because the node chooses the probe, and
+ * could otherwise choose the greeting of some service on a host that it does not control.
+ */
+export const probeResponse = (probe: Uint8Array): Buffer =>
+  hash('sha256', probe, 'buffer').subarray(0, probeBytes);
 
 /** A newcomer's open door. */
 export interface Probe {
@@ -25,7 +34,7 @@ export interface ProbePlace {
   readonly option: string;
 }
 
-/** Shows `bytes` to whoever connects. @throws CodedError `address_in_use`, `config_invalid` */
+/** Serves the response to a probe. @throws CodedError `address_in_use`, `config_invalid` */
 export const showProbe = (
   { host, port, what, option }: ProbePlace,
   bytes: Uint8Array,
@@ -37,7 +46,7 @@ export const showProbe = (
       socket.once('close', () => open.delete(socket));
       socket.on('error', () => undefined);
       socket.setTimeout(reachBackTimeoutMs, () => socket.destroy());
-      socket.end(bytes);
+      socket.end(probeResponse(bytes));
       // Members that dial the new node already speak TLS, in vain; read, so that their end is seen.
       socket.resume();
     });
@@ -100,7 +109,7 @@ export const requireReachable = async (
     place === undefined || host === undefined
       ? 'no such host is known here'
       : await shownAt(host, place.port);
-  if (typeof shown !== 'string' && shown.equals(probe)) return;
+  if (typeof shown !== 'string' && shown.equals(probeResponse(probe))) return;
   const why = typeof shown === 'string' ? shown : 'something else answers there';
   throw new CodedError('unreachable', `${name} cannot be reached back at ${address}: ${why}`, {
     hint: 'Give the host that others reach this machine by with --advertise, and open its peer port in the firewall.',

@@ -16,6 +16,7 @@ import type { FolderIdentity } from './identity-file.ts';
 import type { Logger } from './logger.ts';
 import type { Members } from './members.ts';
 import { ownFounder } from './own-founder.ts';
+import { peerPermissions } from './peer-permissions.ts';
 
 /** How often it is looked; a registration in a store is kept alive with it. */
 const lookEveryMs = 5000;
@@ -70,7 +71,8 @@ export class Acquaintances {
   #judge({ says }: Met, proved: Pick<ProvedNode, 'name' | 'keyPin'>): string {
     const { members, onTold } = this.#context;
     const stranger = members.strangeness({ ...proved, storeId: storeIdFrom(says.storeId) });
-    if (stranger === '' && members.told(proved.name, says.peerAddress)) onTold();
+    const isBelieved = peerPermissions.hello.address.includes(members.roleOf(proved));
+    if (stranger === '' && isBelieved && members.told(proved.name, says.peerAddress)) onTold();
     return stranger;
   }
 

@@ -1,15 +1,16 @@
 // The node's own socket, `<data>/admin.sock`: a Unix socket in a folder that only its owner enters,
 // itself 0600. Commands of this machine ask here what no network may ask.
-import { createServer, type Server, type Socket } from 'node:net';
+import { createServer, type Server } from 'node:net';
 import { join } from 'node:path';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { Seam } from '#process/seam.ts';
+import { SocketPool } from '#transport/handshake-queue.ts';
 import type { Logger } from './logger.ts';
 import { type AdminFailure, adminFrameBytesMax, adminSocketName } from './seams/admin-seam.ts';
 
-/** Commands that run at the same time; each is one connection. */
-const connectionsMax = 16;
+/** Connections before their first request, and after it. Beyond this the oldest is closed. */
+const connectionsMax = 128;
 
 /** Longest path that a Unix socket can have on Linux (sockaddr_un, 108 with the final zero). */
 const pathBytesMax = 107;
@@ -44,23 +45,27 @@ export const openAdminSocket = async (
   }
   // What an earlier run left behind; the data folder is locked by now, so nobody listens on it.
   if (files.status(path) !== undefined) files.remove(path);
-  const open = new Set<Socket>();
+  const silent = new SocketPool(connectionsMax, (socket) => socket.destroy());
+  const active = new SocketPool(connectionsMax, (socket) => socket.destroy());
   const server = createServer((socket) => {
-    open.add(socket);
-    socket.once('close', () => open.delete(socket));
+    silent.add(socket);
     const seam = new Seam(socket, {
       frameBytesMax: adminFrameBytesMax,
+      closesOnError: true,
+      onBatchEnd: () => {
+        if (silent.delete(socket)) active.add(socket);
+      },
       onClose: () => served.closed(),
     });
     const served = serve(seam);
   });
-  server.maxConnections = connectionsMax;
   await listening(server, path);
   return {
     close: () =>
       new Promise((resolve) => {
         server.close(() => resolve());
-        for (const socket of open) socket.destroy();
+        silent.destroyAll();
+        active.destroyAll();
       }),
   };
 };

@@ -5,7 +5,7 @@ import { X509Certificate } from 'node:crypto';
 import { probeBytes, tokenTtlMsMax, tokenTtlMsMin } from '#cluster/bounds.ts';
 import { grantSigned } from '#cluster/grant-key.ts';
 import { type Application, type JoinListener, openJoinListener } from '#cluster/join-listener.ts';
-import { type JoinAnswer, type JoinRequest, proofOf } from '#cluster/join-messages.ts';
+import { type JoinAnswer, proofOf } from '#cluster/join-messages.ts';
 import { requireReachable } from '#cluster/reach-back.ts';
 import { encodeClusterRecord } from '#command/cluster-record-codec.ts';
 import type { GrantRecord, MemberRecord } from '#command/member.ts';
@@ -31,6 +31,7 @@ import {
   signCertificates,
 } from './seams/admin-seam.ts';
 import { requireSigned } from './signed-certificate.ts';
+import type { ThrottledLog } from './throttled-log.ts';
 
 /** How often the listener is asked whether it is still needed. */
 const reviewEveryMs = 1000;
@@ -45,6 +46,7 @@ export interface AdmissionContext {
   /** The auth file's text as it is now. */
   readonly authFile: () => string;
   readonly log: Logger;
+  readonly refusals: ThrottledLog;
   readonly wallMs: () => number;
 }
 
@@ -146,13 +148,22 @@ export class Admission {
   }
 
   async #open(): Promise<JoinListener> {
-    const { config, material, log } = this.#context;
+    const { config, material, members, refusals } = this.#context;
     this.#listener ??= openJoinListener({
       host: config.join.listen.host,
       port: config.join.listen.port,
       material,
       admit: (application) => this.#admit(application),
-      onRefused: (from, reason) => log.warn({ audit: 'join-refused', from, reason }, 'no newcomer'),
+      grantKeys: () =>
+        members.latest.record.grants
+          .filter(({ name }) => this.#signers.has(name))
+          .map(({ publicKey }) => publicKey),
+      onRefused: (from, reason) =>
+        refusals.warn(
+          'join',
+          { audit: 'join-refused', from, reason },
+          'a connection to the join port was refused',
+        ),
     });
     try {
       return await this.#listener;
@@ -187,8 +198,10 @@ export class Admission {
   async #admit(application: Application): Promise<JoinAnswer> {
     const { members, membership, wallMs, log, authFile } = this.#context;
     const { request, keyPin, from } = application;
-    const newcomer = this.#newcomerOf(request, keyPin);
+    // Errors are logged, so none may quote the request before the token is proved.
     const publicKey = this.#proved(application);
+    if (request.probe.length !== probeBytes) throw malformed();
+    const newcomer = newcomerOf(request, keyPin);
     // Said before anything is signed; the leader's own look at the record is the one that counts.
     withMember(members.latest.record, publicKey, newcomer, { nowMs: wallMs(), from });
     // Read before anything is committed: it could fail.
@@ -204,28 +217,20 @@ export class Admission {
     };
   }
 
-  /** What the request says of the newcomer, if it can be a member at all. */
-  #newcomerOf(request: JoinRequest, keyPin: string): MemberRecord {
+  /** The grant whose private key made the proof on this very connection. */
+  #proved({ request, keyPin, binding }: Application): string {
     if (request.cluster !== this.#context.cluster) {
       throw new CodedError('permission_denied', 'the token is of another cluster', {
         hint: 'Use the token of this cluster.',
       });
     }
-    if (request.probe.length !== probeBytes) throw malformed();
-    return newcomerOf(request, keyPin);
-  }
-
-  /** The grant whose private key made the proof on this very connection. */
-  #proved({ request, keyPin, binding }: Application): string {
     const proof = proofOf(request, keyPin, binding);
     const { grants } = this.#context.members.latest.record;
     const grant = grants.find(({ publicKey }) => grantSigned(publicKey, proof, request.signature));
     if (grant !== undefined) return grant.publicKey;
-    throw new CodedError(
-      'permission_denied',
-      `no token of this cluster proves this request for ${request.name}`,
-      { hint: `Make a new one where the CA key is: stockade admit ${request.name}` },
-    );
+    throw new CodedError('permission_denied', 'no token of this cluster proves this request', {
+      hint: 'Make a new one where the CA key is: stockade admit NAME',
+    });
   }
 
   async #sign(
@@ -233,16 +238,14 @@ export class Admission {
     { name, peerAddress, apiUrl }: MemberRecord,
   ): Promise<SignedCertificates> {
     const signer = this.#signers.get(name);
-    const hosts = [peerAddress, apiUrl.slice('https://'.length)].map(
-      (address) => hostPortFrom(address)?.host ?? '',
-    );
     const reply = await signer
       ?.ask(signCertificates, {
         name,
         peerRequest: request.peerRequest,
         httpsRequest: request.httpsRequest,
         keyPin,
-        hosts: [...new Set(hosts)],
+        peerAddress,
+        apiUrl,
         from,
       })
       .catch(() => undefined);

@@ -13,6 +13,7 @@ export const alarmNames = [
   'content_differs',
   'history_lost',
   'removed',
+  'impossible_term',
   'clock_differs',
   'backup_failed',
   'cdc_failed',

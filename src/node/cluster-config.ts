@@ -21,6 +21,8 @@ export interface ClusterConfig {
   readonly bootstrapExpect: number;
   readonly discovery: DiscoveryConfig | undefined;
   readonly leaveOnStop: boolean;
+  /** Whether this node, as leader, accepts writes that read replicas forward. */
+  readonly replicaWrites: boolean;
   /** After which silence a member is removed; undefined: never. */
   readonly reap: {
     readonly voterMs: number | undefined;
@@ -65,6 +67,7 @@ export const clusterConfigFrom = (
     bootstrapExpect,
     discovery,
     leaveOnStop: text('cluster.leaveOnStop') === 'true',
+    replicaWrites: text('cluster.replicaWrites') === 'true',
     reap: {
       voterMs: durationMsOf(text('cluster.reap.voter')),
       readReplicaMs: durationMsOf(text('cluster.reap.readReplica')),

@@ -24,6 +24,7 @@ import { writeBootstrap } from './node-files.ts';
 import type { NodeLoopOptions } from './node-loop-options.ts';
 import { ownFounder } from './own-founder.ts';
 import { forgetPledge, readPledge, writePledge } from './pledge-file.ts';
+import { ThrottledLog } from './throttled-log.ts';
 
 /** Between two rounds. */
 const roundEveryMs = 500;
@@ -49,6 +50,7 @@ export const formCluster = async (
 ): Promise<readonly MemberRecord[] | undefined> => {
   const forming = new Forming(options);
   const { config, identity, material, effects, log } = options;
+  const throttled = new ThrottledLog(log, () => effects.clock.monotonicMs());
   const listener: PeerListener = await openPeerListener({
     ...config.peer.listen,
     cluster: identity.cluster,
@@ -60,10 +62,10 @@ export const formCluster = async (
     onMeeting: (socket, proved) => {
       answerMeeting(socket, proved, (met) => forming.answer(met));
     },
-    onRefused: (address, reason) => {
-      log.warn({ address, reason }, 'a connection to the peer port was refused');
+    onRefused: (address, reason, why) => {
+      throttled.warn(why, { address, reason }, 'a connection to the peer port was refused');
     },
-    monotonicMs: () => effects.clock.monotonicMs(),
+    storeId: identity.store,
   });
   try {
     return await forming.run();

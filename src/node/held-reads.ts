@@ -1,8 +1,8 @@
 // Reads that wait while the write-ahead log gets its gap (wal-watch.ts). They are told by their
 // texts: an application is mostly one user, whose reads by key must not wait for its reports.
 import { textCharactersMax, textsMax } from './quick-texts.ts';
-import { aheadMsMax } from './reader-choice.ts';
 import { type Job, waitingMax } from './reader-jobs.ts';
+import { aheadMsMax } from './reader-scheduler.ts';
 import { type Holding, longReadMs } from './wal-watch.ts';
 
 /** In a row: once any text is, on a busy machine. */

@@ -1,14 +1,13 @@
-// How a node that slept learns of members that came meanwhile: it asks the members it knows, and
-// takes their word for who the others are. A certificate of the CA alone introduces nobody as long
-// as there is somebody to ask. They also say where others are by now: where all have moved, the one
-// node that knows the new addresses need not be one that can lead.
+// A node that was down asks the voters it knows which nodes have joined, been promoted or moved in
+// the meantime. A certificate alone makes no peer a voter while there is a voter to ask.
 import { decodeClusterRecord, encodeClusterRecord } from '#command/cluster-record-codec.ts';
-import type { MemberRecord } from '#command/member.ts';
+import { type MemberRecord, noClusterRecord } from '#command/member.ts';
 import { CodedError } from '#errors.ts';
 import { isNodeName, type NodeName, nodeNameFrom } from '#identity/node-name.ts';
 import type { Transport } from '#transport/transport.ts';
 import type { Members } from './members.ts';
 import { peerCalls } from './peer-calls.ts';
+import { peerPermissions } from './peer-permissions.ts';
 
 /** How long an answer may take, and how often one is asked for at most. */
 const answerMs = 1000;
@@ -33,12 +32,15 @@ export class Introductions {
     this.#context = context;
   }
 
-  /** Members on record, this node aside, that can be asked now. */
+  /** Voters on record, this node aside, that can be asked now. */
   get known(): readonly NodeName[] {
     const { self, members, transport } = this.#context;
-    return members.all.flatMap(({ name }) =>
-      isNodeName(name) && name !== self && transport()?.isUp(name) === true ? [name] : [],
-    );
+    return members.all.flatMap(({ name, keyPin }) => {
+      if (!isNodeName(name) || name === self || transport()?.isUp(name) !== true) return [];
+      return peerPermissions.claims.otherMembers.includes(members.roleOf({ name, keyPin }))
+        ? [name]
+        : [];
+    });
   }
 
   /** Asks whom it can ask, unless it did just now. */
@@ -57,10 +59,8 @@ export class Introductions {
   /** A member asks; false when it asks for something else. */
   answer(method: number, reply: (payload: Uint8Array) => void): boolean {
     if (method !== peerCalls.introduce) return false;
-    const { record } = this.#context.members.latest;
-    reply(
-      encodeClusterRecord({ ...record, users: '', members: record.members.map(this.#whereItIs) }),
-    );
+    const members = this.#context.members.all.map(this.#whereItIs);
+    reply(encodeClusterRecord({ ...noClusterRecord, members }));
     return true;
   }
 

@@ -1,17 +1,13 @@
 // Who the members are and where: the replicated records, and addresses that nodes told of
 // themselves in the hello of a link. Decides whether a node whose certificate is in order is heard.
-import type {
-  ClusterRecord,
-  DeniedRecord,
-  MemberRecord,
-  TombstoneRecord,
-} from '#command/member.ts';
+import type { ClusterRecord, DeniedRecord, MemberRecord, TombstoneRecord } from '#command/member.ts';
 import { isNodeName, type NodeName, nodeNameFrom } from '#identity/node-name.ts';
 import type { Entry } from '#raft/entry.ts';
 import type { LogIndex } from '#raft/log-index.ts';
 import { type CertificateMarks, denialOf } from '#tls/deny-list.ts';
-import type { Admission, PeerIdentity } from '#transport/transport.ts';
+import type { Admission, PeerIdentity, PeerKey } from '#transport/transport.ts';
 import { ClusterRecords, type PlacedRecord } from './cluster-records.ts';
+import type { PeerRole } from './peer-permissions.ts';
 import { epochOf, isRecoveryTerm } from './recovery/epoch.ts';
 
 /** What a removed node is told first: it reads it as its own removal. */
@@ -32,8 +28,8 @@ export class Members {
   #byName = new Map<string, MemberRecord>();
   #onDenied: (denied: readonly DeniedRecord[]) => void = () => undefined;
   #onUsers: () => void = () => undefined;
-  /** Not on record here, but on that of a member that was asked. */
-  #introduced = new Map<string, MemberRecord>();
+  /** Voters according to other voters, whose records may be newer. */
+  readonly #introduced = new Map<string, MemberRecord>();
   /** Addresses that nodes told of themselves. */
   readonly #told = new Map<NodeName, string>();
 
@@ -114,14 +110,37 @@ export class Members {
     return [...this.#byName.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
   }
 
-  /** Takes a member's word for who else is one; it holds until this node's own record changes. */
-  introduce(records: readonly MemberRecord[]): void {
-    this.#introduced = new Map(records.map((record) => [record.name, record]));
+  /** The members that have the role `voter` on this node's record, without this node. */
+  get otherVoters(): readonly NodeName[] {
+    return this.all
+      .filter(({ name, readReplica }) => name !== this.#self && readReplica !== true)
+      .map(({ name }) => nodeNameFrom(name));
   }
 
-  /** Whether a member gave its word that this node is one. */
-  isIntroduced(name: string): boolean {
-    return this.#introduced.has(name);
+  /** Believes a voter's list of voters until this node's own record changes. */
+  introduce(records: readonly MemberRecord[]): void {
+    for (const record of records) {
+      if (record.readReplica !== true) this.#introduced.set(record.name, record);
+    }
+  }
+
+  /** The role of the holder of a key. {@link admit} also checks its disk and the deny-list. */
+  roleOf({ name, keyPin }: PeerKey): PeerRole {
+    if (this.#tombstones.some((tombstone) => tombstone.keyPin === keyPin)) return 'removed';
+    const record = this.#knownAs(name);
+    if (record === undefined) return 'non-member';
+    if (record.keyPin !== keyPin) return 'removed';
+    const isPromoted = this.#introduced.get(name)?.keyPin === keyPin;
+    return record.readReplica === true && !isPromoted ? 'read-replica' : 'voter';
+  }
+
+  /** A member keeps its role until its removal is committed (dissertation 4.2.2). */
+  #knownAs(name: string): MemberRecord | undefined {
+    return (
+      this.#byName.get(name) ??
+      this.#introduced.get(name) ??
+      this.committed.members.find((member) => member.name === name)
+    );
   }
 
   /** One member's record. */
@@ -188,7 +207,7 @@ export class Members {
     if (removed) {
       return `${removedSentence(name)}; to bring the machine back, join anew with an empty folder`;
     }
-    const record = this.#byName.get(name) ?? this.#introduced.get(name);
+    const record = this.#knownAs(name);
     if (record === undefined) return undefined;
     if (record.keyPin !== keyPin) {
       return `the key of ${name} is not the one the cluster has on record`;

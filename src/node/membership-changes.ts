@@ -237,6 +237,8 @@ export class MembershipChanges {
    */
   async promote(name: string): Promise<void> {
     this.#requireHeardOf(name);
+    // The role is committed before the vote. Every later quorum then includes a voter that can
+    // confirm the role to nodes that missed both entries (peer-gate.ts).
     await this.change((record) => {
       const next = asVoter(record, name);
       if (this.isVoter(name)) {
@@ -250,8 +252,12 @@ export class MembershipChanges {
       }
       const unripe = this.unripe(name);
       if (unripe !== undefined) return unripe;
-      return { changes: [{ kind: 'add-voter', node: nodeId(name) }], record: next };
+      return { changes: [], record: next };
     });
+    await this.change((record) => ({
+      changes: this.isVoter(name) ? [] : [{ kind: 'add-voter', node: nodeId(name) }],
+      record: asVoter(record, name),
+    }));
   }
 
   /** {@link remove}, except that a name that was removed before is a success. */

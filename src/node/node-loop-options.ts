@@ -16,8 +16,8 @@ import type { Members } from './members.ts';
 import type { MembershipChanges } from './membership-changes.ts';
 import type { MembershipUpkeep } from './membership-upkeep.ts';
 import type { NodeEffects } from './node-effects.ts';
+import type { PeerGate } from './peer-gate.ts';
 import type { RemovalWord } from './removal-word.ts';
-import type { StrangerGate } from './stranger-gate.ts';
 import type { WriterKeeper } from './writer-keeper.ts';
 import type { OpenWriter } from './writer-process.ts';
 
@@ -53,6 +53,5 @@ export interface Opened {
   readonly upkeep: MembershipUpkeep;
   readonly removal: RemovalWord;
   readonly acquaintances: Acquaintances;
-  /** Whether messages of a peer are handed to the core. */
-  readonly gate: StrangerGate;
+  readonly gate: PeerGate;
 }

@@ -11,14 +11,10 @@ import { logIndex } from '#raft/log-index.ts';
 import type { Message } from '#raft/message.ts';
 import { type NodeId, nodeId } from '#raft/node-id.ts';
 import type { SoftState } from '#raft/ready.ts';
-import type {
-  ImageAnnouncement,
-  IncomingImage,
-  RefusedFor,
-  TransportOptions,
-} from '#transport/transport.ts';
+import type { ImageAnnouncement, IncomingImage, RefusedFor, TransportOptions } from '#transport/transport.ts';
 import type { AuditLog } from './audit-log.ts';
 import { addressText } from './config.ts';
+import { ForwardedWrites } from './forwarded-writes.ts';
 import type { Fronts } from './fronts.ts';
 import { type HandOver, handOver } from './hand-over.ts';
 import { linkFields } from './link-fields.ts';
@@ -31,7 +27,6 @@ import { answerPeer, type PeerCallsContext, peerCalls } from './peer-calls.ts';
 import { askEveryMs } from './peer-vitals.ts';
 import { Permits } from './permits.ts';
 import { refused } from './proposals.ts';
-import { removedAdvice } from './removal-word.ts';
 import type { StepDownRequest } from './seams/front-admin-seam.ts';
 import type { ViewPush } from './seams/front-seam.ts';
 import { serveFront } from './serve-front.ts';
@@ -57,6 +52,7 @@ export class NodeLoop {
   readonly #timers: NodeJS.Timeout[] = [];
   #fronts: Fronts | undefined;
   #users: { readonly digest: string } | undefined;
+  #forwarded: ForwardedWrites | undefined;
   #audit: Pick<AuditLog, 'state'> | undefined;
   readonly #self: NodeId;
   readonly #permits = new Permits();
@@ -141,6 +137,8 @@ export class NodeLoop {
   /** From now on fronts are told how the node stands. */
   attachFronts(fronts: Fronts, audit: AuditLog): void {
     [this.#fronts, this.#audit] = [fronts, audit];
+    const { replicaWrites } = this.#options.config.cluster;
+    this.#forwarded = new ForwardedWrites(this.#parts.members, audit, replicaWrites);
     audit.alarmBy(this.#parts.agreement.alarms);
     fronts.push(this.view());
     this.#timers.push(setInterval(() => fronts.push(this.view()), viewEveryMs));
@@ -220,6 +218,7 @@ export class NodeLoop {
     await this.resign();
     for (const timer of this.#timers) clearInterval(timer);
     await stopParts(this.#parts);
+    this.#forwarded?.flush();
   }
 
   /** What these users may do has changed: what they have open was begun under other rules. */
@@ -258,10 +257,15 @@ export class NodeLoop {
       onFatal: this.#options.onFatal,
     });
     this.#parts.disk.start();
+    this.#parts.gate.attachAlarms(this.#parts.agreement.alarms);
     this.setPeersLater();
     this.#timers.push(
       setInterval(() => driver.turn(removal.feelsTime(leads())), consensus.tickMs),
-      setInterval(() => this.#parts.transport.sweep(), sweepEveryMs),
+      setInterval(() => {
+        this.#parts.transport.sweep();
+        this.#parts.gate.reviewAlarms();
+        this.#forwarded?.flush();
+      }, sweepEveryMs),
       setInterval(() => this.#parts.vitals.look(), askEveryMs),
     );
     // Alone there is nobody to wait for.
@@ -352,8 +356,6 @@ export class NodeLoop {
     const message = up ? 'peer connected' : 'peer not connected';
     this.#options.log.info(linkFields(name, up, reason), message);
     if (!up) this.#parts.consensus.raft.reportUnreachable(nodeId(name));
-    this.#parts.removal.heard(name, up, reason);
-    if (this.#parts.removal.removed) this.#parts.agreement.alarms.raise('removed', removedAdvice);
   }
 
   /** Members or addresses changed: dial whom they name, at the end of this turn. */
@@ -365,6 +367,7 @@ export class NodeLoop {
       const { transport, members } = this.#parts;
       transport.setPeers(members.addresses());
       transport.sweep();
+      this.#parts.gate.reviewAlarms();
     });
   }
 
@@ -382,7 +385,10 @@ export class NodeLoop {
     }
     if (this.#parts.vitals.answer(method, reply)) return;
     if (this.#parts.own.answer(from, method, payload, reply)) return;
-    answerPeer(this.#callsContext(), this.#fronts, method, payload, reply);
+    const refusal =
+      method === peerCalls.forward ? this.#forwarded?.check(from, payload) : undefined;
+    if (refusal !== undefined) reply(refusal);
+    else answerPeer(this.#callsContext(), this.#fronts, method, payload, reply);
   }
 
   #closed(frees: boolean): BackendRefusal | undefined {

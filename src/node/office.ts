@@ -81,6 +81,11 @@ export class Office {
    */
   async transfer(to: string): Promise<string> {
     const { raft, self, stepDown, monotonicMs } = this.#context;
+    if (raft.membership.learners.includes(nodeId(self))) {
+      throw new CodedError('not_leader', `${self} is no voter and cannot transfer the leadership`, {
+        hint: 'Run the command on a voter.',
+      });
+    }
     const before = raft.softState.leader;
     if (to === self) await this.take(monotonicMs() + transferMs);
     else if (raft.softState.role === 'leader') done(await stepDown(to, transferMs));

@@ -8,6 +8,7 @@ import { auditedBy } from './audited.ts';
 import type { NodeLoopOptions } from './node-loop-options.ts';
 import type { NodeUsers } from './node-users.ts';
 import type { OpenedNodeLoop } from './open-node-loop.ts';
+import { ThrottledLog } from './throttled-log.ts';
 
 /** Open until closed. */
 export interface OpenAdmin {
@@ -30,6 +31,7 @@ export const openAdmin = async (
     membership,
     authFile: () => users.text,
     log,
+    refusals: new ThrottledLog(log, () => effects.clock.monotonicMs()),
     wallMs: () => effects.clock.wallMs(),
   });
   const socket = await openAdminSocket(config.node.data, effects.files, log, (seam) => {

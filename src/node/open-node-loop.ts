@@ -12,8 +12,10 @@ import { Members } from './members.ts';
 import type { MembershipChanges } from './membership-changes.ts';
 import { NodeLoop } from './node-loop.ts';
 import type { NodeLoopOptions } from './node-loop-options.ts';
-import { openGate, openMembership } from './open-membership.ts';
+import { openMembership } from './open-membership.ts';
+import { PeerGate } from './peer-gate.ts';
 import { refused } from './proposals.ts';
+import { ThrottledLog } from './throttled-log.ts';
 
 /** A running loop, and what else the node asks about its cluster. */
 export interface OpenedNodeLoop {
@@ -63,7 +65,18 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
         onTold: () => loop?.setPeersLater(),
       });
       const engines = new Engines((await early) ?? (await keeper.engine()));
-      const gate = openGate(options, consensus, members, introductions);
+      const throttled = new ThrottledLog(log, () => effects.clock.monotonicMs());
+      const gate = new PeerGate({
+        self: identity.name,
+        raft: consensus.raft,
+        members,
+        engines,
+        introductions,
+        transport: () => transport,
+        log: throttled,
+        monotonicMs: () => effects.clock.monotonicMs(),
+        onAddressChanged: () => loop?.setPeersLater(),
+      });
       let changes: MembershipChanges | undefined;
       let acquaintances: Acquaintances | undefined;
       const opening = await openTransport({
@@ -76,39 +89,35 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
         listenPort: config.peer.listen.port,
         material: options.material,
         denied: (proved) => members.denial(proved),
-        admit: (peer) => {
-          const admission = engines.admit(peer, members.admit(peer));
-          if (admission.kind === 'heard' && members.told(peer.name, peer.address)) {
-            loop?.setPeersLater();
-          }
-          return admission;
-        },
+        admit: (peer) => gate.admit(peer),
+        policy: gate,
         onMeeting: (socket, proved) => {
           if (acquaintances === undefined) socket.destroy();
           else acquaintances.answer(socket, proved);
         },
-        onMessages: (from, messages) => {
-          if (gate.heeds(from, messages)) loop?.onMessages(messages);
-        },
+        onMessages: (_from, messages) => loop?.onMessages(messages),
         onCall: (from, method, payload, reply) => {
-          if (!gate.mayCall(from)) {
-            reply('declined');
-            return;
-          }
           if (introductions.answer(method, reply)) return;
           if (changes?.answer(from, method, payload, reply) === true) return;
           if (loop === undefined) reply('declined');
           else loop.onCall(from, method, payload, reply);
         },
-        onImage: (from, image, incoming) => {
-          if (gate.heeds(from, [])) loop?.onImage(from, image, incoming);
-          else incoming.refuse('not a member');
+        onImage: (from, image, incoming) => loop?.onImage(from, image, incoming),
+        onLink: (name, up, reason) => {
+          if (up) gate.onConnected(name);
+          if (members.record(name) !== undefined) loop?.onLink(name, up, reason);
+          else if (up && members.all.length > 0) {
+            throttled.warn(
+              'non-member',
+              { peer: name },
+              'a peer that is not a known member connected',
+            );
+          }
         },
-        onLink: (name, up, reason) => loop?.onLink(name, up, reason),
         onRefused: (address, reason, why) => {
           if (options.knocks.isRefusalOf(address)) return;
           loop?.onRefused(why);
-          options.log.warn({ address, reason }, 'a connection to the peer port was refused');
+          throttled.warn(why, { address, reason }, 'a connection to the peer port was refused');
         },
         monotonicMs: () => effects.clock.monotonicMs(),
         wallMs: () => effects.clock.wallMs(),
@@ -134,6 +143,7 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
         members,
         transport: opening,
         gate,
+        removal: gate.removal,
         engines,
         acquaintances,
         ...opened,

@@ -33,6 +33,7 @@ const readIndexMs = 5000;
 const abandonMs = 1000;
 /** More than the id of any request has. */
 const idBytesMax = 256;
+const descriptionBytesMax = 4096;
 
 /** What a node says of itself; unknown fields are left alone. */
 interface NodeDescription {
@@ -184,7 +185,12 @@ const ownDescription = (apiUrl: string): NodeDescription => ({
 });
 
 const descriptionFrom = (payload: Buffer): NodeDescription => {
-  const fields: unknown = JSON.parse(payload.toString('utf8'));
+  let fields: unknown;
+  try {
+    if (payload.length <= descriptionBytesMax) fields = JSON.parse(payload.toString('utf8'));
+  } catch {
+    // A malformed reply describes nothing; it must not stop this node.
+  }
   const text = (key: string): string => {
     const value: unknown =
       typeof fields === 'object' && fields !== null ? Reflect.get(fields, key) : undefined;

@@ -13,8 +13,6 @@ import type { BackendRefusal } from '#http/backend.ts';
 import type { Child } from '#process/child.ts';
 import { HeldReads } from './held-reads.ts';
 import type { Logger } from './logger.ts';
-import { isSlow, longestBusy, readerFor, slowMs } from './reader-choice.ts';
-import { endOf } from './reader-end.ts';
 import {
   type Asker,
   failOverdue,
@@ -30,6 +28,7 @@ import {
   waitingMax,
 } from './reader-jobs.ts';
 import { startReaderProcess } from './reader-process.ts';
+import { endOf, isSlow, longestBusy, ReaderScheduler, slowMs } from './reader-scheduler.ts';
 import {
   judgeTexts,
   type ReaderRead,
@@ -37,7 +36,6 @@ import {
   readChanges,
   runRead,
 } from './seams/reader-seam.ts';
-import { UserPace } from './user-pace.ts';
 import type { Holding } from './wal-watch.ts';
 
 /** How exact deadlines are. */
@@ -61,7 +59,7 @@ export class ReaderPool {
   readonly #options: ReaderPoolOptions;
   readonly #readers = new Set<PooledReader>();
   readonly #queues = new Map<string, Job[]>();
-  readonly #pace = new UserPace();
+  readonly #scheduler: ReaderScheduler;
   readonly #held = new HeldReads();
   readonly #timer: NodeJS.Timeout;
   #waiting = 0;
@@ -73,6 +71,7 @@ export class ReaderPool {
 
   constructor(options: ReaderPoolOptions) {
     this.#options = options;
+    this.#scheduler = new ReaderScheduler(this.#readers, options.readersMax);
     // Behind what readers have said: after a pause of the machine that waits to be read.
     this.#timer = setInterval(() => setImmediate(this.#turn), turnMs);
     this.#timer.unref();
@@ -158,7 +157,7 @@ export class ReaderPool {
     const why = 'the read was ended: it held up the write-ahead log, which had grown too large';
     job.fail(refusal('timeout', why));
     this.#options.log.warn({ pid: oldest.process.pid }, 'a read held up the log; killed');
-    this.#replace(oldest);
+    this.#replace(oldest, job.user);
     return true;
   }
 
@@ -184,7 +183,7 @@ export class ReaderPool {
       if (ended.length === 0 || ended[0] !== reader.flights[0]) continue;
       this.killed += 1;
       this.#options.log.warn({ pid: reader.process.pid, requestId }, 'a read was ended; killed');
-      this.#replace(reader);
+      this.#replace(reader, ended[0]?.job.user);
     }
     return found;
   }
@@ -211,7 +210,7 @@ export class ReaderPool {
     }
     if (isFull) this.#waiting -= 1;
     const job = jobOf(asker, bounds, this.#options.now(), call, done);
-    const reader = this.#waiting === 0 ? this.#readerFor(user, job.since) : undefined;
+    const reader = this.#waiting === 0 ? this.#scheduler.readerFor(user, job.since) : undefined;
     if (reader !== undefined) {
       this.#send(reader, job, job.since);
       return;
@@ -235,9 +234,9 @@ export class ReaderPool {
       progress = false;
       starved = false;
       for (const [user, queue] of [...this.#queues]) {
-        const reader = this.#readerFor(user, now);
+        const reader = this.#scheduler.readerFor(user, now);
         if (reader === undefined) {
-          starved = true;
+          starved ||= !this.#scheduler.isSuspended(user, now);
           continue;
         }
         const job = queue.shift();
@@ -255,12 +254,8 @@ export class ReaderPool {
     if (allReady && (late || this.#readers.size === 0)) this.#start();
   }
 
-  #readerFor(user: string, now: number): PooledReader | undefined {
-    return readerFor(this.#readers, user, this.#options.readersMax, now);
-  }
-
   #send(reader: PooledReader, job: Job, sentMs: number): void {
-    const expectedMs = this.#pace.expectedMs(job.user);
+    const expectedMs = this.#scheduler.expectedMs(job.user);
     if (this.#held.keeps(job, expectedMs, sentMs)) return;
     if (reader.flights.length === 0) reader.headSince = sentMs;
     reader.flights.push({ job, moved: false });
@@ -269,14 +264,14 @@ export class ReaderPool {
       const now = this.#options.now();
       // Answers come in batches: seen from here the first one takes the time of all.
       const ranMs = microseconds === undefined ? now - reader.headSince : microseconds / 1000;
-      this.#pace.ran(job.user, ranMs);
+      this.#scheduler.ran(job.user, ranMs, now);
       this.#held.ran(job, ranMs);
       reader.flights.shift();
       reader.aheadMs = reader.flights.length === 0 ? 0 : reader.aheadMs - expectedMs;
       reader.headSince = now;
       if (!intact) {
         this.#options.log.warn('a request left its reader in another state; it is replaced');
-        this.#replace(reader);
+        this.#replace(reader, job.user);
       }
       if (this.#waiting > 0) this.#dispatch();
     });
@@ -289,14 +284,14 @@ export class ReaderPool {
     for (const reader of this.#readers) {
       const { job: head, moved } = reader.flights[0] ?? {};
       if (head === undefined || now - reader.headSince <= slowMs) continue;
-      this.#pace.ran(head.user, now - reader.headSince);
+      this.#scheduler.ran(head.user, now - reader.headSince, now);
       this.#moveThoseBehind(reader);
       const end = endOf(reader, head, now, this.#options.residentBytes);
       if (end === undefined) continue;
       this.killed += 1;
       if (!moved) head.fail(end);
       this.#options.log.warn({ pid: reader.process.pid, why: end.message }, 'a reader is killed');
-      this.#replace(reader);
+      this.#replace(reader, head.user);
     }
     if (this.#waiting === 0) return;
     // Whoever is refused may ask anew at once.
@@ -313,10 +308,13 @@ export class ReaderPool {
     }
   }
 
-  /** Ends a reader; what it had not answered goes to another one. */
-  #replace(reader: PooledReader): void {
-    this.#readers.delete(reader);
+  /** Kills a reader and queues its jobs again. `culprit` is the user whose job is the cause. */
+  #replace(reader: PooledReader, culprit?: string): void {
+    const wasPooled = this.#readers.delete(reader);
     reader.process.kill();
+    if (wasPooled && culprit !== undefined) {
+      this.#scheduler.destroyed(culprit, this.#start(), this.#options.now());
+    }
     this.#enqueueAgain(reader);
     this.#dispatch();
   }
@@ -328,8 +326,8 @@ export class ReaderPool {
     }
   }
 
-  #start(spawned?: Child): void {
-    if (this.#closed) return;
+  #start(spawned?: Child): PooledReader | undefined {
+    if (this.#closed) return undefined;
     const { folder, log, doubleQuotedStrings = false } = this.#options;
     const process = startReaderProcess(
       { folder, doubleQuotedStrings },
@@ -346,18 +344,18 @@ export class ReaderPool {
         onEnded: (reason) => {
           if (this.#closed || !this.#readers.has(reader)) return;
           log.warn({ pid: process.pid, reason }, 'a reader ended by itself');
-          this.#readers.delete(reader);
           // Whatever ended it may end the next one too: its first request is not tried again.
           const ended = `the reader of this request ended${reason === '' ? '' : `: ${reason}`}`;
-          reader.flights.shift()?.job.fail(refusal('storage_failed', ended));
-          this.#enqueueAgain(reader);
-          this.#dispatch();
+          const job = reader.flights.shift()?.job;
+          this.#replace(reader, job?.user);
+          job?.fail(refusal('storage_failed', ended));
         },
       },
       spawned,
     );
     const reader = pooled(process);
     this.#readers.add(reader);
+    return reader;
   }
 
   #failWaiting(why: BackendRefusal): void {

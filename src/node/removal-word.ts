@@ -1,64 +1,52 @@
-// What a removed node hears of its removal: the peers refuse it with a word of their own. One peer
-// alone is not believed (it may lag, or lie); when most of the others say so, it is true. One alone
-// is believed when it says that the cluster was recovered without this node: two clusters would be
-// worse than one node that stands still for a lie. The same word about another node, with which
-// this one cuts it off, is none of its business.
+// Decides from the refusals of voters whether this node has been removed. A removal needs a
+// majority of the other voters. One voter is enough to report a recovery that excluded this node,
+// because it may be the only survivor, and the excluded nodes must not form a second cluster.
 import type { NodeName } from '#identity/node-name.ts';
 import { recoveredSentence, removedSentence } from './members.ts';
 
-/** What the alarm of a removed node says. */
-export const removedAdvice =
-  'the other members removed this node from the cluster: it serves no more; stop it, and to bring the machine back join anew with an empty folder';
-
-/** Counts the peers that say that this node was removed. */
 export class RemovalWord {
-  readonly #saidBy = new Set<NodeName>();
-  readonly #sentence: string;
-  readonly #recoveredSentence: string;
-  readonly #othersCount: () => number;
-  readonly #onRemoved: () => void;
-  #removed = false;
-  #leftBehind = false;
+  readonly #self: NodeName;
+  readonly #otherVoters: () => number;
+  readonly #removedBy = new Set<NodeName>();
+  readonly #recoveredBy = new Set<NodeName>();
 
-  /** `othersCount`: how many other members this node knows; `onRemoved` is called once. */
-  constructor(self: NodeName, othersCount: () => number, onRemoved: () => void) {
-    this.#sentence = removedSentence(self);
-    this.#recoveredSentence = recoveredSentence(self);
-    this.#othersCount = othersCount;
-    this.#onRemoved = onRemoved;
+  /** @param otherVoters how many voters this node knows besides itself */
+  constructor(self: NodeName, otherVoters: () => number) {
+    this.#self = self;
+    this.#otherVoters = otherVoters;
   }
 
-  /** Whether most of the others said so: this node must not campaign any more. */
+  /** Whether this node must stop serving and campaigning. */
   get removed(): boolean {
-    return this.#removed;
+    const { size } = this.#removedBy;
+    return this.leftBehind || (size > 0 && size * 2 > this.#otherVoters());
   }
 
-  /**
-   * Whether the cluster was recovered without this node: it must not hear the others who were left
-   * out either, or they would go on as a second cluster.
-   */
+  /** Whether a recovery excluded this node. It must then ignore the other excluded nodes too. */
   get leftBehind(): boolean {
-    return this.#leftBehind;
+    return this.#recoveredBy.size > 0;
   }
 
-  /**
-   * Whether the core feels the time go by: without it nobody campaigns, but who leads would not
-   * notice that nobody follows any more, and would keep its office.
-   */
+  /** The text of the alarm. A peer can lie, so it advises nothing that destroys data. */
+  get advice(): string {
+    const names = [...new Set([...this.#recoveredBy, ...this.#removedBy])].sort().join(', ');
+    return `the other members removed this node from the cluster, according to ${names}. It has stopped serving and campaigning. Keep its data until "stockade nodes" on the other nodes confirms the removal.`;
+  }
+
+  /** Whether Raft gets ticks. A removed leader needs them to notice that it has no quorum. */
   feelsTime(leads: boolean): boolean {
-    return leads || !this.#removed;
+    return leads || !this.removed;
   }
 
-  /** A peer is up, or not for this reason. */
-  heard(peer: NodeName, up: boolean, reason: string): void {
-    if (up) this.#saidBy.delete(peer);
-    else if (reason.includes(this.#sentence)) this.#saidBy.add(peer);
-    // A recovered cluster may be one node: most of the others are those that were lost with this
-    // one.
-    const recovered = !up && reason.includes(this.#recoveredSentence);
-    this.#leftBehind ||= recovered;
-    if (this.#removed || (!recovered && this.#saidBy.size * 2 <= this.#othersCount())) return;
-    this.#removed = true;
-    this.#onRemoved();
+  /** A voter refused a connection from this node. */
+  refused(voter: NodeName, reason: string): void {
+    const [sentence] = reason.split(';');
+    if (sentence === removedSentence(this.#self)) this.#removedBy.add(voter);
+    if (sentence === recoveredSentence(this.#self)) this.#recoveredBy.add(voter);
+  }
+
+  accepted(voter: NodeName): void {
+    this.#removedBy.delete(voter);
+    this.#recoveredBy.delete(voter);
   }
 }

@@ -206,6 +206,13 @@ export const settings: readonly Setting[] = [
     meaning:
       'A node that stops is removed from the cluster for good: for machines that do not come back.',
   },
+  {
+    key: 'cluster.replicaWrites',
+    kind: 'flag',
+    standard: 'true',
+    meaning:
+      'Accept writes that read replicas forward. Set it to false on every voter to make the key of a replica read-only.',
+  },
   reapAfter('cluster.reap.voter', 'A voter', ', while three voters or more are left'),
   reapAfter('cluster.reap.readReplica', 'A read replica', ''),
   path('auth.file', 'The auth file: users, bcrypt hashes, permissions (mode 0600).'),

@@ -3,6 +3,7 @@
 //
 // Frame: [length u32 LE, of what follows][kind u8][request u32 LE][payload]. `kind` names the
 // message in the seam's method table; `request` ties a reply to its call, 0 where none is due.
+import { InvariantError } from '#invariant.ts';
 
 /**
  * One message as it arrived; `payload` is a part of what arrived with it: copy what is kept for
@@ -38,6 +39,8 @@ export interface LinkOptions {
    * much, and no idle core would begin with half of it meanwhile.
    */
   readonly gathers?: boolean;
+  /** For a socket that any program may open: a frame whose handler throws closes the link. */
+  readonly closesOnError?: boolean;
   readonly onFrame: (frame: Frame) => void;
   /** All frames of one chunk were handed over: the place to answer in batches. */
   readonly onBatchEnd?: () => void;
@@ -79,7 +82,14 @@ export class Link {
   constructor(stream: ByteStream, options: LinkOptions) {
     this.#stream = stream;
     this.#options = options;
-    stream.on('data', (chunk) => this.#receive(chunk));
+    stream.on('data', (chunk) => {
+      try {
+        this.#receive(chunk);
+      } catch (error) {
+        if (options.closesOnError !== true || error instanceof InvariantError) throw error;
+        this.close();
+      }
+    });
     stream.on('error', (error) => this.#end(error));
     stream.on('close', () => this.#end(undefined));
     stream.on('drain', () => {

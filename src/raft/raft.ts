@@ -88,6 +88,8 @@ export interface Raft {
   /** The configuration in force: the latest in the log, committed or not (4.1). */
   readonly membership: Membership;
   readonly lastIndex: LogIndex;
+  /** The term of the last entry; 0 for an empty log. */
+  readonly lastTerm: Term;
   /** Known to be committed; what may be applied is Ready.commitIndex. */
   readonly commitIndex: LogIndex;
   /** Empty unless this node leads. */
@@ -167,6 +169,9 @@ export const createRaft = (options: RaftOptions, start: RaftStart): Raft => {
     },
     get lastIndex() {
       return state.log.lastIndex;
+    },
+    get lastTerm() {
+      return state.log.lastTerm;
     },
     get commitIndex() {
       return state.commitIndex;

@@ -7,6 +7,7 @@ import { identifyPeer } from '#tls/peer-identity.ts';
 import { peerDialOptions } from '#tls/tls-options.ts';
 import { dialTimeoutMs } from './bounds.ts';
 import type { ConnectionKind } from './frame-kind.ts';
+import { priorityName } from './handshake-queue.ts';
 import { addressesOf, hostPortFrom } from './peer-address.ts';
 import { type ConnectionOwner, PeerConnection } from './peer-connection.ts';
 import { RedialWait } from './redial-wait.ts';
@@ -63,8 +64,15 @@ export class Dialler {
   }
 
   #connect(host: string, port: number): void {
-    const { owner } = this.#options;
-    const socket = connect({ ...peerDialOptions(owner.options.material()), host, port });
+    const { owner, name } = this.#options;
+    const storeId = owner.options.policy.storeIdOf(name);
+    const servername = storeId === undefined ? '' : priorityName(storeId);
+    const socket = connect({
+      ...peerDialOptions(owner.options.material()),
+      host,
+      port,
+      servername,
+    });
     this.#socket = socket;
     let why = 'the connection was closed in the handshake';
     const overdue = (): void => {

@@ -32,6 +32,8 @@ export const messageFrameKind = {
   'timeout-now': 23,
 } as const satisfies Record<Message['kind'], number>;
 
+export type FrameName = keyof typeof frameKind | keyof typeof messageFrameKind;
+
 /**
  * Which connection a Raft message travels on. A snapshot message never travels by itself: the
  * receiver makes it from an image that it has checked. One that comes without is refused.

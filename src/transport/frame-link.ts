@@ -186,7 +186,10 @@ export class FrameLink {
         return at;
       }
       const kind = bytes[at + 4] ?? 0;
-      if (!this.#options.onFrame(kind, bytes.subarray(at + headerBytes, end))) return end;
+      if (!this.#options.onFrame(kind, bytes.subarray(at + headerBytes, end))) {
+        this.stop();
+        return end;
+      }
       at = end;
     }
     return at;

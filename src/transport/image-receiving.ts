@@ -16,7 +16,7 @@ import type {
 /** See the head of this file. */
 export class ImageReceiving implements ImageFrames, IncomingImage {
   readonly #connection: PeerConnection;
-  readonly #options: Pick<TransportOptions, 'onImage' | 'monotonicMs'>;
+  readonly #options: Pick<TransportOptions, 'onImage' | 'policy' | 'monotonicMs'>;
   #sinceMs: number;
   #image: ImageAnnouncement | undefined;
   #taker: ImageTaker | undefined;
@@ -27,7 +27,7 @@ export class ImageReceiving implements ImageFrames, IncomingImage {
 
   constructor(
     connection: PeerConnection,
-    options: Pick<TransportOptions, 'onImage' | 'monotonicMs'>,
+    options: Pick<TransportOptions, 'onImage' | 'policy' | 'monotonicMs'>,
   ) {
     this.#connection = connection;
     this.#options = options;
@@ -81,9 +81,14 @@ export class ImageReceiving implements ImageFrames, IncomingImage {
     if (this.#image !== undefined) return 'a second image on one connection';
     const offer = decodeImageOffer(payload);
     if (offer.kind === 'broken') return offer.why;
+    const { proved } = this.#connection;
+    if (!this.#options.policy.allowsMessage(proved, 'imageOffer', offer.value.senderTerm)) {
+      this.refuse('this peer may not transfer a snapshot');
+      return undefined;
+    }
     this.#image = offer.value;
     this.#sinceMs = this.#options.monotonicMs();
-    this.#options.onImage(this.#connection.proved.name, offer.value, this);
+    this.#options.onImage(proved.name, offer.value, this);
     return undefined;
   }
 

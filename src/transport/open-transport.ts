@@ -101,7 +101,7 @@ class OpenTransport implements Transport {
   }
 
   async listen(): Promise<void> {
-    const { listenHost, listenPort, cluster, material, onRefused, monotonicMs } = this.#options;
+    const { listenHost, listenPort, cluster, material, onRefused, storeId, policy } = this.#options;
     try {
       this.#listener = await openPeerListener({
         host: listenHost,
@@ -109,10 +109,10 @@ class OpenTransport implements Transport {
         cluster,
         material,
         onRefused,
-        monotonicMs,
+        storeId,
         onProved: (socket, proved, identified) => {
           const onReady = (connection: PeerConnection): void => {
-            identified();
+            if (policy.isMember(proved)) identified();
             this.#onReady(connection);
           };
           const owner = { ...this.#owner, onReady };

@@ -21,7 +21,13 @@ import {
   silenceMaxMs,
 } from './bounds.ts';
 import { decodeCall, decodeReply, encodeCall, encodeReply } from './call-codec.ts';
-import { type ConnectionKind, connectionOf, frameKind, messageFrameKind } from './frame-kind.ts';
+import {
+  type ConnectionKind,
+  connectionOf,
+  type FrameName,
+  frameKind,
+  messageFrameKind,
+} from './frame-kind.ts';
 import { FrameLink } from './frame-link.ts';
 import { greetedBy } from './greeting.ts';
 import {
@@ -52,6 +58,14 @@ export interface ConnectionOwner {
 /** How much of a frame is its kind. */
 const kindBytes = 1;
 const empty = Buffer.alloc(0);
+
+/** Frames that the policy decides by kind alone. The others are decoded first. */
+const plainFrames = new Map<number, FrameName>(
+  (['alive', 'reply', 'imageChunk', 'imageProgress'] as const).map((name) => [
+    frameKind[name],
+    name,
+  ]),
+);
 
 const frameBytesMaxOf: Readonly<Record<ConnectionKind, number>> = {
   heartbeat: heartbeatFrameBytesMax,
@@ -278,8 +292,16 @@ export class PeerConnection {
   }
 
   #onRefusal(payload: Buffer): void {
+    const { policy } = this.#owner.options;
+    if (!policy.allowsFrame(this.proved, 'refusal')) {
+      this.close('refused by a peer that is not a member');
+      return;
+    }
     const reason = decodeRefusal(payload);
     this.close(reason.kind === 'ok' ? `refused by the peer: ${reason.value}` : reason.why);
+    if (reason.kind === 'ok' && this.dialledFor !== undefined) {
+      policy.onDialRefused(this.proved, reason.value);
+    }
   }
 
   #onGreeting(kind: number, payload: Buffer): void {
@@ -308,6 +330,11 @@ export class PeerConnection {
   }
 
   #onReadyFrame(kind: number, payload: Buffer, peer: PeerIdentity): void {
+    const name = plainFrames.get(kind);
+    if (name !== undefined && !this.#owner.options.policy.allowsFrame(peer, name)) {
+      if (this.#image !== undefined) this.decline('this peer may not transfer a snapshot');
+      return;
+    }
     if (this.#image !== undefined && kind !== frameKind.alive) {
       const why = this.#image.onFrame(kind, payload);
       if (why !== undefined) this.#violation(why);
@@ -338,7 +365,7 @@ export class PeerConnection {
       this.refuse('identity_mismatch');
     } else if (connectionOf[messageKind] !== this.kind) {
       this.#violation(`${messageKind} on a connection for ${this.kind}`);
-    } else {
+    } else if (this.#owner.options.policy.allowsMessage(peer, messageKind, message.value.term)) {
       this.#arrived.push(message.value);
     }
   }
@@ -358,8 +385,9 @@ export class PeerConnection {
       return;
     }
     const { id, method, payload: question } = call.value;
-    if (this.#repliesOwed >= outstandingCallsMax) {
-      this.#link.send(frameKind.reply, encodeReply(id, 'declined', empty));
+    const { policy } = this.#owner.options;
+    if (this.#repliesOwed >= outstandingCallsMax || !policy.allowsCall(peer, method)) {
+      this.#reply(id, 'declined');
       return;
     }
     this.#repliesOwed += 1;

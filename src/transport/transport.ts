@@ -8,6 +8,7 @@ import type { Message } from '#raft/message.ts';
 import type { CertificateMarks } from '#tls/deny-list.ts';
 import type { ProvedNode } from '#tls/peer-identity.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
+import type { FrameName } from './frame-kind.ts';
 
 /** Who is at the other end of a link: proved by its certificate, completed by its hello. */
 export interface PeerIdentity {
@@ -36,6 +37,23 @@ export type Admission =
   | { readonly kind: 'heard' }
   /** Told why, then disconnected: denied, tombstoned, another key or another disk than recorded. */
   | { readonly kind: 'refused'; readonly reason: string };
+
+/** What the TLS handshake proves about a peer. */
+export type PeerKey = Pick<PeerIdentity, 'name' | 'keyPin'>;
+
+/** Decides what a connected peer may send. The transport drops the rest and declines such calls. */
+export interface PeerPolicy {
+  allowsFrame(peer: PeerKey, frame: FrameName): boolean;
+  allowsCall(peer: PeerKey, method: number): boolean;
+  /** For the frames that carry the sender's term. */
+  allowsMessage(peer: PeerKey, frame: Message['kind'] | 'imageOffer', term: number): boolean;
+  /** The connections of other peers count as unauthenticated, and may be evicted. */
+  isMember(peer: PeerKey): boolean;
+  /** A member's store id, which is the secret for the priority lane of its peer port. */
+  storeIdOf(name: NodeName): string | undefined;
+  /** A peer refused a connection that this node dialled, and its refusal frame was allowed. */
+  onDialRefused(peer: PeerKey, reason: string): void;
+}
 
 /** What is said of an image before its bytes. */
 export interface ImageAnnouncement {
@@ -107,6 +125,7 @@ export interface TransportOptions {
    */
   readonly denied: (proved: ProvedNode) => string | undefined;
   readonly admit: (peer: PeerIdentity) => Admission;
+  readonly policy: PeerPolicy;
   /** A node of the cluster wants to meet this one; absent: nobody is met. */
   readonly onMeeting?: (socket: TLSSocket, proved: ProvedNode) => void;
   /** Messages of one chunk, in order; `from` is proved and equals every message's `from`. */

@@ -9,7 +9,7 @@ import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
 import { joinRequestBytesMax } from '#cluster/bounds.ts';
 import { type JoinListener, openJoinListener } from '#cluster/join-listener.ts';
 import { decodeOffer, joinFrame } from '#cluster/join-messages.ts';
-import { requireReachable, showProbe } from '#cluster/reach-back.ts';
+import { probeResponse, requireReachable, showProbe } from '#cluster/reach-back.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom } from '#identity/cluster-id.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
@@ -112,18 +112,19 @@ test('one request a connection: a second one in the same breath is never looked 
   assert.equal(asked, 1);
 });
 
-test('a newcomer is reached back where it shows its probe, and nowhere else', async (t) => {
+test('JOIN-01 a newcomer is reached back where it shows its probe, and nowhere else', async (t) => {
   const probe = Buffer.alloc(16, 3);
   const taken = { host: '127.0.0.1', port: listener.port, what: 'peer port', option: '--x' };
   await assert.rejects(showProbe(taken, probe), { code: 'address_in_use', message: /peer port/ });
 
-  let shown = probe;
+  let shown = probeResponse(probe);
   const server = createServer((socket) => socket.end(shown));
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   t.after(() => server.close());
   const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
   await requireReachable('n2', address, probe);
-  shown = Buffer.from('SSH-2.0');
+  // The greeting of another service, which the applicant has chosen as its probe.
+  shown = probe;
   await assert.rejects(requireReachable('n2', address, probe), {
     code: 'unreachable',
     message: `n2 cannot be reached back at ${address}: something else answers there`,

@@ -98,7 +98,7 @@ const atPeerPort = async (one: LimboCase): Promise<Stop> => {
     },
     onMeeting: (socket) => socket.destroy(),
     onRefused: (_address, reason) => refused.push(reason),
-    monotonicMs: () => performance.now(),
+    storeId: '',
   });
   const socket = dial(one, listener.port, 'stockade-peer/1');
   if (socket !== undefined) await until(one.id, () => proved || refused.length > 0);

@@ -29,6 +29,7 @@ import { nodeId } from '#raft/node-id.ts';
 import { term } from '#raft/term.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { openTransport } from '#transport/open-transport.ts';
+import { allowEverything } from '../transport/nodes.ts';
 import { eventually, stockade } from './cluster.ts';
 import { FormedCluster, type FormedStatus } from './formed-cluster.ts';
 import { claimOf, hostileConnection, hostileKey, signed } from './hostile-newcomer.ts';
@@ -140,7 +141,7 @@ test('a proof that is relayed to another connection proves nothing there', async
   const first = await hostileConnection(token, key, ca);
   const second = await hostileConnection(token, key, ca);
   const request = signed(token, claim, key.keyPin, first.binding);
-  assert.equal(await second.send(request), 'no token of this cluster proves this request for n2');
+  assert.equal(await second.send(request), 'no token of this cluster proves this request');
   // The same request where it was made gets as far as the address that nobody answers at.
   assert.match(await first.send(request), /cannot be reached back at 127.0.0.1:1: ECONNREFUSED/);
 });
@@ -301,7 +302,7 @@ test('a signer that dies before the join leaves nothing behind: a new line for t
   assert.equal(dead.code, 4);
   const second = await cluster.admit(0, ['n3'], ['--read-replica']);
   const void_ = await tryToJoin(first.tokens[0] ?? '');
-  assert.match(void_.stderr, /no token of this cluster proves this request for n3/);
+  assert.match(void_.stderr, /no token of this cluster proves this request/);
   const joining = cluster.join(2, second.tokens[0] ?? '');
   await joining.says(/^n3 is a member: .*n3 \(read-replica\)/m);
   assert.equal(await second.run.ended(), 0);
@@ -370,6 +371,7 @@ test('ID-04 a valid certificate of a name that never joined leads nobody, depose
     material: () => material,
     denied: () => undefined,
     admit: () => ({ kind: 'heard' }),
+    policy: allowEverything,
     onMessages: (_from, messages) => answered.push(...messages),
     onCall: () => undefined,
     onImage: () => undefined,

@@ -14,6 +14,7 @@ import { storeIdFrom } from '#identity/store-id.ts';
 import { adminDeny } from '#node/seams/admin-seam.ts';
 import { openTransport } from '#transport/open-transport.ts';
 import type { Transport } from '#transport/transport.ts';
+import { allowEverything } from '../transport/nodes.ts';
 import { Cluster, eventually, stockade, whenLed } from './cluster.ts';
 import { Running } from './running.ts';
 
@@ -137,6 +138,7 @@ const thiefOfThird = async (heard: string[]): Promise<Transport> => {
     material: () => material,
     denied: () => undefined,
     admit: () => ({ kind: 'heard' }),
+    policy: allowEverything,
     onMessages: () => undefined,
     onCall: () => undefined,
     onImage: (_from, _image, incoming) => incoming.refuse('not wanted'),

@@ -95,7 +95,7 @@ test('DISASTERS: a quorum that is lost for good, and peers.json as rqlite has it
       survivor = startNode(t, n1.config);
       for (const { log } of others) {
         await eventually('it hears that it was left behind', () =>
-          Promise.resolve(log().includes('it campaigns no more')),
+          Promise.resolve(log().includes('stopped serving and campaigning')),
         );
       }
       for (const at of [1, 2]) {

@@ -66,7 +66,7 @@ test('ID-06 a removed node returns with its valid certificate and is refused, le
   );
   const third = new Running(['run', '--config', cluster.file.nodes[2]?.config ?? '']);
   await third.says(/removed_from_cluster: n3 was removed from this cluster/);
-  await third.says(/the other members removed this node from the cluster; it campaigns no more/);
+  await third.says(/the other members removed this node from the cluster, according to n1, n2/);
   const afterwards = await storeOf(1);
   await third.stop();
   assert.equal(afterwards.raft.term, before.raft.term);

@@ -108,7 +108,8 @@ const transfer = (from: number, to: string, ...words: readonly string[]): Promis
   });
 
 test('leadership goes to whom it is given, and never to a read replica', async () => {
-  for (const to of ['n1', 'n2', 'n1']) await transfer(2, to, to);
+  for (const to of ['n1', 'n2', 'n1']) await transfer(1, to, to);
+  assert.match((await asked(2, ['transfer', 'n2'])).stderr, /Run the command on a voter/);
   await transfer(0, 'n2');
   await eventually('the leader refuses', async () => {
     const { code, stderr } = await asked(0, ['transfer', 'r1']);

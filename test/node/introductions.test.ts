@@ -28,6 +28,8 @@ const membersOf = (self: string, names: readonly string[]): Members => {
 test('a node that slept asks the member it knows, and learns of the one that came meanwhile', async () => {
   const slept = membersOf('n1', ['n1', 'n2']);
   const awake = membersOf('n2', ['n1', 'n2', 'n3']);
+  const isIntroduced = (name: string): boolean =>
+    slept.roleOf({ name: nodeNameFrom(name), keyPin: 'key' }) === 'voter';
   let nowMs = 0;
   const base = { monotonicMs: () => nowMs, onTold: () => undefined };
   const answering = new Introductions({
@@ -61,12 +63,12 @@ test('a node that slept asks the member it knows, and learns of the one that cam
     asking.ask();
     asking.ask();
     await until('it is asked', () => asked === 1);
-    assert.equal(slept.isIntroduced('n3'), false);
+    assert.equal(isIntroduced('n3'), false);
     nowMs += 1000;
     asking.ask();
-    await until('n3 is introduced', () => slept.isIntroduced('n3'));
+    await until('n3 is introduced', () => isIntroduced('n3'));
     assert.equal(asked, 2, 'two questions in one breath are one');
-    assert.equal(slept.isIntroduced('n7'), false);
+    assert.equal(isIntroduced('n7'), false);
   } finally {
     await closeAll(nodes);
   }

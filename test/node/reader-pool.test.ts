@@ -11,10 +11,9 @@ import { openWriter } from '#db/open-writer.ts';
 import { createLogger } from '#node/logger.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import { residentBytesOf } from '#node/numbers/process-numbers.ts';
-import { readerFor } from '#node/reader-choice.ts';
-import { endOf } from '#node/reader-end.ts';
 import { type Job, type PooledReader, pooled, waitingMax } from '#node/reader-jobs.ts';
 import { ReaderPool } from '#node/reader-pool.ts';
+import { endOf, ReaderScheduler } from '#node/reader-scheduler.ts';
 import type { ReaderRows } from '#node/seams/reader-seam.ts';
 
 const endless =
@@ -260,15 +259,55 @@ test('a read that was moved, and is begun where it stood, counts as held and is 
   const process = { seam: {} } as PooledReader['process'];
   const idle = { ...pooled(process), ready: true };
   const busy = { ...pooled(process), ready: true, flights: [{ job, moved: true }] };
-  const readers = new Set([busy, idle]);
-  assert.equal(readerFor(readers, 'eve', 2, 100), undefined);
-  assert.equal(readerFor(readers, 'bob', 2, 100), idle);
+  const scheduler = new ReaderScheduler(new Set([busy, idle]), 2);
+  assert.equal(scheduler.readerFor('eve', 100), undefined);
+  assert.equal(scheduler.readerFor('bob', 100), idle);
   const isEnded = (reader: PooledReader, now: number) => endOf(reader, job, now, () => 0)?.code;
   const alone = { ...busy, flights: [{ job, moved: false }] };
   assert.deepEqual(
     [isEnded(busy, 250), isEnded(busy, 251), isEnded(alone, 251)],
     [undefined, 'timeout', undefined],
   );
+});
+
+for (const how of ['timeout', 'killed']) {
+  test(`READ-01 a user whose reads end as ${how} never leaves others without a running reader`, async (t) => {
+    const pool = openPool(t, 2);
+    await ask(pool, 'eve', 'SELECT 1');
+    const first = ask(pool, 'eve', endless, patienceMs, 'first');
+    // The second reader starts for this read.
+    await ask(pool, 'bob', 'SELECT 1');
+    const [, spare = 0] = pool.pids();
+    pool.cancel('first');
+    await first;
+    sent = 0;
+    const next = ask(pool, 'eve', endless, how === 'timeout' ? 1 : patienceMs, 'next');
+    assert.equal(sent, 0, 'it waits for the replacement of the reader that it destroyed');
+    if (how === 'killed') pool.cancel('next');
+    assert.equal(rowsOf(await next), how);
+    assert.ok(pool.pids().includes(spare));
+    while (pool.killed < 3) {
+      const attack = [1, 2, 3, 4].map(() => ask(pool, 'eve', endless, 50, 'attack'));
+      if (how === 'killed') pool.cancel('attack');
+      await Promise.all(attack);
+      sent = 0;
+      const honest = ask(pool, 'bob', 'SELECT 1');
+      assert.equal(sent, 1, 'a running reader takes it at once');
+      assert.equal(rowsOf(await honest), one);
+    }
+  });
+}
+
+test('READ-01 a user that keeps destroying readers waits, but only while others compete', () => {
+  const ready = () => ({ ...pooled({ seam: {} } as PooledReader['process']), ready: true });
+  const scheduler = new ReaderScheduler(new Set([ready(), ready()]), 2);
+  for (let kills = 0; kills < 10; kills++) scheduler.destroyed('eve', undefined, 0);
+  assert.ok(scheduler.readerFor('eve', 0), 'it is the only user');
+  for (const user of ['bob', 'eve']) scheduler.ran(user, 1, 0);
+  for (const user of ['bob', 'eve']) scheduler.destroyed(user, undefined, 0);
+  assert.ok(scheduler.readerFor('bob', 0), 'one timeout is tolerated');
+  assert.equal(scheduler.readerFor('eve', 3999), undefined);
+  assert.ok(scheduler.readerFor('eve', 4000));
 });
 
 test('SQLD-13 a read that takes more than a gigabyte is killed', async (t) => {

@@ -2,61 +2,37 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { nodeNameFrom } from '#identity/node-name.ts';
+import { recoveredSentence, removedSentence } from '#node/members.ts';
 import { RemovalWord } from '#node/removal-word.ts';
 
-test('a node believes its removal when most of the others say so, not before', () => {
-  let told = 0;
-  const word = new RemovalWord(
-    nodeNameFrom('n4'),
-    () => 3,
-    () => {
-      told += 1;
-    },
-  );
-  const [a, b, c] = ['a', 'b', 'c'].map(nodeNameFrom);
-  assert.ok(a !== undefined && b !== undefined && c !== undefined);
-  const reason = 'refused by the peer: removed_from_cluster: n4 was removed from this cluster';
-  word.heard(a, false, reason);
-  word.heard(a, false, reason);
-  word.heard(b, false, 'the connection was closed');
+const self = nodeNameFrom('n1');
+const [a, b, c] = [nodeNameFrom('a'), nodeNameFrom('b'), nodeNameFrom('c')];
+
+test('a node believes its removal when a majority of the other voters report it', () => {
+  const word = new RemovalWord(self, () => 3);
+  const reason = `${removedSentence(self)}; advice`;
+  word.refused(a, reason);
+  word.refused(a, reason);
+  word.refused(b, 'certificate_expired');
   assert.equal(word.removed, false);
-  word.heard(a, true, 'connected');
-  word.heard(b, false, reason);
-  assert.equal(word.removed, false);
-  assert.equal(word.feelsTime(false), true);
-  word.heard(c, false, reason);
-  assert.equal(word.removed, true);
-  assert.equal(word.leftBehind, false);
+  word.accepted(a);
+  word.refused(b, reason);
+  assert.deepEqual([word.removed, word.feelsTime(false)], [false, true]);
+  word.refused(c, reason);
+  assert.deepEqual([word.removed, word.leftBehind], [true, false]);
   assert.equal(word.feelsTime(false), false, 'it does not campaign');
-  assert.equal(word.feelsTime(true), true, 'who leads finds out that nobody follows');
-  word.heard(a, false, reason);
-  assert.equal(told, 1);
+  assert.equal(word.feelsTime(true), true, 'a leader notices the loss of its quorum');
 });
 
-test('a node that cuts off a removed one does not take that for its own removal', () => {
-  const word = new RemovalWord(
-    nodeNameFrom('n1'),
-    () => 1,
-    () => assert.fail('it was not removed'),
-  );
-  const reason = 'removed_from_cluster: n3 was removed from this cluster; join anew';
-  word.heard(nodeNameFrom('n3'), false, reason);
+test('a refusal that names another node is ignored', () => {
+  const word = new RemovalWord(self, () => 1);
+  word.refused(a, removedSentence(nodeNameFrom('n10')));
+  word.refused(a, recoveredSentence(nodeNameFrom('n10')));
   assert.equal(word.removed, false);
 });
 
-test('one peer is believed that says the cluster was recovered without this node', () => {
-  let told = 0;
-  const word = new RemovalWord(
-    nodeNameFrom('n2'),
-    () => 2,
-    () => {
-      told += 1;
-    },
-  );
-  word.heard(nodeNameFrom('n1'), false, 'recovered_without: this cluster was recovered without n3');
-  assert.deepEqual([word.removed, word.leftBehind], [false, false], 'that is about another node');
-  word.heard(nodeNameFrom('n1'), false, 'recovered_without: this cluster was recovered without n2');
+test('one voter is enough to report a recovery without this node', () => {
+  const word = new RemovalWord(self, () => 2);
+  word.refused(a, recoveredSentence(self));
   assert.deepEqual([word.removed, word.leftBehind], [true, true]);
-  word.heard(nodeNameFrom('n1'), false, 'recovered_without: this cluster was recovered without n2');
-  assert.equal(told, 1);
 });

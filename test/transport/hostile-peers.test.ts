@@ -1,13 +1,13 @@
 // Nodes with a certificate that is in order and with words that are not: what they say counts for
 // nothing, and they are cut off, told why where that is no secret.
 import assert from 'node:assert/strict';
-import { connect } from 'node:net';
 import { test } from 'node:test';
 import type { StoreId } from '#identity/store-id.ts';
 import { aliveAfterMs, silenceMaxMs } from '#transport/bounds.ts';
 import { encodeCall } from '#transport/call-codec.ts';
 import { frameKind, messageFrameKind } from '#transport/frame-kind.ts';
 import { frameOf } from '#transport/frame-link.ts';
+import { authenticatingMax } from '#transport/handshake-queue.ts';
 import { decodeHello, encodeHello } from '#transport/hello-codec.ts';
 import { encodeMessage } from '#transport/message-codec.ts';
 import type { TransportOptions } from '#transport/transport.ts';
@@ -230,61 +230,19 @@ test('ID-03 what a former connection, or a former run, still brings is not heard
     );
   }));
 
-test('DOS-06 one address gets so many connections in a second, and more in the next', async () => {
-  let nowMs = 0;
-  await withNode(
-    async (node) => {
-      const knock = async (): Promise<void> => {
-        const socket = connect(node.transport.port, '127.0.0.1');
-        socket.on('error', () => undefined);
-        await new Promise((resolve) => {
-          socket.on('close', resolve);
-          socket.end('no TLS');
-        });
-      };
-      for (let count = 0; count < 103; count++) await knock();
-      await until('all are told', () => node.refused.length === 103);
-      const tooFast = node.refused.filter((reason) => reason.includes('in one second'));
-      assert.equal(tooFast.length, 3);
-      nowMs = 1000;
-      await linkedAs('n2', node);
-    },
-    { monotonicMs: () => nowMs },
-  );
-});
-
-test('DOS-05 one address gets so many connections before it says who it is; known peers stay', async () => {
-  // However long the handshakes take, nobody is late with a hello.
-  let nowMs = 0;
-  await withNode(
-    async (node) => {
-      const known = await linkedAs('n2', node, { connection: 'heartbeat' });
-      const material = materialOf('n3');
-      const strangers: FakePeer[] = [];
-      // One after the other: so many handshakes at once would take a slow machine too long.
-      while (strangers.length < 70) {
-        strangers.push(await dialAs('n3', node, {}, material));
-        known.sendFrame(frameKind.alive, Buffer.alloc(0));
-      }
-      await until('those beyond 64 are closed', () => node.refused.length === 6);
-      assert.equal(strangers.filter(({ closed }) => closed).length, 6);
-      assert.match(node.refused[0] ?? '', /too many connections/);
-      known.sendFrame(messageFrameKind.heartbeat, encodeMessage(heartbeat('n2', 'n1')));
-      await until('the known peer is heard', () => node.messages.length === 1);
-      for (const { socket } of strangers) socket.destroy();
-      // Their places are free again as soon as the node has seen their ends.
-      let late: FakePeer | undefined;
-      for (let tries = 0; late?.closed !== false && tries < 1000; tries++) {
-        nowMs += 1000;
-        late = await dialAs('n3', node);
-      }
-      late?.sendHello();
-      await late?.frame(frameKind.hello);
-      assert.equal(late?.closed, false);
-    },
-    { monotonicMs: () => nowMs },
-  );
-});
+test('DOS-05 PEER-06 connections without a hello are evicted oldest first; known and new peers are served', () =>
+  withNode(async (node) => {
+    const known = await linkedAs('n2', node, { connection: 'heartbeat' });
+    const material = materialOf('n3');
+    const idle: FakePeer[] = [];
+    while (idle.length < authenticatingMax + 6) idle.push(await dialAs('n3', node, {}, material));
+    await until('the oldest are closed', () => idle.slice(0, 6).every(({ closed }) => closed));
+    assert.equal(idle.filter(({ closed }) => closed).length, 6);
+    assert.match(node.refused[0] ?? '', /too many unauthenticated connections/);
+    known.sendFrame(messageFrameKind.heartbeat, encodeMessage(heartbeat('n2', 'n1')));
+    await until('the known peer is heard', () => node.messages.length === 1);
+    await linkedAs('n4', node);
+  }, still));
 
 test('FRM-04 a frame that is never completed closes the connection', async () => {
   let nowMs = 0;

@@ -12,7 +12,7 @@ import { nodeId } from '#raft/node-id.ts';
 import { term } from '#raft/term.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { openTransport } from '#transport/open-transport.ts';
-import type { CallReply, Transport, TransportOptions } from '#transport/transport.ts';
+import type { CallReply, PeerPolicy, Transport, TransportOptions } from '#transport/transport.ts';
 
 export const cluster = clusterIdFrom('0123456789abcdef0123456789abcdef');
 export const peerCa = createAuthority({ kind: 'peer', cluster });
@@ -38,6 +38,15 @@ export interface TestNode {
   readonly address: string;
 }
 
+export const allowEverything: PeerPolicy = {
+  allowsFrame: () => true,
+  allowsCall: () => true,
+  allowsMessage: () => true,
+  isMember: () => true,
+  storeIdOf,
+  onDialRefused: () => undefined,
+};
+
 /** A transport that records; a call is answered with its payload, reversed. */
 export const openNode = async (
   name: string,
@@ -58,6 +67,7 @@ export const openNode = async (
     material: () => material,
     denied: () => undefined,
     admit: () => ({ kind: 'heard' }),
+    policy: allowEverything,
     onMessages: (_from, arrived) => messages.push(...arrived),
     onCall: (_from, _method, payload, reply) => reply(Buffer.from(payload).reverse()),
     onImage: (_from, _image, incoming) => incoming.refuse('not wanted'),

@@ -12,6 +12,7 @@ import { admitNewcomers } from './admit-newcomers.ts';
 import { admittingPlace } from './admitting-place.ts';
 import { openAuthority } from './authority.ts';
 import { admitCarried } from './carried-admit.ts';
+import { hostsOption, namedHosts } from './certified-hosts.ts';
 import { durationMsFrom } from './duration.ts';
 import { confirmOption, dataOption, ttlOption } from './options.ts';
 import { passphraseFrom, passphraseOption } from './passphrase.ts';
@@ -34,6 +35,7 @@ const run = async (input: CommandInput): Promise<number> => {
     data: place.data,
     authority: openAuthority(authority),
     names,
+    hosts: namedHosts(input),
     readReplica: input.on('read-replica'),
     ttlMs: durationMsFrom('ttl', input.text('ttl'), tokenTtlMsMin, tokenTtlMsMax),
     confirm: input.on('confirm'),
@@ -66,6 +68,7 @@ export const admitCommand: Command = {
       standard: 'false',
       meaning: 'they get the data and never vote',
     },
+    hostsOption,
     passphraseOption,
     ttlOption,
     confirmOption,

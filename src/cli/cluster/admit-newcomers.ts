@@ -20,6 +20,7 @@ import {
 } from '#node/seams/admin-seam.ts';
 import { type AdminClient, openAdminClient } from './admin-client.ts';
 import { authorityPin, requireKeys, requireSettled, signNewcomer } from './authority.ts';
+import { certifiedHosts } from './certified-hosts.ts';
 import { confirmed } from './confirmed.ts';
 import type { Passphrase } from './passphrase.ts';
 
@@ -32,6 +33,8 @@ export interface Admittance {
   readonly data: string;
   readonly authority: AuthorityFolder;
   readonly names: readonly NodeName[];
+  /** Hosts that the operator named for their certificates. */
+  readonly hosts: readonly string[];
   readonly readReplica: boolean;
   readonly ttlMs: number;
   /** Asks the person at the terminal to compare words before each signature. */
@@ -157,11 +160,11 @@ class Signer {
   }
 
   /** Answers over this line. */
-  serve({ seam }: AdminClient): void {
-    seam.serve(signCertificates, (wanted, reply) => {
+  serve(client: AdminClient): void {
+    client.seam.serve(signCertificates, (wanted, reply) => {
       this.#turn = this.#turn.then(async () => {
         try {
-          reply({ kind: 'done', value: await this.#sign(wanted) });
+          reply({ kind: 'done', value: await this.#sign(wanted, client) });
         } catch (error) {
           if (!(error instanceof CodedError)) throw error;
           say(`${wanted.name} from ${wanted.from} is refused: ${error.message}`);
@@ -172,13 +175,15 @@ class Signer {
     });
   }
 
-  async #sign(wanted: SignRequest): Promise<SignedCertificates> {
+  async #sign(wanted: SignRequest, client: AdminClient): Promise<SignedCertificates> {
     const { names, authority, confirm, passphrase } = this.#options;
     if (!names.some((name) => name === wanted.name)) {
       throw new CodedError('permission_denied', `nobody here signs for ${wanted.name}`);
     }
-    say(`${wanted.name} asks to join from ${wanted.from}, as ${wanted.hosts.join(', ')}`);
+    const { members } = await client.ask(adminStatus, undefined);
+    const hosts = certifiedHosts(wanted, { named: this.#options.hosts, wasReached: true, members });
+    say(`${wanted.name} asks to join from ${wanted.from}, as ${hosts.join(', ')}`);
     if (confirm) await confirmed(wanted);
-    return signNewcomer(authority, wanted, passphrase);
+    return signNewcomer(authority, wanted, hosts, passphrase);
   }
 }

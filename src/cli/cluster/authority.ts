@@ -20,6 +20,7 @@ import { keyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { CodedError } from '#errors.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import type { SignedCertificates, SignRequest } from '#node/seams/admin-seam.ts';
+import { loopbackHosts } from './certified-hosts.ts';
 
 /** This machine, as the certificate tool wants it. */
 export const authorityMachine: Machine = {
@@ -90,18 +91,19 @@ const refused = (name: string, why: string): CodedError =>
   });
 
 /**
- * Signs for a newcomer. Of its requests only the public keys are taken: name and hosts are what the
- * node checked, everything else is the profile's.
+ * Signs for a newcomer. Of its requests only the public keys are taken: the hosts come from
+ * `certifiedHosts`, everything else is the profile's.
  *
  * @throws CodedError `certificate_invalid` when a request asks for more than it may
  */
 export const signNewcomer = (
   folder: AuthorityFolder,
-  wanted: SignRequest,
+  wanted: Pick<SignRequest, 'name' | 'peerRequest' | 'httpsRequest' | 'keyPin'>,
+  hosts: readonly string[],
   passphrase = noPassphrase,
 ): SignedCertificates => {
   const node = { kind: 'node', name: nodeNameFrom(wanted.name) } as const;
-  const https = { kind: 'https', name: wanted.hosts[0] ?? '' } as const;
+  const https = { kind: 'https', name: hosts[0] ?? '' } as const;
   const peer = judgeRequest(wanted.peerRequest, node, folder.cluster);
   if (peer.kind === 'refused') throw refused(wanted.name, peer.why);
   if (peer.keyPin !== wanted.keyPin) {
@@ -112,11 +114,11 @@ export const signNewcomer = (
   const wish = { validDays: undefined, passphrase };
   const issued = issueFor(
     node,
-    { ...wish, hosts: wanted.hosts, publicKey: peer.publicKey },
+    { ...wish, hosts, publicKey: peer.publicKey },
     folder,
     authorityMachine,
   );
-  const httpsHosts = [...new Set([...wanted.hosts, '127.0.0.1', 'localhost'])];
+  const httpsHosts = [...new Set([...hosts, ...loopbackHosts])];
   const issuedApi = issueFor(
     https,
     { ...wish, hosts: httpsHosts, publicKey: api.publicKey },

@@ -1,8 +1,8 @@
 // `stockade admit --request`: lets a newcomer in whose request was carried here, and writes the
 // file to carry back. Signs with the CA keys beside it, or takes certificates that were signed
 // elsewhere.
+
 import { join, resolve } from 'node:path';
-import type { AuthorityFolder } from '#certs-tool/ca/directory.ts';
 import { judgeRequest } from '#certs-tool/pki/csr.ts';
 import { keyPinOf } from '#certs-tool/x509/key-pair.ts';
 import type { CommandInput } from '#cli/command.ts';
@@ -28,10 +28,9 @@ import {
   adminStatus,
   type SignedCertificates,
 } from '#node/seams/admin-seam.ts';
-
-import { hostPortFrom } from '#transport/peer-address.ts';
 import { openAdminClient } from './admin-client.ts';
 import { openAuthority, requireSettled, requireSettledTrust, signNewcomer } from './authority.ts';
+import { certifiedHosts, namedHosts } from './certified-hosts.ts';
 import { confirmed } from './confirmed.ts';
 import { keyWordsOf } from './key-words.ts';
 import type { Passphrase } from './passphrase.ts';
@@ -103,7 +102,14 @@ const signerFor = (input: CommandInput, path: string, passphrase: Passphrase | u
   }
   const authority = openAuthority(path);
   requireSettled(authority);
-  return (request, keyPin) => signHere(request, keyPin, authority, passphrase);
+  return (request, keyPin) => {
+    const hosts = certifiedHosts(request, {
+      named: namedHosts(input),
+      wasReached: false,
+      members: [],
+    });
+    return signNewcomer(authority, { ...request, keyPin }, hosts, passphrase);
+  };
 };
 
 /** Nothing is overwritten but what an earlier run made for the same newcomer. */
@@ -142,23 +148,6 @@ const pinOf = (certificate: string): string => {
   } catch {
     return 'none: it cannot be read';
   }
-};
-
-const signHere = (
-  { name, peerRequest, httpsRequest, peerAddress, apiUrl }: CarriedRequest,
-  keyPin: string,
-  authority: AuthorityFolder,
-  passphrase: Passphrase | undefined,
-): SignedCertificates => {
-  const hosts = [peerAddress, apiUrl.replace(/^https:\/\//, '')].map((address) => {
-    const place = hostPortFrom(address);
-    if (place !== undefined) return place.host;
-    throw new CodedError('bad_request', `${JSON.stringify(address)} is no address`, {
-      hint: 'Make the request anew with `stockade join --prepare`.',
-    });
-  });
-  const wanted = { name, peerRequest, httpsRequest, keyPin, hosts: [...new Set(hosts)] };
-  return signNewcomer(authority, { ...wanted, from: 'a file' }, passphrase);
 };
 
 /** What `stockade-certs sign` made elsewhere. */

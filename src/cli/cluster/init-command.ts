@@ -13,6 +13,7 @@ import { cryptoRandom } from '#io/random.ts';
 import { admitNewcomers } from './admit-newcomers.ts';
 import { openAuthority } from './authority.ts';
 import { startBeside, stayBeside, stopBeside, untilNode } from './beside-node.ts';
+import { hostsOption, namedHosts } from './certified-hosts.ts';
 import { durationMsFrom } from './duration.ts';
 import { requireFreeFolder } from './free-folder.ts';
 import { type NodeFolder, nodeFolder } from './node-folder.ts';
@@ -32,6 +33,7 @@ const run = async (input: CommandInput): Promise<number> => {
   const name = typedName(required(input, 'name', initCommand.example));
   const host = required(input, 'advertise', initCommand.example);
   const names = namesFrom(input.text('admit'), name);
+  const hosts = namedHosts(input);
   const ttlMs = durationMsFrom('ttl', input.text('ttl'), tokenTtlMsMin, tokenTtlMsMax);
   const places = placesOf(host, input.whole('http-port'), input.whole('peer-port'));
   const folder = nodeFolder(resolve(input.text('data')));
@@ -51,6 +53,7 @@ const run = async (input: CommandInput): Promise<number> => {
   }
   return startAndAdmit(name, folder, {
     names,
+    hosts,
     ttlMs,
     confirm: input.on('confirm'),
     passphrase,
@@ -68,6 +71,7 @@ const namesFrom = (text: string, own: NodeName): readonly NodeName[] => {
 
 interface Admitted {
   readonly names: readonly NodeName[];
+  readonly hosts: readonly string[];
   readonly ttlMs: number;
   readonly confirm: boolean;
   readonly passphrase: Passphrase | undefined;
@@ -77,7 +81,7 @@ interface Admitted {
 const startAndAdmit = async (
   name: NodeName,
   folder: NodeFolder,
-  { names, ttlMs, confirm, passphrase, url }: Admitted,
+  { names, hosts, ttlMs, confirm, passphrase, url }: Admitted,
 ): Promise<number> => {
   const stop = stopRequest();
   const node = startBeside(name, folder);
@@ -90,6 +94,7 @@ const startAndAdmit = async (
       data: folder.data,
       authority,
       names,
+      hosts,
       readReplica: false,
       ttlMs,
       confirm,
@@ -142,6 +147,7 @@ export const initCommand: Command = {
       standard: 'false',
       meaning: 'enforce foreign keys in this cluster, for good',
     },
+    hostsOption,
     passphraseOption,
     ttlOption,
     confirmOption,

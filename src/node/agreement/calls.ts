@@ -156,6 +156,10 @@ export const answerCall = <Request, Reply>(
   if (method !== call.method) return false;
   const request = JsonFields.from(payload, call.readRequest);
   if (request === undefined) reply('declined');
-  else void answer(request).then((value) => reply(Buffer.from(JSON.stringify(value))));
+  else
+    void answer(request).then(
+      (value) => reply(Buffer.from(JSON.stringify(value))),
+      () => reply('lost'),
+    );
   return true;
 };

@@ -8,7 +8,7 @@ import type { Consensus } from '#node/consensus.ts';
 import type { ConsensusDriver, DriverEvents } from '#node/consensus-driver.ts';
 import type { FolderIdentity } from '#node/identity-file.ts';
 import type { Logger } from '#node/logger.ts';
-import type { StrangerGate } from '#node/stranger-gate.ts';
+import type { PeerGate } from '#node/peer-gate.ts';
 import type { WriterKeeper } from '#node/writer-keeper.ts';
 import { nodeId } from '#raft/node-id.ts';
 import type { Raft } from '#raft/raft.ts';
@@ -24,7 +24,7 @@ export interface ImagesOptions {
   readonly consensus: Consensus;
   readonly transport: Transport;
   readonly keeper: WriterKeeper;
-  readonly gate: StrangerGate;
+  readonly gate: PeerGate;
   readonly driver: () => ConsensusDriver;
   /** Resolves when the database file has all that is applied by now. */
   readonly visible: () => Promise<void>;
@@ -64,10 +64,9 @@ export class Images {
       raft,
       cluster: identity.cluster,
       self: nodeId(identity.name),
-      // Its sender was heard when it offered; by now a member may lead, and a stranger is not.
       step: (message) => {
         const { from } = message;
-        if (isNodeName(from) && gate.heeds(from, [message])) driver().step([message]);
+        if (isNodeName(from) && gate.mayInstallSnapshotOf(from)) driver().step([message]);
       },
     });
     this.#raft = raft;

@@ -61,3 +61,26 @@ export const termFloorAt = (ownTerm: Term, wallMs: number): Term => {
   if (seconds < 0 || seconds > clockedTermsMax) return ownTerm;
   return term((epochOf(ownTerm) === 0 ? 0 : firstTermOf(ownTerm)) + seconds);
 };
+
+/** Elections that a node may have missed beyond the terms that a clock can give. */
+const missedElectionsMax = 1024;
+/** Recoveries that a node with an empty log may have missed. */
+const missedRecoveriesMax = 1024;
+
+/**
+ * Whether elections, cold starts and one recovery can have led to a peer's term. The limit ignores
+ * this node's clock, which may be wrong. It follows the log (`lastTerm`) rather than `ownTerm`, so
+ * that a series of heartbeats cannot walk one node out of the reach of the others.
+ */
+export const isReachableTerm = (
+  peerTerm: number,
+  ownTerm: Term,
+  lastTerm: Term,
+  extraTerms: number,
+): boolean => {
+  const epoch = epochOf(peerTerm);
+  const epochMax = lastTerm === 0 ? missedRecoveriesMax : epochOf(lastTerm) + 1;
+  if (epoch > Math.max(epochMax, epochOf(ownTerm)) || isRecoveryTerm(peerTerm)) return false;
+  const first = epoch === 0 ? 0 : firstTermOf(term(peerTerm));
+  return peerTerm <= Math.max(first + clockedTermsMax, lastTerm) + missedElectionsMax + extraTerms;
+};

@@ -80,7 +80,10 @@ export interface SignRequest {
   readonly httpsRequest: string;
   /** The key that the newcomer proved; the peer request must be for it. */
   readonly keyPin: string;
-  readonly hosts: readonly string[];
+  /** host:port at which the node has reached the applicant. */
+  readonly peerAddress: string;
+  /** https://host:port; an unverified claim. */
+  readonly apiUrl: string;
   /** Where it comes from, for the person at the terminal. */
   readonly from: string;
 }

@@ -1,0 +1,82 @@
+// Decides which hosts the certificates of a joining node name. Every client trusts those
+// certificates, so the node's own claim is never enough.
+import { isIPv6 } from 'node:net';
+import { hostsFrom } from '#certs-tool/host.ts';
+import type { CommandInput, CommandOption } from '#cli/command.ts';
+import type { MemberRecord } from '#command/member.ts';
+import { CodedError } from '#errors.ts';
+import { hostPortFrom } from '#transport/peer-address.ts';
+
+export const hostsOption: CommandOption = {
+  name: 'hosts',
+  kind: 'text',
+  value: 'HOSTS',
+  standard: '',
+  meaning: 'hosts to add to the certificates of the joining nodes, separated by commas',
+};
+
+/** The value of `--hosts`. @throws CodedError `config_invalid` for an invalid host */
+export const namedHosts = (input: CommandInput): readonly string[] => {
+  if (input.text('hosts') === '') return [];
+  const hosts = input
+    .text('hosts')
+    .split(',')
+    .map((host) => host.trim());
+  hostsFrom(hosts);
+  return hosts;
+};
+
+/** Every HTTPS certificate names these, for clients on the node's own machine. */
+export const loopbackHosts = ['127.0.0.1', 'localhost'];
+
+type Addresses = Pick<MemberRecord, 'name' | 'peerAddress' | 'apiUrl'>;
+
+/** One spelling for each host. */
+const canonical = (host: string): string =>
+  (URL.parse(`https://${isIPv6(host) ? `[${host}]` : host}`)?.hostname ?? host).replace(/\.$/, '');
+
+const hostsOf = ({ peerAddress, apiUrl }: Addresses): readonly string[] =>
+  [peerAddress, apiUrl.replace(/^https:\/\//, '')].map((address) => {
+    const place = hostPortFrom(address);
+    if (place !== undefined) return place.host;
+    throw new CodedError('bad_request', `${JSON.stringify(address)} is not a valid address`, {
+      hint: 'Create the request again with "stockade join".',
+    });
+  });
+
+interface Evidence {
+  /** Hosts that the operator named. */
+  readonly named: readonly string[];
+  /** Whether the admitting node has reached the applicant at its peer address. */
+  readonly wasReached: boolean;
+  readonly members: readonly Addresses[];
+}
+
+/**
+ * The hosts to certify, the applicant's peer host first.
+ *
+ * @throws CodedError `permission_denied` if the applicant advertises a host that the operator did
+ *   not name, and that is unverified or belongs to another member
+ */
+export const certifiedHosts = (
+  applicant: Addresses,
+  { named, wasReached, members }: Evidence,
+): readonly string[] => {
+  const claimed = hostsOf(applicant).map(canonical);
+  const approved = [...named, ...loopbackHosts].map(canonical);
+  for (const host of claimed.filter((one) => !approved.includes(one))) {
+    const owner = members.find(
+      (member) => member.name !== applicant.name && hostsOf(member).map(canonical).includes(host),
+    );
+    if (owner === undefined && wasReached && host === claimed[0]) continue;
+    const why = owner === undefined ? 'could not be verified' : `belongs to ${owner.name}`;
+    throw new CodedError(
+      'permission_denied',
+      `${applicant.name} asks for a certificate for ${host}, which ${why}`,
+      {
+        hint: `If the host is correct, run "stockade admit" with --hosts ${host.replace(/[[\]]/g, '')}`,
+      },
+    );
+  }
+  return [...new Set([...hostsOf(applicant), ...named])];
+};

@@ -1,0 +1,96 @@
+// What a peer may send, by its role. PeerGate enforces this table, and anything that is not listed
+// is dropped. The types require a row for every frame, call and handshake field.
+import type { FrameName } from '#transport/frame-kind.ts';
+import type { Hello } from '#transport/hello-codec.ts';
+import type { peerCalls } from './peer-calls.ts';
+
+/**
+ * The role of a peer that has a valid certificate, from the cluster record and the peer's key.
+ * `removed` includes a wrong key under a member's name. `voter` includes a joining node that is
+ * still catching up, because the leader promotes it without asking the operator again.
+ */
+export type PeerRole = 'removed' | 'non-member' | 'read-replica' | 'voter';
+
+type Rows<Name extends string> = Readonly<Record<Name, readonly PeerRole[]>>;
+
+const voters: readonly PeerRole[] = ['voter'];
+const members: readonly PeerRole[] = ['read-replica', ...voters];
+/** A non-member may stay connected: it may have joined while this node was down. */
+const connected: readonly PeerRole[] = ['non-member', ...members];
+
+/** Whose handshake fields are used. The first six affect only the sender's own connections. */
+const hello: Rows<keyof Hello> = {
+  version: connected,
+  cluster: connected,
+  name: connected,
+  storeId: connected,
+  boot: connected,
+  connection: connected,
+  engine: members,
+  address: members,
+};
+
+const frames: Rows<FrameName> = {
+  hello: connected,
+  alive: connected,
+  // Any refusal closes its connection. This row decides whose reason is read.
+  refusal: members,
+  call: members,
+  reply: members,
+  imageOffer: voters,
+  imageChunk: voters,
+  imageProgress: members,
+  append: voters,
+  'append-reply': members,
+  heartbeat: voters,
+  'heartbeat-reply': members,
+  'vote-request': voters,
+  'vote-reply': voters,
+  'timeout-now': voters,
+  // The receiver builds this message itself, from a snapshot that it has verified.
+  snapshot: [],
+};
+
+const calls: Rows<keyof typeof peerCalls> = {
+  // ForwardedWrites applies `cluster.replicaWrites` to the request inside.
+  forward: members,
+  abandon: members,
+  readIndex: members,
+  describe: members,
+  introduce: members,
+  leave: members,
+  askForImage: members,
+  askForReport: members,
+  askForDigests: members,
+  usersDigest: members,
+  handOver: voters,
+  vitals: voters,
+  prepareCheck: voters,
+  collectCheck: voters,
+  orderQuarantine: voters,
+  changesSent: voters,
+};
+
+/** Whose statements about the cluster are believed, inside a frame that is otherwise allowed. */
+const claims: Rows<'newerTerm' | 'removal' | 'otherMembers'> = {
+  newerTerm: voters,
+  removal: voters,
+  otherMembers: voters,
+};
+
+export const peerPermissions = { hello, frames, calls, claims } as const;
+
+/**
+ * The one exception to the table. All voters that a node knows may have been replaced while it was
+ * down (Raft dissertation, 4.1), and a new node knows none. A node that reaches no voter therefore
+ * accepts these frames from any connected peer, so that it can find the current leader.
+ */
+export const framesWhileIsolated: readonly FrameName[] = [
+  'append',
+  'heartbeat',
+  'vote-request',
+  'timeout-now',
+  'imageOffer',
+  'imageChunk',
+  'reply',
+];

@@ -1,0 +1,179 @@
+// Bounds what unauthenticated connections cost on the peer port and the join port, without a limit
+// that an attacker could use up. A connection passes three stages: silent, waiting for its TLS
+// handshake, and authenticating. A full stage closes an old connection instead of the new one.
+//
+// An attacker may share the address of an expected client. Such a client therefore sends a TLS
+// server name derived from a secret, and gets a lane of its own. The name authenticates nothing:
+// an eavesdropper who copies it only competes in that lane.
+import { hash } from 'node:crypto';
+import type { Socket } from 'node:net';
+import { awakeTimeout } from '#io/awake-timeout.ts';
+import { handshakeTimeoutMs } from '#limits.ts';
+
+/** With Node's default of 511, the kernel would drop expected clients during a flood. */
+export const listenBacklog = 4096;
+export const silentConnectionsMax = 1024;
+/** Per lane. A full queue drains within the timeout of a dialling node. */
+export const waitingHandshakesMax = 256;
+export const authenticatingMax = 64;
+/** Per lane: 100 handshakes a second, about a quarter of a core. */
+const handshakesPerInterval = 10;
+const intervalMs = 100;
+
+/** The TLS server name that selects the priority lane of a listener that knows the same secret. */
+export const priorityName = (secret: string): string =>
+  `${hash('sha256', `stockade-priority ${secret}`).slice(0, 32)}.invalid`;
+
+/** A bounded set of sockets. When it is full, the address that has most loses its oldest. */
+export class SocketPool {
+  readonly #sizeMax: number;
+  readonly #evict: (socket: Socket) => void;
+  readonly #addresses = new Map<Socket, string>();
+  readonly #byAddress = new Map<string, Set<Socket>>();
+
+  constructor(sizeMax: number, evict: (socket: Socket) => void) {
+    this.#sizeMax = sizeMax;
+    this.#evict = evict;
+  }
+
+  add(socket: Socket): void {
+    if (this.#addresses.size >= this.#sizeMax) this.#makeRoom();
+    const address = socket.remoteAddress ?? '';
+    this.#addresses.set(socket, address);
+    this.#byAddress.set(address, (this.#byAddress.get(address) ?? new Set<Socket>()).add(socket));
+    socket.once('close', () => this.delete(socket));
+  }
+
+  /** Returns whether the socket was in the pool. */
+  delete(socket: Socket): boolean {
+    const address = this.#addresses.get(socket);
+    if (address === undefined) return false;
+    this.#addresses.delete(socket);
+    const sockets = this.#byAddress.get(address);
+    sockets?.delete(socket);
+    if (sockets?.size === 0) this.#byAddress.delete(address);
+    return true;
+  }
+
+  /** Removes the oldest socket of the next address, round robin. */
+  shift(): Socket | undefined {
+    const [first] = this.#byAddress;
+    if (first === undefined) return undefined;
+    const [address, sockets] = first;
+    this.#byAddress.delete(address);
+    this.#byAddress.set(address, sockets);
+    const [socket] = sockets;
+    if (socket !== undefined) this.delete(socket);
+    return socket;
+  }
+
+  destroyAll(): void {
+    for (const socket of this.#addresses.keys()) socket.destroy();
+  }
+
+  #makeRoom(): void {
+    let largest = new Set<Socket>();
+    for (const sockets of this.#byAddress.values()) {
+      if (sockets.size > largest.size) largest = sockets;
+    }
+    const [oldest] = largest;
+    if (oldest === undefined) return;
+    this.delete(oldest);
+    this.#evict(oldest);
+  }
+}
+
+export interface HandshakeQueueOptions {
+  /** The current results of {@link priorityName}. */
+  readonly priorityNames: () => readonly string[];
+  /** Hands a socket to the TLS server. Its first bytes are buffered in it. */
+  readonly startHandshake: (socket: Socket) => void;
+  /** The queue is about to close this socket. */
+  readonly onDropped: (socket: Socket, reason: string, why: 'limit' | 'handshake') => void;
+}
+
+interface Lane {
+  readonly waiting: SocketPool;
+  readonly authenticating: SocketPool;
+  /** Handshakes started in the current interval. */
+  started: number;
+}
+
+export class HandshakeQueue {
+  readonly #options: HandshakeQueueOptions;
+  readonly #silent = this.#pool(silentConnectionsMax);
+  readonly #priority = this.#lane();
+  readonly #ordinary = this.#lane();
+
+  constructor(options: HandshakeQueueOptions) {
+    this.#options = options;
+  }
+
+  /** Takes a new TCP connection. */
+  accept(socket: Socket): void {
+    socket.on('error', () => undefined);
+    const cancelTimeout = awakeTimeout(handshakeTimeoutMs, () => {
+      this.#options.onDropped(socket, 'TLS handshake timeout', 'handshake');
+      socket.destroy();
+    });
+    socket.once('close', cancelTimeout);
+    this.#silent.add(socket);
+    socket.once('data', (bytes: Buffer) => {
+      cancelTimeout();
+      socket.pause().unshift(bytes);
+      this.#silent.delete(socket);
+      // The server name is near the start of a ClientHello, so no TLS parser is needed.
+      const isExpected = this.#options.priorityNames().some((name) => bytes.includes(name));
+      const lane = isExpected ? this.#priority : this.#ordinary;
+      lane.waiting.add(socket);
+      this.#drain(lane);
+    });
+  }
+
+  /** The client is authenticated: its connection no longer counts and is never evicted. */
+  release(socket: Socket): void {
+    this.#priority.authenticating.delete(socket);
+    this.#ordinary.authenticating.delete(socket);
+  }
+
+  /** Closes every connection that was not released. */
+  close(): void {
+    this.#silent.destroyAll();
+    for (const lane of [this.#priority, this.#ordinary]) {
+      lane.waiting.destroyAll();
+      lane.authenticating.destroyAll();
+    }
+  }
+
+  #drain(lane: Lane): void {
+    while (lane.started < handshakesPerInterval) {
+      const socket = lane.waiting.shift();
+      if (socket === undefined) return;
+      if (socket.destroyed) continue;
+      if (lane.started === 0) {
+        setTimeout(() => {
+          lane.started = 0;
+          this.#drain(lane);
+        }, intervalMs).unref();
+      }
+      lane.started += 1;
+      lane.authenticating.add(socket);
+      this.#options.startHandshake(socket);
+    }
+  }
+
+  #lane(): Lane {
+    return {
+      waiting: this.#pool(waitingHandshakesMax),
+      authenticating: this.#pool(authenticatingMax),
+      started: 0,
+    };
+  }
+
+  #pool(sizeMax: number): SocketPool {
+    return new SocketPool(sizeMax, (socket) => {
+      this.#options.onDropped(socket, 'too many unauthenticated connections', 'limit');
+      socket.destroy();
+    });
+  }
+}

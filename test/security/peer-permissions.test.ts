@@ -1,0 +1,372 @@
+// Every frame, call and handshake field, sent by every role to the real gate over real TLS. The
+// cases are generated from the protocol's lists. The expectations are written out here, so that a
+// wider row in the table fails a test.
+import assert from 'node:assert/strict';
+import { X509Certificate } from 'node:crypto';
+import { type TestContext, test } from 'node:test';
+import { encodeClusterRecord } from '#command/cluster-record-codec.ts';
+import { type MemberRecord, noClusterRecord } from '#command/member.ts';
+import { nodeNameFrom } from '#identity/node-name.ts';
+import { ClusterRecords } from '#node/cluster-records.ts';
+import { Engines } from '#node/engines.ts';
+import { Introductions } from '#node/introductions.ts';
+import { Members, recoveredSentence, removedSentence } from '#node/members.ts';
+import { peerCalls } from '#node/peer-calls.ts';
+import { isolatedAfterMs, PeerGate } from '#node/peer-gate.ts';
+import type { PeerRole } from '#node/peer-permissions.ts';
+import { firstTermOf, isReachableTerm, termFloorAt } from '#node/recovery/epoch.ts';
+import { ThrottledLog } from '#node/throttled-log.ts';
+import { logIndex } from '#raft/log-index.ts';
+import type { Message } from '#raft/message.ts';
+import { nodeId } from '#raft/node-id.ts';
+import { term } from '#raft/term.ts';
+import { keyPinOf } from '#tls/certificate.ts';
+import { encodeCall, encodeReply } from '#transport/call-codec.ts';
+import { connectionOf, frameKind, messageFrameKind } from '#transport/frame-kind.ts';
+import { encodeRefusal, type Hello } from '#transport/hello-codec.ts';
+import { encodeImageOffer } from '#transport/image-codec.ts';
+import { encodeMessage } from '#transport/message-codec.ts';
+import type { ImageEnd, Transport, TransportOptions } from '#transport/transport.ts';
+import { dialAs, type FakePeer } from '../transport/fake-peer.ts';
+import {
+  append,
+  callTo,
+  heartbeat,
+  materialOf,
+  openNode,
+  still,
+  storeIdOf,
+  until,
+} from '../transport/nodes.ts';
+
+const peerNamed = (name: string) => {
+  const material = materialOf(name);
+  const keyPin = keyPinOf(new X509Certificate(material.certificate));
+  const record: MemberRecord = {
+    name,
+    keyPin,
+    storeId: storeIdOf(name),
+    peerAddress: 'a:1',
+    apiUrl: 'https://a:2',
+  };
+  return { name: nodeNameFrom(name), keyPin, material, record };
+};
+type Peer = ReturnType<typeof peerNamed>;
+
+const self = peerNamed('n1');
+const voter = peerNamed('n2');
+const replica = peerNamed('r1');
+const outsider = peerNamed('x9');
+const removed = peerNamed('old');
+const peers: Record<PeerRole, Peer> = {
+  voter,
+  'read-replica': replica,
+  'non-member': outsider,
+  removed,
+};
+const ownTerm = term(3);
+
+const replicaMaySend = [
+  'append-reply',
+  'heartbeat-reply',
+  'reply',
+  'refusal',
+  'imageProgress',
+  'forward',
+  'abandon',
+  'readIndex',
+  'describe',
+  'introduce',
+  'leave',
+  'askForImage',
+  'askForReport',
+  'askForDigests',
+  'usersDigest',
+  'engine',
+  'address',
+];
+const isExpected = (peer: Peer, item: string): boolean =>
+  peer === voter
+    ? !['snapshot', 'unknown'].includes(item)
+    : peer === replica && replicaMaySend.includes(item);
+
+/** Node n1, a follower without a leader. `seen` lists what passed the gate. */
+const openTarget = async (t: TestContext) => {
+  const record = encodeClusterRecord({
+    ...noClusterRecord,
+    members: [self.record, voter.record, { ...replica.record, readReplica: true }],
+    tombstones: [removed.record],
+  });
+  const members = new Members(self.name, new ClusterRecords(logIndex(1), record));
+  const engines = new Engines('own');
+  const clock = { ms: 0 };
+  const seen: string[] = [];
+  const alarms = new Map<string, string>();
+  const shared = {
+    self: self.name,
+    members,
+    transport: (): Transport => node.transport,
+    monotonicMs: () => clock.ms,
+  };
+  const introductions = new Introductions({ ...shared, onTold: () => undefined });
+  const gate: PeerGate = new PeerGate({
+    ...shared,
+    engines,
+    introductions,
+    raft: { softState: { role: 'follower', term: ownTerm, leader: undefined }, lastTerm: ownTerm },
+    log: new ThrottledLog({ warn: () => undefined }, () => 0),
+    onAddressChanged: () => seen.push('address'),
+  });
+  gate.attachAlarms({
+    raise: (name, text) => alarms.set(name, text),
+    clear: (name) => alarms.delete(name),
+  });
+  const node = await openNode('n1', {
+    ...still,
+    policy: gate,
+    admit: (peer) => gate.admit(peer),
+    onMessages: (_from, messages) => seen.push(...messages.map(({ kind }) => kind)),
+    onCall: (_from, method) => seen.push(`call ${method}`),
+    onImage: (_from, _image, incoming) => {
+      seen.push('imageOffer');
+      incoming.accept({ onChunk: () => seen.push('imageChunk'), onClosed: () => undefined });
+    },
+  });
+  t.after(() => node.transport.close());
+  /** Connects, sends, and resolves when the target has read everything. */
+  const exchange = async (
+    peer: Peer,
+    hello: Partial<Hello>,
+    send: (link: FakePeer) => unknown = () => undefined,
+  ) => {
+    const link = await dialAs(peer.name, node, {}, peer.material);
+    link.sendHello(hello);
+    await until('a response to the hello', () => link.closed || link.frames.length > 0);
+    await send(link);
+    link.socket.end();
+    await link.reason();
+    return link.frames[0]?.kind === frameKind.hello;
+  };
+  /** Makes the target dial a peer. */
+  const dial = async (peer: Peer, options: Partial<TransportOptions> = {}) => {
+    const other = await openNode(peer.name, {
+      ...still,
+      material: () => peer.material,
+      ...options,
+    });
+    t.after(() => other.transport.close());
+    node.transport.setPeers(new Map([[peer.name, other.address]]));
+    await until('the outcome', () => node.links.some((line) => line.startsWith(peer.name)));
+  };
+  return { node, gate, members, engines, introductions, clock, seen, alarms, exchange, dial };
+};
+type Target = Awaited<ReturnType<typeof openTarget>>;
+
+const messagesFrom = ({ name }: Peer): Record<Message['kind'], Message> => {
+  const envelope = { from: nodeId(name), to: nodeId('n1'), term: ownTerm };
+  const index = logIndex(1);
+  const membership = {
+    voters: [nodeId(name)],
+    votersOutgoing: [],
+    learners: [],
+    learnersNext: [],
+    autoLeave: false,
+  };
+  return {
+    append: append(name, 'n1', Buffer.alloc(1)),
+    heartbeat: heartbeat(name, 'n1'),
+    'append-reply': { kind: 'append-reply', ...envelope, accepted: true, matchIndex: index },
+    'heartbeat-reply': { kind: 'heartbeat-reply', ...envelope, readContext: 0 },
+    'vote-request': {
+      kind: 'vote-request',
+      ...envelope,
+      preVote: false,
+      transfer: true,
+      lastIndex: index,
+      lastTerm: term(1),
+    },
+    'vote-reply': { kind: 'vote-reply', ...envelope, preVote: false, granted: true },
+    'timeout-now': { kind: 'timeout-now', ...envelope },
+    snapshot: { kind: 'snapshot', ...envelope, index, indexTerm: ownTerm, membership },
+  };
+};
+
+const announcement = {
+  formatVersion: 1,
+  senderTerm: ownTerm,
+  index: 1,
+  term: 1,
+  bytes: 1,
+  rawBytes: 1,
+  digest: '0'.repeat(64),
+};
+
+const sendSnapshot = async ({ exchange, seen }: Target, peer: Peer): Promise<readonly string[]> => {
+  await exchange(peer, { connection: 'image' }, (link) => {
+    link.sendFrame(frameKind.imageOffer, encodeImageOffer(announcement));
+    link.sendFrame(frameKind.imageChunk, Buffer.alloc(1));
+  });
+  return seen;
+};
+
+/** Whether a frame took effect. `hello` and `call` have their own cases; `alive` has no effect. */
+const frameCases: Record<
+  Exclude<keyof typeof frameKind, 'hello' | 'call' | 'alive'>,
+  (target: Target, peer: Peer) => Promise<boolean>
+> = {
+  imageOffer: async (target, peer) => (await sendSnapshot(target, peer)).includes('imageOffer'),
+  imageChunk: async (target, peer) => (await sendSnapshot(target, peer)).includes('imageChunk'),
+  imageProgress: async ({ node, dial }, peer) => {
+    await dial(peer, { onImage: (_from, _image, incoming) => incoming.taken() });
+    const end = await new Promise<ImageEnd>((onEnd) => {
+      node.transport.sendImage(peer.name, {
+        announcement,
+        read: () => Promise.resolve(Buffer.alloc(1)),
+        onEnd,
+      });
+    });
+    return end.kind === 'taken';
+  },
+  refusal: async ({ node, exchange }, peer) => {
+    await exchange(peer, {}, (link) => link.sendFrame(frameKind.refusal, encodeRefusal('my text')));
+    return node.links.join().includes('my text');
+  },
+  reply: async ({ node, exchange }, peer) => {
+    let call: ReturnType<typeof callTo> | undefined;
+    await exchange(peer, {}, (link) => {
+      call = callTo(node, peer.name, Buffer.alloc(0));
+      link.sendFrame(frameKind.reply, encodeReply(1, 'ok', Buffer.alloc(0)));
+    });
+    return (await call)?.kind === 'reply';
+  },
+};
+
+for (const [role, peer] of Object.entries(peers)) {
+  for (const message of Object.values(messagesFrom(peer))) {
+    test(`PEER-01 ${role} sends ${message.kind} in the current, the next and an impossible term`, async (t) => {
+      const { exchange, seen } = await openTarget(t);
+      const { kind } = message;
+      for (const [sent, expected] of [
+        [ownTerm, isExpected(peer, kind)],
+        [ownTerm + 1, isExpected(peer, kind) && peer === voter],
+        [2 ** 52, false],
+      ] as const) {
+        await exchange(peer, { connection: connectionOf[kind] }, (link) =>
+          link.sendFrame(messageFrameKind[kind], encodeMessage({ ...message, term: term(sent) })),
+        );
+        assert.deepEqual(seen.splice(0), expected ? [kind] : [], `term ${sent}`);
+      }
+    });
+  }
+
+  for (const [frame, tookEffect] of Object.entries(frameCases)) {
+    test(`PEER-01 ${role} sends ${frame}`, async (t) => {
+      assert.equal(await tookEffect(await openTarget(t), peer), isExpected(peer, frame));
+    });
+  }
+
+  test(`PEER-01 ${role} makes every call`, async (t) => {
+    const { exchange, seen } = await openTarget(t);
+    const calls = Object.entries({ ...peerCalls, unknown: 999 });
+    await exchange(peer, {}, (link) => {
+      for (const [, method] of calls)
+        link.sendFrame(frameKind.call, encodeCall(method, method, Buffer.alloc(0)));
+    });
+    for (const [name, method] of calls) {
+      assert.equal(seen.includes(`call ${method}`), isExpected(peer, name), name);
+    }
+  });
+
+  test(`PEER-01 ${role} forges every handshake field`, async (t) => {
+    const { exchange, seen, engines } = await openTarget(t);
+    const forged: Hello = {
+      version: 99,
+      cluster: 'f'.repeat(32) as Hello['cluster'],
+      name: nodeNameFrom('n3'),
+      storeId: storeIdOf('another disk'),
+      boot: 'f'.repeat(32),
+      connection: 'heartbeat',
+      engine: 'forged',
+      address: 'forged:1',
+    };
+    const fatal = ['version', 'cluster', 'name', ...(peer === outsider ? [] : ['storeId'])];
+    for (const [field, value] of Object.entries(forged)) {
+      const isAccepted = await exchange(peer, { engine: '', [field]: value });
+      assert.equal(isAccepted, peer !== removed && !fatal.includes(field), field);
+    }
+    assert.equal(seen.includes('address'), isExpected(peer, 'address'));
+    assert.equal(engines.others.has(peer.name), isExpected(peer, 'engine'));
+  });
+
+  for (const reason of [recoveredSentence(self.name), removedSentence(self.name)]) {
+    test(`PEER-02 ${role} says ${reason}`, async (t) => {
+      const { exchange, dial, gate, alarms } = await openTarget(t);
+      await exchange(peer, {}, (link) => link.sendFrame(frameKind.refusal, encodeRefusal(reason)));
+      assert.equal(gate.removal.removed, false, 'ignored on a connection that the peer opened');
+      await dial(peer, { admit: () => ({ kind: 'refused', reason }) });
+      assert.equal(gate.removal.removed, peer === voter);
+      assert.equal(alarms.has('removed'), peer === voter);
+      assert.doesNotMatch(alarms.get('removed') ?? '', /empty/);
+      gate.onConnected(peer.name);
+      assert.deepEqual([gate.removal.removed, alarms.size], [false, 0]);
+    });
+  }
+}
+
+const listing = (peer: Peer): Partial<TransportOptions> => ({
+  onCall: (_from, _method, _payload, reply) =>
+    reply(encodeClusterRecord({ ...noClusterRecord, members: [peer.record] })),
+});
+
+for (const peer of [replica, outsider]) {
+  test(`PEER-03 ID-04 ${peer.name} became a voter while this node was down, and leads once a voter confirms it`, async (t) => {
+    const { gate, dial, clock, exchange } = await openTarget(t);
+    await dial(voter, listing(peer));
+    clock.ms += isolatedAfterMs;
+    assert.equal(gate.allowsMessage(peer, 'heartbeat', 9), false);
+    await until('the confirmation', () => gate.allowsMessage(peer, 'heartbeat', 9));
+    assert.equal(gate.allowsMessage(peerNamed('x8'), 'heartbeat', 9), false);
+    assert.equal(await exchange(peerNamed(peer.name), {}), false, 'another key');
+    assert.equal(await exchange(peer, { storeId: storeIdOf('other') }), false, 'another disk');
+  });
+
+  test(`PEER-03 without confirmation ${peer.name} can lead only a node that has long reached no voter`, async (t) => {
+    const { gate, dial, clock, introductions } = await openTarget(t);
+    await dial(peer, listing(peer));
+    assert.deepEqual(introductions.known, []);
+    assert.equal(gate.allowsMessage(peer, 'heartbeat', 9), false);
+    clock.ms += isolatedAfterMs;
+    assert.equal(gate.allowsMessage(peer, 'heartbeat', 9), true);
+    assert.equal(gate.allowsCall(peer, peerCalls.orderQuarantine), false);
+    assert.equal(gate.allowsMessage(removed, 'heartbeat', 9), false);
+  });
+}
+
+test('PEER-04 terms from any clock and from a recovery pass; others raise an alarm if a member sent them', async (t) => {
+  const { gate, alarms } = await openTarget(t);
+  const recovered = firstTermOf(term(2 ** 32));
+  const late = Date.UTC(2057, 0, 1);
+  for (const sent of [termFloorAt(ownTerm, late), recovered + 1, termFloorAt(recovered, late)]) {
+    assert.equal(gate.allowsMessage(voter, 'heartbeat', sent), true, String(sent));
+  }
+  assert.equal(gate.allowsMessage(outsider, 'heartbeat', 2 ** 52), false);
+  assert.equal(alarms.size, 0);
+  for (const sent of [2 ** 30, 2 ** 32, 2 ** 33 - 1, recovered + 2 ** 32, 2 ** 52]) {
+    assert.equal(gate.allowsMessage(voter, 'imageOffer', sent), false, String(sent));
+  }
+  assert.match(alarms.get('impossible_term') ?? '', /^n2 sent term/);
+  assert.ok(
+    isReachableTerm(recovered + 5 * 2 ** 32, term(0), term(0), 0),
+    'a new node joins any epoch',
+  );
+});
+
+test('PEER-04 a leader elected after a forged term at the limit is still followed', async (t) => {
+  const { gate } = await openTarget(t);
+  let limit = 0;
+  for (let step = 2 ** 30; step >= 1; step /= 2) {
+    if (isReachableTerm(limit + step, ownTerm, ownTerm, 0)) limit += step;
+  }
+  const heartbeats = [1, 2, 3].map(() => gate.allowsMessage(voter, 'heartbeat', limit + 2));
+  assert.deepEqual(heartbeats, [false, false, true]);
+});

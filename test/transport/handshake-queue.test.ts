@@ -1,0 +1,38 @@
+// The queue in front of the peer port. Timers are stopped, so that no handshake budget is refilled.
+import assert from 'node:assert/strict';
+import { connect, type Socket } from 'node:net';
+import { test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { silentConnectionsMax, waitingHandshakesMax } from '#transport/handshake-queue.ts';
+import { closeAll, openNode, still } from './nodes.ts';
+
+test('DOS-06 PEER-06 a member connects while its own address has filled every stage and used up the handshake rate', {
+  timeout: 120_000,
+}, async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout', 'setInterval'] });
+  const [target, member] = [await openNode('n1', still), await openNode('n2', still)];
+  const sockets: Socket[] = [];
+  t.after(() => {
+    for (const socket of sockets) socket.destroy();
+    return closeAll([target, member]);
+  });
+  const until = async (condition: () => boolean): Promise<void> => {
+    while (!condition()) await nextTurn(undefined, { signal: t.signal });
+  };
+  const open = (count: number, bytes: string): void => {
+    for (let made = 0; made < count; made++) {
+      const socket = connect(target.transport.port, '127.0.0.1').on('error', () => undefined);
+      socket.write(bytes);
+      sockets.push(socket);
+    }
+  };
+  // Ten handshakes start and fail, the queue fills, and five connections are evicted from it.
+  open(10 + waitingHandshakesMax + 5, 'this is not TLS');
+  await until(() => target.refused.length >= 15);
+  open(silentConnectionsMax + 5, '');
+  await until(() => target.refused.length >= 20);
+  assert.equal(target.refused.filter((reason) => reason.startsWith('too many')).length, 10);
+  member.transport.setPeers(new Map([[target.name, target.address]]));
+  await until(() => member.links.length > 0);
+  assert.deepEqual(member.links, ['n1 up: connected']);
+});

@@ -1,6 +1,11 @@
 // Who the members are and where: the replicated records, and addresses that nodes told of
 // themselves in the hello of a link. Decides whether a node whose certificate is in order is heard.
-import type { ClusterRecord, DeniedRecord, MemberRecord, TombstoneRecord } from '#command/member.ts';
+import type {
+  ClusterRecord,
+  DeniedRecord,
+  MemberRecord,
+  TombstoneRecord,
+} from '#command/member.ts';
 import { isNodeName, type NodeName, nodeNameFrom } from '#identity/node-name.ts';
 import type { Entry } from '#raft/entry.ts';
 import type { LogIndex } from '#raft/log-index.ts';

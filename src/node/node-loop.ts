@@ -11,7 +11,12 @@ import { logIndex } from '#raft/log-index.ts';
 import type { Message } from '#raft/message.ts';
 import { type NodeId, nodeId } from '#raft/node-id.ts';
 import type { SoftState } from '#raft/ready.ts';
-import type { ImageAnnouncement, IncomingImage, RefusedFor, TransportOptions } from '#transport/transport.ts';
+import type {
+  ImageAnnouncement,
+  IncomingImage,
+  RefusedFor,
+  TransportOptions,
+} from '#transport/transport.ts';
 import type { AuditLog } from './audit-log.ts';
 import { addressText } from './config.ts';
 import { ForwardedWrites } from './forwarded-writes.ts';

@@ -8,7 +8,9 @@ import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { after, before, type TestContext, test } from 'node:test';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
-import { issueNode } from '#certs-tool/issue.ts';
+import { signingAuthority } from '#certs-tool/ca/directory.ts';
+import { issueNode } from '#certs-tool/pki/authority.ts';
+import { authorityMachine, noPassphrase, openAuthority } from '#cli/cluster/authority.ts';
 import { showProbe } from '#cluster/reach-back.ts';
 import { type JoinToken, tokenFrom } from '#cluster/token.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
@@ -146,10 +148,8 @@ test('PEER-06 idle connections and malformed requests on the admin socket keep n
 });
 
 test('PEER-02 a certificate that was never admitted cannot stop a node', async () => {
-  const authority = {
-    certificate: fileOf(0, 'authority/peer-ca.crt'),
-    key: fileOf(0, 'authority/peer-ca.key'),
-  };
+  const folder = openAuthority(join(cluster.data(0), 'authority'));
+  const authority = signingAuthority(folder, 'peer', 1, noPassphrase, authorityMachine);
   const issued = issueNode({
     authority,
     cluster: token.cluster,

@@ -155,6 +155,7 @@ const openTarget = async (t: TestContext) => {
       ...options,
     });
     t.after(() => other.transport.close());
+    node.links.length = 0;
     node.transport.setPeers(new Map([[peer.name, other.address]]));
     await until('the outcome', () => node.links.some((line) => line.startsWith(peer.name)));
   };

@@ -1,7 +1,8 @@
 // Decides which hosts the certificates of a joining node name. Every client trusts those
 // certificates, so the node's own claim is never enough.
+
 import { isIPv6 } from 'node:net';
-import { hostsFrom } from '#certs-tool/host.ts';
+import { hostsFrom } from '#certs-tool/x509/host.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import type { MemberRecord } from '#command/member.ts';
 import { CodedError } from '#errors.ts';

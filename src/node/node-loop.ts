@@ -22,6 +22,7 @@ import type {
 } from '#transport/transport.ts';
 import type { AuditLog } from './audit-log.ts';
 import { addressText } from './config.ts';
+import { ForwardedWrites } from './forwarded-writes.ts';
 import type { Fronts } from './fronts.ts';
 import { type HandOver, handOver } from './hand-over.ts';
 import { linkFields } from './link-fields.ts';
@@ -32,7 +33,6 @@ import { ProcessNumbers } from './numbers/process-numbers.ts';
 import { answerPeer, type PeerCallsContext, peerCalls } from './peer-calls.ts';
 import { askEveryMs } from './peer-vitals.ts';
 import { Permits } from './permits.ts';
-import { removedAdvice } from './removal-word.ts';
 import type { StepDownRequest } from './seams/front-admin-seam.ts';
 import type { ViewPush } from './seams/front-seam.ts';
 import { serveFront } from './serve-front.ts';
@@ -57,6 +57,7 @@ export class NodeLoop {
   readonly #timers: NodeJS.Timeout[] = [];
   #fronts: Fronts | undefined;
   #users: { readonly digest: string } | undefined;
+  #forwarded: ForwardedWrites | undefined;
   #audit: Pick<AuditLog, 'state'> | undefined;
   readonly #self: NodeId;
   readonly #permits = new Permits();
@@ -139,6 +140,8 @@ export class NodeLoop {
   /** From now on fronts are told how the node stands. */
   attachFronts(fronts: Fronts, audit: AuditLog): void {
     [this.#fronts, this.#audit] = [fronts, audit];
+    const { replicaWrites } = this.#options.config.cluster;
+    this.#forwarded = new ForwardedWrites(this.#parts.members, audit, replicaWrites);
     audit.alarmBy(this.#parts.agreement.alarms);
     fronts.push(this.view());
     this.#timers.push(setInterval(() => fronts.push(this.view()), viewEveryMs));
@@ -218,6 +221,7 @@ export class NodeLoop {
     await this.resign();
     for (const timer of this.#timers) clearInterval(timer);
     await stopParts(this.#parts);
+    this.#forwarded?.flush();
   }
 
   /** What these users may do has changed: what they have open was begun under other rules. */
@@ -253,16 +257,21 @@ export class NodeLoop {
         if (killed) return;
         this.#ready = false;
         writes.probeDatabase();
-// The write that found the damage is not in the log, so no entry will stall on it.
-if (leads() && tellsOfDamage(failure?.message ?? '')) this.#parts.agreement.damaged('');
+        // The write that found the damage is not in the log, so no entry will stall on it.
+        if (leads() && tellsOfDamage(failure?.message ?? '')) this.#parts.agreement.damaged('');
       },
       onFatal: this.#options.onFatal,
     });
     this.#parts.disk.start();
+    this.#parts.gate.attachAlarms(this.#parts.agreement.alarms);
     this.setPeersLater();
     this.#timers.push(
       setInterval(() => driver.turn(removal.feelsTime(leads())), consensus.tickMs),
-      setInterval(() => this.#parts.transport.sweep(), sweepEveryMs),
+      setInterval(() => {
+        this.#parts.transport.sweep();
+        this.#parts.gate.reviewAlarms();
+        this.#forwarded?.flush();
+      }, sweepEveryMs),
       setInterval(() => this.#parts.vitals.look(), askEveryMs),
     );
     // Alone there is nobody to wait for.
@@ -357,8 +366,6 @@ if (leads() && tellsOfDamage(failure?.message ?? '')) this.#parts.agreement.dama
     const message = up ? 'peer connected' : 'peer not connected';
     this.#options.log.info(linkFields(name, up, reason), message);
     if (!up) this.#parts.consensus.raft.reportUnreachable(nodeId(name));
-    this.#parts.removal.heard(name, up, reason);
-    if (this.#parts.removal.removed) this.#parts.agreement.alarms.raise('removed', removedAdvice);
   }
 
   /** Members or addresses changed: dial whom they name, at the end of this turn. */
@@ -370,6 +377,7 @@ if (leads() && tellsOfDamage(failure?.message ?? '')) this.#parts.agreement.dama
       const { transport, members } = this.#parts;
       transport.setPeers(members.addresses());
       transport.sweep();
+      this.#parts.gate.reviewAlarms();
     });
   }
 
@@ -387,7 +395,10 @@ if (leads() && tellsOfDamage(failure?.message ?? '')) this.#parts.agreement.dama
     }
     if (this.#parts.vitals.answer(method, reply)) return;
     if (this.#parts.own.answer(from, method, payload, reply)) return;
-    answerPeer(this.#callsContext(), this.#fronts, method, payload, reply);
+    const refusal =
+      method === peerCalls.forward ? this.#forwarded?.check(from, payload) : undefined;
+    if (refusal !== undefined) reply(refusal);
+    else answerPeer(this.#callsContext(), this.#fronts, method, payload, reply);
   }
 
   #closed(frees: boolean): BackendRefusal | undefined {

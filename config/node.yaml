@@ -21,6 +21,7 @@ http:
   clientCa: /etc/stockade/tls/client-ca.crt
   # allowOrigins: ''
   # allowHosts: ''
+  # proxyProtocolFrom: ''
 
 peer:
   # What the other nodes connect to: mutual TLS, always.

@@ -7,7 +7,7 @@ export const errorMeanings = {
   // The request itself.
   bad_request: 'The request cannot be read: body, parameter or header.',
   body_too_large: 'The body is larger than the limit for this route.',
-  unsupported_media_type: 'The content type of the body is not one this route reads.',
+  unsupported_media_type: 'The charset or content encoding of the body is not supported.',
   statement_refused: 'A statement is of a kind that users may not run; the reason is given.',
   statement_too_expensive: 'A statement may run without end or for too long.',
   not_found: 'There is no such path, member or request.',

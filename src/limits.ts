@@ -78,16 +78,15 @@ export const resultBytesMax = 16 * mib;
 export const statementDeadlineMs = 30_000;
 
 /** HTTP: what a connection may cost. */
-export const headerBytesMax = 16 * kib;
+export const headerBytesMax = 64 * kib;
 export const headersMax = 100;
 export const headersTimeoutMs = 10_000;
 export const requestTimeoutMs = 30_000;
-export const keepAliveTimeoutMs = 10_000;
-export const requestsPerSocketMax = 100_000;
+/** Longer than load balancers keep idle connections (60 to 600 s), so that they close first. */
+export const keepAliveTimeoutMs = 620_000;
 export const connectionsMax = 10_000;
-/** Connections of one address to a front on which nobody has proved a name yet. */
-export const connectionsUnprovedPerAddressMax = 512;
-export const urlBytesMax = 8 * kib;
+/** Connections to one API server on which no user has authenticated yet. */
+export const connectionsUnauthenticatedMax = 2048;
 
 /** TLS: a handshake that is not over by then is closed. */
 export const handshakeTimeoutMs = 5000;

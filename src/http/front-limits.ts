@@ -47,44 +47,10 @@ export const proposeDeadlineMs = 30_000;
 /** Seconds after which a client that was turned away for load should try again. */
 export const retryAfterSeconds = 1;
 
-/**
- * Handshakes begun in one turn of the loop: a millisecond and a half of computing, on slow machines
- * four, between two looks at what is connected already.
- */
-export const handshakesPerTurn = 1;
-/** A handshake waits so long for a request under way: a small one takes less. */
-export const lullWaitMsMax = 5;
-/** None waits for a lull that is this late already: under load, as many are made as ever. */
-export const handshakeLateMs = 250;
-
-/** Connections of one source that may end without an answer of use before its next ones wait. */
-export const fruitlessMax = 32;
-/** One of them is forgotten in this time: checks of health that only shake hands never add up. */
-export const fruitlessForgottenMs = 1000;
-/** Between two handshakes of such a source: it takes a hundredth of the loop. */
-export const pacedEveryMs = 500;
-/** Others count as being served for so long behind an answer. */
-export const othersServedMs = 2000;
-/** An address at which a user was served is not paced for so long. */
-export const servedRememberedMs = 10 * 60_000;
-/** Sources that are remembered; beyond it all are forgotten. */
-export const fruitlessSourcesMax = 10_000;
-
-/**
- * Connections on which nothing was said yet: half of all, so that whoever speaks finds a place. For
- * one more the oldest is closed.
- */
-export const silentMax = 5000;
-/** Of these, closed in one turn of the loop when their time is over: a millisecond. */
-export const closedPerTurn = 32;
-
-/**
- * Requests of one connection taken up in one turn of the loop, or waiting behind one that is under
- * way; more at once is no client that waits for answers.
- */
-export const pipelinedPerTurnMax = 64;
-/** How long one of them waits, twice the time of a write: what the gate said of it grows old. */
-export const pipelinedWaitMsMax = 60_000;
+/** Requests outstanding on one connection. */
+export const pipelinedRequestsMax = 64;
+/** Bytes that an unauthenticated connection may send ahead of the request being served. */
+export const pipelinedBytesMax = 128 * 1024;
 
 /**
  * Chunks of a body beyond so many have so many bytes each on average: clients that write line by
@@ -92,18 +58,6 @@ export const pipelinedWaitMsMax = 60_000;
  */
 export const chunksFree = 1000;
 export const chunkBytesMin = 16;
-
-/**
- * Head and body of a request that is read without Node's HTTP server. A larger one costs so much
- * that its reading does not count, and nobody should hold more before it is known who sends it.
- */
-export const plainBytesMax = 16 * 1024;
-
-/**
- * A front that listens for so long loads what finds the route of all other requests: a tenth of a
- * second in which it serves nobody, and which nobody should wait for when a node has just begun.
- */
-export const routerAfterMs = 2000;
 
 /** How often connections are checked for requests that take too long to arrive. */
 export const connectionCheckMs = 1000;
@@ -113,20 +67,15 @@ export const connectionCheckMs = 1000;
 export const socketIdleMsMin = 120_000;
 export const idleReserveMs = 10_000;
 
-/** Answers smaller than this are in the kernel's hands at once and are not counted. */
-export const largeAnswerBytes = 64 * 1024;
-/**
- * So much of an answer is encrypted at once: less than a millisecond in which nobody else is
- * served.
- */
-export const answerSliceBytes = 256 * 1024;
-/**
- * A large answer must be taken at this rate at least, after the grace; a bad radio link does it.
- */
-export const answerBytesPerSecondMin = 32 * 1024;
-export const answerGraceMs = 10_000;
-/** How often large answers are looked at. */
-export const answerLookMs = 1000;
+/** A smaller response fits in the kernel's socket buffer and is not accounted for. */
+export const largeResponseBytes = 64 * 1024;
+/** Bytes of a response that are encrypted at once, which takes less than a millisecond. */
+export const responseSliceBytes = 256 * 1024;
+/** After the grace period, a client must read at this rate. A poor mobile link achieves it. */
+export const responseBytesPerSecondMin = 32 * 1024;
+export const responseGraceMs = 10_000;
+/** After `requestTimeoutMs`, a request body must arrive at this rate. */
+export const bodyBytesPerSecondMin = 64 * 1024;
 
 /** Bodies of queued writes held at once. */
 export const queueBytesMax = 16 * 1024 * 1024;
@@ -154,9 +103,7 @@ export const loadStepDeadlineMs = 60_000;
 export const loadRetryMs = 100;
 /** So long no step has to get through before a load is given up. */
 export const loadRetryMsMax = 60_000;
-/** A body to load has this long, then it must come at this rate; and never longer than that. */
-export const loadBodyGraceMs = 30_000;
-export const loadBodyBytesPerSecondMin = 64 * 1024;
+/** The longest time that any request body may take to arrive. */
 export const loadBodyMsMax = 5 * 3_600_000;
 
 /**

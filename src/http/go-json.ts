@@ -1,6 +1,8 @@
 // JSON as rqlite's server writes it, where that differs from JSON.stringify: escaped `<`, `>`, `&`,
 // and the layout of `pretty`. Neither ever parses a number, so every digit survives.
 
+export const jsonType = 'application/json; charset=utf-8';
+
 const escapes = ['003c', '003e', '0026', '2028', '2029'].map(
   (hex) => [String.fromCharCode(Number.parseInt(hex, 16)), `\\u${hex}`] as const,
 );

@@ -3,6 +3,7 @@
 
 import { isIPv6 } from 'node:net';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
+import { type AddressRange, addressRangeFrom } from '#auth/addresses.ts';
 import { isPermission, type Permission, permissionNames } from '#auth/principal.ts';
 import { durationMsOf } from '#duration.ts';
 import { CodedError } from '#errors.ts';
@@ -47,6 +48,7 @@ export interface NodeConfig {
     readonly bodyBytesMax: number;
     readonly allowOrigins: readonly string[];
     readonly allowHosts: readonly string[];
+    readonly proxyProtocolFrom: readonly AddressRange[];
   };
   readonly peer: {
     readonly listen: Address;
@@ -152,6 +154,7 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
       bodyBytesMax: whole('http.limits.bodyBytes'),
       allowOrigins: originsFrom('http.allowOrigins', text('http.allowOrigins')),
       allowHosts: hostsFrom('http.allowHosts', text('http.allowHosts')),
+      proxyProtocolFrom: rangesFrom('http.proxyProtocolFrom', text('http.proxyProtocolFrom')),
     },
     peer: {
       listen: own.peer,
@@ -346,6 +349,13 @@ const hostsFrom = (key: string, text: string): readonly string[] =>
     const host = written.toLowerCase();
     if (/^[\w-]+(?:\.[\w-]+)*$/.test(host) || isIPv6(host)) return host;
     throw invalid(`${key} holds ${JSON.stringify(host)}`, 'Use names or addresses, without ports.');
+  });
+
+const rangesFrom = (key: string, text: string): readonly AddressRange[] =>
+  listFrom(text).map((written) => {
+    const range = addressRangeFrom(written);
+    if (typeof range !== 'string') return range;
+    throw invalid(`${key}: ${range}`, 'Use IP addresses or CIDR ranges, separated by commas.');
   });
 
 /** Never the administration, and never on a network: only this machine may come without a name. */

@@ -36,7 +36,7 @@ export const spawnWriter = (): Child =>
 export const spawnFront = (): Child =>
   spawnChild({
     file: frontProgram,
-    execArguments: [`--max-semi-space-size=${semiSpaceMib}`, '--max-http-header-size=16384'],
+    execArguments: [`--max-semi-space-size=${semiSpaceMib}`],
     title: 'stockade-front',
     takesHandle: true,
     shellLimits: 'ulimit -c 0',

@@ -110,6 +110,7 @@ const openFront = async (start: FrontStart, seam: Seam, log: Logger): Promise<Op
     advertisedAddress: start.advertise,
     peerAddress: start.peerAdvertise,
     hosts: knownHosts(start.allowHosts, () => material.current().certificate),
+    proxies: start.proxyProtocolFrom,
     requestIdPrefix: randomBytes(6).toString('hex'),
     nowMs,
     reads: {

@@ -344,6 +344,7 @@ const frontStartOf = (config: NodeConfig, cluster: string): Omit<FrontStart, 'au
   bodyBytesMax: config.http.bodyBytesMax,
   allowOrigins: config.http.allowOrigins,
   allowHosts: [config.http.advertise.host.toLowerCase(), ...config.http.allowHosts],
+  proxyProtocolFrom: config.http.proxyProtocolFrom,
   alwaysUnauthorized: config.compat.statusCodes,
   queue: config.queue,
   readers: config.db.readers,

@@ -143,6 +143,10 @@ export const settings: readonly Setting[] = [
     'http.allowHosts',
     'Names that a proxy may send as Host, with commas between; those of the certificate need not be here.',
   ),
+  text(
+    'http.proxyProtocolFrom',
+    'Comma-separated addresses or CIDR ranges of proxies. They must send a PROXY protocol header (v1 or v2), and the client address in it is trusted.',
+  ),
   {
     key: 'peer.listen',
     kind: 'address',

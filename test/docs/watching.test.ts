@@ -80,7 +80,6 @@ test('the board answers in the order in which one asks at night', () => {
     'stockade_cdc_high_water_index',
     'stockade_cdc_requests_total',
     'stockade_change_streams',
-    'stockade_http_sources_paced',
     'stockade_log_entries',
     'stockade_log_last_sync_seconds',
     'stockade_maintenance_last_duration_seconds',

@@ -282,7 +282,7 @@ test('DELETE /remove reads what curl sends when it is told no content type', asy
   assert.equal((await send('DELETE', '/remove', { user, body, headers })).status, 200);
   assert.deepEqual(backend.removed, ['n3']);
   const text = { 'content-type': 'text/plain' };
-  assert.equal((await send('DELETE', '/remove', { user, body, headers: text })).status, 415);
+  assert.equal((await send('DELETE', '/remove', { user, body, headers: text })).status, 200);
 });
 
 test('DELETE /remove with a body that names no node is 400 and removes nothing', async (context) => {

@@ -6,10 +6,11 @@ import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { statusOf } from '#http/coded-answer.ts';
-import { parameterList } from '#http/parameter-list.ts';
-import { isBodyless, type Route } from '#http/route.ts';
-import { errorAnswersOf, gateErrorsOf } from '#http/route-about.ts';
-import { routes } from '#http/route-table.ts';
+import { parameterList } from '#http/openapi/parameters.ts';
+import type { RouteInfo } from '#http/openapi/route-schema.ts';
+import { errorsByStatus, pluginErrors } from '#http/openapi/route-schema.ts';
+import { isBodyless } from '#http/plugins/bodies.ts';
+import { routes } from '#test/http/route-list.ts';
 import { codeOf, undocumented } from './documented.ts';
 import { type Answer, jsonOf, openTestFront, type Sent, type TestFront } from './test-front.ts';
 
@@ -43,15 +44,15 @@ let texts = 0;
 
 /** A request that succeeds; each with a text that nobody has judged yet. */
 const rightFor = (
-  route: Route,
+  route: RouteInfo,
   method: string,
 ): { readonly query: string; readonly sent: Sent } => {
   texts += 1;
-  const text = route.kind === 'streamed' ? `SELECT ${texts}` : `["SELECT ${texts}"]`;
-  const named = route.about.namesMember ? '{"id":"n2"}' : text;
+  const text = route.accepts === 'file' ? `SELECT ${texts}` : `["SELECT ${texts}"]`;
+  const named = route.accepts === 'member' ? '{"id":"n2"}' : text;
   const body = route.path === '/boot' ? databaseFile : named;
-  if (method !== 'GET') return { query: '?', sent: { user, body } };
-  const takesText = route.about.parameters.some((name) => name === 'q');
+  if (!isBodyless(method)) return { query: '?', sent: { user, body } };
+  const takesText = route.parameters.some((name) => name === 'q');
   return { query: takesText ? `?q=SELECT+${texts}` : '?', sent: { user } };
 };
 
@@ -87,7 +88,7 @@ const opened = async (context: TestContext, front = {}): Promise<TestFront> => {
   return open;
 };
 
-type Ask = (route: Route, method: string) => Promise<Answer>;
+type Ask = (route: RouteInfo, method: string) => Promise<Answer>;
 
 /** Requests that the gate answers with its codes, each at any route. */
 const gateRequests = (
@@ -110,9 +111,7 @@ const gateRequests = (
     front.send(method, route.path, {
       user,
       body: '[]',
-      headers: route.about.takesFile
-        ? { 'Content-Encoding': 'gzip' }
-        : { 'Content-Type': 'text/html' },
+      headers: { 'Content-Encoding': 'br' },
     }),
 });
 
@@ -120,7 +119,7 @@ const gateRequests = (
 const someId = `a-${'0'.repeat(32)}`;
 
 /** A path as it is asked: of a transaction that is open, of a file that is there. */
-const pathFor = async ({ send }: TestFront, { path }: Route): Promise<string> => {
+const pathFor = async ({ send }: TestFront, { path }: RouteInfo): Promise<string> => {
   if (path.startsWith('/console/:')) return '/console/main.js';
   if (!path.startsWith('/db/transaction/')) return path;
   const open = jsonOf(await send('POST', '/db/transaction', { user }));
@@ -139,7 +138,7 @@ test('every error that the gate is documented to answer, it answers at every rou
   }
   const requests = gateRequests(front, full, throttled);
   for (const { route, method } of operations) {
-    for (const code of gateErrorsOf(route)) {
+    for (const code of pluginErrors(route)) {
       // A fault of our own cannot be had by asking; own-faults.test.ts makes them, and
       // test/security/audit.test.ts an audit log that cannot be written.
       if (code === 'internal' || code === 'audit_failed') continue;
@@ -155,7 +154,7 @@ test('every error that the gate is documented to answer, it answers at every rou
 test('every error that a route is documented to answer, it answers', async (context) => {
   const refusing = await opened(context);
   for (const { route, method } of operations) {
-    for (const code of route.about.errors) {
+    for (const code of route.errors) {
       // While a file is sent, what may pass is tried again for half a minute.
       if (route.path === '/boot' && code !== 'no_leader' && code !== 'not_leader') continue;
       refuse(refusing, code);
@@ -177,21 +176,21 @@ test('every success and redirect that is documented is answered, and no other', 
   down.backend.assumed = { ready: false };
   for (const { route, method } of operations) {
     const { query, sent } = rightFor(route, method);
-    const { answers, parameters } = route.about;
+    const { responses, parameters } = route;
     const produced = new Set<number>();
     const ask = async (from: TestFront, path: string, headers = {}): Promise<void> => {
       produced.add((await from.send(method, path, { ...sent, headers })).status);
     };
     const path = await pathFor(front, route);
     await ask(front, `${path}${query}`);
-    if (answers[301] === 'none') await ask(follower, `${path}${query}&redirect`);
-    if (answers[204] !== undefined) await ask(front, route.path);
-    if (answers[304] !== undefined) await ask(front, path, { 'If-None-Match': '*' });
-    if (answers[503] !== undefined) await ask(down, route.path);
+    if (responses[301] === 'none') await ask(follower, `${path}${query}&redirect`);
+    if (responses[204] !== undefined) await ask(front, route.path);
+    if (responses[304] !== undefined) await ask(front, path, { 'If-None-Match': '*' });
+    if (responses[503] !== undefined) await ask(down, route.path);
     if (parameters.some((name) => name === 'queue')) {
       await ask(front, `${route.path}?queue&wait&timeout=1ms`);
     }
-    const documented = new Set(Object.keys(answers).map(Number));
+    const documented = new Set(Object.keys(responses).map(Number));
     assert.deepEqual(produced, documented, `${method} ${route.path}`);
   }
 });
@@ -212,7 +211,7 @@ test('/openapi.json has every route with its methods and statuses, and nothing e
     const operation = paths[route.path.replace(':id', '{id}')]?.[method.toLowerCase()];
     assert.ok(operation, `${method} ${route.path}`);
     ids.add(operation.operationId);
-    const statuses = [...Object.keys(route.about.answers), ...errorAnswersOf(route).keys()];
+    const statuses = [...Object.keys(route.responses), ...errorsByStatus(route).keys()];
     const expected = [...new Set(statuses.map(String))].sort();
     assert.deepEqual(Object.keys(operation.responses).sort(), expected);
   }
@@ -248,7 +247,7 @@ test('a method that no server of ours knows is 405 like any other', async (conte
   const answer = await send('QUERY', '/db/query', { user });
   assert.equal(answer.status, 405);
   assert.equal(answer.headers.allow, 'GET, POST');
-  assert.equal((await send('QUERY', '/nowhere', { user })).status, 400);
+  assert.equal((await send('QUERY', '/nowhere', { user })).status, 404);
 });
 
 const page = readFileSync(new URL('../../docs/HTTP.md', import.meta.url), 'utf8');
@@ -276,6 +275,6 @@ test('docs/HTTP.md has every parameter that a route knows', () => {
     names.filter((name) => !written.has(name)),
     [],
   );
-  const used = new Set<string>(routes.flatMap(({ about }) => about.parameters));
+  const used = new Set<string>(routes.flatMap((route) => route.parameters));
   assert.deepEqual(names.sort(), [...used].sort());
 });

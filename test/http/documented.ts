@@ -1,10 +1,10 @@
 // Whether an answer is one that the API document tells of, body and all; asked of every answer that
 // a test gets.
 import { Ajv2020, type ValidateFunction } from 'ajv/dist/2020.js';
-import { apiDocument } from '#http/api-document.ts';
-import type { Route } from '#http/route.ts';
-import { errorAnswersOf } from '#http/route-about.ts';
-import { routes } from '#http/route-table.ts';
+import { apiDocument } from '#http/openapi/document.ts';
+import type { RouteInfo } from '#http/openapi/route-schema.ts';
+import { errorsByStatus } from '#http/openapi/route-schema.ts';
+import { routes } from '#test/http/route-list.ts';
 
 const isPathOf = (path: string, asked = ''): boolean => {
   const parts = asked.split('/');
@@ -16,7 +16,7 @@ const isPathOf = (path: string, asked = ''): boolean => {
 };
 
 /** The route of a request; undefined when there is none. */
-export const routeOf = (method: string, path: string): Route | undefined => {
+export const routeOf = (method: string, path: string): RouteInfo | undefined => {
   const [exact] = path.split('?');
   return routes.find(
     (route) => isPathOf(route.path, exact) && route.methods.some((known) => known === method),
@@ -44,11 +44,11 @@ export const undocumented = (
   const route = routeOf(method, path);
   if (route === undefined) return undefined;
   const code = codeOf(text);
-  const plain = route.about.answers[status] !== undefined;
+  const plain = route.responses[status] !== undefined;
   if (code === undefined && !plain && method !== 'HEAD') {
     return `${method} ${path} answered ${status}: ${text.slice(0, 200)}`;
   }
-  const codes = errorAnswersOf(route).get(status);
+  const codes = errorsByStatus(route).get(status);
   // The answer to a HEAD says no code.
   const known = codes?.some((one) => one === code || (method === 'HEAD' && text === '')) === true;
   if (!known && !plain) return `${method} ${path} answered ${status} ${code ?? ''}`;
@@ -86,7 +86,7 @@ const validatorAt = (keys: readonly string[]): ValidateFunction => {
 };
 
 const bodyFault = (
-  route: Route,
+  route: RouteInfo,
   method: string,
   path: string,
   { status, text, type }: Documentable,

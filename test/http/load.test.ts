@@ -237,18 +237,20 @@ test('a follower sends the steps of a file, and a text, to the leader, which ask
   }
 });
 
-test('a body with a Content-Encoding is refused at /db/load and /boot, whatever it holds', async (t) => {
+test('a body with a Content-Encoding other than gzip is refused at /db/load and /boot, whatever it holds', async (t) => {
   const front = await openTestFront(t);
   const text = 'CREATE TABLE t(a)';
   const send = (path: string, body: string | Buffer, encoding: string): Promise<Answer> =>
     front.send('POST', path, { user: 'admin', body, headers: { 'Content-Encoding': encoding } });
   for (const path of ['/db/load', '/boot']) {
     for (const body of [text, gzipSync(text), file(t, text)]) {
-      const answer = await send(path, body, 'gzip');
+      const answer = await send(path, body, 'br');
       assert.equal(answer.status, 415, `${path}: ${answer.text}`);
-      assert.match(answer.text, /unpack.*"code":"unsupported_media_type".*"applied":"no"/);
+      assert.match(answer.text, /uncompressed.*"code":"unsupported_media_type".*"applied":"no"/);
     }
   }
   assert.equal(await ask(front, 'SELECT count(*) FROM sqlite_schema'), '[[0]]');
   assert.equal((await send('/db/load', text, 'identity')).status, 200);
+  assert.equal((await send('/db/load', gzipSync('INSERT INTO t VALUES(1)'), 'gzip')).status, 200);
+  assert.equal(await ask(front, 'SELECT a FROM t'), '[[1]]');
 });

@@ -2,9 +2,10 @@
 // an answer always, never a fault of our own, and what is refused is refused with a code.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type ParameterName, parameterList } from '#http/parameter-list.ts';
-import { isBodyless, type Route } from '#http/route.ts';
-import { routes } from '#http/route-table.ts';
+import { type ParameterName, parameterList } from '#http/openapi/parameters.ts';
+import type { RouteInfo } from '#http/openapi/route-schema.ts';
+import { isBodyless } from '#http/plugins/bodies.ts';
+import { routes } from '#test/http/route-list.ts';
 import { codeOf } from './documented.ts';
 import { type Answer, openTestFront, type Sent, type TestFront } from './test-front.ts';
 
@@ -42,15 +43,15 @@ const sane = (method: string, what: string, { status, text }: Answer): void => {
 };
 
 /** What a route would take, so that the value alone is wrong. */
-const bodyFor = (route: Route, method: string): Sent =>
-  isBodyless(method) || route.about.takesFile
+const bodyFor = (route: RouteInfo, method: string): Sent =>
+  isBodyless(method) || route.accepts === 'file'
     ? { user }
     : { user, headers: json, body: '["SELECT 1"]' };
 
 test('no value of a parameter or in a path brings a route to a fault of its own', async (context) => {
   const front = await opened(context);
   for (const { route, method } of operations) {
-    const names: readonly ParameterName[] = route.about.parameters;
+    const names: readonly ParameterName[] = route.parameters;
     const telling = names.filter((name) => parameterList[name].form !== 'flag');
     for (const value of values) {
       const all = names.map((name) => `${name}=${value}`).join('&');

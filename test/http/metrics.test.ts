@@ -94,9 +94,9 @@ test('a front counts requests by route and status, refusals by code, and what is
   assert.doesNotMatch(answer.text, /nowhere|undefined|NaN/);
 });
 
-test('connections that are no TLS, and those beyond what an address may have, are counted apart', async (context) => {
+test('connections that do not speak TLS and evicted connections are counted separately', async (context) => {
   const plain = await openTestFront(context);
-  const full = await openTestFront(context, { front: { unprovedPerAddressMax: 1 } });
+  const full = await openTestFront(context, { front: { connectionsUnauthenticatedMax: 1 } });
   const closed = (port: number, text: string): Promise<unknown> =>
     new Promise((resolve) => {
       const socket = connect(port, '127.0.0.1', () => socket.write(text));
@@ -114,6 +114,6 @@ test('connections that are no TLS, and those beyond what an address may have, ar
   const idle = connect(full.port, '127.0.0.1');
   context.after(() => idle.destroy());
   await once(idle, 'connect');
-  await closed(full.port, '');
-  assert.ok(refused(full).includes('api limit 1'), refused(full).join());
+  await closed(full.port, 'GET / HTTP/1.1\r\n\r\n');
+  assert.ok(refused(full).includes('api displaced 1'), refused(full).join());
 });

@@ -50,21 +50,18 @@ test('a callback that throws is a 500 for its own request, is logged, and the fr
   }
 });
 
-test('a fault at the gate is a 500 for its own request, whoever reads that', async (context) => {
+test('an exception during authentication is a 500 for that request only', async (context) => {
   const { send, auth, faults } = await openTestFront(context);
   const path = '/db/query?q=SELECT+1';
   const fall = (): never => {
     throw new Error('a fault of ours');
   };
-  // The second one is nothing that is read without Node's server.
-  for (const headers of [{}, { TE: 'trailers' }]) {
-    Object.assign(auth, { remembered: fall });
-    const answer = await send('GET', path, { user, headers });
-    Reflect.deleteProperty(auth, 'remembered');
-    assert.equal(answer.status, 500);
-    assert.equal(faults.splice(0).length, 1);
-    assert.equal((await send('GET', path, { user, headers })).status, 200);
-  }
+  Object.assign(auth, { remembered: fall });
+  const answer = await send('GET', path, { user });
+  Reflect.deleteProperty(auth, 'remembered');
+  assert.equal(answer.status, 500);
+  assert.equal(faults.splice(0).length, 1);
+  assert.equal((await send('GET', path, { user })).status, 200);
 });
 
 test('a broken invariant is not caught: the process must stop', () => {

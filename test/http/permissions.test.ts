@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type Permission, permissionNames } from '#auth/principal.ts';
-import type { Route } from '#http/route.ts';
-import { methodsByPath, routes } from '#http/route-table.ts';
+import type { RouteInfo } from '#http/openapi/route-schema.ts';
+import { methodsByPath, routes } from '#test/http/route-list.ts';
 import { jsonOf, openTestFront, type Sent, testUsers } from './test-front.ts';
 
 /** What each route needs, written down once more: the table of the routes must agree with it. */
@@ -52,7 +52,7 @@ const neededFor: Readonly<Record<string, readonly Permission[]>> = {
   'POST /consistency': ['admin'],
 };
 
-const bodyFor = (route: Route, method: string): Sent =>
+const bodyFor = (route: RouteInfo, method: string): Sent =>
   method === 'POST' && route.path.startsWith('/db/') ? { body: '["SELECT 1"]' } : {};
 
 const isDenied = (status: number): boolean => status === 401 || status === 403;

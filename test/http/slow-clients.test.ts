@@ -3,10 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { connect, type TLSSocket } from 'node:tls';
-import { AddressLimit } from '#http/address-limit.ts';
-import { FruitlessSources } from '#http/fruitless-sources.ts';
-import { createServer, listen } from '#http/https-server.ts';
-import { UnsentAnswers } from '#http/unsent-answers.ts';
+import { UnsentResponses } from '#http/plugins/responses.ts';
 import { headersTimeoutMs } from '#limits.ts';
 import { basic, jsonOf, openTestFront, type TestFront, testPassword } from './test-front.ts';
 
@@ -61,7 +58,7 @@ test('DOS-09 results that one user does not take leave room for those of others'
 test('DOS-09 a client slower than any honest link is cut off, a quick one is not', (context) => {
   context.mock.timers.enable({ apis: ['setInterval'] });
   let nowMs = 0;
-  const unsent = new UnsentAnswers(() => nowMs);
+  const unsent = new UnsentResponses(() => nowMs);
   const destroyed: string[] = [];
   const response = (name: string) => {
     const closed: (() => void)[] = [];
@@ -75,8 +72,8 @@ test('DOS-09 a client slower than any honest link is cut off, a quick one is not
   };
   const slow = response('slow');
   const quick = response('quick');
-  unsent.hold(slow as never, 'ada', 320 * 1024);
-  unsent.hold(quick as never, 'ada', 320 * 1024);
+  unsent.track(slow as never, 'ada', 320 * 1024);
+  unsent.track(quick as never, 'ada', 320 * 1024);
   quick.close();
   nowMs = 19_999;
   context.mock.timers.tick(1000);
@@ -87,27 +84,11 @@ test('DOS-09 a client slower than any honest link is cut off, a quick one is not
 });
 
 test('DOS-03 headers that come byte by byte are cut off when their time is over, whoever sends them', async (context) => {
-  const { certificate } = await openTestFront(context);
-  const tls = { key: certificate.key, cert: certificate.cert };
-  const refused: string[] = [];
-  const { server } = createServer(
-    tls,
-    1000,
-    {
-      addresses: new AddressLimit(10, 100, () => undefined),
-      fruitless: new FruitlessSources(
-        () => 0,
-        () => undefined,
-      ),
-    },
-    (why) => refused.push(why),
-    () => performance.now(),
-  );
-  context.after(() => server.close());
+  const { certificate, port, front } = await openTestFront(context);
+  const { server } = front;
   // The server's own limit is what is shown, in a time that a test can wait.
   assert.equal(server.headersTimeout, headersTimeoutMs);
   server.headersTimeout = 500;
-  const port = await listen(server, { kind: 'address', host: '127.0.0.1', port: 0 });
   const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
   await once(socket, 'secureConnect');
   socket.write('GET /whoami HTTP/1.1\r\nHost: a\r\n');

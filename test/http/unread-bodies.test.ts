@@ -10,7 +10,7 @@ import {
   unreadBytesPerMs,
   unreadRefillBytesPerMs,
 } from '#http/front-limits.ts';
-import { UnreadBodies } from '#http/unread-bodies.ts';
+import { BodyDiscarder } from '#http/plugins/bodies.ts';
 import { eventually } from '../e2e/cluster.ts';
 import { basic, openTestFront, testPassword } from './test-front.ts';
 
@@ -65,7 +65,7 @@ test('BIG-01 a refused body is taken piece by piece, with turns of the loop betw
   message.complete = true;
   message.push(null);
   const passed = new Promise<void>((resolve) =>
-    new UnreadBodies(() => 0).passBy(message, 'eve', resolve),
+    new BodyDiscarder(() => 0).discard(message, 'eve', resolve),
   );
   await new Promise((resolve) => setImmediate(resolve));
   assert.ok(message.readableLength >= 7 * unreadBytesPerMs);
@@ -75,10 +75,10 @@ test('BIG-01 a refused body is taken piece by piece, with turns of the loop betw
 test('behind a flood its sender has bodies pass slowly, and quickly again later', (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   let now = 0;
-  const unread = new UnreadBodies(() => now);
+  const unread = new BodyDiscarder(() => now);
   const pauseMsBehind = (bytes: number, user = 'eve'): number => {
     const message = new IncomingMessage(new Socket());
-    unread.passBy(message, user, () => undefined);
+    unread.discard(message, user, () => undefined);
     message.emit('data', Buffer.allocUnsafe(bytes));
     let ms = 0;
     for (; message.isPaused(); ms++) t.mock.timers.tick(1);

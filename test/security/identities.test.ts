@@ -5,11 +5,11 @@ import { type TestContext, test } from 'node:test';
 import { newToken } from '#auth/credentials.ts';
 import { type Permission, permissionNames } from '#auth/principal.ts';
 import { createAuthority, issueNode, issueUser } from '#certs-tool/pki/authority.ts';
-import type { Route } from '#http/route.ts';
-import { routes } from '#http/route-table.ts';
+import type { RouteInfo } from '#http/openapi/route-schema.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { userNameFrom } from '#identity/user-name.ts';
 import { cryptoRandom } from '#io/random.ts';
+import { routes } from '#test/http/route-list.ts';
 import { identifyUser } from '#tls/user-identity.ts';
 import {
   openTestFront,
@@ -85,7 +85,7 @@ const opened = (context: TestContext, entries: readonly object[]): Promise<TestF
   });
 };
 
-const bodyFor = (route: Route, method: string): Sent =>
+const bodyFor = (route: RouteInfo, method: string): Sent =>
   method === 'POST' && route.path.startsWith('/db/') ? { body: '["SELECT 1"]' } : {};
 
 /** Walks the table and says what was not as it must be. */

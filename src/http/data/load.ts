@@ -10,13 +10,12 @@ import { CodedError, type ErrorCode } from '#errors.ts';
 import type { Backend, LoadableFile, LoadJob } from '#http/backend.ts';
 import type { CodedAnswer } from '#http/coded-answer.ts';
 import {
-  loadBodyGraceMs,
   loadRetryMs,
   loadRetryMsMax,
   loadStepDeadlineMs,
   socketIdleMsMin,
 } from '#http/front-limits.ts';
-import { loadBytesPerMsMin } from '#limits.ts';
+import { loadBytesPerMsMin, requestTimeoutMs } from '#limits.ts';
 import type { DataDone, DataReply, DataRequest } from './data-request.ts';
 
 /** Who loads, for the leader's permission check and the audit log. */
@@ -79,7 +78,7 @@ export const load = async (
 const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, loadRetryMs));
 
 const openJob = async ({ backend, nowMs }: LoadServices, waitMs: number): Promise<LoadJob> => {
-  const untilMs = nowMs() + Math.min(waitMs, loadBodyGraceMs / 2);
+  const untilMs = nowMs() + Math.min(waitMs, requestTimeoutMs / 2);
   for (;;) {
     try {
       return await backend.openLoad();

@@ -17,7 +17,6 @@ export const families: Readonly<Record<string, Family>> = {
   stockade_http_requests_total: counter('Requests answered, by route and status.'),
   stockade_http_refusals_total: counter('Requests answered with an error, by its code.'),
   stockade_http_requests_in_flight: gauge('Requests that have arrived and are not answered.'),
-  stockade_http_sources_paced: gauge('Addresses whose connections wait: too many led to nothing.'),
   stockade_http_request_duration_seconds: histogram(
     'From the head of a request to its answer, by route.',
   ),

@@ -1,14 +1,14 @@
 // What a front counts of its requests. Labels are of closed sets (paths of routes, statuses,
 // codes), so that no client can make the list long.
-import type { Exchange } from '#http/exchange.ts';
+import type { RequestState } from '#http/plugins/context.ts';
 import type { Sample } from './exposition.ts';
 import { Histogram } from './histogram.ts';
 
 /**
- * Why a connection was refused: broken TLS, a certificate that proves nothing, too many; or it was
- * closed to make room for another.
+ * Why a connection was refused: broken TLS, a certificate that proves nothing, a bad PROXY
+ * header; or it was closed to make room for another.
  */
-export type RefusedFor = 'handshake' | 'certificate' | 'limit' | 'displaced';
+export type RefusedFor = 'handshake' | 'certificate' | 'proxy' | 'displaced';
 
 /** Of one route. */
 interface RouteCounts {
@@ -25,7 +25,7 @@ export class FrontCounters {
   readonly #nowMs: () => number;
   #inFlight = 0;
 
-  /** @param nowMs the clock of `Exchange.startedMs` */
+  /** @param nowMs the clock of `RequestState.startedMs` */
   constructor(nowMs: () => number) {
     this.#nowMs = nowMs;
   }
@@ -36,12 +36,12 @@ export class FrontCounters {
   }
 
   /** Its answer is on its way. */
-  answered({ route, status, refusalCode, startedMs }: Exchange): void {
+  answered({ route, errorCode, startedMs }: RequestState, status: number): void {
     this.#inFlight -= 1;
-    const { answers, durations } = this.#countsOf(route?.path ?? 'none');
+    const { answers, durations } = this.#countsOf(route ?? 'none');
     count(answers, status);
     durations.observe((this.#nowMs() - startedMs) / 1000);
-    if (refusalCode !== undefined) count(this.#refusals, refusalCode);
+    if (errorCode !== undefined) count(this.#refusals, errorCode);
   }
 
   /** A connection, or a request on one, was refused for what it is. */

@@ -1,97 +1,147 @@
-// The web console: the way to it, its page, and the files of the page. `/` and `/console` lead
-// there without credentials, as in rqlite: whoever follows is asked for them, and that there is a
-// console at this address is no secret.
+// The web console. Its files are a fixed list that is read at startup, so no request can name a
+// path on disk.
+
+import { createHash } from 'node:crypto';
+import { fileURLToPath } from 'node:url';
+import type { FastifyHelmetOptions } from '@fastify/helmet';
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
-import { isCurrent } from '#http/console-files.ts';
-import type { Exchange } from '#http/exchange.ts';
-import type { OrdinaryAnswer, OrdinaryRoute } from '#http/route.ts';
-import type { Services } from '#http/services.ts';
 
-const place = '/console/';
+const consolePath = '/console/';
+const page = 'index.html';
 
-const common = {
-  kind: 'ordinary',
-  methods: ['GET', 'HEAD'],
-  changes: false,
-  media: [],
+export const consoleFileNames = [
+  page,
+  'console.css',
+  'icon.svg',
+  'main.js',
+  'api.js',
+  'backup.js',
+  'cluster.js',
+  'elements.js',
+  'exact-json.js',
+  'history.js',
+  'present.js',
+  'query.js',
+  'schema.js',
+  'split-statements.js',
+] as const;
+
+const types = {
+  html: 'text/html; charset=utf-8',
+  css: 'text/css; charset=utf-8',
+  js: 'text/javascript; charset=utf-8',
+  svg: 'image/svg+xml; charset=utf-8',
 } as const;
 
-/** As Go's net/http writes it. */
-const leadThere = (status: number, name: string): Promise<OrdinaryAnswer> =>
-  Promise.resolve({
-    status,
-    contentType: 'text/html; charset=utf-8',
-    body: `<a href="${place}">${name}</a>.\n\n`,
-    headers: ['Location', place],
+const self = ["'self'"];
+const none = ["'none'"];
+
+/** The console may load its own files and call its own server. No inline code runs. */
+const pageHeaders: FastifyHelmetOptions = {
+  crossOriginOpenerPolicy: { policy: 'same-origin' },
+  contentSecurityPolicy: {
+    useDefaults: false,
+    directives: {
+      'default-src': none,
+      'script-src': self,
+      'style-src': self,
+      'connect-src': self,
+      'img-src': self,
+      'frame-ancestors': none,
+      'base-uri': none,
+      'form-action': none,
+    },
+  },
+};
+
+interface ConsoleFile {
+  readonly contentType: string;
+  readonly body: string;
+  readonly etag: string;
+}
+
+/** Keyed by the path after `/console/`, which is empty for the page itself. */
+export type ConsoleFiles = ReadonlyMap<string, ConsoleFile>;
+
+/** Reads a UTF-8 text file. */
+export type ReadConsoleFile = (path: string) => Promise<string>;
+
+const typeOf = (name: string): string =>
+  Object.entries(types).find(([ending]) => name.endsWith(`.${ending}`))?.[1] ?? '';
+
+export const readConsoleFiles = async (read: ReadConsoleFile): Promise<ConsoleFiles> => {
+  const files = consoleFileNames.map(async (name) => {
+    const body = await read(fileURLToPath(new URL(`../console/${name}`, import.meta.url)));
+    const etag = `"${createHash('sha256').update(body).digest('base64url')}"`;
+    return [name === page ? '' : name, { contentType: typeOf(name), body, etag }] as const;
+  });
+  return new Map(await Promise.all(files));
+};
+
+export const consoleRoutes = async (app: FastifyInstance): Promise<void> => {
+  app.route({
+    method: ['GET', 'HEAD'],
+    url: '/',
+    config: { permissions: [], anonymous: true },
+    schema: {
+      summary: 'Redirects to the web console.',
+      responses: { 302: 'page' },
+    },
+    handler: (_request, reply) => redirectToConsole(reply, 302, 'Found'),
   });
 
-/** From the root. */
-export const root: OrdinaryRoute = {
-  ...common,
-  path: '/',
-  permissions: [],
-  anonymous: true,
-  about: {
-    summary: 'Leads to the web console.',
-    parameters: [],
-    answers: { 302: 'page' },
-    errors: [],
-  },
-  handle: () => leadThere(302, 'Found'),
+  app.route({
+    method: ['GET', 'HEAD'],
+    url: '/console',
+    config: { permissions: [], anonymous: true },
+    schema: {
+      summary: 'Redirects to the web console.',
+      responses: { 301: 'page' },
+    },
+    handler: (_request, reply) => redirectToConsole(reply, 301, 'Moved Permanently'),
+  });
+
+  app.route({
+    method: ['GET', 'HEAD'],
+    url: '/console/',
+    config: { permissions: ['ui'] },
+    schema: {
+      summary: 'The web console.',
+      responses: { 200: 'page', 304: 'none' },
+    },
+    handler: sendConsoleFile,
+  });
+
+  app.route({
+    method: ['GET', 'HEAD'],
+    url: '/console/:id',
+    config: { permissions: ['ui'] },
+    schema: {
+      summary: 'A script, style sheet or image of the web console.',
+      responses: { 200: 'asset', 304: 'none' },
+      errors: ['not_found'],
+    },
+    handler: sendConsoleFile,
+  });
 };
 
-/** From the path without its slash. */
-export const consoleWithoutSlash: OrdinaryRoute = {
-  ...common,
-  path: '/console',
-  permissions: [],
-  anonymous: true,
-  about: {
-    summary: 'Leads to the web console.',
-    parameters: [],
-    answers: { 301: 'page' },
-    errors: [],
-  },
-  handle: () => leadThere(301, 'Moved Permanently'),
+/** The body is the one that rqlite sends. */
+const redirectToConsole = (reply: FastifyReply, status: number, label: string): void => {
+  reply.code(status).header('location', consolePath).type(types.html);
+  reply.send(`<a href="${consolePath}">${label}</a>.\n\n`);
 };
 
-const fileAnswer = ({ path, message }: Exchange, { consoleFiles }: Services): OrdinaryAnswer => {
-  const file = consoleFiles.get(path.slice(place.length));
+const sendConsoleFile = ({ state, headers, server }: FastifyRequest, reply: FastifyReply): void => {
+  const file = server.services.consoleFiles.get(state.path.slice(consolePath.length));
   if (file === undefined) throw new CodedError('not_found', 'There is no such file');
-  const { etag, contentType, body } = file;
-  const headers = ['ETag', etag];
-  return isCurrent(message.headers['if-none-match'], etag)
-    ? { status: 304, contentType: '', body: '', headers, page: true }
-    : { status: 200, contentType, body, headers, page: true };
+  reply.helmet(pageHeaders);
+  // Browsers must revalidate, because an upgraded node has a different console.
+  reply.header('cache-control', 'no-cache').header('etag', file.etag);
+  if (isCurrent(headers['if-none-match'], file.etag)) reply.code(304).send();
+  else reply.type(file.contentType).send(file.body);
 };
 
-/** The page. */
-export const consolePage: OrdinaryRoute = {
-  ...common,
-  path: place,
-  permissions: ['ui'],
-  anonymous: false,
-  about: {
-    summary: 'The web console.',
-    parameters: [],
-    answers: { 200: 'page', 304: 'none' },
-    errors: [],
-  },
-  handle: async (exchange, services) => fileAnswer(exchange, services),
-};
-
-/** Its files. */
-export const consoleFile: OrdinaryRoute = {
-  ...common,
-  path: `${place}:id`,
-  permissions: ['ui'],
-  anonymous: false,
-  about: {
-    summary: 'A script, a style sheet or a picture of the web console.',
-    parameters: [],
-    answers: { 200: 'asset', 304: 'none' },
-    errors: ['not_found'],
-    large: true,
-  },
-  handle: async (exchange, services) => fileAnswer(exchange, services),
-};
+/** Whether an If-None-Match header (RFC 9110, 13.1.2) names this version of a file. */
+const isCurrent = (header: string | undefined, etag: string): boolean =>
+  (header ?? '').split(',').some((each) => ['*', etag].includes(each.trim().replace(/^W\//, '')));

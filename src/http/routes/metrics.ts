@@ -1,39 +1,34 @@
-// GET /metrics: the numbers of this node and of all its fronts, for Prometheus.
-
+// GET /metrics: the metrics of this node and all its API servers, for Prometheus.
+import type { FastifyInstance } from 'fastify';
 import type { NodeNumbers, NodeView } from '#http/backend.ts';
 import { samplesOfEnds } from '#http/certificate-ends.ts';
 import { leaderSilentMs } from '#http/leader-silence.ts';
 import { exposition, expositionType, type Sample, summed } from '#http/metrics/exposition.ts';
 import { families } from '#http/metrics/families.ts';
-import type { OrdinaryRoute } from '#http/route.ts';
 
-/** The route. */
-export const metrics: OrdinaryRoute = {
-  kind: 'ordinary',
-  path: '/metrics',
-  methods: ['GET'],
-  permissions: ['metrics'],
-  anonymous: false,
-  changes: false,
-  media: [],
-  about: {
-    summary: "Numbers of the node and its fronts, in Prometheus' text format.",
-    parameters: [],
-    answers: { 200: 'text' },
-    errors: [],
-  },
-  handle: async (_exchange, { backend, version, certificateEnds, wallMs }) => {
-    const numbers = await backend.numbers();
-    const samples = [
-      { name: 'stockade_build_info', labels: { version }, value: 1 },
-      ...summed(numbers.fronts),
-      ...samplesOfView(backend.view, leaderSilentMs(backend)),
-      ...samplesOfNode(numbers),
-      ...numbers.samples,
-      ...samplesOfEnds(certificateEnds(), wallMs()),
-    ];
-    return { status: 200, contentType: expositionType, body: exposition(families, samples) };
-  },
+export const metricsRoutes = async (app: FastifyInstance): Promise<void> => {
+  app.route({
+    method: 'GET',
+    url: '/metrics',
+    config: { permissions: ['metrics'] },
+    schema: {
+      summary: "Returns metrics in Prometheus' text format.",
+      responses: { 200: 'text' },
+    },
+    handler: async (_request, reply) => {
+      const { backend, version, certificateEnds, wallMs } = app.services;
+      const numbers = await backend.numbers();
+      const samples = [
+        { name: 'stockade_build_info', labels: { version }, value: 1 },
+        ...summed(numbers.fronts),
+        ...samplesOfView(backend.view, leaderSilentMs(backend)),
+        ...samplesOfNode(numbers),
+        ...numbers.samples,
+        ...samplesOfEnds(certificateEnds(), wallMs()),
+      ];
+      return reply.type(expositionType).send(exposition(families, samples));
+    },
+  });
 };
 
 const plain = (name: string, value: number): Sample => ({ name, labels: {}, value });

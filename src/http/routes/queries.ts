@@ -1,50 +1,36 @@
-// GET /queries and DELETE /queries/:id: the requests for data that this node has under way, and the
-// end of one. Which front has it does not matter; what the log holds goes its way.
-import { CodedError } from '#errors.ts';
-import { jsonAnswer, type OrdinaryRoute } from '#http/route.ts';
-import { doneAnswer } from './administration.ts';
+// Lists and cancels the requests that are running in any of this node's API servers.
+import type { FastifyInstance } from 'fastify';
+import { refusalError, sendDone, sendJson } from './replies.ts';
 
-/** What is under way, longest first. */
-export const queries: OrdinaryRoute = {
-  kind: 'ordinary',
-  path: '/queries',
-  methods: ['GET'],
-  permissions: ['status'],
-  anonymous: false,
-  changes: false,
-  media: [],
-  about: {
-    summary: 'The requests for data that this node has under way.',
-    parameters: ['pretty'],
-    answers: { 200: 'queries' },
-    errors: [],
-    large: true,
-  },
-  handle: async ({ parameters }, { backend }) => {
-    const running = [...(await backend.queries())].sort((left, right) => right.ms - left.ms);
-    return jsonAnswer({ queries: running }, parameters.pretty);
-  },
-};
+export const queriesRoutes = async (app: FastifyInstance): Promise<void> => {
+  app.route({
+    method: 'GET',
+    url: '/queries',
+    config: { permissions: ['status'] },
+    schema: {
+      summary: 'Lists running requests, longest first.',
+      parameters: ['pretty'],
+      responses: { 200: 'queries' },
+    },
+    handler: async (_request, reply) => {
+      const queries = await app.services.backend.queries();
+      return sendJson(reply, { queries: queries.toSorted((left, right) => right.ms - left.ms) });
+    },
+  });
 
-/** Ends one. */
-export const killQuery: OrdinaryRoute = {
-  kind: 'ordinary',
-  path: '/queries/:id',
-  methods: ['DELETE'],
-  permissions: ['kill'],
-  anonymous: false,
-  changes: true,
-  media: [],
-  about: {
-    summary: 'Ends a request that is not done: nothing of it is applied.',
-    parameters: [],
-    answers: { 200: 'none' },
-    errors: ['not_found', 'not_killable'],
-  },
-  handle: async ({ path }, services) => {
-    // Ids have nothing in them that a path would escape: another spelling is another id.
-    const reply = await services.backend.kill(path.slice('/queries/'.length));
-    if (reply.kind === 'done') return doneAnswer(services);
-    throw new CodedError(reply.code, reply.message, { applied: reply.applied });
-  },
+  app.route<{ Params: { id: string } }>({
+    method: 'DELETE',
+    url: '/queries/:id',
+    config: { permissions: ['kill'], mutates: true },
+    schema: {
+      summary: 'Cancels a running request. Nothing of it is applied.',
+      responses: { 200: 'none' },
+      errors: ['not_found', 'not_killable'],
+    },
+    handler: async (request, reply) => {
+      const result = await app.services.backend.kill(request.params.id);
+      if (result.kind === 'refused') throw refusalError(result);
+      return sendDone(reply);
+    },
+  });
 };

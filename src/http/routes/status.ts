@@ -1,44 +1,95 @@
-// GET /status: what this node says of itself: the backend's part and the front's own under `http`.
+// GET /status for operators, and /readyz for load balancers.
 
+import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { goDurationText } from '#duration.ts';
-import { statusOfEnds } from '#http/certificate-ends.ts';
+import { CodedError } from '#errors.ts';
+import { readyLines, statusOfEnds } from '#http/certificate-ends.ts';
+import { contactElections, contactMsMin } from '#http/front-limits.ts';
+import { jsonType } from '#http/go-json.ts';
+import { leaderSilentMs } from '#http/leader-silence.ts';
+import { principalOf } from '#http/plugins/auth.ts';
+import type { Services } from '#http/plugins/context.ts';
 import type { WriteQueue } from '#http/queue/write-queue.ts';
-import { jsonAnswer, type OrdinaryRoute } from '#http/route.ts';
-import type { Services } from '#http/services.ts';
+import { catchUp, sendJson, toJson } from './replies.ts';
 
-/** The route. */
-export const status: OrdinaryRoute = {
-  kind: 'ordinary',
-  path: '/status',
-  methods: ['GET'],
-  permissions: ['status'],
-  anonymous: false,
-  changes: false,
-  media: [],
-  about: {
-    summary: 'What this node says of itself.',
-    parameters: ['key', 'pretty'],
-    answers: { 200: 'status' },
-    errors: [],
-  },
-  handle: async (exchange, services) => {
-    const { key, pretty } = exchange.parameters;
-    const isAdmin = exchange.principal?.may('admin') === true;
-    const document = withHttp(await services.backend.status(), services, isAdmin);
-    if (key === undefined) return jsonAnswer(document, pretty);
-    // As rqlite: a part is never laid out, and its keys are sorted.
-    return jsonAnswer(sorted(partOf(document, key.split('.'))), false);
-  },
+export const statusRoutes = async (app: FastifyInstance): Promise<void> => {
+  app.route({
+    method: 'GET',
+    url: '/status',
+    config: { permissions: ['status'] },
+    schema: {
+      summary: 'Describes this node.',
+      parameters: ['key', 'pretty'],
+      responses: { 200: 'status' },
+    },
+    handler: async (request, reply) => {
+      const { key } = request.state.parameters;
+      const isAdmin = principalOf(request).may('admin');
+      const document = withHttp(await app.services.backend.status(), app.services, isAdmin);
+      if (key === undefined) return sendJson(reply, document);
+      // As in rqlite, a part has sorted keys and ignores ?pretty.
+      return reply.type(jsonType).send(toJson(sorted(partOf(document, key.split('.')))));
+    },
+  });
+
+  // HAProxy checks with OPTIONS by default, and `wget --spider` with HEAD.
+  app.route({
+    method: ['GET', 'HEAD', 'OPTIONS'],
+    url: '/readyz',
+    config: { permissions: ['ready'], anonymous: true },
+    schema: {
+      summary: 'Reports whether this node is ready. The details need credentials.',
+      parameters: ['noleader', 'sync', 'timeout'],
+      responses: { 200: 'text', 503: 'text' },
+    },
+    handler: async (request, reply) => {
+      const checks = await readinessChecks(request);
+      const ready = checks.every((line) => line.endsWith(' ok'));
+      reply.code(ready ? 200 : 503);
+      if (request.state.login !== undefined) return checks.join('\n');
+      return ready ? 'ready' : 'not ready';
+    },
+  });
 };
 
-/** `http` stands behind `store`, where rqlite has it. */
+/** One line per check in rqlite's format, up to the first that fails. */
+const readinessChecks = async (request: FastifyRequest): Promise<readonly string[]> => {
+  const { services } = request.server;
+  const { view, electionMs } = services.backend;
+  const { noLeader, sync } = request.state.parameters;
+  const lines = ['[+]node ok', ...readyLines(services.certificateEnds(), services.wallMs())];
+  if (noLeader) return lines;
+  if (view.leader === undefined && view.role !== 'leader') {
+    return [...lines, '[+]leader does not exist'];
+  }
+  if (leaderSilentMs(services.backend) > Math.max(contactMsMin, contactElections * electionMs)) {
+    return [...lines, '[+]leader not contactable: it is silent, or the process of this node is'];
+  }
+  lines.push('[+]leader ok');
+  if (!view.ready) return [...lines, '[+]store not ready'];
+  lines.push('[+]store ok');
+  // An unauthenticated client may not cause traffic between the nodes.
+  if (sync && request.state.login !== undefined) {
+    try {
+      await catchUp(request);
+    } catch (error) {
+      if (!(error instanceof CodedError)) throw error;
+      const reason = error.code === 'timeout' ? 'timeout' : `failed (${error.message})`;
+      return [...lines, `[+]sync ${reason}`];
+    }
+    lines.push('[+]sync ok');
+  }
+  return [...lines, '[+]db ok'];
+};
+
+/** Adds the API server's part after `store`, where rqlite has it. */
 const withHttp = (
   own: Record<string, unknown>,
   services: Services,
   isAdmin: boolean,
 ): Readonly<Record<string, unknown>> => {
   const http = {
-    bind_addr: services.boundAddress(),
+    bind_addr: services.listener.address,
     auth: 'enabled',
     tls: { enabled: 'true' },
     ...allowedOrigins(services),
@@ -57,11 +108,10 @@ const withHttp = (
   ]);
 };
 
-/** rqlite shows its one origin when it has one. */
 const allowedOrigins = ({ allowOrigins }: Services): Readonly<Record<string, string>> =>
   allowOrigins.size === 0 ? {} : { allow_origin: [...allowOrigins].join(',') };
 
-/** `_default` has rqlite's keys; failures stand beside it, because clients compare. */
+/** `_default` has exactly rqlite's keys, so the additions are outside it. */
 const queueStatus = (queue: WriteQueue, isAdmin: boolean): Readonly<Record<string, unknown>> => ({
   _default: {
     max_size: queue.settings.depth,
@@ -82,7 +132,7 @@ const queueStatus = (queue: WriteQueue, isAdmin: boolean): Readonly<Record<strin
 const isObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 
-/** What a dotted path leads to: `{}` where it leads nowhere, a scalar where it leads past one. */
+/** Follows a dotted path. Returns `{}` for a missing key, and stops early at a scalar. */
 const partOf = (document: unknown, path: readonly string[]): unknown => {
   let part = document;
   for (const key of path) {

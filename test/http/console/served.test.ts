@@ -5,7 +5,7 @@ import { spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { consoleFileNames } from '#http/console-files.ts';
+import { consoleFileNames } from '#http/routes/console.ts';
 import { consoleFileBytesMax } from '#limits.ts';
 import { jsonOf, openTestFront } from '../test-front.ts';
 

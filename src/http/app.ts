@@ -1,0 +1,99 @@
+// Builds the fastify application. A request passes the plugins in the order given here.
+import fastify, { type FastifyInstance } from 'fastify';
+import { CodedError } from '#errors.ts';
+import { RequestQueue } from './connections/request-queue.ts';
+import { collectRoutes } from './openapi/route-schema.ts';
+import { type AuthOptions, registerAuth } from './plugins/auth.ts';
+import { registerBodyParser } from './plugins/bodies.ts';
+import { registerContext, type Services } from './plugins/context.ts';
+import { handleClientError, registerErrorHandler } from './plugins/errors.ts';
+import { registerResponseHooks } from './plugins/responses.ts';
+import { type KnownHosts, registerCsrfProtection, registerSecurity } from './plugins/security.ts';
+import { parametersFrom } from './query-parameters.ts';
+import { aboutRoutes } from './routes/about.ts';
+import { backupRoutes } from './routes/backup.ts';
+import { changesRoutes } from './routes/changes.ts';
+import { clusterRoutes } from './routes/cluster.ts';
+import { consoleRoutes } from './routes/console.ts';
+import { dbRoutes } from './routes/db.ts';
+import { loadRoutes } from './routes/load.ts';
+import { maintenanceRoutes } from './routes/maintenance.ts';
+import { metricsRoutes } from './routes/metrics.ts';
+import { queriesRoutes } from './routes/queries.ts';
+import { statusRoutes } from './routes/status.ts';
+import { transactionRoutes } from './routes/transactions.ts';
+import { userRoutes } from './routes/users.ts';
+
+export interface AppOptions extends AuthOptions {
+  readonly hosts: KnownHosts | undefined;
+  readonly requestIdPrefix: string;
+}
+
+/** Attaches the application to the server of `services.listener`. */
+export const startApp = async (services: Services, options: AppOptions): Promise<void> => {
+  const app = createFastify(services, options.requestIdPrefix);
+  registerContext(app, services);
+  await registerSecurity(app, options.hosts);
+  registerAuth(app, options);
+  registerCsrfProtection(app);
+  registerQueryParser(app);
+  registerBodyParser(app);
+  registerResponseHooks(app);
+  registerErrorHandler(app);
+  registerRoutes(app);
+  await app.ready();
+};
+
+/** Registers every route, and lists them in `app.routeList`. */
+export const registerRoutes = (app: FastifyInstance): void => {
+  collectRoutes(app);
+  app.register(dbRoutes);
+  app.register(transactionRoutes);
+  app.register(backupRoutes);
+  app.register(changesRoutes);
+  app.register(loadRoutes);
+  app.register(maintenanceRoutes);
+  app.register(statusRoutes);
+  app.register(clusterRoutes);
+  app.register(metricsRoutes);
+  app.register(queriesRoutes);
+  app.register(userRoutes);
+  app.register(consoleRoutes);
+  app.register(aboutRoutes);
+};
+
+const unparsedQuery = Object.freeze({});
+
+const createFastify = ({ listener, connections }: Services, idPrefix: string): FastifyInstance => {
+  let requests = 0;
+  const app: FastifyInstance = fastify({
+    serverFactory: (handler) => {
+      const queue = new RequestQueue(handler, connections);
+      return listener.server.on('request', (request, response) => queue.add(request, response));
+    },
+    genReqId: () => `${idPrefix}-${(++requests).toString(36)}`,
+    clientErrorHandler: handleClientError,
+    // No hooks run for a path that the router cannot decode. Route it again as an invalid target,
+    // so that the refusal gets the usual headers and is counted.
+    frameworkErrors: (_error, request, reply) => {
+      request.raw.url = '*';
+      app.routing(request.raw, reply.raw);
+    },
+    // HEAD would run a query or make a backup only to discard it.
+    exposeHeadRoutes: false,
+    // A slow machine must not fail the start.
+    pluginTimeout: 0,
+    routerOptions: { querystringParser: () => unparsedQuery },
+  });
+  return app;
+};
+
+/** Query strings follow rqlite's rules, and are parsed only after authentication. */
+const registerQueryParser = (app: FastifyInstance): void => {
+  app.addHook('onRequest', ({ url, state }, _reply, done) => {
+    const parsed = parametersFrom(url.slice(state.path.length + 1));
+    if (typeof parsed === 'string') throw new CodedError('bad_request', parsed);
+    state.parameters = parsed;
+    done();
+  });
+};

@@ -1,0 +1,176 @@
+// Tracks the API server's connections and decides which one to close when there are too many.
+//
+// A limit that refused new connections could be used up by anyone. A new connection therefore
+// evicts an old one. Unauthenticated connections are grouped by source and by how far they have
+// come, and the largest group loses its oldest member. A flood thus evicts its own connections,
+// even when it shares an address with real users.
+
+import type { Socket } from 'node:net';
+import { sourceOf } from '#auth/addresses.ts';
+import { type AuthReload, isTakenAway } from '#auth/auth-file.ts';
+import type { Login } from '#auth/principal.ts';
+
+/** Distinct credentials remembered for one connection, which a proxy may share among clients. */
+const loginsPerConnectionMax = 256;
+
+/** How far an unauthenticated connection has come. */
+type Stage = 'accepted' | 'handshake' | 'established' | 'login';
+
+export interface Connection {
+  /** The TCP socket, replaced by the TLS socket after the handshake. */
+  socket: Socket;
+  /** The client's IP address: from the PROXY header if there is one, otherwise from TCP. */
+  address: string;
+  /** The credentials that have been accepted on this connection. */
+  readonly logins: Login[];
+}
+
+export interface ConnectionLimits {
+  readonly totalMax: number;
+  readonly unauthenticatedMax: number;
+}
+
+export class ConnectionTable {
+  readonly #limits: ConnectionLimits;
+  readonly #onEvicted: () => void;
+  /** By source and stage. */
+  readonly #unauthenticated = new Groups();
+  /** By the first user who authenticated. */
+  readonly #authenticated = new Groups();
+  readonly #bySocket = new WeakMap<Socket, Connection>();
+
+  constructor(limits: ConnectionLimits, onEvicted: () => void) {
+    this.#limits = limits;
+    this.#onEvicted = onEvicted;
+  }
+
+  /** Registers a TCP connection, evicting another one if a limit is reached. */
+  add(socket: Socket, address: string): Connection {
+    const victim = this.#chooseVictim();
+    if (victim !== undefined) {
+      this.#remove(victim);
+      victim.socket.destroy();
+      this.#onEvicted();
+    }
+    const connection: Connection = { socket, address, logins: [] };
+    this.#unauthenticated.put(connection, groupOf(connection, 'accepted'));
+    socket.once('close', () => this.#remove(connection));
+    return connection;
+  }
+
+  /** Records progress. Has no effect on a connection that is authenticated or closed. */
+  setStage(connection: Connection, stage: Stage): void {
+    if (this.#unauthenticated.delete(connection)) {
+      this.#unauthenticated.put(connection, groupOf(connection, stage));
+    }
+  }
+
+  /** Records a completed TLS handshake. */
+  establish(connection: Connection, tlsSocket: Socket): void {
+    connection.socket = tlsSocket;
+    this.#bySocket.set(tlsSocket, connection);
+    this.setStage(connection, 'established');
+  }
+
+  find(tlsSocket: Socket): Connection | undefined {
+    return this.#bySocket.get(tlsSocket);
+  }
+
+  isAuthenticated(tlsSocket: Socket): boolean {
+    return this.find(tlsSocket)?.logins.some(({ by }) => by !== 'nothing') === true;
+  }
+
+  /** Records accepted credentials. Returns whether they are new on this connection. */
+  recordLogin(connection: Connection, login: Login): boolean {
+    if (connection.logins.some((known) => isSameLogin(known, login))) return false;
+    connection.logins.push(login);
+    // Anyone can act as the anonymous user, so that earns no protection from eviction.
+    if (login.by !== 'nothing' && this.#unauthenticated.delete(connection)) {
+      this.#authenticated.put(connection, login.principal.name);
+    }
+    return true;
+  }
+
+  /** Whether the connection must close after its current response, to bound its list of logins. */
+  isExhausted(connection: Connection): boolean {
+    return connection.logins.length >= loginsPerConnectionMax;
+  }
+
+  /** Closes the connections that have used a revoked credential, and returns their number. */
+  closeRevoked(reload: AuthReload): number {
+    const revoked = this.#all().filter(({ logins }) =>
+      logins.some((login) => isTakenAway(login, reload)),
+    );
+    for (const { socket } of revoked) socket.destroy();
+    return revoked.length;
+  }
+
+  closeAll(): void {
+    for (const { socket } of this.#all()) socket.destroy();
+  }
+
+  #all(): Connection[] {
+    return [...this.#unauthenticated.members(), ...this.#authenticated.members()];
+  }
+
+  #remove(connection: Connection): void {
+    this.#unauthenticated.delete(connection);
+    this.#authenticated.delete(connection);
+  }
+
+  #chooseVictim(): Connection | undefined {
+    const { totalMax, unauthenticatedMax } = this.#limits;
+    const unauthenticated = this.#unauthenticated.size;
+    if (unauthenticated < unauthenticatedMax) {
+      if (unauthenticated + this.#authenticated.size < totalMax) return undefined;
+      // An eighth is kept for clients that are logging in, or one user could keep all others out.
+      if (unauthenticated < totalMax / 8) return first(this.#authenticated.largest());
+    }
+    // A flood from many addresses has only small groups, and a real client's may be the largest.
+    const largest = this.#unauthenticated.largest();
+    return first(largest.size > unauthenticated / 32 ? largest : this.#unauthenticated.members());
+  }
+}
+
+const first = ([connection]: Iterable<Connection>): Connection | undefined => connection;
+
+const groupOf = ({ address }: Connection, stage: Stage): string => `${sourceOf(address)} ${stage}`;
+
+const isSameLogin = (left: Login, right: Login): boolean =>
+  left.principal.name === right.principal.name &&
+  left.by === right.by &&
+  left.tokenId === right.tokenId;
+
+/** Connections partitioned by a key. Iteration is always oldest first. */
+class Groups {
+  readonly #keys = new Map<Connection, string>();
+  readonly #groups = new Map<string, Set<Connection>>();
+
+  get size(): number {
+    return this.#keys.size;
+  }
+
+  members(): Iterable<Connection> {
+    return this.#keys.keys();
+  }
+
+  put(connection: Connection, key: string): void {
+    this.#keys.set(connection, key);
+    this.#groups.set(key, (this.#groups.get(key) ?? new Set<Connection>()).add(connection));
+  }
+
+  delete(connection: Connection): boolean {
+    const key = this.#keys.get(connection);
+    if (key === undefined) return false;
+    const group = this.#groups.get(key);
+    group?.delete(connection);
+    if (group?.size === 0) this.#groups.delete(key);
+    return this.#keys.delete(connection);
+  }
+
+  largest(): ReadonlySet<Connection> {
+    let largest = new Set<Connection>();
+    for (const group of this.#groups.values()) if (group.size > largest.size) largest = group;
+    return largest;
+  }
+}

@@ -1,0 +1,93 @@
+// Decides when a request that Node has parsed is handed to fastify.
+//
+// The requests of one turn of the event loop are handed over together at its end. They then reach
+// the backend in one batch and their responses leave in one batch, which saves much CPU. Pipelined
+// requests run one at a time (RFC 9112, 9.3.2): Node keeps only their responses in order, so a
+// write could otherwise overtake an earlier one. Each is authenticated when its turn comes.
+import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
+import {
+  chunkBytesMin,
+  chunksFree,
+  pipelinedBytesMax,
+  pipelinedRequestsMax,
+} from '#http/front-limits.ts';
+import { rejectConnection } from '#http/plugins/errors.ts';
+import type { ConnectionTable } from './connection-table.ts';
+
+export class RequestQueue {
+  readonly #handle: RequestListener;
+  readonly #connections: ConnectionTable;
+  /** For each pipelined request that waits, the socket's `bytesRead` when it arrived. */
+  readonly #pipelined = new WeakMap<Socket, number[]>();
+  #batch: ServerResponse[] = [];
+
+  constructor(handle: RequestListener, connections: ConnectionTable) {
+    this.#handle = handle;
+    this.#connections = connections;
+  }
+
+  add(request: IncomingMessage, response: ServerResponse): void {
+    if (request.headers['transfer-encoding'] !== undefined) limitTinyChunks(request);
+    // Node gives a response its socket when the previous response has been sent.
+    if (response.socket === null) this.#awaitTurn(request.socket, response);
+    else this.#schedule(response);
+  }
+
+  #awaitTurn(socket: Socket, response: ServerResponse): void {
+    const waiting = this.#pipelined.get(socket) ?? [];
+    this.#pipelined.set(socket, waiting);
+    waiting.push(socket.bytesRead);
+    const bufferedBytes = socket.bytesRead - (waiting[0] ?? 0);
+    if (
+      waiting.length >= pipelinedRequestsMax ||
+      (bufferedBytes > pipelinedBytesMax && !this.#connections.isAuthenticated(socket))
+    ) {
+      stopParsing(socket);
+      socket.destroy();
+      return;
+    }
+    response.once('socket', () => {
+      waiting.shift();
+      this.#schedule(response);
+    });
+  }
+
+  #schedule(response: ServerResponse): void {
+    if (this.#batch.push(response) === 1) setImmediate(this.#flush);
+  }
+
+  readonly #flush = (): void => {
+    const batch = this.#batch;
+    this.#batch = [];
+    for (const response of batch) {
+      if (response.req.socket.writable) this.#handle(response.req, response);
+    }
+  };
+}
+
+/** Tells llhttp that no message follows the current one. */
+const noFurtherMessages = 2;
+
+/**
+ * Node parses everything it has already received, even on a destroyed socket. This uses a private
+ * property. If Node removes it, a flood costs more CPU and nothing else changes.
+ */
+const stopParsing = (socket: Socket): void => {
+  const parser: unknown = Reflect.get(socket, 'parser');
+  if (parser instanceof Object) Reflect.set(parser, 'onIncoming', () => noFurtherMessages);
+};
+
+/** Each chunk costs a buffer and an event: 100 kB in one-byte chunks blocks the loop for 200 ms. */
+const limitTinyChunks = (request: IncomingMessage): void => {
+  const push = request.push.bind(request);
+  let allowance = chunksFree;
+  request.push = (chunk: Buffer | null, encoding): boolean => {
+    if (allowance < 0) return false;
+    if (chunk !== null) allowance += chunk.length / chunkBytesMin - 1;
+    if (allowance >= 0) return push(chunk, encoding);
+    const message = 'The body comes in chunks of a few bytes: send larger ones';
+    rejectConnection(request.socket, 400, message);
+    return false;
+  };
+};

@@ -1,0 +1,32 @@
+// Bounds memory that all users share. The last eighth is kept for users who hold little, so one
+// user who takes all it can does not stop the others.
+
+export class MemoryBudget {
+  readonly #bytesMax: number;
+  readonly #byUser = new Map<string, number>();
+  #bytes = 0;
+
+  constructor(bytesMax: number) {
+    this.#bytesMax = bytesMax;
+  }
+
+  /** Whether `user` may reserve `bytes` more. */
+  fits(user: string, bytes: number): boolean {
+    const held = this.#byUser.get(user) ?? 0;
+    const holdsLittle = held === 0 || held + bytes <= this.#bytesMax / 32;
+    return this.#bytes + bytes <= (holdsLittle ? this.#bytesMax : (this.#bytesMax / 8) * 7);
+  }
+
+  reserve(user: string, bytes: number): void {
+    this.#bytes += bytes;
+    this.#byUser.set(user, (this.#byUser.get(user) ?? 0) + bytes);
+  }
+
+  release(user: string, bytes: number): void {
+    if (bytes === 0) return;
+    this.#bytes -= bytes;
+    const left = (this.#byUser.get(user) ?? 0) - bytes;
+    if (left > 0) this.#byUser.set(user, left);
+    else this.#byUser.delete(user);
+  }
+}

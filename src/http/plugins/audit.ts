@@ -1,0 +1,164 @@
+// Writes logins, denials and administrative requests to the audit log. Writes to the database are
+// not audited here: the Raft log holds each of them with its user and request id.
+
+import type { FastifyRequest } from 'fastify';
+import { type AuditEvent, Repeats } from '#audit/audit-event.ts';
+import { sourceOf } from '#auth/addresses.ts';
+import type { Login, Permission } from '#auth/principal.ts';
+import { CodedError, type ErrorCode } from '#errors.ts';
+import type { Connection } from '#http/connections/connection-table.ts';
+
+export interface AuditOptions {
+  /** Calls `done` once, with whether the event is durable. */
+  readonly record: (event: AuditEvent, done: (durable: boolean) => void) => void;
+  /** `audit.onFailure`: refuse a request that cannot be recorded, instead of serving it anyway. */
+  readonly refuse: boolean;
+}
+
+/** A change that needs one of these permissions is recorded before it is made. */
+const administrative: ReadonlySet<Permission> = new Set<Permission>([
+  'admin',
+  'load',
+  'snapshot',
+  'leader-ops',
+  'remove',
+  'kill',
+  'join',
+  'join-read-only',
+  'join-read-replica',
+]);
+
+const flushEveryMs = 1000;
+const pathCharactersMax = 200;
+const subjectCharactersMax = 100;
+
+/** The path for logs. An unauthenticated client does not get to choose any of the text. */
+export const loggedPath = ({ state }: FastifyRequest): string =>
+  state.login === undefined ? (state.route ?? '') : state.path.slice(0, pathCharactersMax);
+
+export class RequestAudit {
+  readonly #options: AuditOptions;
+  readonly #repeats: Repeats;
+  readonly #timer: NodeJS.Timeout;
+  /** Connections whose login could not be recorded yet. */
+  readonly #unrecorded = new WeakSet<Connection>();
+  #failing = false;
+
+  constructor(options: AuditOptions, nowMs: () => number) {
+    this.#options = options;
+    this.#repeats = new Repeats(nowMs, (event) => this.#record(event));
+    this.#timer = setInterval(() => this.#repeats.flush(), flushEveryMs).unref();
+  }
+
+  /** Records a denial. Repeated denials are summarized. */
+  denied(request: FastifyRequest, code: ErrorCode, user: string): void {
+    const { login, route, connection } = request.state;
+    request.state.audited = 'denial';
+    // A rate-limited client tries other names, so only its address identifies it.
+    const who = code === 'too_many_attempts' ? '' : user;
+    // A denied query must not hide a denied backup.
+    const what = code === 'permission_denied' ? `${request.method} ${route}` : '';
+    this.#repeats.add(`${code} ${what} ${who} ${sourceOf(connection.address)}`, {
+      event: 'denied',
+      requestId: request.id,
+      ...(user === '' ? {} : { user }),
+      ...(login === undefined ? {} : { by: describeCredential(login) }),
+      address: connection.address,
+      action: describeAction(request),
+      code,
+    });
+  }
+
+  /**
+   * Records an authorized request. Calls `done` once everything that must precede the request is
+   * durable, or with an `audit_failed` error.
+   */
+  admit(
+    request: FastifyRequest,
+    login: Login,
+    isNewLogin: boolean,
+    done: (error?: Error) => void,
+  ): void {
+    const { connection, config } = request.state;
+    if (this.#failing && this.#options.refuse) {
+      if (isNewLogin) this.#unrecorded.add(connection);
+      // An unrecorded login may not change anything. Retrying also detects that the log recovered.
+      if (config.mutates === true && this.#unrecorded.has(connection)) {
+        this.#record(loginEvent(request, login), (durable) => {
+          if (durable) {
+            this.#unrecorded.delete(connection);
+            this.admit(request, login, false, done);
+          } else done(auditFailed());
+        });
+        return;
+      }
+    }
+    if (isNewLogin) {
+      const event = loginEvent(request, login);
+      this.#repeats.add(`login ${event.user} ${event.by} ${event.address}`, event);
+    }
+    if (!isAdministration(request)) {
+      done();
+      return;
+    }
+    request.state.audited = 'administration';
+    this.#record(
+      { ...loginEvent(request, login), event: 'administration', action: describeAction(request) },
+      (durable) => done(durable || !this.#options.refuse ? undefined : auditFailed()),
+    );
+  }
+
+  /** Records the outcome of an administrative request, or a denial that came after `admit`. */
+  completed(request: FastifyRequest, status: number): void {
+    const { audited, errorCode, user, subject } = request.state;
+    if (audited === 'administration') {
+      this.#record({
+        event: 'administered',
+        requestId: request.id,
+        user,
+        action: describeAction(request),
+        status,
+        ...(errorCode === undefined ? {} : { code: errorCode }),
+        ...(subject === '' ? {} : { detail: subject.slice(0, subjectCharactersMax) }),
+      });
+    } else if (status === 403 && audited === 'nothing') {
+      this.denied(request, errorCode ?? 'permission_denied', user);
+    }
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+    this.#repeats.flush(true);
+  }
+
+  #record(event: AuditEvent, done?: (durable: boolean) => void): void {
+    this.#options.record(event, (durable) => {
+      this.#failing = !durable;
+      done?.(durable);
+    });
+  }
+}
+
+const isAdministration = ({ state: { config } }: FastifyRequest): boolean =>
+  config.permissions?.some(
+    (name) => name === 'backup' || (config.mutates === true && administrative.has(name)),
+  ) === true;
+
+const describeAction = (request: FastifyRequest): string =>
+  `${request.method} ${loggedPath(request)}`;
+
+const describeCredential = ({ by, tokenId, serial = '' }: Login): string =>
+  `${by} ${tokenId}${serial}`.trim();
+
+const loginEvent = ({ id, state }: FastifyRequest, login: Login): AuditEvent => ({
+  event: 'login',
+  requestId: id,
+  user: login.principal.name,
+  by: describeCredential(login),
+  address: state.connection.address,
+});
+
+const auditFailed = (): CodedError =>
+  new CodedError('audit_failed', 'The audit log cannot be written, so the request was refused', {
+    hint: "See the node's log and the setting audit.onFailure.",
+  });

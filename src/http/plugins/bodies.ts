@@ -1,0 +1,238 @@
+// Reads request bodies within limits on size, total memory and time. Handlers receive a Buffer,
+// because JSON.parse alone would round 64-bit integers. As in rqlite, any Content-Type is accepted:
+// curl and many libraries label JSON as a form by default.
+import { isAscii } from 'node:buffer';
+import type { IncomingMessage } from 'node:http';
+import type { FastifyInstance, FastifyRequest } from 'fastify';
+import { CodedError } from '#errors.ts';
+import {
+  bodyBytesPerSecondMin,
+  connectionCheckMs,
+  unreadBodyMsMax,
+  unreadBurstBytes,
+  unreadBytesPerMs,
+  unreadRefillBytesPerMs,
+} from '#http/front-limits.ts';
+import { MemoryBudget } from '#http/memory-budget.ts';
+import { frontInFlightBytesMax, requestTimeoutMs } from '#limits.ts';
+import { rejectSlowRequest } from './errors.ts';
+
+const empty = Buffer.alloc(0);
+const mediaType = /^[\w.+-]+\/[\w.+-]+\s*(?:;|$)/;
+
+/** Whether the body of a request with this method is ignored. */
+export const isBodyless = (method: string): boolean =>
+  method === 'GET' || method === 'HEAD' || method === 'OPTIONS';
+
+/** The request's body, which is empty if none was sent. */
+export const bodyOf = ({ body }: FastifyRequest): Buffer => (Buffer.isBuffer(body) ? body : empty);
+
+export const registerBodyParser = (app: FastifyInstance): void => {
+  const { bodies } = app.services;
+  app.addHook('onRequest', ({ headers }, _reply, done) => {
+    // fastify would refuse a value such as "" or "json" before calling any parser.
+    const type = headers['content-type'];
+    if (type !== undefined && !mediaType.test(type)) headers['content-type'] = undefined;
+    done();
+  });
+  app.removeAllContentTypeParsers();
+  app.addContentTypeParser('*', (request, _payload, done) => {
+    if (isBodyless(request.method)) done(null);
+    else bodies.read(request, done);
+  });
+};
+
+type BodyDone = (error: Error | null, body?: Buffer) => void;
+
+interface Upload {
+  readonly user: string;
+  readonly startedMs: number;
+  /** The socket's `bytesRead` at `startedMs`. */
+  readonly startBytes: number;
+}
+
+/** The bodies that one API server is receiving or holding. */
+export class RequestBodies {
+  readonly #bytesMax: number;
+  readonly #nowMs: () => number;
+  readonly #budget = new MemoryBudget(frontInFlightBytesMax);
+  readonly #uploads = new Map<IncomingMessage, Upload>();
+  readonly #timer: NodeJS.Timeout;
+
+  constructor(bytesMax: number, nowMs: () => number) {
+    this.#bytesMax = bytesMax;
+    this.#nowMs = nowMs;
+    // Check after pending input is read: it may have arrived while this process was paused.
+    this.#timer = setInterval(() => {
+      setImmediate((now: number) => this.#closeSlowUploads(now), nowMs());
+    }, connectionCheckMs).unref();
+  }
+
+  /** @throws CodedError `unsupported_media_type`, `body_too_large`, `queue_full`, `bad_request` */
+  read(request: FastifyRequest, done: BodyDone): void {
+    const { raw, headers, state } = request;
+    if (raw.destroyed) throw truncated();
+    const streamed = state.config.streamsBody === true;
+    const encoding = headers['content-encoding']?.toLowerCase() || 'identity';
+    // A load recognizes gzip by its first bytes, and decompresses it in a separate process.
+    if (encoding !== 'identity' && !(streamed && encoding === 'gzip')) {
+      throw new CodedError(
+        'unsupported_media_type',
+        'This Content-Encoding is not supported here',
+        {
+          hint: 'Send the body uncompressed, without Content-Encoding.',
+        },
+      );
+    }
+    const expectedBytes = raw.complete
+      ? raw.readableLength
+      : Number(headers['content-length'] ?? 0);
+    if (expectedBytes > this.#bytesMax && !streamed) throw tooLarge(this.#bytesMax);
+    const refusal = this.#reserve(request, Math.min(expectedBytes, this.#bytesMax));
+    if (refusal !== undefined) throw refusal;
+    if (!raw.complete) {
+      const startBytes = raw.socket.bytesRead;
+      this.#uploads.set(raw, { user: state.user, startedMs: this.#nowMs(), startBytes });
+    }
+    if (streamed) {
+      done(null);
+    } else if (raw.complete) {
+      // The usual case: the body arrived with its headers.
+      const body = (raw.read(expectedBytes) as Buffer | null) ?? empty;
+      done(charsetError(request, body), body);
+    } else {
+      // A chunked body announces no length, so its reservation grows as it arrives.
+      const admit = (bytes: number): CodedError | undefined =>
+        bytes > this.#bytesMax ? tooLarge(this.#bytesMax) : this.#reserve(request, bytes);
+      collect(raw, admit, (error, body = empty) => {
+        done(error ?? charsetError(request, body), body);
+      });
+    }
+  }
+
+  /** Stops timing a request's upload and returns its reservation. */
+  release({ raw, state }: FastifyRequest): void {
+    this.#uploads.delete(raw);
+    this.#budget.release(state.user, state.reservedBytes);
+    state.reservedBytes = 0;
+  }
+
+  /** Aborts the uploads of users whose permissions have changed since they were authorized. */
+  abortUploadsOf(users: readonly string[]): void {
+    for (const [message, { user }] of this.#uploads) {
+      if (!message.complete && users.includes(user)) message.socket.destroy();
+    }
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+  }
+
+  /** Grows a request's reservation to `totalBytes`, or returns why it cannot. */
+  #reserve({ state }: FastifyRequest, totalBytes: number): CodedError | undefined {
+    const bytes = totalBytes - state.reservedBytes;
+    if (bytes <= 0) return undefined;
+    if (!this.#budget.fits(state.user, bytes)) {
+      return new CodedError('queue_full', 'Too many request bodies are in progress; try again');
+    }
+    this.#budget.reserve(state.user, bytes);
+    state.reservedBytes = totalBytes;
+    return undefined;
+  }
+
+  #closeSlowUploads(now: number): void {
+    for (const [message, { startedMs, startBytes }] of this.#uploads) {
+      if (message.complete || message.destroyed) continue;
+      const earnedMs = ((message.socket.bytesRead - startBytes) * 1000) / bodyBytesPerSecondMin;
+      if (now - startedMs > requestTimeoutMs + earnedMs) rejectSlowRequest(message.socket);
+    }
+  }
+}
+
+const collect = (
+  message: IncomingMessage,
+  admit: (totalBytes: number) => Error | undefined,
+  done: BodyDone,
+): void => {
+  const chunks: Buffer[] = [];
+  let bytes = 0;
+  const finish: BodyDone = (error, body) => {
+    message.off('data', onData).off('end', onEnd).off('close', onClose);
+    done(error, body);
+  };
+  const onData = (chunk: Buffer): void => {
+    chunks.push(chunk);
+    bytes += chunk.length;
+    const refusal = admit(bytes);
+    if (refusal === undefined) return;
+    message.pause();
+    finish(refusal);
+  };
+  const onEnd = (): void => finish(null, Buffer.concat(chunks, bytes));
+  const onClose = (): void => finish(truncated());
+  message.on('data', onData).on('end', onEnd).on('close', onClose);
+};
+
+const tooLarge = (bytesMax: number): CodedError =>
+  new CodedError('body_too_large', `The body is larger than ${bytesMax} bytes`, {
+    hint: 'Send fewer statements in one request, or raise http.limits.bodyBytes.',
+    applied: 'no',
+  });
+
+const truncated = (): CodedError =>
+  new CodedError('bad_request', 'The connection closed before the body was complete');
+
+/** Reading another charset as UTF-8 would corrupt text. Java labels plain ASCII as ISO-8859-1. */
+const charsetError = ({ headers }: FastifyRequest, body: Buffer): CodedError | null => {
+  const charset = /;\s*charset="?([^\s";]+)/i.exec(headers['content-type'] ?? '')?.[1];
+  if (charset === undefined || /^(?:utf-?8|us-ascii)$/i.test(charset)) return null;
+  if (/^(?:iso-8859-|windows-125)/i.test(charset) && isAscii(body)) return null;
+  return new CodedError('unsupported_media_type', 'The body must be encoded in UTF-8');
+};
+
+/**
+ * Discards the rest of refused bodies, like nginx's `lingering_close`. Closing a socket with unread
+ * input resets it, and the client would lose the response. Decryption costs CPU, so all bodies
+ * share one rate, and each user has a token bucket.
+ */
+export class BodyDiscarder {
+  readonly #nowMs: () => number;
+  readonly #buckets = new Map<string, { readonly bytes: number; readonly atMs: number }>();
+  #active = 0;
+
+  constructor(nowMs: () => number) {
+    this.#nowMs = nowMs;
+  }
+
+  /** Calls `done` once, at the end of the body or after `unreadBodyMsMax`. */
+  discard(message: IncomingMessage, user: string, done: () => void): void {
+    let bytes = 0;
+    this.#active += 1;
+    const finish = (): void => {
+      message.off('end', finish).off('close', finish);
+      clearTimeout(timer);
+      this.#active -= 1;
+      done();
+    };
+    const timer = setTimeout(finish, unreadBodyMsMax);
+    message.on('end', finish).on('close', finish);
+    message.on('data', (chunk: Buffer) => {
+      bytes += chunk.length;
+      if (bytes < unreadBytesPerMs) return;
+      message.pause();
+      setTimeout(() => message.resume(), this.#pauseMsAfter(user, bytes)).unref();
+      bytes = 0;
+    });
+    message.resume();
+  }
+
+  #pauseMsAfter(user: string, bytes: number): number {
+    const now = this.#nowMs();
+    const bucket = this.#buckets.get(user) ?? { bytes: unreadBurstBytes, atMs: now };
+    const refilled = bucket.bytes + (now - bucket.atMs) * unreadRefillBytesPerMs;
+    const debtMax = unreadBodyMsMax * unreadRefillBytesPerMs;
+    const left = Math.max(-debtMax, Math.min(unreadBurstBytes, refilled) - bytes);
+    this.#buckets.set(user, { bytes: left, atMs: now });
+    return Math.max(this.#active, -left / unreadRefillBytesPerMs);
+  }
+}

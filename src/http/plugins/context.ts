@@ -1,0 +1,120 @@
+// What Stockade adds to fastify's objects: the services that routes use, the configuration that a
+// route declares, and the state of one request.
+
+import type { FastifyContextConfig, FastifyInstance } from 'fastify';
+import type { Login, Permission } from '#auth/principal.ts';
+import type { ErrorCode } from '#errors.ts';
+import type { Backend } from '#http/backend.ts';
+import type { CertificateEnd } from '#http/certificate-ends.ts';
+import type { ChangeStreams } from '#http/changes/change-streams.ts';
+import type { Connection, ConnectionTable } from '#http/connections/connection-table.ts';
+import type { Listener } from '#http/connections/listener.ts';
+import type { DataService } from '#http/data/data-service.ts';
+import type { FrontCounters } from '#http/metrics/front-counters.ts';
+import { type Parameters, parametersDefault } from '#http/query-parameters.ts';
+import type { WriteQueue } from '#http/queue/write-queue.ts';
+import type { ConsoleFiles } from '#http/routes/console.ts';
+import { invariant } from '#invariant.ts';
+import type { RequestAudit } from './audit.ts';
+import type { RequestBodies } from './bodies.ts';
+import type { UnsentResponses } from './responses.ts';
+
+declare module 'fastify' {
+  interface FastifyInstance {
+    services: Services;
+  }
+
+  interface FastifyRequest {
+    state: RequestState;
+  }
+
+  interface FastifyContextConfig {
+    /** The user needs all of these; an empty list admits any user. Every route must declare it. */
+    readonly permissions?: readonly Permission[];
+    /** Requests without credentials are served too. */
+    readonly anonymous?: boolean;
+    /** The route can change data or the cluster, so its errors report `applied`. */
+    readonly mutates?: boolean;
+    /** The handler reads `request.raw` itself, and the body size limit does not apply. */
+    readonly streamsBody?: boolean;
+  }
+}
+
+/** The long-lived parts of one API server. */
+export interface Services {
+  readonly backend: Backend;
+  readonly data: DataService;
+  readonly queue: WriteQueue;
+  readonly changes: ChangeStreams;
+  readonly listener: Listener;
+  readonly connections: ConnectionTable;
+  readonly bodies: RequestBodies;
+  readonly unsent: UnsentResponses;
+  readonly audit: RequestAudit;
+  readonly counters: FrontCounters;
+  readonly consoleFiles: ConsoleFiles;
+  readonly version: string;
+  /** The `host:port` at which clients reach this node. */
+  readonly advertisedAddress: string;
+  readonly allowOrigins: ReadonlySet<string>;
+  readonly certificateEnds: () => readonly CertificateEnd[];
+  /** Logs an unexpected error. */
+  readonly onFault: (requestId: string, error: unknown) => void;
+  /** Milliseconds since 1970. */
+  readonly wallMs: () => number;
+  /** A monotonic clock, in milliseconds. */
+  readonly nowMs: () => number;
+}
+
+/** Filled in by the hooks as a request passes through them. */
+export interface RequestState {
+  readonly connection: Connection;
+  /** The matched route's pattern, such as `/queries/:id`. Undefined if none matched. */
+  readonly route: string | undefined;
+  readonly config: FastifyContextConfig;
+  /** The path as sent, without the query string. */
+  readonly path: string;
+  readonly startedMs: number;
+  parameters: Parameters;
+  /** Undefined before authentication, and for a request without credentials. */
+  login: Login | undefined;
+  /** The name in `login`, or an empty string. */
+  user: string;
+  /** What the audit log already holds about this request. */
+  audited: 'nothing' | 'denial' | 'administration';
+  /** The member that an administrative request acts on, for the audit log. */
+  subject: string;
+  /** Bytes charged to the memory budget for request bodies. */
+  reservedBytes: number;
+  errorCode: ErrorCode | undefined;
+  responded: boolean;
+}
+
+/** Provides `app.services` and `request.state`. Must precede the other plugins. */
+export const registerContext = (app: FastifyInstance, services: Services): void => {
+  app.decorate('services', services);
+  app.decorateRequest('state');
+  app.addHook('onRequest', (request, _reply, done) => {
+    const connection = services.connections.find(request.socket);
+    invariant(connection !== undefined, 'the listener registers every TLS connection');
+    const { url: route, config } = request.routeOptions;
+    const mark = request.url.indexOf('?');
+    request.state = {
+      connection,
+      route,
+      config,
+      path: mark < 0 ? request.url : request.url.slice(0, mark),
+      startedMs: services.nowMs(),
+      parameters: parametersDefault,
+      login: undefined,
+      user: '',
+      audited: 'nothing',
+      subject: '',
+      reservedBytes: 0,
+      errorCode: undefined,
+      responded: false,
+    };
+    services.counters.arrived();
+    done();
+  });
+};

@@ -1,0 +1,88 @@
+// Turns errors into responses. Hooks and handlers throw, and the error handler chooses the format,
+// so a plugin for another protocol can install its own handler and still use `prepareError`.
+import { randomUUID } from 'node:crypto';
+import { STATUS_CODES } from 'node:http';
+import type { Socket } from 'node:net';
+import type { FastifyInstance, FastifyReply } from 'fastify';
+import { type CodedAnswer, codedAnswer, codedAnswerFrom, codedBody } from '#http/coded-answer.ts';
+import { jsonType } from '#http/go-json.ts';
+import { headerBytesMax, headersMax } from '#limits.ts';
+
+/** An error that carries its exact response, for cases that a CodedError cannot express. */
+export class HttpError extends Error {
+  readonly response: CodedAnswer;
+
+  constructor(response: CodedAnswer) {
+    super(response.message);
+    this.response = response;
+  }
+}
+
+export const registerErrorHandler = (app: FastifyInstance): void => {
+  app.setErrorHandler((error, request, reply) => {
+    const response = prepareError(reply, error);
+    reply.type(jsonType).send(codedBody(response, request.id));
+  });
+};
+
+/** Logs an unexpected error, sets the status and headers, and returns what the body should say. */
+const prepareError = (reply: FastifyReply, error: unknown): CodedAnswer => {
+  const { id, state } = reply.request;
+  const response = responseFor(error);
+  const unexpected = response.code === 'internal' && !(error instanceof HttpError);
+  if (unexpected) reply.server.services.onFault(id, error);
+  state.errorCode = response.code;
+  reply.code(response.status);
+  if (response.status === 401) reply.header('www-authenticate', 'Basic realm="rqlite"');
+  if (response.retryAfterSeconds !== undefined) {
+    reply.header('retry-after', response.retryAfterSeconds);
+  }
+  if (state.config.mutates !== true) return response;
+  return { ...response, applied: response.applied ?? (unexpected ? 'unknown' : 'no') };
+};
+
+const responseFor = (error: unknown): CodedAnswer => {
+  if (error instanceof HttpError) return error.response;
+  // fastify's own errors about a request carry a 4xx status.
+  if (error instanceof Error && 'statusCode' in error && Number(error.statusCode) < 500) {
+    return codedAnswer('bad_request', error.message);
+  }
+  return codedAnswerFrom(error);
+};
+
+/** Handles a request that Node's HTTP parser rejected, or whose headers timed out. */
+export const handleClientError = ({ code }: { readonly code?: string }, socket: Socket): void => {
+  if (code === 'ECONNRESET') socket.destroy();
+  else if (code === 'ERR_HTTP_REQUEST_TIMEOUT') rejectSlowRequest(socket);
+  else if (code === 'HPE_HEADER_OVERFLOW') rejectConnection(socket, 431, headersTooLarge);
+  else rejectConnection(socket, 400, 'The request is not valid HTTP');
+};
+
+const headersTooLarge = `The URL and headers exceed ${headerBytesMax} bytes, or there are more than ${headersMax} headers. Send long statements in the body of a POST`;
+
+export const rejectSlowRequest = (socket: Socket): void => {
+  rejectConnection(socket, 408, 'The request took too long to arrive');
+};
+
+/** Writes an error directly to a connection that cannot carry further requests, and closes it. */
+export const rejectConnection = (socket: Socket, status: number, message: string): void => {
+  if (socket.writableEnded) return;
+  if (!socket.writable) {
+    socket.destroy();
+    return;
+  }
+  socket.on('error', () => socket.destroy());
+  // Adding a 'data' listener makes Node detach its parser from the socket.
+  socket.removeAllListeners('data');
+  socket.on('data', () => socket.pause());
+  const requestId = randomUUID();
+  const body = codedBody(codedAnswer('bad_request', message), requestId);
+  const head = [
+    `HTTP/1.1 ${status} ${STATUS_CODES[status]}`,
+    `Content-Type: ${jsonType}`,
+    `Content-Length: ${body.length}`,
+    `X-Request-Id: ${requestId}`,
+    'Connection: close',
+  ];
+  socket.end(`${head.join('\r\n')}\r\n\r\n${body.toString()}`, () => socket.destroy());
+};

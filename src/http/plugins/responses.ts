@@ -1,0 +1,158 @@
+// What happens to every response: common headers, metrics and audit, and limits on the memory and
+// time that a slow reader can hold.
+import type { ServerResponse } from 'node:http';
+import { PassThrough, Readable } from 'node:stream';
+import type { FastifyInstance, FastifyReply } from 'fastify';
+import { CodedError } from '#errors.ts';
+import type { ByteSource } from '#http/backend.ts';
+import {
+  connectionCheckMs,
+  largeResponseBytes,
+  responseBytesPerSecondMin,
+  responseGraceMs,
+  responseSliceBytes,
+} from '#http/front-limits.ts';
+import { MemoryBudget } from '#http/memory-budget.ts';
+import { resultBytesInFlightMax } from '#limits.ts';
+import { BodyDiscarder, isBodyless } from './bodies.ts';
+
+export const registerResponseHooks = (app: FastifyInstance): void => {
+  const { unsent, nowMs } = app.services;
+  const discarder = new BodyDiscarder(nowMs);
+  // Accounting happens here because fastify skips onResponse when the client has disconnected.
+  app.addHook('onSend', ({ raw, method, state }, reply, payload, done) => {
+    const body = typeof payload === 'string' ? Buffer.from(payload) : payload;
+    const bytes = Buffer.isBuffer(body) ? body.length : 0;
+    // The response to a change is never withheld: the client would send the change again.
+    if (state.config.mutates !== true && !unsent.fits(state.user, bytes)) {
+      throw new CodedError('queue_full', 'Too many large responses are still unread; try again');
+    }
+    addCommonHeaders(reply);
+    recordCompletion(reply);
+    const hasUnwantedBody = !raw.complete && (reply.statusCode >= 400 || isBodyless(method));
+    if (hasUnwantedBody) reply.header('connection', 'close');
+    if (!Buffer.isBuffer(body) || reply.raw.destroyed) {
+      done(null, body);
+      return;
+    }
+    unsent.track(reply.raw, state.user, bytes);
+    if (hasUnwantedBody) {
+      // The client gets the whole response now. Ending the stream closes the connection.
+      const stream = new PassThrough();
+      stream.write(body);
+      discarder.discard(raw, state.user, () => stream.end());
+      reply.header('content-length', bytes);
+      done(null, stream);
+    } else if (bytes > responseSliceBytes) {
+      reply.header('content-length', bytes);
+      done(null, Readable.from(slicesOf(body)));
+    } else done(null, body);
+  });
+};
+
+/** Encrypting a large response in one call would delay every other response. */
+function* slicesOf(body: Buffer): Generator<Buffer> {
+  for (let at = 0; at < body.length; at += responseSliceBytes) {
+    yield body.subarray(at, at + responseSliceBytes);
+  }
+}
+
+const addCommonHeaders = (reply: FastifyReply): void => {
+  const { id, state } = reply.request;
+  const { version, listener, connections } = reply.server.services;
+  reply.header('x-request-id', id);
+  if (state.login !== undefined) reply.header('x-rqlite-version', version);
+  if (listener.closing || connections.isExhausted(state.connection)) {
+    reply.header('connection', 'close');
+  }
+};
+
+const recordCompletion = ({ request, server, statusCode }: FastifyReply): void => {
+  if (request.state.responded) return;
+  request.state.responded = true;
+  const { bodies, counters, audit } = server.services;
+  bodies.release(request);
+  counters.answered(request.state, statusCode);
+  audit.completed(request, statusCode);
+};
+
+/** The time that a client has to read `bytes`, in milliseconds. */
+const readingTimeMs = (bytes: number): number =>
+  responseGraceMs + (bytes / responseBytesPerSecondMin) * 1000;
+
+/**
+ * Streams `source` as fast as the client reads it, then releases it. A failure closes the
+ * connection, so that the client cannot mistake a part for the whole.
+ */
+export const sendStream = async (reply: FastifyReply, source: ByteSource): Promise<void> => {
+  const { raw } = reply;
+  addCommonHeaders(reply);
+  if (source.bytes !== undefined) reply.header('content-length', source.bytes);
+  reply.hijack();
+  // A source that is waiting for data would not otherwise notice the disconnect.
+  raw.once('close', () => source.release());
+  try {
+    for (const [name, value] of Object.entries(reply.getHeaders())) {
+      if (value !== undefined) raw.setHeader(name, value);
+    }
+    for await (const chunk of source.chunks) {
+      if (raw.destroyed) return;
+      if (!raw.write(chunk)) await drained(raw, readingTimeMs(chunk.length));
+    }
+    if (!raw.destroyed) raw.end();
+  } catch (error) {
+    if (!raw.destroyed) reply.server.services.onFault(reply.request.id, error);
+    raw.destroy();
+  } finally {
+    source.release();
+    recordCompletion(reply);
+  }
+};
+
+/** Resolves when the response has drained or closed. Closes it after `timeoutMs`. */
+const drained = (response: ServerResponse, timeoutMs: number): Promise<void> =>
+  new Promise((resolve) => {
+    const timer = setTimeout(() => response.destroy(), timeoutMs);
+    const finish = (): void => {
+      clearTimeout(timer);
+      response.off('drain', finish).off('close', finish);
+      resolve();
+    };
+    response.on('drain', finish).on('close', finish);
+  });
+
+/** Bounds the memory of large responses not yet read, and disconnects clients that are too slow. */
+export class UnsentResponses {
+  readonly #nowMs: () => number;
+  readonly #deadlines = new Map<ServerResponse, number>();
+  readonly #budget = new MemoryBudget(resultBytesInFlightMax);
+  readonly #timer = setInterval(() => this.#closeOverdue(), connectionCheckMs).unref();
+
+  constructor(nowMs: () => number) {
+    this.#nowMs = nowMs;
+  }
+
+  fits(user: string, bytes: number): boolean {
+    return bytes < largeResponseBytes || this.#budget.fits(user, bytes);
+  }
+
+  /** Charges a response to `user` until it has been sent or its connection has closed. */
+  track(response: ServerResponse, user: string, bytes: number): void {
+    if (bytes < largeResponseBytes) return;
+    this.#budget.reserve(user, bytes);
+    this.#deadlines.set(response, this.#nowMs() + readingTimeMs(bytes));
+    response.once('close', () => {
+      this.#budget.release(user, bytes);
+      this.#deadlines.delete(response);
+    });
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+  }
+
+  #closeOverdue(): void {
+    const now = this.#nowMs();
+    for (const [response, deadline] of this.#deadlines) if (deadline <= now) response.destroy();
+  }
+}

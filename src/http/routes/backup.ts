@@ -1,0 +1,58 @@
+// GET /db/backup. Any node makes the backup itself. Unless `noleader` is given it first catches up
+// with the leader, so a follower's backup is as recent as the leader's.
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { CodedError } from '#errors.ts';
+import { sendStream } from '#http/plugins/responses.ts';
+import { awaitLeader, catchUp, redirectTo, remoteLeaderUrl } from './replies.ts';
+
+export const backupRoutes = async (app: FastifyInstance): Promise<void> => {
+  app.route({
+    method: 'GET',
+    url: '/db/backup',
+    config: { permissions: ['backup'] },
+    schema: {
+      summary: 'Returns the whole database, as a file or as SQL.',
+      parameters: ['fmt', 'compress', 'vacuum', 'tables', 'noleader', 'redirect', 'timeout'],
+      responses: { 200: 'file', 301: 'none' },
+      errors: [
+        'no_leader',
+        'not_leader',
+        'unreachable',
+        'timeout',
+        'queue_full',
+        'not_ready',
+        'replica_differs',
+        'disk_full',
+        'storage_failed',
+      ],
+    },
+    handler: sendBackup,
+  });
+};
+
+const sendBackup = async (request: FastifyRequest, reply: FastifyReply): Promise<unknown> => {
+  const { backend } = request.server.services;
+  const { format, vacuum, tables, compress, noLeader, redirect } = request.state.parameters;
+  if (format !== 'file' && vacuum) throw new CodedError('bad_request', 'invalid backup format');
+  // Their length is not known in advance, and HTTP/1.0 has no chunked encoding.
+  if (request.raw.httpVersion === '1.0' && (format === 'sql' || compress)) {
+    throw new CodedError('bad_request', 'Over HTTP/1.0 a truncated backup would look complete', {
+      hint: 'Use HTTP/1.1 (nginx: proxy_http_version 1.1).',
+    });
+  }
+  reply.type(format === 'sql' ? 'application/sql' : 'application/octet-stream');
+  if (!noLeader) {
+    await awaitLeader(request);
+    const leaderUrl = redirect ? remoteLeaderUrl(request) : undefined;
+    if (leaderUrl !== undefined) return redirectTo(reply, leaderUrl);
+    await catchUp(request);
+  }
+  if (backend.view.quarantined) {
+    throw new CodedError('replica_differs', "This node's data differs from the other replicas");
+  }
+  const source = await backend.backup(
+    { format: format === 'sql' ? 'sql' : 'file', vacuum, tables, compress },
+    noLeader,
+  );
+  return sendStream(reply, source);
+};

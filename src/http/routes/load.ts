@@ -1,0 +1,96 @@
+// POST /db/load and POST /boot. As in rqlite, the first bytes of the body decide whether it is a
+// database file or SQL text.
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { CodedError, type ErrorCode } from '#errors.ts';
+import { type LoadResults, load } from '#http/data/load.ts';
+import { awaitLeader, redirectTo, remoteLeaderUrl, setServedBy } from './replies.ts';
+import { idempotencyKeyOf, sendResults } from './statements.ts';
+
+const fileLoadErrors = [
+  'body_too_large',
+  'queue_full',
+  'no_leader',
+  'not_leader',
+  'statement_refused',
+  'unreachable',
+  'timeout',
+  'shutting_down',
+  'not_ready',
+  'disk_full',
+  'storage_failed',
+  'leadership_lost',
+  'result_lost',
+] as const satisfies readonly ErrorCode[];
+
+export const loadRoutes = async (app: FastifyInstance): Promise<void> => {
+  app.route({
+    method: 'POST',
+    url: '/db/load',
+    config: { permissions: ['load'], mutates: true, streamsBody: true },
+    schema: {
+      summary: 'Replaces the database with a file, or runs SQL text on it.',
+      parameters: ['timings', 'pretty', 'redirect', 'replace', 'timeout'],
+      accepts: 'file',
+      responses: { 200: 'results', 301: 'none' },
+      errors: [...fileLoadErrors, 'statement_too_expensive'],
+    },
+    handler: loadDatabase,
+  });
+
+  app.route({
+    method: 'POST',
+    url: '/boot',
+    config: { permissions: ['load'], mutates: true, streamsBody: true },
+    schema: {
+      summary: 'Replaces the database of a single node with a file.',
+      parameters: ['timeout'],
+      accepts: 'file',
+      responses: { 200: 'none' },
+      errors: fileLoadErrors,
+    },
+    handler: boot,
+  });
+};
+
+const loadDatabase = async (
+  request: FastifyRequest,
+  reply: FastifyReply,
+): Promise<FastifyReply> => {
+  if (idempotencyKeyOf(request) !== '') {
+    throw new CodedError(
+      'bad_request',
+      'A load cannot be deduplicated; send it without an Idempotency-Key',
+    );
+  }
+  await awaitLeader(request);
+  const leaderUrl = request.state.parameters.redirect ? remoteLeaderUrl(request) : undefined;
+  if (leaderUrl !== undefined) return redirectTo(reply, leaderUrl);
+  const { json, error, servedBy } = await loadBody(request, request.state.parameters.replace);
+  if (error === '') setServedBy(reply, servedBy);
+  return sendResults(reply, { json, error, raftIndex: 0 });
+};
+
+/** The file still goes through the log, so that nodes that join later receive it. */
+const boot = async (request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> => {
+  const { backend } = request.server.services;
+  await awaitLeader(request);
+  if (backend.view.role !== 'leader') throw cannotBoot('not leader');
+  const nodes = await backend.nodes(true, request.state.parameters.timeoutMs);
+  if (nodes.length > 1) throw cannotBoot('not single-node');
+  const { servedBy } = await loadBody(request, true);
+  return setServedBy(reply, servedBy).send();
+};
+
+const cannotBoot = (message: string): CodedError =>
+  new CodedError('not_leader', message, {
+    hint: 'Only a single node can be booted. Load a cluster with /db/load.',
+  });
+
+const loadBody = (
+  { id, raw, state, server }: FastifyRequest,
+  replace: boolean,
+): Promise<LoadResults> => {
+  const client = { user: state.user, requestId: id, clientAddress: state.connection.address };
+  const { timings, timeoutMs } = state.parameters;
+  return load(server.services, raw, { client, replace, timings, timeoutMs });
+};

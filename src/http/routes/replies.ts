@@ -1,0 +1,83 @@
+// Responses and waits that several routes share.
+import type { FastifyReply, FastifyRequest } from 'fastify';
+import { CodedError } from '#errors.ts';
+import type { BackendRefusal } from '#http/backend.ts';
+import { jsonType, prettyJson } from '#http/go-json.ts';
+
+declare global {
+  interface JSON {
+    /** A value that JSON.stringify writes as exactly this text. */
+    rawJSON(text: string): object;
+  }
+}
+
+/** Like JSON.stringify, but writes a bigint as a number with all its digits. */
+export const toJson = (value: unknown): string =>
+  JSON.stringify(value, (_key, member: unknown) =>
+    typeof member === 'bigint' ? JSON.rawJSON(String(member)) : member,
+  );
+
+/** Sends compact JSON text, indented if the request has `?pretty`. */
+export const sendJsonText = (reply: FastifyReply, json: string): FastifyReply =>
+  reply.type(jsonType).send(reply.request.state.parameters.pretty ? prettyJson(json) : json);
+
+export const sendJson = (reply: FastifyReply, value: unknown): FastifyReply =>
+  sendJsonText(reply, toJson(value));
+
+/** Names the node that did the work. An empty `address` means this node. */
+export const setServedBy = (reply: FastifyReply, address = ''): FastifyReply =>
+  reply.header('x-rqlite-served-by', address || reply.server.services.advertisedAddress);
+
+/** rqlite's response to a successful administrative request: typed as JSON, but empty. */
+export const sendDone = (reply: FastifyReply): FastifyReply =>
+  setServedBy(reply).type(jsonType).send();
+
+/** Redirects to the same request on another node. */
+export const redirectTo = (reply: FastifyReply, apiUrl: string): FastifyReply =>
+  reply.redirect(`${apiUrl}${reply.request.url}`, 301);
+
+export const refusalError = ({ code, message, applied }: BackendRefusal, prefix = ''): CodedError =>
+  new CodedError(code, `${prefix}${message}`, { applied });
+
+export const noLeaderError = (): CodedError => new CodedError('no_leader', 'leader not found');
+
+/** The value of `time` in a response, or undefined without `?timings`. */
+export const elapsedSeconds = ({ state, server }: FastifyRequest): number | undefined =>
+  state.parameters.timings
+    ? Number(((server.services.nowMs() - state.startedMs) / 1000).toFixed(9))
+    : undefined;
+
+/** Waits briefly for an election to finish. @throws CodedError `no_leader` */
+export const awaitLeader = ({ state, server }: FastifyRequest): Promise<void> =>
+  new Promise((resolve, reject) => {
+    server.services.data.whenLed(state.parameters.timeoutMs, (found) => {
+      if (found) resolve();
+      else reject(noLeaderError());
+    });
+  });
+
+/** The leader's API URL, or undefined if this node leads. @throws CodedError `no_leader` */
+export const remoteLeaderUrl = ({ server }: FastifyRequest): string | undefined => {
+  const { role, leader } = server.services.backend.view;
+  if (role === 'leader') return undefined;
+  if (leader === undefined) throw noLeaderError();
+  return leader.apiUrl;
+};
+
+/** Waits until this node has applied all that the leader has committed. @throws CodedError */
+export const catchUp = ({ state, server }: FastifyRequest): Promise<void> =>
+  new Promise((resolve, reject) => {
+    const { backend } = server.services;
+    const { timeoutMs } = state.parameters;
+    backend.readIndex('linearizable', timeoutMs, (result) => {
+      if (result.kind === 'refused') {
+        reject(new CodedError(result.code, result.message));
+        return;
+      }
+      backend.whenApplied(result.index, timeoutMs, (applied) => {
+        if (applied) resolve();
+        else
+          reject(new CodedError('timeout', 'This node did not catch up with the leader in time'));
+      });
+    });
+  });

@@ -1,0 +1,129 @@
+// Connection limits: a flood evicts its own connections and never keeps a user out.
+import assert from 'node:assert/strict';
+import { Socket } from 'node:net';
+import { test } from 'node:test';
+import { ConnectionTable } from '#http/connections/connection-table.ts';
+import { eventually } from '#test/e2e/cluster.ts';
+import {
+  credentialsOf,
+  getRequest,
+  metricOf,
+  openTcp,
+  openTls,
+  type RawClient,
+} from '../raw-client.ts';
+import { openTestFront, testUsers } from '../test-front.ts';
+
+const asAdmin = getRequest('/whoami', credentialsOf('admin'));
+
+for (const [kind, bytes] of [
+  ['silent connections', ''],
+  ['unfinished handshakes', '\x16\x03\x01'],
+] as const) {
+  test(`DOS-50 a flood of ${kind} from a user's own address does not keep the user out`, async (t) => {
+    const front = await openTestFront(t, { front: { connectionsUnauthenticatedMax: 16 } });
+    const early = await openTls(t, front);
+    assert.equal(await early.status(getRequest('/readyz')), 200);
+    for (let count = 0; count < 100; count++) (await openTcp(t, front)).socket.write(bytes);
+    assert.equal(await (await openTls(t, front)).status(asAdmin), 200);
+    assert.equal(await early.status(asAdmin), 200);
+    assert.ok(metricOf(front, 'connections_refused_total', 'displaced') > 0);
+    assert.deepEqual([front.denials, front.faults], [[], []]);
+    assert.ok(front.audited.every(({ event }) => event === 'login'));
+  });
+}
+
+test('DOS-50 a login in progress survives a flood of idle TLS connections from its address', async (t) => {
+  const front = await openTestFront(t, { front: { connectionsUnauthenticatedMax: 4 } });
+  const prove = front.auth.prove.bind(front.auth);
+  const held = Promise.withResolvers<Parameters<typeof prove>>();
+  Object.assign(front.auth, { prove: (...args: Parameters<typeof prove>) => held.resolve(args) });
+  const status = (await openTls(t, front)).status(asAdmin);
+  const args = await held.promise;
+  for (let count = 0; count < 12; count++) {
+    assert.equal(await (await openTls(t, front)).status(getRequest('/readyz')), 200);
+  }
+  prove(...args);
+  assert.equal(await status, 200);
+});
+
+test('DOS-50 bodies announced without credentials use none of the memory budget', async (t) => {
+  const bodyBytesMax = 16 * 1024 * 1024;
+  const front = await openTestFront(t, { front: { bodyBytesMax } });
+  for (const [line, status] of [
+    ['POST /db/query', 401],
+    ['POST /nowhere', 404],
+    ['OPTIONS /readyz', 200],
+  ] as const) {
+    for (let count = 0; count < 3; count++) {
+      const head = `${line} HTTP/1.1\r\nHost: a\r\nContent-Length: ${bodyBytesMax}\r\n\r\n`;
+      assert.equal(await (await openTls(t, front)).status(head), status);
+    }
+  }
+  assert.equal(
+    (await front.send('POST', '/db/query', { user: 'admin', body: '["SELECT 1"]' })).status,
+    200,
+  );
+});
+
+test('DOS-05 a flood from one IPv6 /64 evicts only its own connections', () => {
+  const table = new ConnectionTable({ totalMax: 1000, unauthenticatedMax: 100 }, () => {});
+  const user = table.add(new Socket(), '192.0.2.1');
+  const flood = Array.from({ length: 500 }, (_, at) => table.add(new Socket(), `2001:db8::${at}`));
+  assert.equal(user.socket.destroyed, false);
+  assert.equal(flood.filter(({ socket }) => !socket.destroyed).length, 99);
+});
+
+test('DOS-05 under a flood from many addresses the oldest connection is evicted', () => {
+  const table = new ConnectionTable({ totalMax: 1000, unauthenticatedMax: 100 }, () => {});
+  const flood = Array.from({ length: 100 }, (_, at) => table.add(new Socket(), `192.0.2.${at}`));
+  const pool = Array.from({ length: 4 }, () => table.add(new Socket(), '198.51.100.1'));
+  assert.ok(pool.every(({ socket }) => !socket.destroyed));
+  assert.ok(flood.slice(0, 4).every(({ socket }) => socket.destroyed));
+});
+
+test('DOS-05 at the total limit the oldest unauthenticated connection is evicted, not a user', async (t) => {
+  const front = await openTestFront(t, { front: { connectionsMax: 3 } });
+  const [user, older, newer] = [
+    await openTls(t, front),
+    await openTls(t, front),
+    await openTls(t, front),
+  ];
+  assert.equal(await user.status(asAdmin), 200);
+  assert.equal(await older.status(getRequest('/whoami')), 401);
+  assert.equal(await (await openTls(t, front)).status(asAdmin), 200);
+  await older.closed;
+  assert.equal(await newer.status(asAdmin), 200);
+  assert.equal(await user.status(asAdmin), 200);
+});
+
+test('DOS-05 a user who holds every connection keeps no other user out', async (t) => {
+  const front = await openTestFront(t, { front: { connectionsMax: 8 } });
+  const connectWith = async (request: string): Promise<RawClient> => {
+    const client = await openTls(t, front);
+    assert.equal(await client.status(request), 200);
+    return client;
+  };
+  const asOther = getRequest('/whoami', credentialsOf('nothing'));
+  const held: RawClient[] = [];
+  for (let count = 0; count < 8; count++) held.push(await connectWith(asAdmin));
+  const others = [await connectWith(asOther), await connectWith(asOther)];
+  for (let count = 0; count < 8; count++) held.push(await connectWith(asAdmin));
+  for (const other of others) assert.equal(await other.status(asOther), 200);
+  await eventually(
+    'six remain',
+    async () => held.filter(({ socket }) => !socket.destroyed).length === 6,
+  );
+  assert.equal(metricOf(front, 'connections_refused_total', 'displaced'), 10);
+});
+
+test('DOS-05 a connection of the anonymous user counts as unauthenticated', async (t) => {
+  const front = await openTestFront(t, {
+    authFile: JSON.stringify([...testUsers, { username: '*', perms: ['ready'] }]),
+    front: { connectionsUnauthenticatedMax: 1 },
+  });
+  const anonymous = await openTls(t, front);
+  assert.equal(await anonymous.status(getRequest('/readyz')), 200);
+  await openTls(t, front);
+  assert.equal(await anonymous.status(getRequest('/readyz')), 0);
+});

@@ -223,7 +223,7 @@ export class Transactions {
       schemaIndex: 0,
       user,
       requestId,
-      interactive: { id, timeMs: 0, seed: new Uint8Array(16), steps: [] },
+      interactive: { id, timeMs: 0, seed: new Uint8Array(16) },
       ...fields,
     });
     const render = renderBits.wanted;

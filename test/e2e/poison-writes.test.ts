@@ -2,6 +2,7 @@
 // Each is refused before the log, and meanwhile another user's writes go on.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { expensiveWrites } from '../expensive-writes.ts';
 import { Cluster } from './cluster.ts';
 import { addUsers, login } from './writes.ts';
 
@@ -24,8 +25,6 @@ const fans = Array.from({ length: 6 }, (_, at) => [
   `CREATE TRIGGER fans${at} AFTER INSERT ON fan${at} BEGIN
     INSERT INTO ${at === 5 ? 'sink' : `fan${at + 1}`} SELECT n FROM numbers WHERE n < 40; END`,
 ]);
-
-const scan = 'UPDATE big SET n = 0 WHERE n = -1';
 
 /** Requests that never end or take for ever. */
 const poison: readonly (readonly [row: string, ...statements: readonly string[]])[] = [
@@ -50,11 +49,7 @@ const poison: readonly (readonly [row: string, ...statements: readonly string[]]
   ['a recursion behind a view', 'INSERT INTO sink SELECT x FROM forever'],
   ['a recursion behind a trigger', 'INSERT INTO trap VALUES (1)'],
   ['a trigger that inserts forty, each of which does so again', 'INSERT INTO fan0 VALUES (1)'],
-  [
-    'a thousand slow LIKE updates of one row',
-    ...Array.from({ length: 1000 }, () => `UPDATE doc SET hit = body LIKE '%${'a'.repeat(200)}b%' WHERE id = 1`),
-  ],
-  ['a thousand scans of a table that was empty at first', ...Array.from({ length: 1000 }, () => scan)],
+  ...expensiveWrites.map(({ name, statements }) => [name, ...statements] as const),
   ['a full-text index made anew', "INSERT INTO words (words) VALUES ('rebuild')"],
   [
     'a hundred million rows beside a write',
@@ -144,11 +139,7 @@ test('PILL-01..08 no write that stops nodes reaches the log, and others’ write
     'CREATE VIEW texts AS SELECT a.rowid * 1000 + b.n AS id, b.n FROM big a, numbers b',
     "CREATE VIRTUAL TABLE words USING fts5(n, content='texts', content_rowid='id')",
   ]);
-  await cluster.execute(0, [
-    'CREATE TABLE doc (id INTEGER PRIMARY KEY, body, hit)',
-    "INSERT INTO doc VALUES (1, replace(hex(zeroblob(500000)), '0', 'a'), NULL)",
-  ]);
-  await cluster.execute(0, [scan]);
+  for (const text of expensiveWrites.flatMap(({ setup }) => setup)) await cluster.execute(0, [text]);
   for (let part = 0; part < 10; part += 1) {
     await cluster.execute(0, ['INSERT INTO big SELECT n FROM many']);
   }

@@ -32,7 +32,7 @@ export interface DataRequest {
   readonly linearizableTimeoutMs: number;
   /** Bound of the way to another node. */
   readonly timeoutMs: number;
-  /** Deadline of the reads; undefined: the server's own. */
+  /** `db_timeout`: lowers the deadline of a read, or the CPU time limit of a write. */
   readonly dbTimeoutMs: number | undefined;
   /** Not the leader: name the leader instead of asking it. */
   readonly redirect: boolean;

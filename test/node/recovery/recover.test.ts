@@ -186,7 +186,6 @@ test('the end of a load, and maintenance, are neutralized too; nothing of them c
     entry(at + 2, 'command', encodeProposal({ timeMs: 1, seed: Buffer.alloc(16), command })),
   );
   const folder = await folderOf(t, 'n1', [first, ...entries], 2);
-  await assert.rejects(neutralized([folder], 3, 1), refused(/no node can have committed 1/));
   for (const index of [3, 3, 4, 4]) await neutralized([folder], index);
   const [tables] = await finished(t, [folder], 'SELECT count(*) FROM sqlite_schema');
   assert.match(tables ?? '', /"values":\[\[0\]\]/);

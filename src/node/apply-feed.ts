@@ -186,7 +186,8 @@ export class ApplyFeed {
       const from = indexAfter(this.#sentIndex);
       const last = this.#sendsSingly ? from : this.#sentIndex + frameEntriesMax;
       const through = logIndex(Math.min(this.#commitIndex, last));
-      const entries = this.#executed ?? this.#raft.cachedEntries(from, through, frameEntriesBytesMax);
+      const entries =
+        this.#executed ?? this.#raft.cachedEntries(from, through, frameEntriesBytesMax);
       if (entries === undefined) {
         this.#loadFrom(from);
         return;

@@ -13,12 +13,12 @@ import type {
 } from '#http/backend.ts';
 import { carriedBytesMax } from '#limits.ts';
 import type { Answer, Seam } from '#process/seam.ts';
+import { refused } from '#replication/write-request.ts';
 import type { TransactionReply } from '#transactions/transactions.ts';
 import { openBackup } from './backups/open-backup.ts';
 import { Deadlines } from './deadlines.ts';
 import { openLoad } from './loads/open-load.ts';
 import { oneAtATime } from './one-at-a-time.ts';
-import { refused } from '#replication/write-request.ts';
 import type { ReaderPool } from './reader-pool.ts';
 import {
   beginWork,
@@ -33,7 +33,14 @@ import {
   takeSnapshot,
   type WorkKind,
 } from './seams/front-admin-seam.ts';
-import { type FrontStart, forward, propose, readIndex, transact, type ViewPush } from './seams/front-seam.ts';
+import {
+  type FrontStart,
+  forward,
+  propose,
+  readIndex,
+  transact,
+  type ViewPush,
+} from './seams/front-seam.ts';
 import { abandonQuery, killQuery, listQueries } from './seams/queries-seam.ts';
 import { reloadAuthFile } from './seams/users-seam.ts';
 import { ReadGate } from './visibility/read-gate.ts';

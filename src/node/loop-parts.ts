@@ -266,7 +266,20 @@ export const joinParts = (
   });
   return {
     ...opened,
-agreement, catchUp, contact, disk, driver, feed, images, numbers, own, rounds, transactions, trimmer, vitals, writes,
+    agreement,
+    catchUp,
+    contact,
+    disk,
+    driver,
+    feed,
+    images,
+    numbers,
+    own,
+    rounds,
+    transactions,
+    trimmer,
+    vitals,
+    writes,
   };
 };
 

@@ -159,13 +159,9 @@ export class NodeUsers {
     await cluster.membership.change((record) => {
       if (record.users === text) return { changes: [], record };
       if (basedOn !== undefined && basedOn !== usersDigest(record.users ?? this.#file.text)) {
-        throw new CodedError(
-          'users_changed',
-          'another command changed the users meanwhile',
-          {
-            hint: 'Nothing was changed. Run the command again.',
-          },
-        );
+        throw new CodedError('users_changed', 'another command changed the users meanwhile', {
+          hint: 'Nothing was changed. Run the command again.',
+        });
       }
       return { changes: [], record: { ...record, users: text } };
     });

@@ -2,11 +2,11 @@
 // begins with. One place for the loop to start, ask and stop them.
 import type { BackendRefusal } from '#http/backend.ts';
 import type { Sample } from '#http/metrics/exposition.ts';
+import { refused } from '#replication/write-request.ts';
 import type { RestoreAtStart, RestoreLoop } from './backups/restore/restore-at-start.ts';
 import type { ScheduledBackups } from './backups/scheduled/scheduled-backups.ts';
 import type { Webhook } from './cdc/webhook.ts';
 import type { Maintenance } from './maintenance/maintenance.ts';
-import { refused } from '#replication/write-request.ts';
 
 /** What there is of it. */
 export interface OwnWorkParts {

@@ -1,9 +1,9 @@
 // What a node's fronts have under way, and how one of it is ended: by the front that has it, or
 // here, when it is queued or executing. What is in the log is not ended by anybody.
 import type { BackendRefusal, DoneReply, RunningQuery } from '#http/backend.ts';
-import type { Fronts } from './fronts.ts';
 import type { Sequencer } from '#replication/sequencer.ts';
 import { refused } from '#replication/write-request.ts';
+import type { Fronts } from './fronts.ts';
 
 /** Where requests may be. */
 export interface QueriesContext {
@@ -27,9 +27,7 @@ export const runningQueries = async ({
   const running = (await fronts?.queries()) ?? [];
   const executing = sequencer.running?.requestId;
   return running.map((query) =>
-    query.state === 'proposed' && query.id === executing
-      ? { ...query, state: 'executing' }
-      : query,
+    query.state === 'proposed' && query.id === executing ? { ...query, state: 'executing' } : query,
   );
 };
 

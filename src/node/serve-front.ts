@@ -4,6 +4,7 @@ import { CodedError } from '#errors.ts';
 import type { BackendRefusal, NodeNumbers, ReadIndexReply, ReportReply } from '#http/backend.ts';
 import type { Seam } from '#process/seam.ts';
 import type { WritePath } from '#replication/write-path.ts';
+import { notLeader, refused, type WriteReply } from '#replication/write-request.ts';
 import type { Transactions } from '#transactions/transactions.ts';
 import type { HandOver } from './hand-over.ts';
 import type { LogTrimmer } from './log-trimmer.ts';
@@ -16,7 +17,6 @@ import {
   probeMembers,
 } from './peer-calls.ts';
 import type { Permits } from './permits.ts';
-import { notLeader, refused, type WriteReply } from '#replication/write-request.ts';
 import { killQuery, type QueriesContext, runningQueries } from './queries.ts';
 import type { ReadRounds } from './read-rounds.ts';
 import {

@@ -3,8 +3,8 @@ import type { BackendRefusal, DoneReply } from '#http/backend.ts';
 import { isNodeName } from '#identity/node-name.ts';
 import type { NodeId } from '#raft/node-id.ts';
 import type { Refusal } from '#raft/ready.ts';
-import { type HandOver, heirOf } from './hand-over.ts';
 import { backendRefusalOf, refused } from '#replication/write-request.ts';
+import { type HandOver, heirOf } from './hand-over.ts';
 import type { StepDownRequest } from './seams/front-admin-seam.ts';
 
 const lookEveryMs = 10;

@@ -5,14 +5,14 @@
 // One that the node has killed, because a write ran too long, is replaced without a pause: or users
 // could make it grow, and all writes would wait for seconds.
 import { Marker } from '#db/writer/marker.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { processorMsOf, residentBytesOf } from '#io/proc-text.ts';
-import type { WriterUsage } from '#replication/watchdog.ts';
-import { spawnWriter } from './early-children.ts';
 import type { Reaped } from '#db/writer.ts';
 import { CodedError } from '#errors.ts';
 import type { Sample } from '#http/metrics/exposition.ts';
+import { systemFiles } from '#io/file-system.ts';
+import { processorMsOf, residentBytesOf } from '#io/proc-text.ts';
 import type { Child } from '#process/child.ts';
+import type { WriterUsage } from '#replication/watchdog.ts';
+import { spawnWriter } from './early-children.ts';
 import type { Logger } from './logger.ts';
 import type { WriterStart } from './seams/writer-seam.ts';
 import { type OpenWriter, WriterProcess } from './writer-process.ts';
@@ -34,7 +34,10 @@ const ofDisk: ReadonlySet<string> = new Set(['storage_failed', 'disk_full']);
 export interface WriterKeeperEvents {
   readonly onReady: (writer: WriterProcess) => void;
   /** `killed`: by the sequencer, and the next one is on its way. `failure`: what it reported. */
-  readonly onLost: (end: { readonly killed: boolean; readonly failure?: CodedError | undefined }) => void;
+  readonly onLost: (end: {
+    readonly killed: boolean;
+    readonly failure?: CodedError | undefined;
+  }) => void;
   /** No writer will ever do: the node is configured differently from its cluster. */
   readonly onFatal: (error: CodedError) => void;
 }

@@ -6,24 +6,26 @@ import type { Sample } from '#http/metrics/exposition.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import type { Child } from '#process/child.ts';
 import { type Method, Seam } from '#process/seam.ts';
+import type { ExecutingWriter } from '#replication/writer-client.ts';
+import type { ApplyingWriter } from './apply-feed.ts';
 import { spawnWriter } from './early-children.ts';
 import type { Logger } from './logger.ts';
 import {
   applyEntries,
+  beginHeld,
   captureFailed,
   changesSent,
   commitBatch,
-  beginHeld,
-  executeBatch,
-  finishHeld,
-  rollbackBatch,
-  stepHeld,
   durableIndexOf,
   engineOfWriter,
+  executeBatch,
+  finishHeld,
   reapFolder,
   removeLeftovers,
   reusableBytesOf,
+  rollbackBatch,
   startWriter,
+  stepHeld,
   stopWriter,
   usedBytesOf,
   type WriterStart,
@@ -31,8 +33,6 @@ import {
   writerFailed,
   writerSamples,
 } from './seams/writer-seam.ts';
-import type { ApplyingWriter } from './apply-feed.ts';
-import type { ExecutingWriter } from '#replication/writer-client.ts';
 
 /** A started writer's first report. */
 export type OpenWriter = Extract<WriterStarted, { readonly kind: 'open' }>;
@@ -105,23 +105,30 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
     return writer;
   }
 
-  readonly apply: ApplyingWriter['apply'] = (entries, done) => this.#call(applyEntries, entries, done);
+  readonly apply: ApplyingWriter['apply'] = (entries, done) =>
+    this.#call(applyEntries, entries, done);
 
   readonly commit: ApplyingWriter['commit'] = (done) => this.#call(commitBatch, undefined, done);
 
-  readonly execute: ExecutingWriter['execute'] = (batch, done) => this.#call(executeBatch, batch, done);
+  readonly execute: ExecutingWriter['execute'] = (batch, done) =>
+    this.#call(executeBatch, batch, done);
 
   readonly beginHeld: ExecutingWriter['beginHeld'] = (begin) => this.#seam.notify(beginHeld, begin);
 
   readonly stepHeld: ExecutingWriter['stepHeld'] = (step, done) => this.#call(stepHeld, step, done);
 
-  readonly finishHeld: ExecutingWriter['finishHeld'] = (finish, done) => this.#call(finishHeld, finish, done);
+  readonly finishHeld: ExecutingWriter['finishHeld'] = (finish, done) =>
+    this.#call(finishHeld, finish, done);
 
   rollback(): void {
     this.#seam.notify(rollbackBatch, undefined);
   }
 
-  #call<Request, Reply>(method: Method<Request, Reply>, request: Request, done: (reply: Reply) => void): void {
+  #call<Request, Reply>(
+    method: Method<Request, Reply>,
+    request: Request,
+    done: (reply: Reply) => void,
+  ): void {
     this.#seam.call(method, request, (answer) => {
       if (answer.kind === 'reply') done(answer.reply);
     });

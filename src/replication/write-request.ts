@@ -34,9 +34,13 @@ export interface WriteRefusal {
 
 /** An encoded Outcome with the index of its entry (0 if it was not logged), or a refusal. */
 export type WriteReply =
-  | { readonly kind: 'outcome'; readonly index: number; readonly outcome: Uint8Array;
-/** After a step of a held transaction: its SQL that affects later authorization. */
-readonly schemaPrefix?: readonly string[] }
+  | {
+      readonly kind: 'outcome';
+      readonly index: number;
+      readonly outcome: Uint8Array;
+      /** After a step of a held transaction: its SQL that affects later authorization. */
+      readonly schemaPrefix?: readonly string[];
+    }
   | WriteRefusal;
 
 /** Receives a reply, exactly once. */

@@ -182,7 +182,8 @@ export class WriterClient implements SequencedWriter {
   }
 
   #seed(): Uint8Array {
-    if (this.#seeds.length === 0) this.#seeds = this.#options.random.bytes(seedBytes * seedsPerDraw);
+    if (this.#seeds.length === 0)
+      this.#seeds = this.#options.random.bytes(seedBytes * seedsPerDraw);
     const seed = this.#seeds.subarray(0, seedBytes);
     this.#seeds = this.#seeds.subarray(seedBytes);
     return seed;

@@ -83,7 +83,10 @@ const noSuch = refused(
   'transaction_ended',
   'no such transaction is open at the leader: it was ended, ran out of time, or the leader changed',
 );
-const stepUnderWay = refused('queue_full', 'another step of this transaction is running; send one at a time');
+const stepUnderWay = refused(
+  'queue_full',
+  'another step of this transaction is running; send one at a time',
+);
 const byClient = refused('transaction_ended', 'its client asked for a rollback');
 const userChanged = refused('transaction_ended', 'the permissions of its user changed');
 const idleTooLong = refused('timeout', `it was idle for ${transactionIdleMs} ms`);
@@ -146,7 +149,16 @@ export class Transactions {
         return;
       }
       const openedMs = performance.now();
-      this.#open = { id, user, openedMs, timer: undefined, busy: false, revision: 0, prefix: [], long: false };
+      this.#open = {
+        id,
+        user,
+        openedMs,
+        timer: undefined,
+        busy: false,
+        revision: 0,
+        prefix: [],
+        long: false,
+      };
       this.#awaitNextStep(this.#open);
       done({ kind: 'opened', id, blockMs: settings.transactionBlockMs });
     };
@@ -174,8 +186,13 @@ export class Transactions {
       }
       open.prefix = reply.schemaPrefix ?? open.prefix;
       const outcome = decodeOutcome(reply.outcome);
-      invariant(outcome.kind === 'results' || outcome.kind === 'schema-changed', 'a step has no key');
-      done(outcome.kind === 'results' ? { kind: 'ran', json: outcome.json, open: isOpen } : outcome);
+      invariant(
+        outcome.kind === 'results' || outcome.kind === 'schema-changed',
+        'a step has no key',
+      );
+      done(
+        outcome.kind === 'results' ? { kind: 'ran', json: outcome.json, open: isOpen } : outcome,
+      );
     });
   }
 
@@ -271,7 +288,10 @@ const commitReplyFrom = (reply: WriteReply): TransactionReply => {
       if (outcome.error !== '') {
         return refused('transaction_ended', `COMMIT failed, nothing was applied: ${outcome.error}`);
       }
-      return { kind: 'committed', index: outcome.kind === 'repeated' ? outcome.index : reply.index };
+      return {
+        kind: 'committed',
+        index: outcome.kind === 'repeated' ? outcome.index : reply.index,
+      };
     case 'conflict':
       return noSuch;
     case 'key-reused':

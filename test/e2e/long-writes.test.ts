@@ -16,7 +16,9 @@ before(async () => {
   cluster = await Cluster.startSteady();
   await cluster.execute(0, ['CREATE TABLE a(v)', 'CREATE TABLE b(g)']);
   await addUsers(cluster, [
-    ...['app', 'endless', 'hungry', 'impatient', 'killed', 'deposed'].map((username) => ({ username })),
+    ...['app', 'endless', 'hungry', 'impatient', 'killed', 'deposed'].map((username) => ({
+      username,
+    })),
     { username: 'limited', write_timeout_ms: 100 },
   ]);
   leader = (await cluster.leading()).at;
@@ -92,8 +94,14 @@ test('a write that takes too much memory is stopped', async () => {
 
 test('db_timeout and the limit of a user apply through a follower too', async () => {
   const follower = (leader + 1) % 3;
-  assertStopped(await send('impatient', endless, '?db_timeout=50ms', follower), /50 ms \(db_timeout\)/);
-  assertStopped(await send('limited', endless, '?db_timeout=1h', follower), /100 ms \(write_timeout_ms/);
+  assertStopped(
+    await send('impatient', endless, '?db_timeout=50ms', follower),
+    /50 ms \(db_timeout\)/,
+  );
+  assertStopped(
+    await send('limited', endless, '?db_timeout=1h', follower),
+    /100 ms \(write_timeout_ms/,
+  );
 });
 
 test('DELETE /queries/:id ends a write that is executing, and the write queued after it succeeds', async () => {

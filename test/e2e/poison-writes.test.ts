@@ -139,13 +139,17 @@ test('PILL-01..08 no write that stops nodes reaches the log, and others’ write
     'CREATE VIEW texts AS SELECT a.rowid * 1000 + b.n AS id, b.n FROM big a, numbers b',
     "CREATE VIRTUAL TABLE words USING fts5(n, content='texts', content_rowid='id')",
   ]);
-  for (const text of expensiveWrites.flatMap(({ setup }) => setup)) await cluster.execute(0, [text]);
+  for (const text of expensiveWrites.flatMap(({ setup }) => setup))
+    await cluster.execute(0, [text]);
   for (let part = 0; part < 10; part += 1) {
     await cluster.execute(0, ['INSERT INTO big SELECT n FROM many']);
   }
 
   // A user for each row, so that none waits for the debt of the one before.
-  await addUsers(cluster, poison.map((_, at) => ({ username: `eve${at}`, write_timeout_ms: 100 })));
+  await addUsers(
+    cluster,
+    poison.map((_, at) => ({ username: `eve${at}`, write_timeout_ms: 100 })),
+  );
 
   for (const [at, [row, ...statements]] of poison.entries()) {
     const body = JSON.stringify(statements);
@@ -153,7 +157,11 @@ test('PILL-01..08 no write that stops nodes reaches the log, and others’ write
       cluster.ask(0, '/db/request', { body, user: login(`eve${at}`) }),
       cluster.execute(0, ['INSERT INTO good (v) VALUES (1)']),
     ]);
-    assert.match(answer.text, /"code":"(?:statement_too_expensive|timeout)".*"applied":"no"/, `${row}: ${answer.text.slice(0, 500)}`);
+    assert.match(
+      answer.text,
+      /"code":"(?:statement_too_expensive|timeout)".*"applied":"no"/,
+      `${row}: ${answer.text.slice(0, 500)}`,
+    );
   }
   assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM sink', 'strong'), [[0]]);
   assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM good'), [[poison.length + 1]]);

@@ -84,11 +84,7 @@ const centsIn = ({ json }: Answer): number => {
 };
 
 /** Reads both balances, computes here, writes what it computed: whatever is between is lost. */
-const transfer = async (
-  at: number,
-  source: number,
-  target: number,
-): Promise<'done' | 'lost'> => {
+const transfer = async (at: number, source: number, target: number): Promise<'done' | 'lost'> => {
   const id = await open(at);
   const cents: number[] = [];
   for (const account of [source, target]) {
@@ -153,7 +149,8 @@ const succeeds = async (asked: Promise<Answer>): Promise<Answer> => {
 
 test('twenty concurrent read-modify-write transactions all commit without a retry', async () => {
   await cluster.execute(0, ['CREATE TABLE hot(n INTEGER)', 'INSERT INTO hot VALUES(0)']);
-  const post = (at: number, path: string) => succeeds(cluster.ask(at, `/db/transaction${path}`, { method: 'POST' }));
+  const post = (at: number, path: string) =>
+    succeeds(cluster.ask(at, `/db/transaction${path}`, { method: 'POST' }));
   await Promise.all(
     Array.from({ length: 20 }, async (_, client) => {
       const at = client % 3;
@@ -168,12 +165,15 @@ test('twenty concurrent read-modify-write transactions all commit without a retr
 
 test('an entry appended during a transaction neither ends it nor delays reads', async () => {
   const { at } = await cluster.leading();
-  const commitIndex = async () => /"commit_index":(\d+)/.exec((await cluster.ask(at, '/status')).text)?.[1];
+  const commitIndex = async () =>
+    /"commit_index":(\d+)/.exec((await cluster.ask(at, '/status')).text)?.[1];
   const id = await open(at);
   await succeeds(run(0, id, 'CREATE TABLE drawn(v)', 'SAVEPOINT s'));
   await succeeds(run(1, id, 'INSERT INTO drawn VALUES(random())', 'SELECT random()'));
   await succeeds(run(2, id, 'ROLLBACK TO s'));
-  const drawn = await succeeds(run(0, id, 'INSERT INTO drawn VALUES(random() % 1000000000) RETURNING v'));
+  const drawn = await succeeds(
+    run(0, id, 'INSERT INTO drawn VALUES(random() % 1000000000) RETURNING v'),
+  );
   const before = await commitIndex();
   // A content check appends its entry without waiting for the writer.
   const checked = assertReplicasAgree(cluster);
@@ -316,7 +316,9 @@ test('a statement that runs too long is killed, its transaction is over, and oth
   ).join(', ')})`;
   const killed = eventually('it is run', async () => {
     id = await open(0);
-    const told = await cluster.ask(0, `/db/transaction/${id}?db_timeout=200ms`, { body: JSON.stringify([long]) });
+    const told = await cluster.ask(0, `/db/transaction/${id}?db_timeout=200ms`, {
+      body: JSON.stringify([long]),
+    });
     if (told.status < 500) return told;
     await rollBack(0, id);
     return undefined;

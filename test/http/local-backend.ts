@@ -25,9 +25,9 @@ import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { openBackup } from '#node/backups/open-backup.ts';
 import { openLoad } from '#node/loads/open-load.ts';
+import { Transactions } from '#transactions/transactions.ts';
 import { capturing } from '../db/support.ts';
 import { openLocalWrites } from './local-writes.ts';
-import { Transactions } from '#transactions/transactions.ts';
 
 /** What the backend says of itself; a test may replace any of it. */
 export type LocalView = Partial<NodeView>;
@@ -147,9 +147,7 @@ export class LocalBackend implements Backend {
       const command = encodeCommand({ texts, statements, schemaIndex, ...common });
       this.#local.writes.submit({ ...proposal, command }, () => {});
     }
-    this.#local.writes.submit(proposal, (reply) =>
-      done(this.lostOutcomes.shift() ?? reply),
-    );
+    this.#local.writes.submit(proposal, (reply) => done(this.lostOutcomes.shift() ?? reply));
   };
 
   transact: Backend['transact'] = (step, done) => {

@@ -16,7 +16,8 @@ export const openLocalWrites = (writer: Writer, onApplied: (batch: AppliedBatch)
     setImmediate(() => closed || step());
   };
   const current: ExecutingWriter = {
-    execute: (batch, done) => later(() => done(writer.execute(batch).map((one) => ({ ...one, wallMs: 0 })))),
+    execute: (batch, done) =>
+      later(() => done(writer.execute(batch).map((one) => ({ ...one, wallMs: 0 })))),
     beginHeld: (begin) => later(() => writer.beginHeld(begin)),
     stepHeld: (step, done) => later(() => done(writer.stepHeld(step))),
     finishHeld: (finish, done) => later(() => done(writer.finishHeld(finish))),
@@ -52,7 +53,12 @@ export const openLocalWrites = (writer: Writer, onApplied: (batch: AppliedBatch)
       usage: () => ({ ticket: 0, cpuMs: 0, residentBytes: 0 }),
       prepareSpare: () => undefined,
     },
-    settings: { writeTimeoutMs: 5000, schemaTimeoutMs: 60_000, writeMemoryBytes: 2 ** 30, transactionBlockMs: 5000 },
+    settings: {
+      writeTimeoutMs: 5000,
+      schemaTimeoutMs: 60_000,
+      writeMemoryBytes: 2 ** 30,
+      transactionBlockMs: 5000,
+    },
     // Time stands still, so that a slow machine causes neither debts nor evictions.
     clock: { wallMs: () => Date.now(), monotonicMs: () => 0 },
     random: cryptoRandom,

@@ -117,7 +117,11 @@ test('another write waits until the transaction has committed', async (context) 
 test('a request that fails is undone alone', async (context) => {
   const { open, run, commit, rows } = await openWithTable(context);
   const id = await open();
-  const failed = await run(id, ["INSERT INTO t(v) VALUES('second')", "INSERT INTO t(v) VALUES('first')", 'SELECT 1']);
+  const failed = await run(id, [
+    "INSERT INTO t(v) VALUES('second')",
+    "INSERT INTO t(v) VALUES('first')",
+    'SELECT 1',
+  ]);
   assert.equal(
     failed.text,
     '{"results":[{"last_insert_id":2,"rows_affected":1},{"error":"UNIQUE constraint failed: t.v"}]}',
@@ -225,7 +229,10 @@ test('AZ-01 the table rules of a user hold in a transaction as in every request'
 test('a step whose results are too large says so, and the transaction goes on', async (context) => {
   const { open, run, commit, rows } = await openWithTable(context);
   const id = await open();
-  const large = await run(id, ["INSERT INTO t(v) VALUES('kept')", 'SELECT hex(zeroblob(40000000))']);
+  const large = await run(id, [
+    "INSERT INTO t(v) VALUES('kept')",
+    'SELECT hex(zeroblob(40000000))',
+  ]);
   assert.match(large.text, /"last_insert_id":2.*"error":"result too large/);
   assert.equal((await run(id, ['SELECT 1'])).status, 200);
   assert.equal((await commit(id)).status, 200);
@@ -236,7 +243,8 @@ test('BEGIN and COMMIT as statements fail, and commit nothing', async (context) 
   const { open, run, rows, send } = await openWithTable(context);
   const id = await open();
   await run(id, ["INSERT INTO t(v) VALUES('gone')"]);
-  for (const text of ['BEGIN', 'COMMIT']) assert.match((await run(id, [text])).text, /"error"/, text);
+  for (const text of ['BEGIN', 'COMMIT'])
+    assert.match((await run(id, [text])).text, /"error"/, text);
   await send('DELETE', `/db/transaction/${id}`, { user });
   assert.equal(await rows('SELECT v FROM t'), '[["first"]]');
 });

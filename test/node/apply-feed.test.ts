@@ -1,10 +1,7 @@
 // The entries on their way to the writer are bounded.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import {
-  writerBytesInFlightMax,
-  writerFramesInFlightMax,
-} from '#limits.ts';
+import { writerBytesInFlightMax, writerFramesInFlightMax } from '#limits.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import { ApplyFeed, type ApplyingWriter } from '#node/apply-feed.ts';
 import type { Entry } from '#raft/entry.ts';

@@ -63,7 +63,15 @@ const openLoop = async (path: string) => {
     write: (text: string): Promise<ProposeReply> => {
       const judged = { schemaIndex: loop.view().schemaIndex, changesSchema: false };
       const { command } = decodeProposal(commandEntry(0, [text], judged).data);
-      return front.ask(propose, { command, render: 1, user: 'u', requestId: '', long: false, frees: false, deadlineMs: 60_000 });
+      return front.ask(propose, {
+        command,
+        render: 1,
+        user: 'u',
+        requestId: '',
+        long: false,
+        frees: false,
+        deadlineMs: 60_000,
+      });
     },
     /** Stops its writer before the next COMMIT, and its clock, so that it is never taken for stuck. */
     halt: (): void => {

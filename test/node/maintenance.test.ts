@@ -39,7 +39,7 @@ const leader = (t: TestContext, kind: MaintenanceKind = 'vacuum') => {
     propose: (_write, done) => {
       world.asked += 1;
       if (!world.hasRoom) world.skipped += 1;
-done({ kind: 'outcome', index: 1, outcome: applied(world.error) });
+      done({ kind: 'outcome', index: 1, outcome: applied(world.error) });
     },
     wallMs: () => world.nowMs,
     monotonicMs: () => world.nowMs,

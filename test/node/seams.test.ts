@@ -18,7 +18,10 @@ const kindsOf = (seam: Readonly<Record<string, unknown>>): readonly (readonly [n
 
 /** Over one pipe. */
 const frontPipe = {
-...frontSeam, ...frontAdminSeam, ...queriesSeam, ...usersSeam
+  ...frontSeam,
+  ...frontAdminSeam,
+  ...queriesSeam,
+  ...usersSeam,
 };
 
 for (const [what, seam] of Object.entries({ frontPipe, imageSeam, readerSeam, writerSeam })) {

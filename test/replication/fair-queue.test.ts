@@ -8,7 +8,14 @@ const limit = { ms: 5000, name: 'db.writeTimeoutMs' };
 
 /** The first letter of the name is the user, and the name stands for the SQL. */
 const write = (name: string, queuedMs = 0): QueuedWrite => ({
-  request: { user: name.charAt(0), requestId: name, command: new Uint8Array(1), render: 1, limit, deadlineMs: 30_000 },
+  request: {
+    user: name.charAt(0),
+    requestId: name,
+    command: new Uint8Array(1),
+    render: 1,
+    limit,
+    deadlineMs: 30_000,
+  },
   respond: () => undefined,
   queuedMs,
 });
@@ -20,7 +27,10 @@ const queueOf = (...names: readonly string[]): FairQueue => {
 };
 
 const take = (queue: FairQueue, nowMs = 0): string =>
-  queue.takeBatch(nowMs).map(({ request }) => request.requestId).join(' ');
+  queue
+    .takeBatch(nowMs)
+    .map(({ request }) => request.requestId)
+    .join(' ');
 
 test('users take turns, and requests that are put back keep their order', () => {
   const queue = queueOf('a1', 'a2', 'a3', 'b1', 'c1', 'b2');

@@ -59,7 +59,9 @@ export class DataService {
     limits: ReadLimits,
     nowMs: () => number,
     running: RunningRequests,
-    onFault: OnFault, auth: Pick<Auth, 'principal'>) {
+    onFault: OnFault,
+    auth: Pick<Auth, 'principal'>,
+  ) {
     this.#onFault = onFault;
     this.#running = running;
     this.#backend = backend;

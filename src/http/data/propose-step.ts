@@ -51,7 +51,9 @@ export const proposeFileStep = (
     frees: false,
     deadlineMs: loadStepDeadlineMs,
   };
-  return new Promise((resolve) => backend.propose(proposal, (reply) => resolve(dataReplyOf(reply))));
+  return new Promise((resolve) =>
+    backend.propose(proposal, (reply) => resolve(dataReplyOf(reply))),
+  );
 };
 
 const stepOf = (request: DataRequest): LoadStep | undefined => {

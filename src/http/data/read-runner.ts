@@ -27,8 +27,14 @@ export class ReadRunner {
   readonly #onFault: OnFault;
   readonly #running: RunningRequests;
 
-  constructor(backend: Backend, limits: ReadLimits, running: RunningRequests, onFault: OnFault, auth: Pick<Auth, 'principal'>) {
-this.#auth = auth;
+  constructor(
+    backend: Backend,
+    limits: ReadLimits,
+    running: RunningRequests,
+    onFault: OnFault,
+    auth: Pick<Auth, 'principal'>,
+  ) {
+    this.#auth = auth;
     this.#running = running;
     this.#onFault = onFault;
     this.#backend = backend;
@@ -105,7 +111,8 @@ this.#auth = auth;
       return;
     }
     const { texts, statements, transaction, user, requestId, render } = request;
-const dbTimeoutMs = this.#auth.principal(user)?.readMs(request.dbTimeoutMs) ?? request.dbTimeoutMs;
+    const dbTimeoutMs =
+      this.#auth.principal(user)?.readMs(request.dbTimeoutMs) ?? request.dbTimeoutMs;
     const { rowsMax, bytesMax, deadlineMs } = this.#limits;
     let command: Buffer;
     try {

@@ -24,7 +24,12 @@ export class TransactionRunner {
   readonly #running: RunningRequests;
   readonly #auth: Pick<Auth, 'principal'>;
 
-  constructor(backend: Backend, judge: Judge, running: RunningRequests, auth: Pick<Auth, 'principal'>) {
+  constructor(
+    backend: Backend,
+    judge: Judge,
+    running: RunningRequests,
+    auth: Pick<Auth, 'principal'>,
+  ) {
     this.#backend = backend;
     this.#judge = judge;
     this.#running = running;
@@ -55,12 +60,27 @@ export class TransactionRunner {
       const changesSchema = judgement.access === 'schema';
       let command: Buffer;
       try {
-        command = encodeCommand({ texts, statements, schemaIndex, changesSchema, transaction: true, user, requestId });
+        command = encodeCommand({
+          texts,
+          statements,
+          schemaIndex,
+          changesSchema,
+          transaction: true,
+          user,
+          requestId,
+        });
       } catch (error) {
         return errorReply({ ...codedAnswerFrom(error), applied: 'no' });
       }
       const timeouts = timeoutsOf(request, changesSchema, this.#auth);
-      const reply = await this.#transact(request, { kind: 'run', id, revision, command, render, ...timeouts });
+      const reply = await this.#transact(request, {
+        kind: 'run',
+        id,
+        revision,
+        command,
+        render,
+        ...timeouts,
+      });
       if (reply.kind !== 'schema-changed' || attempt === schemaAttemptsMax) return replyOf(reply);
       this.#judge.advance(reply.schemaIndex);
     }

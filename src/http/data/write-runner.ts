@@ -1,6 +1,6 @@
 // The API server's part of a write on the leader: authorizes it, submits it to the sequencer, and
 // authorizes it again if the schema has changed in between.
-import type { WriteTimeouts } from '#replication/write-path.ts';
+
 import type { Auth } from '#auth/open-auth.ts';
 import { encodeCommand } from '#command/command-codec.ts';
 import type { Outcome } from '#command/outcome.ts';
@@ -9,6 +9,7 @@ import type { Backend, ProposeReply } from '#http/backend.ts';
 import { codedAnswer, codedAnswerFrom } from '#http/coded-answer.ts';
 import { proposeDeadlineMs, schemaAttemptsMax } from '#http/front-limits.ts';
 import type { RunningRequests } from '#http/running/running-requests.ts';
+import type { WriteTimeouts } from '#replication/write-path.ts';
 import type { DataDone, DataReply, DataRequest } from './data-request.ts';
 import { guarded, type OnFault } from './guarded.ts';
 import { idempotencyOf } from './idempotency-of.ts';
@@ -33,8 +34,14 @@ export class WriteRunner {
   readonly #onFault: OnFault;
   readonly #running: RunningRequests;
 
-  constructor(backend: Backend, judge: Judge, running: RunningRequests, onFault: OnFault, auth: Pick<Auth, 'principal'>) {
-this.#auth = auth;
+  constructor(
+    backend: Backend,
+    judge: Judge,
+    running: RunningRequests,
+    onFault: OnFault,
+    auth: Pick<Auth, 'principal'>,
+  ) {
+    this.#auth = auth;
     this.#onFault = onFault;
     this.#backend = backend;
     this.#judge = judge;

@@ -77,7 +77,9 @@ export const families: Readonly<Record<string, Family>> = {
   stockade_readers: gauge('Reader processes that run.'),
   stockade_readers_killed_total: counter('Readers killed because a read passed its deadline.'),
   stockade_writes_stopped_total: counter('Running writes that were stopped, by error code.'),
-  stockade_digest_mismatches_total: counter('Entries with another outcome here than on their leader.'),
+  stockade_digest_mismatches_total: counter(
+    'Entries with another outcome here than on their leader.',
+  ),
   stockade_transactions_open: gauge('Interactive transactions that this leader holds.'),
   stockade_transactions_total: counter('Interactive transactions that ended here, and how.'),
 

@@ -67,12 +67,7 @@ export const transactionRoutes = async (app: FastifyInstance): Promise<void> => 
       parameters: ['pretty', 'timeout', 'redirect'],
       idempotent: true,
       responses: { 200: 'transactionEnd', 301: 'none' },
-      errors: [
-        ...stepErrors,
-        'statement_too_expensive',
-        'key_reused',
-        'disk_full',
-      ],
+      errors: [...stepErrors, 'statement_too_expensive', 'key_reused', 'disk_full'],
     },
     handler: (request, reply) => {
       runStatements(reply, 'transaction-commit', emptyRequest, checkedId(request.params.id));

@@ -13,12 +13,12 @@ import type { Consensus } from '#node/consensus.ts';
 import type { Logger } from '#node/logger.ts';
 import type { Members } from '#node/members.ts';
 import type { NodeEffects } from '#node/node-effects.ts';
-import { refused } from '#replication/write-request.ts';
 import { votingNames } from '#node/voting-names.ts';
 import type { Entry } from '#raft/entry.ts';
 import type { LogIndex } from '#raft/log-index.ts';
 import type { Message } from '#raft/message.ts';
 import { nodeId } from '#raft/node-id.ts';
+import { refused } from '#replication/write-request.ts';
 import type { CallAnswer, Transport } from '#transport/transport.ts';
 import { answerMsMax, digestEntriesMax, hashMsMax, lookEveryMs } from './bounds.ts';
 import {
@@ -172,7 +172,10 @@ export class Agreement {
     // The node goes on, because the leader may be the faulty one. The outcome chains differ from
     // here on, so the next heartbeats let the majority decide.
     if (mismatches.length > 0 && !this.differs) {
-      this.#options.log.error({ index: mismatches[0] }, 'an entry had a different outcome here than on its leader');
+      this.#options.log.error(
+        { index: mismatches[0] },
+        'an entry had a different outcome here than on its leader',
+      );
     }
     this.mismatches += mismatches.length;
     if (replaced) this.quarantine.moved();

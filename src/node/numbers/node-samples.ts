@@ -71,7 +71,7 @@ const ownSamples = (sources: NumberSources): readonly Sample[] => {
     ...parts.numbers.samples(),
     ...memberSamples(sources),
     ...killSamples(parts),
- plain('stockade_digest_mismatches_total', parts.agreement.mismatches),
+    plain('stockade_digest_mismatches_total', parts.agreement.mismatches),
     ...transactionSamples(parts),
     ...sources.refusals.samples(),
     ...diskSamples(dataFolder, parts.disk.state, files),
@@ -121,4 +121,8 @@ const transactionSamples = ({ transactions }: LoopParts): readonly Sample[] => [
 ];
 
 const killSamples = ({ writes }: LoopParts): readonly Sample[] =>
-  [...writes.writer.kills].map(([code, value]) => ({ name: 'stockade_writes_stopped_total', labels: { code }, value }));
+  [...writes.writer.kills].map(([code, value]) => ({
+    name: 'stockade_writes_stopped_total',
+    labels: { code },
+    value,
+  }));

@@ -221,7 +221,6 @@ const resultsCodec: SeamCodec<readonly RequestResult[]> = {
   },
 };
 
-
 const buffer = (input: WireReader, wanted: number): Buffer => {
   field(input, wanted, wireType.bytes);
   return input.bytes();

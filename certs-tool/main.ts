@@ -1,4 +1,4 @@
-// Entry of `stockade-certs`: hands the real effects to the program and exits with its status.
+// The entry point of `stockade-certs`.
 import { randomBytes } from 'node:crypto';
 import { runProgram } from './program.ts';
 import { diskFiles, programVersion, readStandardInput } from './system.ts';
@@ -10,12 +10,12 @@ const isAlive = (pid: number): boolean => {
     process.kill(pid, 0);
     return true;
   } catch (error) {
-    // EPERM: it lives and belongs to somebody else.
+    // EPERM means that the process exists but belongs to another user.
     return error instanceof Error && 'code' in error && error.code === 'EPERM';
   }
 };
 
-// A reader that has seen enough (`| head -1`) is no failure; what is left to say goes nowhere.
+// A closed pipe, as in `| head -1`, is not an error.
 for (const stream of [process.stdout, process.stderr]) {
   stream.on('error', (error: NodeJS.ErrnoException) => {
     if (error.code !== 'EPIPE') throw error;

@@ -1,9 +1,8 @@
-// A guard said no: the command was understood and could have been done, but would have harmed, so
-// nothing was changed. Exit status 5.
+// Output formatting, and the error raised by safety checks.
 
-/** Why a guard refused and what to do about it. */
-export class GuardRefusal extends Error {
-  override readonly name = 'GuardRefusal';
+/** A valid command was stopped because it would cause harm. Nothing was changed; exit code 5. */
+export class SafetyCheckError extends Error {
+  override readonly name = 'SafetyCheckError';
   readonly hint: string;
 
   constructor(why: string, hint: string) {
@@ -12,18 +11,15 @@ export class GuardRefusal extends Error {
   }
 }
 
-// How values look on a terminal: dates without milliseconds, fields in columns, foreign text with
-// everything but printable ASCII escaped.
+/** Formats a time as ISO 8601 in UTC, without milliseconds. */
+export const formatDate = (date: Date): string => `${date.toISOString().slice(0, 19)}Z`;
 
-/** A moment in UTC, to the second. */
-export const dateText = (date: Date): string => `${date.toISOString().slice(0, 19)}Z`;
-
-/** Text that somebody else chose, safe for a terminal. */
-export const foreignText = (text: string): string =>
+/** Escapes everything except printable ASCII, so that untrusted text is safe to print. */
+export const escapeUntrusted = (text: string): string =>
   text.replace(/[^\x20-\x7e]/gu, (character) => `\\u{${character.codePointAt(0)?.toString(16)}}`);
 
-/** A heading and its fields, one a line; undefined fields are left out. */
-export const fields = (
+/** Formats a heading and one indented line per field, omitting undefined fields. */
+export const formatFields = (
   heading: string,
   rows: Readonly<Record<string, string | undefined>>,
 ): string[] => [

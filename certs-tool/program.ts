@@ -1,9 +1,8 @@
-// Runs one command line: finds the command, prints what it reports, turns its errors into three
-// sentences (what happened, why, what to do) and an exit status.
+// Registers the commands with commander, runs one, and prints its report or error.
 
 import type { Command as Parser } from 'commander';
 import { caNew, rotate } from '#certs-tool/commands/ca.ts';
-import type { Command, Machine, Report, Typed } from '#certs-tool/commands/command.ts';
+import type { Command, CommandInput, Report } from '#certs-tool/commands/command.ts';
 import { inspect, list } from '#certs-tool/commands/inspect.ts';
 import { client, csr, https, node, sign } from '#certs-tool/commands/issue.ts';
 import { renew } from '#certs-tool/commands/renew.ts';
@@ -11,11 +10,12 @@ import { crl, revoke } from '#certs-tool/commands/revoke.ts';
 import { check, verify } from '#certs-tool/commands/verify.ts';
 import { addCommand, createProgram, parseCommandLine } from '#command-line.ts';
 import { CodedError, type ErrorCode } from '#errors.ts';
-import { GuardRefusal } from './messages.ts';
+import { SafetyCheckError } from './messages.ts';
+import type { Machine } from './system.ts';
 
 const programName = 'stockade-certs';
 
-/** Every command, in the order of a cluster's life. */
+/** In the order of the help text. */
 const commands: readonly Command[] = [
   caNew,
   node,
@@ -33,8 +33,7 @@ const commands: readonly Command[] = [
   check,
 ];
 
-/** Where the program writes, and what it is. */
-export interface Surroundings {
+export interface ProgramContext {
   readonly machine: Machine;
   readonly version: string;
   readonly out: (line: string) => void;
@@ -48,8 +47,8 @@ interface Failure {
   readonly exit: number;
 }
 
-/** Exit statuses other than 1. */
-const exits: Partial<Record<ErrorCode, number>> = {
+/** All other errors exit with 1. */
+const exitCodes: Partial<Record<ErrorCode, number>> = {
   usage: 2,
   already_exists: 5,
   config_invalid: 78,
@@ -57,27 +56,31 @@ const exits: Partial<Record<ErrorCode, number>> = {
 };
 
 const failureFrom = (error: unknown): Failure => {
-  if (error instanceof GuardRefusal) {
+  if (error instanceof SafetyCheckError) {
     return { code: 'guard', why: error.message, next: error.hint, exit: 5 };
   }
   if (!(error instanceof CodedError)) throw error;
   const { code, message, details } = error;
-  return { code, why: message, next: details.hint, exit: exits[code] ?? 1 };
+  return { code, why: message, next: details.hint, exit: exitCodes[code] ?? 1 };
 };
 
-const tell = (what: string, failure: Failure, json: boolean, { err }: Surroundings): number => {
+const printError = (
+  what: string,
+  failure: Failure,
+  json: boolean,
+  { err }: ProgramContext,
+): number => {
   const { code, why, next, exit } = failure;
   if (json) {
     err(JSON.stringify({ error: { code, what, why, next } }));
     return exit;
   }
-  err(`${programName}: ${what}`);
-  err(`  why: ${why}`);
-  if (next !== undefined) err(`  do:  ${next}`);
+  err(`${programName}: ${what}: ${why}`);
+  if (next !== undefined) err(`  hint: ${next}`);
   return exit;
 };
 
-const print = (report: Report, json: boolean, { out, err }: Surroundings): number => {
+const print = (report: Report, json: boolean, { out, err }: ProgramContext): number => {
   if (json) out(JSON.stringify(report.data, undefined, 2));
   else for (const line of report.lines) out(line);
   if (!json) for (const line of report.advice ?? []) err(`note: ${line}`);
@@ -85,14 +88,12 @@ const print = (report: Report, json: boolean, { out, err }: Surroundings): numbe
 };
 
 /** Declares the help text and options, and returns a function that reads the parsed input. */
-const declareCommand = (parser: Parser, command: Command): (() => Typed) => {
+const declareCommand = (parser: Parser, command: Command): (() => CommandInput) => {
   parser
     .description(command.summary)
     .usage(`${command.parameters} [options]`.trim())
     .addHelpText('after', `\nExample: ${programName} ${command.example}`);
-  const { min, max } = command.words;
-  const argument = `${/[A-Z|]+/.exec(command.parameters)?.[0]}${max > 1 ? '...' : ''}`;
-  if (max > 0) parser.argument(min > 0 ? `<${argument}>` : `[${argument}]`);
+  if (command.argument !== undefined) parser.argument(command.argument);
 
   const given = new Map<string, string[]>();
   for (const [name, { value, help, multiple }] of Object.entries(command.options)) {
@@ -108,7 +109,7 @@ const declareCommand = (parser: Parser, command: Command): (() => Typed) => {
   parser.option('--json', 'print results and errors as JSON');
   return () => ({
     command: command.name,
-    words: parser.args,
+    args: parser.args,
     text: (name) => given.get(name)?.[0],
     texts: (name) => given.get(name) ?? [],
     flag: (name) => given.has(name),
@@ -122,16 +123,16 @@ const lineByLine =
   };
 
 /** Runs the command line and returns the exit code. */
-export const runProgram = (args: readonly string[], around: Surroundings): number => {
+export const runProgram = (args: readonly string[], context: ProgramContext): number => {
   const program = createProgram({
     name: programName,
     description: 'Manage the CAs and certificates of a cluster. No running node is required.',
-    version: around.version,
+    version: context.version,
     footer:
       'Exit codes: 0 success, 1 failure or problems found, 2 usage error,\n' +
       '            5 stopped by a safety check (nothing changed), 78 invalid configuration',
-    writeOut: lineByLine(around.out),
-    writeErr: lineByLine(around.err),
+    writeOut: lineByLine(context.out),
+    writeErr: lineByLine(context.err),
   });
   const json = args.includes('--json');
   let failureSummary = 'invalid command line';
@@ -141,13 +142,13 @@ export const runProgram = (args: readonly string[], around: Surroundings): numbe
     const readInput = declareCommand(parser, command);
     parser.action(() => {
       failureSummary = command.failure;
-      report = command.run(readInput(), around.machine);
+      report = command.run(readInput(), context.machine);
     });
   }
   try {
     const parseStatus = parseCommandLine(program, args);
-    return report === undefined ? parseStatus : print(report, json, around);
+    return report === undefined ? parseStatus : print(report, json, context);
   } catch (error) {
-    return tell(failureSummary, failureFrom(error), json, around);
+    return printError(failureSummary, failureFrom(error), json, context);
   }
 };

@@ -1,6 +1,6 @@
-// Every file operation of this program, and its only import of node:fs. New files are created
-// exclusively and never through a link; replaced ones appear whole or not at all; both survive a
-// power cut once the function has returned.
+// The operating system interface of the certificate tool. New files are created exclusively and
+// never through a symbolic link. Replacements are atomic. Both are synced before returning.
+
 import {
   closeSync,
   constants,
@@ -21,66 +21,77 @@ import {
 } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { CodedError } from '#errors.ts';
+import type { RandomBytes } from './x509/profile.ts';
 
-/** Modes of what this program creates. */
 export const secretMode = 0o600;
 export const publicMode = 0o644;
-const folderMode = 0o700;
+const directoryMode = 0o700;
 
-/** A file to create. */
+/** The side effects available to commands. Tests substitute the clock and randomness. */
+export interface Machine {
+  readonly files: Files;
+  readonly now: () => Date;
+  readonly randomBytes: RandomBytes;
+  /** Reads standard input to the end. */
+  readonly standardInput: () => string;
+  readonly isAlive: (pid: number) => boolean;
+  readonly pid: number;
+}
+
 export interface NewFile {
   readonly path: string;
   readonly text: string;
   readonly mode: number;
 }
 
-/** What stands at a path; links are not followed. */
+/** The result of lstat. */
 export interface PathState {
-  readonly kind: 'file' | 'folder' | 'other';
+  readonly kind: 'file' | 'directory' | 'other';
   /** Permission bits. */
   readonly mode: number;
   readonly owner: number;
 }
 
-/** The file operations commands may use. Paths are as given; texts are UTF-8. */
+/** File operations on UTF-8 text. I/O errors are thrown as CodedError `storage_failed`. */
 export interface Files {
-  /** Whole text of a file. @throws CodedError `storage_failed`, also beyond `bytesMax` */
+  /** Fails if the file is larger than `bytesMax`. */
   readonly readText: (path: string, bytesMax?: number) => string;
-  /** As `readText`, for secrets: a link, another owner or a mode others can read is refused. */
+  /** Rejects symbolic links, and files that another user owns or can read. */
   readonly readSecret: (path: string) => string;
   readonly stateOf: (path: string) => PathState | undefined;
-  /** Whether the path leads to a folder; links are followed. */
-  readonly leadsToFolder: (path: string) => boolean;
-  /** Names in a folder, sorted; none when there is no such folder. */
-  readonly namesIn: (path: string) => string[];
+  /** Follows symbolic links. */
+  readonly isDirectory: (path: string) => boolean;
+  /** The sorted entries of a directory; empty if it does not exist. */
+  readonly listDirectory: (path: string) => string[];
   /**
-   * Makes the folder 0700 if missing. @throws CodedError `file_permissions` when others can
-   * write it
+   * Creates the directory with mode 0700 if it is missing.
+   *
+   * @throws CodedError `file_permissions` if other users can write to it
    */
-  readonly makeFolder: (path: string) => void;
-  /** Creates all of them or none. @throws CodedError `already_exists` when one is there */
+  readonly makeDirectory: (path: string) => void;
+  /**
+   * Creates all files or none.
+   *
+   * @throws CodedError `already_exists`
+   */
   readonly createAll: (files: readonly NewFile[]) => void;
-  /** Puts the file in the place of what is there. */
   readonly replace: (file: NewFile) => void;
-  /**
-   * As `replace`, for files that belong together: none is touched before all are written beside
-   * their places.
-   */
+  /** Writes all temporary files before renaming any of them, in order. */
   readonly replaceAll: (files: readonly NewFile[]) => void;
-  /** Adds a line at the end of a 0600 file, which is made if missing. */
+  /** Creates the file with mode 0600 if it is missing. */
   readonly appendLine: (path: string, line: string) => void;
   readonly remove: (path: string) => void;
 }
 
-/** Certificates, requests, the inventory of some ten thousand certificates: all fit. */
+/** Enough for an inventory of tens of thousands of certificates. */
 const textBytesMax = 8 * 1024 * 1024;
 
-const failed = (what: string, cause: unknown): CodedError => {
+const storageError = (what: string, cause: unknown): CodedError => {
   const code = cause instanceof Error && 'code' in cause ? String(cause.code) : 'unknown';
-  const why = code === 'ENOENT' ? 'there is no such file or folder' : `the system says ${code}`;
+  const why = code === 'ENOENT' ? 'no such file or directory' : code;
   return new CodedError('storage_failed', `${what}: ${why}`, {
     cause,
-    hint: 'check the path, its permissions and the room on the disk',
+    hint: 'check the path, its permissions and the free disk space',
   });
 };
 
@@ -89,13 +100,13 @@ const attempt = <Value>(what: string, action: () => Value): Value => {
     return action();
   } catch (cause) {
     if (cause instanceof CodedError) throw cause;
-    throw failed(what, cause);
+    throw storageError(what, cause);
   }
 };
 
 const kindOf = (stats: Stats): PathState['kind'] => {
   if (stats.isFile()) return 'file';
-  return stats.isDirectory() ? 'folder' : 'other';
+  return stats.isDirectory() ? 'directory' : 'other';
 };
 
 const stateOf = (path: string): PathState | undefined => {
@@ -104,7 +115,7 @@ const stateOf = (path: string): PathState | undefined => {
   return { kind: kindOf(stats), mode: stats.mode & 0o777, owner: stats.uid };
 };
 
-const whole = (descriptor: number, path: string, bytesMax: number): string => {
+const readAll = (descriptor: number, path: string, bytesMax: number): string => {
   const stats = fstatSync(descriptor);
   if (!stats.isFile()) throw new CodedError('storage_failed', `${path} is not a regular file`);
   if (stats.size > bytesMax) {
@@ -137,7 +148,7 @@ const readText = (path: string, bytesMax = textBytesMax): string =>
   attempt(`${path} cannot be read`, () => {
     const descriptor = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK);
     try {
-      return whole(descriptor, path, bytesMax);
+      return readAll(descriptor, path, bytesMax);
     } finally {
       closeSync(descriptor);
     }
@@ -150,8 +161,8 @@ const readSecret = (path: string): string =>
     withFile(path, constants.O_RDONLY | constants.O_NONBLOCK, (descriptor) => {
       const { mode, uid } = fstatSync(descriptor);
       if ((mode & 0o077) !== 0) {
-        throw new CodedError('file_permissions', `${path} can be read by others`, {
-          hint: `take the right away with \`chmod 600 ${path}\`; if others had access, replace it`,
+        throw new CodedError('file_permissions', `${path} is accessible to other users`, {
+          hint: `run \`chmod 600 ${path}\`; replace the file if it may have been read`,
         });
       }
       if (uid !== process.geteuid?.() && uid !== 0) {
@@ -159,11 +170,11 @@ const readSecret = (path: string): string =>
           hint: 'run this as the user who owns the file',
         });
       }
-      return whole(descriptor, path, secretBytesMax);
+      return readAll(descriptor, path, secretBytesMax);
     }),
   );
 
-const syncFolder = (path: string): void => {
+const syncDirectory = (path: string): void => {
   const descriptor = openSync(path, constants.O_RDONLY);
   try {
     fsyncSync(descriptor);
@@ -172,7 +183,7 @@ const syncFolder = (path: string): void => {
   }
 };
 
-const writeWhole = (descriptor: number, text: string): void => {
+const writeAndSync = (descriptor: number, text: string): void => {
   const bytes = Buffer.from(text);
   let written = 0;
   while (written < bytes.length) written += writeSync(descriptor, bytes, written);
@@ -181,62 +192,62 @@ const writeWhole = (descriptor: number, text: string): void => {
 
 const create = ({ path, text, mode }: NewFile): void => {
   withFile(path, constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL, (descriptor) => {
-    // The umask may have narrowed the mode; it cannot have widened it.
+    // Restore permission bits that the umask removed.
     fchmodSync(descriptor, mode);
-    writeWhole(descriptor, text);
+    writeAndSync(descriptor, text);
   });
 };
 
-/** The refusal to write where something is. */
 export const alreadyExists = (path: string): CodedError =>
-  new CodedError('already_exists', `${path} exists and is never overwritten`, {
-    hint: 'choose another folder with --out; to replace a certificate, use `stockade-certs renew`',
+  new CodedError('already_exists', `${path} already exists`, {
+    hint: 'choose another directory with --out; to replace a certificate, use `stockade-certs renew`',
   });
 
 const createAll = (files: readonly NewFile[]): void => {
-  const there = files.find(({ path }) => stateOf(path) !== undefined);
-  if (there !== undefined) throw alreadyExists(there.path);
-  const made: string[] = [];
+  const existing = files.find(({ path }) => stateOf(path) !== undefined);
+  if (existing !== undefined) throw alreadyExists(existing.path);
+  const created: string[] = [];
   try {
     for (const file of files) {
       create(file);
-      made.push(file.path);
+      created.push(file.path);
     }
-    for (const folder of new Set(files.map(({ path }) => dirname(path)))) syncFolder(folder);
+    for (const directory of new Set(files.map(({ path }) => dirname(path))))
+      syncDirectory(directory);
   } catch (cause) {
-    for (const path of made) rmSync(path, { force: true });
-    const path = files[made.length]?.path ?? 'a file';
+    for (const path of created) rmSync(path, { force: true });
+    const path = files[created.length]?.path ?? 'a file';
     if (cause instanceof Error && 'code' in cause && cause.code === 'EEXIST')
       throw alreadyExists(path);
-    throw failed(`${path} cannot be created`, cause);
+    throw storageError(`${path} cannot be created`, cause);
   }
 };
 
-const besideOf = (path: string): string => `${path}.new`;
+const temporaryPath = (path: string): string => `${path}.new`;
 
 const replaceAll = (files: readonly NewFile[]): void => {
-  const made: string[] = [];
+  const created: string[] = [];
   const each = (action: (file: NewFile) => void): void => {
     for (const file of files) attempt(`${file.path} cannot be replaced`, () => action(file));
   };
   try {
     each(({ path }) => {
-      if (stateOf(path)?.kind === 'folder') {
-        throw new CodedError('storage_failed', `${path} cannot be replaced: it is a folder`);
+      if (stateOf(path)?.kind === 'directory') {
+        throw new CodedError('storage_failed', `${path} cannot be replaced: it is a directory`);
       }
-      rmSync(besideOf(path), { force: true });
+      rmSync(temporaryPath(path), { force: true });
     });
     each(({ path, text, mode }) => {
-      create({ path: besideOf(path), text, mode });
-      made.push(besideOf(path));
+      create({ path: temporaryPath(path), text, mode });
+      created.push(temporaryPath(path));
     });
   } catch (cause) {
-    for (const path of made) rmSync(path, { force: true });
+    for (const path of created) rmSync(path, { force: true });
     throw cause;
   }
-  each(({ path }) => renameSync(besideOf(path), path));
-  for (const folder of new Set(files.map(({ path }) => dirname(path)))) {
-    attempt(`${folder} cannot be written`, () => syncFolder(folder));
+  each(({ path }) => renameSync(temporaryPath(path), path));
+  for (const directory of new Set(files.map(({ path }) => dirname(path)))) {
+    attempt(`${directory} cannot be written`, () => syncDirectory(directory));
   }
 };
 
@@ -246,46 +257,45 @@ const appendLine = (path: string, line: string): void =>
   attempt(`${path} cannot be written`, () => {
     const fresh = stateOf(path) === undefined;
     withFile(path, constants.O_WRONLY | constants.O_CREAT | constants.O_APPEND, (descriptor) => {
-      writeWhole(descriptor, `${line}\n`);
+      writeAndSync(descriptor, `${line}\n`);
     });
-    if (fresh) syncFolder(dirname(path));
+    if (fresh) syncDirectory(dirname(path));
   });
 
-const makeFolder = (path: string): void =>
-  attempt(`${path} cannot be made`, () => {
-    mkdirSync(path, { recursive: true, mode: folderMode });
+const makeDirectory = (path: string): void =>
+  attempt(`${path} cannot be created`, () => {
+    mkdirSync(path, { recursive: true, mode: directoryMode });
     const state = stateOf(path);
-    if (state?.kind !== 'folder') {
-      throw new CodedError('file_permissions', `${path} is not a folder of its own`, {
-        hint: 'name the folder itself, not a link to it',
+    if (state?.kind !== 'directory') {
+      throw new CodedError('file_permissions', `${path} is not a directory`, {
+        hint: 'specify the directory itself, not a symbolic link',
       });
     }
     if ((state.mode & 0o022) !== 0) {
-      throw new CodedError('file_permissions', `${path} can be changed by others`, {
-        hint: `take the right away with \`chmod go-w ${path}\``,
+      throw new CodedError('file_permissions', `${path} is writable by other users`, {
+        hint: `run \`chmod go-w ${path}\``,
       });
     }
   });
 
-const leadsToFolder = (path: string): boolean =>
+const isDirectory = (path: string): boolean =>
   attempt(
     `${path} cannot be read`,
     () => statSync(path, { throwIfNoEntry: false })?.isDirectory() === true,
   );
 
-const namesIn = (path: string): string[] =>
+const listDirectory = (path: string): string[] =>
   attempt(`${path} cannot be read`, () =>
     stateOf(path) === undefined ? [] : readdirSync(path).sort(),
   );
 
-/** The files of this machine. */
 export const diskFiles: Files = {
   readText,
   readSecret,
   stateOf,
-  leadsToFolder,
-  namesIn,
-  makeFolder,
+  isDirectory,
+  listDirectory,
+  makeDirectory,
   createAll,
   replace,
   replaceAll,
@@ -293,15 +303,12 @@ export const diskFiles: Files = {
   remove: (path) => attempt(`${path} cannot be removed`, () => rmSync(path, { force: true })),
 };
 
-/** All of standard input, for a passphrase or a request. */
 export const readStandardInput = (): string => readFileSync(0, 'utf8');
 
-/**
- * The version in the nearest package.json at or above a folder, which sources and builds share.
- */
-export const programVersion = (folder: string): string => {
-  const path = join(folder, 'package.json');
-  if (stateOf(path) === undefined) return programVersion(dirname(folder));
+/** Reads the version from the nearest package.json in or above a directory. */
+export const programVersion = (directory: string): string => {
+  const path = join(directory, 'package.json');
+  if (stateOf(path) === undefined) return programVersion(dirname(directory));
   const manifest: unknown = JSON.parse(readText(path));
   const named = typeof manifest === 'object' && manifest !== null && 'version' in manifest;
   return named ? String(manifest.version) : 'unknown';

@@ -113,7 +113,7 @@ export const doors: readonly Door[] = [
   { module: 'pino', only: ['node/'] },
   { module: '@bufbuild/', only: ['command/'] },
   { module: '@aws-sdk/', only: ['store/s3-store.ts'] },
-  { module: 'lru-cache', only: effects },
+  { module: 'ipaddr.js', only: effects },
   { module: 'js-yaml', only: ['io/yaml-text.ts'] },
   // The disk. certs-tool runs without a node and has one file of its own for it.
   { module: 'node:fs', only: ['io/', 'certs-tool/'] },

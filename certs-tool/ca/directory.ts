@@ -1,53 +1,47 @@
-// The folder of the authorities (docs/formats/authority-folder.md): certificates and keys by
-// generation, which of them sign and which are trusted, the inventory. It belongs on a machine
-// that is no server; nothing but this program writes into it.
+// The authority directory (docs/formats/authority-folder.md) stores the certificate and key of each
+// CA generation, and records which generations issue and are trusted. It should be kept off the
+// servers.
 
 import { join } from 'node:path';
-import type { Machine } from '#certs-tool/commands/command.ts';
-import { GuardRefusal } from '#certs-tool/messages.ts';
+import { SafetyCheckError } from '#certs-tool/messages.ts';
 import {
   type Authority,
   type AuthorityKind,
   authorityIdentityOf,
 } from '#certs-tool/pki/authority.ts';
 import { isSealedKey, unsealKey } from '#certs-tool/pki/sealed-key.ts';
-import { type NewFile, publicMode, secretMode } from '#certs-tool/system.ts';
-import { type CertificateView, certificateFrom } from '#certs-tool/x509/certificate.ts';
+import { type Machine, type NewFile, publicMode, secretMode } from '#certs-tool/system.ts';
+import { type ParsedCertificate, parseCertificate } from '#certs-tool/x509/certificate.ts';
 import { CodedError } from '#errors.ts';
 import { type ClusterId, clusterIdFrom } from '#identity/cluster-id.ts';
 
-/** Where one of the two authorities stands. */
 export interface AuthorityState {
-  /** The generation that signs. */
+  /** The generation that signs new certificates. */
   readonly issuing: number;
-  /** Generations that nodes and clients are to trust, ascending: one, or two during a rotation. */
+  /** Trusted generations in ascending order: one, or two during a rotation. */
   readonly trusted: readonly number[];
-  /** The newest generation that was ever made. */
+  /** The highest generation ever created. */
   readonly latest: number;
-  /** Number of the last revocation list, 0 before the first. */
+  /** The number of the last CRL, or 0. */
   readonly crlNumber: number;
 }
 
-/** An authority folder that has been read. */
-export interface AuthorityFolder {
+export interface AuthorityDirectory {
   readonly path: string;
   readonly cluster: ClusterId;
   readonly states: Readonly<Partial<Record<AuthorityKind, AuthorityState>>>;
 }
 
 const version = 1;
-/** Generations count in the state file; no cluster rotates a hundred thousand times. */
 const generationMax = 99_999;
 
 const statePath = (path: string): string => join(path, 'authority.json');
 
-/** Path of a generation's certificate. */
 export const certificatePath = (path: string, kind: AuthorityKind, generation: number): string =>
   join(path, `${kind}-ca.g${generation}.crt`);
-/** Path of a generation's key, 0600, sealed or not. */
 export const keyPath = (path: string, kind: AuthorityKind, generation: number): string =>
   join(path, `${kind}-ca.g${generation}.key`);
-/** The certificates to trust, in one file: what servers and clients get a copy of. */
+/** The bundle of trusted CA certificates that is distributed to servers and clients. */
 export const trustPath = (path: string, kind: AuthorityKind): string => join(path, trustName(kind));
 export const trustName = (kind: AuthorityKind): string => `${kind}-ca.crt`;
 
@@ -59,30 +53,30 @@ const authorityStateFrom = (value: unknown): AuthorityState | undefined => {
   const { issuing, trusted, latest, crlNumber }: Record<string, unknown> = { ...value };
   if (!isGeneration(issuing) || !isGeneration(latest) || !Array.isArray(trusted)) return undefined;
   const generations = trusted.filter(isGeneration);
-  const sound = generations.length === trusted.length && generations.includes(issuing);
-  if (!sound || generations.length > 2 || !Number.isSafeInteger(crlNumber)) return undefined;
+  const valid = generations.length === trusted.length && generations.includes(issuing);
+  if (!valid || generations.length > 2 || !Number.isSafeInteger(crlNumber)) return undefined;
   return { issuing, trusted: generations, latest, crlNumber: Number(crlNumber) };
 };
 
-const folderFrom = (path: string, text: string): AuthorityFolder => {
-  const broken = new CodedError(
+const parseState = (path: string, text: string): AuthorityDirectory => {
+  const corrupt = new CodedError(
     'config_invalid',
-    `${statePath(path)} is not an authority's state`,
+    `${statePath(path)} is corrupt or has an unsupported version`,
     {
-      hint: 'restore the file from a backup of the folder',
+      hint: 'restore the file from a backup',
     },
   );
   let value: unknown;
   try {
     value = JSON.parse(text);
   } catch {
-    throw broken;
+    throw corrupt;
   }
-  if (typeof value !== 'object' || value === null) throw broken;
+  if (typeof value !== 'object' || value === null) throw corrupt;
   const { version: found, cluster, peer, client }: Record<string, unknown> = { ...value };
-  if (found !== version || typeof cluster !== 'string') throw broken;
+  if (found !== version || typeof cluster !== 'string') throw corrupt;
   const [peerState, clientState] = [peer, client].map(authorityStateFrom);
-  if ((peer !== undefined && !peerState) || (client !== undefined && !clientState)) throw broken;
+  if ((peer !== undefined && !peerState) || (client !== undefined && !clientState)) throw corrupt;
   return {
     path,
     cluster: clusterIdFrom(cluster),
@@ -93,134 +87,154 @@ const folderFrom = (path: string, text: string): AuthorityFolder => {
   };
 };
 
-/** Whether there is an authority folder at `path`. */
-export const isAuthorityFolder = (path: string, { files }: Machine): boolean =>
+/** @throws CodedError `file_permissions` if other users can access the directory */
+export const requirePrivate = (path: string, { files }: Machine): void => {
+  if (((files.stateOf(path)?.mode ?? 0) & 0o077) !== 0) {
+    throw new CodedError('file_permissions', `${path} is accessible to other users`, {
+      hint: `run \`chmod 700 ${path}\``,
+    });
+  }
+};
+
+export const isAuthorityDirectory = (path: string, { files }: Machine): boolean =>
   files.stateOf(path) !== undefined && files.stateOf(statePath(path)) !== undefined;
 
 /**
- * Opens the folder at `path`.
+ * Reads the state of an authority directory.
  *
- * @throws CodedError `config_invalid` when it is none, `file_permissions` when others can get in
+ * @throws CodedError `config_invalid` if it is missing or corrupt, `file_permissions` if other
+ *   users can access it
  */
-export const openAuthorityFolder = (path: string, machine: Machine): AuthorityFolder => {
+export const openAuthorityDirectory = (path: string, machine: Machine): AuthorityDirectory => {
   const { files } = machine;
-  if (!isAuthorityFolder(path, machine)) {
-    throw new CodedError('config_invalid', `${path} is not an authority folder`, {
-      hint: 'name the one of the cluster with --authority DIR (`stockade init` makes it in its folder); `stockade-certs ca new` is for a new cluster only',
+  if (!isAuthorityDirectory(path, machine)) {
+    throw new CodedError('config_invalid', `${path} is not an authority directory`, {
+      hint: "pass the cluster's authority directory with --authority DIR (`stockade init` creates it in the node directory); use `stockade-certs ca new` only for a new cluster",
     });
   }
-  if (((files.stateOf(path)?.mode ?? 0) & 0o077) !== 0) {
-    throw new CodedError('file_permissions', `${path} is open to others`, {
-      hint: `take the rights away with \`chmod 700 ${path}\``,
-    });
-  }
-  return folderFrom(path, files.readText(statePath(path)));
+  requirePrivate(path, machine);
+  return parseState(path, files.readText(statePath(path)));
 };
 
-/** Where an authority stands. @throws CodedError `config_invalid` when the folder lacks it */
-export const stateOf = (folder: AuthorityFolder, kind: AuthorityKind): AuthorityState => {
-  const state = folder.states[kind];
+/**
+ * The state of one CA.
+ *
+ * @throws CodedError `config_invalid` if the directory does not contain it
+ */
+export const stateOf = (directory: AuthorityDirectory, kind: AuthorityKind): AuthorityState => {
+  const state = directory.states[kind];
   if (state !== undefined) return state;
-  throw new CodedError('config_invalid', `${folder.path} holds no ${kind} CA`, {
-    hint: `make it with \`stockade-certs ca new --kind ${kind}\`, or name another folder`,
+  throw new CodedError('config_invalid', `${directory.path} contains no ${kind} CA`, {
+    hint: `create it with \`stockade-certs ca new --kind ${kind}\`, or use another directory`,
   });
 };
 
-const stateText = ({ cluster, states }: AuthorityFolder): string =>
+const stateText = ({ cluster, states }: AuthorityDirectory): string =>
   `${JSON.stringify({ version, cluster, ...states }, undefined, 2)}\n`;
 
 const generationText = (
-  { path }: AuthorityFolder,
+  { path }: AuthorityDirectory,
   kind: AuthorityKind,
   generation: number,
   { files }: Machine,
 ): string => files.readText(certificatePath(path, kind, generation));
 
-/** The trusted certificates of one authority, newest first, as one PEM text. */
-export const trustText = (folder: AuthorityFolder, kind: AuthorityKind, machine: Machine): string =>
-  stateOf(folder, kind)
+/** The trusted certificates of one CA as a PEM bundle, newest first. */
+export const trustText = (
+  directory: AuthorityDirectory,
+  kind: AuthorityKind,
+  machine: Machine,
+): string =>
+  stateOf(directory, kind)
     .trusted.toReversed()
-    .map((generation) => generationText(folder, kind, generation, machine))
+    .map((generation) => generationText(directory, kind, generation, machine))
     .join('');
 
-const trustFile = (folder: AuthorityFolder, kind: AuthorityKind, machine: Machine): NewFile => ({
-  path: trustPath(folder.path, kind),
-  text: trustText(folder, kind, machine),
+const trustFile = (
+  directory: AuthorityDirectory,
+  kind: AuthorityKind,
+  machine: Machine,
+): NewFile => ({
+  path: trustPath(directory.path, kind),
+  text: trustText(directory, kind, machine),
   mode: publicMode,
 });
 
-/** Records new states, and what is to be trusted by them; after a failure neither has changed. */
+/** Saves CA states and regenerates their trust files. */
 export const saveStates = (
-  folder: AuthorityFolder,
-  states: AuthorityFolder['states'],
+  directory: AuthorityDirectory,
+  states: AuthorityDirectory['states'],
   machine: Machine,
-): AuthorityFolder => {
-  const next = { ...folder, states: { ...folder.states, ...states } };
+): AuthorityDirectory => {
+  const next = { ...directory, states: { ...directory.states, ...states } };
   const changed = (['peer', 'client'] as const).filter((kind) => states[kind] !== undefined);
-  // The state first: the trust files can be made again from it.
+  // The state is replaced first because the trust files can be rebuilt from it.
   machine.files.replaceAll([
-    { path: statePath(folder.path), text: stateText(next), mode: secretMode },
+    { path: statePath(directory.path), text: stateText(next), mode: secretMode },
     ...changed.map((kind) => trustFile(next, kind, machine)),
   ]);
   return next;
 };
 
-/** As {@link saveStates}, for one authority. */
 export const saveState = (
-  folder: AuthorityFolder,
+  directory: AuthorityDirectory,
   kind: AuthorityKind,
   state: AuthorityState,
   machine: Machine,
-): AuthorityFolder => saveStates(folder, { [kind]: state }, machine);
+): AuthorityDirectory => saveStates(directory, { [kind]: state }, machine);
 
-/** Makes the trust file anew from the state, after a crash between the two. */
-export const mendTrust = (folder: AuthorityFolder, kind: AuthorityKind, machine: Machine): void => {
+/** Rebuilds a trust file that a crash left inconsistent with the state. */
+export const repairTrustFile = (
+  directory: AuthorityDirectory,
+  kind: AuthorityKind,
+  machine: Machine,
+): void => {
   const { files } = machine;
-  const file = trustFile(folder, kind, machine);
-  const there = files.stateOf(file.path) !== undefined && files.readText(file.path) === file.text;
-  if (!there) files.replace(file);
+  const file = trustFile(directory, kind, machine);
+  const upToDate =
+    files.stateOf(file.path) !== undefined && files.readText(file.path) === file.text;
+  if (!upToDate) files.replace(file);
 };
 
-/** One generation's certificate, read. */
-export const generationView = (
-  folder: AuthorityFolder,
+export const readGeneration = (
+  directory: AuthorityDirectory,
   kind: AuthorityKind,
   generation: number,
   machine: Machine,
-): CertificateView => certificateFrom(generationText(folder, kind, generation, machine));
+): ParsedCertificate => parseCertificate(generationText(directory, kind, generation, machine));
 
 /**
- * Certificate and key of a generation, ready for signing.
+ * Loads a generation's certificate and decrypted key.
  *
- * @param passphrase asked for only when the key is sealed
- * @throws CodedError `certificate_invalid` when the passphrase is wrong
+ * @param passphrase called only if the key is sealed
+ * @throws CodedError `certificate_invalid` if the passphrase is wrong
  */
 export const signingAuthority = (
-  folder: AuthorityFolder,
+  directory: AuthorityDirectory,
   kind: AuthorityKind,
   generation: number,
   passphrase: () => string,
   machine: Machine,
 ): Authority => {
-  const key = machine.files.readSecret(keyPath(folder.path, kind, generation));
+  const key = machine.files.readSecret(keyPath(directory.path, kind, generation));
   return {
-    certificate: generationText(folder, kind, generation, machine),
+    certificate: generationText(directory, kind, generation, machine),
     key: isSealedKey(key) ? unsealKey(key, passphrase()) : key,
   };
 };
 
-/** The generation that signed a certificate, among all that were ever made here. */
+/** Finds the generation that signed a certificate, including retired generations. */
 export const issuerOf = (
-  view: CertificateView,
-  folder: AuthorityFolder,
+  view: ParsedCertificate,
+  directory: AuthorityDirectory,
   machine: Machine,
 ): { readonly kind: AuthorityKind; readonly generation: number } | undefined => {
   for (const kind of ['peer', 'client'] as const) {
-    for (let generation = folder.states[kind]?.latest ?? 0; generation > 0; generation--) {
-      const issuer = generationView(folder, kind, generation, machine);
+    for (let generation = directory.states[kind]?.latest ?? 0; generation > 0; generation--) {
+      const issuer = readGeneration(directory, kind, generation, machine);
       const identity = authorityIdentityOf(issuer);
-      const mine = identity?.kind === kind && identity.generation === generation;
-      if (mine && view.certificate.checkIssued(issuer.certificate)) {
+      const matches = identity?.kind === kind && identity.generation === generation;
+      if (matches && view.certificate.checkIssued(issuer.certificate)) {
         if (view.certificate.verify(issuer.certificate.publicKey)) return { kind, generation };
       }
     }
@@ -228,23 +242,21 @@ export const issuerOf = (
   return undefined;
 };
 
-// One process at a time changes an authority folder.
-
 /**
- * Runs `action` while no other process changes the folder: a list of revoked certificates made at
- * the same time as a revocation must not miss it. A lock whose process is gone is taken over.
+ * Runs `action` with the directory locked, so that a CRL cannot miss a concurrent revocation. A
+ * lock left by a dead process is taken over.
  *
- * @throws GuardRefusal when another process holds the folder
+ * @throws SafetyCheckError if another process holds the lock
  */
-export const whileLocked = <Value>(path: string, machine: Machine, action: () => Value): Value => {
+export const withLock = <Value>(path: string, machine: Machine, action: () => Value): Value => {
   const { files, isAlive, pid } = machine;
   const lock = join(path, 'lock');
   if (files.stateOf(lock) !== undefined) {
     const holder = Number(files.readText(lock));
     if (Number.isSafeInteger(holder) && holder > 0 && isAlive(holder)) {
-      throw new GuardRefusal(
-        `process ${holder} is changing ${path}`,
-        'wait until it has ended and run the same command again',
+      throw new SafetyCheckError(
+        `${path} is locked by process ${holder}`,
+        'wait for it to finish and try again',
       );
     }
     files.remove(lock);

@@ -1,101 +1,92 @@
-// Makes an authority folder, or adds the missing authority to one.
-import type { Machine } from '#certs-tool/commands/command.ts';
-import { GuardRefusal } from '#certs-tool/messages.ts';
+// Creates CA generations: the first ones of a new authority directory, and their successors during
+// a rotation.
+import { SafetyCheckError } from '#certs-tool/messages.ts';
 import {
   type Authority,
   type AuthorityKind,
   authorityIdentityOf,
   createAuthority,
 } from '#certs-tool/pki/authority.ts';
-import { publicMode, secretMode } from '#certs-tool/system.ts';
-import { certificatesFrom } from '#certs-tool/x509/certificate.ts';
+import { type Machine, publicMode, secretMode } from '#certs-tool/system.ts';
+import { parseCertificates } from '#certs-tool/x509/certificate.ts';
 import { CodedError } from '#errors.ts';
 import { type ClusterId, clusterIdFromBytes } from '#identity/cluster-id.ts';
 import {
-  type AuthorityFolder,
+  type AuthorityDirectory,
   certificatePath,
-  isAuthorityFolder,
+  isAuthorityDirectory,
   keyPath,
-  openAuthorityFolder,
+  openAuthorityDirectory,
+  requirePrivate,
   saveStates,
   trustPath,
-  whileLocked,
+  withLock,
 } from './directory.ts';
-import { issuedIn } from './inventory.ts';
+import { readIssued } from './inventory.ts';
 
-/** What to make. */
-export interface NewAuthorityFolder {
+export interface NewAuthorityDirectory {
   readonly path: string;
-  /** Which authorities; both belong into one folder unless the client CA is kept apart. */
+  /** Normally both CAs, unless the client CA is kept in a separate directory. */
   readonly kinds: readonly AuthorityKind[];
-  /** Default: the folder's own, else a random one. */
+  /** Defaults to the directory's existing cluster ID, or else a random one. */
   readonly cluster?: ClusterId;
   readonly validDays?: number;
   readonly passphrase?: string;
 }
 
-const existingFolder = (wanted: NewAuthorityFolder, machine: Machine) => {
-  if (!isAuthorityFolder(wanted.path, machine)) return undefined;
-  const folder = openAuthorityFolder(wanted.path, machine);
-  const there = wanted.kinds.find((kind) => folder.states[kind] !== undefined);
-  if (there !== undefined) {
-    throw new GuardRefusal(
-      `${wanted.path} holds a ${there} CA of cluster ${folder.cluster}`,
-      'replace it in stages with `stockade-certs rotate`, or name another folder with --authority',
+const existingDirectory = (requested: NewAuthorityDirectory, machine: Machine) => {
+  if (!isAuthorityDirectory(requested.path, machine)) return undefined;
+  const directory = openAuthorityDirectory(requested.path, machine);
+  const existing = requested.kinds.find((kind) => directory.states[kind] !== undefined);
+  if (existing !== undefined) {
+    throw new SafetyCheckError(
+      `${requested.path} already contains a ${existing} CA for cluster ${directory.cluster}`,
+      'replace it with `stockade-certs rotate`, or choose another directory with --authority',
     );
   }
-  if (wanted.cluster !== undefined && wanted.cluster !== folder.cluster) {
-    throw new GuardRefusal(
-      `${wanted.path} is of cluster ${folder.cluster}`,
-      'leave --cluster out, or name another folder with --authority',
+  if (requested.cluster !== undefined && requested.cluster !== directory.cluster) {
+    throw new SafetyCheckError(
+      `${requested.path} belongs to cluster ${directory.cluster}`,
+      'omit --cluster, or choose another directory with --authority',
     );
   }
-  return folder;
-};
-
-const requireClosed = (path: string, { files }: Machine): void => {
-  if (((files.stateOf(path)?.mode ?? 0) & 0o077) === 0) return;
-  throw new CodedError('file_permissions', `${path} is open to others`, {
-    hint: `take the rights away with \`chmod 700 ${path}\``,
-  });
+  return directory;
 };
 
 /**
- * Makes the authorities in a folder that may exist but holds none of them yet. What is refused
- * leaves no folder behind.
+ * Creates the requested CAs. Input is validated before the directory is created.
  *
- * @throws GuardRefusal when one is there; CodedError `file_permissions` when others can get in
+ * @throws SafetyCheckError if one of the CAs exists
+ * @throws CodedError `file_permissions` if other users can access the directory
  */
-export const createAuthorityFolder = (
-  wanted: NewAuthorityFolder,
+export const createAuthorityDirectory = (
+  requested: NewAuthorityDirectory,
   machine: Machine,
-): AuthorityFolder => {
-  const { path, kinds, validDays, passphrase } = wanted;
+): AuthorityDirectory => {
+  const { path, kinds, validDays, passphrase } = requested;
   const { files } = machine;
-  const there = files.stateOf(path)?.kind === 'folder';
-  if (there) requireClosed(path, machine);
-  const before = there ? existingFolder(wanted, machine) : undefined;
-  const cluster = before?.cluster ?? wanted.cluster ?? clusterIdFromBytes(machine.randomBytes(16));
-  const made = kinds.map((kind) => {
+  const existing = files.stateOf(path)?.kind === 'directory';
+  if (existing) requirePrivate(path, machine);
+  const before = existing ? existingDirectory(requested, machine) : undefined;
+  const cluster =
+    before?.cluster ?? requested.cluster ?? clusterIdFromBytes(machine.randomBytes(16));
+  const created = kinds.map((kind) => {
     const request = { kind, generation: 1, validDays, passphrase };
     return { request, authority: newGeneration(cluster, request, machine) };
   });
-  files.makeFolder(path);
-  requireClosed(path, machine);
-  return whileLocked(path, machine, () => {
-    // Another process may have made it meanwhile.
-    const now = existingFolder({ ...wanted, cluster }, machine);
-    const folder = now ?? { path, cluster, states: {} };
-    for (const { request, authority } of made) placeGeneration(folder, request, authority, machine);
+  files.makeDirectory(path);
+  requirePrivate(path, machine);
+  return withLock(path, machine, () => {
+    // Check again under the lock: another process may have created the CA.
+    const now = existingDirectory({ ...requested, cluster }, machine);
+    const directory = now ?? { path, cluster, states: {} };
+    for (const { request, authority } of created)
+      writeGeneration(directory, request, authority, machine);
     const first = { issuing: 1, trusted: [1], latest: 1, crlNumber: 0 };
-    return saveStates(folder, Object.fromEntries(kinds.map((kind) => [kind, first])), machine);
+    return saveStates(directory, Object.fromEntries(kinds.map((kind) => [kind, first])), machine);
   });
 };
 
-// New generations of the authorities: made in memory, then put into the folder. What a command left
-// there that was cut off before it recorded the state is cleared away first.
-
-/** What a new generation is made from. */
 export interface GenerationRequest {
   readonly kind: AuthorityKind;
   readonly generation: number;
@@ -104,9 +95,9 @@ export interface GenerationRequest {
 }
 
 /**
- * Makes a generation's key and certificate.
+ * Generates a CA key and certificate in memory.
  *
- * @throws CodedError when the lifetime or the passphrase is refused
+ * @throws CodedError `config_invalid` for an invalid lifetime or passphrase
  */
 export const newGeneration = (
   cluster: ClusterId,
@@ -123,57 +114,65 @@ export const newGeneration = (
     ...(passphrase === undefined ? {} : { passphrase }),
   });
 
-/** Whether a generation was ever trusted or has issued, whatever the state says. */
+/** Consults the trust file and the inventory, because the state file may be an old copy. */
 const isInUse = (
-  folder: AuthorityFolder,
+  directory: AuthorityDirectory,
   kind: AuthorityKind,
   generation: number,
   machine: Machine,
 ): boolean => {
-  const path = trustPath(folder.path, kind);
+  const path = trustPath(directory.path, kind);
   const trusted =
-    machine.files.stateOf(path) === undefined ? [] : certificatesFrom(machine.files.readText(path));
-  const isIt = (one: { kind: AuthorityKind; generation: number } | undefined): boolean =>
+    machine.files.stateOf(path) === undefined
+      ? []
+      : parseCertificates(machine.files.readText(path));
+  const matches = (one: { kind: AuthorityKind; generation: number } | undefined): boolean =>
     one?.kind === kind && one.generation === generation;
-  return trusted.map(authorityIdentityOf).some(isIt) || issuedIn(folder, machine).some(isIt);
+  return (
+    trusted.map(authorityIdentityOf).some(matches) || readIssued(directory, machine).some(matches)
+  );
 };
 
 const clearLeftover = (
-  folder: AuthorityFolder,
+  directory: AuthorityDirectory,
   kind: AuthorityKind,
   generation: number,
   machine: Machine,
 ): void => {
   const { files } = machine;
   const left = [keyPath, certificatePath]
-    .map((pathOf) => pathOf(folder.path, kind, generation))
+    .map((pathOf) => pathOf(directory.path, kind, generation))
     .filter((path) => files.stateOf(path) !== undefined);
   if (left.length === 0) return;
-  if (isInUse(folder, kind, generation, machine)) {
+  if (isInUse(directory, kind, generation, machine)) {
     throw new CodedError(
       'already_exists',
-      `${left[0]} is there and has been in use, and authority.json does not know of it`,
-      { hint: 'restore authority.json, or the whole folder, from its newest backup' },
+      `${left[0]} has been used but is not listed in authority.json`,
+      { hint: 'restore authority.json, or the whole directory, from the latest backup' },
     );
   }
   for (const path of left) files.remove(path);
 };
 
 /**
- * Puts a generation that the state does not know into the folder; the state is the caller's to
- * save. The caller holds the folder's lock.
+ * Writes a generation's files, replacing unused ones left by an interrupted command. The caller
+ * must hold the lock and save the state afterwards.
  *
- * @throws CodedError `already_exists` when there is one that has been in use
+ * @throws CodedError `already_exists` if that generation has been used
  */
-export const placeGeneration = (
-  folder: AuthorityFolder,
+export const writeGeneration = (
+  directory: AuthorityDirectory,
   { kind, generation }: Pick<GenerationRequest, 'kind' | 'generation'>,
   { key, certificate }: Authority,
   machine: Machine,
 ): void => {
-  clearLeftover(folder, kind, generation, machine);
+  clearLeftover(directory, kind, generation, machine);
   machine.files.createAll([
-    { path: keyPath(folder.path, kind, generation), text: key, mode: secretMode },
-    { path: certificatePath(folder.path, kind, generation), text: certificate, mode: publicMode },
+    { path: keyPath(directory.path, kind, generation), text: key, mode: secretMode },
+    {
+      path: certificatePath(directory.path, kind, generation),
+      text: certificate,
+      mode: publicMode,
+    },
   ]);
 };

@@ -1,16 +1,16 @@
-// What an authority has issued and revoked: two files of JSON lines in its folder, appended to
-// and never rewritten (docs/formats/authority-folder.md).
+// The inventory of issued and revoked certificates: two append-only JSON Lines files in the
+// authority directory (docs/formats/authority-folder.md).
+
 import { join } from 'node:path';
-import type { Machine } from '#certs-tool/commands/command.ts';
 import type { AuthorityKind } from '#certs-tool/pki/authority.ts';
 import { isRevocationReason, type RevocationReason } from '#certs-tool/pki/crl.ts';
+import type { Machine } from '#certs-tool/system.ts';
 import { CodedError } from '#errors.ts';
-import type { AuthorityFolder } from './directory.ts';
+import type { AuthorityDirectory } from './directory.ts';
 
-/** One issued certificate. */
 export interface IssuedRecord {
   readonly serial: string;
-  /** As holderText writes it. */
+  /** For example `node:n1`. */
   readonly holder: string;
   readonly kind: AuthorityKind;
   readonly generation: number;
@@ -19,7 +19,6 @@ export interface IssuedRecord {
   readonly keyPin: string;
 }
 
-/** One revoked certificate. */
 export interface RevokedRecord {
   readonly serial: string;
   readonly holder: string;
@@ -31,7 +30,6 @@ export interface RevokedRecord {
 
 const version = 1;
 
-/** The line of a record. */
 const recordLine = (record: IssuedRecord | RevokedRecord): string =>
   JSON.stringify({ version, ...record });
 
@@ -56,7 +54,7 @@ const dateOf = (value: unknown): Date | undefined => {
 const textOf = (value: unknown, form: RegExp): string | undefined =>
   typeof value === 'string' && form.test(value) ? value : undefined;
 
-const basisOf = ({ serial: digits, holder: name, kind, generation }: Fields) => {
+const commonFields = ({ serial: digits, holder: name, kind, generation }: Fields) => {
   const serial = textOf(digits, /^[0-9a-f]{2,40}$/);
   const holder = textOf(name, /^(node|user|https):[\x21-\x7e]{1,253}$/);
   if (serial === undefined || holder === undefined) return undefined;
@@ -67,27 +65,27 @@ const basisOf = ({ serial: digits, holder: name, kind, generation }: Fields) => 
 
 const issuedFrom = (fields: Fields): IssuedRecord | undefined => {
   const { hosts, notAfter: end, keyPin: pin } = fields;
-  const basis = basisOf(fields);
+  const common = commonFields(fields);
   const notAfter = dateOf(end);
   const keyPin = textOf(pin, /^[0-9a-f]{64}$/);
-  if (basis === undefined || notAfter === undefined || keyPin === undefined) return undefined;
+  if (common === undefined || notAfter === undefined || keyPin === undefined) return undefined;
   return Array.isArray(hosts)
-    ? { ...basis, hosts: hosts.map(String), notAfter, keyPin }
+    ? { ...common, hosts: hosts.map(String), notAfter, keyPin }
     : undefined;
 };
 
 const revokedFrom = (fields: Fields): RevokedRecord | undefined => {
   const { revokedAt: when, reason: name } = fields;
-  const basis = basisOf(fields);
+  const common = commonFields(fields);
   const revokedAt = dateOf(when);
   const reason = textOf(name, /^[A-Za-z]+$/);
-  if (basis === undefined || revokedAt === undefined) return undefined;
+  if (common === undefined || revokedAt === undefined) return undefined;
   return reason !== undefined && isRevocationReason(reason)
-    ? { ...basis, revokedAt, reason }
+    ? { ...common, revokedAt, reason }
     : undefined;
 };
 
-const recordOn = <Record>(
+const parseLine = <Record>(
   line: string,
   recordFrom: (fields: Fields) => Record | undefined,
 ): Record | undefined => {
@@ -96,52 +94,56 @@ const recordOn = <Record>(
   return fields === undefined || found !== version ? undefined : recordFrom(fields);
 };
 
-const recordsFrom = <Record>(
+const parseRecords = <Record>(
   text: string,
   path: string,
   recordFrom: (fields: Fields) => Record | undefined,
 ): Record[] =>
   text.split('\n').flatMap((line, index) => {
     if (line === '') return [];
-    const record = recordOn(line, recordFrom);
+    const record = parseLine(line, recordFrom);
     if (record !== undefined) return [record];
-    throw new CodedError('config_invalid', `${path}: line ${index + 1} is not a record`, {
-      hint: 'restore the file from a backup; a cut last line after a crash can be deleted',
+    throw new CodedError('config_invalid', `${path}: line ${index + 1} is not a valid record`, {
+      hint: 'restore the file from a backup; if a crash truncated the last line, delete that line',
     });
   });
-
-/** @throws CodedError `config_invalid` that names the first line that is no record */
-const issuedRecordsFrom = (text: string, path: string): readonly IssuedRecord[] =>
-  recordsFrom(text, path, issuedFrom);
-
-/** @throws CodedError `config_invalid` that names the first line that is no record */
-const revokedRecordsFrom = (text: string, path: string): readonly RevokedRecord[] =>
-  recordsFrom(text, path, revokedFrom);
 
 const issuedPath = (path: string): string => join(path, 'issued.jsonl');
 const revokedPath = (path: string): string => join(path, 'revoked.jsonl');
 
-/** All that was issued, oldest first. */
-export const issuedIn = (
-  { path }: AuthorityFolder,
+/**
+ * All issued certificates, oldest first.
+ *
+ * @throws CodedError `config_invalid` if a line is corrupt
+ */
+export const readIssued = (
+  { path }: AuthorityDirectory,
   { files }: Machine,
 ): readonly IssuedRecord[] => {
   const file = issuedPath(path);
-  return files.stateOf(file) === undefined ? [] : issuedRecordsFrom(files.readText(file), file);
-};
-
-/** All that was revoked, oldest first. */
-export const revokedIn = (
-  { path }: AuthorityFolder,
-  { files }: Machine,
-): readonly RevokedRecord[] => {
-  const file = revokedPath(path);
-  return files.stateOf(file) === undefined ? [] : revokedRecordsFrom(files.readText(file), file);
+  return files.stateOf(file) === undefined
+    ? []
+    : parseRecords(files.readText(file), file, issuedFrom);
 };
 
 /**
- * Adds a record. One behind a line that a crash has cut would be glued to it, and lost with it:
- * that is refused. A whole record that lacks only its end of line gets one.
+ * All revocations, oldest first.
+ *
+ * @throws CodedError `config_invalid` if a line is corrupt
+ */
+export const readRevoked = (
+  { path }: AuthorityDirectory,
+  { files }: Machine,
+): readonly RevokedRecord[] => {
+  const file = revokedPath(path);
+  return files.stateOf(file) === undefined
+    ? []
+    : parseRecords(files.readText(file), file, revokedFrom);
+};
+
+/**
+ * Refuses to append after a truncated line, which would corrupt the new record too. A missing final
+ * newline is repaired.
  */
 const append = <Record extends IssuedRecord | RevokedRecord>(
   path: string,
@@ -153,27 +155,27 @@ const append = <Record extends IssuedRecord | RevokedRecord>(
   const ended = before === '' || before.endsWith('\n');
   const end = ended ? before.length - 1 : before.length;
   const last = end <= 0 ? '' : before.slice(before.lastIndexOf('\n', end - 1) + 1, end);
-  // All of them, for the number of the line that it names.
-  if (last !== '' && recordOn(last, recordFrom) === undefined) {
-    recordsFrom(before, path, recordFrom);
+  // Parsing the whole file throws an error with the line number.
+  if (last !== '' && parseLine(last, recordFrom) === undefined) {
+    parseRecords(before, path, recordFrom);
   }
   files.appendLine(path, `${ended ? '' : '\n'}${recordLine(record)}`);
 };
 
 /**
- * Writes a certificate down; done before it is handed out, so that none exists unrecorded.
+ * Call this before delivering a certificate, so that every certificate can be revoked.
  *
- * @throws CodedError `config_invalid` when the last line is no record
+ * @throws CodedError `config_invalid` if the last line is corrupt
  */
 export const recordIssued = (
-  { path }: AuthorityFolder,
+  { path }: AuthorityDirectory,
   record: IssuedRecord,
   machine: Machine,
 ): void => append(issuedPath(path), record, issuedFrom, machine);
 
-/** Writes a revocation down. @throws CodedError as {@link recordIssued} */
+/** Records a revocation. Fails like {@link recordIssued}. */
 export const recordRevoked = (
-  { path }: AuthorityFolder,
+  { path }: AuthorityDirectory,
   record: RevokedRecord,
   machine: Machine,
 ): void => append(revokedPath(path), record, revokedFrom, machine);

@@ -1,8 +1,7 @@
-// Issues for a holder out of an authority folder: picks the authority and its generation, signs,
-// writes the certificate down, hands it out. The one way by which this program issues.
+// Issues certificates from an authority directory, records them in the inventory and writes the
+// holder's files.
 
 import { join } from 'node:path';
-import type { Machine } from '#certs-tool/commands/command.ts';
 import {
   type Issued,
   type IssueRequest,
@@ -10,27 +9,31 @@ import {
   issueNode,
   issueUser,
 } from '#certs-tool/pki/authority.ts';
-import { authorityKindOf, type Holder, holderText } from '#certs-tool/pki/holder.ts';
-import { alreadyExists, type NewFile, publicMode, secretMode } from '#certs-tool/system.ts';
-import { type CertificateView, certificateFrom } from '#certs-tool/x509/certificate.ts';
+import { authorityKindOf, formatHolder, type Holder } from '#certs-tool/pki/holder.ts';
+import {
+  alreadyExists,
+  type Machine,
+  type NewFile,
+  publicMode,
+  secretMode,
+} from '#certs-tool/system.ts';
+import { type ParsedCertificate, parseCertificate } from '#certs-tool/x509/certificate.ts';
 import { keyPinOf } from '#certs-tool/x509/key-pair.ts';
-import { type AuthorityFolder, signingAuthority, stateOf, trustName } from './directory.ts';
+import { type AuthorityDirectory, signingAuthority, stateOf, trustName } from './directory.ts';
 import { recordIssued } from './inventory.ts';
 
-/** What is asked for besides the holder. */
-export interface Wish {
-  /** None for a user. */
+export interface IssueOptions {
+  /** Empty for a user. */
   readonly hosts: readonly string[];
   readonly validDays: number | undefined;
-  /** The holder's own key (SPKI PEM); undefined for a new one. */
+  /** The holder's public key as SPKI PEM. Undefined generates a key pair. */
   readonly publicKey: string | undefined;
-  /** Called only when the authority's key is sealed. */
+  /** Called only if the CA key is sealed. */
   readonly passphrase: () => string;
 }
 
-/** A certificate, its key if one was made, and what the certificate says. */
 export interface IssuedFor extends Issued {
-  readonly view: CertificateView;
+  readonly view: ParsedCertificate;
   readonly keyPin: string;
 }
 
@@ -45,31 +48,35 @@ const issue = (holder: Holder, hosts: readonly string[], request: IssueRequest):
   }
 };
 
-/** @throws CodedError as issueNode, and `config_invalid` when the folder lacks the authority */
+/**
+ * Signs a certificate with the current generation of the holder's CA and records it.
+ *
+ * @throws CodedError like {@link issueNode}, or `config_invalid` if the CA is missing
+ */
 export const issueFor = (
   holder: Holder,
-  wish: Wish,
-  folder: AuthorityFolder,
+  issueOptions: IssueOptions,
+  directory: AuthorityDirectory,
   machine: Machine,
 ): IssuedFor => {
   const kind = authorityKindOf(holder);
-  const { issuing } = stateOf(folder, kind);
-  const issued = issue(holder, wish.hosts, {
-    authority: signingAuthority(folder, kind, issuing, wish.passphrase, machine),
-    cluster: folder.cluster,
+  const { issuing } = stateOf(directory, kind);
+  const issued = issue(holder, issueOptions.hosts, {
+    authority: signingAuthority(directory, kind, issuing, issueOptions.passphrase, machine),
+    cluster: directory.cluster,
     now: machine.now(),
     randomBytes: machine.randomBytes,
-    ...(wish.validDays === undefined ? {} : { validDays: wish.validDays }),
-    ...(wish.publicKey === undefined ? {} : { publicKey: wish.publicKey }),
+    ...(issueOptions.validDays === undefined ? {} : { validDays: issueOptions.validDays }),
+    ...(issueOptions.publicKey === undefined ? {} : { publicKey: issueOptions.publicKey }),
   });
-  const view = certificateFrom(issued.certificate);
+  const view = parseCertificate(issued.certificate);
   const keyPin = keyPinOf(issued.certificate);
   const { serial, notAfter, extensions } = view;
   recordIssued(
-    folder,
+    directory,
     {
       serial,
-      holder: holderText(holder),
+      holder: formatHolder(holder),
       kind,
       generation: issuing,
       hosts: extensions.hosts,
@@ -81,9 +88,6 @@ export const issueFor = (
   return { ...issued, view, keyPin };
 };
 
-// The names of a holder's files in its folder, and how they get there.
-
-/** Paths of a holder's files in `folder`. */
 export interface LeafPaths {
   readonly certificate: string;
   readonly key: string;
@@ -93,54 +97,53 @@ export interface LeafPaths {
 
 const baseName = ({ kind, name }: Holder): string => (kind === 'user' ? `user.${name}` : kind);
 
-/** `node.crt`, `https.crt`, `user.NAME.crt` and their companions. */
-export const leafPaths = (folder: string, holder: Holder): LeafPaths => {
-  const base = join(folder, baseName(holder));
+/** The paths of `node.crt`, `https.crt` or `user.NAME.crt` and the related files. */
+export const leafPaths = (directory: string, holder: Holder): LeafPaths => {
+  const base = join(directory, baseName(holder));
   return {
     certificate: `${base}.crt`,
     key: `${base}.key`,
     request: `${base}.csr`,
-    trust: join(folder, trustName(authorityKindOf(holder))),
+    trust: join(directory, trustName(authorityKindOf(holder))),
   };
 };
 
-/** Where a holder's files go unless told otherwise. */
-export const defaultFolder = ({ name }: Holder): string => join('certs', name);
+export const defaultDirectory = ({ name }: Holder): string => join('certs', name);
 
-/** What a holder gets. */
 export interface LeafTexts {
   readonly certificate: string;
-  /** Undefined when the holder has its key already. */
+  /** Undefined if the holder already has its key. */
   readonly key: string | undefined;
   readonly trust: string;
 }
 
 /**
- * Creates a holder's files, none of which may exist; a trust file that is there stays as it is.
+ * Creates the key, certificate and trust file. An existing trust file is kept.
  *
- * @returns advice when that trust file differs from the one that would have been written
- * @throws CodedError `already_exists`
+ * @returns a warning if the existing trust file is out of date
+ * @throws CodedError `already_exists` if the key or certificate exists
  */
 export const createLeafFiles = (
   paths: LeafPaths,
   { certificate, key, trust }: LeafTexts,
   { files }: Machine,
 ): readonly string[] => {
-  const there = files.stateOf(paths.trust) !== undefined;
-  const made: (NewFile | undefined)[] = [
+  const trustExists = files.stateOf(paths.trust) !== undefined;
+  const created: (NewFile | undefined)[] = [
     key === undefined ? undefined : { path: paths.key, text: key, mode: secretMode },
     { path: paths.certificate, text: certificate, mode: publicMode },
-    there ? undefined : { path: paths.trust, text: trust, mode: publicMode },
+    trustExists ? undefined : { path: paths.trust, text: trust, mode: publicMode },
   ];
-  files.createAll(made.filter((file) => file !== undefined));
-  return there && files.readText(paths.trust) !== trust
-    ? [`${paths.trust} was there and stays; it differs from the authority's`]
+  files.createAll(created.filter((file) => file !== undefined));
+  return trustExists && files.readText(paths.trust) !== trust
+    ? [`kept the existing ${paths.trust}, which differs from the CA's trust file`]
     : [];
 };
 
 /**
- * @throws CodedError `already_exists` when key or certificate is there: asked before one is
- * issued
+ * Call this before issuing, to avoid recording a certificate that cannot be written.
+ *
+ * @throws CodedError `already_exists`
  */
 export const refuseExistingLeaf = (
   { key, certificate }: LeafPaths,

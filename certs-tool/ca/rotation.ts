@@ -1,112 +1,109 @@
-// Replacing a CA without an outage goes in stages: everybody trusts both; everybody gets a
-// certificate of the new one; the old one is dropped. In another order links break. This file
-// knows the stages and who stands in the way of the next; it changes nothing.
+// The stages of CA rotation and their preconditions. To avoid an outage, all holders first trust
+// both CAs, then receive certificates from the new CA, and only then is the old CA dropped. This
+// module does not modify anything.
 
-import type { Machine } from '#certs-tool/commands/command.ts';
 import type { AuthorityKind } from '#certs-tool/pki/authority.ts';
-import { authorityKindOf, type Holder, holderOf, holderText } from '#certs-tool/pki/holder.ts';
-import { type CertificateView, certificatesFrom } from '#certs-tool/x509/certificate.ts';
+import { authorityKindOf, formatHolder, type Holder, holderOf } from '#certs-tool/pki/holder.ts';
+import type { Machine } from '#certs-tool/system.ts';
+import { type ParsedCertificate, parseCertificates } from '#certs-tool/x509/certificate.ts';
 import {
-  type AuthorityFolder,
+  type AuthorityDirectory,
   type AuthorityState,
-  generationView,
   issuerOf,
+  readGeneration,
   stateOf,
 } from './directory.ts';
 import type { IssuedRecord } from './inventory.ts';
 import { leafPaths } from './issuance.ts';
-import { inForce } from './revocation.ts';
+import { activeCertificates } from './revocation.ts';
 
-/** Where a rotation stands. */
 export type RotationStage = 'settled' | 'trust-both' | 'reissue';
 
-/** The stage is what the state says: one trusted generation, or two and which of them signs. */
 export const stageOf = ({ issuing, trusted }: AuthorityState): RotationStage => {
   if (trusted.length === 1) return 'settled';
   return issuing === Math.min(...trusted) ? 'trust-both' : 'reissue';
 };
 
-/** The newest certificate of every holder in force. */
-export const holdersInForce = (
-  folder: AuthorityFolder,
+/** The newest active certificate of each holder. */
+export const activeHolders = (
+  directory: AuthorityDirectory,
   kind: AuthorityKind,
   machine: Machine,
 ): readonly IssuedRecord[] => {
-  const records = inForce(folder, machine).filter((record) => record.kind === kind);
+  const records = activeCertificates(directory, machine).filter((record) => record.kind === kind);
   return [...new Map(records.map((record) => [record.holder, record])).values()];
 };
 
-/** A holder that has not done yet what the next stage needs. */
-export interface Missing {
+/** A holder that is not ready for the next stage. */
+export interface BlockingHolder {
   readonly holder: string;
   readonly why: string;
 }
 
-const fingerprints = (views: readonly CertificateView[]): ReadonlySet<string> =>
+const fingerprints = (views: readonly ParsedCertificate[]): ReadonlySet<string> =>
   new Set(views.map(({ certificate }) => certificate.fingerprint256));
 
-/** Certificates of holders under `kind` in a folder. */
 const leavesIn = (
   path: string,
   kind: AuthorityKind,
   { files }: Machine,
-): readonly { readonly holder: Holder; readonly view: CertificateView }[] =>
+): readonly { readonly holder: Holder; readonly view: ParsedCertificate }[] =>
   files
-    .namesIn(path)
+    .listDirectory(path)
     .filter((name) => name.endsWith('.crt'))
-    .flatMap((name) => certificatesFrom(files.readText(`${path}/${name}`)).slice(0, 1))
+    .flatMap((name) => parseCertificates(files.readText(`${path}/${name}`)).slice(0, 1))
     .flatMap((view) => {
       const holder = holderOf(view)?.holder;
       return holder !== undefined && authorityKindOf(holder) === kind ? [{ holder, view }] : [];
     });
 
-/** Holders whose folder shows that they are ready for the stage after this one. */
-const provenBy = (
+/** The holders whose files in `path` show that they are ready for the next stage. */
+const readyHolders = (
   path: string,
-  folder: AuthorityFolder,
+  directory: AuthorityDirectory,
   kind: AuthorityKind,
   machine: Machine,
 ): readonly string[] => {
-  const state = stateOf(folder, kind);
+  const state = stateOf(directory, kind);
   return leavesIn(path, kind, machine)
     .filter(({ holder, view }) => {
       if (stageOf(state) === 'reissue') {
-        return issuerOf(view, folder, machine)?.generation === state.issuing;
+        return issuerOf(view, directory, machine)?.generation === state.issuing;
       }
       const trust = leafPaths(path, holder).trust;
       if (machine.files.stateOf(trust) === undefined) return false;
-      const trusted = fingerprints(certificatesFrom(machine.files.readText(trust)));
+      const trusted = fingerprints(parseCertificates(machine.files.readText(trust)));
       return state.trusted.every((generation) => {
-        const { certificate } = generationView(folder, kind, generation, machine);
+        const { certificate } = readGeneration(directory, kind, generation, machine);
         return trusted.has(certificate.fingerprint256);
       });
     })
-    .map(({ holder }) => holderText(holder));
+    .map(({ holder }) => formatHolder(holder));
 };
 
-/** What the operator brings forward: folders to look into, and holders to take his word for. */
+/** Directories to inspect, and holders that the operator declares ready. */
 export interface Evidence {
-  readonly folders: readonly string[];
+  readonly directories: readonly string[];
   readonly confirmed: readonly string[];
 }
 
-/** Who stands in the way of the next stage; nobody when a rotation has not begun. */
-export const missingFor = (
-  folder: AuthorityFolder,
+/** The holders that block the next stage. Empty if no rotation is in progress. */
+export const blockingHolders = (
+  directory: AuthorityDirectory,
   kind: AuthorityKind,
-  { folders, confirmed }: Evidence,
+  { directories, confirmed }: Evidence,
   machine: Machine,
-): readonly Missing[] => {
-  const state = stateOf(folder, kind);
+): readonly BlockingHolder[] => {
+  const state = stateOf(directory, kind);
   const stage = stageOf(state);
   if (stage === 'settled') return [];
   const ready = new Set([
     ...confirmed,
-    ...folders.flatMap((path) => provenBy(path, folder, kind, machine)),
+    ...directories.flatMap((path) => readyHolders(path, directory, kind, machine)),
   ]);
-  return holdersInForce(folder, kind, machine).flatMap(({ holder, generation }) => {
+  return activeHolders(directory, kind, machine).flatMap(({ holder, generation }) => {
     if (stage === 'reissue' && generation !== state.issuing) {
-      return [{ holder, why: 'has no certificate of the new CA' }];
+      return [{ holder, why: 'has no certificate from the new CA' }];
     }
     if (ready.has(holder)) return [];
     const why =

@@ -1,33 +1,35 @@
-// `ca new`: makes the two authorities of a cluster.
+// `ca new` creates the CAs of a cluster. `rotate` replaces one, advancing one stage per call.
 import {
-  type AuthorityFolder,
-  generationView,
+  type AuthorityDirectory,
   keyPath,
-  mendTrust,
-  openAuthorityFolder,
+  openAuthorityDirectory,
+  readGeneration,
+  repairTrustFile,
   saveState,
   signingAuthority,
   stateOf,
   trustPath,
-  whileLocked,
+  withLock,
 } from '#certs-tool/ca/directory.ts';
 import {
-  createAuthorityFolder,
+  createAuthorityDirectory,
   newGeneration,
-  placeGeneration,
+  writeGeneration,
 } from '#certs-tool/ca/generations.ts';
-import { listPath, writeLists } from '#certs-tool/ca/revocation.ts';
-import { type Evidence, holdersInForce, missingFor, stageOf } from '#certs-tool/ca/rotation.ts';
-import { dateText, fields, GuardRefusal } from '#certs-tool/messages.ts';
+import { crlPath, writeCrls } from '#certs-tool/ca/revocation.ts';
+import { activeHolders, blockingHolders, type Evidence, stageOf } from '#certs-tool/ca/rotation.ts';
+import { formatDate, formatFields, SafetyCheckError } from '#certs-tool/messages.ts';
 import type { AuthorityKind } from '#certs-tool/pki/authority.ts';
-import { holderFrom, holderText } from '#certs-tool/pki/holder.ts';
+import { formatHolder, parseHolder } from '#certs-tool/pki/holder.ts';
 import { isSealedKey } from '#certs-tool/pki/sealed-key.ts';
+import type { Machine } from '#certs-tool/system.ts';
 import { CodedError } from '#errors.ts';
 import {
-  authorityFolderFrom,
+  authorityDirectoryFrom,
   authorityOption,
   authorityPath,
   type Command,
+  type CommandInput,
   clusterFrom,
   clusterOption,
   daysFrom,
@@ -35,35 +37,31 @@ import {
   givenPassphrase,
   kindFrom,
   kindOption,
-  type Machine,
   passphraseFrom,
   passphraseOption,
   type Report,
-  type Typed,
   usageError,
 } from './command.ts';
 
-/** Makes an authority folder with the peer CA and the client CA. */
 export const caNew: Command = {
   name: 'ca new',
   parameters: '',
-  summary: 'make the two CAs of a cluster: one signs nodes, one HTTPS servers and users',
+  summary: 'create the peer CA (for nodes) and the client CA (for HTTPS servers and users)',
   example: 'ca new --authority authority --passphrase-file passphrase.txt',
-  failure: 'no CA was made',
-  words: { min: 0, max: 0 },
+  failure: 'cannot create the CA',
   options: {
     authority: authorityOption,
-    kind: { ...kindOption, help: 'only this one (default: both)' },
-    cluster: { ...clusterOption, help: 'cluster id (default: a new random one)' },
-    days: daysOption('lifetime of the CAs (default 1825)'),
+    kind: { ...kindOption, help: 'create only this CA (default: both)' },
+    cluster: { ...clusterOption, help: 'cluster ID (default: random)' },
+    days: daysOption('lifetime of the CAs (default: 1825)'),
     'passphrase-file': passphraseOption,
   },
-  run: (typed, machine) => {
-    const path = authorityPath(typed);
-    const [kind, cluster] = [kindFrom(typed), clusterFrom(typed)];
-    const [validDays, passphrase] = [daysFrom(typed), givenPassphrase(typed, machine)];
+  run: (input, machine) => {
+    const path = authorityPath(input);
+    const [kind, cluster] = [kindFrom(input), clusterFrom(input)];
+    const [validDays, passphrase] = [daysFrom(input), givenPassphrase(input, machine)];
     const kinds: readonly AuthorityKind[] = kind === undefined ? ['peer', 'client'] : [kind];
-    const folder = createAuthorityFolder(
+    const directory = createAuthorityDirectory(
       {
         path,
         kinds,
@@ -73,8 +71,8 @@ export const caNew: Command = {
       },
       machine,
     );
-    const made = kinds.map((one) => {
-      const view = generationView(folder, one, 1, machine);
+    const created = kinds.map((one) => {
+      const view = readGeneration(directory, one, 1, machine);
       return {
         kind: one,
         certificate: trustPath(path, one),
@@ -85,234 +83,252 @@ export const caNew: Command = {
       };
     });
     return {
-      data: { cluster: folder.cluster, authorities: made },
+      data: { cluster: directory.cluster, authorities: created },
       lines: [
-        `cluster ${folder.cluster}`,
-        ...made.flatMap((one) =>
-          fields(`${one.kind} CA`, {
+        `cluster ${directory.cluster}`,
+        ...created.flatMap((one) =>
+          formatFields(`${one.kind} CA`, {
             certificate: one.certificate,
-            key: `${one.key}${one.sealed ? ' (under the passphrase)' : ''}`,
+            key: `${one.key}${one.sealed ? ' (encrypted)' : ''}`,
             'key id': one.keyId,
-            'valid until': dateText(one.notAfter),
+            'valid until': formatDate(one.notAfter),
           }),
         ),
       ],
       advice: [
-        `keep ${path} off the servers and in a backup`,
-        ...(passphrase === undefined ? ['the CA keys are not under a passphrase'] : []),
+        `back up ${path} and keep it off the servers`,
+        ...(passphrase === undefined ? ['the CA keys are not protected by a passphrase'] : []),
         'next: `stockade-certs node NAME --host HOST`',
       ],
     };
   },
 };
 
-// `rotate`: replaces a CA in stages, one a call, and refuses a stage while somebody would be cut
-// off.
-
-const statusOf = (folder: AuthorityFolder, kind: AuthorityKind, machine: Machine) => {
-  const state = stateOf(folder, kind);
+const statusOf = (directory: AuthorityDirectory, kind: AuthorityKind, machine: Machine) => {
+  const state = stateOf(directory, kind);
   return {
     kind,
     stage: stageOf(state),
     issuing: state.issuing,
     trusted: state.trusted,
-    holders: holdersInForce(folder, kind, machine).map(({ holder, generation }) => ({
+    holders: activeHolders(directory, kind, machine).map(({ holder, generation }) => ({
       holder,
       generation,
     })),
   };
 };
 
-/** Keys of generations that sign no more, as far as their files are still there. */
+/** Key files of generations that are no longer trusted. */
 const retiredKeys = (
-  folder: AuthorityFolder,
+  directory: AuthorityDirectory,
   kind: AuthorityKind,
   { files }: Machine,
 ): string[] => {
-  const { issuing, trusted, latest } = stateOf(folder, kind);
+  const { issuing, trusted, latest } = stateOf(directory, kind);
   return Array.from({ length: latest }, (_, index) => index + 1)
     .filter((generation) => generation !== issuing && !trusted.includes(generation))
-    .map((generation) => keyPath(folder.path, kind, generation))
+    .map((generation) => keyPath(directory.path, kind, generation))
     .filter((path) => files.stateOf(path) !== undefined);
 };
 
-const next = (folder: AuthorityFolder, kind: AuthorityKind, machine: Machine): string[] => {
+const nextSteps = (
+  directory: AuthorityDirectory,
+  kind: AuthorityKind,
+  machine: Machine,
+): string[] => {
   const again = `\`stockade-certs rotate --kind ${kind} --folder DIR ...\``;
-  const list = listPath(folder, kind);
+  const list = crlPath(directory, kind);
   const shared = [
-    trustPath(folder.path, kind),
+    trustPath(directory.path, kind),
     ...(machine.files.stateOf(list) === undefined ? [] : [list]),
   ].join(' and ');
-  const retired = retiredKeys(folder, kind, machine);
-  switch (stageOf(stateOf(folder, kind))) {
+  const retired = retiredKeys(directory, kind, machine);
+  switch (stageOf(stateOf(directory, kind))) {
     case 'settled':
       return retired.length === 0
         ? []
         : [
-            `copy ${shared} to everybody and reload: what a dropped CA signed is trusted no more`,
+            `distribute ${shared} to all holders and reload, so that they stop trusting the dropped CA`,
             `then destroy ${retired.join(', ')} and every copy`,
           ];
     case 'trust-both':
       return [
-        `copy ${shared} to everybody and reload`,
-        `then ${again}, or --confirm HOLDER for those whose folder is not here`,
+        `distribute ${shared} to all holders and reload`,
+        `then run ${again}, with --confirm HOLDER for holders on other machines`,
       ];
     case 'reissue':
       return [
-        'renew every certificate with `stockade-certs renew`, put it in place and reload',
-        `then ${again}, or --confirm HOLDER for those whose folder is not here`,
+        'renew every certificate with `stockade-certs renew`, install it and reload',
+        `then run ${again}, with --confirm HOLDER for holders on other machines`,
       ];
   }
 };
 
 const reportOf = (
-  folder: AuthorityFolder,
+  directory: AuthorityDirectory,
   kinds: readonly AuthorityKind[],
   machine: Machine,
 ): Report => {
-  const all = kinds.map((kind) => statusOf(folder, kind, machine));
+  const all = kinds.map((kind) => statusOf(directory, kind, machine));
   return {
     data: all,
     lines: all.flatMap(({ kind, stage, issuing, trusted, holders }) =>
-      fields(`${kind} CA`, {
+      formatFields(`${kind} CA`, {
         stage,
         signs: `g${issuing}`,
         trusted: trusted.map((generation) => `g${generation}`).join(', '),
         ...Object.fromEntries(holders.map(({ holder, generation }) => [holder, `g${generation}`])),
       }),
     ),
-    advice: kinds.flatMap((kind) => next(folder, kind, machine)),
+    advice: kinds.flatMap((kind) => nextSteps(directory, kind, machine)),
   };
 };
 
-/** What is brought forward must be there: a name with a slip in it proves nothing. */
+/** Catches mistyped directories and holders. */
 const requireEvidence = (
-  folder: AuthorityFolder,
+  directory: AuthorityDirectory,
   kind: AuthorityKind,
-  { folders, confirmed }: Evidence,
+  { directories, confirmed }: Evidence,
   machine: Machine,
 ): void => {
-  const missing = folders.find((path) => !machine.files.leadsToFolder(path));
+  const missing = directories.find((path) => !machine.files.isDirectory(path));
   if (missing !== undefined) {
-    throw new CodedError('config_invalid', `there is no folder ${missing}`, {
-      hint: "name a holder's folder with --folder",
+    throw new CodedError('config_invalid', `no such directory: ${missing}`, {
+      hint: "pass a holder's certificate directory with --folder",
     });
   }
-  const known = new Set(holdersInForce(folder, kind, machine).map(({ holder }) => holder));
+  const known = new Set(activeHolders(directory, kind, machine).map(({ holder }) => holder));
   const unknown = confirmed.find((holder) => !known.has(holder));
   if (unknown === undefined) return;
   throw new CodedError(
     'config_invalid',
-    `${unknown} has no certificate of the ${kind} CA in force to be confirmed`,
-    { hint: 'see the holders with `stockade-certs rotate --status`' },
+    `${unknown} has no active certificate from the ${kind} CA`,
+    { hint: 'list the holders with `stockade-certs rotate --status`' },
   );
 };
 
-const evidenceFrom = (typed: Typed): Evidence => ({
-  folders: typed.texts('folder'),
-  confirmed: typed.texts('confirm').map((text) => holderText(holderFrom(text))),
+const evidenceFrom = (input: CommandInput): Evidence => ({
+  directories: input.texts('folder'),
+  confirmed: input.texts('confirm').map((text) => formatHolder(parseHolder(text))),
 });
 
-const begin = (folder: AuthorityFolder, kind: AuthorityKind, typed: Typed, machine: Machine) => {
-  const state = stateOf(folder, kind);
+const begin = (
+  directory: AuthorityDirectory,
+  kind: AuthorityKind,
+  input: CommandInput,
+  machine: Machine,
+) => {
+  const state = stateOf(directory, kind);
   const generation = state.latest + 1;
-  const sealed = isSealedKey(machine.files.readSecret(keyPath(folder.path, kind, state.issuing)));
-  const ask = passphraseFrom(typed, machine);
-  // A CA under a passphrase is not replaced by one without, nor under a mistyped one: the old key
-  // must open. One without may get one.
-  if (sealed) signingAuthority(folder, kind, state.issuing, ask, machine);
-  const passphrase = sealed || typed.text('passphrase-file') !== undefined ? ask() : undefined;
-  const wanted = { kind, generation, validDays: daysFrom(typed), passphrase };
-  placeGeneration(folder, wanted, newGeneration(folder.cluster, wanted, machine), machine);
+  const sealed = isSealedKey(
+    machine.files.readSecret(keyPath(directory.path, kind, state.issuing)),
+  );
+  const ask = passphraseFrom(input, machine);
+  // The new key inherits the passphrase. Decrypting the old key proves that it was not mistyped.
+  if (sealed) signingAuthority(directory, kind, state.issuing, ask, machine);
+  const passphrase = sealed || input.text('passphrase-file') !== undefined ? ask() : undefined;
+  const requested = { kind, generation, validDays: daysFrom(input), passphrase };
+  writeGeneration(
+    directory,
+    requested,
+    newGeneration(directory.cluster, requested, machine),
+    machine,
+  );
   const trusted = [state.issuing, generation];
-  const after = saveState(folder, kind, { ...state, trusted, latest: generation }, machine);
-  // Who reads revocation lists refuses everybody below a CA without one.
-  if (machine.files.stateOf(listPath(folder, kind)) !== undefined) {
-    writeLists(after, { kind, validDays: undefined, passphrase: ask }, machine);
+  const after = saveState(directory, kind, { ...state, trusted, latest: generation }, machine);
+  // A verifier that checks CRLs rejects all certificates of a CA that has none.
+  if (machine.files.stateOf(crlPath(directory, kind)) !== undefined) {
+    writeCrls(after, { kind, validDays: undefined, passphrase: ask }, machine);
   }
-  return openAuthorityFolder(folder.path, machine);
+  return openAuthorityDirectory(directory.path, machine);
 };
 
-const guard = (folder: AuthorityFolder, kind: AuthorityKind, typed: Typed, machine: Machine) => {
-  const missing = missingFor(folder, kind, evidenceFrom(typed), machine);
-  if (missing.length === 0 || typed.flag('force')) return;
-  throw new GuardRefusal(
+const requireReadyHolders = (
+  directory: AuthorityDirectory,
+  kind: AuthorityKind,
+  input: CommandInput,
+  machine: Machine,
+) => {
+  const missing = blockingHolders(directory, kind, evidenceFrom(input), machine);
+  if (missing.length === 0 || input.flag('force')) return;
+  throw new SafetyCheckError(
     missing.map(({ holder, why }) => `${holder} ${why}`).join('; '),
-    'bring them along and name their --folder or --confirm them; --force goes on and cuts them off',
+    'update these holders, then pass --folder or --confirm for each; --force continues and locks them out',
   );
 };
 
-const advance = (folder: AuthorityFolder, kind: AuthorityKind, typed: Typed, machine: Machine) => {
-  const state = stateOf(folder, kind);
+const advance = (
+  directory: AuthorityDirectory,
+  kind: AuthorityKind,
+  input: CommandInput,
+  machine: Machine,
+) => {
+  const state = stateOf(directory, kind);
   const newest = Math.max(...state.trusted);
   const stage = stageOf(state);
-  if (stage === 'settled') return begin(folder, kind, typed, machine);
-  mendTrust(folder, kind, machine);
-  guard(folder, kind, typed, machine);
+  if (stage === 'settled') return begin(directory, kind, input, machine);
+  repairTrustFile(directory, kind, machine);
+  requireReadyHolders(directory, kind, input, machine);
   const after =
     stage === 'trust-both' ? { ...state, issuing: newest } : { ...state, trusted: [newest] };
-  return saveState(folder, kind, after, machine);
+  return saveState(directory, kind, after, machine);
 };
 
-const abort = (folder: AuthorityFolder, kind: AuthorityKind, machine: Machine) => {
-  const state = stateOf(folder, kind);
+const abort = (directory: AuthorityDirectory, kind: AuthorityKind, machine: Machine) => {
+  const state = stateOf(directory, kind);
   if (stageOf(state) === 'trust-both') {
-    return saveState(folder, kind, { ...state, trusted: [state.issuing] }, machine);
+    return saveState(directory, kind, { ...state, trusted: [state.issuing] }, machine);
   }
-  throw new GuardRefusal(
-    `the ${kind} CA is not in the stage trust-both, the only one with a way back`,
-    'see where it stands with `stockade-certs rotate --status`',
+  throw new SafetyCheckError(
+    `the rotation of the ${kind} CA can be aborted only in the trust-both stage`,
+    'show the current stage with `stockade-certs rotate --status`',
   );
 };
 
-const run = (typed: Typed, machine: Machine): Report => {
-  const folder = authorityFolderFrom(typed, machine);
-  const kind = kindFrom(typed);
-  if (typed.flag('status')) {
-    const there = (['peer', 'client'] as const).filter((one) => folder.states[one] !== undefined);
-    return reportOf(folder, kind === undefined ? there : [kind], machine);
+const run = (input: CommandInput, machine: Machine): Report => {
+  const directory = authorityDirectoryFrom(input, machine);
+  const kind = kindFrom(input);
+  if (input.flag('status')) {
+    const present = (['peer', 'client'] as const).filter(
+      (one) => directory.states[one] !== undefined,
+    );
+    return reportOf(directory, kind === undefined ? present : [kind], machine);
   }
-  if (kind === undefined) throw usageError('--kind is missing', typed.command);
-  return whileLocked(authorityPath(typed), machine, () => {
-    const current = authorityFolderFrom(typed, machine);
-    requireEvidence(current, kind, evidenceFrom(typed), machine);
-    const after = typed.flag('abort')
+  if (kind === undefined) throw usageError('--kind is required', input.command);
+  return withLock(authorityPath(input), machine, () => {
+    const current = authorityDirectoryFrom(input, machine);
+    requireEvidence(current, kind, evidenceFrom(input), machine);
+    const after = input.flag('abort')
       ? abort(current, kind, machine)
-      : advance(current, kind, typed, machine);
+      : advance(current, kind, input, machine);
     return reportOf(after, [kind], machine);
   });
 };
 
-/** Replaces a CA, one stage a call. */
 export const rotate: Command = {
   name: 'rotate',
   parameters: '--kind peer|client | --status',
-  summary:
-    'replace a CA in stages, one a call: trust both, reissue, drop the old; --status tells where it stands',
+  summary: 'replace a CA, one stage per call: trust both CAs, reissue, drop the old CA',
   example: 'rotate --kind peer --folder certs/n1 --confirm node:n2',
-  failure: 'the rotation stands where it stood',
-  words: { min: 0, max: 0 },
+  failure: 'cannot rotate the CA',
   options: {
     kind: kindOption,
-    status: { type: 'boolean', help: 'tell where the rotation stands, change nothing' },
+    status: { help: 'show the current stage without changing it' },
     folder: {
-      type: 'string',
       multiple: true,
       value: 'DIR',
-      help: "a holder's folder that shows it is ready for the next stage; repeat for more",
+      help: "check this holder's directory for readiness (repeatable)",
     },
     confirm: {
-      type: 'string',
       multiple: true,
       value: 'HOLDER',
-      help: 'take your word that this holder is ready; repeat for more',
+      help: 'declare this holder ready without checking (repeatable)',
     },
     abort: {
-      type: 'boolean',
-      help: 'go back, possible while both are trusted and the old one signs',
+      help: 'cancel the rotation (only in the trust-both stage)',
     },
-    force: { type: 'boolean', help: 'go on although holders will be cut off' },
-    days: daysOption('lifetime of the new CA (default 1825)'),
+    force: { help: 'continue even if holders will be locked out' },
+    days: daysOption('lifetime of the new CA (default: 1825)'),
     authority: authorityOption,
     'passphrase-file': passphraseOption,
   },

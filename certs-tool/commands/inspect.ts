@@ -1,46 +1,48 @@
-// `list`: every certificate an authority folder has issued.
+// `list` prints the inventory. `inspect` prints the contents of a PEM file without validating it.
 
 import { createPublicKey } from 'node:crypto';
-import { issuedIn, revokedIn } from '#certs-tool/ca/inventory.ts';
-import { dateText, fields, foreignText } from '#certs-tool/messages.ts';
-import { revocationListFrom } from '#certs-tool/pki/crl.ts';
-import { requestContent } from '#certs-tool/pki/csr.ts';
-import { holderOf, holderText } from '#certs-tool/pki/holder.ts';
-import { certificateFrom } from '#certs-tool/x509/certificate.ts';
-import { type PemBlock, pemBlocksFrom, pemOf } from '#certs-tool/x509/der.ts';
+import { readIssued, readRevoked } from '#certs-tool/ca/inventory.ts';
+import { escapeUntrusted, formatDate, formatFields } from '#certs-tool/messages.ts';
+import { parseCrl } from '#certs-tool/pki/crl.ts';
+import { parseCsr } from '#certs-tool/pki/csr.ts';
+import { formatHolder, holderOf } from '#certs-tool/pki/holder.ts';
+import { parseCertificate } from '#certs-tool/x509/certificate.ts';
+import { encodePem, type PemBlock, parsePem } from '#certs-tool/x509/der.ts';
 import { keyPinOf, privateKeyFrom, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { oidClientAuth, oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { CodedError } from '#errors.ts';
-import { authorityFolderFrom, authorityOption, type Command } from './command.ts';
+import { tableLines } from '#table.ts';
+import { authorityDirectoryFrom, authorityOption, type Command } from './command.ts';
 
-/** Lists what was issued. */
 export const list: Command = {
   name: 'list',
   parameters: '',
-  summary: 'list every certificate that was issued, and whether it is in force',
+  summary: 'list all issued certificates and their status',
   example: 'list --json',
-  failure: 'nothing was listed',
-  words: { min: 0, max: 0 },
+  failure: 'cannot list certificates',
   options: { authority: authorityOption },
-  run: (typed, machine) => {
-    const folder = authorityFolderFrom(typed, machine);
-    const revoked = new Set(revokedIn(folder, machine).map(({ serial }) => serial));
+  run: (input, machine) => {
+    const directory = authorityDirectoryFrom(input, machine);
+    const revoked = new Set(readRevoked(directory, machine).map(({ serial }) => serial));
     const now = machine.now();
-    const rows = issuedIn(folder, machine).map((record) => {
-      const expired = record.notAfter <= now ? 'expired' : 'in force';
+    const rows = readIssued(directory, machine).map((record) => {
+      const expired = record.notAfter <= now ? 'expired' : 'active';
       return { ...record, state: revoked.has(record.serial) ? 'revoked' : expired };
     });
     return {
       data: rows,
-      lines: rows.map(
-        ({ serial, holder, notAfter, state, generation }) =>
-          `${serial}  ${state.padEnd(8)}  ${dateText(notAfter)}  g${generation}  ${holder}`,
+      lines: tableLines(
+        rows.map((row) => [
+          row.serial,
+          row.state,
+          formatDate(row.notAfter),
+          `g${row.generation}`,
+          row.holder,
+        ]),
       ),
     };
   },
 };
-
-// `inspect`: what a file says: certificates, a request, revocation lists, a key. Judges nothing.
 
 interface Part {
   readonly heading: string;
@@ -48,7 +50,7 @@ interface Part {
 }
 
 const commaList = (texts: readonly string[]): string | undefined =>
-  texts.length === 0 ? undefined : texts.map(foreignText).join(', ');
+  texts.length === 0 ? undefined : texts.map(escapeUntrusted).join(', ');
 
 const purposeName = (oid: string): string => {
   if (oid === oidServerAuth) return 'serverAuth';
@@ -56,19 +58,19 @@ const purposeName = (oid: string): string => {
 };
 
 const certificatePart = (pem: string): Part => {
-  const view = certificateFrom(pem);
+  const view = parseCertificate(pem);
   const { extensions, subject, issuer } = view;
   const holder = holderOf(view)?.holder;
   const { pathLength } = extensions;
   return {
     heading: 'certificate',
     rows: {
-      holder: holder === undefined ? undefined : holderText(holder),
-      subject: foreignText(subject.commonName ?? ''),
-      issuer: foreignText(issuer.commonName ?? ''),
+      holder: holder === undefined ? undefined : formatHolder(holder),
+      subject: escapeUntrusted(subject.commonName ?? ''),
+      issuer: escapeUntrusted(issuer.commonName ?? ''),
       serial: view.serial,
-      'valid from': dateText(view.notBefore),
-      'valid until': dateText(view.notAfter),
+      'valid from': formatDate(view.notBefore),
+      'valid until': formatDate(view.notAfter),
       ca: extensions.authority ? `yes, path length ${pathLength ?? 'unbounded'}` : 'no',
       'key usage': commaList(extensions.keyUsage),
       purposes: commaList(extensions.purposes.map(purposeName)),
@@ -82,12 +84,12 @@ const certificatePart = (pem: string): Part => {
 };
 
 const requestPart = (block: PemBlock): Part => {
-  const { commonName, extensions, keyPin } = requestContent(block.bytes);
+  const { commonName, extensions, keyPin } = parseCsr(block.bytes);
   return {
     heading: 'certificate request',
     rows: {
-      subject: foreignText(commonName ?? ''),
-      ca: extensions.authority ? 'asks to be one' : 'no',
+      subject: escapeUntrusted(commonName ?? ''),
+      ca: extensions.authority ? 'requested' : 'no',
       uri: commaList(extensions.uris),
       hosts: commaList(extensions.hosts),
       'key pin': keyPin,
@@ -96,22 +98,22 @@ const requestPart = (block: PemBlock): Part => {
 };
 
 const listPart = (block: PemBlock): Part => {
-  const view = revocationListFrom(block);
+  const view = parseCrl(block);
   return {
     heading: 'revocation list',
     rows: {
-      issuer: foreignText(view.issuer.commonName ?? ''),
+      issuer: escapeUntrusted(view.issuer.commonName ?? ''),
       'issuer key': view.authorityKeyId,
       number: view.number?.toString(),
-      'valid from': dateText(view.thisUpdate),
-      'valid until': dateText(view.nextUpdate),
+      'valid from': formatDate(view.thisUpdate),
+      'valid until': formatDate(view.nextUpdate),
       revoked: commaList(view.serials) ?? 'none',
     },
   };
 };
 
 const keyPart = (block: PemBlock): Part => {
-  const key = privateKeyFrom(pemOf(block.label, block.bytes));
+  const key = privateKeyFrom(encodePem(block.label, block.bytes));
   return {
     heading: 'private key (not shown)',
     rows: { 'key pin': publicKeyPinOf(createPublicKey(key)) },
@@ -121,7 +123,7 @@ const keyPart = (block: PemBlock): Part => {
 const partOf = (block: PemBlock): Part => {
   switch (block.label) {
     case 'CERTIFICATE':
-      return certificatePart(pemOf(block.label, block.bytes));
+      return certificatePart(encodePem(block.label, block.bytes));
     case 'CERTIFICATE REQUEST':
       return requestPart(block);
     case 'X509 CRL':
@@ -129,33 +131,32 @@ const partOf = (block: PemBlock): Part => {
     case 'PRIVATE KEY':
       return keyPart(block);
     case 'STOCKADE SEALED KEY':
-      return { heading: 'private key under a passphrase', rows: {} };
+      return { heading: 'encrypted private key', rows: {} };
     default:
-      return { heading: `${block.label.toLowerCase()} (not read)`, rows: {} };
+      return { heading: `${block.label.toLowerCase()} (unsupported)`, rows: {} };
   }
 };
 
-/** Shows what a file says. */
 export const inspect: Command = {
   name: 'inspect',
   parameters: 'FILE',
-  summary: 'show what a certificate, request, revocation list or key file says',
+  summary: 'show the contents of a certificate, CSR, CRL or key file',
   example: 'inspect certs/n1/node.crt',
-  failure: 'nothing was read',
-  words: { min: 1, max: 1 },
+  failure: 'cannot inspect the file',
+  argument: '<FILE>',
   options: {},
-  run: (typed, machine) => {
-    const [file = ''] = typed.words;
-    const blocks = pemBlocksFrom(machine.files.readText(file));
+  run: (input, machine) => {
+    const [file = ''] = input.args;
+    const blocks = parsePem(machine.files.readText(file));
     if (blocks.length === 0) {
-      throw new CodedError('certificate_invalid', `${file} holds no PEM text`, {
-        hint: 'name a .crt, .csr, .crl or .key file',
+      throw new CodedError('certificate_invalid', `${file} contains no PEM data`, {
+        hint: 'specify a .crt, .csr, .crl or .key file',
       });
     }
     const parts = blocks.map(partOf);
     return {
       data: parts.map(({ heading, rows }) => ({ type: heading, ...rows })),
-      lines: parts.flatMap(({ heading, rows }) => fields(heading, rows)),
+      lines: parts.flatMap(({ heading, rows }) => formatFields(heading, rows)),
     };
   },
 };

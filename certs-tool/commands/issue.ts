@@ -1,49 +1,48 @@
-// `node`, `https` and `client`: a new key and its certificate for one holder.
+// `node`, `https` and `client` generate a key and issue its certificate. `csr` and `sign` do the
+// same in two steps, so that the key never leaves the machine that uses it.
 import { trustText } from '#certs-tool/ca/directory.ts';
 import {
   createLeafFiles,
-  defaultFolder,
+  defaultDirectory,
   type IssuedFor,
   issueFor,
   type LeafPaths,
   leafPaths,
   refuseExistingLeaf,
 } from '#certs-tool/ca/issuance.ts';
-import { dateText, fields } from '#certs-tool/messages.ts';
-import { createRequest, judgeRequest } from '#certs-tool/pki/csr.ts';
-import { authorityKindOf, type Holder, holderFrom, holderText } from '#certs-tool/pki/holder.ts';
-import { publicMode, secretMode } from '#certs-tool/system.ts';
+import { formatDate, formatFields } from '#certs-tool/messages.ts';
+import { createRequest, validateCsr } from '#certs-tool/pki/csr.ts';
+import { authorityKindOf, formatHolder, type Holder, parseHolder } from '#certs-tool/pki/holder.ts';
+import { type Machine, publicMode, secretMode } from '#certs-tool/system.ts';
 import { publicKeyFrom, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { CodedError } from '#errors.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { userNameFrom } from '#identity/user-name.ts';
 import {
-  authorityFolderFrom,
+  authorityDirectoryFrom,
   authorityOption,
   type Command,
+  type CommandInput,
   clusterFrom,
   clusterOption,
   daysFrom,
   daysOption,
   hostOption,
-  type Machine,
   outOption,
   passphraseFrom,
   passphraseOption,
   type Report,
-  type Typed,
   usageError,
 } from './command.ts';
 
-/** What an issued certificate is reported as. */
-export const issuedReport = (
+const issuedReport = (
   holder: Holder,
   paths: LeafPaths,
   { key, view, keyPin }: IssuedFor,
   advice: readonly string[] = [],
 ): Report => {
-  const made = {
-    holder: holderText(holder),
+  const created = {
+    holder: formatHolder(holder),
     certificate: paths.certificate,
     ...(key === undefined ? {} : { key: paths.key }),
     trust: paths.trust,
@@ -52,45 +51,45 @@ export const issuedReport = (
     notAfter: view.notAfter,
   };
   return {
-    data: made,
-    lines: fields(made.holder, {
-      certificate: made.certificate,
-      key: made.key,
-      trust: made.trust,
-      serial: made.serial,
+    data: created,
+    lines: formatFields(created.holder, {
+      certificate: created.certificate,
+      key: created.key,
+      trust: created.trust,
+      serial: created.serial,
       'key pin': keyPin,
-      'valid until': dateText(view.notAfter),
+      'valid until': formatDate(view.notAfter),
     }),
     advice,
   };
 };
 
-const issue = (holder: Holder, typed: Typed, machine: Machine): Report => {
-  const validDays = daysFrom(typed);
-  const folder = authorityFolderFrom(typed, machine);
-  const out = typed.text('out') ?? defaultFolder(holder);
+const issue = (holder: Holder, input: CommandInput, machine: Machine): Report => {
+  const validDays = daysFrom(input);
+  const directory = authorityDirectoryFrom(input, machine);
+  const out = input.text('out') ?? defaultDirectory(holder);
   const paths = leafPaths(out, holder);
-  machine.files.makeFolder(out);
+  machine.files.makeDirectory(out);
   refuseExistingLeaf(paths, true, machine);
   const issued = issueFor(
     holder,
     {
-      hosts: typed.texts('host'),
+      hosts: input.texts('host'),
       validDays,
       publicKey: undefined,
-      passphrase: passphraseFrom(typed, machine),
+      passphrase: passphraseFrom(input, machine),
     },
-    folder,
+    directory,
     machine,
   );
-  const trust = trustText(folder, authorityKindOf(holder), machine);
+  const trust = trustText(directory, authorityKindOf(holder), machine);
   const advice = createLeafFiles(paths, { ...issued, trust }, machine);
   return issuedReport(holder, paths, issued, advice);
 };
 
-const requiredHosts = (typed: Typed): readonly string[] => {
-  const hosts = typed.texts('host');
-  if (hosts.length === 0) throw usageError('--host is missing', typed.command);
+const requiredHosts = (input: CommandInput): readonly string[] => {
+  const hosts = input.texts('host');
+  if (hosts.length === 0) throw usageError('--host is required', input.command);
   return hosts;
 };
 
@@ -100,169 +99,169 @@ const options = {
   'passphrase-file': passphraseOption,
 } as const;
 
-/** A node's certificate, from the peer CA. */
 export const node: Command = {
   name: 'node',
   parameters: 'NAME --host HOST ...',
-  summary: "make a node's key and certificate",
+  summary: 'create a key and certificate for a node',
   example: 'node n1 --host n1.example.com --host 10.0.0.1',
   failure: 'no certificate was issued',
-  words: { min: 1, max: 1 },
-  options: { host: hostOption, days: daysOption('lifetime (default 365, ±10%)'), ...options },
-  run: (typed, machine) => {
-    requiredHosts(typed);
-    return issue({ kind: 'node', name: nodeNameFrom(typed.words[0] ?? '') }, typed, machine);
+  argument: '<NAME>',
+  options: { host: hostOption, days: daysOption('lifetime (default: 365, ±10%)'), ...options },
+  run: (input, machine) => {
+    requiredHosts(input);
+    return issue({ kind: 'node', name: nodeNameFrom(input.args[0] ?? '') }, input, machine);
   },
 };
 
-/** An HTTPS server's certificate, from the client CA. */
 export const https: Command = {
   name: 'https',
   parameters: '--host HOST ...',
-  summary: "make an HTTPS server's key and certificate",
+  summary: 'create a key and certificate for an HTTPS server',
   example: 'https --host n1.example.com --host 10.0.0.1 --out certs/n1',
   failure: 'no certificate was issued',
-  words: { min: 0, max: 0 },
   options: {
-    host: { ...hostOption, help: 'what clients type: DNS name or IP address; repeat for more' },
-    days: daysOption('lifetime (default 365, ±10%)'),
+    host: { ...hostOption, help: 'DNS name or IP address that clients connect to (repeatable)' },
+    days: daysOption('lifetime (default: 365, ±10%)'),
     ...options,
-    out: { ...outOption, help: 'where the files go (default certs/HOST, the first)' },
+    out: { ...outOption, help: 'output directory (default: certs/HOST, using the first host)' },
   },
-  run: (typed, machine) =>
-    issue(holderFrom(`https:${requiredHosts(typed)[0] ?? ''}`), typed, machine),
+  run: (input, machine) =>
+    issue(parseHolder(`https:${requiredHosts(input)[0] ?? ''}`), input, machine),
 };
 
-/** A user's certificate, from the client CA. */
 export const client: Command = {
   name: 'client',
   parameters: 'USER',
-  summary: "make a user's key and certificate",
+  summary: 'create a key and certificate for a user',
   example: 'client ada --days 7',
   failure: 'no certificate was issued',
-  words: { min: 1, max: 1 },
-  options: { days: daysOption('lifetime (default 30, at most 90)'), ...options },
-  run: (typed, machine) =>
-    issue({ kind: 'user', name: userNameFrom(typed.words[0] ?? '') }, typed, machine),
+  argument: '<USER>',
+  options: { days: daysOption('lifetime (default: 30, at most 90)'), ...options },
+  run: (input, machine) =>
+    issue({ kind: 'user', name: userNameFrom(input.args[0] ?? '') }, input, machine),
 };
 
-// `csr` and `sign`: the key stays where it was made, only the request and the certificate travel.
-
-const required = <Value>(value: Value | undefined, option: string, { command }: Typed): Value => {
+const required = <Value>(
+  value: Value | undefined,
+  option: string,
+  { command }: CommandInput,
+): Value => {
   if (value !== undefined) return value;
-  throw usageError(`--${option} is missing`, command);
+  throw usageError(`--${option} is required`, command);
 };
 
-/** A key and a request for it, on the machine that will use them. */
 export const csr: Command = {
   name: 'csr',
   parameters: 'HOLDER --cluster ID',
-  summary:
-    'make a key and a certificate request for it, here; HOLDER is node:NAME, user:NAME or https:HOST',
+  summary: 'create a key and a certificate signing request for node:NAME, user:NAME or https:HOST',
   example: 'csr node:n2 --cluster 0123456789abcdef0123456789abcdef --host n2.example.com',
-  failure: 'no request was made',
-  words: { min: 1, max: 1 },
+  failure: 'cannot create the request',
+  argument: '<HOLDER>',
   options: {
     cluster: clusterOption,
-    host: { ...hostOption, help: 'host to ask for; repeat for more' },
-    key: { type: 'string', value: 'FILE', help: 'use this key instead of making one' },
+    host: { ...hostOption, help: 'host to request (repeatable)' },
+    key: { value: 'FILE', help: 'use this key instead of generating one' },
     out: outOption,
   },
-  run: (typed, machine) => {
-    const holder = holderFrom(typed.words[0] ?? '');
-    const cluster = required(clusterFrom(typed), 'cluster', typed);
-    const out = typed.text('out') ?? defaultFolder(holder);
+  run: (input, machine) => {
+    const holder = parseHolder(input.args[0] ?? '');
+    const cluster = required(clusterFrom(input), 'cluster', input);
+    const out = input.text('out') ?? defaultDirectory(holder);
     const paths = leafPaths(out, holder);
-    const keyFile = typed.text('key');
+    const keyFile = input.text('key');
     const { request, key } = createRequest({
       cluster,
       holder,
-      hosts: typed.texts('host'),
+      hosts: input.texts('host'),
       ...(keyFile === undefined ? {} : { key: machine.files.readSecret(keyFile) }),
     });
-    machine.files.makeFolder(out);
+    machine.files.makeDirectory(out);
     machine.files.createAll([
       ...(keyFile === undefined ? [{ path: paths.key, text: key, mode: secretMode }] : []),
       { path: paths.request, text: request, mode: publicMode },
     ]);
-    const made = {
-      holder: holderText(holder),
+    const created = {
+      holder: formatHolder(holder),
       request: paths.request,
       key: keyFile ?? paths.key,
       keyPin: publicKeyPinOf(publicKeyFrom(key)),
     };
     return {
-      data: made,
-      lines: fields(made.holder, { request: made.request, key: made.key, 'key pin': made.keyPin }),
+      data: created,
+      lines: formatFields(created.holder, {
+        request: created.request,
+        key: created.key,
+        'key pin': created.keyPin,
+      }),
       advice: [
-        `next, where the CA is: \`stockade-certs sign ${[
+        `next, on the machine with the CA: \`stockade-certs sign ${[
           paths.request,
-          `--as ${made.holder}`,
-          ...typed.texts('host').map((host) => `--host ${host}`),
+          `--as ${created.holder}`,
+          ...input.texts('host').map((host) => `--host ${host}`),
         ].join(' ')}\``,
       ],
     };
   },
 };
 
-/** A certificate for the key in a request. */
 export const sign: Command = {
   name: 'sign',
   parameters: 'FILE --as HOLDER',
-  summary:
-    'issue for the key in a request; name and hosts are yours to give, none is taken from the request',
+  summary: 'issue a certificate for the key in a CSR; the name and hosts come from the options',
   example: 'sign node.csr --as node:n2 --host n2.example.com --out certs/n2',
   failure: 'no certificate was issued',
-  words: { min: 1, max: 1 },
+  argument: '<FILE>',
   options: {
-    as: { type: 'string', value: 'HOLDER', help: 'node:NAME, user:NAME or https:HOST' },
-    host: { ...hostOption, help: 'host to certify; repeat for more' },
-    days: daysOption('lifetime (default 365 ±10%, a user 30)'),
+    as: { value: 'HOLDER', help: 'node:NAME, user:NAME or https:HOST' },
+    host: { ...hostOption, help: 'host to certify (repeatable)' },
+    days: daysOption('lifetime (default: 365 ±10%, 30 for users)'),
     authority: authorityOption,
     out: outOption,
     'passphrase-file': passphraseOption,
   },
-  run: (typed, machine) => {
-    const [file = ''] = typed.words;
-    const holder = holderFrom(required(typed.text('as'), 'as', typed));
-    const folder = authorityFolderFrom(typed, machine);
-    const given = typed.texts('host');
+  run: (input, machine) => {
+    const [file = ''] = input.args;
+    const holder = parseHolder(required(input.text('as'), 'as', input));
+    const directory = authorityDirectoryFrom(input, machine);
+    const given = input.texts('host');
     if (holder.kind === 'node' && given.length === 0)
-      throw usageError('--host is missing', typed.command);
+      throw usageError('--host is required', input.command);
     if (holder.kind === 'user' && given.length > 0) {
-      throw usageError('a user has no --host', typed.command);
+      throw usageError('--host does not apply to user certificates', input.command);
     }
-    const verdict = judgeRequest(machine.files.readText(file), holder, folder.cluster);
-    if (verdict.kind === 'refused') {
+    const result = validateCsr(machine.files.readText(file), holder, directory.cluster);
+    if (result.kind === 'refused') {
       throw new CodedError(
         'certificate_invalid',
-        `the request is refused (${verdict.reason}): ${verdict.why}`,
-        { hint: 'ask its sender for a new one made with `stockade-certs csr`; compare key pins' },
+        `the request is refused (${result.reason}): ${result.why}`,
+        {
+          hint: 'ask for a new request created with `stockade-certs csr`, and compare the key pins',
+        },
       );
     }
-    const out = typed.text('out') ?? defaultFolder(holder);
+    const out = input.text('out') ?? defaultDirectory(holder);
     const paths = leafPaths(out, holder);
-    machine.files.makeFolder(out);
+    machine.files.makeDirectory(out);
     refuseExistingLeaf(paths, false, machine);
     const issued = issueFor(
       holder,
       {
         hosts: holder.kind === 'https' ? [holder.name, ...given] : given,
-        validDays: daysFrom(typed),
-        publicKey: verdict.publicKey,
-        passphrase: passphraseFrom(typed, machine),
+        validDays: daysFrom(input),
+        publicKey: result.publicKey,
+        passphrase: passphraseFrom(input, machine),
       },
-      folder,
+      directory,
       machine,
     );
-    const trust = trustText(folder, authorityKindOf(holder), machine);
+    const trust = trustText(directory, authorityKindOf(holder), machine);
     const certified = issued.view.extensions.hosts;
-    const ignored = verdict.hosts.filter((host) => !certified.includes(host));
+    const ignored = result.hosts.filter((host) => !certified.includes(host));
     return issuedReport(holder, paths, issued, [
       ...createLeafFiles(paths, { ...issued, trust }, machine),
       ...(ignored.length === 0
         ? []
-        : [`the request also asked for ${ignored.join(', ')}: not certified`]),
+        : [`requested but not included in the certificate: ${ignored.join(', ')}`]),
     ]);
   },
 };

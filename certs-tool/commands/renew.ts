@@ -1,137 +1,139 @@
-// `renew`: a fresh certificate for the same holder and hosts, in the place of the old one. Needs
-// the authority, no running cluster, and takes expired certificates too: it is the way back
-// after all of them have expired.
+// `renew` replaces certificates in place, keeping the holder and hosts. It accepts expired
+// certificates and needs no running cluster, so it can recover a cluster after they expire.
 
 import { join, resolve } from 'node:path';
-import { type AuthorityFolder, issuerOf } from '#certs-tool/ca/directory.ts';
-import { revokedIn } from '#certs-tool/ca/inventory.ts';
+import { type AuthorityDirectory, issuerOf } from '#certs-tool/ca/directory.ts';
+import { readRevoked } from '#certs-tool/ca/inventory.ts';
 import { issueFor } from '#certs-tool/ca/issuance.ts';
-import { dateText, fields, GuardRefusal } from '#certs-tool/messages.ts';
-import { authorityKindOf, type Holder, holderOf, holderText } from '#certs-tool/pki/holder.ts';
-import { publicMode, secretMode } from '#certs-tool/system.ts';
-import { type CertificateView, certificateFrom } from '#certs-tool/x509/certificate.ts';
+import { formatDate, formatFields, SafetyCheckError } from '#certs-tool/messages.ts';
+import { authorityKindOf, formatHolder, type Holder, holderOf } from '#certs-tool/pki/holder.ts';
+import { type Machine, publicMode, secretMode } from '#certs-tool/system.ts';
+import { type ParsedCertificate, parseCertificate } from '#certs-tool/x509/certificate.ts';
 import { CodedError } from '#errors.ts';
 import {
-  authorityFolderFrom,
+  authorityDirectoryFrom,
   authorityOption,
   type Command,
+  type CommandInput,
   daysFrom,
   daysOption,
-  type Machine,
   passphraseFrom,
   passphraseOption,
   type Report,
-  type Typed,
   usageError,
 } from './command.ts';
 
-/** The leaf certificates at a path: the file itself, or those in the folder. */
-const leavesAt = (path: string, { files }: Machine): { path: string; view: CertificateView }[] => {
-  const folder = files.stateOf(path)?.kind === 'folder';
-  const paths = folder
+/** The leaf certificates in a file or directory. */
+const leavesAt = (
+  path: string,
+  { files }: Machine,
+): { path: string; view: ParsedCertificate }[] => {
+  const directory = files.stateOf(path)?.kind === 'directory';
+  const paths = directory
     ? files
-        .namesIn(path)
+        .listDirectory(path)
         .filter((name) => name.endsWith('.crt'))
         .map((name) => join(path, name))
     : [path];
   const found = paths
-    .map((file) => ({ path: file, view: certificateFrom(files.readText(file)) }))
+    .map((file) => ({ path: file, view: parseCertificate(files.readText(file)) }))
     .filter(({ view }) => !view.extensions.authority);
   if (found.length > 0) return found;
-  throw new CodedError('config_invalid', `${path} holds no certificate to renew`, {
-    hint: "name a holder's certificate or its folder; a CA is replaced with `stockade-certs rotate`",
+  throw new CodedError('config_invalid', `${path} contains no certificate to renew`, {
+    hint: 'specify a leaf certificate or its directory; to replace a CA, use `stockade-certs rotate`',
   });
 };
 
 const holderIn = (
   path: string,
-  view: CertificateView,
-  folder: AuthorityFolder,
+  view: ParsedCertificate,
+  directory: AuthorityDirectory,
   machine: Machine,
 ): Holder => {
   const found = holderOf(view);
-  const issuer = issuerOf(view, folder, machine);
+  const issuer = issuerOf(view, directory, machine);
   const ours =
     found !== undefined &&
     issuer?.kind === authorityKindOf(found.holder) &&
-    (found.cluster ?? folder.cluster) === folder.cluster;
+    (found.cluster ?? directory.cluster) === directory.cluster;
   if (!ours) {
-    throw new CodedError('certificate_invalid', `${path} was not issued by ${folder.path}`, {
-      hint: 'name the folder of the CA that issued it with --authority',
+    throw new CodedError('certificate_invalid', `${path} was not issued by ${directory.path}`, {
+      hint: 'pass the directory of the issuing CA with --authority',
     });
   }
-  if (revokedIn(folder, machine).some(({ serial }) => serial === view.serial)) {
-    throw new GuardRefusal(
+  if (readRevoked(directory, machine).some(({ serial }) => serial === view.serial)) {
+    throw new SafetyCheckError(
       `${path} is revoked`,
-      'issue a new certificate under a new key with `stockade-certs node`, `https` or `client`',
+      'create a new key and certificate with `stockade-certs node`, `https` or `client`',
     );
   }
   return found.holder;
 };
 
-/** A node keeps its key, which is on record in its cluster. Others get a new one by default. */
-const keepsKey = (holder: Holder, typed: Typed): boolean =>
-  typed.flag('reuse-key') || holder.kind === 'node';
+/** A node keeps its key because the cluster configuration pins it. */
+const keepsKey = (holder: Holder, input: CommandInput): boolean =>
+  input.flag('reuse-key') || holder.kind === 'node';
 
 const keyFileOf = (certificate: string): string => `${certificate.replace(/\.crt$/, '')}.key`;
 
-/** A certificate that may be renewed, and how. */
-interface Leaf {
+interface Renewal {
   readonly path: string;
-  readonly view: CertificateView;
+  readonly view: ParsedCertificate;
   readonly holder: Holder;
   readonly keep: boolean;
   readonly keyFile: string;
 }
 
-const judged = (
-  { path, view }: { path: string; view: CertificateView },
-  folder: AuthorityFolder,
-  typed: Typed,
+const planRenewal = (
+  { path, view }: { path: string; view: ParsedCertificate },
+  directory: AuthorityDirectory,
+  input: CommandInput,
   machine: Machine,
-): Leaf => {
-  const holder = holderIn(path, view, folder, machine);
-  if (holder.kind === 'node' && typed.flag('new-key')) {
-    throw new GuardRefusal(
-      `the key of ${holderText(holder)} is on record in its cluster, which takes no other for it`,
-      `leave --new-key out; for another key take the node out with \`stockade remove ${holder.name}\` and admit it anew`,
+): Renewal => {
+  const holder = holderIn(path, view, directory, machine);
+  if (holder.kind === 'node' && input.flag('new-key')) {
+    throw new SafetyCheckError(
+      `the key of ${formatHolder(holder)} is pinned by its cluster and cannot be changed`,
+      `omit --new-key; to change the key, run \`stockade remove ${holder.name}\` and admit the node again`,
     );
   }
-  const keep = keepsKey(holder, typed);
+  const keep = keepsKey(holder, input);
   const keyFile = keyFileOf(path);
   if (!keep && machine.files.stateOf(keyFile) === undefined) {
-    throw new GuardRefusal(
-      `the key of ${path} is not beside it, so it cannot be replaced`,
-      'add --reuse-key to certify the key it has, or run `stockade-certs csr` where the key is',
+    throw new SafetyCheckError(
+      `the key of ${path} is not in the same directory, so it cannot be replaced`,
+      'add --reuse-key to keep the key, or run `stockade-certs csr` on the machine that has it',
     );
   }
   return { path, view, holder, keep, keyFile };
 };
 
-/** The leaves of all words, each once. */
-const leavesOf = (words: readonly string[], machine: Machine) => [
+/** Deduplicates certificates that several arguments refer to. */
+const leavesOf = (paths: readonly string[], machine: Machine) => [
   ...new Map(
-    words.flatMap((word) => leavesAt(word, machine)).map((leaf) => [resolve(leaf.path), leaf]),
+    paths.flatMap((path) => leavesAt(path, machine)).map((leaf) => [resolve(leaf.path), leaf]),
   ).values(),
 ];
 
-const run = (typed: Typed, machine: Machine): Report => {
-  if (typed.flag('reuse-key') && typed.flag('new-key')) {
-    throw usageError('--reuse-key and --new-key exclude each other', typed.command);
+const run = (input: CommandInput, machine: Machine): Report => {
+  if (input.flag('reuse-key') && input.flag('new-key')) {
+    throw usageError('--reuse-key and --new-key are mutually exclusive', input.command);
   }
-  const folder = authorityFolderFrom(typed, machine);
-  const passphrase = passphraseFrom(typed, machine);
-  const validDays = daysFrom(typed);
-  // All are judged before one is issued, and all issued before a file is touched.
-  const leaves = leavesOf(typed.words, machine).map((leaf) => judged(leaf, folder, typed, machine));
+  const directory = authorityDirectoryFrom(input, machine);
+  const passphrase = passphraseFrom(input, machine);
+  const validDays = daysFrom(input);
+  // Validate and issue everything before replacing any file.
+  const leaves = leavesOf(input.args, machine).map((leaf) =>
+    planRenewal(leaf, directory, input, machine),
+  );
   const issued = leaves.map((leaf) => {
     const { holder, view, keep } = leaf;
     const spki = view.certificate.publicKey.export({ type: 'spki', format: 'pem' }).toString();
     const publicKey = keep ? spki : undefined;
-    const wish = { hosts: view.extensions.hosts, validDays, publicKey, passphrase };
-    return { leaf, ...issueFor(holder, wish, folder, machine) };
+    const issueOptions = { hosts: view.extensions.hosts, validDays, publicKey, passphrase };
+    return { leaf, ...issueFor(holder, issueOptions, directory, machine) };
   });
-  // Key first: with a crash between the two, the certificate still says whom to renew for.
+  // Replace the key first: after a crash in between, the old certificate can be renewed again.
   machine.files.replaceAll(
     issued.flatMap(({ leaf, key, certificate }) => [
       ...(key === undefined ? [] : [{ path: leaf.keyFile, text: key, mode: secretMode }]),
@@ -139,7 +141,7 @@ const run = (typed: Typed, machine: Machine): Report => {
     ]),
   );
   const renewed = issued.map(({ leaf, view, keyPin }) => ({
-    holder: holderText(leaf.holder),
+    holder: formatHolder(leaf.holder),
     certificate: leaf.path,
     key: leaf.keep ? 'kept' : leaf.keyFile,
     serial: view.serial,
@@ -149,33 +151,30 @@ const run = (typed: Typed, machine: Machine): Report => {
   return {
     data: renewed,
     lines: renewed.flatMap((one) =>
-      fields(one.holder, {
+      formatFields(one.holder, {
         certificate: one.certificate,
         key: one.key === 'kept' ? 'kept' : `${one.key} (new)`,
         serial: one.serial,
         'key pin': one.keyPin,
-        'valid until': dateText(one.notAfter),
+        'valid until': formatDate(one.notAfter),
       }),
     ),
   };
 };
 
-/** Renews certificates in their place. */
 export const renew: Command = {
   name: 'renew',
   parameters: 'FILE|DIR ...',
-  summary:
-    'put a fresh certificate for the same holder in the place of the old one, expired or not',
+  summary: 'renew certificates in place, including expired ones',
   example: 'renew certs/n1',
   failure: 'nothing was renewed',
-  words: { min: 1, max: 1000 },
+  argument: '<FILE|DIR...>',
   options: {
     'reuse-key': {
-      type: 'boolean',
-      help: 'certify the same key again (a node: always)',
+      help: 'keep the existing key (always the case for nodes)',
     },
-    'new-key': { type: 'boolean', help: 'make a new key (HTTPS servers and users: the default)' },
-    days: daysOption('lifetime (default 365 ±10%, a user 30)'),
+    'new-key': { help: 'generate a new key (default for HTTPS servers and users)' },
+    days: daysOption('lifetime (default: 365 ±10%, 30 for users)'),
     authority: authorityOption,
     'passphrase-file': passphraseOption,
   },

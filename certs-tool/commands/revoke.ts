@@ -1,127 +1,129 @@
-// `revoke` and `crl`: takes certificates out of force, and signs the lists that say so.
+// `revoke` records revocations and updates the CRLs. `crl` signs new CRLs.
 
 import {
-  type AuthorityFolder,
-  generationView,
+  type AuthorityDirectory,
   keyPath,
-  openAuthorityFolder,
-  whileLocked,
+  openAuthorityDirectory,
+  readGeneration,
+  withLock,
 } from '#certs-tool/ca/directory.ts';
 import { recordRevoked } from '#certs-tool/ca/inventory.ts';
 import {
-  listLacks,
-  listPath,
-  type Meant,
-  meantToRevoke,
+  crlIsOutdated,
+  crlPath,
+  findRevocationTargets,
+  type RevocationTargets,
   signersOf,
-  type WrittenList,
-  writeLists,
+  type WrittenCrl,
+  writeCrls,
 } from '#certs-tool/ca/revocation.ts';
-import { dateText, fields, GuardRefusal } from '#certs-tool/messages.ts';
+import { formatDate, formatFields, SafetyCheckError } from '#certs-tool/messages.ts';
 import type { AuthorityKind } from '#certs-tool/pki/authority.ts';
 import {
   isRevocationReason,
+  parseCrl,
   type RevocationReason,
-  revocationListFrom,
   revocationReasons,
 } from '#certs-tool/pki/crl.ts';
 import { isSealedKey } from '#certs-tool/pki/sealed-key.ts';
-import { pemBlocksFrom } from '#certs-tool/x509/der.ts';
+import type { Machine } from '#certs-tool/system.ts';
+import { parsePem } from '#certs-tool/x509/der.ts';
 import {
-  authorityFolderFrom,
+  authorityDirectoryFrom,
   authorityOption,
   authorityPath,
   type Command,
+  type CommandInput,
   daysFrom,
   daysOption,
   kindFrom,
   kindOption,
-  type Machine,
   passphraseFrom,
   passphraseOption,
   type Report,
-  type Typed,
   usageError,
 } from './command.ts';
 
-const reasonFrom = (typed: Typed): RevocationReason => {
-  const reason = typed.text('reason') ?? 'unspecified';
+const reasonFrom = (input: CommandInput): RevocationReason => {
+  const reason = input.text('reason') ?? 'unspecified';
   if (isRevocationReason(reason)) return reason;
   throw usageError(
-    `--reason is one of ${Object.keys(revocationReasons).join(', ')}`,
-    typed.command,
+    `--reason must be one of ${Object.keys(revocationReasons).join(', ')}`,
+    input.command,
   );
 };
 
-const canSign = (folder: AuthorityFolder, kind: AuthorityKind, typed: Typed, machine: Machine) =>
-  typed.text('passphrase-file') !== undefined ||
-  !(folder.states[kind]?.trusted ?? []).some((generation) =>
-    isSealedKey(machine.files.readSecret(keyPath(folder.path, kind, generation))),
+const canSign = (
+  directory: AuthorityDirectory,
+  kind: AuthorityKind,
+  input: CommandInput,
+  machine: Machine,
+) =>
+  input.text('passphrase-file') !== undefined ||
+  !(directory.states[kind]?.trusted ?? []).some((generation) =>
+    isSealedKey(machine.files.readSecret(keyPath(directory.path, kind, generation))),
   );
 
-const listFields = (list: WrittenList): string[] => {
-  const [first] = pemBlocksFrom(list.text);
-  return fields(`${list.kind} CA revocation list`, {
+const listFields = (list: WrittenCrl): string[] => {
+  const [first] = parsePem(list.text);
+  return formatFields(`${list.kind} CA revocation list`, {
     file: list.path,
     number: String(list.number),
     revoked: String(list.revoked),
-    'valid until': first === undefined ? undefined : dateText(revocationListFrom(first).nextUpdate),
+    'valid until': first === undefined ? undefined : formatDate(parseCrl(first).nextUpdate),
   });
 };
 
-const listData = ({ kind, path, number, revoked }: WrittenList) => ({
+const listData = ({ kind, path, number, revoked }: WrittenCrl) => ({
   kind,
   path,
   number,
   revoked,
 });
 
-/**
- * Refuses what was revoked before; but a list that is without it is still to be made, when that
- * can be done now.
- */
+/** Repeating a revocation is an error, unless it brings an outdated CRL up to date. */
 const refuseRevoked = (
-  word: string,
-  { left, before }: Meant,
+  selector: string,
+  { pending, alreadyRevoked }: RevocationTargets,
   listKinds: readonly AuthorityKind[],
 ): void => {
-  const [first] = before;
-  if (left.length > 0 || first === undefined || listKinds.length > 0) return;
-  throw new GuardRefusal(
-    `${word} was revoked on ${dateText(first.revokedAt)}`,
-    'nothing is left to do; `stockade-certs list` shows every certificate',
+  const [first] = alreadyRevoked;
+  if (pending.length > 0 || first === undefined || listKinds.length > 0) return;
+  throw new SafetyCheckError(
+    `${selector} was revoked on ${formatDate(first.revokedAt)}`,
+    'no action is needed; see `stockade-certs list`',
   );
 };
 
-const revokeLocked = (word: string, typed: Typed, machine: Machine): Report => {
-  const folder = authorityFolderFrom(typed, machine);
-  const reason = reasonFrom(typed);
-  const meant = meantToRevoke(word, folder, machine);
+const revokeLocked = (selector: string, input: CommandInput, machine: Machine): Report => {
+  const directory = authorityDirectoryFrom(input, machine);
+  const reason = reasonFrom(input);
+  const targets = findRevocationTargets(selector, directory, machine);
   const kinds = (['peer', 'client'] as const).filter((kind) =>
-    listLacks(folder, kind, meant, machine),
+    crlIsOutdated(directory, kind, targets, machine),
   );
-  const signable = kinds.filter((kind) => canSign(folder, kind, typed, machine));
-  refuseRevoked(word, meant, signable);
-  const passphrase = passphraseFrom(typed, machine);
-  // Before anything is written down: a passphrase that opens nothing has revoked nothing.
-  for (const kind of signable) signersOf(folder, kind, passphrase, machine);
-  const records = meant.left.map((record) => ({
+  const signable = kinds.filter((kind) => canSign(directory, kind, input, machine));
+  refuseRevoked(selector, targets, signable);
+  const passphrase = passphraseFrom(input, machine);
+  // Check the passphrase first, so that a wrong one changes nothing.
+  for (const kind of signable) signersOf(directory, kind, passphrase, machine);
+  const records = targets.pending.map((record) => ({
     ...record,
     issuerKeyId:
-      generationView(folder, record.kind, record.generation, machine).extensions.keyId ?? '',
+      readGeneration(directory, record.kind, record.generation, machine).extensions.keyId ?? '',
   }));
   const revokedAt = machine.now();
   for (const { serial, holder, kind, generation } of records) {
-    recordRevoked(folder, { serial, holder, kind, generation, revokedAt, reason }, machine);
+    recordRevoked(directory, { serial, holder, kind, generation, revokedAt, reason }, machine);
   }
   const lists = signable.map((kind) =>
-    writeLists(
-      openAuthorityFolder(folder.path, machine),
+    writeCrls(
+      openAuthorityDirectory(directory.path, machine),
       { kind, validDays: undefined, passphrase },
       machine,
     ),
   );
-  const [earlier] = records.length === 0 ? meant.before : [];
+  const [earlier] = records.length === 0 ? targets.alreadyRevoked : [];
   const names = new Set(
     records.filter(({ kind }) => kind === 'peer').map(({ holder }) => holder.slice(5)),
   );
@@ -133,7 +135,7 @@ const revokeLocked = (word: string, typed: Typed, machine: Machine): Report => {
     },
     lines: [
       ...records.flatMap((record) =>
-        fields(`${record.holder} revoked`, {
+        formatFields(`${record.holder} revoked`, {
           serial: record.serial,
           'issuer key': record.issuerKeyId,
           reason,
@@ -144,90 +146,85 @@ const revokeLocked = (word: string, typed: Typed, machine: Machine): Report => {
     advice: [
       ...(earlier === undefined
         ? []
-        : [`${word} was revoked on ${dateText(earlier.revokedAt)}; the list now says so`]),
+        : [`${selector} was revoked on ${formatDate(earlier.revokedAt)}; the CRL now includes it`]),
       ...[...names].map(
         (name) =>
-          `a running cluster evicts it at once with \`stockade deny ${name}\`, for good with \`stockade remove ${name}\``,
+          `in a running cluster, block the node with \`stockade deny ${name}\` or remove it with \`stockade remove ${name}\``,
       ),
       ...records
         .filter(({ holder }) => holder.startsWith('user:'))
         .map(
           ({ serial }) =>
-            `a running cluster shuts it out at once with \`stockade deny --serial ${serial}\``,
+            `in a running cluster, block the certificate with \`stockade deny --serial ${serial}\``,
         ),
       ...kinds
         .filter((kind) => !signable.includes(kind))
         .map(
           (kind) =>
-            `${listPath(folder, kind)} was not renewed, for the CA key is under a passphrase: ` +
+            `${crlPath(directory, kind)} was not updated because the CA key requires a passphrase: ` +
             'run `stockade-certs crl --passphrase-file FILE`',
         ),
     ],
   };
 };
 
-const lockedFolder = (typed: Typed, machine: Machine): string => {
-  authorityFolderFrom(typed, machine);
-  return authorityPath(typed);
+const checkedAuthorityPath = (input: CommandInput, machine: Machine): string => {
+  authorityDirectoryFrom(input, machine);
+  return authorityPath(input);
 };
 
-/** Takes certificates out of force. */
 export const revoke: Command = {
   name: 'revoke',
   parameters: 'HOLDER|SERIAL|FILE',
-  summary:
-    'take certificates out of force: all of a holder, or the one with this serial or in this file',
+  summary: 'revoke all certificates of a holder, or one by serial number or file',
   example: 'revoke user:ada --reason keyCompromise',
   failure: 'nothing was revoked',
-  words: { min: 1, max: 1 },
+  argument: '<HOLDER|SERIAL|FILE>',
   options: {
     reason: {
-      type: 'string',
       value: 'REASON',
-      help: `${Object.keys(revocationReasons).join(', ')} (default unspecified)`,
+      help: `${Object.keys(revocationReasons).join(', ')} (default: unspecified)`,
     },
     authority: authorityOption,
     'passphrase-file': passphraseOption,
   },
-  run: (typed, machine) =>
-    whileLocked(lockedFolder(typed, machine), machine, () =>
-      revokeLocked(typed.words[0] ?? '', typed, machine),
+  run: (input, machine) =>
+    withLock(checkedAuthorityPath(input, machine), machine, () =>
+      revokeLocked(input.args[0] ?? '', input, machine),
     ),
 };
 
-const crlLocked = (typed: Typed, machine: Machine): Report => {
-  const wanted = kindFrom(typed);
-  const passphrase = passphraseFrom(typed, machine);
-  const { states } = authorityFolderFrom(typed, machine);
-  const there = (['peer', 'client'] as const).filter((kind) => states[kind] !== undefined);
-  const lists = (wanted === undefined ? there : [wanted]).map((kind) =>
-    writeLists(
-      authorityFolderFrom(typed, machine),
-      { kind, validDays: daysFrom(typed), passphrase },
+const crlLocked = (input: CommandInput, machine: Machine): Report => {
+  const requested = kindFrom(input);
+  const passphrase = passphraseFrom(input, machine);
+  const { states } = authorityDirectoryFrom(input, machine);
+  const present = (['peer', 'client'] as const).filter((kind) => states[kind] !== undefined);
+  const lists = (requested === undefined ? present : [requested]).map((kind) =>
+    writeCrls(
+      authorityDirectoryFrom(input, machine),
+      { kind, validDays: daysFrom(input), passphrase },
       machine,
     ),
   );
   return {
     data: lists.map(listData),
     lines: lists.flatMap(listFields),
-    advice: ['a server that is told to read a list needs the next one before this one ends'],
+    advice: ['servers that check a CRL need a new one before it expires'],
   };
 };
 
-/** Signs new revocation lists. */
 export const crl: Command = {
   name: 'crl',
   parameters: '',
-  summary: 'sign new revocation lists, for clients and other software that read them',
+  summary: 'sign new certificate revocation lists (CRLs)',
   example: 'crl --kind client --days 30',
-  failure: 'no list was made',
-  words: { min: 0, max: 0 },
+  failure: 'cannot create the CRL',
   options: {
     kind: { ...kindOption, help: 'only this CA (default: both)' },
-    days: daysOption('until the next list is due (default 30)'),
+    days: daysOption('lifetime of the CRL (default: 30)'),
     authority: authorityOption,
     'passphrase-file': passphraseOption,
   },
-  run: (typed, machine) =>
-    whileLocked(lockedFolder(typed, machine), machine, () => crlLocked(typed, machine)),
+  run: (input, machine) =>
+    withLock(checkedAuthorityPath(input, machine), machine, () => crlLocked(input, machine)),
 };

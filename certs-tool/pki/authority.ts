@@ -1,15 +1,15 @@
-// The two certificate authorities of a cluster: the peer CA signs nodes, the client CA signs
-// HTTPS servers and users. Two separate roots, so that neither kind can ever pass for the other.
-// Pure functions over PEM texts: no files, no network.
+// Creates CAs and issues certificates, in memory. A cluster has two independent root CAs: the peer
+// CA signs nodes, and the client CA signs HTTPS servers and users. A user certificate therefore can
+// never authenticate as a node.
 
 import { createPrivateKey, type KeyObject, randomBytes } from 'node:crypto';
 import {
   authorityName,
   buildCertificate,
-  type CertificateView,
-  certificateFrom,
   leafName,
   newSerial,
+  type ParsedCertificate,
+  parseCertificate,
 } from '#certs-tool/x509/certificate.ts';
 import { copyOf } from '#certs-tool/x509/der.ts';
 import {
@@ -42,40 +42,34 @@ import type { NodeName } from '#identity/node-name.ts';
 import type { UserName } from '#identity/user-name.ts';
 import { isSealedKey, sealKey } from './sealed-key.ts';
 
-/** Which of the two authorities. */
 export type AuthorityKind = 'peer' | 'client';
 
-/**
- * An authority as PEM texts: its certificate and its key (PKCS#8, or sealed under a passphrase).
- */
+/** A CA certificate and its key (PKCS#8 or sealed), both as PEM. */
 export interface Authority {
   readonly certificate: string;
   readonly key: string;
 }
 
-/** What a new authority is made from. */
 export interface AuthorityRequest {
   readonly kind: AuthorityKind;
   readonly cluster: ClusterId;
-  /** 1 for the first; each successor counts one up and shows it in its name. */
+  /** Starts at 1 and increases with each rotation. */
   readonly generation?: number;
   /** Default 1825, at most 3650. */
   readonly validDays?: number;
-  /** Default: this moment. */
   readonly now?: Date;
-  /** When given, the key comes back sealed (docs/formats/sealed-key.md). */
+  /** If set, the returned key is encrypted (docs/formats/sealed-key.md). */
   readonly passphrase?: string;
   readonly randomBytes?: RandomBytes;
 }
 
-/** An authority that has been read and checked, ready to sign. */
+/** A validated CA that is ready to sign. */
 export interface OpenAuthority {
-  readonly view: CertificateView;
+  readonly view: ParsedCertificate;
   readonly key: KeyObject;
   readonly keyId: Buffer;
 }
 
-/** What an authority's certificate says it is. */
 export interface AuthorityIdentity {
   readonly kind: AuthorityKind;
   readonly cluster: ClusterId;
@@ -83,9 +77,9 @@ export interface AuthorityIdentity {
 }
 
 /**
- * A new authority: P-256, five years, CA:TRUE with path length 0, signs itself.
+ * Creates a self-signed CA.
  *
- * @throws CodedError `config_invalid` when the lifetime is out of bounds
+ * @throws CodedError `config_invalid` if the lifetime is out of range
  */
 export const createAuthority = (request: AuthorityRequest): Authority => {
   const { kind, cluster, generation = 1, now = new Date(), passphrase } = request;
@@ -112,8 +106,8 @@ export const createAuthority = (request: AuthorityRequest): Authority => {
   return { certificate, key: passphrase === undefined ? key : sealKey(key, passphrase, random) };
 };
 
-/** Who an authority is by its certificate's name, or undefined when it is none of this product. */
-export const authorityIdentityOf = (view: CertificateView): AuthorityIdentity | undefined => {
+/** Parses the subject of a CA certificate. Returns undefined if it is not a Stockade CA. */
+export const authorityIdentityOf = (view: ParsedCertificate): AuthorityIdentity | undefined => {
   const { commonName = '', unit } = view.subject;
   const match = /^([0-9a-f]{32}) (peer|client) CA g([1-9][0-9]{0,5})$/.exec(commonName);
   const [, cluster, kind, generation] = match ?? [];
@@ -130,92 +124,82 @@ const invalid = (message: string, hint: string): CodedError =>
 
 const caKeyFrom = (pem: string): KeyObject => {
   if (!isSealedKey(pem)) return privateKeyFrom(pem);
-  throw invalid('the CA key is under a passphrase', 'unseal it first: give its passphrase');
+  throw invalid('the CA key requires a passphrase', 'unseal the key first');
 };
 
 /**
- * Reads an authority and checks that it can sign now: a CA of the wanted kind and cluster, within
- * its dates, with the key that belongs to it.
+ * Checks a CA's kind, cluster, validity period and key before signing.
  *
- * @throws CodedError `certificate_invalid` with the reason
+ * @throws CodedError `certificate_invalid`
  */
 export const openAuthority = (
   authority: Authority,
-  wanted: { readonly kind: AuthorityKind; readonly cluster: ClusterId },
+  requested: { readonly kind: AuthorityKind; readonly cluster: ClusterId },
   now: Date,
 ): OpenAuthority => {
-  const view = certificateFrom(authority.certificate);
+  const view = parseCertificate(authority.certificate);
   const identity = authorityIdentityOf(view);
-  if (identity?.kind !== wanted.kind) {
+  if (identity?.kind !== requested.kind) {
     throw invalid(
-      `this is not a ${wanted.kind} CA`,
+      `this is not a ${requested.kind} CA`,
       'nodes are signed by the peer CA, others by the client CA',
     );
   }
-  if (identity.cluster !== wanted.cluster) {
-    throw invalid(`this CA is of cluster ${identity.cluster}`, `use the CA of ${wanted.cluster}`);
+  if (identity.cluster !== requested.cluster) {
+    throw invalid(
+      `this CA belongs to cluster ${identity.cluster}`,
+      `use the CA of ${requested.cluster}`,
+    );
   }
   if (now < view.notBefore || now >= view.notAfter) {
     throw invalid(
-      'the CA is outside its dates',
-      'check the clock; else make a new CA with `rotate`',
+      'the CA has expired or is not yet valid',
+      'check the clock, or replace the CA with `stockade-certs rotate`',
     );
   }
   const key = caKeyFrom(authority.key);
   if (!view.certificate.checkPrivateKey(key)) {
-    throw invalid('the CA key does not belong to the CA certificate', 'use the pair made together');
+    throw invalid('the CA key does not match the CA certificate', 'restore the matching key');
   }
   return { view, key, keyId: Buffer.from(view.extensions.keyId ?? '', 'hex') };
 };
 
-// Issues certificates by the profile: nodes from the peer CA, HTTPS servers and users from the
-// client CA. Pure functions over PEM texts. With `publicKey` the holder keeps its key and only
-// the certificate comes back; nothing else of a request is ever taken over.
-
-/** What every certificate is issued from. */
 export interface IssueRequest {
   readonly authority: Authority;
   readonly cluster: ClusterId;
-  /**
-   * Around this many days (see profile.ts for default, bound and spread); never past the CA's
-   * end.
-   */
+  /** Subject to the limits and jitter in profile.ts, and capped at the CA's expiry. */
   readonly validDays?: number;
-  /** Default: this moment. */
   readonly now?: Date;
-  /** The holder's public key (PEM, P-256). Without it a key is made and returned. */
+  /** The holder's P-256 public key as PEM. If omitted, a key pair is generated. */
   readonly publicKey?: string;
   readonly randomBytes?: RandomBytes;
 }
 
-/** A node: `hosts` are the DNS names and IP addresses that other nodes dial. */
+/** `hosts` are the DNS names and IP addresses that peers connect to. */
 export interface NodeRequest extends IssueRequest {
   readonly name: NodeName;
   readonly hosts: readonly string[];
 }
 
-/** An HTTPS server: `hosts` are what clients type; the first is the common name. */
+/** `hosts` are the DNS names and IP addresses that clients connect to. */
 export interface HttpsRequest extends IssueRequest {
   readonly hosts: readonly string[];
 }
 
-/** A user of the API. */
 export interface UserRequest extends IssueRequest {
   readonly name: UserName;
 }
 
-/** Certificate and key as PEM; the key is undefined when the request brought a public key. */
+/** PEM texts. `key` is undefined if the request supplied a public key. */
 export interface Issued {
   readonly certificate: string;
   readonly key: string | undefined;
 }
 
-/** Certificate and new key as PEM. */
 export interface IssuedWithKey extends Issued {
   readonly key: string;
 }
 
-/** Requests without a public key of their own get a key. */
 type Keyless<Request extends IssueRequest> = Request & { readonly publicKey?: never };
 
 interface LeafProfile {
@@ -267,10 +251,10 @@ const issueLeaf = (profile: LeafProfile, request: IssueRequest): Issued => {
 };
 
 /**
- * A node's certificate, from the peer CA: URI, hosts, serverAuth and clientAuth.
+ * Issues a node certificate from the peer CA.
  *
- * @throws CodedError `certificate_invalid` when the authority or the public key cannot be used;
- * `config_invalid` when a host or the lifetime is refused
+ * @throws CodedError `certificate_invalid` for an unusable CA or public key, `config_invalid` for
+ *   an invalid host or lifetime
  */
 export function issueNode(request: Keyless<NodeRequest>): IssuedWithKey;
 export function issueNode(request: NodeRequest): Issued;
@@ -289,11 +273,7 @@ export function issueNode(request: NodeRequest): Issued {
   );
 }
 
-/**
- * An HTTPS server's certificate, from the client CA: hosts, serverAuth, no identity URI.
- *
- * @throws CodedError as {@link issueNode}
- */
+/** Issues an HTTPS server certificate from the client CA. Fails like {@link issueNode}. */
 export function issueHttps(request: Keyless<HttpsRequest>): IssuedWithKey;
 export function issueHttps(request: HttpsRequest): Issued;
 export function issueHttps(request: HttpsRequest): Issued {
@@ -311,11 +291,7 @@ export function issueHttps(request: HttpsRequest): Issued {
   );
 }
 
-/**
- * A user's certificate, from the client CA: URI, clientAuth, no host.
- *
- * @throws CodedError as {@link issueNode}
- */
+/** Issues a user certificate from the client CA. Fails like {@link issueNode}. */
 export function issueUser(request: Keyless<UserRequest>): IssuedWithKey;
 export function issueUser(request: UserRequest): Issued;
 export function issueUser(request: UserRequest): Issued {

@@ -1,11 +1,11 @@
-// Certificate revocation lists (RFC 5280 5), version 2, one for each authority. Peers are
-// evicted by the cluster's own deny-list; a list is for clients and for what reads X.509 only.
+// Builds and parses version 2 certificate revocation lists (RFC 5280 5). CRLs are for clients and
+// other X.509 software; a running cluster uses its replicated deny list.
 
 import { type KeyObject, randomBytes, verify } from 'node:crypto';
 import {
-  isOurAlgorithm,
-  type NameView,
-  nameFrom,
+  isSupportedAlgorithm,
+  type ParsedName,
+  parseName,
   signatureAlgorithm,
   signed,
 } from '#certs-tool/x509/certificate.ts';
@@ -13,11 +13,11 @@ import {
   copyOf,
   DerError,
   type DerValue,
-  derFrom,
+  encodePem,
   hexIntegerOf,
   type PemBlock,
+  parseDer,
   partsOf,
-  pemOf,
   sequence,
   smallInteger,
   smallIntegerOf,
@@ -30,8 +30,8 @@ import {
 import {
   authorityKeyIdentifier,
   crlNumber,
-  extensionsFrom,
   extensionsUnder,
+  parseExtensions,
   reasonCode,
 } from '#certs-tool/x509/extensions.ts';
 import { oidCrlNumber } from '#certs-tool/x509/oid.ts';
@@ -40,7 +40,7 @@ import { CodedError } from '#errors.ts';
 import type { ClusterId } from '#identity/cluster-id.ts';
 import { type Authority, type AuthorityKind, openAuthority } from './authority.ts';
 
-/** Reasons that make sense here, with their number in RFC 5280 5.3.1. */
+/** The supported reason codes (RFC 5280 5.3.1). */
 export const revocationReasons = {
   unspecified: 0,
   keyCompromise: 1,
@@ -49,14 +49,11 @@ export const revocationReasons = {
   cessationOfOperation: 5,
 } as const;
 
-/** A reason by its name. */
 export type RevocationReason = keyof typeof revocationReasons;
 
-/** A text that is one of the names. */
 export const isRevocationReason = (text: string): text is RevocationReason =>
   Object.hasOwn(revocationReasons, text);
 
-/** One revoked certificate. */
 export interface Revocation {
   /** Lower-case hexadecimal. */
   readonly serial: string;
@@ -64,21 +61,19 @@ export interface Revocation {
   readonly reason: RevocationReason;
 }
 
-/** What a list is made from. */
 export interface RevocationListRequest {
   readonly authority: Authority;
   readonly kind: AuthorityKind;
   readonly cluster: ClusterId;
-  /** Must be above the number of every earlier list of this authority. */
+  /** Must be greater than the number of every earlier CRL of this CA. */
   readonly number: number;
   readonly revoked: readonly Revocation[];
-  /** Days until the next list is due; readers refuse every certificate after that. */
+  /** Days until nextUpdate. Verifiers reject all certificates once the CRL has expired. */
   readonly validDays?: number;
   readonly now?: Date;
 }
 
-/** An expired list locks everybody out, so it lives long; a new one can be made on any day. */
-export const revocationListLifetime: Lifetime = { days: 30, daysMax: 366, spread: 0 };
+export const revocationListLifetime: Lifetime = { days: 30, daysMax: 366, jitter: 0 };
 
 const entry = ({ serial, revokedAt, reason }: Revocation): DerValue =>
   sequence(
@@ -89,10 +84,10 @@ const entry = ({ serial, revokedAt, reason }: Revocation): DerValue =>
   );
 
 /**
- * A list as PEM.
+ * Signs a CRL and returns it as PEM.
  *
- * @throws CodedError `certificate_invalid` when the authority cannot be used, `config_invalid`
- * when the lifetime is out of bounds
+ * @throws CodedError `certificate_invalid` for an unusable CA, `config_invalid` for an invalid
+ *   lifetime
  */
 export const createRevocationList = (request: RevocationListRequest): string => {
   const { now = new Date(), revoked } = request;
@@ -107,54 +102,54 @@ export const createRevocationList = (request: RevocationListRequest): string => 
     revoked.length === 0 ? undefined : sequence(...revoked.map(entry)),
     extensionsUnder(0, [authorityKeyIdentifier(keyId), crlNumber(request.number)]),
   );
-  return pemOf('X509 CRL', signed(toBeSigned, key));
+  return encodePem('X509 CRL', signed(toBeSigned, key));
 };
-
-// Reads a revocation list into plain data, for showing it and for checking its dates.
 
 /** A list of 100,000 entries is about 5 MiB. */
 const listBytesMax = 8 * 1024 * 1024;
 
-/** What a list says. */
-export interface RevocationListView {
-  readonly issuer: NameView;
+export interface ParsedCrl {
+  readonly issuer: ParsedName;
   readonly authorityKeyId: string | undefined;
   readonly number: number | undefined;
   readonly thisUpdate: Date;
   readonly nextUpdate: Date;
   /** Lower-case hexadecimal, in the list's order. */
   readonly serials: readonly string[];
-  /** Whether `key` signed it, with the one algorithm of this product. */
   readonly isSignedBy: (key: KeyObject) => boolean;
 }
 
-const viewOf = (der: Buffer): RevocationListView => {
-  const [list, algorithm, signature] = partsOf(derFrom(der));
+const parseFields = (der: Buffer): ParsedCrl => {
+  const [list, algorithm, signature] = partsOf(parseDer(der));
   const [version, , issuer, thisUpdate, nextUpdate, ...rest] = partsOf(list);
   if (list === undefined || smallIntegerOf(version) !== 1)
     throw new DerError('it is not version 2');
   const revoked = rest.find((part) => part.tag === tagSequence);
-  const extensions = extensionsFrom(rest.find((part) => part.tag === 0xa0)?.children[0]);
+  const extensions = parseExtensions(rest.find((part) => part.tag === 0xa0)?.children[0]);
   const number = extensions.all.find(({ oid }) => oid === oidCrlNumber);
-  const ours = isOurAlgorithm(algorithm);
+  const supported = isSupportedAlgorithm(algorithm);
   const bytes = wholeBytesOf(signature);
   return {
-    issuer: nameFrom(issuer),
+    issuer: parseName(issuer),
     authorityKeyId: extensions.authorityKeyId,
-    number: number === undefined ? undefined : smallIntegerOf(derFrom(number.value)),
+    number: number === undefined ? undefined : smallIntegerOf(parseDer(number.value)),
     thisUpdate: timeOf(thisUpdate),
     nextUpdate: timeOf(nextUpdate),
     serials:
       revoked === undefined ? [] : revoked.children.map((one) => hexIntegerOf(partsOf(one)[0])),
-    isSignedBy: (key) => ours && verify('sha256', list.bytes, key, bytes),
+    isSignedBy: (key) => supported && verify('sha256', list.bytes, key, bytes),
   };
 };
 
-/** @throws CodedError `certificate_invalid` when the block is not a revocation list */
-export const revocationListFrom = ({ bytes }: PemBlock): RevocationListView => {
+/**
+ * Parses a CRL without verifying its signature.
+ *
+ * @throws CodedError `certificate_invalid` if it is malformed
+ */
+export const parseCrl = ({ bytes }: PemBlock): ParsedCrl => {
   try {
     if (bytes.length > listBytesMax) throw new DerError('it is too large');
-    return viewOf(bytes);
+    return parseFields(bytes);
   } catch (cause) {
     if (!(cause instanceof DerError)) throw cause;
     throw new CodedError(

@@ -1,20 +1,20 @@
-// Certificate signing requests (RFC 2986). A request proves that its sender holds a key and says
-// what the sender wants; of all that, only the public key is ever used, and a request that wants
-// more than it may get is refused rather than trimmed, for its sender is mistaken or hostile.
+// Creates and validates certificate signing requests (RFC 2986). Only the public key of a CSR is
+// copied to a certificate. A CSR that asks for another identity or for CA rights is rejected,
+// because its sender is either misconfigured or hostile.
 
 import { createPublicKey, type KeyObject, verify } from 'node:crypto';
-import { foreignText } from '#certs-tool/messages.ts';
-import { isOurAlgorithm, leafName, nameFrom, signed } from '#certs-tool/x509/certificate.ts';
+import { escapeUntrusted } from '#certs-tool/messages.ts';
+import { isSupportedAlgorithm, leafName, parseName, signed } from '#certs-tool/x509/certificate.ts';
 import {
   DerError,
   type DerNode,
-  derFrom,
+  encodePem,
   expectTag,
   objectIdentifier,
   objectIdentifierOf,
+  parseDer,
+  parsePem,
   partsOf,
-  pemBlocksFrom,
-  pemOf,
   sequence,
   setOf,
   smallInteger,
@@ -24,8 +24,8 @@ import {
   wholeBytesOf,
 } from '#certs-tool/x509/der.ts';
 import {
-  type ExtensionsView,
-  extensionsFrom,
+  type ParsedExtensions,
+  parseExtensions,
   subjectAltName,
 } from '#certs-tool/x509/extensions.ts';
 import { hostsFrom } from '#certs-tool/x509/host.ts';
@@ -41,10 +41,9 @@ import { CodedError } from '#errors.ts';
 import type { ClusterId } from '#identity/cluster-id.ts';
 import { type Holder, holderUri } from './holder.ts';
 
-/** A request is below 1 KiB; the text is bounded before anything looks at it. */
+/** Checked before parsing. A typical CSR is under 1 KiB. */
 export const requestTextBytesMax = 16 * 1024;
 
-/** Why a request is refused. */
 export type RequestRefusal =
   | 'too_large'
   | 'malformed'
@@ -54,84 +53,83 @@ export type RequestRefusal =
   | 'two_uris'
   | 'other_name';
 
-/** What was found in a request. `hosts` are wishes: shown to the operator, copied by nobody. */
-export type RequestVerdict =
+/** The requested `hosts` are for display only and are never certified automatically. */
+export type CsrValidation =
   | {
       readonly kind: 'accepted';
-      /** SPKI as PEM, for `publicKey` of issueNode and its sisters. */
+      /** SPKI as PEM. */
       readonly publicKey: string;
       readonly keyPin: string;
       readonly hosts: readonly string[];
     }
   | { readonly kind: 'refused'; readonly reason: RequestRefusal; readonly why: string };
 
-/** What a request is made from. */
 export interface NewRequest {
   readonly cluster: ClusterId;
   readonly holder: Holder;
-  /** Names to ask for; a user has none. */
+  /** Empty for a user. */
   readonly hosts: readonly string[];
-  /** An existing key (PKCS#8 PEM, P-256); without it one is made. */
+  /** An existing P-256 key as PKCS#8 PEM. If omitted, a key is generated. */
   readonly key?: string;
 }
 
 /**
- * A request and the key it is for, both PEM.
+ * Returns a CSR and its private key, both as PEM.
  *
- * @throws CodedError `config_invalid` when a host is refused, `certificate_invalid` when the key is
+ * @throws CodedError `config_invalid` for an invalid host, `certificate_invalid` for an invalid key
  */
-export const createRequest = (wanted: NewRequest): { request: string; key: string } => {
-  const key = wanted.key ?? newKeyPair().key;
+export const createRequest = (requested: NewRequest): { request: string; key: string } => {
+  const key = requested.key ?? newKeyPair().key;
   const privateKey = privateKeyFrom(key);
-  const hosts = wanted.hosts.length === 0 ? [] : hostsFrom(wanted.hosts);
-  const names = subjectAltName(holderUri(wanted.holder, wanted.cluster), hosts);
+  const hosts = requested.hosts.length === 0 ? [] : hostsFrom(requested.hosts);
+  const names = subjectAltName(holderUri(requested.holder, requested.cluster), hosts);
   const info = sequence(
     smallInteger(0),
-    leafName(wanted.holder.name),
+    leafName(requested.holder.name),
     publicKeyInfo(createPublicKey(privateKey)),
     tagged(0, sequence(objectIdentifier(oidExtensionRequest), setOf(sequence(names)))),
   );
-  return { request: pemOf('CERTIFICATE REQUEST', signed(info, privateKey)), key };
+  return { request: encodePem('CERTIFICATE REQUEST', signed(info, privateKey)), key };
 };
 
-const refused = (reason: RequestRefusal, why: string): RequestVerdict => ({
+const refused = (reason: RequestRefusal, why: string): CsrValidation => ({
   kind: 'refused',
   reason,
   why,
 });
 
-interface RequestView {
+interface ParsedCsr {
   readonly commonName: string | undefined;
-  readonly extensions: ExtensionsView;
+  readonly extensions: ParsedExtensions;
   readonly keyInfo: DerNode;
-  readonly signatureIsOurs: boolean;
+  readonly hasSupportedAlgorithm: boolean;
   readonly toBeSigned: Buffer;
   readonly signature: Buffer;
 }
 
-/** The extensions asked for: at most one attribute of that kind with one value. */
-const wishesFrom = (attributes: DerNode): ExtensionsView => {
-  const wishes = attributes.children
+const requestedExtensions = (attributes: DerNode): ParsedExtensions => {
+  const requests = attributes.children
     .map(partsOf)
     .filter(([oid]) => objectIdentifierOf(oid) === oidExtensionRequest);
-  if (wishes.length > 1) throw new DerError('it asks for extensions twice');
-  const values = wishes[0] === undefined ? [] : expectTag(wishes[0][1], tagSet).children;
-  if (wishes.length === 1 && values.length !== 1) throw new DerError('its wishes are malformed');
-  return extensionsFrom(values[0]);
+  if (requests.length > 1) throw new DerError('duplicate extensionRequest attribute');
+  const values = requests[0] === undefined ? [] : expectTag(requests[0][1], tagSet).children;
+  if (requests.length === 1 && values.length !== 1)
+    throw new DerError('invalid extensionRequest attribute');
+  return parseExtensions(values[0]);
 };
 
-const viewOf = (der: Buffer): RequestView => {
-  const [info, algorithm, signature, ...more] = partsOf(derFrom(der));
+const parseFields = (der: Buffer): ParsedCsr => {
+  const [info, algorithm, signature, ...more] = partsOf(parseDer(der));
   const [version, subject, keyInfo, attributes, ...rest] = partsOf(info);
   if (info === undefined || keyInfo === undefined || more.length + rest.length > 0) {
-    throw new DerError('its parts are not those of a request');
+    throw new DerError('invalid CSR structure');
   }
-  if (smallIntegerOf(version) !== 0) throw new DerError('its version is unknown');
+  if (smallIntegerOf(version) !== 0) throw new DerError('unsupported version');
   return {
-    commonName: nameFrom(subject).commonName,
-    extensions: wishesFrom(expectTag(attributes, 0xa0)),
+    commonName: parseName(subject).commonName,
+    extensions: requestedExtensions(expectTag(attributes, 0xa0)),
     keyInfo,
-    signatureIsOurs: isOurAlgorithm(algorithm),
+    hasSupportedAlgorithm: isSupportedAlgorithm(algorithm),
     toBeSigned: info.bytes,
     signature: wholeBytesOf(signature),
   };
@@ -146,43 +144,48 @@ const publicKeyIn = (keyInfo: DerNode): KeyObject | undefined => {
 };
 
 const shownCharactersMax = 120;
-/** What the sender wrote, safe for a terminal. */
-const shown = (text: string): string => foreignText(text.slice(0, shownCharactersMax));
+const printable = (text: string): string => escapeUntrusted(text.slice(0, shownCharactersMax));
 
-const judgeWishes = (
-  { commonName, extensions }: RequestView,
+const checkRequestedIdentity = (
+  { commonName, extensions }: ParsedCsr,
   holder: Holder,
   cluster: ClusterId,
-): RequestVerdict | undefined => {
+): CsrValidation | undefined => {
   const { authority, keyUsage, uris, otherNames } = extensions;
   if (authority || keyUsage.includes('keyCertSign') || keyUsage.includes('cRLSign')) {
-    return refused('asks_for_authority', 'it asks for a certificate that can sign others');
+    return refused('asks_for_authority', 'it requests CA rights');
   }
-  if (uris.length > 1) return refused('two_uris', 'it asks for more than one identity');
+  if (uris.length > 1) return refused('two_uris', 'it requests more than one identity');
   const [uri] = uris;
   if (uri !== undefined && uri !== holderUri(holder, cluster)) {
     return refused(
       'other_name',
-      `it asks for the identity of another holder or cluster: ${shown(uri)}`,
+      `it requests the identity of another holder or cluster: ${printable(uri)}`,
     );
   }
-  if (otherNames > 0) return refused('other_name', 'it asks for a name that is no host');
+  if (otherNames > 0) return refused('other_name', 'it requests an unsupported type of name');
   if (holder.kind !== 'https' && commonName !== undefined && commonName !== holder.name) {
-    return refused('other_name', `its common name is not ${holder.name} but ${shown(commonName)}`);
+    return refused(
+      'other_name',
+      `its common name is ${printable(commonName)}, expected ${holder.name}`,
+    );
   }
   return undefined;
 };
 
-const judge = (view: RequestView, holder: Holder, cluster: ClusterId): RequestVerdict => {
+const validateParsed = (view: ParsedCsr, holder: Holder, cluster: ClusterId): CsrValidation => {
   const publicKey = publicKeyIn(view.keyInfo);
   if (publicKey === undefined || !isP256(publicKey)) {
-    return refused('key_type', 'its key is not ECDSA on P-256');
+    return refused('key_type', 'its key is not an ECDSA P-256 key');
   }
-  if (!view.signatureIsOurs || !verify('sha256', view.toBeSigned, publicKey, view.signature)) {
+  if (
+    !view.hasSupportedAlgorithm ||
+    !verify('sha256', view.toBeSigned, publicKey, view.signature)
+  ) {
     return refused('bad_signature', 'it is not signed by its own key with ECDSA and SHA-256');
   }
   return (
-    judgeWishes(view, holder, cluster) ?? {
+    checkRequestedIdentity(view, holder, cluster) ?? {
       kind: 'accepted',
       publicKey: publicKey.export({ type: 'spki', format: 'pem' }).toString(),
       keyPin: publicKeyPinOf(publicKey),
@@ -192,15 +195,15 @@ const judge = (view: RequestView, holder: Holder, cluster: ClusterId): RequestVe
 };
 
 /**
- * What a request says, unjudged: for showing it.
+ * Parses a CSR for display, without validating it.
  *
- * @throws CodedError `certificate_invalid` when it cannot be read
+ * @throws CodedError `certificate_invalid` if it is malformed
  */
-export const requestContent = (
+export const parseCsr = (
   der: Buffer,
-): Pick<RequestView, 'commonName' | 'extensions'> & { readonly keyPin: string | undefined } => {
+): Pick<ParsedCsr, 'commonName' | 'extensions'> & { readonly keyPin: string | undefined } => {
   try {
-    const view = viewOf(der);
+    const view = parseFields(der);
     const key = publicKeyIn(view.keyInfo);
     return { ...view, keyPin: key === undefined ? undefined : publicKeyPinOf(key) };
   } catch (cause) {
@@ -212,22 +215,22 @@ export const requestContent = (
 };
 
 /**
- * Judges a request for a holder that the caller has decided on.
+ * Validates a CSR against the holder that the caller intends to certify.
  *
- * @param pem whatever the other side sent: any text of any size is safe to give
+ * @param pem untrusted input of any size
  */
-export const judgeRequest = (pem: string, holder: Holder, cluster: ClusterId): RequestVerdict => {
+export const validateCsr = (pem: string, holder: Holder, cluster: ClusterId): CsrValidation => {
   if (pem.length > requestTextBytesMax) return refused('too_large', 'it is larger than 16 KiB');
-  const [block, second] = pemBlocksFrom(pem);
+  const [block, second] = parsePem(pem);
   if (
     block === undefined ||
     second !== undefined ||
     !/^(NEW )?CERTIFICATE REQUEST$/.test(block.label)
   ) {
-    return refused('malformed', 'it is not one PEM certificate request');
+    return refused('malformed', 'expected exactly one PEM certificate request');
   }
   try {
-    return judge(viewOf(block.bytes), holder, cluster);
+    return validateParsed(parseFields(block.bytes), holder, cluster);
   } catch (error) {
     if (error instanceof DerError) return refused('malformed', `it is malformed: ${error.message}`);
     throw error;

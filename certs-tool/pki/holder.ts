@@ -1,7 +1,6 @@
-// Whom a certificate is for, as commands and the inventory write it: `node:n1`, `user:ada`, and
-// `https:n1.example.com` for a server's, which carries no identity but its hosts.
+// The holder of a certificate, written as `node:n1`, `user:ada` or `https:n1.example.com`.
 
-import type { CertificateView } from '#certs-tool/x509/certificate.ts';
+import type { ParsedCertificate } from '#certs-tool/x509/certificate.ts';
 import { hostsFrom } from '#certs-tool/x509/host.ts';
 import { oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { CodedError } from '#errors.ts';
@@ -11,36 +10,34 @@ import { type NodeName, nodeNameFrom } from '#identity/node-name.ts';
 import { type UserName, userNameFrom } from '#identity/user-name.ts';
 import type { AuthorityKind } from './authority.ts';
 
-/** The holder of a certificate. An HTTPS server goes by the first of its hosts. */
+/** An HTTPS server is named after its first host. */
 export type Holder =
   | { readonly kind: 'node'; readonly name: NodeName }
   | { readonly kind: 'user'; readonly name: UserName }
   | { readonly kind: 'https'; readonly name: string };
 
-/** The notation that {@link holderFrom} reads. */
-export const holderText = ({ kind, name }: Holder): string => `${kind}:${name}`;
+export const formatHolder = ({ kind, name }: Holder): string => `${kind}:${name}`;
 
 /**
- * The holder in `node:NAME`, `user:NAME` or `https:HOST`.
+ * Parses `node:NAME`, `user:NAME` or `https:HOST`.
  *
- * @throws CodedError `usage` when the text has another form, `config_invalid` when the name is
- * refused
+ * @throws CodedError `usage` for any other form, `config_invalid` for an invalid name
  */
-export const holderFrom = (text: string): Holder => {
+export const parseHolder = (text: string): Holder => {
   const [, kind, name = ''] = /^(node|user|https):(.+)$/.exec(text) ?? [];
   if (kind === 'node') return { kind, name: nodeNameFrom(name) };
   if (kind === 'user') return { kind, name: userNameFrom(name) };
   if (kind === 'https') return { kind, name: hostsFrom([name])[0]?.text ?? name };
-  throw new CodedError('usage', `${JSON.stringify(text)} does not name a holder`, {
-    hint: 'write node:NAME, user:NAME or https:HOST',
+  throw new CodedError('usage', `invalid certificate holder ${JSON.stringify(text)}`, {
+    hint: 'use node:NAME, user:NAME or https:HOST',
   });
 };
 
-/** Which authority signs for a holder. */
+/** The CA that issues this holder's certificates. */
 export const authorityKindOf = ({ kind }: Holder): AuthorityKind =>
   kind === 'node' ? 'peer' : 'client';
 
-/** The identity URI of a holder's certificate; an HTTPS server's has none. */
+/** The identity URI in the holder's certificate. HTTPS servers have none. */
 export const holderUri = (holder: Holder, cluster: ClusterId): string | undefined =>
   holder.kind === 'https' ? undefined : certificateUriOf(identityOf(holder, cluster));
 
@@ -49,11 +46,9 @@ const identityOf = (holder: Exclude<Holder, { kind: 'https' }>, cluster: Cluster
     ? ({ kind: 'node', cluster, name: holder.name } as const)
     : ({ kind: 'user', cluster, name: holder.name } as const);
 
-/**
- * The holder a certificate names and its cluster, or undefined when it is none of this product.
- */
+/** The holder and cluster of a certificate, or undefined if it is not a Stockade leaf. */
 export const holderOf = (
-  view: CertificateView,
+  view: ParsedCertificate,
 ): { readonly holder: Holder; readonly cluster: ClusterId | undefined } | undefined => {
   const { authority, uris, hosts, otherNames, purposes } = view.extensions;
   if (authority || otherNames > 0 || uris.length > 1) return undefined;

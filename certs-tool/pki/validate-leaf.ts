@@ -1,13 +1,12 @@
-// What is wrong with a leaf certificate, judged by this product's profile and against the CAs it
-// is to be trusted by. Stricter than TLS itself, which lets a certificate without purposes pass.
+// Validates a leaf certificate against Stockade's profile and the trusted CAs. This is stricter
+// than TLS, which accepts certificates without an extended key usage.
 
-import type { CertificateView } from '#certs-tool/x509/certificate.ts';
+import type { ParsedCertificate } from '#certs-tool/x509/certificate.ts';
 import { isP256 } from '#certs-tool/x509/key-pair.ts';
 import { oidClientAuth, oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { authorityIdentityOf } from './authority.ts';
 import { authorityKindOf, type Holder, holderOf } from './holder.ts';
 
-/** Why something is not in order. */
 export type ProblemCode =
   | 'no_identity'
   | 'wrong_usage'
@@ -28,7 +27,6 @@ export type ProblemCode =
   | 'authority_key_present'
   | 'unreadable';
 
-/** One thing that is not in order. */
 export interface Problem {
   readonly code: ProblemCode;
   readonly why: string;
@@ -49,9 +47,9 @@ const same = (left: readonly string[], right: readonly string[]): boolean =>
   left.toSorted().join() === right.toSorted().join();
 
 const issuerProblem = (
-  view: CertificateView,
+  view: ParsedCertificate,
   found: { readonly holder: Holder; readonly cluster: string | undefined },
-  trust: readonly CertificateView[],
+  trust: readonly ParsedCertificate[],
   now: Date,
 ): Problem | undefined => {
   const issuer = trust.find(
@@ -61,39 +59,42 @@ const issuerProblem = (
       view.certificate.verify(certificate.publicKey),
   );
   if (issuer === undefined) {
-    return { code: 'unknown_issuer', why: 'no CA in the trust file has signed it' };
+    return { code: 'unknown_issuer', why: 'it is not signed by a CA in the trust file' };
   }
   const identity = authorityIdentityOf(issuer);
   if (identity !== undefined && identity.kind !== authorityKindOf(found.holder)) {
-    return { code: 'wrong_authority', why: `the ${identity.kind} CA does not sign for its kind` };
+    return {
+      code: 'wrong_authority',
+      why: `the ${identity.kind} CA must not issue this type of certificate`,
+    };
   }
   if (identity !== undefined && (found.cluster ?? identity.cluster) !== identity.cluster) {
-    return { code: 'other_cluster', why: 'it names another cluster than its CA' };
+    return { code: 'other_cluster', why: 'it belongs to a different cluster than its CA' };
   }
   return issuer.notAfter <= now
     ? { code: 'authority_expired', why: 'the CA that signed it has expired' }
     : undefined;
 };
 
-/** Problems of one certificate; none means that servers will take it. */
+/** Returns all problems found. An empty list means that nodes will accept the certificate. */
 export const leafProblems = (
-  view: CertificateView,
-  trust: readonly CertificateView[],
+  view: ParsedCertificate,
+  trust: readonly ParsedCertificate[],
   now: Date,
 ): readonly Problem[] => {
   const found = holderOf(view);
   if (found === undefined) {
-    return [{ code: 'no_identity', why: 'it names no node, user or HTTPS server' }];
+    return [{ code: 'no_identity', why: 'it does not identify a node, user or HTTPS server' }];
   }
   const { keyUsage, purposes } = view.extensions;
   const problems: (Problem | false | undefined)[] = [
     !same(keyUsage, ['digitalSignature']) && {
       code: 'wrong_usage',
-      why: 'its key usage is not digitalSignature alone',
+      why: 'its key usage must be exactly digitalSignature',
     },
     !same(purposes, purposesOf(found.holder)) && {
       code: 'wrong_purpose',
-      why: `its purposes are not those of a ${found.holder.kind} certificate`,
+      why: `its extended key usage is wrong for a ${found.holder.kind} certificate`,
     },
     !isP256(view.certificate.publicKey) && { code: 'key_type', why: 'its key is not P-256' },
     now < view.notBefore && { code: 'not_yet_valid', why: 'it is not valid yet' },

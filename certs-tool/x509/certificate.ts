@@ -1,5 +1,5 @@
-// Builds and signs one X.509 v3 certificate from parts that are all decided elsewhere. The order
-// and the algorithms are RFC 5280's; nothing of a request gets in but a public key.
+// Builds and parses X.509 v3 certificates (RFC 5280). node:crypto handles keys and signatures.
+// Fields that it does not expose, such as key usage and path length, are read from the DER.
 
 import { type KeyObject, sign, X509Certificate } from 'node:crypto';
 import { CodedError } from '#errors.ts';
@@ -8,14 +8,14 @@ import {
   DerError,
   type DerNode,
   type DerValue,
-  derFrom,
-  derOf,
+  encodeDer,
+  encodePem,
   hexIntegerOf,
   objectIdentifier,
   objectIdentifierOf,
+  parseDer,
+  parsePem,
   partsOf,
-  pemBlocksFrom,
-  pemOf,
   sequence,
   setOf,
   smallInteger,
@@ -25,7 +25,7 @@ import {
   unsignedInteger,
   utf8String,
 } from './der.ts';
-import { type ExtensionsView, extensionsFrom, extensionsUnder } from './extensions.ts';
+import { extensionsUnder, type ParsedExtensions, parseExtensions } from './extensions.ts';
 import { publicKeyInfo } from './key-pair.ts';
 import {
   oidCommonName,
@@ -35,7 +35,6 @@ import {
 } from './oid.ts';
 import type { RandomBytes } from './profile.ts';
 
-/** Everything a certificate says, and who signs it. */
 export interface CertificateParts {
   readonly serial: Uint8Array;
   readonly issuer: DerValue;
@@ -49,20 +48,21 @@ export interface CertificateParts {
 /** AlgorithmIdentifier of ecdsa-with-SHA256 (RFC 5758 3.2: no parameters). */
 export const signatureAlgorithm = (): DerValue => sequence(objectIdentifier(oidEcdsaWithSha256));
 
-/** Whether an AlgorithmIdentifier is exactly the one this product writes. */
-export const isOurAlgorithm = (algorithm: DerNode | undefined): boolean =>
-  algorithm?.bytes.equals(derOf(signatureAlgorithm())) === true;
+/** Whether an AlgorithmIdentifier is exactly ecdsa-with-SHA256. */
+export const isSupportedAlgorithm = (algorithm: DerNode | undefined): boolean =>
+  algorithm?.bytes.equals(encodeDer(signatureAlgorithm())) === true;
 
-/**
- * `toBeSigned`, its algorithm and its signature: the outer shape of certificates, requests,
- * lists.
- */
+/** Signs a structure and wraps it in the envelope shared by certificates, CSRs and CRLs. */
 export const signed = (toBeSigned: DerValue, key: KeyObject): Buffer =>
-  derOf(
-    sequence(toBeSigned, signatureAlgorithm(), bitString(sign('sha256', derOf(toBeSigned), key))),
+  encodeDer(
+    sequence(
+      toBeSigned,
+      signatureAlgorithm(),
+      bitString(sign('sha256', encodeDer(toBeSigned), key)),
+    ),
   );
 
-/** 128 random bits, positive, first byte 0x40 to 0x7f: always 16 bytes, never zero. */
+/** A random serial number. The first byte is 0x40 to 0x7f, so it is positive and 16 bytes long. */
 export const newSerial = (randomBytes: RandomBytes): Uint8Array => {
   const serial = Uint8Array.from(randomBytes(16));
   serial[0] = ((serial[0] ?? 0) & 0x3f) | 0x40;
@@ -72,11 +72,10 @@ export const newSerial = (randomBytes: RandomBytes): Uint8Array => {
 const attribute = (oid: string, text: string): DerValue =>
   setOf(sequence(objectIdentifier(oid), utf8String(text)));
 
-/** A leaf's name: a common name that is for display only. */
+/** The subject of a leaf certificate. The common name is not used for authentication. */
 export const leafName = (commonName: string): DerValue =>
   sequence(attribute(oidCommonName, commonName));
 
-/** An authority's name. */
 export const authorityName = (unit: string, commonName: string): DerValue =>
   sequence(
     attribute(oidOrganizationName, 'Stockade'),
@@ -84,7 +83,7 @@ export const authorityName = (unit: string, commonName: string): DerValue =>
     attribute(oidCommonName, commonName),
   );
 
-/** The certificate as PEM. */
+/** Signs a certificate and returns it as PEM. */
 export const buildCertificate = (parts: CertificateParts, signer: KeyObject): string => {
   const toBeSigned = sequence(
     tagged(0, smallInteger(2)),
@@ -96,37 +95,36 @@ export const buildCertificate = (parts: CertificateParts, signer: KeyObject): st
     publicKeyInfo(parts.publicKey),
     extensionsUnder(3, parts.extensions),
   );
-  return pemOf('CERTIFICATE', signed(toBeSigned, signer));
+  return encodePem('CERTIFICATE', signed(toBeSigned, signer));
 };
 
-// Reads one certificate into plain data. node:crypto judges keys and signatures; what it does not
-// show (key usage, path length, critical bits, the exact names) is read from the DER itself.
-
-/** A certificate is below 1 KiB; this leaves room for other tools' and bounds the reader. */
+/** Stockade's certificates are under 1 KiB; those of other tools can be larger. */
 const certificateBytesMax = 16 * 1024;
 
-/** A name as it stands in the DER, and the two attributes that are read. */
-export interface NameView {
+/** A distinguished name: its DER encoding and its CN and OU attributes. */
+export interface ParsedName {
   readonly node: DerNode;
   readonly commonName: string | undefined;
   readonly unit: string | undefined;
 }
 
-/** What a certificate says. */
-export interface CertificateView {
-  /** The certificate itself, for keys and signatures. */
+export interface ParsedCertificate {
   readonly certificate: X509Certificate;
   /** Lower-case hexadecimal. */
   readonly serial: string;
-  readonly issuer: NameView;
-  readonly subject: NameView;
+  readonly issuer: ParsedName;
+  readonly subject: ParsedName;
   readonly notBefore: Date;
   readonly notAfter: Date;
-  readonly extensions: ExtensionsView;
+  readonly extensions: ParsedExtensions;
 }
 
-/** A name's attributes by identifier. @throws DerError */
-export const nameFrom = (node: DerNode | undefined): NameView => {
+/**
+ * Parses a distinguished name.
+ *
+ * @throws DerError
+ */
+export const parseName = (node: DerNode | undefined): ParsedName => {
   const attributes = new Map<string, string>();
   for (const set of partsOf(node)) {
     for (const attribute of set.children) {
@@ -146,37 +144,37 @@ export const nameFrom = (node: DerNode | undefined): NameView => {
   };
 };
 
-const viewOf = (der: Buffer): CertificateView => {
-  const [toBeSigned] = partsOf(derFrom(der));
+const parseFields = (der: Buffer): ParsedCertificate => {
+  const [toBeSigned] = partsOf(parseDer(der));
   const [version, serial, , issuer, validity, subject, , ...rest] = partsOf(toBeSigned);
-  if (version?.tag !== 0xa0) throw new DerError('it is not of version 3');
+  if (version?.tag !== 0xa0) throw new DerError('only X.509 version 3 is supported');
   const [notBefore, notAfter] = partsOf(validity);
   const extensions = rest.find((part) => part.tag === 0xa3)?.children[0];
   return {
     certificate: new X509Certificate(der),
     serial: hexIntegerOf(serial),
-    issuer: nameFrom(issuer),
-    subject: nameFrom(subject),
+    issuer: parseName(issuer),
+    subject: parseName(subject),
     notBefore: timeOf(notBefore),
     notAfter: timeOf(notAfter),
-    extensions: extensionsFrom(extensions),
+    extensions: parseExtensions(extensions),
   };
 };
 
 /**
- * The certificates of a PEM text in their order.
+ * Parses all certificates in a PEM text, in order.
  *
- * @throws CodedError `certificate_invalid` when there is none or one cannot be read
+ * @throws CodedError `certificate_invalid` if there are none or one is malformed
  */
-export const certificatesFrom = (pem: string): readonly CertificateView[] => {
-  const blocks = pemBlocksFrom(pem).filter(({ label }) => label === 'CERTIFICATE');
-  if (blocks.length === 0) throw new CodedError('certificate_invalid', 'there is no certificate');
+export const parseCertificates = (pem: string): readonly ParsedCertificate[] => {
+  const blocks = parsePem(pem).filter(({ label }) => label === 'CERTIFICATE');
+  if (blocks.length === 0) throw new CodedError('certificate_invalid', 'no certificate found');
   return blocks.map(({ bytes }) => {
     if (bytes.length > certificateBytesMax) {
       throw new CodedError('certificate_invalid', 'a certificate is too large');
     }
     try {
-      return viewOf(bytes);
+      return parseFields(bytes);
     } catch (cause) {
       const why = cause instanceof Error ? cause.message : String(cause);
       throw new CodedError('certificate_invalid', `a certificate cannot be read: ${why}`, {
@@ -186,9 +184,13 @@ export const certificatesFrom = (pem: string): readonly CertificateView[] => {
   });
 };
 
-/** The first certificate of a PEM text. @throws CodedError `certificate_invalid` */
-export const certificateFrom = (pem: string): CertificateView => {
-  const [first] = certificatesFrom(pem);
-  if (first === undefined) throw new CodedError('certificate_invalid', 'there is no certificate');
+/**
+ * Parses the first certificate in a PEM text.
+ *
+ * @throws CodedError `certificate_invalid`
+ */
+export const parseCertificate = (pem: string): ParsedCertificate => {
+  const [first] = parseCertificates(pem);
+  if (first === undefined) throw new CodedError('certificate_invalid', 'no certificate found');
   return first;
 };

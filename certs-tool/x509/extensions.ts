@@ -1,5 +1,5 @@
-// Writes the extensions of the profile. Each is here once, with its critical bit: what a
-// certificate of this product may carry is what this file can write.
+// Encodes and parses the X.509 extensions that Stockade uses. The parser lists unknown extensions
+// without interpreting them.
 import {
   bitString,
   bitsOf,
@@ -8,13 +8,13 @@ import {
   DerError,
   type DerNode,
   type DerValue,
-  derFrom,
-  derOf,
+  encodeDer,
   enumerated,
   expectTag,
   objectIdentifier,
   objectIdentifierOf,
   octetString,
+  parseDer,
   partsOf,
   sequence,
   smallInteger,
@@ -37,13 +37,17 @@ import {
 } from './oid.ts';
 
 const extension = (oid: string, critical: boolean, value: DerValue): DerValue =>
-  sequence(objectIdentifier(oid), critical ? booleanTrue() : undefined, octetString(derOf(value)));
+  sequence(
+    objectIdentifier(oid),
+    critical ? booleanTrue() : undefined,
+    octetString(encodeDer(value)),
+  );
 
-/** CA:TRUE with no intermediate below it. */
+/** CA:TRUE with path length 0, which forbids intermediate CAs. */
 export const authorityConstraints = (): DerValue =>
   extension(oidBasicConstraints, true, sequence(booleanTrue(), smallInteger(0)));
 
-/** CA:FALSE: DER leaves the default out, so the sequence is empty. */
+/** CA:FALSE is the default, so DER encodes it as an empty sequence. */
 export const leafConstraints = (): DerValue => extension(oidBasicConstraints, true, sequence());
 
 /** keyCertSign and cRLSign: bits 5 and 6 of RFC 5280 4.2.1.3. */
@@ -54,11 +58,10 @@ export const authorityKeyUsage = (): DerValue =>
 export const leafKeyUsage = (): DerValue =>
   extension(oidKeyUsage, true, bitString(Uint8Array.of(0b1000_0000), 7));
 
-/** What the key may be used for in TLS. */
 export const extendedKeyUsage = (purposes: readonly string[]): DerValue =>
   extension(oidExtendedKeyUsage, false, sequence(...purposes.map(objectIdentifier)));
 
-/** URI first (at most one, the identity), then the hosts in their order. */
+/** The identity URI, if any, followed by the hosts. */
 export const subjectAltName = (uri: string | undefined, hosts: readonly Host[]): DerValue =>
   extension(
     oidSubjectAltName,
@@ -73,30 +76,25 @@ export const subjectAltName = (uri: string | undefined, hosts: readonly Host[]):
     ),
   );
 
-/** The identifier of the certificate's own key. */
 export const subjectKeyIdentifier = (keyId: Uint8Array): DerValue =>
   extension(oidSubjectKeyIdentifier, false, octetString(keyId));
 
-/** The identifier of the key that signed. */
 export const authorityKeyIdentifier = (keyId: Uint8Array): DerValue =>
   extension(oidAuthorityKeyIdentifier, false, sequence(taggedBytes(0, keyId)));
 
-/** RFC 5280 5.2.3: grows with every list of one authority. */
+/** RFC 5280 5.2.3. */
 export const crlNumber = (number: number): DerValue =>
   extension(oidCrlNumber, false, smallInteger(number));
 
-/** RFC 5280 5.3.1: why one certificate was revoked. */
+/** RFC 5280 5.3.1. */
 export const reasonCode = (reason: number): DerValue =>
   extension(oidReasonCode, false, enumerated(reason));
 
-/** Extensions under their tag: 3 in a certificate, 0 in a revocation list. */
+/** Wraps extensions in their context tag: 3 in a certificate, 0 in a CRL. */
 export const extensionsUnder = (tag: number, extensions: readonly DerValue[]): DerValue =>
   tagged(tag, sequence(...extensions));
 
-// Reads the extensions of a certificate or of a request into plain data. Strict where it reads;
-// an extension that it does not know is listed by its identifier and left alone.
-
-/** Names of the bits of keyUsage in their order (RFC 5280 4.2.1.3). */
+/** In bit order (RFC 5280 4.2.1.3). */
 const keyUsageNames = [
   'digitalSignature',
   'nonRepudiation',
@@ -109,15 +107,14 @@ const keyUsageNames = [
   'decipherOnly',
 ] as const;
 
-/** One extension: its identifier, whether it is critical, the value inside its octets. */
 export interface Extension {
   readonly oid: string;
   readonly critical: boolean;
   readonly value: Buffer;
 }
 
-/** What the extensions say. Absent ones are undefined or empty; hexadecimal is in lower case. */
-export interface ExtensionsView {
+/** Absent extensions are undefined or empty. Key IDs are lowercase hexadecimal. */
+export interface ParsedExtensions {
   readonly all: readonly Extension[];
   readonly authority: boolean;
   readonly pathLength: number | undefined;
@@ -125,7 +122,7 @@ export interface ExtensionsView {
   readonly purposes: readonly string[];
   readonly uris: readonly string[];
   readonly hosts: readonly string[];
-  /** Names of another kind than URI, DNS and IP: mail, directory and other names. */
+  /** The number of subject alternative names other than URIs, DNS names and IP addresses. */
   readonly otherNames: number;
   readonly keyId: string | undefined;
   readonly authorityKeyId: string | undefined;
@@ -134,7 +131,7 @@ export interface ExtensionsView {
 const extensionFrom = (node: DerNode): Extension => {
   const parts = partsOf(node);
   const marked = parts[1]?.tag === tagBoolean;
-  if (parts.length !== (marked ? 3 : 2)) throw new DerError('an extension has odd parts');
+  if (parts.length !== (marked ? 3 : 2)) throw new DerError('malformed extension');
   return {
     oid: objectIdentifierOf(parts[0]),
     critical: marked && booleanOf(parts[1]),
@@ -154,7 +151,7 @@ const constraintsFrom = (node: DerNode): { authority: boolean; pathLength?: numb
   return second === undefined ? { authority } : { authority, pathLength: smallIntegerOf(second) };
 };
 
-/** An IA5String without control characters: it can be shown on a terminal as it is. */
+/** Rejects control characters, so the result is safe to print. */
 const asciiOf = (content: Buffer): string => {
   const text = content.toString('latin1');
   if (/^[\x20-\x7e]*$/.test(text)) return text;
@@ -163,7 +160,7 @@ const asciiOf = (content: Buffer): string => {
 
 const namesFrom = (
   node: DerNode | undefined,
-): Pick<ExtensionsView, 'uris' | 'hosts' | 'otherNames'> => {
+): Pick<ParsedExtensions, 'uris' | 'hosts' | 'otherNames'> => {
   const names = node === undefined ? [] : partsOf(node);
   const uris = names.filter((name) => name.tag === 0x86);
   const hosts = names.filter((name) => name.tag === 0x82 || name.tag === 0x87);
@@ -172,25 +169,25 @@ const namesFrom = (
     hosts: hosts.map(({ tag, content }) => {
       if (tag === 0x82) return asciiOf(content);
       if (content.length === 4 || content.length === 16) return addressText(content);
-      throw new DerError('an IP address has neither 4 nor 16 bytes');
+      throw new DerError('an IP address must have 4 or 16 bytes');
     }),
     otherNames: names.length - uris.length - hosts.length,
   };
 };
 
 /**
- * What the extensions in a SEQUENCE say; undefined reads as none.
+ * Parses a SEQUENCE of extensions; undefined means none.
  *
- * @throws DerError when they are malformed or one is there twice
+ * @throws DerError if an extension is malformed or duplicated
  */
-export const extensionsFrom = (node: DerNode | undefined): ExtensionsView => {
+export const parseExtensions = (node: DerNode | undefined): ParsedExtensions => {
   const all = node === undefined ? [] : partsOf(node).map(extensionFrom);
   if (new Set(all.map(({ oid }) => oid)).size !== all.length) {
-    throw new DerError('an extension is there twice');
+    throw new DerError('duplicate extension');
   }
   const innerOf = (oid: string): DerNode | undefined => {
     const found = all.find((extension) => extension.oid === oid);
-    return found === undefined ? undefined : derFrom(found.value);
+    return found === undefined ? undefined : parseDer(found.value);
   };
   const constraints = innerOf(oidBasicConstraints);
   const keyUsage = innerOf(oidKeyUsage);

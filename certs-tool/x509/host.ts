@@ -1,62 +1,44 @@
-// What a certificate can name a machine by: a DNS name or an IP address. Wildcards, trailing
-// dots, zones and names that some readers take for addresses are refused.
+// Validates the DNS names and IP addresses in certificates. Wildcards, trailing dots, IPv6 zones
+// and names that could be mistaken for IP addresses are rejected.
+
 import { isIP, SocketAddress } from 'node:net';
+import ipaddr from 'ipaddr.js';
 import { CodedError } from '#errors.ts';
 
-/** Names in one certificate: enough for a machine with many addresses, small on the wire. */
 const hostsMax = 64;
 
-/** RFC 1035: 63 bytes a label, 253 a name. */
+/** RFC 1035: at most 63 bytes per label and 253 in total. */
 const dnsName =
   /^(?=.{1,253}$)(?:[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?\.)*[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/;
 
-/** A DNS name in lower case, or an IP address in its canonical text with its 4 or 16 bytes. */
+/** A lowercase DNS name, or an IP address in canonical notation with its 4 or 16 bytes. */
 export type Host =
   | { readonly kind: 'dns'; readonly text: string }
   | { readonly kind: 'ip'; readonly text: string; readonly bytes: Uint8Array };
 
 const refuse = (text: string, why: string): never => {
-  throw new CodedError('config_invalid', `${JSON.stringify(text)} cannot name a host: ${why}`, {
-    hint: 'give a DNS name such as n1.example.com, or an IP address, without port and brackets',
+  throw new CodedError('config_invalid', `invalid host ${JSON.stringify(text)}: ${why}`, {
+    hint: 'use a DNS name such as n1.example.com or an IP address, without a port or brackets',
   });
 };
 
-const ipv4Bytes = (text: string): number[] => text.split('.').map(Number);
-
-/** The eight 16-bit groups of one side of `::`. */
-const groupsOf = (side: string): number[] =>
-  side === ''
-    ? []
-    : side.split(':').flatMap((group) => {
-        if (!group.includes('.')) return [Number.parseInt(group, 16)];
-        const [a = 0, b = 0, c = 0, d = 0] = ipv4Bytes(group);
-        return [a * 256 + b, c * 256 + d];
-      });
-
-/** The text is a valid IPv6 address: isIP has said so. */
-const ipv6Bytes = (text: string): number[] => {
-  const [before = '', after] = text.split('::');
-  const [head, tail] = [groupsOf(before), groupsOf(after ?? '')];
-  const gap = after === undefined ? [] : new Array<number>(8 - head.length - tail.length).fill(0);
-  return [...head, ...gap, ...tail].flatMap((group) => [group >> 8, group & 0xff]);
-};
-
-/** Text of an address of 4 or 16 bytes as it stands in a certificate. */
+/** Formats an IP address of 4 or 16 bytes. */
 export const addressText = (bytes: Uint8Array): string => {
   if (bytes.length === 4) return bytes.join('.');
   const groups = Buffer.from(bytes).toString('hex').match(/.{4}/g) ?? [];
   return new SocketAddress({ address: groups.join(':'), family: 'ipv6' }).address;
 };
 
-/** @throws CodedError `config_invalid` when the text is neither a DNS name nor an address */
 const hostFrom = (text: string): Host => {
   const version = text.includes('%') ? 0 : isIP(text);
   if (version !== 0) {
-    const bytes = Uint8Array.from(version === 4 ? ipv4Bytes(text) : ipv6Bytes(text));
+    // ipaddr.js would read ::1.2.3.4 as ::ffff:1.2.3.4; the URL parser converts it to hexadecimal.
+    const normalized = version === 4 ? text : new URL(`https://[${text}]`).hostname.slice(1, -1);
+    const bytes = Uint8Array.from(ipaddr.parse(normalized).toByteArray());
     return { kind: 'ip', text: addressText(bytes), bytes };
   }
   const name = text.toLowerCase();
-  if (name.includes('*')) return refuse(text, 'wildcards are not issued');
+  if (name.includes('*')) return refuse(text, 'wildcards are not supported');
   if (!dnsName.test(name)) return refuse(text, 'it is neither a DNS name nor an IP address');
   if (/(?:^|\.)(?:[0-9]+|0x[0-9a-f]*)$/.test(name)) {
     return refuse(text, 'a name that ends in a number is read as an IP address');
@@ -65,14 +47,14 @@ const hostFrom = (text: string): Host => {
 };
 
 /**
- * The hosts of a certificate, duplicates dropped, in the order given.
+ * Parses hosts and removes duplicates, preserving their order.
  *
- * @throws CodedError `config_invalid` when there is none, there are too many or one is malformed
+ * @throws CodedError `config_invalid` if one is malformed, or there are none or too many
  */
 export const hostsFrom = (texts: readonly string[]): readonly Host[] => {
   const hosts = new Map(texts.map(hostFrom).map((host) => [host.text, host]));
   if (hosts.size > 0 && hosts.size <= hostsMax) return [...hosts.values()];
-  throw new CodedError('config_invalid', `a certificate names 1 to ${hostsMax} hosts`, {
-    hint: 'give each DNS name and IP address that others reach this machine by',
+  throw new CodedError('config_invalid', `a certificate requires 1 to ${hostsMax} hosts`, {
+    hint: 'list each DNS name and IP address used to reach this machine',
   });
 };

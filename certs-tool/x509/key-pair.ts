@@ -1,5 +1,5 @@
-// Keys: ECDSA on P-256, made by node:crypto, nothing else is issued for. A key's identity is the
-// SHA-256 of its public half; that is what a cluster's configuration pins.
+// ECDSA P-256 keys, the only supported key type, and their identifiers. The cluster configuration
+// pins the public key of each node by its SHA-256 hash.
 import {
   createHash,
   createPrivateKey,
@@ -12,33 +12,31 @@ import { CodedError } from '#errors.ts';
 import { bitString, type DerValue, objectIdentifier, sequence } from './der.ts';
 import { oidEcPublicKey, oidPrime256v1 } from './oid.ts';
 
-/** A new private key as PKCS#8 PEM and its public half. */
+/** `key` is the private key as PKCS#8 PEM. */
 export interface KeyPair {
   readonly key: string;
   readonly publicKey: KeyObject;
 }
 
-/** A new P-256 key. */
 export const newKeyPair = (): KeyPair => {
   const { privateKey, publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   return { key: privateKey.export({ type: 'pkcs8', format: 'pem' }).toString(), publicKey };
 };
 
-/** Whether a key (public or private) is ECDSA on P-256. */
 export const isP256 = (key: KeyObject): boolean =>
   key.asymmetricKeyType === 'ec' && key.asymmetricKeyDetails?.namedCurve === 'prime256v1';
 
 const p256 = (key: KeyObject): KeyObject => {
   if (isP256(key)) return key;
-  throw new CodedError('certificate_invalid', 'a key is not ECDSA on P-256', {
-    hint: 'make one with `stockade-certs csr`, or let the program make it',
+  throw new CodedError('certificate_invalid', 'the key is not an ECDSA P-256 key', {
+    hint: 'generate a key with `stockade-certs csr`',
   });
 };
 
 /**
- * The public key in a PEM text (SPKI, or the public half of a private key).
+ * Parses an SPKI public key, or derives it from a private key.
  *
- * @throws CodedError `certificate_invalid` when it cannot be read or is of another kind
+ * @throws CodedError `certificate_invalid` if the key is malformed or not P-256
  */
 export const publicKeyFrom = (pem: string): KeyObject => {
   let key: KeyObject;
@@ -51,9 +49,9 @@ export const publicKeyFrom = (pem: string): KeyObject => {
 };
 
 /**
- * The private key in a PEM text (PKCS#8, not encrypted).
+ * Parses an unencrypted PKCS#8 private key.
  *
- * @throws CodedError `certificate_invalid` when it cannot be read or is of another kind
+ * @throws CodedError `certificate_invalid` if the key is malformed or not P-256
  */
 export const privateKeyFrom = (pem: string): KeyObject => {
   let key: KeyObject;
@@ -62,13 +60,13 @@ export const privateKeyFrom = (pem: string): KeyObject => {
   } catch (cause) {
     throw new CodedError('certificate_invalid', 'a private key cannot be read', {
       cause,
-      hint: 'it must be one PKCS#8 PEM that is not encrypted',
+      hint: 'use an unencrypted PKCS#8 PEM file',
     });
   }
   return p256(key);
 };
 
-/** The uncompressed point, 65 bytes: what subjectPublicKey holds. */
+/** The uncompressed curve point (65 bytes). */
 const pointOf = (publicKey: KeyObject): Buffer => {
   const { x = '', y = '' } = publicKey.export({ format: 'jwk' });
   return Buffer.concat([
@@ -78,26 +76,23 @@ const pointOf = (publicKey: KeyObject): Buffer => {
   ]);
 };
 
-/** SubjectPublicKeyInfo (RFC 5480 2), rebuilt from the point so that no byte is another's. */
+/** SubjectPublicKeyInfo (RFC 5480 2), rebuilt from the point so that no untrusted DER is copied. */
 export const publicKeyInfo = (publicKey: KeyObject): DerValue =>
   sequence(
     sequence(objectIdentifier(oidEcPublicKey), objectIdentifier(oidPrime256v1)),
     bitString(pointOf(publicKey)),
   );
 
-/** Key identifier of 20 bytes: the left of the SHA-256 of the point (RFC 7093 2, method 1). */
+/** The key identifier: the first 20 bytes of the point's SHA-256 (RFC 7093 2, method 1). */
 export const keyIdOf = (publicKey: KeyObject): Buffer =>
   createHash('sha256').update(pointOf(publicKey)).digest().subarray(0, 20);
 
-/** SHA-256 of the key's SPKI in DER, 64 lower-case hexadecimal digits. */
+/** The key pin: the SHA-256 of the DER-encoded SPKI, in lowercase hexadecimal. */
 export const publicKeyPinOf = (publicKey: KeyObject): string =>
   createHash('sha256')
     .update(publicKey.export({ type: 'spki', format: 'der' }))
     .digest('hex');
 
-/**
- * The pin of the key in a certificate: SHA-256 of its SPKI in DER, 64 lower-case hexadecimal
- * digits. Of several certificates in the text, the first counts.
- */
+/** The key pin of the first certificate in a PEM text. */
 export const keyPinOf = (certificatePem: string): string =>
   publicKeyPinOf(new X509Certificate(certificatePem).publicKey);

@@ -1,46 +1,32 @@
-// The bounds of what is issued: lifetimes, their spread, the back-dating of a certificate's
-// start.
+// Certificate lifetimes.
 import { CodedError } from '#errors.ts';
 
-/** Milliseconds of a day. */
 export const dayMs = 24 * 60 * 60 * 1000;
 
-/**
- * A certificate is valid from a little before it was made: clocks of other machines run behind.
- */
+/** Validity starts slightly in the past, to tolerate clock skew. */
 export const backdateMs = 5 * 60 * 1000;
 
-/** Where randomness comes from; node:crypto's randomBytes unless a test needs the same twice. */
 export type RandomBytes = (size: number) => Uint8Array;
 
-/** How long a kind of certificate lives: days by default and at most, and the spread around it. */
+/** The default and maximum lifetime of a type of certificate. */
 export interface Lifetime {
   readonly days: number;
   readonly daysMax: number;
-  /**
-   * Share of the lifetime by which the end moves at random, so that a fleet does not expire at
-   * once.
-   */
-  readonly spread: number;
+  /** Random variation as a fraction of the lifetime, so certificates do not expire together. */
+  readonly jitter: number;
 }
 
-/** CAs: rotated long before, in stages. */
-export const authorityLifetime: Lifetime = { days: 5 * 365, daysMax: 10 * 365, spread: 0 };
-/** Nodes: a year, so that renewing stays a habit that works. */
-export const nodeLifetime: Lifetime = { days: 365, daysMax: 825, spread: 0.1 };
-/** HTTPS servers: as nodes. */
-export const httpsLifetime: Lifetime = { days: 365, daysMax: 825, spread: 0.1 };
-/**
- * Users' certificates are short: they can be revoked, but need not be when they end by
- * themselves.
- */
-export const userLifetime: Lifetime = { days: 30, daysMax: 90, spread: 0 };
+export const authorityLifetime: Lifetime = { days: 5 * 365, daysMax: 10 * 365, jitter: 0 };
+export const nodeLifetime: Lifetime = { days: 365, daysMax: 825, jitter: 0.1 };
+export const httpsLifetime: Lifetime = { days: 365, daysMax: 825, jitter: 0.1 };
+/** A short lifetime limits the damage of a leaked key that is never revoked. */
+export const userLifetime: Lifetime = { days: 30, daysMax: 90, jitter: 0 };
 
 /**
- * How long a certificate lives, in milliseconds after now.
+ * Returns a lifetime in milliseconds, with jitter applied.
  *
- * @param days what was asked for; fractions are for tests of expiry
- * @throws CodedError `config_invalid` when it is not above 0 and at most the kind's bound
+ * @param days the requested lifetime, possibly fractional; undefined selects the default
+ * @throws CodedError `config_invalid` if it is out of range
  */
 export const lifetimeMs = (
   lifetime: Lifetime,
@@ -49,10 +35,10 @@ export const lifetimeMs = (
 ): number => {
   const asked = days ?? lifetime.days;
   if (!(asked > 0 && asked <= lifetime.daysMax)) {
-    throw new CodedError('config_invalid', `a lifetime of ${asked} days is out of bounds`, {
-      hint: `ask for more than 0 and at most ${lifetime.daysMax} days`,
+    throw new CodedError('config_invalid', `a lifetime of ${asked} days is out of range`, {
+      hint: `use more than 0 and at most ${lifetime.daysMax} days`,
     });
   }
   const share = Buffer.from(randomBytes(4)).readUInt32BE(0) / 0xffff_ffff;
-  return asked * dayMs * (1 + lifetime.spread * (2 * share - 1));
+  return asked * dayMs * (1 + lifetime.jitter * (2 * share - 1));
 };

@@ -55,7 +55,7 @@ async function* readChunks(path: string, files: FileSystem): AsyncGenerator<Buff
   }
 }
 
-/** The directory must exist: creating it could put backups on the wrong disk if a mount storeError. */
+/** The directory must exist: after a failed mount, creating it would use the wrong disk. */
 export const openDirectoryStore = (directory: string, files: FileSystem): BackupStore => {
   const inDirectory = <Value>(work: () => Value): Value => {
     try {

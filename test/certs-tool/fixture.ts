@@ -1,4 +1,4 @@
-// A cluster's two CAs and names to issue for, made once for a test file.
+// Shared test CAs, temporary directories, and openssl as an independent verifier.
 
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -15,41 +15,34 @@ export const otherCluster = clusterIdFrom('fedcba9876543210fedcba9876543210');
 export const n1 = nodeNameFrom('n1');
 export const ada = userNameFrom('ada');
 
-/** A moment well inside the life of what the machine's clock would make, too. */
 export const now = new Date('2026-06-01T12:00:00.789Z');
 
-/** The same bytes on every run: 0x80 everywhere is just above the middle of a spread. */
+/** Deterministic bytes that select a jitter just above zero. */
 export const evenBytes = (size: number): Uint8Array => new Uint8Array(size).fill(0x80);
 
 export const peerCa = createAuthority({ kind: 'peer', cluster, now });
 export const clientCa = createAuthority({ kind: 'client', cluster, now });
 
-// A folder of a test's own, removed when the test ends.
-
-/** Path of a new empty folder, 0700. */
-export const temporaryFolder = (context: TestContext): string => {
+/** Creates a private directory that is removed after the test. */
+export const temporaryDirectory = (context: TestContext): string => {
   const path = mkdtempSync(join(tmpdir(), 'stockade-certs-'));
   context.after(() => rmSync(path, { recursive: true, force: true }));
   return path;
 };
 
-// The openssl command line, a second opinion that shares no code with this project. Tests that need
-// it are skipped, and say so, on a machine without it.
-
 const command = 'openssl';
 
-/** What a run of openssl said. */
 export interface Answer {
   readonly status: number | null;
   readonly text: string;
 }
 
-/** Runs openssl; standard output and standard error come back as one text. */
+/** Runs openssl and returns stdout and stderr combined. */
 export const openssl = (...words: readonly string[]): Answer => {
   const { status, stdout, stderr } = spawnSync(command, words, { encoding: 'utf8' });
   return { status, text: `${stdout}${stderr}` };
 };
 
-/** For a test's `skip`: false when openssl is there, else the reason. */
+/** The `skip` option for tests that require openssl. */
 export const withoutOpenssl =
   openssl('version').status === 0 ? false : 'no openssl command on this machine';

@@ -1,25 +1,22 @@
-// Runs the program in this process on real files in a folder of the test's own, with a clock
-// that the test sets and randomness that is the same on every run.
+// Runs the program in-process in a temporary directory, with a settable clock and deterministic
+// randomness.
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import type { TestContext } from 'node:test';
-import type { Machine } from '#certs-tool/commands/command.ts';
 import { runProgram } from '#certs-tool/program.ts';
-import { diskFiles } from '#certs-tool/system.ts';
-import { temporaryFolder } from './fixture.ts';
+import { diskFiles, type Machine } from '#certs-tool/system.ts';
+import { temporaryDirectory } from './fixture.ts';
 
-/** What a run printed and how it ended. */
 export interface Run {
   readonly exit: number;
   readonly out: readonly string[];
   readonly err: readonly string[];
 }
 
-/** A place to run the program in; the process's working folder is its folder. */
-export interface Place {
+export interface Workspace {
   readonly run: (...words: readonly string[]) => Run;
-  /** Runs what must succeed and gives its JSON. */
+  /** Runs a command that must succeed and returns its JSON output. */
   readonly json: (...words: readonly string[]) => unknown;
   readonly machine: Machine;
   now: Date;
@@ -34,16 +31,16 @@ const countingBytes = (): Machine['randomBytes'] => {
   };
 };
 
-/** One at a time in a process, since the working folder is the process's. */
-export const placeFor = (context: TestContext): Place => {
+/** Changes the working directory, so tests that use it cannot run concurrently. */
+export const createWorkspace = (context: TestContext): Workspace => {
   const before = process.cwd();
-  process.chdir(temporaryFolder(context));
+  process.chdir(temporaryDirectory(context));
   context.after(() => process.chdir(before));
   const machine: Machine = {
     files: diskFiles,
-    now: () => place.now,
+    now: () => workspace.now,
     randomBytes: countingBytes(),
-    standardInput: () => place.standardInput,
+    standardInput: () => workspace.standardInput,
     isAlive: (pid) => pid === 4711,
     pid: 42,
   };
@@ -57,7 +54,7 @@ export const placeFor = (context: TestContext): Place => {
     });
     return { exit, out, err };
   };
-  const place: Place = {
+  const workspace: Workspace = {
     run,
     json: (...words) => {
       const { exit, out, err } = run(...words, '--json');
@@ -68,32 +65,30 @@ export const placeFor = (context: TestContext): Place => {
     now: new Date('2026-06-01T12:00:00Z'),
     standardInput: '',
   };
-  return place;
+  return workspace;
 };
 
-/** Text of a file in the working folder. */
 export const text = (path: string): string => readFileSync(path, 'utf8');
-/** The cluster of settled places. */
 export const cluster = '0123456789abcdef0123456789abcdef';
 
-/** A place with an authority and node n1 in certs/n1. */
-export const settled = (context: TestContext): Place => {
-  const place = placeFor(context);
-  assert.equal(place.run('ca', 'new', '--cluster', cluster).exit, 0);
-  assert.equal(place.run('node', 'n1', '--host', 'n1.lan').exit, 0);
-  return place;
+/** A workspace with both CAs and a certificate for node n1 in certs/n1. */
+export const workspaceWithNode = (context: TestContext): Workspace => {
+  const workspace = createWorkspace(context);
+  assert.equal(workspace.run('ca', 'new', '--cluster', cluster).exit, 0);
+  assert.equal(workspace.run('node', 'n1', '--host', 'n1.lan').exit, 0);
+  return workspace;
 };
 
-/** Exit status, code and reason of what must fail. */
-export const failure = (place: Place, ...words: readonly string[]) => {
-  const { exit, err } = place.run(...words, '--json');
+/** Runs a command that must fail and returns its exit code and error. */
+export const failure = (workspace: Workspace, ...words: readonly string[]) => {
+  const { exit, err } = workspace.run(...words, '--json');
   const { error }: { error?: { code: string; why: string } } = JSON.parse(err.join('\n'));
   return { exit, code: error?.code, why: error?.why ?? '' };
 };
 
-/** Codes of the problems that verify finds in a folder. */
-export const problemsIn = (place: Place, folder: string): string[] => {
-  const { exit, out } = place.run('verify', folder, '--json');
+/** The problem codes that `verify` reports for a directory. */
+export const problemsIn = (workspace: Workspace, directory: string): string[] => {
+  const { exit, out } = workspace.run('verify', directory, '--json');
   const findings: { problems: { code: string }[] }[] = JSON.parse(out.join('\n'));
   const codes = findings.flatMap(({ problems }) => problems.map(({ code }) => code));
   assert.equal(exit, codes.length === 0 ? 0 : 1);

@@ -1,13 +1,13 @@
-// Scripts of commands with everything they print, in scripts/. `$` runs a command, `@` sets the
-// clock; `!` marks standard error, `=` an exit status other than 0. What depends on fresh keys is
-// masked. With STOCKADE_WRITE_SCRIPTS=1 the files are written anew: read the difference then.
+// Golden transcripts in scripts/. `$` runs a command, `@` sets the clock, `!` marks stderr and `=`
+// a nonzero exit code. Key-dependent values are masked. Set STOCKADE_WRITE_SCRIPTS=1 to regenerate
+// the files, then review the diff.
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { type Place, placeFor } from './program-run.ts';
+import { createWorkspace, type Workspace } from './program-run.ts';
 
-const folder = join(import.meta.dirname, 'scripts');
+const directory = join(import.meta.dirname, 'scripts');
 const program = '$ stockade-certs';
 
 const masked = (line: string): string =>
@@ -16,31 +16,30 @@ const masked = (line: string): string =>
 const marked = (mark: string, lines: readonly string[]): string[] =>
   lines.map((line) => masked(`${mark}${line}`).trimEnd());
 
-const played = (line: string, place: Place): string[] => {
-  if (line.startsWith('@ ')) place.now = new Date(line.slice(2));
+const played = (line: string, workspace: Workspace): string[] => {
+  if (line.startsWith('@ ')) workspace.now = new Date(line.slice(2));
   if (!line.startsWith(program)) return [line];
   const words = line.slice(program.length).split(' ').filter(Boolean);
-  const { exit, out, err } = place.run(...words);
+  const { exit, out, err } = workspace.run(...words);
   const end = exit === 0 ? [] : [`= ${exit}`];
   return [line, ...marked('', out), ...marked('! ', err), ...end];
 };
 
-/** The lines of a script that are not output. */
 const steps = (text: string): string[] =>
   text.split('\n').filter((line) => /^(#|@ |\$ )/.test(line));
 
-/** Threats that a script plays through. */
+/** The threats that each transcript covers. */
 const threats: Readonly<Record<string, string>> = {
   'rotation.txt': 'ROLL-02 ROLL-03 ',
 };
 
-for (const name of readdirSync(folder)) {
-  test(`${threats[name] ?? ''}every command in scripts/${name} prints what the script says`, (context) => {
-    const path = join(folder, name);
+for (const name of readdirSync(directory)) {
+  test(`${threats[name] ?? ''}the output matches scripts/${name}`, (context) => {
+    const path = join(directory, name);
     const script = readFileSync(path, 'utf8');
-    const place = placeFor(context);
+    const workspace = createWorkspace(context);
     const transcript = `${steps(script)
-      .flatMap((line) => played(line, place))
+      .flatMap((line) => played(line, workspace))
       .join('\n')}\n`;
     const { STOCKADE_WRITE_SCRIPTS: write } = process.env;
     if (write === '1') writeFileSync(path, transcript);
@@ -48,21 +47,21 @@ for (const name of readdirSync(folder)) {
   });
 }
 
-/** The console blocks of a page are one script: prompts and output, without marks. */
-const pagePlayed = (page: string, place: Place): string =>
+/** Runs the console blocks of a page as one session and fills in their output. */
+const pagePlayed = (page: string, workspace: Workspace): string =>
   page.replace(/```console\n([^`]*(?:`[^`]+`[^`]*)*)```/g, (_, block: string) => {
     const lines = block.split('\n').filter((line) => line.startsWith('$ '));
     const shown = lines.flatMap((line) => {
-      const { out, err } = place.run(...line.slice(program.length).split(' ').filter(Boolean));
+      const { out, err } = workspace.run(...line.slice(program.length).split(' ').filter(Boolean));
       return [line, ...out, ...err];
     });
     return `\`\`\`console\n${shown.join('\n')}\n\`\`\``;
   });
 
-test('every command in docs/CERTIFICATES.md prints what the page says', (context) => {
+test('the output matches the examples in docs/CERTIFICATES.md', (context) => {
   const path = join(import.meta.dirname, '..', '..', 'docs', 'CERTIFICATES.md');
   const page = readFileSync(path, 'utf8');
-  const again = pagePlayed(page, placeFor(context));
+  const again = pagePlayed(page, createWorkspace(context));
   const { STOCKADE_WRITE_SCRIPTS: write } = process.env;
   if (write === '1') writeFileSync(path, again);
   assert.ok(page.split('$ stockade-certs').length > 10);

@@ -1,4 +1,4 @@
-// Real files, real modes, real links: what is created, what is refused, what is left behind.
+// File creation, permissions and symbolic links on a real file system.
 import assert from 'node:assert/strict';
 import {
   chmodSync,
@@ -13,22 +13,21 @@ import {
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { diskFiles, publicMode, secretMode } from '#certs-tool/system.ts';
-import { temporaryFolder } from './fixture.ts';
+import { temporaryDirectory } from './fixture.ts';
 
 const modeOf = (path: string): number => lstatSync(path).mode & 0o777;
 
-/** A name that nothing has yet, in a folder of the test's own. */
-const freshPath = (context: TestContext): string => join(temporaryFolder(context), 'file');
+const freshPath = (context: TestContext): string => join(temporaryDirectory(context), 'file');
 
 for (const mask of [0o000, 0o022, 0o077, 0o777]) {
-  test(`PERM-05 under umask ${mask.toString(8)} keys are 0600, certificates 0644, folders 0700`, (context) => {
-    const folder = temporaryFolder(context);
+  test(`PERM-05 under umask ${mask.toString(8)} keys are 0600, certificates 0644, directories 0700`, (context) => {
+    const directory = temporaryDirectory(context);
     const before = process.umask(mask);
     context.after(() => process.umask(before));
-    const inner = join(folder, 'inner');
-    // A umask of 0777 takes away the owner's own rights on a new folder; 0700 is what is asked for.
+    const inner = join(directory, 'inner');
+    // A umask of 0777 removes even the owner's permissions from a new directory.
     if (mask === 0o777) mkdirSync(inner);
-    else diskFiles.makeFolder(inner);
+    else diskFiles.makeDirectory(inner);
     if (mask === 0o777) chmodSync(inner, 0o700);
     const [key, crt, log] = ['a.key', 'a.crt', 'a.jsonl'].map((name) => join(inner, name));
     assert.ok(key !== undefined && crt !== undefined && log !== undefined);
@@ -45,36 +44,36 @@ for (const mask of [0o000, 0o022, 0o077, 0o777]) {
   });
 }
 
-test('a file that exists is not overwritten, and nothing else of the set is created', (context) => {
-  const folder = temporaryFolder(context);
-  const [one, two] = [join(folder, 'one'), join(folder, 'two')];
+test('if one file of a set exists, none is written', (context) => {
+  const directory = temporaryDirectory(context);
+  const [one, two] = [join(directory, 'one'), join(directory, 'two')];
   writeFileSync(two, 'mine');
   const set = [one, two].map((path) => ({ path, text: 'new', mode: secretMode }));
   assert.throws(() => diskFiles.createAll(set), { code: 'already_exists' });
   assert.equal(readFileSync(two, 'utf8'), 'mine');
-  assert.deepEqual(readdirSync(folder), ['two']);
+  assert.deepEqual(readdirSync(directory), ['two']);
 });
 
-test('a file that appears between the look and the creation is not overwritten', (context) => {
+test('a file that appears after the existence check is not overwritten', (context) => {
   const path = freshPath(context);
   const twice = ['first', 'second'].map((text) => ({ path, text, mode: secretMode }));
   assert.throws(() => diskFiles.createAll(twice), { code: 'already_exists' });
 });
 
 test('when a later file of a set fails the earlier ones are removed', (context) => {
-  const folder = temporaryFolder(context);
-  const set = [join(folder, 'one'), join(folder, 'missing', 'two')].map((path) => ({
+  const directory = temporaryDirectory(context);
+  const set = [join(directory, 'one'), join(directory, 'missing', 'two')].map((path) => ({
     path,
     text: 'new',
     mode: secretMode,
   }));
   assert.throws(() => diskFiles.createAll(set), { code: 'storage_failed' });
-  assert.deepEqual(readdirSync(folder), []);
+  assert.deepEqual(readdirSync(directory), []);
 });
 
-test('PERM-03 a link in the place of a key is refused, whether or not it leads anywhere', (context) => {
-  const folder = temporaryFolder(context);
-  const [link, target] = [join(folder, 'node.key'), join(folder, 'target')];
+test('PERM-03 a symbolic link at a key path is rejected, even if it dangles', (context) => {
+  const directory = temporaryDirectory(context);
+  const [link, target] = [join(directory, 'node.key'), join(directory, 'target')];
   symlinkSync(target, link);
   const create = () => diskFiles.createAll([{ path: link, text: 'secret', mode: secretMode }]);
   assert.throws(create, { code: 'already_exists' });
@@ -85,17 +84,17 @@ test('PERM-03 a link in the place of a key is refused, whether or not it leads a
   assert.equal(readFileSync(target, 'utf8'), 'theirs');
 });
 
-test('replacing puts a file in the place of a link and leaves its target alone', (context) => {
-  const folder = temporaryFolder(context);
-  const [link, target] = [join(folder, 'node.crt'), join(folder, 'target')];
+test('replacing a symbolic link does not modify its target', (context) => {
+  const directory = temporaryDirectory(context);
+  const [link, target] = [join(directory, 'node.crt'), join(directory, 'target')];
   writeFileSync(target, 'theirs');
   symlinkSync(target, link);
-  // A leftover of a run that was killed is no obstacle, and no way to write elsewhere.
+  // A leftover temporary file must neither block nor redirect the write.
   symlinkSync(target, `${link}.new`);
   diskFiles.replace({ path: link, text: 'new', mode: publicMode });
   assert.ok(lstatSync(link).isFile());
   assert.equal(readFileSync(target, 'utf8'), 'theirs');
-  assert.deepEqual(readdirSync(folder), ['node.crt', 'target']);
+  assert.deepEqual(readdirSync(directory), ['node.crt', 'target']);
 });
 
 test('PERM-01 a secret that others can read, or that is a link, is refused', (context) => {
@@ -111,19 +110,21 @@ test('PERM-01 a secret that others can read, or that is a link, is refused', (co
   assert.throws(() => diskFiles.readSecret(`${path}.link`), { code: 'storage_failed' });
 });
 
-test('PERM-04 a folder that others can write to, or that is a link, is refused', (context) => {
-  const folder = temporaryFolder(context);
-  const inner = join(folder, 'inner');
-  diskFiles.makeFolder(inner);
-  symlinkSync(inner, join(folder, 'link'));
-  assert.throws(() => diskFiles.makeFolder(join(folder, 'link')), { code: 'file_permissions' });
+test('PERM-04 a directory that others can write to, or that is a link, is refused', (context) => {
+  const directory = temporaryDirectory(context);
+  const inner = join(directory, 'inner');
+  diskFiles.makeDirectory(inner);
+  symlinkSync(inner, join(directory, 'link'));
+  assert.throws(() => diskFiles.makeDirectory(join(directory, 'link')), {
+    code: 'file_permissions',
+  });
   for (const mode of [0o770, 0o702, 0o777]) {
     chmodSync(inner, mode);
-    assert.throws(() => diskFiles.makeFolder(inner), { code: 'file_permissions' });
+    assert.throws(() => diskFiles.makeDirectory(inner), { code: 'file_permissions' });
   }
 });
 
-test('a folder, a file beyond the bound and a missing file are no text', (context) => {
+test('reading a directory, an oversized file or a missing file fails', (context) => {
   const path = freshPath(context);
   writeFileSync(path, 'x'.repeat(11));
   assert.equal(diskFiles.readText(path, 11).length, 11);

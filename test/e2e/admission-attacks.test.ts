@@ -9,8 +9,8 @@ import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
 import { leafName, signed as signedDer } from '#certs-tool/x509/certificate.ts';
 import {
   type DerValue,
+  encodePem,
   objectIdentifier,
-  pemOf,
   sequence,
   setOf,
   smallInteger,
@@ -190,7 +190,7 @@ const forge = (key: string, commonName: string, extensions: readonly DerValue[])
     publicKeyInfo(createPublicKey(privateKey)),
     tagged(0, sequence(objectIdentifier(oidExtensionRequest), setOf(sequence(...extensions)))),
   );
-  return pemOf('CERTIFICATE REQUEST', signedDer(info, privateKey));
+  return encodePem('CERTIFICATE REQUEST', signedDer(info, privateKey));
 };
 
 test('hostile signing requests are refused by the signer, with nothing committed', async (t) => {

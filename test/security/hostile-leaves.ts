@@ -4,7 +4,7 @@ import { createAuthority } from '#certs-tool/pki/authority.ts';
 import {
   bitString,
   type DerValue,
-  derOf,
+  encodeDer,
   objectIdentifier,
   octetString,
   sequence,
@@ -44,7 +44,7 @@ export const userBase: Base = { authority: clientCa, kind: 'user', purposes: [oi
 const keyUsage = (bits: number, unused: number): DerValue =>
   sequence(
     objectIdentifier(oidKeyUsage),
-    octetString(derOf(bitString(Uint8Array.of(bits), unused))),
+    octetString(encodeDer(bitString(Uint8Array.of(bits), unused))),
   );
 
 export const issue = (base: Base, changes: Changes = {}): Leaf =>

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
 import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
-import { certificateFrom } from '#certs-tool/x509/certificate.ts';
+import { parseCertificate } from '#certs-tool/x509/certificate.ts';
 import type { DeniedRecord } from '#command/member.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { canonicalSerial, denialOf, marksOf } from '#tls/deny-list.ts';
@@ -22,9 +22,9 @@ const denial = (what: Partial<DeniedRecord>): readonly DeniedRecord[] => [
 ];
 
 test('REV-01 a certificate is known by its serial number and by the key that signed it', () => {
-  const view = certificateFrom(certificate);
+  const view = parseCertificate(certificate);
   assert.equal(marks.serial, view.serial.toUpperCase());
-  assert.equal(marks.issuer, certificateFrom(authority.certificate).extensions.keyId);
+  assert.equal(marks.issuer, parseCertificate(authority.certificate).extensions.keyId);
   assert.ok(denialOf(denial({ serial: marks.serial }), marks));
   assert.ok(denialOf(denial({ ...marks }), marks));
   assert.equal(denialOf(denial({ serial: marks.serial, issuer: '00' }), marks), undefined);

@@ -10,19 +10,19 @@ import {
 } from 'node:crypto';
 import { type Authority, createAuthority } from '#certs-tool/pki/authority.ts';
 import {
-  certificateFrom,
   leafName,
+  parseCertificate,
   signatureAlgorithm,
   signed,
 } from '#certs-tool/x509/certificate.ts';
 import {
   copyOf,
   type DerValue,
-  derFrom,
-  derOf,
+  encodeDer,
+  encodePem,
   objectIdentifier,
   octetString,
-  pemOf,
+  parseDer,
   sequence,
   smallInteger,
   tagged,
@@ -78,7 +78,9 @@ export const uriOf = (name: string, kind = 'node', filterByCluster: string = clu
 export const urisOf = (...uris: readonly string[]): DerValue =>
   sequence(
     objectIdentifier(oidSubjectAltName),
-    octetString(derOf(sequence(...uris.map((uri) => taggedBytes(6, Buffer.from(uri, 'latin1')))))),
+    octetString(
+      encodeDer(sequence(...uris.map((uri) => taggedBytes(6, Buffer.from(uri, 'latin1'))))),
+    ),
   );
 
 /** Names of a certificate: this URI and the loopback address. */
@@ -99,14 +101,14 @@ export const issueHostile = (changes: Changes = {}): Leaf => {
     tagged(0, smallInteger(2)),
     unsignedInteger(changes.serial ?? Uint8Array.of(0x41, ...randomBytes(15))),
     signatureAlgorithm(),
-    copyOf(certificateFrom(authority.certificate).subject.node),
+    copyOf(parseCertificate(authority.certificate).subject.node),
     sequence(time(changes.notBefore ?? daysFromNow(-1)), time(changes.notAfter ?? daysFromNow(1))),
     leafName(changes.subject ?? 'n2'),
-    copyOf(derFrom(publicKey.export({ type: 'spki', format: 'der' }))),
+    copyOf(parseDer(publicKey.export({ type: 'spki', format: 'der' }))),
     extensionsUnder(3, extensions),
   );
   return {
-    certificate: pemOf('CERTIFICATE', signed(toBeSigned, createPrivateKey(authority.key))),
+    certificate: encodePem('CERTIFICATE', signed(toBeSigned, createPrivateKey(authority.key))),
     key: privateKey.export({ type: 'pkcs8', format: 'pem' }).toString(),
   };
 };

@@ -8,7 +8,7 @@ import { createAuthority } from '#certs-tool/pki/authority.ts';
 import {
   bitString,
   type DerValue,
-  derOf,
+  encodeDer,
   objectIdentifier,
   octetString,
   sequence,
@@ -40,7 +40,7 @@ const ofLeaf = issueHostile({ authority: leaf, subject: 'n3' });
 const keyUsageOf = (bits: number, unused: number): DerValue =>
   sequence(
     objectIdentifier(oidKeyUsage),
-    octetString(derOf(bitString(Uint8Array.of(bits), unused))),
+    octetString(encodeDer(bitString(Uint8Array.of(bits), unused))),
   );
 /** keyEncipherment alone; digitalSignature with keyCertSign (RFC 5280, 4.2.1.3). */
 const enciphers = keyUsageOf(0b0010_0000, 5);

@@ -2,7 +2,7 @@
 // they come, and ends when all are members or the time is up. It holds the CA's key; the node asks
 // it over the node's own socket.
 import { randomBytes } from 'node:crypto';
-import type { AuthorityFolder } from '#certs-tool/ca/directory.ts';
+import type { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { say } from '#cli/progress.ts';
 import type { StopRequest } from '#cli/stop-request.ts';
 import { grantKeyFrom } from '#cluster/grant-key.ts';
@@ -31,7 +31,7 @@ const lookEveryMs = 300;
 export interface Admittance {
   /** The data folder of the node of this machine. */
   readonly data: string;
-  readonly authority: AuthorityFolder;
+  readonly authority: AuthorityDirectory;
   readonly names: readonly NodeName[];
   /** Hosts that the operator named for their certificates. */
   readonly hosts: readonly string[];
@@ -80,7 +80,7 @@ const isThere = ({ role, up }: AdminMember): boolean => up && role !== 'learner'
 
 const requireSameCluster = async (
   client: AdminClient,
-  authority: AuthorityFolder,
+  authority: AuthorityDirectory,
 ): Promise<void> => {
   const { cluster } = await client.ask(adminStatus, undefined);
   if (cluster === authority.cluster) return;

@@ -1,21 +1,21 @@
 // The authority folder as `init` and `admit` use it: this is the process that holds the CA's key;
 // no server ever opens it.
+
 import { randomBytes } from 'node:crypto';
 import {
-  type AuthorityFolder,
+  type AuthorityDirectory,
   certificatePath,
-  openAuthorityFolder,
+  openAuthorityDirectory,
   signingAuthority,
   stateOf,
   trustText,
 } from '#certs-tool/ca/directory.ts';
 import { issueFor } from '#certs-tool/ca/issuance.ts';
 import { stageOf } from '#certs-tool/ca/rotation.ts';
-import type { Machine } from '#certs-tool/commands/command.ts';
 import type { AuthorityKind } from '#certs-tool/pki/authority.ts';
-import { judgeRequest } from '#certs-tool/pki/csr.ts';
-import { diskFiles, readStandardInput } from '#certs-tool/system.ts';
-import { certificatesFrom } from '#certs-tool/x509/certificate.ts';
+import { validateCsr } from '#certs-tool/pki/csr.ts';
+import { diskFiles, type Machine, readStandardInput } from '#certs-tool/system.ts';
+import { parseCertificates } from '#certs-tool/x509/certificate.ts';
 import { keyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { CodedError } from '#errors.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
@@ -40,8 +40,8 @@ export const noPassphrase = (): string => {
 };
 
 /** @throws CodedError `config_invalid` when there is no authority here */
-export const openAuthority = (path: string): AuthorityFolder =>
-  openAuthorityFolder(path, authorityMachine);
+export const openAuthority = (path: string): AuthorityDirectory =>
+  openAuthorityDirectory(path, authorityMachine);
 
 /**
  * Opens both CA keys and forgets them again, so that a wrong passphrase is told before a token is
@@ -49,7 +49,7 @@ export const openAuthority = (path: string): AuthorityFolder =>
  *
  * @throws CodedError `certificate_invalid`
  */
-export const requireKeys = (folder: AuthorityFolder, passphrase = noPassphrase): void => {
+export const requireKeys = (folder: AuthorityDirectory, passphrase = noPassphrase): void => {
   for (const kind of ['peer', 'client'] as const) {
     signingAuthority(folder, kind, stateOf(folder, kind).issuing, passphrase, authorityMachine);
   }
@@ -66,7 +66,7 @@ const rotating = (kind: AuthorityKind, where = ''): CodedError =>
  *
  * @throws CodedError `config_invalid` while one of the CAs is being rotated
  */
-export const requireSettled = (folder: AuthorityFolder): void => {
+export const requireSettled = (folder: AuthorityDirectory): void => {
   for (const kind of ['peer', 'client'] as const) {
     if (stageOf(stateOf(folder, kind)) !== 'settled') {
       throw rotating(kind, ` --authority ${folder.path}`);
@@ -76,11 +76,11 @@ export const requireSettled = (folder: AuthorityFolder): void => {
 
 /** The same, by the CA certificates that came with what was signed elsewhere: two are trusted. */
 export const requireSettledTrust = (kind: AuthorityKind, trust: string): void => {
-  if (certificatesFrom(trust).length > 1) throw rotating(kind);
+  if (parseCertificates(trust).length > 1) throw rotating(kind);
 };
 
 /** What tokens pin: the public key of the peer CA that signs. */
-export const authorityPin = (folder: AuthorityFolder): string => {
+export const authorityPin = (folder: AuthorityDirectory): string => {
   const { issuing } = stateOf(folder, 'peer');
   return keyPinOf(diskFiles.readText(certificatePath(folder.path, 'peer', issuing)));
 };
@@ -97,19 +97,19 @@ const refused = (name: string, why: string): CodedError =>
  * @throws CodedError `certificate_invalid` when a request asks for more than it may
  */
 export const signNewcomer = (
-  folder: AuthorityFolder,
+  folder: AuthorityDirectory,
   wanted: Pick<SignRequest, 'name' | 'peerRequest' | 'httpsRequest' | 'keyPin'>,
   hosts: readonly string[],
   passphrase = noPassphrase,
 ): SignedCertificates => {
   const node = { kind: 'node', name: nodeNameFrom(wanted.name) } as const;
   const https = { kind: 'https', name: hosts[0] ?? '' } as const;
-  const peer = judgeRequest(wanted.peerRequest, node, folder.cluster);
+  const peer = validateCsr(wanted.peerRequest, node, folder.cluster);
   if (peer.kind === 'refused') throw refused(wanted.name, peer.why);
   if (peer.keyPin !== wanted.keyPin) {
     throw refused(wanted.name, 'it is for another key than the one that was proved');
   }
-  const api = judgeRequest(wanted.httpsRequest, https, folder.cluster);
+  const api = validateCsr(wanted.httpsRequest, https, folder.cluster);
   if (api.kind === 'refused') throw refused(wanted.name, api.why);
   const wish = { validDays: undefined, passphrase };
   const issued = issueFor(

@@ -3,7 +3,7 @@
 // elsewhere.
 
 import { join, resolve } from 'node:path';
-import { judgeRequest } from '#certs-tool/pki/csr.ts';
+import { validateCsr } from '#certs-tool/pki/csr.ts';
 import { keyPinOf } from '#certs-tool/x509/key-pair.ts';
 import type { CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
@@ -133,7 +133,7 @@ const admissionIn = (path: string): CarriedAdmission | undefined => {
 /** The key that the request asks for. @throws CodedError when it asks for more than it may */
 const requestedPin = (request: CarriedRequest): string => {
   const holder = { kind: 'node', name: nodeNameFrom(request.name) } as const;
-  const verdict = judgeRequest(request.peerRequest, holder, clusterIdFrom(request.cluster));
+  const verdict = validateCsr(request.peerRequest, holder, clusterIdFrom(request.cluster));
   if (verdict.kind === 'accepted') return verdict.keyPin;
   throw new CodedError(
     'certificate_invalid',

@@ -2,7 +2,7 @@
 // configuration, and the cluster's first entry. Nothing is there before all of it is.
 import { join } from 'node:path';
 import { trustText } from '#certs-tool/ca/directory.ts';
-import { createAuthorityFolder } from '#certs-tool/ca/generations.ts';
+import { createAuthorityDirectory } from '#certs-tool/ca/generations.ts';
 import { type IssuedFor, issueFor } from '#certs-tool/ca/issuance.ts';
 import type { Holder } from '#certs-tool/pki/holder.ts';
 import { adminName, newAdministrator } from '#cli/administrator.ts';
@@ -55,7 +55,7 @@ const fill = (folder: NodeFolder, wanted: FirstNode, effects: FolderEffects): Cl
   const { name, places, passphrase } = wanted;
   const { files, random } = effects;
   const write = textWriter(effects);
-  const authority = createAuthorityFolder(
+  const authority = createAuthorityDirectory(
     {
       path: folder.authority,
       kinds: ['peer', 'client'],

@@ -1,8 +1,8 @@
 // Makes the folder of `stockade up`: two CAs, certificates, an administrator, one configuration a
 // node. An interrupted run leaves nothing half done (whole-folder.ts).
 import { join } from 'node:path';
-import { type AuthorityFolder, signingAuthority, trustText } from '#certs-tool/ca/directory.ts';
-import { createAuthorityFolder } from '#certs-tool/ca/generations.ts';
+import { type AuthorityDirectory, signingAuthority, trustText } from '#certs-tool/ca/directory.ts';
+import { createAuthorityDirectory } from '#certs-tool/ca/generations.ts';
 import { type IssuedFor, issueFor } from '#certs-tool/ca/issuance.ts';
 import type { Holder } from '#certs-tool/pki/holder.ts';
 import { adminName, newAdministrator } from '#cli/administrator.ts';
@@ -113,9 +113,9 @@ const fill = (layout: UpLayout, options: PrepareOptions): void => {
  * The two authorities, as `stockade admit` and `stockade-certs` want them. Their keys also stand
  * under the names without a generation, which others' scripts may know.
  */
-const authorityIn = (path: string, cluster: ClusterId, write: WriteText): AuthorityFolder => {
+const authorityIn = (path: string, cluster: ClusterId, write: WriteText): AuthorityDirectory => {
   const kinds = ['peer', 'client'] as const;
-  const folder = createAuthorityFolder({ path, kinds, cluster }, authorityMachine);
+  const folder = createAuthorityDirectory({ path, kinds, cluster }, authorityMachine);
   for (const kind of kinds) {
     const { key } = signingAuthority(folder, kind, 1, noPassphrase, authorityMachine);
     write(join(path, `${kind}-ca.key`), key, authorityMode);

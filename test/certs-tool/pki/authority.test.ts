@@ -1,5 +1,4 @@
-// Every field of the profile, read back by openssl or by walking the DER, never by the code that
-// wrote it.
+// The fields of issued certificates, read back with openssl or directly from the DER.
 import assert from 'node:assert/strict';
 import { createHash, X509Certificate } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
@@ -17,7 +16,7 @@ import {
   openssl,
   otherCluster,
   peerCa,
-  temporaryFolder,
+  temporaryDirectory,
   withoutOpenssl,
 } from '#test/certs-tool/fixture.ts';
 
@@ -38,9 +37,9 @@ const https = issueHttps({
 });
 const user = issueUser({ authority: clientCa, cluster, name: ada, now, randomBytes: evenBytes });
 
-/** openssl's own reading, without the parts that are random. */
+/** openssl's description of a certificate, without the random fields. */
 const textOf = (context: TestContext, pem: string): string => {
-  const path = join(temporaryFolder(context), 'certificate.pem');
+  const path = join(temporaryDirectory(context), 'certificate.pem');
   writeFileSync(path, pem);
   const { text, status } = openssl('x509', '-in', path, '-noout', '-text');
   assert.equal(status, 0, text);
@@ -88,7 +87,7 @@ const leafExtensions = (purposes: string, names: string) => [
   'Signature Value:',
 ];
 
-/** A year and 0.4 percent of its spread: what evenBytes draws is just above the middle. */
+/** One year plus the small jitter that evenBytes selects. */
 const year = ['Not Before: Jun  1 11:55:00 2026 GMT', 'Not After : Jun  1 15:26:07 2027 GMT'];
 
 const skip = withoutOpenssl;
@@ -157,7 +156,7 @@ test("a user's certificate has every field of the profile and no other", { skip 
   );
 });
 
-test('a serial has 16 bytes, is positive and begins with 0x40 to 0x7f whatever is drawn', () => {
+test('a serial number always has 16 bytes and starts with 0x40 to 0x7f', () => {
   const byte = (value: number) => (size: number) => new Uint8Array(size).fill(value);
   for (const [drawn, first] of [
     [0x00, '40'],
@@ -188,7 +187,7 @@ test('two certificates for one holder have different serials and different keys'
   assert.notEqual(keyPinOf(one.certificate), keyPinOf(two.certificate));
 });
 
-test('the end of a node and an HTTPS certificate is spread by ten percent, of a user by none', () => {
+test('node and HTTPS lifetimes have 10% jitter, and user lifetimes have none', () => {
   const endAt = (byte: number, issue: typeof issueNode | typeof issueUser): number => {
     const randomBytes = (size: number) => new Uint8Array(size).fill(byte);
     const { certificate } =
@@ -227,7 +226,7 @@ test('the key pin is the SHA-256 of the SPKI, as node:crypto exports it', () => 
   assert.equal(keyPinOf(node.certificate), createHash('sha256').update(spki).digest('hex'));
 });
 
-test('with a public key of the holder only a certificate comes back, for that key', () => {
+test('a supplied public key is certified without generating a private key', () => {
   const publicKey = new X509Certificate(node.certificate).publicKey
     .export({ type: 'spki', format: 'pem' })
     .toString();
@@ -236,22 +235,22 @@ test('with a public key of the holder only a certificate comes back, for that ke
   assert.equal(keyPinOf(issued.certificate), keyPinOf(node.certificate));
 });
 
-test('T16 a CA of the other kind, of another cluster or out of its dates signs nothing', () => {
+test('T16 a CA cannot sign for another kind or cluster, or outside its validity period', () => {
   const hosts = ['n1'];
   const refused = { code: 'certificate_invalid' };
-  const wanted = { authority: peerCa, cluster, name: n1, hosts, now };
+  const requested = { authority: peerCa, cluster, name: n1, hosts, now };
   const later = new Date('2040-01-01T00:00:00Z');
-  assert.throws(() => issueNode({ ...wanted, authority: clientCa }), refused);
+  assert.throws(() => issueNode({ ...requested, authority: clientCa }), refused);
   assert.throws(() => issueUser({ authority: peerCa, cluster, name: ada, now }), refused);
-  assert.throws(() => issueNode({ ...wanted, cluster: otherCluster }), refused);
-  assert.throws(() => issueNode({ ...wanted, now: later }), refused);
+  assert.throws(() => issueNode({ ...requested, cluster: otherCluster }), refused);
+  assert.throws(() => issueNode({ ...requested, now: later }), refused);
   assert.throws(
-    () => issueNode({ ...wanted, authority: { ...peerCa, key: clientCa.key } }),
+    () => issueNode({ ...requested, authority: { ...peerCa, key: clientCa.key } }),
     refused,
   );
 });
 
-test('T16 a leaf signs nothing, not even with its own key', () => {
+test('T16 a leaf certificate cannot act as a CA', () => {
   const { certificate, key } = node;
   assert.throws(
     () => issueNode({ authority: { certificate, key }, cluster, name: n1, hosts: ['n1'], now }),
@@ -259,7 +258,7 @@ test('T16 a leaf signs nothing, not even with its own key', () => {
   );
 });
 
-test('a lifetime of nothing, of a fraction below it or beyond the bound is refused', () => {
+test('a zero, negative or excessive lifetime is rejected', () => {
   for (const validDays of [0, -1, Number.NaN, Number.POSITIVE_INFINITY, 91]) {
     assert.throws(() => issueUser({ authority: clientCa, cluster, name: ada, now, validDays }), {
       code: 'config_invalid',

@@ -1,12 +1,14 @@
-// Revocation lists as openssl, @peculiar/x509 and our own reader see them.
+// CRLs, verified with openssl,
+//
+// @peculiar/x509 and Stockade's parser.
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { issueUser } from '#certs-tool/pki/authority.ts';
-import { createRevocationList, revocationListFrom } from '#certs-tool/pki/crl.ts';
-import { certificateFrom } from '#certs-tool/x509/certificate.ts';
-import { pemBlocksFrom } from '#certs-tool/x509/der.ts';
+import { createRevocationList, parseCrl } from '#certs-tool/pki/crl.ts';
+import { parseCertificate } from '#certs-tool/x509/certificate.ts';
+import { parsePem } from '#certs-tool/x509/der.ts';
 import {
   ada,
   clientCa,
@@ -14,7 +16,7 @@ import {
   now,
   openssl,
   peerCa,
-  temporaryFolder,
+  temporaryDirectory,
   withoutOpenssl,
 } from '#test/certs-tool/fixture.ts';
 import 'reflect-metadata';
@@ -23,7 +25,7 @@ import * as peculiar from '@peculiar/x509';
 const users = [1, 2].map(() => issueUser({ authority: clientCa, cluster, name: ada, now }));
 const [gone, kept] = users.map(({ certificate }) => certificate);
 assert.ok(gone !== undefined && kept !== undefined);
-const { serial } = certificateFrom(gone);
+const { serial } = parseCertificate(gone);
 const list = createRevocationList({
   authority: clientCa,
   kind: 'client',
@@ -48,8 +50,8 @@ const skip = withoutOpenssl;
 test('openssl verifies a list and reads version, number, reasons and dates', {
   skip,
 }, (context) => {
-  const folder = temporaryFolder(context);
-  const [path, ca] = [join(folder, 'list.crl'), join(folder, 'ca.crt')];
+  const directory = temporaryDirectory(context);
+  const [path, ca] = [join(directory, 'list.crl'), join(directory, 'ca.crt')];
   writeFileSync(path, list);
   writeFileSync(ca, clientCa.certificate);
   const { text } = openssl('crl', '-in', path, '-CAfile', ca, '-noout', '-text');
@@ -58,7 +60,7 @@ test('openssl verifies a list and reads version, number, reasons and dates', {
   assert.match(text, /Last Update: Jun {2}1 11:55:00 2026 GMT/);
   assert.match(text, /Next Update: Jul {2}1 12:00:00 2026 GMT/);
   assert.match(text, /X509v3 CRL Number: ?\n\s+300\n/);
-  const keyId = certificateFrom(clientCa.certificate).extensions.keyId ?? '';
+  const keyId = parseCertificate(clientCa.certificate).extensions.keyId ?? '';
   const spelled = keyId.toUpperCase().match(/../g)?.join(':');
   assert.ok(text.includes(`X509v3 Authority Key Identifier: \n                ${spelled}`), text);
   const entries = text.slice(text.indexOf('Revoked Certificates:'));
@@ -72,13 +74,13 @@ test('openssl verifies a list and reads version, number, reasons and dates', {
   );
 });
 
-test('openssl -crl_check refuses what is on the list and accepts what is not', {
+test('openssl -crl_check rejects only the revoked certificate', {
   skip,
 }, (context) => {
-  const folder = temporaryFolder(context);
+  const directory = temporaryDirectory(context);
   const pathOf = (name: string, text: string): string => {
-    writeFileSync(join(folder, name), text);
-    return join(folder, name);
+    writeFileSync(join(directory, name), text);
+    return join(directory, name);
   };
   const common = [
     ...['verify', '-x509_strict', '-crl_check', '-attime', String(now.getTime() / 1000 + 60)],
@@ -106,34 +108,34 @@ test('@peculiar/x509 reads a list, verifies it and finds the serial', async () =
   );
 });
 
-test('our own reader says of a list what went into it, and who signed it', () => {
-  const [block] = pemBlocksFrom(list);
+test('the parser returns the fields of a CRL and verifies its signer', () => {
+  const [block] = parsePem(list);
   assert.ok(block !== undefined);
-  const view = revocationListFrom(block);
+  const view = parseCrl(block);
   assert.deepEqual(view.serials, [serial, 'ff01']);
   assert.equal(view.number, 300);
   assert.equal(view.nextUpdate.toISOString(), '2026-07-01T12:00:00.000Z');
-  const keyOf = (pem: string) => certificateFrom(pem).certificate.publicKey;
+  const keyOf = (pem: string) => parseCertificate(pem).certificate.publicKey;
   assert.ok(view.isSignedBy(keyOf(clientCa.certificate)));
   assert.ok(!view.isSignedBy(keyOf(peerCa.certificate)));
 });
 
-test('REV-05 a list that is cut off or changed into something else is refused', () => {
-  const [block] = pemBlocksFrom(list);
+test('REV-05 a truncated or malformed CRL is rejected', () => {
+  const [block] = parsePem(list);
   assert.ok(block !== undefined);
   for (const bytes of [block.bytes.subarray(0, -1), Buffer.alloc(0), Buffer.from('garbage')]) {
-    assert.throws(() => revocationListFrom({ label: block.label, bytes }), {
+    assert.throws(() => parseCrl({ label: block.label, bytes }), {
       code: 'certificate_invalid',
     });
   }
 });
 
-test('a list of the other CA or longer than its bound is not signed', () => {
-  const wanted = { authority: clientCa, cluster, number: 1, revoked: [], now };
-  assert.throws(() => createRevocationList({ ...wanted, kind: 'peer' }), {
+test('a CRL with the wrong CA or an excessive lifetime is not signed', () => {
+  const requested = { authority: clientCa, cluster, number: 1, revoked: [], now };
+  assert.throws(() => createRevocationList({ ...requested, kind: 'peer' }), {
     code: 'certificate_invalid',
   });
-  assert.throws(() => createRevocationList({ ...wanted, kind: 'client', validDays: 367 }), {
+  assert.throws(() => createRevocationList({ ...requested, kind: 'client', validDays: 367 }), {
     code: 'config_invalid',
   });
 });

@@ -1,5 +1,4 @@
-// Requests, above all hostile ones: each is refused with its reason, and of an accepted one nothing
-// but the public key reaches the certificate.
+// CSR validation, mostly with hostile input.
 import assert from 'node:assert/strict';
 import {
   createPrivateKey,
@@ -11,19 +10,19 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { issueNode } from '#certs-tool/pki/authority.ts';
-import { createRequest, judgeRequest } from '#certs-tool/pki/csr.ts';
+import { createRequest, validateCsr } from '#certs-tool/pki/csr.ts';
 import type { Holder } from '#certs-tool/pki/holder.ts';
-import { certificateFrom, leafName, signed } from '#certs-tool/x509/certificate.ts';
+import { leafName, parseCertificate, signed } from '#certs-tool/x509/certificate.ts';
 import {
   bitString,
   booleanTrue,
   copyOf,
   type DerValue,
-  derFrom,
-  derOf,
+  encodeDer,
+  encodePem,
   objectIdentifier,
   octetString,
-  pemOf,
+  parseDer,
   sequence,
   setOf,
   smallInteger,
@@ -45,7 +44,7 @@ import {
   openssl,
   otherCluster,
   peerCa,
-  temporaryFolder,
+  temporaryDirectory,
   withoutOpenssl,
 } from '#test/certs-tool/fixture.ts';
 import 'reflect-metadata';
@@ -64,7 +63,7 @@ interface Parts {
   readonly signer?: KeyObject;
 }
 
-/** A request with whatever an attacker likes in it, correctly signed unless `signer` differs. */
+/** Builds an arbitrary CSR, correctly signed unless `signer` is another key. */
 const forge = ({ subject, extensions, attributes, keyInfo, signer }: Parts): string => {
   const asked = sequence(
     objectIdentifier(oidExtensionRequest),
@@ -76,40 +75,40 @@ const forge = ({ subject, extensions, attributes, keyInfo, signer }: Parts): str
     keyInfo ?? publicKeyInfo(createPublicKey(privateKey)),
     tagged(0, ...(attributes ?? [asked])),
   );
-  return pemOf('CERTIFICATE REQUEST', signed(info, signer ?? privateKey));
+  return encodePem('CERTIFICATE REQUEST', signed(info, signer ?? privateKey));
 };
 
-/** SAN with any URIs, which the writer of the product cannot make. */
+/** Builds a subjectAltName with any number of URIs. */
 const uris = (...texts: readonly string[]): DerValue =>
   sequence(
     objectIdentifier(oidSubjectAltName),
-    octetString(derOf(sequence(...texts.map((text) => taggedBytes(6, Buffer.from(text)))))),
+    octetString(encodeDer(sequence(...texts.map((text) => taggedBytes(6, Buffer.from(text)))))),
   );
 
 const reasonOf = (pem: string): string => {
-  const verdict = judgeRequest(pem, holder, cluster);
+  const verdict = validateCsr(pem, holder, cluster);
   return verdict.kind === 'refused' ? verdict.reason : 'accepted';
 };
 
-test('a request of our own is accepted and its key is the only thing that is taken over', () => {
-  const made = createRequest({ cluster, holder, hosts: ['evil.example', '10.6.6.6'] });
-  const verdict = judgeRequest(made.request, holder, cluster);
+test('a valid CSR is accepted and only its key reaches the certificate', () => {
+  const created = createRequest({ cluster, holder, hosts: ['evil.example', '10.6.6.6'] });
+  const verdict = validateCsr(created.request, holder, cluster);
   assert.ok(verdict.kind === 'accepted');
   assert.deepEqual(verdict.hosts, ['evil.example', '10.6.6.6']);
   const { publicKey } = verdict;
   const hosts = ['n1.lan'];
   const issued = issueNode({ authority: peerCa, cluster, name: n1, hosts, now, publicKey });
-  const view = certificateFrom(issued.certificate);
-  assert.ok(view.certificate.checkPrivateKey(createPrivateKey(made.key)));
+  const view = parseCertificate(issued.certificate);
+  assert.ok(view.certificate.checkPrivateKey(createPrivateKey(created.key)));
   assert.deepEqual(view.extensions.hosts, ['n1.lan']);
   assert.deepEqual(view.extensions.uris, [mine]);
 });
 
-test('openssl and @peculiar/x509 find our request well signed', {
+test('openssl and @peculiar/x509 verify the signature of a CSR', {
   skip: withoutOpenssl,
 }, async (context) => {
   const { request } = createRequest({ cluster, holder, hosts: ['n1.lan'], key });
-  const path = join(temporaryFolder(context), 'request.csr');
+  const path = join(temporaryDirectory(context), 'request.csr');
   writeFileSync(path, request);
   const { text, status } = openssl('req', '-in', path, '-verify', '-noout', '-text');
   assert.equal(status, 0, text);
@@ -118,15 +117,15 @@ test('openssl and @peculiar/x509 find our request well signed', {
   assert.ok(await new peculiar.Pkcs10CertificateRequest(request).verify());
 });
 
-test('a plain request that openssl made is accepted', { skip: withoutOpenssl }, (context) => {
-  const folder = temporaryFolder(context);
-  writeFileSync(join(folder, 'key'), key);
+test('a CSR created by openssl is accepted', { skip: withoutOpenssl }, (context) => {
+  const directory = temporaryDirectory(context);
+  writeFileSync(join(directory, 'key'), key);
   const { status, text } = openssl(
-    ...['req', '-new', '-key', join(folder, 'key'), '-subj', '/CN=n1'],
-    ...['-addext', 'subjectAltName=DNS:n1.lan', '-out', join(folder, 'csr')],
+    ...['req', '-new', '-key', join(directory, 'key'), '-subj', '/CN=n1'],
+    ...['-addext', 'subjectAltName=DNS:n1.lan', '-out', join(directory, 'csr')],
   );
   assert.equal(status, 0, text);
-  assert.equal(reasonOf(readFileSync(join(folder, 'csr'), 'utf8')), 'accepted');
+  assert.equal(reasonOf(readFileSync(join(directory, 'csr'), 'utf8')), 'accepted');
 });
 
 test('TLS-24 a request to become a CA, or to sign certificates or lists, is refused', () => {
@@ -134,7 +133,7 @@ test('TLS-24 a request to become a CA, or to sign certificates or lists, is refu
   assert.equal(reasonOf(forge({ extensions: [authorityKeyUsage()] })), 'asks_for_authority');
 });
 
-test('ID-02 a request for two URIs is refused, also when both are the right one', () => {
+test('ID-02 a CSR with two URIs is rejected even if both are correct', () => {
   const other = `spiffe://${cluster}/node/n2`;
   assert.equal(reasonOf(forge({ extensions: [uris(mine, other)] })), 'two_uris');
   assert.equal(reasonOf(forge({ extensions: [uris(mine, mine)] })), 'two_uris');
@@ -161,10 +160,10 @@ test('T13 a request for another name, kind or cluster is refused', () => {
   );
 });
 
-test('a request for a mail address or another odd name is refused', () => {
+test('a CSR with an email address or another unsupported name is rejected', () => {
   const mail = sequence(
     objectIdentifier(oidSubjectAltName),
-    octetString(derOf(sequence(taggedBytes(1, Buffer.from('root@example.com'))))),
+    octetString(encodeDer(sequence(taggedBytes(1, Buffer.from('root@example.com'))))),
   );
   assert.equal(reasonOf(forge({ extensions: [mail] })), 'other_name');
 });
@@ -178,7 +177,7 @@ test('a request that was changed after signing is refused', () => {
   const bytes = Buffer.from(forge({}).split('\n').slice(1, -2).join(''), 'base64');
   const at = bytes.indexOf('n1');
   bytes.write('n2', at);
-  assert.equal(reasonOf(pemOf('CERTIFICATE REQUEST', bytes)), 'bad_signature');
+  assert.equal(reasonOf(encodePem('CERTIFICATE REQUEST', bytes)), 'bad_signature');
 });
 
 test('TLS-23 a key that is not ECDSA on P-256 is refused', () => {
@@ -189,17 +188,17 @@ test('TLS-23 a key that is not ECDSA on P-256 is refused', () => {
     generateKeyPairSync('ed25519'),
   ];
   for (const { publicKey } of keys) {
-    const keyInfo = copyOf(derFrom(publicKey.export({ type: 'spki', format: 'der' })));
+    const keyInfo = copyOf(parseDer(publicKey.export({ type: 'spki', format: 'der' })));
     assert.equal(reasonOf(forge({ keyInfo })), 'key_type');
   }
   const unknown = sequence(sequence(objectIdentifier('1.2.3')), bitString(new Uint8Array(32)));
   assert.equal(reasonOf(forge({ keyInfo: unknown })), 'key_type');
 });
 
-test('TLS-23 an RSA request that openssl made is refused for its key', {
+test('TLS-23 an RSA CSR is rejected for its key type', {
   skip: withoutOpenssl,
 }, (context) => {
-  const path = join(temporaryFolder(context), 'csr');
+  const path = join(temporaryDirectory(context), 'csr');
   const { status, text } = openssl(
     ...['req', '-new', '-newkey', 'rsa:2048', '-nodes', '-keyout', `${path}.key`],
     ...['-subj', '/CN=n1', '-out', path],
@@ -208,13 +207,13 @@ test('TLS-23 an RSA request that openssl made is refused for its key', {
   assert.equal(reasonOf(readFileSync(path, 'utf8')), 'key_type');
 });
 
-test('TLS-25 a huge request is refused before anything of it is read', () => {
+test('TLS-25 an oversized CSR is rejected before parsing', () => {
   const names = Array.from({ length: 10_000 }, (_, index) => `spiffe://${index}`);
   assert.equal(reasonOf(forge({ extensions: [uris(...names)] })), 'too_large');
   assert.equal(reasonOf('-----BEGIN '.repeat(1_000_000)), 'too_large');
 });
 
-test('what is no single well-formed request is refused as malformed', () => {
+test('anything but a single well-formed CSR is rejected as malformed', () => {
   const asked = sequence(objectIdentifier(oidExtensionRequest), setOf(sequence(uris(mine))));
   const twice = sequence(uris(mine), uris(mine));
   const unprintable = uris(`${mine}\u0007`);
@@ -223,14 +222,17 @@ test('what is no single well-formed request is refused as malformed', () => {
     ['prose', 'hello'],
     ['a certificate', peerCa.certificate],
     ['two requests', forge({}) + forge({})],
-    ['no DER', pemOf('CERTIFICATE REQUEST', Buffer.from('hello'))],
+    ['no DER', encodePem('CERTIFICATE REQUEST', Buffer.from('hello'))],
     ['two attributes for extensions', forge({ attributes: [asked, asked] })],
     [
       'an extension twice',
       forge({ attributes: [sequence(objectIdentifier(oidExtensionRequest), setOf(twice))] }),
     ],
     ['a name with a control character', forge({ extensions: [unprintable] })],
-    ['no attributes', pemOf('CERTIFICATE REQUEST', signed(sequence(smallInteger(0)), privateKey))],
+    [
+      'no attributes',
+      encodePem('CERTIFICATE REQUEST', signed(sequence(smallInteger(0)), privateKey)),
+    ],
     ['an extension that is a flag alone', forge({ extensions: [sequence(booleanTrue())] })],
   ] as const) {
     assert.equal(reasonOf(pem), 'malformed', why);
@@ -249,7 +251,7 @@ test('a request with any one byte changed is refused', () => {
     for (const change of [0x01, 0x02, 0x04, 0x20, 0x80, 0xff]) {
       const changed = Buffer.from(bytes);
       changed[at] = (changed[at] ?? 0) ^ change;
-      const reason = reasonOf(pemOf('CERTIFICATE REQUEST', changed));
+      const reason = reasonOf(encodePem('CERTIFICATE REQUEST', changed));
       assert.notEqual(reason, 'accepted', `byte ${at} changed by ${change}`);
     }
   }

@@ -1,4 +1,4 @@
-// Real TLS 1.3 on loopback with what was issued: both sides show a certificate, both check.
+// Mutual TLS 1.3 handshakes on loopback with issued certificates.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { connect, createServer, type SecureContextOptions, type TLSSocket } from 'node:tls';
 import { createAuthority, issueHttps, issueNode, issueUser } from '#certs-tool/pki/authority.ts';
 import { createRevocationList } from '#certs-tool/pki/crl.ts';
-import { certificateFrom } from '#certs-tool/x509/certificate.ts';
+import { parseCertificate } from '#certs-tool/x509/certificate.ts';
 import { certificateUriOf } from '#identity/certificate-uri.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { ada, cluster, n1 } from '#test/certs-tool/fixture.ts';
@@ -34,7 +34,7 @@ interface Sides {
 }
 
 interface Outcome {
-  /** Why the listener refused, undefined when it did not. */
+  /** The server's error, if it rejected the connection. */
   readonly refused: string | undefined;
   readonly protocol: string | null;
   readonly listenerSees: string | undefined;
@@ -48,7 +48,6 @@ const contextOf = ({ certificate, key }: Side, ca: string): SecureContextOptions
   minVersion: 'TLSv1.3',
 });
 
-/** The text of a socket's error, from Node or from the check of the certificate. */
 const errorOf = (error: Error, socket: TLSSocket): string =>
   String(socket.authorizationError ?? error.message);
 
@@ -95,7 +94,7 @@ const shake = async (sides: Sides): Promise<Outcome> => {
 
 const uriOf = (kind: 'node', name: typeof n1): string => certificateUriOf({ kind, cluster, name });
 
-test('two nodes shake hands over TLS 1.3 and each sees the URI of the other', async () => {
+test("two nodes complete a TLS 1.3 handshake and see each other's URI", async () => {
   const outcome = await shake({
     listening: server,
     listenerTrusts: peerCa.certificate,
@@ -111,7 +110,7 @@ test('two nodes shake hands over TLS 1.3 and each sees the URI of the other', as
   });
 });
 
-test('a user shakes hands with the HTTPS server of the client CA', async () => {
+test('a user completes a handshake with an HTTPS server', async () => {
   const outcome = await shake({
     listening: https,
     listenerTrusts: clientCa.certificate,
@@ -122,7 +121,7 @@ test('a user shakes hands with the HTTPS server of the client CA', async () => {
   assert.equal(outcome.listenerSees, `URI:spiffe://${cluster}/user/ada`);
 });
 
-test('ID-07 a user certificate is refused where nodes are trusted', async () => {
+test('ID-07 a user certificate is rejected by a server that trusts the peer CA', async () => {
   const { refused, listenerSees } = await shake({
     listening: server,
     listenerTrusts: peerCa.certificate,
@@ -155,7 +154,7 @@ test('TLS-06 a CA with the very same name but another key is not trusted', async
   assert.equal(listenerSees, undefined);
 });
 
-test('ROLL-01 with both CAs trusted, leaves of the old and of the new one get through', async () => {
+test('ROLL-01 certificates of both CAs are accepted while both are trusted', async () => {
   const next = createAuthority({ kind: 'peer', cluster, generation: 2 });
   const both = next.certificate + peerCa.certificate;
   for (const [listening, dialing] of [
@@ -172,7 +171,7 @@ test('ROLL-01 with both CAs trusted, leaves of the old and of the new one get th
   }
 });
 
-test('REV-01 a revoked certificate is refused by a server with the list, others are not', async () => {
+test('REV-01 a server with the CRL rejects only the revoked certificate', async () => {
   const crl = createRevocationList({
     authority: peerCa,
     kind: 'peer',
@@ -180,7 +179,7 @@ test('REV-01 a revoked certificate is refused by a server with the list, others 
     number: 1,
     revoked: [
       {
-        serial: certificateFrom(dialer.certificate).serial,
+        serial: parseCertificate(dialer.certificate).serial,
         revokedAt: new Date(),
         reason: 'keyCompromise',
       },

@@ -1,5 +1,6 @@
-// What others say of the certificates: openssl, @peculiar/x509 and node:crypto, each with code
-// of its own for reading and verifying.
+// Issued certificates are accepted by openssl,
+//
+// @peculiar/x509 and node:crypto.
 import assert from 'node:assert/strict';
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
@@ -11,7 +12,7 @@ import {
   cluster,
   n1,
   openssl,
-  temporaryFolder,
+  temporaryDirectory,
   withoutOpenssl,
 } from '#test/certs-tool/fixture.ts';
 import 'reflect-metadata';
@@ -47,8 +48,8 @@ const leaves = [
 ] as const;
 
 const files = (context: TestContext, texts: Readonly<Record<string, string>>) => {
-  const folder = temporaryFolder(context);
-  const pathOf = (name: string): string => join(folder, name);
+  const directory = temporaryDirectory(context);
+  const pathOf = (name: string): string => join(directory, name);
   for (const [name, text] of Object.entries(texts)) writeFileSync(pathOf(name), text);
   return pathOf;
 };
@@ -119,11 +120,11 @@ test('TLS-20 a certificate that a leaf has signed is refused by openssl', {
     issuer: node.issuer.certificate,
     request: '[req]\ndistinguished_name=dn\n[dn]\n',
   });
-  const made = openssl(
+  const created = openssl(
     ...['req', '-new', '-x509', '-key', path('key'), '-subj', '/CN=below', '-days', '1'],
     ...['-config', path('request'), '-out', path('self')],
   );
-  assert.equal(made.status, 0, made.text);
+  assert.equal(created.status, 0, created.text);
   const below = openssl(
     ...['x509', '-in', path('self'), '-CA', path('leaf'), '-CAkey', path('key')],
     ...['-set_serial', '1', '-days', '1', '-out', path('below')],
@@ -136,7 +137,7 @@ test('TLS-20 a certificate that a leaf has signed is refused by openssl', {
   assert.match(answer.text, /invalid CA certificate/);
 });
 
-test('the key that comes back is the one the certificate is for', () => {
+test('the returned key matches the certificate', () => {
   for (const { certificate, key } of leaves) {
     assert.ok(new X509Certificate(certificate).checkPrivateKey(createPrivateKey(key)));
   }

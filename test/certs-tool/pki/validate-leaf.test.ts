@@ -1,16 +1,14 @@
-// Certificates that a CA of the cluster has truly signed but that break the profile: each with
-// its reason. They are built from the product's own parts, which issueNode and its sisters never
-// combine this way.
+// Validation of correctly signed certificates that violate the profile.
 import assert from 'node:assert/strict';
 import { createPrivateKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { test } from 'node:test';
 import { issueNode, openAuthority } from '#certs-tool/pki/authority.ts';
 import { leafProblems } from '#certs-tool/pki/validate-leaf.ts';
-import { buildCertificate, certificateFrom, leafName } from '#certs-tool/x509/certificate.ts';
+import { buildCertificate, leafName, parseCertificate } from '#certs-tool/x509/certificate.ts';
 import {
   copyOf,
   type DerValue,
-  derOf,
+  encodeDer,
   objectIdentifier,
   octetString,
   sequence,
@@ -31,7 +29,7 @@ import { oidClientAuth, oidServerAuth, oidSubjectAltName } from '#certs-tool/x50
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { clientCa, cluster, now, otherCluster, peerCa } from '#test/certs-tool/fixture.ts';
 
-const trust = [peerCa, clientCa].map(({ certificate }) => certificateFrom(certificate));
+const trust = [peerCa, clientCa].map(({ certificate }) => parseCertificate(certificate));
 const { publicKey } = newKeyPair();
 const nodeUri = `spiffe://${cluster}/node/n1`;
 
@@ -41,7 +39,7 @@ interface Leaf {
   readonly usage?: DerValue;
   readonly purposes?: readonly string[];
   readonly authority?: typeof peerCa;
-  /** Signs in the authority's name, in place of its own key. */
+  /** Signs with this key instead of the CA's. */
   readonly signer?: KeyObject;
 }
 
@@ -67,38 +65,37 @@ const codesOf = (leaf: Leaf): string[] => {
     },
     leaf.signer ?? key,
   );
-  return leafProblems(certificateFrom(certificate), trust, now).map(({ code }) => code);
+  return leafProblems(parseCertificate(certificate), trust, now).map(({ code }) => code);
 };
 
 const named = (uri: string | undefined): DerValue => subjectAltName(uri, hostsFrom(['n1.lan']));
 
-/** A subjectAltName with anything in it. */
 const rawNames = (...names: readonly (readonly [number, string])[]): DerValue =>
   sequence(
     objectIdentifier(oidSubjectAltName),
     octetString(
-      derOf(sequence(...names.map(([tag, text]) => taggedBytes(tag, Buffer.from(text))))),
+      encodeDer(sequence(...names.map(([tag, text]) => taggedBytes(tag, Buffer.from(text))))),
     ),
   );
 
-test('a certificate by the profile has no problem', () => {
+test('a certificate that follows the profile is valid', () => {
   assert.deepEqual(codesOf({ names: named(nodeUri) }), []);
   const https = { names: named(undefined), purposes: [oidServerAuth], authority: clientCa };
   assert.deepEqual(codesOf(https), []);
 });
 
-test('TLS-06 a leaf in the name and with the key id of the CA, signed by another key, is refused', () => {
+test("TLS-06 a leaf with the CA's name and key ID but a forged signature is rejected", () => {
   const signer = createPrivateKey(newKeyPair().key);
   assert.deepEqual(codesOf({ names: named(nodeUri), signer }), ['unknown_issuer']);
 });
 
-test('TLS-24 a leaf that could sign, or is a CA, is refused although its CA signed it', () => {
+test('TLS-24 a leaf with CA rights is rejected even if the CA signed it', () => {
   const names = named(nodeUri);
   assert.deepEqual(codesOf({ names, usage: authorityKeyUsage() }), ['wrong_usage']);
   assert.deepEqual(codesOf({ names, constraints: authorityConstraints() }), ['no_identity']);
 });
 
-test('TLS-17 purposes that are missing, too many or of another kind are refused', () => {
+test('TLS-17 a missing, excessive or wrong extended key usage is rejected', () => {
   const names = named(nodeUri);
   for (const purposes of [[], [oidServerAuth], [oidClientAuth], [oidServerAuth, '1.2.3']]) {
     assert.deepEqual(codesOf({ names, purposes }), ['wrong_purpose'], purposes.join());
@@ -107,7 +104,7 @@ test('TLS-17 purposes that are missing, too many or of another kind are refused'
   assert.deepEqual(codesOf({ names: user, authority: clientCa }), ['wrong_purpose']);
 });
 
-test('ID-02 two URIs, a URI of another form and a name of another kind are nobody', () => {
+test('ID-02 two URIs, a malformed URI or an unsupported name type yield no identity', () => {
   for (const names of [
     rawNames([6, nodeUri], [6, nodeUri]),
     rawNames([6, `${nodeUri}/`]),
@@ -118,18 +115,18 @@ test('ID-02 two URIs, a URI of another form and a name of another kind are nobod
   }
 });
 
-test('ID-07 a user under the peer CA and a node under the client CA are refused', () => {
+test('ID-07 a user signed by the peer CA and a node signed by the client CA are rejected', () => {
   const user = subjectAltName(`spiffe://${cluster}/user/ada`, []);
   assert.deepEqual(codesOf({ names: user, purposes: [oidClientAuth] }), ['wrong_authority']);
   assert.deepEqual(codesOf({ names: named(nodeUri), authority: clientCa }), ['wrong_authority']);
 });
 
-test('ID-09 a node of another cluster under this CA is refused', () => {
+test('ID-09 a node of another cluster is rejected even if this CA signed it', () => {
   const names = named(`spiffe://${otherCluster}/node/n1`);
   assert.deepEqual(codesOf({ names }), ['other_cluster']);
 });
 
-test('TLS-23 an authority with a key that is not its own P-256 key signs nothing', () => {
+test('TLS-23 a CA cannot sign with a mismatched or non-P-256 key', () => {
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-384' });
   const key = privateKey.export({ type: 'pkcs8', format: 'pem' }).toString();
   assert.throws(() => openAuthority({ ...peerCa, key }, { kind: 'peer', cluster }, now), {

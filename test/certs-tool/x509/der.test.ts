@@ -1,16 +1,15 @@
-// The strict reader: every other form is refused, any bytes are survived, and what the writer
-// writes comes back.
+// The strict DER reader, and round trips through the writer.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
   bitsOf,
   booleanOf,
   DerError,
-  derFrom,
-  derOf,
+  encodeDer,
   hexIntegerOf,
   objectIdentifier,
   objectIdentifierOf,
+  parseDer,
   sequence,
   smallInteger,
   smallIntegerOf,
@@ -19,9 +18,9 @@ import {
 } from '#certs-tool/x509/der.ts';
 import { fc } from '#test/steady-draws.ts';
 
-const hex = (text: string) => derFrom(Buffer.from(text.replaceAll(' ', ''), 'hex'));
+const hex = (text: string) => parseDer(Buffer.from(text.replaceAll(' ', ''), 'hex'));
 
-test('what is not the one canonical encoding is refused', () => {
+test('non-canonical encodings are rejected', () => {
   for (const [why, read] of [
     ['indefinite length', () => hex('30 80 00 00')],
     ['length in more bytes than needed', () => hex('04 81 01 00')],
@@ -33,7 +32,7 @@ test('what is not the one canonical encoding is refused', () => {
     ['nothing', () => hex('')],
     ['tag of several bytes', () => hex('1f 81 01 00')],
     ['part longer than the whole', () => hex('30 03 04 05 00')],
-    ['nesting without end', () => derFrom(nested(40))],
+    ['nesting without end', () => parseDer(nested(40))],
     ['integer with a needless zero', () => smallIntegerOf(hex('02 02 00 01'))],
     ['negative integer', () => smallIntegerOf(hex('02 01 80'))],
     ['empty integer', () => smallIntegerOf(hex('02 00'))],
@@ -72,10 +71,10 @@ const nested = (depth: number): Buffer => {
   return bytes;
 };
 
-test('bytes of any kind are read or refused, never anything else', () => {
+test('arbitrary input either parses or throws DerError', () => {
   const read = (bytes: Uint8Array): void => {
     try {
-      const node = derFrom(Buffer.from(bytes));
+      const node = parseDer(Buffer.from(bytes));
       assert.equal(node.bytes.length, bytes.length);
       timeOf(node);
     } catch (error) {
@@ -85,7 +84,7 @@ test('bytes of any kind are read or refused, never anything else', () => {
   fc.assert(fc.property(fc.uint8Array({ maxLength: 64 }), read), { numRuns: 2000 });
 });
 
-test('identifiers, numbers and times survive writing and reading', () => {
+test('identifiers, integers and times round-trip', () => {
   fc.assert(
     fc.property(
       fc.array(fc.integer({ min: 0, max: 0x7fff_ffff }), { minLength: 1, maxLength: 8 }),
@@ -98,7 +97,7 @@ test('identifiers, numbers and times survive writing and reading', () => {
       (arcs, number, date) => {
         const oid = ['2.5', ...arcs].join('.');
         const written = sequence(objectIdentifier(oid), smallInteger(number), time(date));
-        const [one, two, three] = derFrom(derOf(written)).children;
+        const [one, two, three] = parseDer(encodeDer(written)).children;
         assert.equal(objectIdentifierOf(one), oid);
         assert.equal(smallIntegerOf(two), number);
         assert.equal(BigInt(`0x${hexIntegerOf(two)}`), BigInt(number));

@@ -1,4 +1,4 @@
-// Names and addresses that go into certificates, and the texts that must not.
+// Validation of DNS names and IP addresses.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { hostsFrom } from '#certs-tool/x509/host.ts';
@@ -6,8 +6,8 @@ import { fc } from '#test/steady-draws.ts';
 
 const text = (host: string): string | undefined => hostsFrom([host])[0]?.text;
 
-test('DNS names come out in lower case and addresses in their canonical text', () => {
-  for (const [given, wanted] of [
+test('DNS names are lowercased and addresses are canonicalized', () => {
+  for (const [given, requested] of [
     ['N1.Example.COM', 'n1.example.com'],
     ['localhost', 'localhost'],
     ['1a.example', '1a.example'],
@@ -17,23 +17,22 @@ test('DNS names come out in lower case and addresses in their canonical text', (
     ['::ffff:10.0.0.1', '::ffff:10.0.0.1'],
     ['2001:db8::8:800:200c:417a', '2001:db8::8:800:200c:417a'],
   ] as const) {
-    assert.equal(text(given), wanted);
+    assert.equal(text(given), requested);
   }
 });
 
-test('the bytes of an IPv6 address are those its text names, whatever its groups', () => {
+test('IPv6 addresses round-trip between text and bytes', () => {
   fc.assert(
     fc.property(
       fc.array(fc.integer({ min: 0, max: 0xffff }), { minLength: 8, maxLength: 8 }),
       (groups) => {
         const [host] = hostsFrom([groups.map((group) => group.toString(16)).join(':')]);
         assert.ok(host?.kind === 'ip');
-        const wanted = Buffer.alloc(16);
+        const requested = Buffer.alloc(16);
         groups.forEach((group, index) => {
-          wanted.writeUInt16BE(group, index * 2);
+          requested.writeUInt16BE(group, index * 2);
         });
-        assert.deepEqual(Buffer.from(host.bytes), wanted);
-        // The short text names the same bytes again.
+        assert.deepEqual(Buffer.from(host.bytes), requested);
         const [again] = hostsFrom([host.text]);
         assert.deepEqual(again, host);
       },
@@ -42,7 +41,7 @@ test('the bytes of an IPv6 address are those its text names, whatever its groups
   );
 });
 
-test('TLS-27 what is no plain host name or address is refused', () => {
+test('TLS-27 invalid host names and addresses are rejected', () => {
   for (const host of [
     '*.example.com',
     'n*.example.com',
@@ -72,7 +71,7 @@ test('TLS-27 what is no plain host name or address is refused', () => {
   }
 });
 
-test('no host at all and more hosts than the bound are refused, duplicates count once', () => {
+test('an empty or oversized host list is rejected, and duplicates count once', () => {
   assert.throws(() => hostsFrom([]), { code: 'config_invalid' });
   const many = Array.from({ length: 65 }, (_, index) => `n${index}.example`);
   assert.throws(() => hostsFrom(many), { code: 'config_invalid' });

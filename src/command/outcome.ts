@@ -36,4 +36,6 @@ export const renderBits = {
   /** The unified endpoint: reads among writes show their rows. */
   rows: 16,
   qualifyColumns: 32,
+  /** Declared types do not turn values into booleans or times. */
+  rawValues: 64,
 } as const;

@@ -62,14 +62,6 @@ export const textFromBytes = (bytes: Uint8Array): string => {
   return validRunsOf(bytes).join('\ufffd');
 };
 
-/** Bytes as the JSON string of their text; what is not UTF-8 becomes an escape, as in Go. */
-export const jsonText = (bytes: Uint8Array): string => {
-  const text = textOf(bytes);
-  if (!text.includes('\ufffd')) return jsonString(text);
-  const parts = validRunsOf(bytes).map((run) => jsonString(run).slice(1, -1));
-  return `"${parts.join('\\ufffd')}"`;
-};
-
 const sequenceLength = (first: number): number =>
   first < 0x80 ? 1 : first < 0xc2 ? 0 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : first < 0xf5 ? 4 : 0;
 

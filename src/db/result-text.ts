@@ -1,9 +1,10 @@
 // Results as JSON text, in rqlite's shapes (which keys, in which order, which are left out). It is
 // given rows and columns and runs nothing.
+import { isUtf8 } from 'node:buffer';
 import { renderBits } from '#command/outcome.ts';
 import { timeFromInteger, timeFromText } from './declared-time.ts';
 import type { EngineColumn, SqlValue } from './engine.ts';
-import { jsonBytes, jsonOfPlainRows, jsonReal, jsonString, jsonText } from './json-text.ts';
+import { jsonBytes, jsonOfPlainRows, jsonReal, jsonString, textFromBytes } from './json-text.ts';
 
 /** Bounds of one request's results; beyond either an error takes the place of the result. */
 export interface ResultBounds {
@@ -65,7 +66,7 @@ const textPrefixes = [
 const kindOf = (type: string): ColumnKind => {
   if (type === 'boolean') return 'boolean';
   if (timeTypes.has(type)) return 'time';
-  const text = type === '' || type === 'text' || type === 'json';
+  const text = type === 'text' || type === 'json';
   return text || textPrefixes.some((prefix) => type.startsWith(prefix)) ? 'text-blob' : 'plain';
 };
 
@@ -85,25 +86,24 @@ export const shapeOf = (columns: readonly EngineColumn[]): ResultShape => {
   };
 };
 
-const timeOf = (value: bigint): string => {
-  const text = timeFromInteger(value);
-  if (text === undefined) {
-    throw new ResultError('Time.MarshalText: year outside of range [0,9999]');
-  }
-  return `"${text}"`;
-};
-
+/** rqlite's clients expect booleans and times. An integer that is neither stays a number. */
 const jsonInteger = (value: bigint, kind: ColumnKind): string => {
-  if (kind === 'boolean') return value > 0n ? 'true' : 'false';
-  return kind === 'time' ? timeOf(value) : value.toString();
+  if (kind === 'boolean' && (value === 0n || value === 1n)) return String(value === 1n);
+  const time = kind === 'time' ? timeFromInteger(value) : undefined;
+  return time === undefined ? value.toString() : `"${time}"`;
 };
 
 const jsonValue = (value: SqlValue, kind: ColumnKind, blobArray: boolean): string => {
   if (typeof value === 'string') return jsonString(kind === 'time' ? timeFromText(value) : value);
-  if (typeof value === 'number') return jsonReal(value);
+  if (typeof value === 'number') {
+    // Infinity as SQLite's JSON functions write it.
+    return Number.isFinite(value) ? jsonReal(value) : `${9 * Math.sign(value)}.0e+999`;
+  }
   if (value === null) return 'null';
   if (typeof value === 'bigint') return jsonInteger(value, kind);
-  return kind === 'text-blob' ? jsonText(value) : jsonBytes(value, blobArray);
+  // A client does not decode base64 in a column that is declared as text.
+  const asText = kind === 'text-blob' && !blobArray && isUtf8(value);
+  return asText ? jsonString(textFromBytes(value)) : jsonBytes(value, blobArray);
 };
 
 const isLarge = (value: SqlValue): boolean =>
@@ -112,7 +112,7 @@ const isLarge = (value: SqlValue): boolean =>
 const typeOfValue = (value: SqlValue): string => {
   if (value === null) return '';
   if (typeof value === 'bigint') return 'integer';
-  // Without a declared type a BLOB is shown as text, and called so.
+  if (value instanceof Uint8Array) return 'blob';
   return typeof value === 'number' ? 'real' : 'text';
 };
 
@@ -145,7 +145,7 @@ export class RowsText {
   readonly #keys: readonly Key[];
   readonly #exact: boolean;
   #types: readonly string[];
-  #kinds: readonly ColumnKind[];
+  readonly #kinds: readonly ColumnKind[];
   #text = '';
   #rows = 0;
 
@@ -158,12 +158,12 @@ export class RowsText {
     this.#names = (render & renderBits.qualifyColumns) === 0 ? shape.names : shape.qualifiedNames;
     this.#bounds = bounds;
     this.#types = shape.types;
-    this.#kinds = shape.kinds;
+    this.#kinds = (render & renderBits.rawValues) === 0 ? shape.kinds : [];
     this.#keys = this.#associative ? sortedKeys(this.#names) : [];
   }
 
   /**
-   * @throws ResultError when a bound is passed or a value cannot be written
+   * @throws ResultError when a bound is passed
    * @throws NeedsExact
    */
   add(row: readonly SqlValue[]): void {
@@ -172,7 +172,6 @@ export class RowsText {
     this.#rows += 1;
     const separator = this.#rows === 1 ? '' : ',';
     this.#text += separator + (this.#associative ? this.#object(row) : this.#array(row));
-    if (this.#rows === 1) this.#behindFirstRow(row);
     if (this.#rows > this.#bounds.rowsMax) {
       throw new ResultError(`result too large: more than ${this.#bounds.rowsMax} rows`);
     }
@@ -228,16 +227,6 @@ export class RowsText {
     this.#types = this.#types.map((type, at) =>
       type === '' ? typeOfValue(row[at] ?? null) : type,
     );
-  }
-
-  /** Where no type is declared, that of the first row decides how BLOBs behind it are written. */
-  #behindFirstRow(row: readonly SqlValue[]): void {
-    const { types } = this.#shape;
-    if (!types.includes('')) return;
-    this.#kinds = this.#kinds.map((kind, at) => {
-      const isNumber = typeof row[at] === 'bigint' || typeof row[at] === 'number';
-      return types[at] === '' && isNumber ? 'plain' : kind;
-    });
   }
 
   #array(row: readonly SqlValue[]): string {

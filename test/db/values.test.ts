@@ -47,7 +47,7 @@ test('integers are exact to 64 bits, REALs the shortest text, integral ones with
   gives(
     opened,
     'SELECT 2.0, -0.0, 1e21, 1e-6, 1e-7, 0.1, 1e3, 9e999, -9e999',
-    '{"columns":["2.0","-0.0","1e21","1e-6","1e-7","0.1","1e3","9e999","-9e999"],"types":["real","real","real","real","real","real","real","real","real"],"values":[[2,-0,1e+21,0.000001,1e-7,0.1,1000,null,null]]}',
+    '{"columns":["2.0","-0.0","1e21","1e-6","1e-7","0.1","1e3","9e999","-9e999"],"types":["real","real","real","real","real","real","real","real","real"],"values":[[2,-0,1e+21,0.000001,1e-7,0.1,1000,9.0e+999,-9.0e+999]]}',
   );
 });
 
@@ -75,12 +75,12 @@ test('types are the declared ones in lower case, else those of the first row', (
   gives(
     opened,
     "SELECT count(*), avg(a), 1.0, 'x', x'00' FROM t",
-    `{"columns":["count(*)","avg(a)","1.0","'x'","x'00'"],"types":["integer","real","real","text","text"],"values":[[2,1.5,1,"x","\\u0000"]]}`,
+    `{"columns":["count(*)","avg(a)","1.0","'x'","x'00'"],"types":["integer","real","real","text","blob"],"values":[[2,1.5,1,"x","AA=="]]}`,
   );
   gives(opened, 'SELECT a, f FROM t WHERE 0', '{"columns":["a","f"],"types":["integer",""]}');
 });
 
-test('booleans, as declared: true above zero, other storage classes as they are', (t) => {
+test('booleans, as declared: 0 and 1 are false and true, other values stay as they are', (t) => {
   const opened = openWith(t, [
     'CREATE TABLE t(b BOOLEAN, o BOOL)',
     ['INSERT INTO t VALUES(?, ?)', true, true],
@@ -90,11 +90,11 @@ test('booleans, as declared: true above zero, other storage classes as they are'
   gives(
     opened,
     'SELECT * FROM t',
-    '{"columns":["b","o"],"types":["boolean","bool"],"values":[[true,1],[false,2],["true",null],[1.5,null],["AQ==",null],[null,null]]}',
+    '{"columns":["b","o"],"types":["boolean","bool"],"values":[[true,1],[-1,2],["true",null],[1.5,null],["AQ==",null],[null,null]]}',
   );
 });
 
-test('without a declared type that of the first row decides how the blobs behind it are written', (t) => {
+test('without a declared type a blob is base64, whatever the first row holds', (t) => {
   const opened = openWith(t, [
     'CREATE TABLE t(n INTEGER PRIMARY KEY, v)',
     "INSERT INTO t(v) VALUES(1), (x'4142'), (NULL), (x'4142')",
@@ -102,22 +102,22 @@ test('without a declared type that of the first row decides how the blobs behind
   const shown = (rows: string, type: string): string =>
     `{"columns":["v"],"types":["${type}"],"values":[${rows}]}`;
   gives(opened, 'SELECT v FROM t', shown('[1],["QUI="],[null],["QUI="]', 'integer'));
-  gives(opened, 'SELECT v FROM t WHERE n > 1', shown('["AB"],[null],["AB"]', 'text'));
-  gives(opened, 'SELECT v FROM t WHERE n > 2', shown('[null],["AB"]', ''));
+  gives(opened, 'SELECT v FROM t WHERE n > 1', shown('["QUI="],[null],["QUI="]', 'text'));
+  gives(opened, 'SELECT v FROM t WHERE n > 2', shown('[null],["QUI="]', ''));
 });
 
-test('blobs are text where the declared type is one or missing, base64 or arrays elsewhere', (t) => {
+test('blobs are text where the declared type is text and they are UTF-8, base64 or arrays elsewhere', (t) => {
   const opened = openWith(t, [
     'CREATE TABLE t(b BLOB, none, tx TEXT, vc VARCHAR(10), nu NUMERIC, js JSON, im IMAGE)',
     "INSERT INTO t VALUES(x'0001ff', x'4142', x'4344', x'4546', x'4748', x'7b7d', x'494a')",
     "INSERT INTO t(b, none, tx) VALUES(x'', x'', x''), ('text', x'ff80', x'e282')",
   ]);
-  const types = '"types":["blob","text","text","varchar(10)","numeric","json","image"]';
+  const types = '"types":["blob","blob","text","varchar(10)","numeric","json","image"]';
   const columns = '"columns":["b","none","tx","vc","nu","js","im"]';
   gives(
     opened,
     'SELECT * FROM t',
-    `{${columns},${types},"values":[["AAH/","AB","CD","EF","R0g=","{}","SUo="],["","","",null,null,null,null],["text","\\ufffd\\ufffd","\\ufffd\\ufffd",null,null,null,null]]}`,
+    `{${columns},${types},"values":[["AAH/","QUI=","CD","EF","R0g=","{}","SUo="],["","","",null,null,null,null],["text","/4A=","4oI=",null,null,null,null]]}`,
   );
   gives(
     opened,
@@ -145,6 +145,7 @@ const declaredTimes: readonly (readonly [stored: string, shown: string])[] = [
   ['1', '"1970-01-01T00:00:01Z"'],
   ['-1', '"1969-12-31T23:59:59Z"'],
   ['1.5', '1.5'],
+  ['999999999999', '999999999999'],
   ["x'41'", '"QQ=="'],
   ['NULL', 'null'],
 ];
@@ -158,14 +159,17 @@ for (const type of ['date', 'datetime', 'timestamp']) {
   });
 }
 
-test('a time outside the years 0 to 9999 is the error of its statement alone', (t) => {
-  const opened = openWith(t, ['CREATE TABLE t(d DATETIME)', 'INSERT INTO t VALUES(999999999999)']);
-  const error = 'Time.MarshalText: year outside of range [0,9999]';
-  assert.equal(
-    queried(opened.reader, ['SELECT d FROM t', 'SELECT 1']),
-    `[{"error":"${error}"},{"columns":["1"],"types":["integer"],"values":[[1]]}]`,
+test('with raw values no declared type changes a value', (t) => {
+  const opened = openWith(t, [
+    'CREATE TABLE t(d DATE, n TIMESTAMP, b BOOLEAN, s TEXT)',
+    "INSERT INTO t VALUES('2024-05-01', 17, 1, x'41')",
+  ]);
+  gives(
+    opened,
+    'SELECT * FROM t',
+    '{"columns":["d","n","b","s"],"types":["date","timestamp","boolean","text"],"values":[["2024-05-01",17,1,"QQ=="]]}',
+    renderBits.wanted | renderBits.rawValues,
   );
-  gives(opened, 'SELECT d FROM t', `{"rows":[],"error":"${error}"}`, associative);
 });
 
 test('text is escaped as Go does: markup and line separators as numbers, the rest as it is', (t) => {

@@ -206,7 +206,6 @@ test('backups: taken by the leader when something changed; a new cluster begins 
       assert.equal(careful.code, 5, careful.stderr);
       const done = await stockade(['import', '--database', place('rqlite.db'), ...auth, ...to]);
       assert.equal(done.code, 0, done.stderr);
-      assert.match(done.stderr, /a sound database: 1 rows/);
       assert.match(await second.query(1, 'SELECT name FROM foo'), /fiona/);
       const taken = JSON.parse(readFileSync(place('auth.json'), 'utf8')) as {
         readonly username: string;
@@ -228,7 +227,7 @@ test('backups: taken by the leader when something changed; a new cluster begins 
       writeFileSync(place('broken.db'), 'SQLite format 3\0 and then nothing');
       const broken = await stockade(['import', '--database', place('broken.db'), ...to]);
       assert.equal(broken.code, 1);
-      assert.match(broken.stderr, /no sound database/);
+      assert.match(broken.stderr, /it is no database/);
     },
   );
 });

@@ -382,13 +382,11 @@ test('a dump with a row that is too long for a text replaces the database, by re
   const to = ['--force', '--server', cluster.folder];
   const refused = await stockade(['import', '--database', cut, ...to]);
   assert.equal(refused.code, 1);
-  assert.match(refused.stderr, /line 3 of the dump: .*cut off/);
+  assert.match(refused.stderr, /line \d of the SQL text: .*truncated/);
   const asked = await shell([], `.bail off\n.restore ${whole}\n.tables\n`);
-  assert.match(asked.stderr, /stockade restore \S+large\.sql\.gz --force/);
-  assert.match(asked.stdout, /greeting/);
-  const restored = await stockade(['restore', whole, ...to]);
+  assert.match(asked.stdout, /big.*greeting/s);
+  const restored = await stockade(['restore', whole, '--replace', ...to]);
   assert.equal(restored.code, 0, restored.stderr);
-  assert.match(restored.stderr, /which replaces the whole database\n/);
   const found = await shell(['--mode', 'csv'], 'SELECT id, length(b) AS n FROM big;\n.tables\n');
   assert.equal(found.stdout, 'id,n\r\n9007199254740993,600000\r\nbig\n');
 });

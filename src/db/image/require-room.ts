@@ -15,6 +15,6 @@ export const requireRoom = (folder: string, bytes: number, files: FileSystem, sh
   throw new CodedError(
     'disk_full',
     `a copy of the database needs ${bytes} bytes in ${folder}; ${freeBytes} are free, ${kept} must stay free`,
-    { hint: 'Make room on this disk; images for other nodes are tried again by themselves.' },
+    { hint: 'Free some space on this disk. Snapshots for other nodes are retried automatically.' },
   );
 };

@@ -12,6 +12,8 @@ export interface ScriptOptions {
   readonly isDump: boolean;
   /** Whether foreign keys are enforced until the text says otherwise. */
   readonly foreignKeys: boolean;
+  /** False when a backup is restored: it may hold rows that are older than a CHECK. */
+  readonly checkConstraints: boolean;
   /** The size to which the file may grow. */
   readonly bytesMax: number;
   /** The value of 'now', and 16 bytes that seed `random()`. */
@@ -67,7 +69,8 @@ export const runScript = (
     const pagesMax = Math.ceil(options.bytesMax / Number(engine.value('PRAGMA page_size')));
     engine.execute(`PRAGMA locking_mode = EXCLUSIVE; PRAGMA synchronous = OFF;
       PRAGMA temp_store = FILE; PRAGMA trusted_schema = ON; PRAGMA max_page_count = ${pagesMax};
-      PRAGMA foreign_keys = ${options.foreignKeys ? 'ON' : 'OFF'}`);
+      PRAGMA foreign_keys = ${options.foreignKeys ? 'ON' : 'OFF'};
+      PRAGMA ignore_check_constraints = ${options.checkConstraints ? 'OFF' : 'ON'}`);
     functions.startEntry(options.timeMs, options.seed);
     const runner = new ScriptRunner(engine, options.isDump);
     let count = 0;

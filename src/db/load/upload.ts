@@ -143,7 +143,14 @@ export class Upload {
       dropInternalTables(path, true);
     }
     const seed = random.bytes(seedBytes);
-    const options = { isDump: script.isDump, foreignKeys, bytesMax, timeMs, seed };
+    const options = {
+      isDump: script.isDump,
+      foreignKeys,
+      checkConstraints: !script.replace,
+      bytesMax,
+      timeMs,
+      seed,
+    };
     const { lastInsertId, rowsAffected } = runScript(path, this.#statements(), options);
     const result = writeText(0, lastInsertId, rowsAffected, 0);
     return { ...this.#convert(path, true), baseIndex, result };

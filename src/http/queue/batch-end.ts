@@ -59,7 +59,7 @@ export const isOfOneStatement = ({ code, applied }: QueueFault): boolean =>
   applied === 'no' && (ofOneStatement.has(code) || code === 'statement_failed');
 
 /** Rows that cannot be shown: their statement has succeeded, and its transaction goes on. */
-const ofShownRows = /^(?:result too large|Time\.MarshalText): /;
+const ofShownRows = /^result too large: /;
 
 const allUndone = /; nothing (?:of the request )?was applied$/;
 

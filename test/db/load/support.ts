@@ -93,7 +93,14 @@ export const built = (context: Ending, script: string | Buffer, chunkBytes = 65_
   );
   const { isDump } = planScript(readScript(chunks));
   const path = fileWith(context, Buffer.alloc(0));
-  const options = { isDump, foreignKeys: false, bytesMax: 2 ** 26, timeMs: 0, seed: seedOf(1) };
+  const options = {
+    isDump,
+    foreignKeys: false,
+    checkConstraints: true,
+    bytesMax: 2 ** 26,
+    timeMs: 0,
+    seed: seedOf(1),
+  };
   runScript(path, readScript(chunks), options);
   return path;
 };

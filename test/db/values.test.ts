@@ -102,7 +102,7 @@ test('without a declared type a blob is base64, whatever the first row holds', (
   const shown = (rows: string, type: string): string =>
     `{"columns":["v"],"types":["${type}"],"values":[${rows}]}`;
   gives(opened, 'SELECT v FROM t', shown('[1],["QUI="],[null],["QUI="]', 'integer'));
-  gives(opened, 'SELECT v FROM t WHERE n > 1', shown('["QUI="],[null],["QUI="]', 'text'));
+  gives(opened, 'SELECT v FROM t WHERE n > 1', shown('["QUI="],[null],["QUI="]', 'blob'));
   gives(opened, 'SELECT v FROM t WHERE n > 2', shown('[null],["QUI="]', ''));
 });
 

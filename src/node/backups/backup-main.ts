@@ -5,13 +5,9 @@ import { gzipChunks } from '#db/backup/gzip-chunks.ts';
 import { makeBackup } from '#db/backup/make-backup.ts';
 import { makeDump } from '#db/backup/make-dump.ts';
 import { standBack } from '#io/stand-back.ts';
-import { frameBytesMax } from '#limits.ts';
+import { failureOf, serveJob } from '#node/job.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import { type BackupOrder, beginBackup, nextChunk } from '#node/seams/backup-seam.ts';
-import { pipeToParent } from '#process/child.ts';
-import { exitNow } from '#process/exit.ts';
-import { Seam } from '#process/seam.ts';
-import { failureOf } from './failure.ts';
 
 /** Bytes of a file in one chunk. */
 const chunkBytes = 1024 * 1024;
@@ -32,20 +28,11 @@ interface Taken {
 
 let chunks: Taken | undefined;
 /** A copy under way is finished before this process ends, so that it can be removed. */
-let begun = false;
-let released = false;
+let opening: Promise<void> | undefined;
 
-const release = (): void => {
+const seam = serveJob(async () => {
+  await opening;
   chunks?.close();
-  exitNow(0);
-};
-
-const seam = new Seam(pipeToParent(), {
-  frameBytesMax,
-  onClose: () => {
-    released = true;
-    if (!begun || chunks !== undefined) release();
-  },
 });
 
 standBack();
@@ -101,15 +88,12 @@ const uncompressed = async (request: BackupOrder): Promise<Chunks> => {
 };
 
 seam.serve(beginBackup, (request, reply) => {
-  begun = true;
-  open(request).then(
+  opening = open(request).then(
     (opened) => {
       chunks = opened;
-      if (released) release();
       reply({ kind: 'begun', bytes: opened.bytes });
     },
     (error: unknown) => {
-      if (released) release();
       reply(failureOf(error));
     },
   );

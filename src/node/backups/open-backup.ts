@@ -2,21 +2,10 @@
 // their own. Whatever goes wrong on the way is an error of the iteration, never a shorter backup.
 
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { backupsFolder } from '#db/generations.ts';
-import { CodedError } from '#errors.ts';
-import { frameBytesMax } from '#limits.ts';
-import { letGo } from '#node/let-go.ts';
+import { type Job, startJob } from '#node/job.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import { type BackupRequest, beginBackup, nextChunk } from '#node/seams/backup-seam.ts';
-import { spawnChild } from '#process/child.ts';
-import { Seam } from '#process/seam.ts';
-import { errorOf } from './failure.ts';
-
-const program = fileURLToPath(new URL('./backup-main.ts', import.meta.url));
-
-/** A process that was let go of removes its files; by then it is killed. */
-const cleanUpMs = 60_000;
 
 /** A backup that can be fetched, once. */
 export interface Backup {
@@ -30,24 +19,15 @@ export interface Backup {
   readonly ended: Promise<unknown>;
 }
 
-const gone = (cause: unknown): CodedError =>
-  new CodedError('storage_failed', 'the process that makes the backup ended', {
-    cause,
-    hint: 'Try again; its own message stands above in the log.',
-  });
-
-async function* chunksFrom(seam: Seam, release: () => void): AsyncIterableIterator<Buffer> {
+async function* chunksFrom(job: Job): AsyncIterableIterator<Buffer> {
   try {
     for (;;) {
-      const chunk = await seam.ask(nextChunk, undefined).catch((error: unknown) => {
-        throw gone(error);
-      });
-      if (chunk.kind === 'failed') throw errorOf(chunk);
+      const chunk = await job.call(nextChunk, undefined);
       if (chunk.kind === 'end') return;
       yield chunk.bytes;
     }
   } finally {
-    release();
+    job.release();
   }
 }
 
@@ -70,26 +50,14 @@ const removeLeftovers = (dataFolder: string, prefix: string): void => {
  * @throws CodedError `disk_full`, `storage_failed`, `bad_request`; the iteration as well
  */
 export const openBackup = async (request: BackupRequest): Promise<Backup> => {
-  const child = spawnChild({
-    file: program,
-    execArguments: ['--max-semi-space-size=2'],
-    title: 'stockade-backup',
-    takesHandle: false,
-    shellLimits: 'ulimit -c 0',
-  });
-  const seam = new Seam(child.stream, { frameBytesMax, onClose: () => undefined });
-  const release = letGo(child, seam, cleanUpMs);
-  const prefix = `${child.pid}-`;
-  const ended = child.ended.then(() => removeLeftovers(request.folder, prefix));
+  const job = startJob(new URL('./backup-main.ts', import.meta.url), 'stockade-backup');
+  const prefix = `${job.pid}-`;
+  const ended = job.ended.then(() => removeLeftovers(request.folder, prefix));
   try {
-    const begun = await seam.ask(beginBackup, { ...request, prefix }).catch((error: unknown) => {
-      throw gone(error);
-    });
-    if (begun.kind === 'failed') throw errorOf(begun);
-    const { bytes } = begun;
-    return { bytes, chunks: chunksFrom(seam, release), release, ended };
+    const { bytes } = await job.call(beginBackup, { ...request, prefix });
+    return { bytes, chunks: chunksFrom(job), release: job.release, ended };
   } catch (error) {
-    release();
+    job.release();
     throw error;
   }
 };

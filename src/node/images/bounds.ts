@@ -20,8 +20,5 @@ export const alarmFromPauseMs = 4 * retryFirstMs;
 /** It ends so long behind the last one: that node may be gone. */
 export const alarmLastsMs = 10 * 60_000;
 
-/** A process that was let go of cleans up after itself; by then it is killed. */
-export const cleanUpMs = 60_000;
-
 /** The process that takes an image in is ready by then; until it ends no other image is taken. */
 export const intakeStartMs = 60_000;

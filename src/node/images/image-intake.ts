@@ -2,6 +2,7 @@
 // and checks them, never faster than that writes.
 
 import type { ImageOffer } from '#db/image/image-offer.ts';
+import { type Job, startJob } from '#node/job.ts';
 import {
   discardIntake,
   finishIntake,
@@ -11,7 +12,6 @@ import {
 } from '#node/seams/image-seam.ts';
 import type { ImageTaker, IncomingImage } from '#transport/transport.ts';
 import { intakeStartMs } from './bounds.ts';
-import { type ImageProcess, startImageProcess } from './image-process.ts';
 
 const gone = 'the process that checks the image ended';
 const notStarted = 'the process that checks the image did not start in time';
@@ -30,13 +30,14 @@ export interface ImageIntakeOptions {
 export class ImageIntakeProcess implements ImageTaker {
   readonly ended: Promise<unknown>;
   readonly #options: ImageIntakeOptions;
-  readonly #process: ImageProcess;
+  readonly #process: Job;
   #written = 0;
   #finished = false;
 
   constructor(options: ImageIntakeOptions) {
     this.#options = options;
-    this.#process = startImageProcess('intake-main', 'stockade-intake', () => this.#fail(gone));
+    this.#process = startJob(new URL('./intake-main.ts', import.meta.url), 'stockade-intake', { onLost: () => this.#fail(gone) },
+    );
     this.ended = this.#process.ended;
     const { folder, cluster, offer, incoming } = options;
     const late = setTimeout(() => this.#fail(notStarted), intakeStartMs).unref();

@@ -1,8 +1,9 @@
 // One image on the leader: made once, read by every transfer that sends it, gone with the last.
+
+import { type Job, startJob } from '#node/job.ts';
 import type { Logger } from '#node/logger.ts';
 import { type ImageMade, type ImageOrder, makeImageOf, readImage } from '#node/seams/image-seam.ts';
 import { makeDeadlineMs } from './bounds.ts';
-import { type ImageProcess, startImageProcess } from './image-process.ts';
 
 const gone = new Error('the image is gone');
 
@@ -12,7 +13,7 @@ export class ImageMaker {
   readonly made: Promise<ImageMade>;
   /** Resolves when its process is gone, and its files with it. */
   readonly ended: Promise<unknown>;
-  #process: ImageProcess | undefined;
+  #process: Job | undefined;
   #released = false;
   readonly #log: Logger;
 
@@ -21,7 +22,7 @@ export class ImageMaker {
     this.#log = log;
     const started = previous.then(() => {
       if (this.#released) return undefined;
-      this.#process = startImageProcess('maker-main', 'stockade-image', () => undefined);
+      this.#process = startJob(new URL('./maker-main.ts', import.meta.url), 'stockade-image');
       return this.#process;
     });
     this.ended = started.then((running) => running?.ended);
@@ -41,7 +42,7 @@ export class ImageMaker {
     this.#process?.release();
   }
 
-  async #make({ seam }: ImageProcess, order: ImageOrder): Promise<ImageMade> {
+  async #make({ seam }: Job, order: ImageOrder): Promise<ImageMade> {
     const timer = setTimeout(() => this.release(), makeDeadlineMs);
     const made = await seam
       .ask(makeImageOf, order)

@@ -4,23 +4,14 @@
 
 import { ImageIntake } from '#db/image/take-image.ts';
 import { standBack } from '#io/stand-back.ts';
-import { frameBytesMax } from '#limits.ts';
+import { serveJob } from '#node/job.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import { discardIntake, finishIntake, startIntake, takeBytes } from '#node/seams/image-seam.ts';
-import { pipeToParent } from '#process/child.ts';
-import { exitNow } from '#process/exit.ts';
-import { Seam } from '#process/seam.ts';
 import { reasonOf } from './reason-of.ts';
 
 let intake: ImageIntake | undefined;
 
-const seam = new Seam(pipeToParent(), {
-  frameBytesMax,
-  onClose: () => {
-    intake?.clear();
-    exitNow(0);
-  },
-});
+const seam = serveJob(() => intake?.clear());
 
 standBack();
 

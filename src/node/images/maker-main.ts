@@ -4,24 +4,17 @@
 import { clearFolder, imagesFolder } from '#db/generations.ts';
 import { type MadeImage, makeImage } from '#db/image/make-image.ts';
 import { standBack } from '#io/stand-back.ts';
-import { frameBytesMax } from '#limits.ts';
+import { serveJob } from '#node/job.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import { makeImageOf, readImage } from '#node/seams/image-seam.ts';
-import { pipeToParent } from '#process/child.ts';
-import { exitNow } from '#process/exit.ts';
-import { Seam } from '#process/seam.ts';
 import { reasonOf } from './reason-of.ts';
 
 let folder: string | undefined;
 let image: MadeImage | undefined;
 
-const seam = new Seam(pipeToParent(), {
-  frameBytesMax,
-  onClose: () => {
-    image?.close();
-    if (folder !== undefined) clearFolder(imagesFolder(folder), systemEffects.files);
-    exitNow(0);
-  },
+const seam = serveJob(() => {
+  image?.close();
+  if (folder !== undefined) clearFolder(imagesFolder(folder), systemEffects.files);
 });
 
 standBack();

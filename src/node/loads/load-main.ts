@@ -1,9 +1,9 @@
 // The load process. It parses, runs and validates untrusted input, and can be killed at any time.
+
 import { uploadsFolder } from '#db/generations.ts';
 import { Upload } from '#db/load/upload.ts';
 import { standBack } from '#io/stand-back.ts';
-import { resultFrameBytesMax } from '#limits.ts';
-import { failureOf } from '#node/backups/failure.ts';
+import { failureOf, serveJob } from '#node/job.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import { endWithParent } from '#node/orphan-guard.ts';
 import {
@@ -15,19 +15,11 @@ import {
   writeLoad,
 } from '#node/seams/load-seam.ts';
 import { spillInto } from '#node/spill-into.ts';
-import { pipeToParent } from '#process/child.ts';
-import { exitNow } from '#process/exit.ts';
-import { type Method, Seam } from '#process/seam.ts';
+import type { Method } from '#process/seam.ts';
 
 let cleanUp = (): void => undefined;
 
-const channel = new Seam(pipeToParent(), {
-  frameBytesMax: resultFrameBytesMax,
-  onClose: () => {
-    cleanUp();
-    exitNow(0);
-  },
-});
+const channel = serveJob(() => cleanUp());
 
 const serve = <Request, Value>(
   method: Method<Request, LoadReply<Value>>,

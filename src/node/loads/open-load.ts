@@ -1,41 +1,17 @@
 // Starts the load process and drives it from the API server.
-import { fileURLToPath } from 'node:url';
+
 import { clearFolder, uploadsFolder } from '#db/generations.ts';
 import { CodedError } from '#errors.ts';
 import type { LoadJob } from '#http/backend.ts';
 import { systemErrorCode, systemFiles } from '#io/file-system.ts';
-import { loadBytesPerMsMin, resultFrameBytesMax } from '#limits.ts';
-import { errorOf } from '#node/backups/failure.ts';
+import { loadBytesPerMsMin } from '#limits.ts';
 import { uncompressed } from '#node/backups/fetch-backup.ts';
-import { letGo } from '#node/let-go.ts';
-import {
-  buildLoad,
-  type LoadReply,
-  planLoad,
-  readLoad,
-  startLoad,
-  writeLoad,
-} from '#node/seams/load-seam.ts';
-import { spawnChild } from '#process/child.ts';
-import { Seam } from '#process/seam.ts';
-
-const program = fileURLToPath(new URL('./load-main.ts', import.meta.url));
-
-/** No core files, and address space in KiB: a file of a user must not take all memory. */
-const limits = 'ulimit -c 0; ulimit -v 16000000';
+import { startJob } from '#node/job.ts';
+import { buildLoad, planLoad, readLoad, startLoad, writeLoad } from '#node/seams/load-seam.ts';
+import type { Method } from '#process/seam.ts';
 
 /** For every call; those that go through all the data get more in proportion. */
 const stepDeadlineMs = 120_000;
-
-/** A process that was let go of removes its files; by then it is killed. */
-const cleanUpMs = 60_000;
-
-const gone = (cause: unknown): CodedError =>
-  new CodedError('storage_failed', 'the load process ended', {
-    cause,
-    applied: 'no',
-    hint: 'The input may need too much memory or time; see the log.',
-  });
 
 /** Of a process that was killed. What the disk refuses to remove is tried again by the next. */
 const clearUploads = (folder: string): void => {
@@ -50,63 +26,45 @@ const clearUploads = (folder: string): void => {
 export const openLoad = async (
   folder: string,
 ): Promise<LoadJob & { readonly ended: Promise<unknown> }> => {
-  const child = spawnChild({
-    file: program,
-    execArguments: ['--max-semi-space-size=8'],
-    title: 'stockade-load',
-    takesHandle: false,
-    shellLimits: limits,
-  });
-  const seam = new Seam(child.stream, {
-    frameBytesMax: resultFrameBytesMax,
-    onClose: () => undefined,
-  });
-  const release = letGo(child, seam, cleanUpMs);
-  const asked = async <Reply>(reply: Promise<Reply>, bytes = 0): Promise<Reply> => {
-    const timer = setTimeout(
-      () => child.kill(),
-      Math.min(stepDeadlineMs + bytes / loadBytesPerMsMin, 2 ** 31 - 1),
-    );
-    try {
-      return await reply;
-    } catch (error) {
-      throw gone(error);
-    } finally {
-      clearTimeout(timer);
-    }
-  };
-  const ended = child.ended.then(() => clearUploads(folder));
-  const call = async <Value>(pending: Promise<LoadReply<Value>>, bytes = 0): Promise<Value> => {
-    const reply = await asked(pending, bytes);
-    if (reply.kind === 'failed') throw errorOf(reply, { applied: 'no' });
-    return reply.value;
-  };
+  const job = startJob(new URL('./load-main.ts', import.meta.url), 'stockade-load');
+  const ended = job.ended.then(() => clearUploads(folder));
+  const call = <Request, Reply extends object>(
+    method: Method<Request, Reply>,
+    request: Request,
+    bytes = 0,
+  ) =>
+    job
+      .call(method, request, stepDeadlineMs + bytes / loadBytesPerMsMin)
+      .catch((error: unknown) => {
+        if (!(error instanceof CodedError)) throw error;
+        throw new CodedError(error.code, error.message, { ...error.details, applied: 'no' });
+      });
   let workBytes = 0;
   const load: LoadJob = {
     receive: async (chunks, replace) => {
       for await (const chunk of inBlocks(decompressed(inBlocks(chunks)))) {
-        await call(seam.ask(writeLoad, chunk));
+        await call(writeLoad, chunk);
         workBytes += chunk.length;
       }
-      const plan = await call(seam.ask(planLoad, { replace }), workBytes);
+      const { value: plan } = await call(planLoad, { replace }, workBytes);
       if (plan.kind !== 'request') workBytes = plan.bytes;
       return plan;
     },
     build: async () => {
-      const built = await call(seam.ask(buildLoad, undefined), workBytes);
+      const { value: built } = await call(buildLoad, undefined, workBytes);
       return {
         ...built,
         digest: Buffer.from(built.digest, 'hex'),
-        read: (position, bytes) => asked(seam.ask(readLoad, { position, bytes })),
+        read: (position, bytes) => call(readLoad, { position, bytes }),
       };
     },
     release: async () => {
-      release();
+      job.release();
       await ended;
     },
   };
   try {
-    await call(seam.ask(startLoad, folder));
+    await call(startLoad, folder);
     return { ...load, ended };
   } catch (error) {
     // The next one may begin when this is thrown, in the same folder.

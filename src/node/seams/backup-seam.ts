@@ -1,6 +1,8 @@
 // What the node says to a process that makes a backup: begun once, then asked for one chunk after
 // the other, so that it is never ahead of whoever takes them.
+
 import { unreachable } from '#invariant.ts';
+import type { JobFailure } from '#node/job.ts';
 import { emptyCodec, jsonCodec, type Method, type SeamCodec } from '#process/seam.ts';
 
 /** Which backup of which folder. */
@@ -22,24 +24,16 @@ export interface BackupOrder extends BackupRequest {
   readonly prefix: string;
 }
 
-/** Why there is no backup, or no more of it. */
-export interface BackupFailed {
-  readonly kind: 'failed';
-  readonly code: string;
-  readonly message: string;
-  readonly hint: string;
-}
-
 /** A backup whose chunks may be asked for; the bytes of SQL are not known before its end. */
 export type BackupBegun =
   | { readonly kind: 'begun'; readonly bytes: number | undefined }
-  | BackupFailed;
+  | JobFailure;
 
 /** The next bytes. */
 export type BackupChunk =
   | { readonly kind: 'bytes'; readonly bytes: Buffer }
   | { readonly kind: 'end' }
-  | BackupFailed;
+  | JobFailure;
 
 /** First byte of an answer. */
 const [bytesFollow, endFollows, failureFollows] = [0, 1, 2];
@@ -61,7 +55,7 @@ const chunkCodec: SeamCodec<BackupChunk> = {
     const rest = frame.subarray(1);
     if (frame[0] === bytesFollow) return { kind: 'bytes', bytes: Buffer.from(rest) };
     if (frame[0] === endFollows) return { kind: 'end' };
-    return JSON.parse(rest.toString('utf8')) as BackupFailed;
+    return JSON.parse(rest.toString('utf8')) as JobFailure;
   },
 };
 

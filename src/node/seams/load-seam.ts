@@ -1,10 +1,11 @@
 // The IPC methods of the load process. They mirror the class `Upload`.
+
 import type { BuiltFile, UploadPlan } from '#db/load/upload.ts';
+import type { JobFailure } from '#node/job.ts';
 import { bytesCodec, emptyCodec, jsonCodec, type Method } from '#process/seam.ts';
-import type { BackupFailed } from './backup-seam.ts';
 import { type ImagePiece, pieceCodec } from './image-seam.ts';
 
-export type LoadReply<Value> = { readonly kind: 'done'; readonly value: Value } | BackupFailed;
+export type LoadReply<Value> = { readonly kind: 'done'; readonly value: Value } | JobFailure;
 
 /** The first call; names the data directory. */
 export const startLoad: Method<string, LoadReply<void>> = {

@@ -1,15 +1,16 @@
 // What the node says to a process that takes a scheduled backup, and to one that fetches a backup.
 // Settings of a store may hold its key: they go through the pipe, never through arguments.
+
 import type { BackupEnd, BackupProgress, BackupTask } from '#node/backups/scheduled/take-backup.ts';
+import type { JobFailure } from '#node/job.ts';
 import { bytesCodec, jsonCodec, type Method, type SeamEvent } from '#process/seam.ts';
 import type { StoreSettings } from '#store/backup-store.ts';
-import type { BackupFailed } from './backup-seam.ts';
 import { type ImagePiece, pieceCodec } from './image-seam.ts';
 
 /** Takes a backup, or says why not; the only request of its kind. */
 export const takeScheduled: Method<
   { readonly task: BackupTask; readonly store: StoreSettings },
-  BackupEnd | BackupFailed
+  BackupEnd | JobFailure
 > = { kind: 1, request: jsonCodec(), reply: jsonCodec() };
 
 /** How far it is. */
@@ -35,7 +36,7 @@ export interface Fetched {
 /** Fetches and checks a backup. */
 export const fetchOne: Method<
   { readonly folder: string; readonly origin: BackupOrigin },
-  Fetched | BackupFailed
+  Fetched | JobFailure
 > = { kind: 3, request: jsonCodec(), reply: jsonCodec() };
 
 /** A piece of the file that may be replicated. */

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
-import { failureOf } from '#node/backups/failure.ts';
+import { failureOf } from '#node/job.ts';
 import { temporaryFolder } from '../../db/support.ts';
 
 test('a copy that SQLite has no room for is a full disk, as a file of our own is', (t) => {

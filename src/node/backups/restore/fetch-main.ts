@@ -7,10 +7,9 @@ import { backupPath, removeBackupFile } from '#db/backup/backup-copy.ts';
 import { Upload } from '#db/load/upload.ts';
 import { openStream } from '#io/file-streams.ts';
 import { standBack } from '#io/stand-back.ts';
-import { frameBytesMax } from '#limits.ts';
-import { failureOf } from '#node/backups/failure.ts';
 import { fetchBackup, fetchChunks } from '#node/backups/fetch-backup.ts';
 import { requireWholeFile } from '#node/backups/whole-file.ts';
+import { failureOf, serveJob } from '#node/job.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import {
   type BackupOrigin,
@@ -18,9 +17,6 @@ import {
   fetchOne,
   readFetched,
 } from '#node/seams/scheduled-backup-seam.ts';
-import { pipeToParent } from '#process/child.ts';
-import { exitNow } from '#process/exit.ts';
-import { Seam } from '#process/seam.ts';
 import { openStore } from '#store/open-store.ts';
 
 const { files } = systemEffects;
@@ -28,15 +24,10 @@ const givenUp = new AbortController();
 let upload: Upload | undefined;
 let work: Promise<void> = Promise.resolve();
 
-const seam = new Seam(pipeToParent(), {
-  frameBytesMax,
-  onClose: () => {
-    givenUp.abort();
-    void work.then(() => {
-      upload?.close();
-      exitNow(0);
-    });
-  },
+const seam = serveJob(async () => {
+  givenUp.abort();
+  await work;
+  upload?.close();
 });
 
 standBack();

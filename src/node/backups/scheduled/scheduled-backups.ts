@@ -1,11 +1,12 @@
 // When backups are taken: on the leader only, at intervals that the store remembers, one at a time.
 // The work is another process's; here are the clock, the alarm and the numbers.
 
+import { processEnvironment } from '#node/process-environment.ts';
+import { credentialEnvironment } from '#store/open-store.ts';
 import { CodedError } from '#errors.ts';
 import type { Sample } from '#http/metrics/exposition.ts';
 import type { Alarms } from '#node/alarms.ts';
-import { errorOf } from '#node/backups/failure.ts';
-import { type JobProcess, startJob } from '#node/backups/job-process.ts';
+import { errorOf, type Job, startJob } from '#node/job.ts';
 import type { Logger } from '#node/logger.ts';
 import { scheduledProgress, takeScheduled } from '#node/seams/scheduled-backup-seam.ts';
 import { describeStore, type StoreSettings } from '#store/backup-store.ts';
@@ -45,7 +46,7 @@ export class ScheduledBackups {
   readonly #counts: Record<Counted, number> = { stored: 0, unchanged: 0, failed: 0 };
   /** By the monotonic clock; undefined: this node does not lead. */
   #nextMs: number | undefined;
-  #job: JobProcess | undefined;
+  #job: Job | undefined;
   #jobSinceMs = 0;
   #progress: BackupProgress | undefined;
   #failuresInRow = 0;
@@ -137,7 +138,10 @@ export class ScheduledBackups {
       return;
     }
     this.#where = describeStore(store);
-    const job = startJob('scheduled/scheduled-main', 'stockade-scheduled-backup');
+    const job = startJob(
+      new URL('./scheduled-main.ts', import.meta.url),
+      'stockade-scheduled-backup', { environment: credentialEnvironment(processEnvironment()) },
+    );
     this.#job = job;
     this.#progress = undefined;
     job.seam.hear(scheduledProgress, (progress) => {

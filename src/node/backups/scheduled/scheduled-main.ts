@@ -2,25 +2,18 @@
 // it, or is gone: an upload is aborted then, and nothing is left on the disk.
 
 import { standBack } from '#io/stand-back.ts';
-import { frameBytesMax } from '#limits.ts';
-import { failureOf } from '#node/backups/failure.ts';
+import { failureOf, serveJob } from '#node/job.ts';
 import { systemEffects } from '#node/node-effects.ts';
 import { scheduledProgress, takeScheduled } from '#node/seams/scheduled-backup-seam.ts';
-import { pipeToParent } from '#process/child.ts';
-import { exitNow } from '#process/exit.ts';
-import { Seam } from '#process/seam.ts';
 import { openStore } from '#store/open-store.ts';
 import { takeBackup } from './take-backup.ts';
 
 const givenUp = new AbortController();
 let work: Promise<void> = Promise.resolve();
 
-const seam = new Seam(pipeToParent(), {
-  frameBytesMax,
-  onClose: () => {
-    givenUp.abort();
-    void work.then(() => exitNow(0));
-  },
+const seam = serveJob(() => {
+  givenUp.abort();
+  return work;
 });
 
 standBack();

@@ -43,10 +43,10 @@ export const loadBytesPerMsMin = 256;
 export const consoleFileBytesMax = 256 * 1024;
 
 /** One request body on /db/ routes (default; `http.limits.bodyBytes`). */
-export const bodyBytesMax = 1 * mib;
+export const bodyBytesMax = 8 * mib;
 /** Nesting of a JSON body: a parameter is at depth 3. */
 export const jsonDepthMax = 64;
-export const statementsMax = 10_000;
+export const statementsMax = 100_000;
 /** SQLite's own SQLITE_MAX_VARIABLE_NUMBER. */
 export const parametersMax = 32_766;
 export const statementBytesMax = carriedBytesMax;

@@ -10,15 +10,23 @@ import { jsonBytes, jsonOfPlainRows, jsonReal, jsonString, textFromBytes } from 
 export interface ResultBounds {
   readonly rowsMax: number;
   readonly bytesMax: number;
+  /** They come from `db.rowsMax` and `db.bytesMax`, which the error then names. */
+  readonly areSettings?: boolean;
 }
 
-const tooManyBytes = (bytesMax: number): string => `result too large: more than ${bytesMax} bytes`;
+const tooLarge = (limit: number, unit: 'rows' | 'bytes', isSetting = false): string =>
+  `result too large: more than ${limit} ${unit}${isSetting ? `; select less, or raise db.${unit}Max` : ''}`;
 
 /** The element, or an error in its place when it is longer than `bytesMax` in UTF-8. */
-export const withinBytes = (element: string, bytesMax: number, render: number): string => {
+export const withinBytes = (
+  element: string,
+  bytesMax: number,
+  render: number,
+  isSetting = false,
+): string => {
   // A UTF-16 unit is at most three bytes of UTF-8, so most elements need no counting.
   if (element.length * 3 <= bytesMax || Buffer.byteLength(element) <= bytesMax) return element;
-  return errorText(render, tooManyBytes(bytesMax), true);
+  return errorText(render, tooLarge(bytesMax, 'bytes', isSetting), true);
 };
 
 /** Raised while a row is encoded; the statement's result becomes this error. */
@@ -173,7 +181,7 @@ export class RowsText {
     const separator = this.#rows === 1 ? '' : ',';
     this.#text += separator + (this.#associative ? this.#object(row) : this.#array(row));
     if (this.#rows > this.#bounds.rowsMax) {
-      throw new ResultError(`result too large: more than ${this.#bounds.rowsMax} rows`);
+      throw new ResultError(tooLarge(this.#bounds.rowsMax, 'rows', this.#bounds.areSettings));
     }
     this.#checkBytes(this.#text.length);
   }
@@ -257,7 +265,8 @@ export class RowsText {
   }
 
   #checkBytes(length: number): void {
-    if (length > this.#bounds.bytesMax) throw new ResultError(tooManyBytes(this.#bounds.bytesMax));
+    if (length > this.#bounds.bytesMax)
+      throw new ResultError(tooLarge(this.#bounds.bytesMax, 'bytes', this.#bounds.areSettings));
   }
 }
 

@@ -101,9 +101,9 @@ export class QueryRunner {
     for (const statement of request.statements) {
       const source = request.texts[statement.text] ?? '';
       if (source === '') continue;
-      const bounds = { rowsMax: request.rowsMax, bytesMax: bytesLeft };
+      const bounds = { rowsMax: request.rowsMax, bytesMax: bytesLeft, areSettings: true };
       const whole = this.#runStatement(source, statement, request.render, bounds);
-      const text = withinBytes(whole, bytesLeft, request.render);
+      const text = withinBytes(whole, bytesLeft, request.render, true);
       bytesLeft = Math.max(0, bytesLeft - Buffer.byteLength(text));
       texts.push(text);
     }

@@ -13,6 +13,7 @@ export interface Parameters {
   readonly timings: boolean;
   readonly associative: boolean;
   readonly blobArray: boolean;
+  readonly rawValues: boolean;
   readonly qualifyColumns: boolean;
   readonly transaction: boolean;
   readonly redirect: boolean;
@@ -61,6 +62,7 @@ export const parametersDefault: Parameters = Object.freeze({
   timings: false,
   associative: false,
   blobArray: false,
+  rawValues: false,
   qualifyColumns: false,
   transaction: false,
   redirect: false,
@@ -131,6 +133,7 @@ const readParameters = (query: string): Parameters | string => {
     timings: values.has('timings'),
     associative: values.has('associative'),
     blobArray: values.has('blob_array'),
+    rawValues: values.has('raw_values'),
     qualifyColumns: values.has('qualify_columns'),
     transaction: values.has('transaction'),
     redirect: values.has('redirect'),

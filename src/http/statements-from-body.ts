@@ -68,7 +68,8 @@ const statementsFrom = (body: Buffer): Statements => {
   const parsed = parse(text);
   if (!Array.isArray(parsed)) return fail('invalid request');
   if (parsed.length === 0) fail(noStatements);
-  if (parsed.length > statementsMax) fail(`more than ${statementsMax} statements`);
+  if (parsed.length > statementsMax)
+    fail(`more than ${statementsMax} statements; split the request`);
   const table = new TextTable();
   const reading = { numbers, keys: 0 };
   const statements: Statement[] = [];

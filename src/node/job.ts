@@ -70,14 +70,18 @@ interface JobOptions {
 }
 
 /** @param title the process name that `ps` shows */
-export const startJob = (program: URL, title: string, { environment = {}, onLost }: JobOptions = {}): Job => {
+export const startJob = (
+  program: URL,
+  title: string,
+  { environment = {}, onLost }: JobOptions = {},
+): Job => {
   const child = spawnChild({
     file: fileURLToPath(program),
     execArguments: ['--max-semi-space-size=2'],
     title,
     takesHandle: false,
     shellLimits,
- environment,
+    environment,
   });
   let isReleased = false;
   const seam = new Seam(child.stream, {

@@ -185,6 +185,20 @@ test('a BLOB from an expression arrives unchanged', async () => {
   assert.deepEqual(await values(sql), ['/wD+']);
 });
 
+test('a 6 MB statement and a request of 20,000 statements pass the default limits', async () => {
+  await cluster.execute(follower, [
+    'CREATE TABLE bulk(a)',
+    `INSERT INTO bulk VALUES('${'x'.repeat(6_000_000)}')`,
+  ]);
+  await cluster.execute(
+    follower,
+    Array(20_000).fill(['INSERT INTO bulk VALUES(?)', 'y']),
+    '?transaction',
+  );
+  assert.deepEqual(await values('SELECT sum(length(a)) FROM bulk'), [6_020_000]);
+  await cluster.execute(follower, ['DROP TABLE bulk']);
+});
+
 const manyRows = 'INSERT INTO busy VALUES(0);\n'.repeat(loadRequestStatementsMax);
 
 test('writes to the same table during a long dump all succeed, and none is lost', async () => {

@@ -188,7 +188,10 @@ test('BIG-02 a long text is refused for its depth before it is parsed, and for n
 test('BIG-03 counts of statements and parameters are bounded', () => {
   const many = (count: number, item: string): string => Array(count).fill(item).join(',');
   assert.equal(read(`[${many(10_000, '"a"')}]`).statements.length, 10_000);
-  assert.equal(faultOf(`[${many(10_001, '"a"')}]`), 'more than 10000 statements');
+  assert.equal(
+    faultOf(`[${many(100_001, '"a"')}]`),
+    'more than 100000 statements; split the request',
+  );
   assert.equal(faultOf(`[["a",${many(32_767, '1')}]]`), 'more than 32766 parameters');
   const keys = Array.from({ length: 100_000 }, (_none, at) => `"k${at}":1`).join(',');
   assert.equal(faultOf(`[["a",{${keys}}]]`), 'more than 32766 parameters');

@@ -112,7 +112,9 @@ const systemTableAction = (text: string, verb: string, table: string): ScriptAct
   }
   // ... VALUES('table', 'name', 'name', 0, 'CREATE VIRTUAL TABLE ...')
   if (verb !== 'INSERT' || keywordOf(text, tokens.at(-12)) !== 'VALUES') return undefined;
-  const created = createAction(unquote(stringAt(-2) ?? ''));
+  const sql = unquote(stringAt(-2) ?? '');
+  if (tokensOf(sql).some(({ kind }) => kind === 'semicolon')) return undefined;
+  const created = createAction(sql);
   return created?.kind === 'create-virtual' ? { kind: 'schema-row', row: created.row } : undefined;
 };
 

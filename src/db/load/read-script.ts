@@ -1,5 +1,5 @@
 // Splits a stream of SQL text into statements. Memory use follows the longest statement, not the
-// script. The split is no security boundary: see `ScriptRunner.#execute`.
+// script. The split is no security boundary: see `ScriptRunner.#executeOne`.
 import { isUtf8 } from 'node:buffer';
 import { keywordOf, type Token, tokenFrom, tokensOf } from '#db/tokenizer.ts';
 import { CodedError, type ErrorCode } from '#errors.ts';

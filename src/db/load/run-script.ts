@@ -1,9 +1,14 @@
 // Runs SQL text on a private database file, in the load process. The text may do anything to that
 // file, because the result is validated like an uploaded one. It must not reach any other file.
+
 import { defineDeterministicFunctions } from '#db/deterministic-functions.ts';
+import { withSingleQuotes } from '#db/double-quoted.ts';
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/engine.ts';
 import { folded, literal, quoted } from '#db/names.ts';
+import { objectsOf } from '#db/schema-objects.ts';
+import { takeSentApart } from '#db/statement-text.ts';
 import { keywordOf, nameOf } from '#db/tokenizer.ts';
+import { Twin } from '#db/twin.ts';
 import { actionOf, type VirtualRow } from './plan-script.ts';
 import { leadingTokens, type ScriptStatement, scriptError } from './read-script.ts';
 
@@ -106,6 +111,7 @@ class ScriptRunner {
   readonly #owners = new Map<string, VirtualRow>();
   /** Declared at COMMIT. Until then SQLite's defensive mode lets the dump fill their shadow tables. */
   readonly #pending = new Set<VirtualRow>();
+  #schemaOnly: { readonly version: number; readonly database: Twin } | undefined;
 
   constructor(engine: Engine, isDump: boolean) {
     this.#engine = engine;
@@ -157,12 +163,34 @@ class ScriptRunner {
     this.#pending.clear();
   }
 
+  /** Most builds of SQLite accept double-quoted strings, so dumps contain them. Ours does not. */
+  #execute(text: string): void {
+    try {
+      this.#executeOne(text);
+    } catch (thrown) {
+      const isMisquoted = sqlErrorFrom(thrown)?.message.endsWith('in single-quotes?') === true;
+      const [statement] = isMisquoted ? takeSentApart(text).pieces : [];
+      if (statement === undefined) throw thrown;
+      this.#executeOne(withSingleQuotes(statement, this.#schemaOnlyDatabase()).text);
+    }
+  }
+
+  #schemaOnlyDatabase(): Twin {
+    const version = Number(this.#engine.value('PRAGMA schema_version'));
+    if (this.#schemaOnly?.version !== version) {
+      this.#schemaOnly?.database.close();
+      const objects = objectsOf(this.#engine).filter(({ name }) => !name.startsWith('sqlite_'));
+      this.#schemaOnly = { version, database: new Twin(objects) };
+    }
+    return this.#schemaOnly.database;
+  }
+
   /**
    * `prepare` refuses a second statement, should SQLite split a text differently than we did. It is
    * used only where that could matter, because millions of prepared statements would hold their
    * memory until they are garbage collected.
    */
-  #execute(text: string): void {
+  #executeOne(text: string): void {
     if (text.includes(';') && /\b(?:attach|vacuum|pragma)\b/i.test(text)) {
       this.#engine.prepare(text).run(noBindings);
     } else this.#engine.execute(text);

@@ -101,7 +101,7 @@ const lacking = (kind: ForwardRequest['kind']): CodedAnswer =>
     'no',
   );
 
-const tooLarge = `A result of more than ${carriedBytesMax} bytes is shown by the leader only`;
+const tooLarge = `A result of more than ${carriedBytesMax} bytes is shown by the leader only; ask it directly, or add ?redirect`;
 
 const forwardReply = (
   reply: DataReply,

@@ -28,6 +28,7 @@ export const parameterList = {
   timings: parameter('flag', 'Seconds spent, for each result and in all.'),
   associative: parameter('flag', 'Rows as objects.'),
   blob_array: parameter('flag', 'BLOBs as arrays of integers.'),
+  raw_values: parameter('flag', 'Values as stored, not as booleans or RFC 3339 times.'),
   qualify_columns: parameter('flag', 'Columns as table.column where the origin is known.'),
   transaction: parameter('flag', 'All or nothing.'),
   level: parameter(
@@ -66,6 +67,7 @@ export const resultParameters = [
   'timings',
   'associative',
   'blob_array',
+  'raw_values',
   'raft_index',
 ] as const satisfies readonly ParameterName[];
 

@@ -42,7 +42,7 @@ export const loadRoutes = async (app: FastifyInstance): Promise<void> => {
     url: '/boot',
     config: { permissions: ['load'], mutates: true, streamsBody: true },
     schema: {
-      summary: 'Replaces the database of a single node with a file.',
+      summary: 'Replaces the database of a single node with a file or a dump.',
       parameters: ['timeout'],
       accepts: 'file',
       responses: { 200: 'none' },

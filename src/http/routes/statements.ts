@@ -94,6 +94,7 @@ const renderOf = (kind: DataRequest['kind'], parameters: Parameters): number =>
   (parameters.associative ? renderBits.associative : 0) |
   (parameters.blobArray ? renderBits.blobArray : 0) |
   (kind === 'execute' || kind === 'query' ? 0 : renderBits.rows) |
+  (parameters.rawValues ? renderBits.rawValues : 0) |
   (parameters.qualifyColumns && kind !== 'execute' ? renderBits.qualifyColumns : 0);
 
 /** The data service returns a complete body for these, instead of the elements of `results`. */

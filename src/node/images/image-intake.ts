@@ -36,8 +36,9 @@ export class ImageIntakeProcess implements ImageTaker {
 
   constructor(options: ImageIntakeOptions) {
     this.#options = options;
-    this.#process = startJob(new URL('./intake-main.ts', import.meta.url), 'stockade-intake', { onLost: () => this.#fail(gone) },
-    );
+    this.#process = startJob(new URL('./intake-main.ts', import.meta.url), 'stockade-intake', {
+      onLost: () => this.#fail(gone),
+    });
     this.ended = this.#process.ended;
     const { folder, cluster, offer, incoming } = options;
     const late = setTimeout(() => this.#fail(notStarted), intakeStartMs).unref();

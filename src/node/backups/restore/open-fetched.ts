@@ -1,15 +1,16 @@
 // A backup that was fetched, checked and made ready for the log, seen from the node that restores
 // it.
-import { processEnvironment } from '#node/process-environment.ts';
-import { credentialEnvironment } from '#store/open-store.ts';
+
 import type { LoadableFile } from '#http/backend.ts';
 import { startJob } from '#node/job.ts';
+import { processEnvironment } from '#node/process-environment.ts';
 import {
   type BackupOrigin,
   type Fetched,
   fetchOne,
   readFetched,
 } from '#node/seams/scheduled-backup-seam.ts';
+import { credentialEnvironment } from '#store/open-store.ts';
 
 /** Open until released. */
 export interface OpenFetched {
@@ -20,7 +21,9 @@ export interface OpenFetched {
 
 /** @throws CodedError `store_failed`, `backup_invalid`, `not_found`, `disk_full`, `bad_request` */
 export const openFetched = async (folder: string, origin: BackupOrigin): Promise<OpenFetched> => {
-  const job = startJob(new URL('./fetch-main.ts', import.meta.url), 'stockade-restore', { environment: credentialEnvironment(processEnvironment()) });
+  const job = startJob(new URL('./fetch-main.ts', import.meta.url), 'stockade-restore', {
+    environment: credentialEnvironment(processEnvironment()),
+  });
   const { release } = job;
   try {
     const about = await job.call(fetchOne, { folder, origin });

@@ -1,15 +1,15 @@
 // When backups are taken: on the leader only, at intervals that the store remembers, one at a time.
 // The work is another process's; here are the clock, the alarm and the numbers.
 
-import { processEnvironment } from '#node/process-environment.ts';
-import { credentialEnvironment } from '#store/open-store.ts';
 import { CodedError } from '#errors.ts';
 import type { Sample } from '#http/metrics/exposition.ts';
 import type { Alarms } from '#node/alarms.ts';
 import { errorOf, type Job, startJob } from '#node/job.ts';
 import type { Logger } from '#node/logger.ts';
+import { processEnvironment } from '#node/process-environment.ts';
 import { scheduledProgress, takeScheduled } from '#node/seams/scheduled-backup-seam.ts';
 import { describeStore, type StoreSettings } from '#store/backup-store.ts';
+import { credentialEnvironment } from '#store/open-store.ts';
 import { backupMsMax, lookEveryMs, retryMsMax, retryMsMin, settleMs } from './bounds.ts';
 import type { BackupEnd, BackupProgress, BackupTask } from './take-backup.ts';
 
@@ -140,7 +140,8 @@ export class ScheduledBackups {
     this.#where = describeStore(store);
     const job = startJob(
       new URL('./scheduled-main.ts', import.meta.url),
-      'stockade-scheduled-backup', { environment: credentialEnvironment(processEnvironment()) },
+      'stockade-scheduled-backup',
+      { environment: credentialEnvironment(processEnvironment()) },
     );
     this.#job = job;
     this.#progress = undefined;

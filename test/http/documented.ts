@@ -67,7 +67,12 @@ const document = apiDocument(routes, '0.0.0') as {
     >
   >;
 };
-const ajv = new Ajv2020({ strictTypes: false, strictTuples: false, formats: { binary: true } });
+const ajv = new Ajv2020({
+  strictNumbers: false,
+  strictTypes: false,
+  strictTuples: false,
+  formats: { binary: true },
+});
 ajv.addVocabulary(['components', 'info', 'openapi', 'paths']);
 ajv.addSchema(document, 'document');
 const validators = new Map<string, ValidateFunction>();

@@ -19,7 +19,7 @@ const refused = async (
   t: TestContext,
   bytes: number,
 ): Promise<{ readonly socket: TLSSocket; readonly sinceMs: number }> => {
-  const front = await openTestFront(t);
+  const front = await openTestFront(t, { front: { bodyBytesMax: 1024 * 1024 } });
   const socket = connect({ host: '127.0.0.1', port: front.port, ca: front.certificate.ca });
   t.after(() => socket.destroy());
   let said = '';

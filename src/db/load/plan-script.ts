@@ -25,8 +25,8 @@ export type ScriptAction =
   /** `schema-row`: sqlite3 inserts a virtual table into sqlite_schema, and dumps its shadow tables. */
   | { readonly kind: 'create-virtual' | 'schema-row'; readonly row: VirtualRow }
   | { readonly kind: 'clear-counters' }
-  /** `removal` must run first: sqlite_sequence has no key that would prevent a second row. */
-  | { readonly kind: 'set-counter'; readonly removal: string }
+  /** `sql` runs instead: sqlite_sequence has no key that would prevent a second row. */
+  | { readonly kind: 'set-counter'; readonly sql: string }
   | { readonly kind: 'other'; readonly verb: string };
 
 export interface ScriptPlan {
@@ -43,6 +43,9 @@ export interface ScriptPlan {
 
 const schemaTable = /^sqlite_(?:schema|master)$/;
 const statisticsTable = /^sqlite_stat[1-4]$/;
+
+/** `.dump --preserve-rowids` writes a rowid first. */
+const counterValues = /^[^']*\bVALUES\s*\((?:\d+,)?('(?:[^']|'')*'),\s*(-?\d+)\)\s*$/i;
 
 const unquote = (written: string): string => {
   const quote = written.charAt(0);
@@ -99,20 +102,16 @@ const systemTableAction = (text: string, verb: string, table: string): ScriptAct
   if (statisticsTable.test(table)) return { kind: 'skip' };
   if (table !== 'sqlite_sequence' && !schemaTable.test(table)) return undefined;
   const tokens = tokensOf(text);
-  const stringAt = (at: number): string | undefined => {
-    const token = tokens.at(at);
-    return token?.kind === 'string' ? text.slice(token.start, token.end) : undefined;
-  };
   if (table === 'sqlite_sequence') {
     if (verb === 'DELETE') return tokens.length === 3 ? { kind: 'clear-counters' } : undefined;
-    // ... VALUES('table', 7)
-    const name = keywordOf(text, tokens.at(-6)) === 'VALUES' ? stringAt(-4) : undefined;
+    const [, name, value] = counterValues.exec(text) ?? [];
     if (name === undefined) return undefined;
-    return { kind: 'set-counter', removal: `DELETE FROM sqlite_sequence WHERE name = ${name}` };
+    const sql = `DELETE FROM sqlite_sequence WHERE name = ${name};\nINSERT INTO sqlite_sequence VALUES(${name},${value})`;
+    return { kind: 'set-counter', sql };
   }
   // ... VALUES('table', 'name', 'name', 0, 'CREATE VIRTUAL TABLE ...')
   if (verb !== 'INSERT' || keywordOf(text, tokens.at(-12)) !== 'VALUES') return undefined;
-  const sql = unquote(stringAt(-2) ?? '');
+  const sql = unquote(text.slice(tokens.at(-2)?.start, tokens.at(-2)?.end));
   if (tokensOf(sql).some(({ kind }) => kind === 'semicolon')) return undefined;
   const created = createAction(sql);
   return created?.kind === 'create-virtual' ? { kind: 'schema-row', row: created.row } : undefined;
@@ -167,9 +166,7 @@ class RequestText {
   finish(isDump: boolean): string | undefined {
     return this.#parts
       ?.filter(({ action }) => !(isDump && action.kind === 'clear-counters'))
-      .map(({ text, action }) =>
-        action.kind === 'set-counter' ? `${action.removal};\n${text}` : text,
-      )
+      .map(({ text, action }) => (action.kind === 'set-counter' ? action.sql : text))
       .join(';\n');
   }
 }

@@ -142,8 +142,8 @@ class ScriptRunner {
         break;
       case 'set-counter':
         createCounters(this.#engine);
-        this.#execute(action.removal);
-        break;
+        this.#engine.execute(action.sql);
+        return;
       case 'rollback':
         this.#pending.clear();
         break;

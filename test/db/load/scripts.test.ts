@@ -208,7 +208,7 @@ test('a short dump is one request, without statistics, that keeps the counters o
   const request = requestOf(`BEGIN; ${create}; ANALYZE sqlite_schema;
     INSERT INTO sqlite_stat1 VALUES('t',NULL,'1'); PRAGMA writable_schema=ON;
     CREATE TABLE IF NOT EXISTS sqlite_sequence(name,seq); DELETE FROM sqlite_sequence;
-    ${counter}; COMMIT;`);
+    INSERT INTO sqlite_sequence(rowid,name,seq) VALUES(1,'t',7); COMMIT;`);
   const removal = "DELETE FROM sqlite_sequence WHERE name = 't'";
   assert.deepEqual(request?.split(';\n'), ['BEGIN', create, removal, counter, 'COMMIT']);
   assert.equal(requestOf(writtenBy((engine) => foreignDump(engine, 'sqlite3'))), undefined);

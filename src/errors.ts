@@ -25,6 +25,7 @@ export const errorMeanings = {
   key_reused: 'The Idempotency-Key was used for another request.',
   schema_changed: 'The schema kept changing between judging the statement and applying it.',
   transaction_ended: 'There is no such transaction (any longer) at the leader.',
+  database_locked: 'A load of SQL text holds the write lock; nothing was changed.',
   users_changed: 'Another change of the users came first; nothing was changed.',
   killed: 'Somebody with the permission kill ended the request; nothing of it was applied.',
   not_killable: 'The request cannot be ended here: the log has it, or another node runs it.',

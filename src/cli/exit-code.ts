@@ -25,6 +25,7 @@ export const exitCodeOf = (code: ErrorCode): number => {
     case 'unreachable':
     case 'no_leader':
     case 'not_leader':
+    case 'database_locked':
     case 'not_ready':
     case 'timeout':
       return exitCodes.unreachable;

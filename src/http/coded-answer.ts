@@ -62,6 +62,7 @@ export const statusOf = (code: ErrorCode): number => {
     case 'replica_differs':
     case 'shutting_down':
     case 'audit_failed':
+    case 'database_locked':
     case 'not_ready':
       return 503;
     case 'timeout':
@@ -99,6 +100,7 @@ const retryable: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'not_leader',
   'queue_full',
   'not_ready',
+  'database_locked',
   'shutting_down',
   'too_many_attempts',
 ]);

@@ -97,6 +97,8 @@ export const queueRunTimeoutMs = 30_000;
 /** Failures that `/status` shows. */
 export const queueFailuresKept = 16;
 
+/** Between two attempts of a write while a load holds the write lock. */
+export const lockedRetryMs = 250;
 /** One step of a load: a node may be busy with the file of the step before. */
 export const loadStepDeadlineMs = 60_000;
 /** A step that was not done for want of a leader, or that nobody knows of, is sent again. */

@@ -108,12 +108,15 @@ export interface CheckedTable {
 
 /**
  * Of all tables. A virtual one that fails is damaged: it would fail in the writer too.
+ * Full-text indexes without their own content are left out: ordinary statements can put them out of
+ * step with their source, and a backup of that must still restore.
  *
  * @throws what SQLite says of a file that it cannot read
  */
 export const checkTables = (engine: Engine): readonly CheckedTable[] => {
   const check = engine.prepare('SELECT * FROM temp.pragma_integrity_check(?) LIMIT 1');
-  return tablesOf(engine).map(({ name, kind }) => {
+  const tables = tablesOf(engine).filter(({ virtual }) => virtual?.content === undefined);
+  return tables.map(({ name, kind }) => {
     const find = (): string => String(check.all({ anonymous: [name] }, false)[0]?.[0]);
     return { name, found: kind === 'table' ? unlessFailing(find) : find() };
   });

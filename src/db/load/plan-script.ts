@@ -42,6 +42,7 @@ export interface ScriptPlan {
 }
 
 const schemaTable = /^sqlite_(?:schema|master)$/;
+const dumpFrame = /^(?:PRAGMA foreign_keys=OFF|BEGIN TRANSACTION|COMMIT)$/;
 const statisticsTable = /^sqlite_stat[1-4]$/;
 
 /** `.dump --preserve-rowids` writes a rowid first. */
@@ -164,6 +165,9 @@ class RequestText {
   }
 
   finish(isDump: boolean): string | undefined {
+    // The authorizer refuses to turn foreign keys off for nothing, as an empty dump does.
+    if (this.#parts?.length === 3 && this.#parts.every(({ text }) => dumpFrame.test(text)))
+      return '';
     return this.#parts
       ?.filter(({ action }) => !(isDump && action.kind === 'clear-counters'))
       .map(({ text, action }) => (action.kind === 'set-counter' ? action.sql : text))

@@ -76,6 +76,8 @@ export const runScript = (
       PRAGMA temp_store = FILE; PRAGMA trusted_schema = ON; PRAGMA max_page_count = ${pagesMax};
       PRAGMA foreign_keys = ${options.foreignKeys ? 'ON' : 'OFF'};
       PRAGMA ignore_check_constraints = ${options.checkConstraints ? 'OFF' : 'ON'}`);
+    // Writes the header, which the dump of an empty database would not.
+    engine.execute('BEGIN IMMEDIATE; COMMIT');
     functions.startEntry(options.timeMs, options.seed);
     const runner = new ScriptRunner(engine, options.isDump);
     let count = 0;

@@ -386,9 +386,13 @@ const tooLarge = (): CodedError =>
   });
 
 const lockedByLoad = (): CodedError =>
-  new CodedError('not_ready', 'the database is locked for writes while a SQL dump is loaded', {
-    hint: 'Send the request again when the load has finished.',
-  });
+  new CodedError(
+    'database_locked',
+    'the database is locked for writes while a SQL dump is loaded',
+    {
+      hint: 'Send the request again when the load has finished.',
+    },
+  );
 
 const mixedForeignKeys = refused(
   'statement_refused',

@@ -3,14 +3,14 @@
 import type { Auth } from '#auth/open-auth.ts';
 import type { Backend, ForwardedReply } from '#http/backend.ts';
 import { codedAnswer } from '#http/coded-answer.ts';
-import { leaderWaitMs, schemaAttemptsMax } from '#http/front-limits.ts';
+import { leaderWaitMs, lockedRetryMs, schemaAttemptsMax } from '#http/front-limits.ts';
 import type { RunningRequests } from '#http/running/running-requests.ts';
 import type { DataDone, DataRequest } from './data-request.ts';
 import { resultsReply } from './data-request.ts';
 import { guarded, type OnFault } from './guarded.ts';
 import { Judge, type Judgement } from './judge.ts';
 import { LeaderWait } from './leader-wait.ts';
-import { nothingDone } from './nothing-done.ts';
+import { isLockedOut, nothingDone } from './nothing-done.ts';
 import { proposeFileStep } from './propose-step.ts';
 import { type JudgedDone, ReadRunner } from './read-runner.ts';
 import { replyAtOnce } from './reply-at-once.ts';
@@ -211,6 +211,12 @@ export class DataService {
   #again(request: DataRequest, tries: Tries, done: DataDone): DataDone {
     if (request.forwarded) return done;
     return (reply) => {
+      if (isLockedOut(reply) && this.#mayWaitForLoad(request, tries)) {
+        this.#running.enter(request, 'waiting');
+        const retry = (): void => this.#atLeader(request, tries, done);
+        setTimeout(guarded(this.#onFault, request, done, retry), lockedRetryMs);
+        return;
+      }
       if (!nothingDone(reply, request.kind === 'query')) {
         done(reply);
         return;
@@ -223,6 +229,12 @@ export class DataService {
       const leftMs = this.#leftMs(request, tries);
       this.#leaderWait.waitAgain(leftMs, guarded(this.#onFault, request, done, waited));
     };
+  }
+
+  /** The last attempt needs time of its own, or its outcome would be unknown. */
+  #mayWaitForLoad({ kind, timeoutMs, client }: DataRequest, { sinceMs }: Tries): boolean {
+    const hasTime = this.#nowMs() + lockedRetryMs < sinceMs + 0.8 * timeoutMs;
+    return hasTime && !isStep(kind) && client?.readable !== false;
   }
 
   /** `retry` takes replies after which the request may be sent again. */

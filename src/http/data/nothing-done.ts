@@ -34,3 +34,6 @@ export const nothingDone = (reply: DataReply, isRead: boolean): boolean => {
   if (said === undefined || !aboutLeadership.has(said.code)) return false;
   return isRead || said.applied === 'no';
 };
+
+/** Whether a write was refused because a load holds the write lock. */
+export const isLockedOut = (reply: DataReply): boolean => saidIn(reply)?.code === 'database_locked';

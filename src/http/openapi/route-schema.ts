@@ -103,6 +103,7 @@ export const dataErrors = [
   'killed',
   'shutting_down',
   'not_ready',
+  'database_locked',
   'replica_differs',
   'result_too_large',
   'schema_changed',

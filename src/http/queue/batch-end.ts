@@ -24,6 +24,7 @@ const passing: ReadonlySet<string> = new Set<ErrorCode>([
   'timeout',
   'queue_full',
   'not_ready',
+  'database_locked',
   'schema_changed',
   'shutting_down',
   'disk_full',

@@ -16,6 +16,7 @@ const fileLoadErrors = [
   'timeout',
   'shutting_down',
   'not_ready',
+  'database_locked',
   'disk_full',
   'storage_failed',
   'leadership_lost',

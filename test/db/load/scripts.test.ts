@@ -230,3 +230,21 @@ test('text without a transaction that stops inside a statement is refused before
     assert.throws(() => requestOf(`CREATE TABLE t(a);\n${end}`), refusal(2, /truncated/), end);
   }
 });
+
+test('the dump of an empty database loads', () => {
+  const dump = within(':memory:', dumpOf);
+  assert.equal(within(converted(built(dump)), dumpOf), dump);
+  assert.equal(requestOf(dump), '');
+});
+
+test('a file loads although a full-text index lags behind its content table', (t) => {
+  const path = fileOf(
+    t,
+    `CREATE TABLE c(b); CREATE VIRTUAL TABLE f USING fts4(b, content=c);
+    INSERT INTO c VALUES('x')`,
+  );
+  assert.equal(
+    within(converted(path), (engine) => engine.value('SELECT b FROM c')),
+    'x',
+  );
+});

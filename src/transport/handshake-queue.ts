@@ -19,6 +19,7 @@ export const authenticatingMax = 64;
 /** Per lane: 100 handshakes a second, about a quarter of a core. */
 const handshakesPerInterval = 10;
 const intervalMs = 100;
+const busyUtilization = 0.75;
 
 /** The TLS server name that selects the priority lane of a listener that knows the same secret. */
 export const priorityName = (secret: string): string =>
@@ -35,6 +36,10 @@ export class SocketPool {
     this.#sizeMax = sizeMax;
     this.#evict = evict;
   }
+
+  get size(): number {
+ return this.#addresses.size;
+}
 
   add(socket: Socket): void {
     if (this.#addresses.size >= this.#sizeMax) this.#makeRoom();
@@ -97,6 +102,8 @@ interface Lane {
   readonly authenticating: SocketPool;
   /** Handshakes started in the current interval. */
   started: number;
+  /** Handshakes allowed in the current interval. */
+  budget: number;
 }
 
 export class HandshakeQueue {
@@ -146,20 +153,30 @@ export class HandshakeQueue {
   }
 
   #drain(lane: Lane): void {
-    while (lane.started < handshakesPerInterval) {
+    while (lane.started < lane.budget) {
       const socket = lane.waiting.shift();
       if (socket === undefined) return;
       if (socket.destroyed) continue;
-      if (lane.started === 0) {
-        setTimeout(() => {
-          lane.started = 0;
-          this.#drain(lane);
-        }, intervalMs).unref();
-      }
+      if (lane.started === 0) this.#beginInterval(lane);
       lane.started += 1;
       lane.authenticating.add(socket);
       this.#options.startHandshake(socket);
     }
+  }
+
+  /**
+   * Node accepts one connection per turn of the event loop. If handshakes kept the loop busy, an
+   * expected client would wait in the kernel's queue, so the ordinary lane then slows down.
+   */
+  #beginInterval(lane: Lane): void {
+    const since = performance.eventLoopUtilization();
+    setTimeout(() => {
+      const isBusy = performance.eventLoopUtilization(since).utilization > busyUtilization;
+      const mustYield = isBusy && lane === this.#ordinary && lane.waiting.size > handshakesPerInterval;
+      lane.budget = mustYield ? 1 : handshakesPerInterval;
+      lane.started = 0;
+      this.#drain(lane);
+    }, intervalMs).unref();
   }
 
   #lane(): Lane {
@@ -167,6 +184,7 @@ export class HandshakeQueue {
       waiting: this.#pool(waitingHandshakesMax),
       authenticating: this.#pool(authenticatingMax),
       started: 0,
+      budget: handshakesPerInterval,
     };
   }
 

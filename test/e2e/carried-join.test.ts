@@ -126,7 +126,7 @@ test('ID-04 a request that was changed or made up on its way is refused, and nob
   assert.equal((await prepare(5, 'n5', 'f'.repeat(32))).code, 0);
   refused(await admit(request(5, 'n5'), out), 78, /of cluster f{32}, this node is of/);
   refused(await altered({ peerRequest: 'x' }), 78, /the request of n4 is refused \(malformed\)/);
-  refused(await altered({ peerAddress: 'nowhere' }), 1, /"nowhere" is no address/);
+  refused(await altered({ peerAddress: 'nowhere' }), 1, /"nowhere" is not a valid address/);
   refused(await altered({ storeId: second.storeId }), 3, /the disk or the key of n4 is another/);
   refused(await altered({ more: '' }), 78, /fields that do not belong there/);
   refused(await altered({ version: '2' }), 78, /its version is another one/);

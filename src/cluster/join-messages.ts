@@ -2,8 +2,14 @@
 // node hears strangers, a newcomer hears whoever answers.
 import { hash } from 'node:crypto';
 import { checkFormat, formatVersion } from '#command/format.ts';
-import { WireWriter } from '#command/wire.ts';
-import { type Decoded, decoded, type FieldType, WireFields } from '#transport/wire-fields.ts';
+import {
+  JoinAnswerSchema,
+  JoinOfferSchema,
+  JoinRefusalSchema,
+  JoinRequestSchema,
+} from '#command/generated/join_pb.js';
+import { decodeProto, encodeProto } from '#command/protobuf.ts';
+import { type Decoded, decoded, printableText } from '#transport/wire-fields.ts';
 import { joinRequestBytesMax } from './bounds.ts';
 
 /** Kinds of frames, in the order in which they are said. */
@@ -51,43 +57,61 @@ export interface JoinRefusal {
 export const bindingLabel = 'stockade-join';
 export const bindingBytes = 32;
 
-const writer = new WireWriter();
-
-/** A message whose fields from 2 on are these, in order. */
-const messageOf = (fields: readonly (string | Uint8Array)[]): Buffer => {
-  writer.start();
-  writer.varintField(1, formatVersion);
-  fields.forEach((field, at) => {
-    if (field.length === 0) return;
-    if (typeof field === 'string') writer.stringField(at + 2, field);
-    else writer.bytesField(at + 2, field);
-  });
-  return writer.finish();
+const requirePrintable = (...texts: readonly string[]): void => {
+  for (const text of texts) printableText(text, joinRequestBytesMax);
 };
 
-const typesOf = (count: number): Readonly<Record<number, FieldType>> => ({
-  1: 'varint',
-  ...Object.fromEntries(Array.from({ length: count }, (_, at) => [at + 2, 'bytes' as const])),
-});
+/** @param ca the peer CA as PEM, which the joining node compares with its token */
+export const encodeOffer = (ca: string): Buffer =>
+  encodeProto(JoinOfferSchema, { format: formatVersion, ca });
 
-const fieldsOf = (what: string, payload: Uint8Array, count: number): WireFields => {
-  const fields = new WireFields(payload, typesOf(count), 1);
-  checkFormat(what, fields.varint(1));
-  return fields;
-};
-
-const pem = (text: string): Buffer => Buffer.from(text, 'utf8');
-
-/** Printable text of any length the frame allows. */
-const textOf = (fields: WireFields, field: number): string =>
-  fields.text(field, joinRequestBytesMax);
-
-/** The peer CA, for a newcomer to compare. */
-export const encodeOffer = (ca: string): Buffer => messageOf([pem(ca)]);
-
-/** The PEM text of an offer. */
 export const decodeOffer = (payload: Uint8Array): Decoded<string> =>
-  decoded(() => fieldsOf('join offer', payload, 1).bytes(2).toString('utf8'));
+  decoded(() => {
+    const { format, ca } = decodeProto(JoinOfferSchema, payload);
+    checkFormat('join offer', format);
+    return ca;
+  });
+
+export const encodeRequest = (request: JoinRequest): Buffer =>
+  encodeProto(JoinRequestSchema, { format: formatVersion, ...request });
+
+export const decodeRequest = (payload: Uint8Array): Decoded<JoinRequest> =>
+  decoded(() => {
+    const { $typeName, format, ...request } = decodeProto(JoinRequestSchema, payload);
+    checkFormat('join request', format);
+    const { cluster, name, storeId, peerAddress, apiUrl } = request;
+    requirePrintable(cluster, name, storeId, peerAddress, apiUrl);
+    return request;
+  });
+
+export const encodeAnswer = (answer: JoinAnswer): Buffer =>
+  encodeProto(JoinAnswerSchema, { format: formatVersion, ...answer });
+
+export const decodeAnswer = (payload: Uint8Array): Decoded<JoinAnswer> =>
+  decoded(() => {
+    const { $typeName, format, ...answer } = decodeProto(JoinAnswerSchema, payload);
+    checkFormat('join answer', format);
+    return answer;
+  });
+
+/** A refusal is printed on the operator's terminal, so it holds no control characters. */
+const printable = (text: string): string => text.replace(/[^\x20-\x7e]/g, '?').slice(0, 1000);
+
+export const encodeRefusal = ({ code, message, hint }: JoinRefusal): Buffer =>
+  encodeProto(JoinRefusalSchema, {
+    format: formatVersion,
+    code: printable(code),
+    message: printable(message),
+    hint: printable(hint),
+  });
+
+export const decodeRefusal = (payload: Uint8Array): Decoded<JoinRefusal> =>
+  decoded(() => {
+    const { format, code, message, hint } = decodeProto(JoinRefusalSchema, payload);
+    checkFormat('join refusal', format);
+    requirePrintable(code, message, hint);
+    return { code, message, hint };
+  });
 
 const claimFields = (claim: JoinClaim): readonly (string | Uint8Array)[] => [
   claim.cluster,
@@ -95,71 +119,10 @@ const claimFields = (claim: JoinClaim): readonly (string | Uint8Array)[] => [
   claim.storeId,
   claim.peerAddress,
   claim.apiUrl,
-  pem(claim.peerRequest),
-  pem(claim.httpsRequest),
+  claim.peerRequest,
+  claim.httpsRequest,
   claim.probe,
 ];
-
-/** A newcomer's request. */
-export const encodeRequest = (request: JoinRequest): Buffer =>
-  messageOf([...claimFields(request), request.signature]);
-
-/** A request, or why it is none. */
-export const decodeRequest = (payload: Uint8Array): Decoded<JoinRequest> =>
-  decoded(() => {
-    const fields = fieldsOf('join request', payload, 9);
-    return {
-      cluster: textOf(fields, 2),
-      name: textOf(fields, 3),
-      storeId: textOf(fields, 4),
-      peerAddress: textOf(fields, 5),
-      apiUrl: textOf(fields, 6),
-      peerRequest: fields.bytes(7).toString('latin1'),
-      httpsRequest: fields.bytes(8).toString('latin1'),
-      probe: Buffer.from(fields.bytes(9)),
-      signature: Buffer.from(fields.bytes(10)),
-    };
-  });
-
-/** What a new member gets. */
-export const encodeAnswer = (answer: JoinAnswer): Buffer =>
-  messageOf([
-    pem(answer.peerCertificate),
-    pem(answer.peerCa),
-    pem(answer.httpsCertificate),
-    pem(answer.clientCa),
-    pem(answer.authFile),
-    answer.clusterRecord,
-  ]);
-
-/** An answer, or why it is none. */
-export const decodeAnswer = (payload: Uint8Array): Decoded<JoinAnswer> =>
-  decoded(() => {
-    const fields = fieldsOf('join answer', payload, 6);
-    const text = (field: number): string => fields.bytes(field).toString('utf8');
-    return {
-      peerCertificate: text(2),
-      peerCa: text(3),
-      httpsCertificate: text(4),
-      clientCa: text(5),
-      authFile: text(6),
-      clusterRecord: Buffer.from(fields.bytes(7)),
-    };
-  });
-
-/** Anything but printable ASCII would be shown on somebody's terminal. */
-const printable = (text: string): string => text.replace(/[^\x20-\x7e]/g, '?').slice(0, 1000);
-
-/** Why somebody is no member. */
-export const encodeRefusal = ({ code, message, hint }: JoinRefusal): Buffer =>
-  messageOf([printable(code), printable(message), printable(hint)]);
-
-/** A refusal, or why it is none. */
-export const decodeRefusal = (payload: Uint8Array): Decoded<JoinRefusal> =>
-  decoded(() => {
-    const fields = fieldsOf('join refusal', payload, 3);
-    return { code: textOf(fields, 2), message: textOf(fields, 3), hint: textOf(fields, 4) };
-  });
 
 /**
  * What the token's key signs: all that is asked for, the key that the handshake proved, and keying

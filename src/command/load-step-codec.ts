@@ -1,7 +1,8 @@
 // Encodes a LoadStep (load.proto). Its format number tells it from a command in the log.
-import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
+
 import { LoadStepSchema } from './generated/load_pb.js';
 import { type LoadStep, loadIdBytes, loadPieceBytesMax } from './load-step.ts';
+import { decodeProto, encodeProto } from './protobuf.ts';
 import { brokenMessage, tagOf, wireType } from './wire.ts';
 
 const loadFormat = 3;
@@ -14,29 +15,18 @@ const kinds: readonly LoadStep['kind'][] = ['piece', 'database', 'lock', 'abando
 export const isLoadStep = (input: Uint8Array): boolean =>
   input[0] === tagOf(1, wireType.varint) && input[1] === loadFormat;
 
-export const encodeLoadStep = (step: LoadStep): Buffer => {
-  const message = create(LoadStepSchema, {
+export const encodeLoadStep = (step: LoadStep): Buffer =>
+  encodeProto(LoadStepSchema, {
     ...step,
     format: loadFormat,
     kind: kinds.indexOf(step.kind) + 1,
     bytes: BigInt('bytes' in step ? step.bytes : 0),
     baseIndex: BigInt('baseIndex' in step ? step.baseIndex : 0),
   });
-  const encoded = toBinary(LoadStepSchema, message);
-  return Buffer.from(encoded.buffer, encoded.byteOffset, encoded.length);
-};
-
-const parse = (input: Uint8Array) => {
-  try {
-    return fromBinary(LoadStepSchema, input, { readUnknownFields: false });
-  } catch {
-    throw brokenMessage('a load step that is not valid protobuf');
-  }
-};
 
 /** Byte fields of the result are views into `input`. @throws CodedError `bad_request` */
 export const decodeLoadStep = (input: Uint8Array): LoadStep => {
-  const message = parse(input);
+  const message = decodeProto(LoadStepSchema, input);
   const { format, load, user, requestId, data, digest } = message;
   if (format !== loadFormat) throw brokenMessage(`a load of format ${format}`);
   if (load.length !== loadIdBytes) throw brokenMessage(`a load's id of ${load.length} bytes`);

@@ -1,13 +1,8 @@
 // What the cluster knows of its members and of who may become one: replicated state, carried as the
 // context of configuration entries, which the consensus core passes on unread.
 
-/** Fields of a later version, as they were read: they are written back, never understood. */
-interface Extensible {
-  readonly later?: Uint8Array;
-}
-
 /** One member's particulars. */
-export interface MemberRecord extends Extensible {
+export interface MemberRecord {
   readonly name: string;
   readonly storeId: string;
   /** SHA-256 of the public key of the node's certificate (SPKI), lower-case hexadecimal. */
@@ -21,7 +16,7 @@ export interface MemberRecord extends Extensible {
 }
 
 /** The right to join once, under one name, until a moment: the public half of a token. */
-export interface GrantRecord extends Extensible {
+export interface GrantRecord {
   readonly name: string;
   /** Ed25519 public key, 32 bytes in lower-case hexadecimal. */
   readonly publicKey: string;
@@ -35,7 +30,7 @@ export interface GrantRecord extends Extensible {
 }
 
 /** A member that was removed: its disk and its key are never heard again. */
-export interface TombstoneRecord extends Extensible {
+export interface TombstoneRecord {
   readonly name: string;
   readonly storeId: string;
   readonly keyPin: string;
@@ -45,7 +40,7 @@ export interface TombstoneRecord extends Extensible {
  * What is shut out until it is lifted: a node by its name, or one certificate by its serial number.
  * Nothing here expires, and no CA key is needed for it.
  */
-export interface DeniedRecord extends Extensible {
+export interface DeniedRecord {
   /** A node, with every certificate of it; empty when a certificate is denied. */
   readonly name: string;
   /** Upper-case hexadecimal without leading zeros; empty when a node is denied. */
@@ -61,7 +56,7 @@ export interface DeniedRecord extends Extensible {
 }
 
 /** All of it. */
-export interface ClusterRecord extends Extensible {
+export interface ClusterRecord {
   readonly members: readonly MemberRecord[];
   /** Encoded settings that all nodes share; the database reads them. */
   readonly settings?: Uint8Array;

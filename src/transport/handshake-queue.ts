@@ -38,8 +38,8 @@ export class SocketPool {
   }
 
   get size(): number {
- return this.#addresses.size;
-}
+    return this.#addresses.size;
+  }
 
   add(socket: Socket): void {
     if (this.#addresses.size >= this.#sizeMax) this.#makeRoom();
@@ -172,7 +172,8 @@ export class HandshakeQueue {
     const since = performance.eventLoopUtilization();
     setTimeout(() => {
       const isBusy = performance.eventLoopUtilization(since).utilization > busyUtilization;
-      const mustYield = isBusy && lane === this.#ordinary && lane.waiting.size > handshakesPerInterval;
+      const mustYield =
+        isBusy && lane === this.#ordinary && lane.waiting.size > handshakesPerInterval;
       lane.budget = mustYield ? 1 : handshakesPerInterval;
       lane.started = 0;
       this.#drain(lane);

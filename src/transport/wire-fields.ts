@@ -91,15 +91,6 @@ export class WireFields {
     return this.#bytes.get(field) ?? [];
   }
 
-  /** A text of printable ASCII, at most `bytesMax` long; empty when absent. */
-  text(field: number, bytesMax: number): string {
-    const text = this.bytes(field).toString('latin1');
-    if (text.length > bytesMax || !/^[\x20-\x7e]*$/.test(text)) {
-      throw broken(`field ${field} is no text of at most ${bytesMax} characters`);
-    }
-    return text;
-  }
-
   /** A node's name; it must be there. */
   nodeName(field: number): NodeName {
     return nodeNameOf(this.bytes(field));
@@ -111,4 +102,10 @@ export const nodeNameOf = (bytes: Buffer): NodeName => {
   const text = bytes.toString('latin1');
   if (!isNodeName(text)) throw broken('a node name is missing or malformed');
   return text;
+};
+
+/** @throws CodedError `bad_request` unless the text is short printable ASCII */
+export const printableText = (text: string, lengthMax: number): string => {
+  if (text.length <= lengthMax && /^[\x20-\x7e]*$/.test(text)) return text;
+  throw broken(`a field is not printable text of at most ${lengthMax} characters`);
 };

@@ -35,14 +35,10 @@ const request: JoinRequest = {
   signature: Buffer.alloc(64, 2),
 };
 
-const bytes = (text: string): Uint8Array => Buffer.from(text);
-
 test('the messages are those of join.proto, byte for byte, and are read as written', () => {
   const asRequest = create(JoinRequestSchema, {
     format: 1,
     ...request,
-    peerRequest: bytes(request.peerRequest),
-    httpsRequest: bytes(request.httpsRequest),
   });
   assert.deepEqual(encodeRequest(request), Buffer.from(toBinary(JoinRequestSchema, asRequest)));
   assert.deepEqual(decodeRequest(encodeRequest(request)), { kind: 'ok', value: request });
@@ -57,12 +53,7 @@ test('the messages are those of join.proto, byte for byte, and are read as writt
   };
   const asAnswer = create(JoinAnswerSchema, {
     format: 1,
-    peerCertificate: bytes('a'),
-    peerCa: bytes('b'),
-    httpsCertificate: bytes('c'),
-    clientCa: bytes('d'),
-    authFile: bytes('[]'),
-    clusterRecord: answer.clusterRecord,
+    ...answer,
   });
   assert.deepEqual(encodeAnswer(answer), Buffer.from(toBinary(JoinAnswerSchema, asAnswer)));
   assert.deepEqual(decodeAnswer(encodeAnswer(answer)), { kind: 'ok', value: answer });
@@ -72,7 +63,7 @@ test('the messages are those of join.proto, byte for byte, and are read as writt
   assert.deepEqual(encodeRefusal(refusal), Buffer.from(toBinary(JoinRefusalSchema, asRefusal)));
   assert.deepEqual(decodeRefusal(encodeRefusal(refusal)), { kind: 'ok', value: refusal });
 
-  const asOffer = create(JoinOfferSchema, { format: 1, ca: bytes('pem') });
+  const asOffer = create(JoinOfferSchema, { format: 1, ca: 'pem' });
   assert.deepEqual(encodeOffer('pem'), Buffer.from(toBinary(JoinOfferSchema, asOffer)));
   assert.deepEqual(decodeOffer(encodeOffer('pem')), { kind: 'ok', value: 'pem' });
 });

@@ -387,20 +387,13 @@ const member: fc.Arbitrary<MemberRecord> = fc
   )
   .map(([fields, readReplica]) => (readReplica ? { ...fields, readReplica } : fields));
 
-/** Without what a later version may have added: that is kept, not read. */
-const known = <Shape extends { later?: unknown }>(fields: Shape): Shape => {
-  const copy = { ...fields };
-  delete copy.later;
-  return copy;
-};
-
 /** Empty settings are none. */
 const settingsOf = (settings: Uint8Array | undefined): { settings?: Buffer } =>
   settings === undefined || settings.length === 0 ? {} : { settings: Buffer.from(settings) };
 
 const clusterRecordPair = pairOf({
   schema: ClusterRecordSchema,
-  values: record<Required<Omit<ClusterRecord, 'later'>>>({
+  values: record<Required<ClusterRecord>>({
     members: fc.array(member, { maxLength: 4 }),
     settings: blob,
     users: text,
@@ -435,17 +428,7 @@ const clusterRecordPair = pairOf({
     }),
   ),
   encode: encodeClusterRecord,
-  decode: (bytes): ClusterRecord => {
-    const { members, settings, grants, tombstones, denied, users } = decodeClusterRecord(bytes);
-    return {
-      ...settingsOf(settings),
-      ...(users ? { users } : {}),
-      members: members.map(known),
-      grants: grants.map(known),
-      tombstones: tombstones.map(known),
-      denied: denied.map(known),
-    };
-  },
+  decode: decodeClusterRecord,
   toMessage: ({ members, settings, grants, tombstones, denied, users }) =>
     create(ClusterRecordSchema, {
       format: 1,

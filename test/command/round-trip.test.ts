@@ -194,18 +194,3 @@ test('a joint configuration with its members is read as it was written', () => {
   assert.deepEqual(read, record);
   assert.deepEqual(decodeClusterRecord(read.context), cluster);
 });
-
-test('fields of a later version in a cluster record survive being read and written', () => {
-  // Field 100 of the record, of its member, grant, tombstone and denial; each is a text.
-  const later = 'a20603616263';
-  const bytes = Buffer.from(
-    `0801 1209 0a016e ${later} 2209 0a016d ${later} 2a09 0a016f ${later} 3209 0a0170 ${later} ${later}`.replaceAll(
-      ' ',
-      '',
-    ),
-    'hex',
-  );
-  const record = decodeClusterRecord(bytes);
-  assert.equal(record.members[0]?.name, 'n');
-  assert.deepEqual(encodeClusterRecord(record), bytes);
-});

@@ -247,8 +247,7 @@ export declare type Denied = Message<"stockade.v1.Denied"> & {
 export declare const DeniedSchema: GenMessage<Denied>;
 
 /**
- * What the cluster knows of its members and of who may become one. Whoever writes a new one keeps
- * the fields that it does not know.
+ * What the cluster knows of its members and of who may become one.
  *
  * @generated from message stockade.v1.ClusterRecord
  */

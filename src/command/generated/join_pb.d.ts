@@ -29,9 +29,9 @@ export declare type JoinOffer = Message<"stockade.v1.JoinOffer"> & {
   /**
    * PEM, one certificate or two during a rotation.
    *
-   * @generated from field: bytes ca = 2;
+   * @generated from field: string ca = 2;
    */
-  ca: Uint8Array;
+  ca: string;
 };
 
 /**
@@ -85,14 +85,14 @@ export declare type JoinRequest = Message<"stockade.v1.JoinRequest"> & {
   /**
    * PKCS#10 requests, PEM: for the node's and for the API's certificate.
    *
-   * @generated from field: bytes peer_request = 7;
+   * @generated from field: string peer_request = 7;
    */
-  peerRequest: Uint8Array;
+  peerRequest: string;
 
   /**
-   * @generated from field: bytes https_request = 8;
+   * @generated from field: string https_request = 8;
    */
-  httpsRequest: Uint8Array;
+  httpsRequest: string;
 
   /**
    * What the newcomer shows to whoever dials its peer address now.
@@ -131,31 +131,31 @@ export declare type JoinAnswer = Message<"stockade.v1.JoinAnswer"> & {
   /**
    * PEM.
    *
-   * @generated from field: bytes peer_certificate = 2;
+   * @generated from field: string peer_certificate = 2;
    */
-  peerCertificate: Uint8Array;
+  peerCertificate: string;
 
   /**
-   * @generated from field: bytes peer_ca = 3;
+   * @generated from field: string peer_ca = 3;
    */
-  peerCa: Uint8Array;
+  peerCa: string;
 
   /**
-   * @generated from field: bytes https_certificate = 4;
+   * @generated from field: string https_certificate = 4;
    */
-  httpsCertificate: Uint8Array;
+  httpsCertificate: string;
 
   /**
-   * @generated from field: bytes client_ca = 5;
+   * @generated from field: string client_ca = 5;
    */
-  clientCa: Uint8Array;
+  clientCa: string;
 
   /**
    * The auth file: names, password hashes, permissions.
    *
-   * @generated from field: bytes auth_file = 6;
+   * @generated from field: string auth_file = 6;
    */
-  authFile: Uint8Array;
+  authFile: string;
 
   /**
    * Encoded ClusterRecord.

@@ -1,5 +1,5 @@
-// What travels between nodes, inside mutual TLS 1.3 with ALPN "stockade-peer/1". The hand-written
-// codecs in src/transport read and write exactly these messages; this file is their documentation.
+// What travels between nodes, inside mutual TLS 1.3 with ALPN "stockade-peer/1". Raft messages
+// have a hand-written codec in src/transport; the others use the code generated from this file.
 //
 // Stream: frames of [length u32 little-endian, of what follows][kind u8][payload]. A frame is at
 // most 4 KiB before the sender's hello was accepted, then 1 KiB on a heartbeat connection, 16 MiB

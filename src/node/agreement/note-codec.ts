@@ -1,6 +1,7 @@
 // The note in the answer to a heartbeat: how far a replica is and what it did (OutcomeNote in
 // src/command/peer.proto). What cannot be read is no note: a peer's bytes are never believed.
-import { WireReader, WireWriter, wireType } from '#command/wire.ts';
+import { OutcomeNoteSchema } from '#command/generated/peer_pb.js';
+import { bufferOf, decodeProto, encodeProto } from '#command/protobuf.ts';
 import { CodedError } from '#errors.ts';
 import { noteMarksMax } from './bounds.ts';
 import type { ChainMark } from './marks.ts';
@@ -16,58 +17,31 @@ export interface OutcomeNote {
   readonly quarantined: boolean;
 }
 
-const writer = new WireWriter();
-
-/** A note's bytes. */
-export const encodeNote = (note: OutcomeNote): Buffer => {
-  writer.start();
-  writer.varintField(1, noteVersion);
-  writer.varintField(2, note.appliedIndex);
-  for (const { index, chain } of note.marks) {
-    const mark = writer.begin(3);
-    writer.varintField(1, index);
-    writer.bytesField(2, Buffer.from(chain, 'hex'));
-    writer.end(mark);
-  }
-  if (note.quarantined) writer.varintField(4, 1);
-  return writer.finish();
-};
-
-const markFrom = (bytes: Uint8Array): ChainMark | undefined => {
-  const reader = new WireReader(bytes);
-  let index = 0;
-  let chain = Buffer.alloc(0);
-  while (!reader.done) {
-    const tag = reader.tag();
-    if (tag === 8 + wireType.varint) index = reader.varint();
-    else if (tag === 16 + wireType.bytes) chain = Buffer.from(reader.bytes());
-    else reader.skip(tag);
-  }
-  return chain.length === chainBytes ? { index, chain: chain.toString('hex') } : undefined;
-};
-
-const noteFrom = (bytes: Uint8Array): OutcomeNote | undefined => {
-  const reader = new WireReader(bytes);
-  let [version, appliedIndex, quarantined] = [0, 0, false];
-  const marks: ChainMark[] = [];
-  while (!reader.done) {
-    const tag = reader.tag();
-    if (tag === 8 + wireType.varint) version = reader.varint();
-    else if (tag === 16 + wireType.varint) appliedIndex = reader.varint();
-    else if (tag === 32 + wireType.varint) quarantined = reader.varint() === 1;
-    else if (tag === 24 + wireType.bytes) {
-      const mark = markFrom(reader.bytes());
-      if (mark === undefined || marks.length === noteMarksMax) return undefined;
-      marks.push(mark);
-    } else reader.skip(tag);
-  }
-  return version === noteVersion ? { appliedIndex, marks, quarantined } : undefined;
-};
+export const encodeNote = (note: OutcomeNote): Buffer =>
+  encodeProto(OutcomeNoteSchema, {
+    version: noteVersion,
+    appliedIndex: BigInt(note.appliedIndex),
+    marks: note.marks.map(({ index, chain }) => ({
+      index: BigInt(index),
+      chain: Buffer.from(chain, 'hex'),
+    })),
+    quarantined: note.quarantined,
+  });
 
 /** The note in these bytes; undefined for another version and for anything broken. */
 export const decodeNote = (bytes: Uint8Array): OutcomeNote | undefined => {
   try {
-    return noteFrom(bytes);
+    const { version, appliedIndex, marks, quarantined } = decodeProto(OutcomeNoteSchema, bytes);
+    if (version !== noteVersion || marks.length > noteMarksMax) return undefined;
+    if (marks.some(({ chain }) => chain.length !== chainBytes)) return undefined;
+    return {
+      appliedIndex: Number(appliedIndex),
+      marks: marks.map(({ index, chain }) => ({
+        index: Number(index),
+        chain: bufferOf(chain).toString('hex'),
+      })),
+      quarantined,
+    };
   } catch (error) {
     if (error instanceof CodedError) return undefined;
     throw error;

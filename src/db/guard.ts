@@ -19,7 +19,7 @@ import type { JudgeRequest } from './reader.ts';
 import { failed, refused } from './refused-verdicts.ts';
 import type { SchemaObject } from './schema-objects.ts';
 import { createdKind } from './schema-rules.ts';
-import { isDataChange, type Refusal } from './statement-class.ts';
+import { isDataChange, isSchemaEdit, type Refusal } from './statement-class.ts';
 import {
   affectsAuthorization,
   type Piece,
@@ -130,6 +130,7 @@ export class Guard {
     if (piece.verb === 'VACUUM') {
       return { ...nothing, access: 'schema', frees: true, vacuum: true };
     }
+    if (isSchemaEdit(piece)) return { ...nothing, access: 'schema', parameters: piece.parameters.length };
     const verdict = this.#judgeByPreparing(piece);
     if (verdict.kind !== 'allowed' || piece.access !== 'schema') return verdict;
     const change = changeOf(piece, this.#state);

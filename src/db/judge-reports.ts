@@ -55,6 +55,8 @@ export class Reach {
   /** Lower case: tables whose rows it changes, and those of them that may grow. */
   readonly changes = new Set<string>();
   readonly fills = new Set<string>();
+  /** Lower case: tables into which its triggers insert. */
+  readonly triggerInserts = new Set<string>();
   /** Views, common table expressions and triggers that it runs. */
   readonly through = new Set<string>();
   readonly #piece: Piece;
@@ -166,6 +168,7 @@ export class Reach {
     this.writes.add(table);
     if (this.#isSchemaWork(report)) return undefined;
     this.changes.add(name);
+    if (report.action === sqlite.SQLITE_INSERT && report.through !== null) this.triggerInserts.add(name);
     if (report.action !== sqlite.SQLITE_DELETE) this.fills.add(name);
     return undefined;
   }

@@ -154,16 +154,8 @@ const refuseChanged = (twin: Twin, before: ReadonlySet<string>): Refusal | undef
 
 const refuseTemporary = (twin: Twin, object: SchemaObject): Refusal | undefined => {
   const hint = 'create an ordinary one, and drop it at the end of the request';
-  if (object.type === 'trigger') {
-    // They fire in the order of a hash table, which also holds the triggers of rowid-space.ts.
-    return { reason: 'TEMP triggers could fire in a different order on each node', hint };
-  }
   if (isVirtual(object)) return { reason: 'a virtual table cannot be temporary', hint };
-  if (object.name === 'sqlite_sequence') {
-    const reason = 'AUTOINCREMENT in a TEMP table creates a table that outlives the request';
-    return { reason, hint: 'use a plain INTEGER PRIMARY KEY' };
-  }
-  if (!twin.isHidden(object.name)) return undefined;
+  if (object.name === 'sqlite_sequence' || !twin.isHidden(object.name)) return undefined;
   const reason = `the TEMP ${object.type} ${object.name} would hide an object of the same name`;
   return { reason, hint: 'use another name' };
 };

@@ -97,6 +97,31 @@ const mayReplace = (twin: Twin, piece: Piece, written: readonly string[]): boole
   return piece.verb === 'UPDATE' && written.some((name) => /replace/i.test(twin.textOfTable(name)));
 };
 
+/**
+ * A TEMP trigger may fire before those of rowid-space.ts. It must not keep a row that they would
+ * refuse, or insert another after it, which would get a random rowid.
+ */
+const refuseTemporaryTriggers = (twin: Twin, piece: Piece, reach: Reach): Refusal | undefined => {
+  const tables = [...reach.through].flatMap(twin.tablesOfTemporaryTrigger);
+  if (tables.length === 0) return undefined;
+  const texts = [
+    piece.text,
+    ...[...reach.through].flatMap(twin.textsOf),
+    ...[...reach.writes].map((table) => twin.textOfTable(table)),
+  ];
+  const keepsRow = texts.some((sql) =>
+    tokensOf(sql).some((token, at, tokens) => {
+      const word = keywordOf(sql, token);
+      return word === 'FAIL' || (word === 'IGNORE' && tokens[at - 1]?.kind === 'open');
+    }),
+  );
+  if (!keepsRow && !tables.some((table) => reach.triggerInserts.has(table))) return undefined;
+  return {
+    reason: 'a TEMP trigger cannot be combined with FAIL, RAISE(IGNORE) or a trigger that inserts into its table',
+    hint: 'create an ordinary trigger, and drop it at the end of the request',
+  };
+};
+
 /** Of its own text, and of the views and triggers that it runs. */
 const namesIn = (twin: Twin, { text, tokens }: Piece, { through }: Reach): ReadonlySet<string> =>
   new Set([
@@ -130,7 +155,7 @@ export const judgeOpened = (
   }
   const named = namesIn(twin, piece, reach);
   const code = codeOf(twin, piece);
-  const stale = refuseFaults(twin, piece, code);
+  const stale = refuseFaults(twin, piece, code) ?? refuseTemporaryTriggers(twin, piece, reach);
   if (stale !== undefined) return stale;
   const virtual = virtualIn(twin, code, [...read, ...written, ...named]);
   if (virtual === undefined) return unknownTable;

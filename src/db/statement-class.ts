@@ -37,11 +37,40 @@ export const classify = (text: string, tokens: readonly Token[]): StatementClass
   const first = keywordOf(text, tokens[at]);
   if (first === 'PRAGMA') return classOfPragma(text, tokens.slice(at + 1), explained);
   const verb = first === 'WITH' ? verbAfterWith(text, tokens, at + 1) : first;
+  if (first === 'UPDATE' && !explained && updatesSchemaTable(text, tokens)) {
+    return { access: 'schema', verb, explained, refusal: refuseSchemaEdit(text, tokens) };
+  }
   let access = statementRuleOf(verb)?.access ?? 'unknown';
   // Every node must load changed statistics at the same point of the log, as after ANALYZE.
   if (access === 'write' && namesStatistics(text, tokens)) access = 'maintenance';
   if (explained && access !== 'unknown') access = 'read';
   return { access, verb, explained, refusal: refusalOf(text, tokens, verb) };
+};
+
+/** Whether a statement is an UPDATE of sqlite_schema, which writer/schema-edit.ts emulates. */
+export const isSchemaEdit = ({ access, verb }: StatementClass): boolean => access === 'schema' && verb === 'UPDATE';
+
+const updatesSchemaTable = (text: string, tokens: readonly Token[]): boolean => {
+  const isQualified = nameOf(text, tokens[1]) === 'main' && tokens[2]?.kind === 'dot';
+  return /^sqlite_(?:schema|master)$/.test(nameOf(text, tokens[isQualified ? 3 : 1]));
+};
+
+const namesInSchemaEdit =
+  /^(?:type|name|tbl_name|sql|where|and|or|not|is|null|like|replace|substr|instr|length|lower|upper)$/;
+
+/** An edit is not prepared under the authorizer, so it may name nothing outside its own row. */
+const refuseSchemaEdit = (text: string, tokens: readonly Token[]): Refusal | undefined => {
+  const [set, column, equals, ...rest] = tokens.slice(tokens[2]?.kind === 'dot' ? 4 : 2);
+  const setsSql = keywordOf(text, set) === 'SET' && nameOf(text, column) === 'sql' && text[equals?.start ?? 0] === '=';
+  const isPlain = rest.every((token, at) => {
+    if (token.kind !== 'word' && token.kind !== 'name') return token.kind !== 'illegal';
+    return keywordOf(text, token) === 'IN' ? rest[at + 1]?.kind === 'open' : namesInSchemaEdit.test(nameOf(text, token));
+  });
+  if (setsSql && isPlain) return undefined;
+  return refusal(
+    'this UPDATE of sqlite_schema could corrupt the database',
+    'set only the column sql, to a string or a replace(), without subqueries',
+  );
 };
 
 /** SQLite does nothing for a pragma that it does not know. */

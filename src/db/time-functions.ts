@@ -1,13 +1,15 @@
 // Date and time functions while an entry is applied: 'now' (said or left out) is the entry's time
 // and 'localtime' is UTC; everything else is left to SQLite's own functions on a side connection,
 // so that every modifier gives the same value and storage class as it always did.
-import type { Engine, EngineStatement, SqlFunction, SqlValue } from './engine.ts';
+import { type Engine, type EngineStatement, type SqlFunction, type SqlValue, StatementError } from './engine.ts';
 
 /** The time that 'now' means, milliseconds since 1970 UTC. */
 export interface EntryClock {
   timeMs: number;
   /** How often it was asked for. */
   reads: number;
+  /** The statement builds an index or alters a table, so every call must be pure. */
+  isForbidden: boolean;
 }
 
 /** SQLite reads these words to the first NUL: what stands behind it must not hide one. */
@@ -95,27 +97,36 @@ export const currentFunctions = (side: Engine, clock: EntryClock): readonly Name
     return { name, parameters: 0, call: current };
   });
 
-/** Those with arguments; `side` is an open `:memory:` connection that nothing else uses. */
-export const timeFunctions = (side: Engine, clock: EntryClock): readonly NamedFunction[] => {
-  const delegated = Object.entries(timeValueAt).map(([name, at]): NamedFunction => {
-    const call = native(side, name);
-    return {
-      name,
-      parameters: undefined,
-      call: (...values) => call(withTime(values, at, clock)),
+/** The time functions that take arguments. */
+export const timeFunctionNames: readonly string[] = [...Object.keys(timeValueAt), 'timediff'];
+
+/** The variant of a function that fails for 'now' and for time zones; see stored-times.ts. */
+export const pureVariantOf = (name: string): string => `_stockade_${name}`;
+
+/** Each function and its pure variant. `side` is a `:memory:` connection that nothing else uses. */
+export const timeFunctions = (side: Engine, clock: EntryClock): readonly NamedFunction[] =>
+  timeFunctionNames.flatMap((name): readonly NamedFunction[] => {
+    const original = native(side, name);
+    const at = timeValueAt[name];
+    const call = (values: readonly SqlValue[], mustBePure: boolean): SqlValue => {
+      const explicit =
+        at === undefined
+          ? values.map((value) => withTime([value], 0, clock)[0] ?? null)
+          : withTime(values, at, clock);
+      const result = original(explicit);
+      if (mustBePure && result !== null && explicit.some((value, place) => value !== values[place])) {
+        const message = `non-deterministic use of ${name}() in an index, a generated column or a CHECK constraint`;
+        // The same code as a rowid guard's: which of the two triggers fires first differs by node.
+        throw new StatementError('SQLITE_CONSTRAINT_TRIGGER', message);
+      }
+      return result;
     };
+    const parameters = at === undefined ? 2 : undefined;
+    return [
+      { name, parameters, call: (...values) => call(values, clock.isForbidden) },
+      { name: pureVariantOf(name), parameters, call: (...values) => call(values, true) },
+    ];
   });
-  const difference = native(side, 'timediff');
-  const explicit = (value: SqlValue): SqlValue => withTime([value], 0, clock)[0] ?? null;
-  return [
-    ...delegated,
-    {
-      name: 'timediff',
-      parameters: 2,
-      call: (left = null, right = null) => difference([explicit(left), explicit(right)]),
-    },
-  ];
-};
 
 /** The functions behind CURRENT_DATE and its kin. */
 export const currentFunctionNames: readonly string[] = Object.keys(currentWords);

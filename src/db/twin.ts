@@ -166,6 +166,10 @@ export class Twin {
     return this.#objectsIn('temp.sqlite_schema');
   }
 
+  /** The lower-case table of the TEMP trigger with this name, if there is one. */
+  readonly tablesOfTemporaryTrigger = (name: string): readonly string[] =>
+    this.#column("SELECT lower(tbl_name) FROM temp.sqlite_schema WHERE type = 'trigger' AND name = ?", name);
+
   /** By lower-case name. */
   virtualTables(): ReadonlyMap<string, VirtualTable> {
     if (this.#virtuals !== undefined) return this.#virtuals;

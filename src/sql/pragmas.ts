@@ -104,10 +104,8 @@ export const pragmaRules: readonly PragmaRule[] = [
   {
     names: names('writable_schema'),
     bare: 'read',
-    withArgument: 'refused',
-    alwaysOff: true,
-    note: 'editing sqlite_schema can corrupt the database',
-    hint: 'use ALTER TABLE, or create a new table and copy the rows',
+    withArgument: 'ignored',
+    note: 'an UPDATE of sqlite_schema is always checked, and may change only column types, NOT NULL and literal defaults',
   },
   {
     names: names('data_store_directory temp_store_directory'),

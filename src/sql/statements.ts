@@ -46,7 +46,7 @@ export const statementRules: readonly (Rule & { readonly access: StatementAccess
     names: ['CREATE', 'ALTER', 'DROP'],
     access: 'schema',
     treatment: 'replicated',
-    note: 'TEMP tables, indexes and views last until the request ends',
+    note: 'TEMP objects last until the request ends',
   },
   {
     names: ['ANALYZE', 'REINDEX'],

@@ -1,6 +1,7 @@
 // What the earlier statements of a request have done to its connection, assuming that each
 // succeeds. The writer stops a request where that assumption fails (see `affectsAuthorization`).
 import { selectedText } from '#db/schema-rules.ts';
+import { isSchemaEdit } from '#db/statement-class.ts';
 import type { Piece } from '#db/statement-text.ts';
 import { keywordOf, nameOf } from '#db/tokenizer.ts';
 import { isPragmaOn } from '#sql/pragmas.ts';
@@ -53,6 +54,7 @@ export const stateAfter = (state: RequestState, piece: Piece): RequestState | st
     const value = isPragmaOn(pragma.argument ?? '');
     return { ...state, settings: { ...state.settings, [pragma.name]: value } };
   }
+  if (isSchemaEdit(piece)) return state;
   if (access === 'schema') return { ...state, changes: [...state.changes, changeOf(piece, state)] };
   return access === 'connection' ? afterTransactionControl(state, piece) : state;
 };

@@ -9,7 +9,8 @@ import { type Engine, noBindings, openEngine } from '#db/engine.ts';
 import { checkSchema } from '#db/image/check-schema.ts';
 import { checkTables, damagedPages } from '#db/image/find-damage.ts';
 import { piecesOf } from '#db/image/pieces.ts';
-import { quoted } from '#db/names.ts';
+import { singleQuotedSchema } from '#db/double-quoted.ts';
+import { literal, quoted } from '#db/names.ts';
 import { headerMagic, pageBytesFrom } from '#db/page-size.ts';
 import { columnsOf, hasRowids, objectsOf, tablesOf } from '#db/schema-objects.ts';
 import type { FileSystem } from '#io/file-system.ts';
@@ -43,6 +44,7 @@ export const convertFile = (
   keepStatistics = false,
 ): ConvertedFile => {
   settleHeader(from, files);
+  refusingFile(() => convertQuotes(from));
   refusingFile(() => convertEncoding(from, to, files));
   rewrite(from, to);
   refusingFile(() => dropInternalTables(to, keepStatistics));
@@ -77,6 +79,22 @@ const databaseBytes = (header: Buffer, fileBytes: number): number => {
   const bytes = size * (pages || Math.ceil(fileBytes / size));
   if (bytes > fileBytes) throw refuseFile(`it is truncated: it has ${fileBytes} of ${bytes} bytes`);
   return bytes;
+};
+
+/** Our SQLite could not use views and triggers that have double-quoted strings. */
+const convertQuotes = (path: string): void => {
+  const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
+  try {
+    applySettings(engine, readerSettings);
+    const updates = singleQuotedSchema(objectsOf(engine)).map(
+      ({ type, name, sql }) => `UPDATE sqlite_schema SET sql = ${literal(sql)}
+        WHERE type = ${literal(type)} AND name = ${literal(name)};`,
+    );
+    if (updates.length === 0) return;
+    engine.executeUndefended(`PRAGMA writable_schema = ON; BEGIN; ${updates.join('')} COMMIT`);
+  } finally {
+    engine.close();
+  }
 };
 
 /** Replaces a UTF-16 file with a UTF-8 one. VACUUM and ATTACH cannot change the encoding. */

@@ -47,7 +47,6 @@ const never = new Map<number, string>([
   [constants.SQLITE_DETACH, 'DETACH'],
   [constants.SQLITE_TRANSACTION, 'a transaction'],
   [constants.SQLITE_SAVEPOINT, 'a savepoint'],
-  [constants.SQLITE_CREATE_TEMP_TRIGGER, 'a temporary trigger'],
 ]);
 const rowActions = new Set<number>([
   constants.SQLITE_INSERT,
@@ -68,7 +67,6 @@ const ownPragmas = new Set(['data_version', 'page_size']);
 /** Everything that a statement could change for those behind it. */
 const stateText = `SELECT
   (SELECT group_concat(seq || name || file, char(10)) FROM pragma_database_list),
-  (SELECT count(*) FROM sqlite_temp_schema WHERE type = 'trigger' AND name NOT GLOB '_stockade_rowids_*'),
   (SELECT journal_mode FROM pragma_journal_mode),
   (SELECT foreign_keys FROM pragma_foreign_keys),
   (SELECT query_only FROM pragma_query_only),

@@ -1,0 +1,98 @@
+// Keeps the current time out of indexes, generated columns and CHECK constraints.
+//
+// With an index on date(at), a row whose `at` is the text 'now' would have a key that changes every
+// day. SQLite's own date() knows that it is called for an index, and fails. The writer's replacement
+// cannot know. So a temporary trigger evaluates such expressions once more for each written row,
+// with variants of the functions that fail as SQLite's do.
+import { type Engine, noBindings } from '#db/engine.ts';
+import { folded, quoted } from '#db/names.ts';
+import { hasRowids } from '#db/schema-objects.ts';
+import { argumentsOf, closeOf } from '#db/schema-rules.ts';
+import { pureVariantOf, timeFunctionNames } from '#db/time-functions.ts';
+import { keywordOf, nameOf, type Token, tokensOf } from '#db/tokenizer.ts';
+import { rowidNames } from '#db/names.ts';
+
+export const timeGuardPrefix = '_stockade_times_';
+
+const possibleCall = new RegExp(`(?:${timeFunctionNames.join('|')})["'\`\\]\\s]*[(/-]`, 'i');
+
+/** Whether the SQL of a table or an index stores or checks the result of a time function. */
+export const storesTime = ({ type, sql }: { readonly type: string; readonly sql: string }): boolean =>
+  checkOf(type, sql) !== undefined;
+
+/** The triggers that the schema needs, by name, with their SQL as SQLite stores it. */
+export const timeGuardsOf = (engine: Engine): ReadonlyMap<string, string> => {
+  const guards = new Map<string, string>();
+  for (const schema of ['main', 'temp']) {
+    const rows = engine
+      .prepare(`SELECT type, name, tbl_name, sql FROM ${schema}.sqlite_schema WHERE rootpage > 0 AND sql NOTNULL`)
+      .all(noBindings, false)
+      .map((row) => row.map(String));
+    for (const [type = '', name, table = '', sql = ''] of rows) {
+      const check = checkOf(type, sql);
+      if (check === undefined) continue;
+      const target = `${schema}.${quoted(table)}`;
+      const tableSql = rows.find((row) => row[1] === table)?.[3] ?? '';
+      const conditions = keyOf(engine, schema, table, tableSql).map((key) => `${key} = new.${key}`);
+      const query = `SELECT ${check} FROM ${target} WHERE ${conditions.join(' AND ') || '1'}`;
+      for (const event of ['INSERT', 'UPDATE']) {
+        const trigger = `${timeGuardPrefix}${schema}_${event}_${name}`;
+        guards.set(trigger, `CREATE TRIGGER ${quoted(trigger)} AFTER ${event} ON ${target} BEGIN ${query}; END`);
+      }
+    }
+  }
+  return guards;
+};
+
+/** The quoted columns that identify a row. */
+const keyOf = (engine: Engine, schema: string, name: string, sql: string): readonly string[] => {
+  const columns = engine
+    .prepare('SELECT name, pk FROM temp.pragma_table_xinfo(?, ?)')
+    .all({ anonymous: [name, schema] }, false);
+  const rowid = rowidNames.find((alias) => !columns.some(([column]) => folded(String(column)) === alias));
+  if (rowid !== undefined && hasRowids({ type: 'table', name, sql })) return [rowid];
+  return columns.filter(([, pk]) => pk !== 0).map(([column]) => quoted(String(column)));
+};
+
+/** Result columns that evaluate the object's expressions; undefined if none has a time function. */
+const checkOf = (type: string, sql: string): string | undefined => {
+  if ((type !== 'table' && type !== 'index') || !possibleCall.test(sql)) return undefined;
+  const tokens = tokensOf(sql);
+  const hasCall = (expression: readonly Token[]): boolean => expression.some((_token, at) => isCall(sql, expression, at));
+  if (type === 'table') {
+    const expressions = tokens.flatMap(({ kind }, at) =>
+      kind === 'open' && ['AS', 'CHECK'].includes(keywordOf(sql, tokens[at - 1]))
+        ? [tokens.slice(at + 1, closeOf(tokens, at))]
+        : [],
+    );
+    return expressions.filter(hasCall).map((expression) => pure(sql, expression)).join(', ') || undefined;
+  }
+  const open = tokens.findIndex(({ kind }) => kind === 'open');
+  const where = tokens.slice(closeOf(tokens, open) + 2);
+  const terms = argumentsOf(tokens, open).filter(hasCall);
+  if (terms.length === 0) return hasCall(where) ? pure(sql, where) : undefined;
+  const condition = where.length === 0 ? '1' : pure(sql, where);
+  return terms.map((term) => `CASE WHEN ${condition} THEN ${pure(sql, withoutOrder(sql, term))} END`).join(', ');
+};
+
+/** After these, `desc` is the name of a column. */
+const beforeOperand = /^(?:AND|OR|NOT|IS|FROM|LIKE|GLOB|ESCAPE)$/;
+
+const withoutOrder = (sql: string, term: readonly Token[]): readonly Token[] => {
+  const [before, last] = term.slice(-2);
+  const isOperand = before?.kind === 'operator' || beforeOperand.test(keywordOf(sql, before));
+  return !isOperand && ['ASC', 'DESC'].includes(keywordOf(sql, last)) ? term.slice(0, -1) : term;
+};
+
+const isCall = (sql: string, tokens: readonly Token[], at: number): boolean =>
+  tokens[at + 1]?.kind === 'open' && timeFunctionNames.includes(nameOf(sql, tokens[at]));
+
+/** The expression in parentheses, calling the pure variants. */
+const pure = (sql: string, expression: readonly Token[]): string => {
+  const parts = expression.map((token, at) =>
+    isCall(sql, expression, at)
+      ? ` ${pureVariantOf(nameOf(sql, token))}`
+      : sql.slice(expression[at - 1]?.end ?? token.start, token.end),
+  );
+  return `(${parts.join('')})`;
+};

@@ -1,0 +1,103 @@
+// `UPDATE sqlite_schema SET sql = ...`, which migrations use to change a column in place (see "Making
+// Other Kinds Of Table Schema Changes" in SQLite's ALTER TABLE page). SQLite does not check such an
+// edit, so the statement is never run as it is. The writer computes the new definitions, and stores
+// them only if they differ in column types, NOT NULL and literal defaults, and the rows still fit.
+// Such an edit changes neither the file's structure nor what a statement can reach.
+import { type Bindings, type Engine, noBindings, openEngine, StatementError } from '#db/engine.ts';
+import { definitionsOf, refuseUnsteady } from '#db/generated-columns.ts';
+import { literal } from '#db/names.ts';
+import { tablesOf } from '#db/schema-objects.ts';
+import { closeOf, refuseSchemaText, tableConstraints } from '#db/schema-rules.ts';
+import { type Piece, takeSentApart } from '#db/statement-text.ts';
+import { keywordOf, type Token, tokensOf } from '#db/tokenizer.ts';
+import { statementBytesMax } from '#limits.ts';
+
+/**
+ * Applies an edit whose form `classify` has checked. Returns the number of rows that it matched.
+ *
+ * @throws StatementError or SQLite's error; the caller must then roll back and reload the schema
+ */
+export const editSchema = (engine: Engine, { text, tokens }: Piece, bindings: Bindings): number => {
+  const equals = tokens.find(({ kind }) => kind === 'operator');
+  const where = tokens.find((token) => keywordOf(text, token) === 'WHERE')?.start ?? text.length;
+  const rows = engine
+    .prepare(`WITH objects AS MATERIALIZED (SELECT type, name, tbl_name, sql FROM main.sqlite_schema
+        WHERE tbl_name NOT GLOB '_stockade_*' ORDER BY type, name)
+      SELECT name, sql, (${text.slice(equals?.end, where)}) FROM objects ${text.slice(where)}`)
+    .all(bindings, false);
+  const tables = tablesOf(engine).filter(({ kind, name }) => kind === 'table' && !name.startsWith('sqlite_'));
+  for (const [name, before, after] of rows) {
+    if (after === before) continue;
+    const table = tables.find((one) => one.name === name && one.sql === before);
+    if (table === undefined || typeof after !== 'string' || !isSafeEdit(table.name, table.sql, after)) {
+      throw new StatementError('SQLITE_ERROR', unsafeEdit);
+    }
+    // Other connections reload the schema when its version changes.
+    const version = (Number(engine.value('PRAGMA schema_version')) + 1) | 0;
+    engine.executeUndefended(`PRAGMA writable_schema = ON;
+      UPDATE main.sqlite_schema SET sql = ${literal(after)} WHERE type = 'table' AND name = ${literal(table.name)};
+      PRAGMA schema_version = ${version}`);
+    engine.readSchemaAnew();
+    const finding = engine.value(`PRAGMA main.integrity_check(${literal(table.name)})`);
+    if (finding !== 'ok') {
+      throw new StatementError('SQLITE_ERROR', `the rows do not fit the edited table: ${String(finding)}`);
+    }
+  }
+  return rows.length;
+};
+
+const unsafeEdit =
+  'an UPDATE of sqlite_schema may change only NOT NULL, literal defaults, and the types of columns outside the primary key; create a new table and copy the rows instead';
+
+const isSafeEdit = (name: string, before: string, after: string): boolean => {
+  if (Buffer.byteLength(after) > statementBytesMax || !after.startsWith('CREATE TABLE ')) return false;
+  const [piece] = takeSentApart(after).pieces;
+  if (piece?.text !== after.trimEnd() || piece.tokens.some(({ kind }) => kind === 'illegal')) return false;
+  if ((piece.refusal ?? refuseSchemaText(piece) ?? refuseUnsteady(piece)) !== undefined) return false;
+  return fixedPartsOf(before) === fixedPartsOf(after) && keyOf(name, before) === keyOf(name, after);
+};
+
+/** The type of a primary key decides whether it is the rowid. @throws if SQLite rejects the SQL */
+const keyOf = (name: string, sql: string): string => {
+  const scratch = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
+  try {
+    scratch.prepare(sql).run(noBindings);
+    const query = `SELECT upper(type), (SELECT count(*) FROM temp.pragma_index_list(:name))
+      FROM temp.pragma_table_xinfo(:name) WHERE pk > 0`;
+    return JSON.stringify(scratch.prepare(query).all({ anonymous: [], named: { name } }, false));
+  } finally {
+    scratch.close();
+  }
+};
+
+/** A CREATE TABLE without the parts that an edit may change. */
+const fixedPartsOf = (sql: string): string => {
+  const tokens = tokensOf(sql);
+  const columns = definitionsOf(tokens).filter(([first]) => !tableConstraints.has(keywordOf(sql, first)));
+  const editable = new Set(columns.flatMap((column) => editableIn(sql, column)));
+  const fixed = tokens.filter((token) => !editable.has(token));
+  return JSON.stringify(fixed.map((token) => keywordOf(sql, token) || sql.slice(token.start, token.end)));
+};
+
+const constraintStart =
+  /^(?:CONSTRAINT|DEFAULT|NULL|NOT|PRIMARY|UNIQUE|CHECK|REFERENCES|DEFERRABLE|COLLATE|GENERATED|AS)$/;
+
+const editableIn = (sql: string, column: readonly Token[]): readonly Token[] => {
+  const words = column.map((token) => keywordOf(sql, token));
+  const typeEnd = words.findIndex((word, at) => at > 0 && constraintStart.test(word));
+  if (typeEnd < 0) return column.slice(1);
+  const editable = column.slice(1, typeEnd);
+  for (let at = typeEnd; at < column.length; at++) {
+    const next = column[at + 1]?.kind;
+    let length = 0;
+    if (column[at]?.kind === 'open') at = closeOf(column, at);
+    // SET NULL and SET DEFAULT are foreign key actions.
+    else if (words[at] === 'SET') at += 1;
+    else if (words[at] === 'DEFAULT' && next !== 'open') length = next === 'operator' ? 3 : 2;
+    // ON CONFLICT must stay with its constraint.
+    else if (words[at] === 'NULL' && words[at + 1] !== 'ON') length = 1;
+    else if (words[at] === 'NOT' && words[at + 1] === 'NULL') length = 1;
+    editable.push(...column.slice(at, at + length));
+  }
+  return editable;
+};

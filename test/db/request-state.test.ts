@@ -1,0 +1,69 @@
+// The authorizer follows what earlier statements of a request have done to its connection.
+import assert from 'node:assert/strict';
+import { after, test } from 'node:test';
+import type { AuthorizationOptions } from '#command/verdict.ts';
+import { Guard } from '#db/guard.ts';
+
+const schema = [
+  'CREATE TABLE parent (id INTEGER PRIMARY KEY)',
+  'CREATE TABLE child (id INTEGER PRIMARY KEY REFERENCES parent ON DELETE CASCADE)',
+  'CREATE TABLE sink (a)',
+  // Any statement that fires it must be refused.
+  'CREATE TRIGGER trap AFTER DELETE ON child BEGIN INSERT INTO sink SELECT rootpage FROM sqlite_schema; END',
+].map((sql) => {
+  const [, type = '', name = ''] = sql.toLowerCase().split(' ');
+  return { type, name, sql };
+});
+
+const guard = new Guard(schema);
+after(() => guard.close());
+
+const lastOf = (texts: readonly string[], options: AuthorizationOptions = {}) =>
+  guard.judge({ texts, ...options }).at(-1) ?? assert.fail();
+
+const drop = 'DROP TRIGGER trap';
+const fire = 'DELETE FROM child';
+const rename = ['ALTER TABLE parent RENAME TO old', 'PRAGMA foreign_keys = 1', 'DELETE FROM old'];
+
+for (const [kind, ...texts] of [
+  ['allowed', drop, fire],
+  ['refused', fire],
+  ['refused', 'BEGIN', drop, 'ROLLBACK', fire],
+  ['refused', 'SAVEPOINT "A"', drop, 'SAVEPOINT b', 'ROLLBACK TRANSACTION TO SAVEPOINT a', fire],
+  ['allowed', 'SAVEPOINT a', drop, 'SAVEPOINT a', 'ROLLBACK TO a', fire],
+  ['refused', 'SAVEPOINT a', drop, 'SAVEPOINT a', 'RELEASE a', 'ROLLBACK TO a', fire],
+  ['refused', 'SAVEPOINT a', 'ROLLBACK TO a', drop, 'ROLLBACK TO a', fire],
+  ['error', 'BEGIN', drop, 'COMMIT', 'ROLLBACK'],
+  ['refused', `SELECT nope; ${drop}`, fire],
+  ['allowed', 'DELETE FROM parent'],
+  ['refused', 'PRAGMA foreign_keys = ON', 'DELETE FROM parent'],
+  ['refused', 'BEGIN', 'PRAGMA foreign_keys = ON', 'ROLLBACK', 'DELETE FROM parent'],
+  ['allowed', 'REPLACE INTO child VALUES(1)'],
+  ['refused', 'PRAGMA recursive_triggers = ON', 'REPLACE INTO child VALUES(1)'],
+  ['refused', ...rename],
+  ['allowed', 'PRAGMA legacy_alter_table = ON', ...rename],
+]) {
+  test(`${texts.join('; ')}: ${kind}`, () => {
+    assert.equal(lastOf(texts).kind, kind);
+  });
+}
+
+test('a step of a held transaction can roll back DDL of an earlier step', () => {
+  const prefix = ['SAVEPOINT s', drop];
+  assert.equal(lastOf([fire], { prefix }).kind, 'allowed');
+  assert.equal(lastOf(['ROLLBACK TO s', fire], { prefix }).kind, 'refused');
+  assert.equal(lastOf([fire], { prefix: [...prefix, 'ROLLBACK TO s'] }).kind, 'refused');
+});
+
+test('foreign_keys=OFF is refused where it would be ignored', () => {
+  const off = 'PRAGMA foreign_keys = OFF';
+  const alone = lastOf([off, 'PRAGMA foreign_keys'], { foreignKeys: true });
+  assert.match(alone.kind === 'refused' ? alone.hint : '', /in one request/);
+  assert.equal(lastOf([off, 'DELETE FROM parent'], { foreignKeys: true }).kind, 'allowed');
+  assert.equal(lastOf([off]).kind, 'allowed');
+});
+
+test("overriding the cluster's foreign_keys is subject to table rules", () => {
+  const found = lastOf(['PRAGMA foreign_keys = ON']);
+  assert.deepEqual(found.kind === 'allowed' && found.writes, ['pragma_foreign_keys']);
+});

@@ -1,6 +1,6 @@
 // Runs many equal INSERTs of one row each as one INSERT of many rows, at a third of the cost. Only
 // where nobody can tell: same rows, rowids, results and counters, so that a replica that does not
-// merge stays equal (docs/SQL.md, "Merged inserts"). What fails is undone and left to the caller.
+// merge stays equal. What fails is undone and left to the caller.
 // In case that somebody can tell after all, what is merged follows from command and schema alone.
 import { invariant } from '#invariant.ts';
 import { sqlValue } from './bind-parameters.ts';

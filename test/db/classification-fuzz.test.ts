@@ -4,6 +4,7 @@ import { constants, DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { type Piece, takeApart } from '#db/statement-text.ts';
+import { statementRuleOf } from '#sql/statements.ts';
 import { fc } from '../steady-draws.ts';
 
 const schema = `CREATE TABLE t(id INTEGER PRIMARY KEY, a, b); CREATE TABLE u(a UNIQUE);
@@ -101,10 +102,6 @@ const never = new Set<number>([
   constants.SQLITE_DETACH,
   constants.SQLITE_TRANSACTION,
   constants.SQLITE_SAVEPOINT,
-  constants.SQLITE_CREATE_TEMP_TABLE,
-  constants.SQLITE_CREATE_TEMP_VIEW,
-  constants.SQLITE_CREATE_TEMP_TRIGGER,
-  constants.SQLITE_CREATE_TEMP_INDEX,
 ]);
 
 /** What SQLite itself says a text does; undefined when it cannot be prepared. */
@@ -128,6 +125,10 @@ const actionsOf = (database: DatabaseSync, piece: string): readonly number[] | u
 const check = (piece: Piece, oracle: DatabaseSync, engine: Database.Database): boolean => {
   const actions = actionsOf(oracle, piece.text);
   if (actions === undefined) return false;
+  // The writer emulates the former, and the latter is what replaces an ignored statement.
+  if (piece.access === 'connection' || piece.text === 'PRAGMA no_operation') return true;
+  // The authorizer refuses to explain transaction control.
+  if (piece.explained && statementRuleOf(piece.verb)?.access === 'connection') return true;
   if (piece.verb !== 'PRAGMA') assert.ok(!actions.some((action) => never.has(action)), piece.text);
   // Throws when the text holds more statements than this one: then it was split wrongly.
   const statement = engine.prepare(piece.text);

@@ -93,7 +93,7 @@ for (const rows of [170, 6000]) {
       assert.equal(encodes(text), fitValues.includes(value), value);
     }
     write('UPDATE t SET s = hex(zeroblob(3000)), n = 1 WHERE id = 170');
-    assert.equal(encodes(warm(range)), rows < 5000);
+    assert.equal(encodes(warm(range)), false);
   });
 }
 

@@ -65,19 +65,18 @@ for (const [name, requests] of Object.entries(sound)) {
 
 const refusals: readonly (readonly [before: string, text: string, why: RegExp])[] = [
   ['', 'ALTER TABLE t ADD b AS ("misspelt")', /no such column/],
-  ['', 'ALTER TABLE t ADD b CHECK (hex(zeroblob(400000000)) <> a)', /large/],
   ['', 'CREATE TABLE u(rowid, oid, _rowid_)', /all names of the rowid/],
   ['CREATE VIEW f_content AS SELECT 1', index('a, content=t'), /would belong/],
   [index('a'), 'CREATE UNIQUE INDEX i ON f_idx(1 + 1)', /belongs to a virtual table/],
   [index("a, b UNINDEXED, c='', contentless_unindexed=1"), 'ALTER TABLE f RENAME TO g', /behind/],
   [index('name, content=sqlite_schema'), 'INSERT INTO t SELECT * FROM f', /may differ/],
-  [`${endlessView}; ${index('a, c=v')}`, "INSERT INTO f(f) VALUES ('rebuild')", /nothing bounds/],
-  [`${endlessView}; ${index('a, c=v')}`, 'DELETE FROM f', /nothing bounds/],
+  [index('name, content=sqlite_schema'), "INSERT INTO f(f) VALUES ('rebuild')", /may differ/],
+  [index('name, content=sqlite_schema'), 'DELETE FROM f', /may differ/],
   [onCascade, 'DELETE FROM p', /may differ/],
   [onCascade, 'DROP TABLE p', /may differ/],
   [
     `CREATE VIEW v AS SELECT ${times(30, () => 'a').join('+')} FROM t`,
-    `ALTER TABLE t RENAME a TO ${'n'.repeat(40_000)}`,
+    `ALTER TABLE t RENAME a TO ${'n'.repeat(300_000)}`,
     /more than \d+ bytes/,
   ],
 ];

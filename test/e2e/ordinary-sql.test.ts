@@ -14,8 +14,8 @@ const app = `Basic ${btoa(`app:${password}`)}`;
 
 let cluster: FormedCluster;
 
-const post = (path: string, statements: readonly unknown[], at = 1) =>
-  whenReady(() => cluster.ask(at, path, JSON.stringify(statements), app));
+const post = (path: string, statements: readonly unknown[]) =>
+  whenReady(() => cluster.ask(1, path, JSON.stringify(statements), app));
 
 const execute = async (statements: readonly unknown[], parameters = ''): Promise<void> => {
   const { status, text } = await post(`/db/execute${parameters}`, statements);
@@ -24,8 +24,8 @@ const execute = async (statements: readonly unknown[], parameters = ''): Promise
 };
 
 /** The first column of a query's rows. */
-const column = async (sql: string, at = 1, level = 'strong'): Promise<readonly unknown[]> => {
-  const { text } = await post(`/db/query?level=${level}`, [sql], at);
+const column = async (sql: string): Promise<readonly unknown[]> => {
+  const { text } = await post('/db/query?level=strong', [sql]);
   assert.doesNotMatch(text, /"error"/);
   const { results } = JSON.parse(text) as { results: { values?: unknown[][] }[] };
   return (results[0]?.values ?? []).map(([value]) => value);
@@ -46,9 +46,10 @@ before(async () => {
   const tokens = await cluster.init(['n2', 'n3'], ['--foreign-keys']);
   await Promise.all(tokens.map((token, at) => cluster.join(at + 1, token).says(/is a member/)));
   await restart(() => {
-    const path = join(cluster.data(0), 'auth.json');
     const user = { username: 'app', password: hashPassword(password, 10), perms: ['query', 'execute'] };
-    writeFileSync(path, JSON.stringify([...(JSON.parse(readFileSync(path, 'utf8')) as object[]), user]));
+    for (const at of [0, 1, 2]) {
+const path = join(cluster.data(at), 'auth.json');
+writeFileSync(path, JSON.stringify([...(JSON.parse(readFileSync(path, 'utf8')) as object[]), user]));}
   });
 });
 after(() => cluster.remove());
@@ -178,6 +179,6 @@ test('all nodes hold the same, also after a restart and on a node that joins lat
   await cluster.join(3, tokens[0] ?? '').says(/is a member/);
   digests.push(...(await cluster.digests(4)));
   assert.equal(new Set(digests).size, 1);
-  assert.deepEqual(await column('PRAGMA user_version', 3, 'none'), [7]);
-  assert.deepEqual(await column('PRAGMA integrity_check', 3, 'none'), ['ok']);
+  assert.match(await cluster.query(3, 'PRAGMA user_version', 'none'), /\[\[7\]\]/);
+  assert.match(await cluster.query(3, 'PRAGMA integrity_check', 'none'), /"ok"/);
 });

@@ -140,6 +140,7 @@ export class Oracle {
         // The writer emulates these, and never passes them to SQLite as they are.
         if (piece.access === 'connection' && verdict.access !== 'read') continue;
         if (piece.text === '') break;
+        if (piece.text === 'PRAGMA no_operation') continue;
         const found = this.#runWatched(piece, verdict) ?? this.#runOnEngine(piece, verdict);
         if (found !== undefined) return found;
         if (this.#engine.inTransaction) continue;

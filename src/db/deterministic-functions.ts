@@ -14,7 +14,8 @@ import {
 /** The functions of one connection: set before each entry and each statement. */
 export interface DeterministicFunctions {
   startEntry(timeMs: number, seed: Uint8Array): void;
-  startStatement(number: number): void;
+  /** `storesTimes`: it builds an index or alters a table, so 'now' is an error, as in SQLite. */
+  startStatement(number: number, storesTimes?: boolean): void;
   /** How often 'now' was asked for so far. */
   clockReads(): number;
   close(): void;
@@ -66,15 +67,15 @@ const totalChanges: NamedFunction = {
  */
 export const defineDeterministicFunctions = (engine: Engine): DeterministicFunctions => {
   const side = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
-  const clock: EntryClock = { timeMs: 0, reads: 0 };
+  const clock: EntryClock = { timeMs: 0, reads: 0, isForbidden: false };
   const source = new RandomSource();
   const define = (functions: readonly NamedFunction[], deterministic: boolean): void => {
     for (const { name, parameters, call } of functions) {
       engine.define(name, parameters, { deterministic, call });
     }
   };
-  // Constant for the length of a statement, so SQLite may compute them once. The guard keeps 'now'
-  // out of indexes and generated columns.
+  // Constant for the length of a statement, so SQLite may compute them once. stored-times.ts keeps
+  // 'now' out of indexes and generated columns.
   define(timeFunctions(side, clock), true);
   define(mathFunctions(side), true);
   define([...currentFunctions(side, clock), ...randomFunctions(source), totalChanges], false);
@@ -83,7 +84,8 @@ export const defineDeterministicFunctions = (engine: Engine): DeterministicFunct
       clock.timeMs = Math.min(Math.max(timeMs, 0), timeMsMax);
       source.startEntry(seed);
     },
-    startStatement: (number) => {
+    startStatement: (number, storesTimes = false) => {
+      clock.isForbidden = storesTimes;
       source.startStatement(number);
     },
     clockReads: () => clock.reads,

@@ -12,6 +12,7 @@ import {
   type SqlError,
   type SqlValue,
 } from './engine.ts';
+import { timeGuardPrefix, timeGuardsOf } from './determinism/stored-times.ts';
 import { folded, literal, quoted, rowidNames } from './names.ts';
 import { hasRowids, type SchemaObject, tablesOf } from './schema-objects.ts';
 import { keywordOf, tokensOf } from './tokenizer.ts';
@@ -153,7 +154,7 @@ const guardsFor = (
 const wantedGuards = (engine: Engine): Map<string, string> => {
   const before = knownGuards.get(engine);
   const known = new Map<string, KnownGuards>();
-  const wanted = new Map<string, string>();
+  const wanted = new Map(timeGuardsOf(engine));
   for (const table of guardedTables(engine)) {
     const { name, sql } = table;
     const had = before?.get(name);
@@ -187,7 +188,7 @@ const setGuards = (engine: Engine, missing: Map<string, string>): void => {
   for (const [stored, sql] of present) {
     const name = String(stored);
     if (missing.get(name) === sql) missing.delete(name);
-    else if (name.startsWith(guardPrefix)) changes.push(`DROP TRIGGER temp.${quoted(name)}`);
+    else if (name.startsWith(guardPrefix) || name.startsWith(timeGuardPrefix)) changes.push(`DROP TRIGGER temp.${quoted(name)}`);
   }
   for (const text of missing.values()) changes.push(making(text));
   if (changes.length > 0) engine.executeUndefended(changes.join(';\n'));

@@ -53,7 +53,7 @@ test('columns upon columns are refused before their table cannot be read any lon
   assert.equal(verdict(reader, add(13, 13)).kind, 'allowed');
   assert.equal(verdict(reader, add(13, 17)).kind, 'refused');
   // Whoever has such a table gets rid of it, and can do nothing else before.
-  for (let at = 13; at < 21; at += 1) executed(writer, [`ALTER TABLE t ADD COLUMN ${doubled(at)}`]);
+  for (let at = 13; at < 23; at += 1) executed(writer, [`ALTER TABLE t ADD COLUMN ${doubled(at)}`]);
   for (const text of ['SELECT * FROM u', 'DROP TABLE u', 'DROP TABLE t; DROP TABLE u']) {
     const found = verdict(reader, text);
     assert.ok(found.kind === 'refused' && /invalid object: t:/.test(found.reason), text);

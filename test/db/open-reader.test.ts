@@ -348,7 +348,7 @@ test('the read-only file and query_only each stop a write by themselves', (t) =>
 
 const changes: readonly string[] = [
   'PRAGMA query_only = OFF',
-  'PRAGMA trusted_schema = ON',
+  'PRAGMA trusted_schema = OFF',
   'PRAGMA foreign_keys = ON',
   'PRAGMA recursive_triggers = ON',
   'PRAGMA locking_mode = EXCLUSIVE',

@@ -44,6 +44,14 @@ export const timeGuardsOf = (engine: Engine): ReadonlyMap<string, string> => {
   return guards;
 };
 
+/** Before ALTER TABLE: SQLite would not drop a column that one of the triggers names. */
+export const dropTimeGuards = (engine: Engine): void => {
+  const query = `SELECT name FROM temp.sqlite_schema WHERE name GLOB '${timeGuardPrefix}*'`;
+  for (const [name] of engine.prepare(query).all(noBindings, false)) {
+    engine.execute(`DROP TRIGGER temp.${quoted(String(name))}`);
+  }
+};
+
 /** The quoted columns that identify a row. */
 const keyOf = (engine: Engine, schema: string, name: string, sql: string): readonly string[] => {
   const columns = engine

@@ -7,6 +7,10 @@ import { ConnectionCounters } from '#db/connection-counters.ts';
 import { watchCrowding } from '#db/crowded-index.ts';
 import type { DeterministicFunctions } from '#db/deterministic-functions.ts';
 import type { Bindings, Engine, EngineStatement, SqlError, SqlValue } from '#db/engine.ts';
+import { dropTimeGuards, storesTime } from '#db/determinism/stored-times.ts';
+import { createdKind } from '#db/schema-rules.ts';
+import { isSchemaEdit } from '#db/statement-class.ts';
+import { editSchema } from './schema-edit.ts';
 import { explain } from '#db/explain.ts';
 import { objectSeesCounters, schemaSeesCounters } from '#db/leftover-counters.ts';
 import { ofMachine, statementErrorFrom, unlessFailing } from '#db/machine-errors.ts';
@@ -219,6 +223,13 @@ export class StatementRunner {
       return { code: '', ...noEffect, text };
     }
     this.#needsReset ||= touchesSchema(piece);
+    const buildsIndex = touchesSchema(piece) && (piece.verb === 'REINDEX' || createdKind(piece) === 'INDEX');
+    const alters = piece.verb === 'ALTER' && !piece.explained;
+    // Before preparing, which may call a function to choose a plan.
+    this.#functions.startStatement(unit.number, buildsIndex || alters);
+    if (isSchemaEdit(piece)) return this.#editSchema(unit, piece, render);
+    // They are created again whether it succeeds or is undone.
+    if (alters) dropTimeGuards(this.#engine);
     let prepared: PreparedPiece;
     try {
       const clockReads = this.#functions.clockReads();
@@ -236,7 +247,6 @@ export class StatementRunner {
       return this.#failed(render, 'REFUSED', 'unknown kind of statement');
     const bound = bindParameters(piece, unit.statement, unit.taken);
     if (bound.kind === 'error') return this.#failed(render, 'PARAMETERS', bound.message);
-    this.#functions.startStatement(unit.number);
     if (piece.access === 'write' && (this.#virtual || this.#mayLeaveHalf(piece, prepared))) {
       return this.#runWithin(piece, prepared, bound.bindings, render);
     }
@@ -286,6 +296,24 @@ export class StatementRunner {
     return true;
   }
 
+  #editSchema(unit: Unit, piece: Piece, render: number): StatementOutcome {
+    const bound = bindParameters(piece, unit.statement, unit.taken);
+    if (bound.kind === 'error') return this.#failed(render, 'PARAMETERS', bound.message);
+    let rowsAffected: number;
+    this.#transactions.statement.begin();
+    try {
+      rowsAffected = editSchema(this.#engine, piece, bound.bindings);
+    } catch (thrown) {
+      const { code, message } = statementErrorFrom(thrown);
+      this.#transactions.statement.end(false);
+      return this.#failed(render, code, message);
+    }
+    this.#transactions.statement.end(true);
+    this.#schemaTouched(piece, undefined);
+    const text = render === 0 ? '' : writeText(render, 0n, rowsAffected, 0);
+    return { code: '', rowsAffected, lastInsertId: 0n, text };
+  }
+
   /** Within a savepoint of its own. */
   #runWithin(
     piece: Piece,
@@ -325,7 +353,7 @@ export class StatementRunner {
       this.#engine.readSchemaAnew();
     }
     const added = mark === undefined || temporary !== null ? undefined : this.#added.since(mark);
-    if (added === undefined) {
+    if (added === undefined || added.some(storesTime)) {
       this.#forgetSchema();
       return;
     }

@@ -43,6 +43,10 @@ export interface BatchLimits {
   readonly bytes: number;
 }
 
+/** Its transaction or pragma would otherwise extend to other requests. */
+const needsOwnRequest = ({ whole, texts }: QueuedWrite): boolean =>
+  whole || texts.some((text) => /\b(?:begin|savepoint|pragma)\b/i.test(text));
+
 const mayChangeSchema = /\b(?:create|drop|alter)\b/i;
 
 /**
@@ -59,7 +63,7 @@ export const batchLength = (waiting: readonly NumberedWrite[], limits: BatchLimi
     statements += write.statements.length;
     const tooMuch = bytes > limits.bytes || statements > statementsMax;
     if (length > 0 && (tooMuch || length === limits.writes)) break;
-    if (length > 0 && (write.whole || first?.whole === true)) break;
+    if (needsOwnRequest(write)) return Math.max(length, 1);
     if (write.user !== first?.user) break;
     // Of one user, but from before and after a reload.
     if (write.tables !== first.tables) break;

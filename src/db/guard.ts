@@ -130,7 +130,8 @@ export class Guard {
     if (piece.verb === 'VACUUM') {
       return { ...nothing, access: 'schema', frees: true, vacuum: true };
     }
-    if (isSchemaEdit(piece)) return { ...nothing, access: 'schema', parameters: piece.parameters.length };
+    if (isSchemaEdit(piece))
+      return { ...nothing, access: 'schema', parameters: piece.parameters.length };
     const verdict = this.#judgeByPreparing(piece);
     if (verdict.kind !== 'allowed' || piece.access !== 'schema') return verdict;
     const change = changeOf(piece, this.#state);

@@ -168,7 +168,8 @@ export class Reach {
     this.writes.add(table);
     if (this.#isSchemaWork(report)) return undefined;
     this.changes.add(name);
-    if (report.action === sqlite.SQLITE_INSERT && report.through !== null) this.triggerInserts.add(name);
+    if (report.action === sqlite.SQLITE_INSERT && report.through !== null)
+      this.triggerInserts.add(name);
     if (report.action !== sqlite.SQLITE_DELETE) this.fills.add(name);
     return undefined;
   }

@@ -117,7 +117,8 @@ const refuseTemporaryTriggers = (twin: Twin, piece: Piece, reach: Reach): Refusa
   );
   if (!keepsRow && !tables.some((table) => reach.triggerInserts.has(table))) return undefined;
   return {
-    reason: 'a TEMP trigger cannot be combined with FAIL, RAISE(IGNORE) or a trigger that inserts into its table',
+    reason:
+      'a TEMP trigger cannot be combined with FAIL, RAISE(IGNORE) or a trigger that inserts into its table',
     hint: 'create an ordinary trigger, and drop it at the end of the request',
   };
 };

@@ -5,6 +5,7 @@
 // ones, so that they are in no file and no image. Shadow tables have them too, because that is
 // where full-text and R-tree tables take their rowids from.
 
+import { timeGuardPrefix, timeGuardsOf } from './determinism/stored-times.ts';
 import {
   type Engine,
   type EngineStatement,
@@ -12,7 +13,6 @@ import {
   type SqlError,
   type SqlValue,
 } from './engine.ts';
-import { timeGuardPrefix, timeGuardsOf } from './determinism/stored-times.ts';
 import { folded, literal, quoted, rowidNames } from './names.ts';
 import { hasRowids, type SchemaObject, tablesOf } from './schema-objects.ts';
 import { keywordOf, tokensOf } from './tokenizer.ts';
@@ -188,7 +188,8 @@ const setGuards = (engine: Engine, missing: Map<string, string>): void => {
   for (const [stored, sql] of present) {
     const name = String(stored);
     if (missing.get(name) === sql) missing.delete(name);
-    else if (name.startsWith(guardPrefix) || name.startsWith(timeGuardPrefix)) changes.push(`DROP TRIGGER temp.${quoted(name)}`);
+    else if (name.startsWith(guardPrefix) || name.startsWith(timeGuardPrefix))
+      changes.push(`DROP TRIGGER temp.${quoted(name)}`);
   }
   for (const text of missing.values()) changes.push(making(text));
   if (changes.length > 0) engine.executeUndefended(changes.join(';\n'));

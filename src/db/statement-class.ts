@@ -48,7 +48,8 @@ export const classify = (text: string, tokens: readonly Token[]): StatementClass
 };
 
 /** Whether a statement is an UPDATE of sqlite_schema, which writer/schema-edit.ts emulates. */
-export const isSchemaEdit = ({ access, verb }: StatementClass): boolean => access === 'schema' && verb === 'UPDATE';
+export const isSchemaEdit = ({ access, verb }: StatementClass): boolean =>
+  access === 'schema' && verb === 'UPDATE';
 
 const updatesSchemaTable = (text: string, tokens: readonly Token[]): boolean => {
   const isQualified = nameOf(text, tokens[1]) === 'main' && tokens[2]?.kind === 'dot';
@@ -61,10 +62,15 @@ const namesInSchemaEdit =
 /** An edit is not prepared under the authorizer, so it may name nothing outside its own row. */
 const refuseSchemaEdit = (text: string, tokens: readonly Token[]): Refusal | undefined => {
   const [set, column, equals, ...rest] = tokens.slice(tokens[2]?.kind === 'dot' ? 4 : 2);
-  const setsSql = keywordOf(text, set) === 'SET' && nameOf(text, column) === 'sql' && text[equals?.start ?? 0] === '=';
+  const setsSql =
+    keywordOf(text, set) === 'SET' &&
+    nameOf(text, column) === 'sql' &&
+    text[equals?.start ?? 0] === '=';
   const isPlain = rest.every((token, at) => {
     if (token.kind !== 'word' && token.kind !== 'name') return token.kind !== 'illegal';
-    return keywordOf(text, token) === 'IN' ? rest[at + 1]?.kind === 'open' : namesInSchemaEdit.test(nameOf(text, token));
+    return keywordOf(text, token) === 'IN'
+      ? rest[at + 1]?.kind === 'open'
+      : namesInSchemaEdit.test(nameOf(text, token));
   });
   if (setsSql && isPlain) return undefined;
   return refusal(

@@ -34,8 +34,6 @@ export const affectsAuthorization = ({ access }: Piece): boolean =>
 export interface StatementText {
   /** Its statements; none for a text of comments and white space only. */
   readonly pieces: readonly Piece[];
-  /** The token ROLLBACK or DEFERRED occurs: such a command gets a transaction of its own. */
-  readonly solo: boolean;
   /** Something no statement may hold anywhere. */
   readonly refusal: Refusal | undefined;
 }
@@ -159,7 +157,7 @@ const noPieces: readonly Piece[] = [];
 /** Takes apart what a user sent: it stands for no error, whatever it begins with. */
 export const takeSentApart = (text: string): StatementText =>
   text.includes(errorMark)
-    ? { pieces: noPieces, solo: false, refusal: holdsNul }
+    ? { pieces: noPieces, refusal: holdsNul }
     : partsOf(text, text.length + sparePlacesMax);
 
 /** Takes a text apart. Its cost grows with the length of the text; keep the result by text. */
@@ -173,7 +171,7 @@ export const takeApart = (text: string): StatementText => {
 
 const partsOf = (text: string, placesMax: number): StatementText => {
   const refusal = refusalOfText(text);
-  if (refusal !== undefined) return { pieces: noPieces, solo: false, refusal };
+  if (refusal !== undefined) return { pieces: noPieces, refusal };
   // As in SQLite, a comment that is not closed runs to the end of the text.
   const tokens = tokensOf(text).filter(
     ({ kind, start }) => kind !== 'illegal' || !text.startsWith('/*', start),
@@ -186,24 +184,10 @@ const partsOf = (text: string, placesMax: number): StatementText => {
     if (end > from) {
       const piece = pieceOf(text, tokens.slice(from, end), until);
       places += piece.parameters.length;
-      if (places > placesMax) return { pieces: noPieces, solo: false, refusal: tooSparse };
+      if (places > placesMax) return { pieces: noPieces, refusal: tooSparse };
       pieces.push(piece);
     }
     from = end + 1;
   }
-  return { pieces, solo: hasSoloToken(text, tokens), refusal: undefined };
+  return { pieces, refusal: undefined };
 };
-
-/** Tokens after which a statement may end or fail the transaction around it. */
-export const hasSoloToken = (text: string, tokens: readonly Token[]): boolean =>
-  tokens.some((token) => {
-    const word = keywordOf(text, token);
-    return word === 'ROLLBACK' || word === 'DEFERRED';
-  });
-
-/**
- * Changes nothing, for no such view can be made, and moves the schema's index as all DDL does, in
- * every version. It follows an ANALYZE: other statistics make other plans, and no verdict on the
- * cost of a write holds any more.
- */
-export const newSchemaIndex = 'DROP VIEW IF EXISTS sqlite_none';

@@ -1,7 +1,13 @@
 // Date and time functions while an entry is applied: 'now' (said or left out) is the entry's time
 // and 'localtime' is UTC; everything else is left to SQLite's own functions on a side connection,
 // so that every modifier gives the same value and storage class as it always did.
-import { type Engine, type EngineStatement, type SqlFunction, type SqlValue, StatementError } from './engine.ts';
+import {
+  type Engine,
+  type EngineStatement,
+  type SqlFunction,
+  type SqlValue,
+  StatementError,
+} from './engine.ts';
 
 /** The time that 'now' means, milliseconds since 1970 UTC. */
 export interface EntryClock {
@@ -114,7 +120,11 @@ export const timeFunctions = (side: Engine, clock: EntryClock): readonly NamedFu
           ? values.map((value) => withTime([value], 0, clock)[0] ?? null)
           : withTime(values, at, clock);
       const result = original(explicit);
-      if (mustBePure && result !== null && explicit.some((value, place) => value !== values[place])) {
+      if (
+        mustBePure &&
+        result !== null &&
+        explicit.some((value, place) => value !== values[place])
+      ) {
         const message = `non-deterministic use of ${name}() in an index, a generated column or a CHECK constraint`;
         // The same code as a rowid guard's: which of the two triggers fires first differs by node.
         throw new StatementError('SQLITE_CONSTRAINT_TRIGGER', message);

@@ -168,7 +168,10 @@ export class Twin {
 
   /** The lower-case table of the TEMP trigger with this name, if there is one. */
   readonly tablesOfTemporaryTrigger = (name: string): readonly string[] =>
-    this.#column("SELECT lower(tbl_name) FROM temp.sqlite_schema WHERE type = 'trigger' AND name = ?", name);
+    this.#column(
+      "SELECT lower(tbl_name) FROM temp.sqlite_schema WHERE type = 'trigger' AND name = ?",
+      name,
+    );
 
   /** By lower-case name. */
   virtualTables(): ReadonlyMap<string, VirtualTable> {

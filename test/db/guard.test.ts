@@ -68,10 +68,16 @@ const refusedTexts: readonly (readonly [why: string, text: string])[] = [
   ['SQL-20 in a schema that is attached', 'PRAGMA other.table_info(t)'],
   ['SQL-25 temp_store_directory', "PRAGMA temp_store_directory='/tmp'"],
   ['SQL-27 a root page', 'UPDATE sqlite_schema SET rootpage = 2'],
-['SQL-27 a subquery in an edit', 'UPDATE sqlite_schema SET sql = (SELECT k FROM secret)'],
-['SQL-27 a table in an edit', "UPDATE sqlite_schema SET sql = sql WHERE name IN 'secret'"],
-  ['SQL-29 a temporary trigger that skips ours', 'CREATE TEMP TRIGGER x AFTER INSERT ON t BEGIN SELECT RAISE(IGNORE); END; INSERT INTO t(a) VALUES(1)'],
-  ['SQL-29 a temporary trigger that takes the next rowid', 'CREATE TEMP TRIGGER x AFTER INSERT ON t BEGIN INSERT INTO t(a) VALUES(2); END; INSERT INTO t(a) VALUES(1)'],
+  ['SQL-27 a subquery in an edit', 'UPDATE sqlite_schema SET sql = (SELECT k FROM secret)'],
+  ['SQL-27 a table in an edit', "UPDATE sqlite_schema SET sql = sql WHERE name IN 'secret'"],
+  [
+    'SQL-29 a temporary trigger that skips ours',
+    'CREATE TEMP TRIGGER x AFTER INSERT ON t BEGIN SELECT RAISE(IGNORE); END; INSERT INTO t(a) VALUES(1)',
+  ],
+  [
+    'SQL-29 a temporary trigger that takes the next rowid',
+    'CREATE TEMP TRIGGER x AFTER INSERT ON t BEGIN INSERT INTO t(a) VALUES(2); END; INSERT INTO t(a) VALUES(1)',
+  ],
   ['SQL-29 a temporary virtual table', 'CREATE VIRTUAL TABLE temp.x USING fts5(a)'],
   ['SQL-29 a temporary table that hides another', 'CREATE TEMP TABLE secret(a)'],
   ['SQL-29 a temporary table that hides a function', 'CREATE TEMP TABLE json_each(a)'],
@@ -180,7 +186,7 @@ test('sqlite_schema cannot be written', (t) => {
   executed(writer, ['ANALYZE'], {});
   const reader = readerIn(t, folder);
   for (const text of [
-    "DELETE FROM sqlite_schema",
+    'DELETE FROM sqlite_schema',
     "INSERT INTO sqlite_master VALUES('table', 'x', 'x', 9, 'CREATE TABLE x(a)')",
   ]) {
     assert.notEqual(verdict(reader, text).kind, 'allowed', text);

@@ -157,7 +157,10 @@ test('an index of É reads É, not é', (t) => {
 
 const swap = 'ALTER TABLE t RENAME TO mine; CREATE VIEW t AS SELECT * FROM mine';
 
-for (const [end, reads] of [['nonsense', ['mine', 't']], ['DETACH x', ['t']]] as const) {
+for (const [end, reads] of [
+  ['nonsense', ['mine', 't']],
+  ['DETACH x', ['t']],
+] as const) {
   test(`later texts see only what will run of a text that ends in ${end}`, (t) => {
     const { verdicts } = made(t).reader.judge({ texts: [`${swap}; ${end}`, 'SELECT a FROM t'] });
     assert.deepEqual(verdicts[1]?.kind === 'allowed' && verdicts[1].reads, reads);

@@ -10,11 +10,16 @@ const opened = (t: TestContext) => {
   const reader = readerIn(t, folder);
   const authorized = (text: string): string => {
     const found = verdict(reader, text);
-    return found.kind === 'refused' ? assert.fail(`${text}: ${found.reason}`) : (found.instead ?? text);
+    return found.kind === 'refused'
+      ? assert.fail(`${text}: ${found.reason}`)
+      : (found.instead ?? text);
   };
   const send = (text: string): string => executed(writer, [authorized(text)]);
   const rows = (text: string): unknown => {
-    const [result] = JSON.parse(queried(reader, [authorized(text)])) as { values?: unknown; error?: string }[];
+    const [result] = JSON.parse(queried(reader, [authorized(text)])) as {
+      values?: unknown;
+      error?: string;
+    }[];
     return result?.error ?? result?.values ?? [];
   };
   return { reader, send, rows };
@@ -27,7 +32,7 @@ const timeWrites = [
   "!UPDATE OR FAIL t SET at = iif(id = 3, 'subsec', '2000-01-01')",
   "!INSERT INTO t(id) VALUES(1) ON CONFLICT DO UPDATE SET at = 'now'",
   'ALTER TABLE t RENAME at TO since',
-  "!ALTER TABLE t ADD c NOT NULL",
+  '!ALTER TABLE t ADD c NOT NULL',
   "!UPDATE t SET since = 'now'",
   "SELECT id, date(since) = '2026-03-01' FROM t ORDER BY id",
 ];
@@ -42,19 +47,49 @@ const fullText = [
 
 /** Each text is a request. Those that begin with `!` fail, in SQLite too. */
 const scripts: Readonly<Record<string, readonly string[]>> = {
-  'date() in an index': ['CREATE TABLE t(id INTEGER PRIMARY KEY, at); CREATE INDEX i ON t(id, date(at) DESC)', ...timeWrites],
-  'date() in a partial index': [`CREATE TABLE t(id PRIMARY KEY, at) WITHOUT ROWID; CREATE INDEX i ON t(at) WHERE "date"/**/(t.at) >= '2001'`, ...timeWrites],
-  'strftime() in a generated column': ["CREATE TABLE t(id INTEGER PRIMARY KEY, at, year AS (strftime('%Y', at)) STORED)", ...timeWrites, 'ALTER TABLE t DROP year', "UPDATE t SET since = 'now'"],
-  'julianday() in a CHECK': ["CREATE TABLE t(id INTEGER PRIMARY KEY, at DEFAULT (date('now')) CHECK (julianday(at) > 0))", ...timeWrites],
+  'date() in an index': [
+    'CREATE TABLE t(id INTEGER PRIMARY KEY, at); CREATE INDEX i ON t(id, date(at) DESC)',
+    ...timeWrites,
+  ],
+  'date() in a partial index': [
+    `CREATE TABLE t(id PRIMARY KEY, at) WITHOUT ROWID; CREATE INDEX i ON t(at) WHERE "date"/**/(t.at) >= '2001'`,
+    ...timeWrites,
+  ],
+  'strftime() in a generated column': [
+    "CREATE TABLE t(id INTEGER PRIMARY KEY, at, year AS (strftime('%Y', at)) STORED)",
+    ...timeWrites,
+    'ALTER TABLE t DROP year',
+    "UPDATE t SET since = 'now'",
+  ],
+  'julianday() in a CHECK': [
+    "CREATE TABLE t(id INTEGER PRIMARY KEY, at DEFAULT (date('now')) CHECK (julianday(at) > 0))",
+    ...timeWrites,
+  ],
   "an index over rows that hold 'now'": [
     "CREATE TABLE t(at); INSERT INTO t VALUES('now'), ('2026-01-01')",
     '!CREATE INDEX i ON t(date(at))',
     "!CREATE INDEX i ON t(date(at, 'localtime')) WHERE at <> 'now'",
     "CREATE INDEX i ON t(date(at)) WHERE at <> 'now'; INSERT INTO t VALUES('now'); REINDEX",
   ],
-  'FTS3': ['CREATE VIRTUAL TABLE f USING fts3(body)', ...fullText, 'ALTER TABLE f RENAME TO g', "SELECT snippet(g), offsets(g) FROM g WHERE g MATCH 'kite'"],
-  'FTS4': ['CREATE VIRTUAL TABLE f USING fts4(body, tokenize=porter, prefix="2,3")', ...fullText, 'CREATE VIRTUAL TABLE terms USING fts4aux(f)', 'SELECT * FROM terms', 'DROP TABLE f'],
-  'FTS5': ['CREATE VIRTUAL TABLE f USING fts5(body)', ...fullText, "CREATE VIRTUAL TABLE terms USING fts5vocab(f, 'row')", 'SELECT * FROM terms'],
+  FTS3: [
+    'CREATE VIRTUAL TABLE f USING fts3(body)',
+    ...fullText,
+    'ALTER TABLE f RENAME TO g',
+    "SELECT snippet(g), offsets(g) FROM g WHERE g MATCH 'kite'",
+  ],
+  FTS4: [
+    'CREATE VIRTUAL TABLE f USING fts4(body, tokenize=porter, prefix="2,3")',
+    ...fullText,
+    'CREATE VIRTUAL TABLE terms USING fts4aux(f)',
+    'SELECT * FROM terms',
+    'DROP TABLE f',
+  ],
+  FTS5: [
+    'CREATE VIRTUAL TABLE f USING fts5(body)',
+    ...fullText,
+    "CREATE VIRTUAL TABLE terms USING fts5vocab(f, 'row')",
+    'SELECT * FROM terms',
+  ],
   'FTS4 with external content': [
     `CREATE TABLE t(body); CREATE VIRTUAL TABLE f USING fts4(body, content=\`t\`);
       CREATE TRIGGER a AFTER INSERT ON t BEGIN INSERT INTO f(docid, body) VALUES(new.rowid, new.body); END;
@@ -63,7 +98,10 @@ const scripts: Readonly<Record<string, readonly string[]>> = {
     "INSERT INTO f(f) VALUES('integrity-check'), ('rebuild')",
     "SELECT docid, body FROM f WHERE f MATCH 'red'",
   ],
-  'a tokenizer table': ['CREATE VIRTUAL TABLE k USING fts3tokenize(porter)', "SELECT token FROM k WHERE input = 'red kites'"],
+  'a tokenizer table': [
+    'CREATE VIRTUAL TABLE k USING fts3tokenize(porter)',
+    "SELECT token FROM k WHERE input = 'red kites'",
+  ],
   'TEMP objects': [
     `CREATE TABLE t(a); CREATE TEMP TABLE seen(id INTEGER PRIMARY KEY AUTOINCREMENT, a);
       CREATE INDEX i ON seen(a); CREATE TEMP VIEW v AS SELECT id + a AS n FROM temp.seen;
@@ -77,7 +115,10 @@ const scripts: Readonly<Record<string, readonly string[]>> = {
     "ANALYZE sqlite_schema; UPDATE sqlite_stat1 SET stat = '500 1' WHERE tbl = 't'",
     "SELECT id, stat FROM t, sqlite_stat1 WHERE tbl = 't'",
   ],
-  'statements before a syntax error': ['!CREATE TABLE t(a); INSERT INTO t VALUES(1); nonsense; DROP TABLE t', 'SELECT * FROM t'],
+  'statements before a syntax error': [
+    '!CREATE TABLE t(a); INSERT INTO t VALUES(1); nonsense; DROP TABLE t',
+    'SELECT * FROM t',
+  ],
   'repeated column names, and pragmas as tables': [
     'CREATE TABLE t(a, pragma_x); CREATE TABLE u AS SELECT * FROM t, t AS other; PRAGMA user_version = -3',
     "INSERT INTO t SELECT name, user_version FROM pragma_table_info('u'), pragma_user_version",
@@ -93,7 +134,10 @@ const scripts: Readonly<Record<string, readonly string[]>> = {
   ],
 };
 
-const finalChecks = ["SELECT name, sql FROM sqlite_schema WHERE name NOT LIKE 'sqlite%' ORDER BY name", 'SELECT * FROM pragma_integrity_check'];
+const finalChecks = [
+  "SELECT name, sql FROM sqlite_schema WHERE name NOT LIKE 'sqlite%' ORDER BY name",
+  'SELECT * FROM pragma_integrity_check',
+];
 
 for (const [name, script] of Object.entries(scripts)) {
   test(`${name}: as in SQLite`, (t) => {
@@ -145,8 +189,13 @@ test('SQL-27 an edit of sqlite_schema that could damage a table or hide code cha
 
 test('an FTS4 table keeps to the rowid limit, and reveals which table it shows', (t) => {
   const { reader, send } = opened(t);
-  send('CREATE TABLE secret(a); CREATE VIRTUAL TABLE f USING fts4(a); CREATE VIRTUAL TABLE g USING fts4(a, CONTENT="Secret")');
-  assert.match(send("INSERT OR IGNORE INTO f(docid, a) VALUES(9223372036854775807, 'x')"), /exhausted/);
+  send(
+    'CREATE TABLE secret(a); CREATE VIRTUAL TABLE f USING fts4(a); CREATE VIRTUAL TABLE g USING fts4(a, CONTENT="Secret")',
+  );
+  assert.match(
+    send("INSERT OR IGNORE INTO f(docid, a) VALUES(9223372036854775807, 'x')"),
+    /exhausted/,
+  );
   const found = verdict(reader, 'SELECT a FROM g');
   assert.deepEqual(found.kind === 'allowed' && found.reads, ['g', 'secret']);
 });

@@ -109,7 +109,6 @@ test('a long text that is nearly a number costs its length, not the square of it
   assert.match(executed(writer, statements, { render: 17 }), /"values":\[\[null,null\]\]/);
 });
 
-
 test('an index whose deletes can pile up segments takes no more than a thousand, until optimized', (t) => {
   const writer = writerIn(t, temporaryFolder(t));
   const insert = "INSERT INTO ft VALUES ('a')";

@@ -85,7 +85,12 @@ export class FormedCluster {
   }
 
   /** One request to node `at` as the administrator, unless `authorization` is given. */
-  ask(at: number, path: string, body?: string | Buffer, authorization?: string): Promise<FormedAnswer> {
+  ask(
+    at: number,
+    path: string,
+    body?: string | Buffer,
+    authorization?: string,
+  ): Promise<FormedAnswer> {
     const password = readFileSync(join(this.data(0), 'admin.password'), 'utf8').trim();
     return new Promise((resolve, reject) => {
       const asked = request(
@@ -97,7 +102,13 @@ export class FormedCluster {
           // Each node's certificate leads to the same CA, whichever machine the copy is from.
           ca: readFileSync(join(this.data(0), 'certs', 'client-ca.crt')),
           auth: `admin:${password}`,
-          headers: body === undefined ? {} : { 'content-type': typeof body === 'string' ? 'application/json' : 'application/octet-stream' },
+          headers:
+            body === undefined
+              ? {}
+              : {
+                  'content-type':
+                    typeof body === 'string' ? 'application/json' : 'application/octet-stream',
+                },
           agent: false,
           timeout: 90_000,
         },

@@ -35,10 +35,19 @@ const restart = async (whileStopped = (): void => undefined): Promise<void> => {
   await cluster.stopAll();
   whileStopped();
   const nodes = [0, 1, 2].map((at) =>
-    cluster.start(['run', '--config', join(cluster.data(at), 'node.yaml'), '--raft.electionMs', '4000']),
+    cluster.start([
+      'run',
+      '--config',
+      join(cluster.data(at), 'node.yaml'),
+      '--raft.electionMs',
+      '4000',
+    ]),
   );
   await Promise.all(nodes.map((node) => node.says(/"msg":"serving"/)));
-  await eventually('the user can query', async () => (await post('/db/query', ['SELECT 1'])).status === 200);
+  await eventually(
+    'the user can query',
+    async () => (await post('/db/query', ['SELECT 1'])).status === 200,
+  );
 };
 
 before(async () => {
@@ -46,10 +55,18 @@ before(async () => {
   const tokens = await cluster.init(['n2', 'n3'], ['--foreign-keys']);
   await Promise.all(tokens.map((token, at) => cluster.join(at + 1, token).says(/is a member/)));
   await restart(() => {
-    const user = { username: 'app', password: hashPassword(password, 10), perms: ['query', 'execute'] };
+    const user = {
+      username: 'app',
+      password: hashPassword(password, 10),
+      perms: ['query', 'execute'],
+    };
     for (const at of [0, 1, 2]) {
-const path = join(cluster.data(at), 'auth.json');
-writeFileSync(path, JSON.stringify([...(JSON.parse(readFileSync(path, 'utf8')) as object[]), user]));}
+      const path = join(cluster.data(at), 'auth.json');
+      writeFileSync(
+        path,
+        JSON.stringify([...(JSON.parse(readFileSync(path, 'utf8')) as object[]), user]),
+      );
+    }
   });
 });
 after(() => cluster.remove());
@@ -67,8 +84,14 @@ test('a file with FTS4 and with double-quoted strings in its schema loads and wo
   file.close();
   const loaded = await whenReady(() => cluster.ask(0, '/db/load', readFileSync(path)));
   assert.equal(loaded.status, 200, loaded.text);
-  await execute(["INSERT INTO job VALUES(2, 'open')", 'INSERT INTO note_search VALUES("box kite")']);
-  assert.deepEqual(await column("SELECT body FROM note_search WHERE note_search MATCH 'kite'"), ['red kite', 'box kite']);
+  await execute([
+    "INSERT INTO job VALUES(2, 'open')",
+    'INSERT INTO note_search VALUES("box kite")',
+  ]);
+  assert.deepEqual(await column("SELECT body FROM note_search WHERE note_search MATCH 'kite'"), [
+    'red kite',
+    'box kite',
+  ]);
   assert.deepEqual(await column('SELECT id FROM open_job'), [1, 2]);
   assert.deepEqual(await column('SELECT what FROM trail'), ['added']);
 });
@@ -94,19 +117,32 @@ test('a table rebuilt with foreign_keys=OFF keeps its children', async () => {
     'PRAGMA foreign_keys=ON;',
   ]);
   assert.deepEqual(await column('SELECT id FROM pet'), [1, 2]);
-  assert.match((await post('/db/execute', ['PRAGMA foreign_keys=OFF'])).text, /in one request.*statement_refused/);
+  assert.match(
+    (await post('/db/execute', ['PRAGMA foreign_keys=OFF'])).text,
+    /in one request.*statement_refused/,
+  );
   assert.match((await post('/db/execute', ['INSERT INTO pet VALUES(3, 9)'])).text, /FOREIGN KEY/);
 });
 
 test('one text may hold a whole transaction', async () => {
   await execute(['BEGIN; CREATE TABLE t(a); INSERT INTO t VALUES(1); COMMIT;']);
-  assert.match((await post('/db/execute', ['BEGIN; INSERT INTO t VALUES(2); nonsense; COMMIT'])).text, /syntax error/);
+  assert.match(
+    (await post('/db/execute', ['BEGIN; INSERT INTO t VALUES(2); nonsense; COMMIT'])).text,
+    /syntax error/,
+  );
   assert.deepEqual(await column('SELECT a FROM t'), [1]);
 });
 
 test('ROLLBACK TO undoes only what followed its savepoint', async () => {
   await execute(['CREATE TABLE saved(a)']);
-  await execute(['BEGIN', 'INSERT INTO saved VALUES(1)', 'SAVEPOINT s', 'INSERT INTO saved VALUES(2)', 'ROLLBACK TO s', 'COMMIT']);
+  await execute([
+    'BEGIN',
+    'INSERT INTO saved VALUES(1)',
+    'SAVEPOINT s',
+    'INSERT INTO saved VALUES(2)',
+    'ROLLBACK TO s',
+    'COMMIT',
+  ]);
   assert.deepEqual(await column('SELECT a FROM saved'), [1]);
 });
 
@@ -120,20 +156,31 @@ test('a migration may tune its connection and end with foreign_key_check', async
 });
 
 test('a TEMP table lasts for its request', async () => {
-  await execute(['CREATE TABLE stock(id INTEGER PRIMARY KEY, n); INSERT INTO stock VALUES(1, 0), (2, 4)']);
+  await execute([
+    'CREATE TABLE stock(id INTEGER PRIMARY KEY, n); INSERT INTO stock VALUES(1, 0), (2, 4)',
+  ]);
   const pick = 'CREATE TEMPORARY TABLE picked AS SELECT id FROM stock WHERE n = 0';
   await execute([pick]);
-  await execute([pick, 'DELETE FROM stock WHERE id IN (SELECT id FROM picked)', 'DROP TABLE picked'], '?transaction');
+  await execute(
+    [pick, 'DELETE FROM stock WHERE id IN (SELECT id FROM picked)', 'DROP TABLE picked'],
+    '?transaction',
+  );
   assert.deepEqual(await column('SELECT id FROM stock'), [2]);
 });
 
 test('an index may use date()', async () => {
   await execute(["CREATE TABLE visit(at TEXT); INSERT INTO visit VALUES('2026-03-01 10:00:00')"]);
-  await execute(['CREATE INDEX visit_day ON visit(date(at))', "INSERT INTO visit VALUES(date('now'))"]);
+  await execute([
+    'CREATE INDEX visit_day ON visit(date(at))',
+    "INSERT INTO visit VALUES(date('now'))",
+  ]);
   const bulk = Array.from({ length: 16 }, () => ['INSERT INTO visit VALUES(?)', 'now']);
   assert.match((await post('/db/execute', bulk)).text, /non-deterministic use of date/);
   assert.deepEqual(await column('SELECT count(*) FROM visit'), [2]);
-  assert.deepEqual(await column("SELECT rowid FROM visit INDEXED BY visit_day WHERE date(at) = '2026-03-01'"), [1]);
+  assert.deepEqual(
+    await column("SELECT rowid FROM visit INDEXED BY visit_day WHERE date(at) = '2026-03-01'"),
+    [1],
+  );
 });
 
 test('a recursive CTE deletes a subtree', async () => {
@@ -165,7 +212,10 @@ test('100,000 rows are indexed, and VACUUM returns their space after a DELETE', 
 
 test('a column is redefined through sqlite_schema', async () => {
   await execute(['CREATE TABLE event(content bytea)']);
-  const edit = ["UPDATE sqlite_master SET sql = ? WHERE tbl_name = 'event'", 'CREATE TABLE event(content TEXT)'];
+  const edit = [
+    "UPDATE sqlite_master SET sql = ? WHERE tbl_name = 'event'",
+    'CREATE TABLE event(content TEXT)',
+  ];
   await execute(['PRAGMA writable_schema=ON', edit, 'PRAGMA writable_schema=OFF'], '?transaction');
   await execute(['INSERT INTO event VALUES(1)']);
   assert.deepEqual(await column('SELECT content FROM event'), ['1']);

@@ -22,7 +22,10 @@ const table = (header: readonly string[], rows: readonly (readonly string[])[]):
 const listed = (names: readonly string[]): string => names.map((name) => `\`${name}\``).join(', ');
 
 const tableOf = (rules: readonly Rule[]): string =>
-  table(['Name', 'Class', 'Note'], rules.map(({ names, treatment, note }) => [listed(names), labels[treatment], note]));
+  table(
+    ['Name', 'Class', 'Note'],
+    rules.map(({ names, treatment, note }) => [listed(names), labels[treatment], note]),
+  );
 
 const pragmaTable = table(
   ['Name', 'Without an argument', 'With an argument', 'Note'],
@@ -73,9 +76,19 @@ test('docs/SQL-REFERENCE.md is up to date', () => {
 test('every pragma, function and module of SQLite is classified', (t) => {
   const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
   t.after(() => engine.close());
-  for (const [list, ruleOf] of [['pragma_list', pragmaRuleOf], ['function_list', functionRuleOf], ['module_list', moduleRuleOf]] as const) {
-    const names = engine.prepare(`PRAGMA ${list}`).all(noBindings, false).map(([name]) => String(name));
+  for (const [list, ruleOf] of [
+    ['pragma_list', pragmaRuleOf],
+    ['function_list', functionRuleOf],
+    ['module_list', moduleRuleOf],
+  ] as const) {
+    const names = engine
+      .prepare(`PRAGMA ${list}`)
+      .all(noBindings, false)
+      .map(([name]) => String(name));
     assert.ok(names.length > 0);
-    assert.deepEqual(names.filter((name) => ruleOf(name) === undefined), []);
+    assert.deepEqual(
+      names.filter((name) => ruleOf(name) === undefined),
+      [],
+    );
   }
 });

@@ -5,27 +5,33 @@
 // cannot know. So a temporary trigger evaluates such expressions once more for each written row,
 // with variants of the functions that fail as SQLite's do.
 import { type Engine, noBindings } from '#db/engine.ts';
-import { folded, quoted } from '#db/names.ts';
+import { folded, quoted, rowidNames } from '#db/names.ts';
 import { hasRowids } from '#db/schema-objects.ts';
 import { argumentsOf, closeOf } from '#db/schema-rules.ts';
 import { pureVariantOf, timeFunctionNames } from '#db/time-functions.ts';
 import { keywordOf, nameOf, type Token, tokensOf } from '#db/tokenizer.ts';
-import { rowidNames } from '#db/names.ts';
 
 export const timeGuardPrefix = '_stockade_times_';
 
 const possibleCall = new RegExp(`(?:${timeFunctionNames.join('|')})["'\`\\]\\s]*[(/-]`, 'i');
 
 /** Whether the SQL of a table or an index stores or checks the result of a time function. */
-export const storesTime = ({ type, sql }: { readonly type: string; readonly sql: string }): boolean =>
-  checkOf(type, sql) !== undefined;
+export const storesTime = ({
+  type,
+  sql,
+}: {
+  readonly type: string;
+  readonly sql: string;
+}): boolean => checkOf(type, sql) !== undefined;
 
 /** The triggers that the schema needs, by name, with their SQL as SQLite stores it. */
 export const timeGuardsOf = (engine: Engine): ReadonlyMap<string, string> => {
   const guards = new Map<string, string>();
   for (const schema of ['main', 'temp']) {
     const rows = engine
-      .prepare(`SELECT type, name, tbl_name, sql FROM ${schema}.sqlite_schema WHERE rootpage > 0 AND sql NOTNULL`)
+      .prepare(
+        `SELECT type, name, tbl_name, sql FROM ${schema}.sqlite_schema WHERE rootpage > 0 AND sql NOTNULL`,
+      )
       .all(noBindings, false)
       .map((row) => row.map(String));
     for (const [type = '', name, table = '', sql = ''] of rows) {
@@ -37,7 +43,10 @@ export const timeGuardsOf = (engine: Engine): ReadonlyMap<string, string> => {
       const query = `SELECT ${check} FROM ${target} WHERE ${conditions.join(' AND ') || '1'}`;
       for (const event of ['INSERT', 'UPDATE']) {
         const trigger = `${timeGuardPrefix}${schema}_${event}_${name}`;
-        guards.set(trigger, `CREATE TRIGGER ${quoted(trigger)} AFTER ${event} ON ${target} BEGIN ${query}; END`);
+        guards.set(
+          trigger,
+          `CREATE TRIGGER ${quoted(trigger)} AFTER ${event} ON ${target} BEGIN ${query}; END`,
+        );
       }
     }
   }
@@ -57,7 +66,9 @@ const keyOf = (engine: Engine, schema: string, name: string, sql: string): reado
   const columns = engine
     .prepare('SELECT name, pk FROM temp.pragma_table_xinfo(?, ?)')
     .all({ anonymous: [name, schema] }, false);
-  const rowid = rowidNames.find((alias) => !columns.some(([column]) => folded(String(column)) === alias));
+  const rowid = rowidNames.find(
+    (alias) => !columns.some(([column]) => folded(String(column)) === alias),
+  );
   if (rowid !== undefined && hasRowids({ type: 'table', name, sql })) return [rowid];
   return columns.filter(([, pk]) => pk !== 0).map(([column]) => quoted(String(column)));
 };
@@ -66,21 +77,29 @@ const keyOf = (engine: Engine, schema: string, name: string, sql: string): reado
 const checkOf = (type: string, sql: string): string | undefined => {
   if ((type !== 'table' && type !== 'index') || !possibleCall.test(sql)) return undefined;
   const tokens = tokensOf(sql);
-  const hasCall = (expression: readonly Token[]): boolean => expression.some((_token, at) => isCall(sql, expression, at));
+  const hasCall = (expression: readonly Token[]): boolean =>
+    expression.some((_token, at) => isCall(sql, expression, at));
   if (type === 'table') {
     const expressions = tokens.flatMap(({ kind }, at) =>
       kind === 'open' && ['AS', 'CHECK'].includes(keywordOf(sql, tokens[at - 1]))
         ? [tokens.slice(at + 1, closeOf(tokens, at))]
         : [],
     );
-    return expressions.filter(hasCall).map((expression) => pure(sql, expression)).join(', ') || undefined;
+    return (
+      expressions
+        .filter(hasCall)
+        .map((expression) => pure(sql, expression))
+        .join(', ') || undefined
+    );
   }
   const open = tokens.findIndex(({ kind }) => kind === 'open');
   const where = tokens.slice(closeOf(tokens, open) + 2);
   const terms = argumentsOf(tokens, open).filter(hasCall);
   if (terms.length === 0) return hasCall(where) ? pure(sql, where) : undefined;
   const condition = where.length === 0 ? '1' : pure(sql, where);
-  return terms.map((term) => `CASE WHEN ${condition} THEN ${pure(sql, withoutOrder(sql, term))} END`).join(', ');
+  return terms
+    .map((term) => `CASE WHEN ${condition} THEN ${pure(sql, withoutOrder(sql, term))} END`)
+    .join(', ');
 };
 
 /** After these, `desc` is the name of a column. */

@@ -25,11 +25,17 @@ export const editSchema = (engine: Engine, { text, tokens }: Piece, bindings: Bi
         WHERE tbl_name NOT GLOB '_stockade_*' ORDER BY type, name)
       SELECT name, sql, (${text.slice(equals?.end, where)}) FROM objects ${text.slice(where)}`)
     .all(bindings, false);
-  const tables = tablesOf(engine).filter(({ kind, name }) => kind === 'table' && !name.startsWith('sqlite_'));
+  const tables = tablesOf(engine).filter(
+    ({ kind, name }) => kind === 'table' && !name.startsWith('sqlite_'),
+  );
   for (const [name, before, after] of rows) {
     if (after === before) continue;
     const table = tables.find((one) => one.name === name && one.sql === before);
-    if (table === undefined || typeof after !== 'string' || !isSafeEdit(table.name, table.sql, after)) {
+    if (
+      table === undefined ||
+      typeof after !== 'string' ||
+      !isSafeEdit(table.name, table.sql, after)
+    ) {
       throw new StatementError('SQLITE_ERROR', unsafeEdit);
     }
     // Other connections reload the schema when its version changes.
@@ -40,7 +46,10 @@ export const editSchema = (engine: Engine, { text, tokens }: Piece, bindings: Bi
     engine.readSchemaAnew();
     const finding = engine.value(`PRAGMA main.integrity_check(${literal(table.name)})`);
     if (finding !== 'ok') {
-      throw new StatementError('SQLITE_ERROR', `the rows do not fit the edited table: ${String(finding)}`);
+      throw new StatementError(
+        'SQLITE_ERROR',
+        `the rows do not fit the edited table: ${String(finding)}`,
+      );
     }
   }
   return rows.length;
@@ -50,10 +59,13 @@ const unsafeEdit =
   'an UPDATE of sqlite_schema may change only NOT NULL, literal defaults, and the types of columns outside the primary key; create a new table and copy the rows instead';
 
 const isSafeEdit = (name: string, before: string, after: string): boolean => {
-  if (Buffer.byteLength(after) > statementBytesMax || !after.startsWith('CREATE TABLE ')) return false;
+  if (Buffer.byteLength(after) > statementBytesMax || !after.startsWith('CREATE TABLE '))
+    return false;
   const [piece] = takeSentApart(after).pieces;
-  if (piece?.text !== after.trimEnd() || piece.tokens.some(({ kind }) => kind === 'illegal')) return false;
-  if ((piece.refusal ?? refuseSchemaText(piece) ?? refuseUnsteady(piece)) !== undefined) return false;
+  if (piece?.text !== after.trimEnd() || piece.tokens.some(({ kind }) => kind === 'illegal'))
+    return false;
+  if ((piece.refusal ?? refuseSchemaText(piece) ?? refuseUnsteady(piece)) !== undefined)
+    return false;
   return fixedPartsOf(before) === fixedPartsOf(after) && keyOf(name, before) === keyOf(name, after);
 };
 
@@ -73,10 +85,14 @@ const keyOf = (name: string, sql: string): string => {
 /** A CREATE TABLE without the parts that an edit may change. */
 const fixedPartsOf = (sql: string): string => {
   const tokens = tokensOf(sql);
-  const columns = definitionsOf(tokens).filter(([first]) => !tableConstraints.has(keywordOf(sql, first)));
+  const columns = definitionsOf(tokens).filter(
+    ([first]) => !tableConstraints.has(keywordOf(sql, first)),
+  );
   const editable = new Set(columns.flatMap((column) => editableIn(sql, column)));
   const fixed = tokens.filter((token) => !editable.has(token));
-  return JSON.stringify(fixed.map((token) => keywordOf(sql, token) || sql.slice(token.start, token.end)));
+  return JSON.stringify(
+    fixed.map((token) => keywordOf(sql, token) || sql.slice(token.start, token.end)),
+  );
 };
 
 const constraintStart =

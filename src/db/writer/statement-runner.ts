@@ -5,12 +5,9 @@ import { AddedObjects } from '#db/added-objects.ts';
 import { bindParameters } from '#db/bind-parameters.ts';
 import { ConnectionCounters } from '#db/connection-counters.ts';
 import { watchCrowding } from '#db/crowded-index.ts';
+import { dropTimeGuards, storesTime } from '#db/determinism/stored-times.ts';
 import type { DeterministicFunctions } from '#db/deterministic-functions.ts';
 import type { Bindings, Engine, EngineStatement, SqlError, SqlValue } from '#db/engine.ts';
-import { dropTimeGuards, storesTime } from '#db/determinism/stored-times.ts';
-import { createdKind } from '#db/schema-rules.ts';
-import { isSchemaEdit } from '#db/statement-class.ts';
-import { editSchema } from './schema-edit.ts';
 import { explain } from '#db/explain.ts';
 import { objectSeesCounters, schemaSeesCounters } from '#db/leftover-counters.ts';
 import { ofMachine, statementErrorFrom, unlessFailing } from '#db/machine-errors.ts';
@@ -35,13 +32,16 @@ import {
   rowidsExhausted,
   watchGuards,
 } from '#db/rowid-space.ts';
+import { createdKind } from '#db/schema-rules.ts';
 import { forgetShadowStatistics } from '#db/shadow-tables.ts';
+import { isSchemaEdit } from '#db/statement-class.ts';
 import { type Piece, touchesSchema } from '#db/statement-text.ts';
 import { type PreparedPiece, TextCache } from '#db/text-cache.ts';
 import { withVisibleSchema } from '#db/visible-schema.ts';
 import { writesLast } from '#db/writes-last.ts';
 import { ForeignKeys } from './foreign-keys.ts';
 import type { Plan, Unit } from './plan.ts';
+import { editSchema } from './schema-edit.ts';
 import type { Transactions } from './transactions.ts';
 
 /** What a statement did. */
@@ -223,7 +223,8 @@ export class StatementRunner {
       return { code: '', ...noEffect, text };
     }
     this.#needsReset ||= touchesSchema(piece);
-    const buildsIndex = touchesSchema(piece) && (piece.verb === 'REINDEX' || createdKind(piece) === 'INDEX');
+    const buildsIndex =
+      touchesSchema(piece) && (piece.verb === 'REINDEX' || createdKind(piece) === 'INDEX');
     const alters = piece.verb === 'ALTER' && !piece.explained;
     // Before preparing, which may call a function to choose a plan.
     this.#functions.startStatement(unit.number, buildsIndex || alters);

@@ -3,6 +3,7 @@
 
 import type { Auth } from '#auth/open-auth.ts';
 import { encodeCommand } from '#command/command-codec.ts';
+import { encodeMaintenance } from '#command/maintenance-codec.ts';
 import type { Outcome } from '#command/outcome.ts';
 import { decodeOutcome } from '#command/outcome-codec.ts';
 import type { Backend, ProposeReply } from '#http/backend.ts';
@@ -98,15 +99,48 @@ export class WriteRunner {
     if (!this.#running.enter(request, 'proposed')) return;
     const warning = judgement.unordered ? unorderedLimit : '';
     const warned: DataDone = (data) => {
-      done(data.kind === 'results' && warning !== '' ? { ...data, warning } : data);
+      if (data.kind !== 'results') done(data);
+      else if (judgement.vacuum) this.#vacuum(request, { ...data, warning }, done);
+      else done(warning === '' ? data : { ...data, warning });
     };
     const proposed = (reply: ProposeReply): void => {
-      this.#proposed(request, reply, attempts - 1, warned);
+      this.#proposed(request, reply, attempts - 1, warned, done);
     };
     this.#backend.propose(proposal, guarded(this.#onFault, request, done, proposed));
   }
 
-  #proposed(request: DataRequest, reply: ProposeReply, attempts: number, done: DataDone): void {
+  /** VACUUM replaces the database file, so it is an entry of its own, after the request's. */
+  #vacuum(
+    request: DataRequest,
+    results: Extract<DataReply, { kind: 'results' }>,
+    done: DataDone,
+  ): void {
+    const { user, requestId, render } = request;
+    const command = encodeMaintenance('vacuum');
+    const vacuumed = (reply: ProposeReply): void => {
+      if (reply.kind !== 'refused') done({ ...results, raftIndex: reply.index });
+      else
+        done({
+          ...results,
+          error:
+            results.error ||
+            `the request was applied, but its VACUUM may not have run: ${reply.message}`,
+        });
+    };
+    this.#backend.propose(
+      { command, render, user, requestId, long: true, frees: true, deadlineMs: proposeDeadlineMs },
+      guarded(this.#onFault, request, done, vacuumed),
+    );
+  }
+
+  /** `done` gets this attempt's reply; `retried` gets that of the next attempt, if one is needed. */
+  #proposed(
+    request: DataRequest,
+    reply: ProposeReply,
+    attempts: number,
+    done: DataDone,
+    retried: DataDone,
+  ): void {
     if (reply.kind === 'refused') {
       done({ kind: 'error', answer: codedAnswer(reply.code, reply.message, reply.applied) });
       return;
@@ -132,7 +166,7 @@ export class WriteRunner {
       return;
     }
     this.#judge.advance(outcome.schemaIndex);
-    if (attempts > 0) this.run(request, done, attempts);
+    if (attempts > 0) this.run(request, retried, attempts);
     else done({ kind: 'error', answer: codedAnswer('schema_changed', keptChanging, 'no') });
   }
 }

@@ -180,8 +180,9 @@ export class Transactions {
       const isOpen = this.#open === open;
       if (isOpen) this.#awaitNextStep(open);
       if (reply.kind === 'refused') {
-        // These two codes invite a retry of the step, which cannot succeed.
-        done(reply.code === 'not_ready' || reply.code === 'not_leader' ? endedBy(reply) : reply);
+        // These codes invite a retry of the step, which cannot succeed.
+        const invitesRetry = ['not_ready', 'not_leader', 'database_locked'].includes(reply.code);
+        done(invitesRetry ? endedBy(reply) : reply);
         return;
       }
       open.prefix = reply.schemaPrefix ?? open.prefix;

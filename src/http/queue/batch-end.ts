@@ -11,12 +11,13 @@ export type BatchEnd =
   /** `undone`: so the database has said, of whichever try it carried out. */
   | { readonly kind: 'failed'; readonly fault: QueueFault; readonly undone?: true };
 
-/** Refusals that hold for every batch until there is a leader again. */
+/** Refusals that hold for every batch until there is a leader that takes writes again. */
 const leaderless: ReadonlySet<string> = new Set<ErrorCode>([
   'no_leader',
   'not_leader',
   'leadership_lost',
   'unreachable',
+  'database_locked',
 ]);
 
 /** Others that may be gone a little later. */
@@ -24,7 +25,6 @@ const passing: ReadonlySet<string> = new Set<ErrorCode>([
   'timeout',
   'queue_full',
   'not_ready',
-  'database_locked',
   'schema_changed',
   'shutting_down',
   'disk_full',

@@ -125,7 +125,11 @@ const runText = async (
     statements: [{ text: 0, positional: [], named: [] }],
     render: renderBits.wanted | (timings ? renderBits.timings : 0),
   });
-  if (!(reply instanceof CodedError)) return reply;
+  if (!(reply instanceof CodedError)) {
+    // The text is known to be complete. If a statement failed, that says why COMMIT was not reached.
+    const hasFailed = Buffer.from(reply.json.subarray(0, 9)).toString() === '{"error":';
+    return hasFailed ? { ...reply, error: '' } : reply;
+  }
   if (reply.code !== 'result_lost') throw reply;
   throw new CodedError(
     'result_lost',

@@ -107,6 +107,8 @@ export const doors: readonly Door[] = [
   { module: 'fastify', only: ['http/'] },
   { module: '@fastify/', only: ['http/'] },
   { module: 'node-forge', only: ['certs-tool/'] },
+  { module: 'ipaddr.js', only: ['auth/'] },
+  { module: 'node:timers/promises', only: ['node/'] },
   { module: 'bcryptjs', only: ['auth/'] },
   { module: 'lru-cache', only: effects },
   { module: 'commander', only: ['command-line.ts', 'cli/', 'certs-tool/'] },

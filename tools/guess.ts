@@ -101,6 +101,7 @@ const before = await termNow();
 const idle = await work(() => performance.now() > idleUntil);
 
 const statuses = new Map<number, number>();
+let compared = 0;
 let open = 0;
 let sent = 0;
 const started = performance.now();
@@ -108,14 +109,17 @@ const over = (): boolean => performance.now() - started > seconds * 1000;
 const guessing = setInterval(() => {
   const due = Math.min(rate * seconds, ((performance.now() - started) / 1000) * rate);
   // No more under way than a guesser's machine could hold; what it cannot send counts as slowed.
-  while (sent < due && open < 512) {
+  while (sent < due && open < 128) {
     sent += 1;
     open += 1;
     // Half of them at one known user, half at names that may exist.
     const name = sent % 2 === 0 ? user : `user-${sent}`;
     ask(guesser, '/whoami', name, `guess ${sent}`)
       .then(
-        ({ status }) => statuses.set(status, (statuses.get(status) ?? 0) + 1),
+        ({ status }) => {
+          if (status === 401 && name === user) compared += 1;
+          else statuses.set(status, (statuses.get(status) ?? 0) + 1);
+        },
         () => statuses.set(0, (statuses.get(0) ?? 0) + 1),
       )
       .finally(() => {
@@ -141,8 +145,9 @@ const report = {
   seconds,
   guesses: sent,
   perSecond: Math.round(sent / seconds),
-  // How many were compared with a hash at all: the others were told to wait.
-  compared: statuses.get(401) ?? 0,
+  // Guesses at the real user's password that got a verdict.
+  compared,
+  unknownNames: statuses.get(401) ?? 0,
   toldToWait: statuses.get(429) ?? 0,
   failed: statuses.get(0) ?? 0,
   known: { requests: busy.times.length, refused: busy.refused, ms: shown(busy.times) },

@@ -20,7 +20,7 @@ test('a command that takes no words refuses one: `ready n2` would tell of anothe
   const strict = commands.filter(({ takesNoWords }) => takesNoWords);
   assert.deepEqual(strict.map(({ name }) => name).toSorted(), [
     ...['backups', 'check', 'init', 'nodes', 'queries', 'ready', 'reap', 'run', 'snapshot'],
-    ...['status', 'up', 'user check', 'user list'],
+    ...['status', 'up', 'user check', 'user export', 'user list'],
   ]);
   for (const command of strict) {
     await assert.rejects(

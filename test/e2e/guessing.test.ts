@@ -11,6 +11,7 @@ const program = fileURLToPath(new URL('../../tools/guess.ts', import.meta.url));
 interface Report {
   readonly guesses: number;
   readonly compared: number;
+  readonly unknownNames: number;
   readonly toldToWait: number;
   readonly failed: number;
   readonly known: { readonly requests: number; readonly refused: number };
@@ -45,8 +46,11 @@ test('BF-01 DOS-10 DOS-11 a thousand wrong passwords a second: no election, righ
   assert.ok(report.known.requests > 0);
   assert.equal(report.newcomer.status, 200, 'who came anew from elsewhere was let in');
   assert.ok(report.guesses > 100, `${report.guesses} guesses are no load`);
-  // Twenty are free from an address; a few more are under way when the twentieth fails.
+  // Five are free; then one every four seconds, until the waiting guesses have timed out.
   assert.ok(report.compared <= 40, `${report.compared} guesses were compared`);
-  assert.equal(report.compared + report.toldToWait + report.failed, report.guesses);
+  assert.equal(
+    report.compared + report.unknownNames + report.toldToWait + report.failed,
+    report.guesses,
+  );
   assert.equal(report.failed, 0);
 });

@@ -24,7 +24,6 @@ import { identifyUser } from '#tls/user-identity.ts';
 import { keptFor } from './auth-file-keeper.ts';
 import { CertificateCountdown, countdownEveryMs } from './certificate-countdown.ts';
 import { collectLessOften, collectYoung } from './collector.ts';
-import { fewLines } from './few-lines.ts';
 import { FrontBackend } from './front-backend.ts';
 import { knownHosts } from './known-hosts.ts';
 import { createLogger, type Logger } from './logger.ts';
@@ -48,6 +47,7 @@ import {
 } from './seams/front-seam.ts';
 import { frontQueries, killInFront } from './seams/queries-seam.ts';
 import { recordAudit, replaceUsers } from './seams/users-seam.ts';
+import { ThrottledLog } from './throttled-log.ts';
 import { openHttpsMaterial } from './tls-material.ts';
 import { WalWatch, walBytesIn } from './wal-watch.ts';
 
@@ -101,6 +101,7 @@ const openFront = async (start: FrontStart, seam: Seam, log: Logger): Promise<Op
   const backend = new FrontBackend(start, seam, readers, nowMs);
   seam.hear(pushView, (view) => backend.update(view, machineMs()));
   const ends = (): readonly CertificateEnd[] => endsOfHttps(material.current());
+  const denials = new ThrottledLog(log, nowMs);
   const front = await createFront({
     tls: httpsServerOptions(material.current()),
     auth,
@@ -142,7 +143,7 @@ const openFront = async (start: FrontStart, seam: Seam, log: Logger): Promise<Op
         });
       },
     },
-    onDenied: fewLines(nowMs, (denial) => log.warn({ ...denial }, 'denied')),
+    onDenied: (denial) => denials.warn(denial.code, denial, 'denied'),
     onFault: (requestId, error) => log.error({ requestId, err: error }, 'a fault of this program'),
   });
   let connections = 0;

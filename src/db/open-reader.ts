@@ -42,7 +42,6 @@ const sharedMsMax = 2;
 interface Snapshot {
   readonly appliedIndex: number;
   readonly schemaIndex: number;
-  readonly schemaStep: number;
   readonly sinceMs: number;
 }
 
@@ -58,7 +57,6 @@ class OpenReader implements Reader {
   #shared: Snapshot | undefined;
   #guard: Guard | undefined;
   #schemaIndex = -1;
-  #schemaStep = 0;
 
   constructor(connection: QueryConnection, options: ReaderOptions) {
     const { engine } = connection;
@@ -71,8 +69,8 @@ class OpenReader implements Reader {
 
   judge(request: JudgeRequest): JudgeReply {
     this.#garbage.count(request.texts);
-    return this.#inSnapshot(({ schemaIndex, schemaStep }) => {
-      return { schemaIndex, schemaStep, verdicts: this.#currentGuard().judge(request) };
+    return this.#inSnapshot(({ schemaIndex }) => {
+      return { schemaIndex, verdicts: this.#currentGuard().judge(request) };
     });
   }
 
@@ -89,9 +87,9 @@ class OpenReader implements Reader {
       // Some errors end the transaction.
       if (stays && this.#connection.engine.inTransaction) this.#shared = snapshot;
       else this.#end();
-      const { appliedIndex, schemaIndex, schemaStep } = snapshot;
+      const { appliedIndex, schemaIndex } = snapshot;
       const microseconds = Math.round((endedMs - startedMs) * 1000);
-      return { json, error, appliedIndex, schemaIndex, schemaStep, microseconds };
+      return { json, error, appliedIndex, schemaIndex, microseconds };
     } catch (thrown) {
       this.#end();
       throw thrown;
@@ -158,20 +156,12 @@ class OpenReader implements Reader {
 
   #begin(): Snapshot {
     this.#connection.begin();
-    const { schemaIndex: stored, index: appliedIndex } = this.#store.readIndexes();
-    // Without `transaction` each statement is committed by itself, all under the entry's index.
-    const schemaStep = stored > appliedIndex ? this.#schemaVersion() : 0;
-    const schemaIndex = Math.min(stored, appliedIndex);
-    if (schemaIndex !== this.#schemaIndex || schemaStep !== this.#schemaStep) {
+    const { schemaIndex, index: appliedIndex } = this.#store.readIndexes();
+    if (schemaIndex !== this.#schemaIndex) {
       this.#forgetSchema();
-      [this.#schemaIndex, this.#schemaStep] = [schemaIndex, schemaStep];
+      this.#schemaIndex = schemaIndex;
     }
-    return { appliedIndex, schemaIndex, schemaStep, sinceMs: this.#options.clock.monotonicMs() };
-  }
-
-  /** SQLite's count of changes, which has a sign and may go round; from 1 on. */
-  #schemaVersion(): number {
-    return (Number(this.#connection.engine.value('PRAGMA schema_version')) >>> 0) + 1;
+    return { appliedIndex, schemaIndex, sinceMs: this.#options.clock.monotonicMs() };
   }
 
   #end(): void {

@@ -204,8 +204,8 @@ export class FrontBackend implements Backend {
       this.#readers.read(request, request, request.deadlineMs, (reply) => {
         if ('kind' in reply) done(reply);
         else {
-          const { json, error, schemaIndex, schemaStep = 0, microseconds } = reply;
-          done({ kind: 'rows', json, error, schemaIndex, schemaStep, microseconds });
+          const { json, error, schemaIndex, microseconds } = reply;
+          done({ kind: 'rows', json, error, schemaIndex, microseconds });
         }
       });
     });

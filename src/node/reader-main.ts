@@ -106,7 +106,6 @@ seam.serve(runRead, (request, reply) => {
         intact: reader.intact(),
         appliedIndex: rows.appliedIndex,
         schemaIndex: rows.schemaIndex,
-        schemaStep: rows.schemaStep ?? 0,
         microseconds: rows.microseconds,
         error: rows.error,
         json: rows.json,

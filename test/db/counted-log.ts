@@ -31,20 +31,15 @@ export const lookInto = (folder: string): Database.Database =>
 export const appliedIn = (database: Database.Database): number =>
   Number(database.prepare('SELECT applied_index FROM _stockade_meta').pluck().get() ?? 0);
 
-/**
- * The database holds entries 1 to `through`, each exactly once, and is sound. Of the entry behind
- * them it may hold what it says itself: statements with a transaction of their own.
- */
+/** The database is sound, and holds each entry up to `through` exactly once and no other. */
 export const assertEachOnce = (database: Database.Database, through: number): void => {
   assert.equal(database.pragma('integrity_check', { simple: true }), 'ok');
   assert.equal(appliedIn(database), through);
-  const done = Number(database.prepare('SELECT statements_done FROM _stockade_meta').pluck().get());
   const found = database
     .prepare('SELECT entry, count(*) FROM counted GROUP BY entry ORDER BY entry')
     .raw()
     .all();
   const expected = Array.from({ length: through - 1 }, (_, at) => [at + 2, timesOf(at + 2)]);
-  if (done > 0) expected.push([through + 1, done]);
   assert.deepEqual(found, expected, 'entries and how often each was applied');
 };
 

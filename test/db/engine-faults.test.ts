@@ -4,7 +4,6 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import { currentDatabaseFiles } from '#db/database-files.ts';
 import {
-  commandEntry,
   effects,
   executed,
   queried,
@@ -90,21 +89,13 @@ const staleIndex = [
 ];
 const meetsIt = 'INSERT INTO u SELECT name FROM t WHERE x = 0 AND parent IS NULL';
 
-test('a stale index in a sound file fails the request that meets it, alike in a batch and alone', (t) => {
-  const [batched, alone] = [opened(t, staleIndex).writer, opened(t, staleIndex).writer];
-  const entries = [
-    ['INSERT INTO u VALUES (1)'],
-    ['DELETE FROM u', meetsIt],
-    [meetsIt],
-    ['SELECT 1'],
-  ].map((texts, at) => commandEntry(at + 5, texts, { schemaIndex: 1 }));
-  const said = batched
-    .apply(entries)
-    .outcomes.map(({ outcome }) => /REINDEX/.test(String(outcome)));
-  for (const entry of entries) alone.apply([entry]);
-  assert.deepEqual(said, [false, true, true, false]);
-  assert.deepEqual(alone.state, batched.state);
-  const mended = executed(alone, ['REINDEX t', meetsIt, 'DELETE FROM u']);
+test('a request that meets a stale index in a sound file is refused, and REINDEX repairs it', (t) => {
+  const { writer } = opened(t, staleIndex);
+  executed(writer, ['INSERT INTO u VALUES (1)']);
+  for (const texts of [['DELETE FROM u', meetsIt], [meetsIt]]) {
+    assert.throws(() => executed(writer, texts), { code: 'statement_refused', message: /index/ });
+  }
+  const mended = executed(writer, ['REINDEX t', meetsIt, 'DELETE FROM u']);
   assert.equal(mended, '[{},{},{"rows_affected":2}]');
 });
 

@@ -104,9 +104,9 @@ test('a rollback by a trigger takes the memory of its request not along', (conte
   assert.match(twice(writer, seven, { user: 'bob' }), /^entry 5: .*seven/);
 });
 
-test('of several statements with a transaction each is remembered that they were carried out', (context) => {
+test('the results of several changes of the schema are remembered', (context) => {
   const writer = opened(context);
-  assert.equal(twice(writer, ['CREATE TABLE one(a)', 'CREATE TABLE two(a)']), 'entry 2: lost');
+  assert.equal(twice(writer, ['CREATE TABLE one(a)', 'CREATE TABLE two(a)']), 'entry 2: {},{}');
   assert.match(twice(writer, ['CREATE TABLE three(a)'], { key: 'other' }), /^entry 4: \{\}$/);
 });
 

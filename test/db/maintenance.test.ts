@@ -250,13 +250,12 @@ test('statistics say nothing of what virtual tables keep for themselves', (t) =>
   assert.doesNotMatch(tables, /ft_/);
 });
 
-test('maintenance of a kind that is not known is recorded and does nothing', (t) => {
+test('maintenance of a kind that is not known stops the writer and changes nothing', (t) => {
   const { folder, writer } = withHoles(t);
   const before = hashOf(folder);
   const command = Buffer.from(encodeMaintenance('vacuum'));
   command[3] = 9;
-  const batch = writer.apply([entryOf(writer, 'vacuum', { command })]);
-  assert.equal(batch.replaced, false);
+  assert.throws(() => writer.apply([entryOf(writer, 'vacuum', { command })]), /unknown kind/);
   assert.equal(hashOf(folder).digest, before.digest);
   assert.deepEqual(writer.maintained().lastMs, {});
 });

@@ -67,7 +67,6 @@ test('a writer killed behind a COMMIT and before its answer, again and again: ea
   await first.stop(5000);
   const database = lookInto(folder);
   t.after(() => database.close());
-  let midEntry = 0;
   for (let round = 0; round < kills; round++) {
     const { promise: lost, resolve: onLost } = Promise.withResolvers<void>();
     const writer = await untilStarted(t, folder, onLost);
@@ -83,8 +82,6 @@ test('a writer killed behind a COMMIT and before its answer, again and again: ea
     while (appliedIn(database) < target) process.hrtime();
     process.kill(writer.pid, 'SIGKILL');
     await lost;
-    const done = database.prepare('SELECT statements_done FROM _stockade_meta').pluck().get();
-    if (Number(done) > 0) midEntry += 1;
   }
   const last = await untilStarted(t, folder);
   const through = last.started.appliedIndex + 9;
@@ -94,7 +91,6 @@ test('a writer killed behind a COMMIT and before its answer, again and again: ea
   assert.ok((await finished) !== undefined);
   assertEachOnce(database, through);
   assert.equal(chainIn(database), undisturbedChain(t, through));
-  t.diagnostic(`${through} entries, ${midEntry} of ${kills} kills between statements of one`);
 });
 
 test('what came along with an entry that never ends is answered before that one begins', async (t) => {

@@ -55,8 +55,6 @@ export class LocalBackend implements Backend {
   readsTimeOut = false;
   /** The schema that reads say they were done in, by the true one. */
   readsInSchema: ((schemaIndex: number) => number) | undefined;
-  /** The step of a change of the schema amid which the next verdict or read says it was made. */
-  schemaStep: () => number = () => 0;
   /** The leader's side of forwarding: another front's `serveForwarded`. */
   leaderFront: ((bytes: Buffer, done: (reply: Uint8Array) => void) => void) | undefined;
   cluster: readonly ClusterNode[] = [];
@@ -185,7 +183,6 @@ export class LocalBackend implements Backend {
           ...request,
           doubleQuotedStrings: request.doubleQuotedStrings ?? true,
         }),
-        schemaStep: this.schemaStep(),
       }),
     );
   };
@@ -201,7 +198,7 @@ export class LocalBackend implements Backend {
     setImmediate(() => {
       const rows = this.#readNow(request);
       const schemaIndex = this.readsInSchema?.(rows.schemaIndex) ?? rows.schemaIndex;
-      done({ kind: 'rows', ...rows, schemaIndex, schemaStep: this.schemaStep() });
+      done({ kind: 'rows', ...rows, schemaIndex });
     });
   };
 

@@ -220,42 +220,6 @@ test('rows read under another schema than the judged one are not given out', asy
   assert.equal(backend.view.schemaIndex, schemaIndex);
 });
 
-test('amid a change of the schema rows are given out of the judged step only, and no verdict is kept', async (context) => {
-  const { send, backend } = await opened(context);
-  const sent = { user: 'clerk', body: '["SELECT a FROM orders"]' };
-  let step = 7;
-  backend.schemaStep = () => step;
-  const before = backend.calls.judge;
-  for (const _ of [1, 2]) assert.equal((await send('POST', '/db/query', sent)).status, 200);
-  assert.equal(backend.calls.judge, before + 2);
-  backend.schemaStep = () => step++;
-  assert.match((await send('POST', '/db/query', sent)).text, /"code":"schema_changed"/);
-});
-
-test('a read that meets step after step waits for the end of the migration, and is judged by what that has made', async (context) => {
-  for (const [level, migration, expected] of [
-    ['weak', 'UPDATE orders SET a = 7; CREATE TABLE more (a)', /"values":\[\[7\]\]/],
-    ['none', 'DROP TABLE orders; CREATE VIEW orders (a) AS SELECT v FROM secret', /_denied/],
-  ] as const) {
-    const { send, backend } = await opened(context);
-    let step = 1;
-    backend.schemaStep = () => step++;
-    const waiting = Promise.withResolvers<{ index: number; done: (applied: boolean) => void }>();
-    backend.whenApplied = (index, _deadlineMs, done) => waiting.resolve({ index, done });
-    const readsBefore = backend.calls.read;
-    const sent = { user: 'clerk', body: '["SELECT a FROM orders"]' };
-    const answer = send('POST', `/db/query?level=${level}`, sent).then(({ text }) => text);
-    const wait = await Promise.race([waiting.promise, answer]);
-    assert.ok(typeof wait !== 'string', `answered amid the migration: ${JSON.stringify(wait)}`);
-    assert.equal(backend.calls.read - readsBefore, 2, 'one step alone is no reason to wait');
-    backend.schemaStep = () => 0;
-    await send('POST', '/db/execute', { user: 'admin', body: JSON.stringify([migration]) });
-    assert.equal(wait.index, backend.view.appliedIndex);
-    wait.done(true);
-    assert.match(await answer, expected);
-  }
-});
-
 test('AZ-01 what the guard cannot prepare or name is not run', async (context) => {
   const { send } = await opened(context);
   for (const text of [

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 
 /** The marker of a data directory, which must exist. Writer and node each open their own. */
 export class Marker {
-  readonly #descriptor: number;
+  #descriptor: number;
   readonly #bytes = Buffer.alloc(8);
 
   constructor(dataDirectory: string) {
@@ -24,6 +24,7 @@ export class Marker {
   }
 
   close(): void {
-    closeSync(this.#descriptor);
+    if (this.#descriptor >= 0) closeSync(this.#descriptor);
+    this.#descriptor = -1;
   }
 }

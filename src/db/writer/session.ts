@@ -141,8 +141,8 @@ export class Session {
       while (units[at - 1]?.last === false) at += 1;
       const rolledBack = hadLevels && this.#levels.length === 0;
       if (this.#mustStop(plan, units.slice(failedAt, at), rolledBack)) {
-        const left = render === 0 ? [] : units.slice(at).filter(({ last }) => last);
-        texts.push(...left.map(() => errorText(render, notRun, false)));
+        const text = errorText(render, notRun, false);
+        for (const { last } of units.slice(at)) if (last && render !== 0) texts.push(text);
         break;
       }
     }

@@ -17,9 +17,6 @@ import { replyAtOnce } from './reply-at-once.ts';
 import { isStep, TransactionRunner } from './transaction-runner.ts';
 import { WriteRunner } from './write-runner.ts';
 
-/** A read waits so long for a request that changes the schema step by step, then tries anyway. */
-const stepsWaitMs = 2000;
-
 /** Bounds of reads, from the configuration. */
 export interface ReadLimits {
   readonly rowsMax: number;
@@ -153,18 +150,13 @@ export class DataService {
     again: () => void,
   ): JudgedDone {
     if (request.tables === undefined && judgement.texts === request.texts) return done;
-    return (reply, { schemaIndex, schemaStep = 0 } = judgement) => {
-      if (schemaIndex === judgement.schemaIndex && schemaStep === judgement.schemaStep) {
+    return (reply, { schemaIndex } = judgement) => {
+      if (schemaIndex === judgement.schemaIndex) {
         done(reply);
         return;
       }
-      // Amid a change it is the next entry that makes it.
-      this.#authorizer.advance(schemaStep === 0 ? schemaIndex : schemaIndex + 1);
-      if (attempts > 1 && attempts < schemaAttemptsMax && schemaStep !== 0) {
-        // Step follows step: it is quiet again when that entry is through.
-        const waited = guarded(this.#onFault, request, done, again);
-        this.#backend.whenApplied(schemaIndex + 1, stepsWaitMs, waited);
-      } else if (attempts > 1) again();
+      this.#authorizer.advance(schemaIndex);
+      if (attempts > 1) again();
       else done({ kind: 'error', answer: codedAnswer('schema_changed', keptChanging, 'no') });
     };
   }

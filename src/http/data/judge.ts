@@ -25,7 +25,6 @@ export type Judgement =
       readonly kind: 'judged';
       /** See SeenSchema. */
       readonly schemaIndex: number;
-      readonly schemaStep: number;
       /** The widest access of any statement. */
       readonly access: 'read' | 'write' | 'schema';
       /** Every statement only removes data. */
@@ -122,9 +121,9 @@ export class Judge {
     return verdicts;
   }
 
-  #remember(request: Judged, { schemaIndex, schemaStep = 0, verdicts }: BackendVerdicts): void {
+  #remember(request: Judged, { schemaIndex, verdicts }: BackendVerdicts): void {
     this.advance(schemaIndex);
-    if (schemaStep !== 0 || schemaIndex !== this.#schemaIndex) return;
+    if (schemaIndex !== this.#schemaIndex) return;
     for (const [at, verdict] of verdicts.entries()) {
       if (dependsOnOrder(verdict)) return;
       this.#cache.set(keyOf(request, request.texts[at] ?? ''), verdict);
@@ -181,7 +180,7 @@ const refusal = (code: ErrorCode, message: string): Judgement => ({
 });
 
 const judgementOf = (
-  { schemaIndex, schemaStep = 0 }: SeenSchema,
+  { schemaIndex }: SeenSchema,
   verdicts: readonly Verdict[],
   request: Judged,
 ): Judgement => {
@@ -218,7 +217,6 @@ const judgementOf = (
   return {
     kind: 'judged',
     schemaIndex,
-    schemaStep,
     access,
     frees,
     unordered,

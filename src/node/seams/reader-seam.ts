@@ -73,13 +73,12 @@ const rowsCodec: SeamCodec<ReaderRows> = {
     out.stringField(4, rows.error);
     out.bytesField(5, rows.json);
     out.varintField(6, rows.schemaIndex);
-    out.varintField(7, rows.schemaStep ?? 0);
     return out.lend();
   },
   decode: (bytes) => {
     const input = new WireReader(bytes);
     let intact = false;
-    let [appliedIndex, schemaIndex, schemaStep, microseconds] = [0, 0, 0, 0];
+    let [appliedIndex, schemaIndex, microseconds] = [0, 0, 0];
     let error = '';
     let json: Buffer = noBytes;
     while (!input.done) {
@@ -91,10 +90,9 @@ const rowsCodec: SeamCodec<ReaderRows> = {
       // Not a copy: it may be as long as a result can be, and the answer is made of it at once.
       else if (tag === 40 + wireType.bytes) json = input.bytes();
       else if (tag === 48 + wireType.varint) schemaIndex = input.varint();
-      else if (tag === 56 + wireType.varint) schemaStep = input.varint();
       else input.skip(tag);
     }
-    return { intact, appliedIndex, schemaIndex, schemaStep, microseconds, error, json };
+    return { intact, appliedIndex, schemaIndex, microseconds, error, json };
   },
 };
 
@@ -107,7 +105,7 @@ export const startReader: Method<ReaderStart, { readonly error: string }> = {
 
 /** Equal verdicts are sent once: a dump has one for each row, ten times as long as that. */
 const verdictsCodec: SeamCodec<JudgeReply> = {
-  encode: ({ schemaIndex, schemaStep = 0, verdicts }) => {
+  encode: ({ schemaIndex, verdicts }) => {
     const distinct = new Map<string, number>();
     const numbers = verdicts.map((verdict) => {
       const text = JSON.stringify(verdict);
@@ -115,18 +113,16 @@ const verdictsCodec: SeamCodec<JudgeReply> = {
       return distinct.get(text);
     });
     const all = [...distinct.keys()].join();
-    return Buffer.from(`[${schemaIndex},${schemaStep},[${numbers.join()}],[${all}]]`);
+    return Buffer.from(`[${schemaIndex},[${numbers.join()}],[${all}]]`);
   },
   decode: (bytes) => {
-    const [schemaIndex, schemaStep, numbers, distinct] = JSON.parse(bytes.toString('utf8')) as [
-      number,
+    const [schemaIndex, numbers, distinct] = JSON.parse(bytes.toString('utf8')) as [
       number,
       readonly number[],
       JudgeReply['verdicts'],
     ];
     return {
       schemaIndex,
-      schemaStep,
       verdicts: numbers.flatMap((number) => distinct[number] ?? []),
     };
   },

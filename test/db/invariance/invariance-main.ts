@@ -1,7 +1,7 @@
 // Applies many random logs in three variants each and prints how they went.
 //
 //   node test/db/invariance/invariance-main.ts [--seeds N] [--from S] [--kills PERCENT] [--naive]
-//     [--captured] [--wide]
+//     [--captured] [--wide] [--sessions]
 //
 // A seed that fails is named, with the first line that differs. SIGTERM ends the run behind the
 // log at hand, with the counts that it reached.
@@ -17,6 +17,7 @@ const { values } = parseArgs({
     naive: { type: 'boolean', default: false },
     captured: { type: 'boolean', default: false },
     wide: { type: 'boolean', default: false },
+    sessions: { type: 'boolean', default: false },
     keep: { type: 'boolean', default: false },
   },
 });
@@ -40,6 +41,8 @@ for (let seed = from; seed < from + seeds && !ended; seed += 1) {
     naive: values.naive,
     captured: values.captured,
     wide: values.wide,
+    sessions: values.sessions,
+    keyed: values.sessions,
     ...(victims === undefined ? {} : { victims }),
   };
   const result = await runSeed(seed, options).catch((error: unknown) => {

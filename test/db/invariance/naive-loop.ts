@@ -41,7 +41,7 @@ export const applyNaively = (
     functions.startEntry(timeMs, seed);
     for (const { cached, at, statement, taken, number } of units) {
       const piece = cached.pieces[at];
-      if (piece === undefined) continue;
+      if (piece === undefined || piece.refusal !== undefined) continue;
       functions.startStatement(number);
       attempt(() => {
         const bound = bindParameters(piece, statement, taken);

@@ -8,7 +8,7 @@ import { type Draw, drawFrom } from '../invariance/draw.ts';
 import { outcomeOf, temporaryFolder } from '../support.ts';
 import { Replicas } from './support.ts';
 
-const seeds = Number(process.env.ORACLE_SEEDS ?? 20);
+const seeds = Number(process.env['STOCKADE_ORACLE_SEEDS'] ?? 20);
 
 const schemaOf = (draw: Draw): string => {
   const conflict = (): string => draw.pick(['ROLLBACK', 'ABORT', 'FAIL', 'IGNORE', 'REPLACE']);

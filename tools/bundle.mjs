@@ -14,7 +14,7 @@ import { dirname, join, relative } from 'node:path';
 import { build } from 'esbuild';
 import { root } from './find-node.mjs';
 
-/** `main.ts`, `writer-main.ts`, `log-thread.ts`; not `start-log-thread.ts`. */
+/** `main.ts`, `writer-main.ts`, `log-thread.ts`; not `start-thread.ts`. */
 const isProgram = (path) => /(^|\/)(?!start-)([a-z-]+-)?(main|thread)\.ts$/.test(path);
 
 const folders = ['src', 'certs-tool'];

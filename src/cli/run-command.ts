@@ -1,10 +1,6 @@
-// `stockade run`: one node in the foreground, for systemd, containers and `stockade up`. Little of
-// it is here: its processes are begun before the rest of it is loaded, because a node that was
-// started is waited for.
-import { cpus } from 'node:os';
+// `stockade run`: one node in the foreground, for systemd, containers and `stockade up`.
 import { CodedError } from '#errors.ts';
 import { refuseWeakening } from '#node/check/environment.ts';
-import { endEarly, startEarly } from '#node/early-children.ts';
 import { processEnvironment } from '#node/process-environment.ts';
 import type { Command, CommandInput } from './command.ts';
 
@@ -21,14 +17,9 @@ const run = async (input: CommandInput): Promise<number> => {
   process.umask(onlyOwner);
   // Unheard, it would end the node. What it asks to be read anew has not been read yet.
   process.on('SIGHUP', () => {});
-  const children = startEarly(cpus().length);
-  try {
-    const { runNode } = await import('./run-node.ts');
-    return await runNode(input, children);
-  } catch (error) {
-    endEarly(children);
-    throw error;
-  }
+  // Imported here so that other commands do not load the server.
+  const { runNode } = await import('./run-node.ts');
+  return runNode(input);
 };
 
 /** The command. */

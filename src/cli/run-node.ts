@@ -1,11 +1,8 @@
-// What `stockade run` does once its processes are begun: reads the configuration, starts the node,
-// tells systemd, and stops it when it is asked to.
-
+// Reads the configuration, starts a node, notifies systemd and handles signals.
 import { keepCodeCache } from '#io/code-cache.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { collectLessOften } from '#node/collector.ts';
 import { addressText, configFrom } from '#node/config.ts';
-import type { EarlyChildren } from '#node/early-children.ts';
 import { createLogger } from '#node/logger.ts';
 import { startNode } from '#node/node.ts';
 import { systemEffects } from '#node/node-effects.ts';
@@ -18,12 +15,8 @@ import { exitCodes } from './exit-code.ts';
 import { notifySystemd, type Word } from './notify-systemd.ts';
 import { startWatchdog } from './watchdog.ts';
 
-/**
- * Runs a node until it is told to stop; its exit code.
- *
- * @param children begun already, so that they load their programs meanwhile
- */
-export const runNode = async (input: CommandInput, children: EarlyChildren): Promise<number> => {
+/** Runs a node until it is asked to stop. */
+export const runNode = async (input: CommandInput): Promise<number> => {
   const path = input.text('config');
   const config = configFrom({
     flags: input.settings,
@@ -52,7 +45,9 @@ export const runNode = async (input: CommandInput, children: EarlyChildren): Pro
   };
   process.on('SIGHUP', () => reload());
   const node = await startNode({
-    ...{ config, effects: systemEffects, log, children },
+    config,
+    effects: systemEffects,
+    log,
     onFatal: fatal,
   });
   const notify = (word: Word): Promise<void> =>

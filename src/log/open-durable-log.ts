@@ -1,22 +1,22 @@
 // Opens a log in its thread and joins the two sides.
 import { CodedError } from '#errors.ts';
+import { startThread } from '#io/start-thread.ts';
 import { errorFrom } from './carried-error.ts';
 import type { DurableLog, DurableLogEvents, DurableLogOptions } from './durable-log.ts';
 import { LogClient } from './log-client.ts';
-import { startLogThread } from './start-log-thread.ts';
 import type { FromLogThread } from './thread-message.ts';
 
 /**
- * Opens the log of a folder, or makes one, in a thread that nobody has told anything yet.
+ * Opens or creates the log of a directory, in a dedicated thread.
  * CodedError `log_damaged`, `data_folder_foreign`, `file_permissions`, `disk_full` or
  * `storage_failed`.
  */
 export const openDurableLog = (
   options: DurableLogOptions,
   events: DurableLogEvents,
-  worker = startLogThread(),
 ): Promise<DurableLog> =>
   new Promise((resolve, reject) => {
+    const worker = startThread(new URL('./log-thread.ts', import.meta.url), { name: 'raft-log' });
     let client: LogClient | undefined;
     const fail = (error: Error): void => {
       if (client !== undefined) {

@@ -1,7 +1,6 @@
 // Consensus as the node runs it: log, core, transport, driver and the way to the writer, opened in
 // the order in which they depend on each other and closed in reverse.
 import { join } from 'node:path';
-import type { Worker } from 'node:worker_threads';
 import { encodeClusterRecord } from '#command/cluster-record-codec.ts';
 import { type MemberRecord, noClusterRecord } from '#command/member.ts';
 import { withSettings } from '#db/cluster-settings.ts';
@@ -58,8 +57,6 @@ export interface Consensus {
 export interface ConsensusOptions {
   readonly config: NodeConfig;
   readonly identity: FolderIdentity;
-  /** The log's thread, where it was begun before. */
-  readonly logThread?: Worker;
   /** The database that belongs to the log which was found. */
   readonly database: (log: RecoveredLog) => Promise<OpenWriter>;
   /** The members of a new cluster, on its creator's first start. */
@@ -91,7 +88,6 @@ export const openConsensus = async (options: ConsensusOptions): Promise<Consensu
       onDiskFull: options.onDiskFull,
       onFailed: options.onFailed,
     },
-    options.logThread,
   );
   return closingOnFailure(
     () => log.close(),

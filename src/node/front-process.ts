@@ -1,14 +1,15 @@
 // A front as a child process, seen from the node: started with settings and a listening handle,
 // told how the node stands, answered when it asks, replaced when it ends.
 
+import { fileURLToPath } from 'node:url';
 import type { DeniedRecord } from '#command/member.ts';
 import { CodedError } from '#errors.ts';
 import type { UsersReply } from '#http/backend.ts';
 import type { CertificateEnd } from '#http/certificate-ends.ts';
 import { resultFrameBytesMax } from '#limits.ts';
+import { type Child, spawnChild } from '#process/child.ts';
 import { Seam } from '#process/seam.ts';
 import { watchAnswers } from '#process/watch-answers.ts';
-import { spawnFront } from './early-children.ts';
 import type { ListeningHandle } from './listening-handle.ts';
 import {
   drainFront,
@@ -120,3 +121,16 @@ export const startFrontProcess = async (
     },
   };
 };
+
+/** Limiting the young generation halves memory use under 256 clients, at the same CPU cost. */
+const semiSpaceMib = 8;
+
+/** Starts an API server process. It is idle until it receives `startFront`. */
+export const spawnFront = (): Child =>
+  spawnChild({
+    file: fileURLToPath(new URL('./front-main.ts', import.meta.url)),
+    execArguments: [`--max-semi-space-size=${semiSpaceMib}`],
+    title: 'stockade-front',
+    takesHandle: true,
+    shellLimits: 'ulimit -c 0',
+  });

@@ -1,6 +1,7 @@
 // The node's fronts: as many as the cores ask for, started with the same settings, told how the
 // node stands, replaced when one ends. What they ask is answered by the handlers the node gives.
 
+import { cpus } from 'node:os';
 import { CodedError } from '#errors.ts';
 import type { RunningQuery, UsersReply } from '#http/backend.ts';
 import type { Sample } from '#http/metrics/exposition.ts';
@@ -10,20 +11,26 @@ import type { Child } from '#process/child.ts';
 import type { Seam, SeamEvent } from '#process/seam.ts';
 import type { CallAnswer } from '#transport/transport.ts';
 import { closingOnFailure } from './closing-on-failure.ts';
-import { type FrontProcess, type FrontTold, startFrontProcess } from './front-process.ts';
+import {
+  type FrontProcess,
+  type FrontTold,
+  spawnFront,
+  startFrontProcess,
+} from './front-process.ts';
 import type { ListeningHandle } from './listening-handle.ts';
 import type { Logger } from './logger.ts';
 import { type FrontStart, sampleFront, serveForwarded, type ViewPush } from './seams/front-seam.ts';
 import { frontQueries, killInFront } from './seams/queries-seam.ts';
 
 const restartPauseMs = 200;
+/** Half of the cores that the node and the writer leave free, between one and eight. */
+const frontCount = (cores: number): number => Math.max(1, Math.min(8, Math.floor((cores - 2) / 2)));
+
 /** How fronts are run. */
 export interface FrontsOptions extends FrontTold {
   readonly start: Omit<FrontStart, 'authText'>;
   /** The text of the auth file that is in force. */
   readonly authText: () => string;
-  /** The processes of the first ones, one for each front; they are ended when a start fails. */
-  readonly children: readonly Child[];
   /** What they listen on, when they may. */
   readonly handle: Promise<ListeningHandle>;
   readonly log: Logger;
@@ -45,16 +52,21 @@ export class Fronts {
 
   private constructor(options: FrontsOptions) {
     this.#options = options;
-    this.#running = Array.from({ length: options.children.length }, () => undefined);
+    this.#running = Array.from({ length: frontCount(cpus().length) }, () => undefined);
   }
 
   /** @throws CodedError when a front cannot start: its settings, certificates or address */
   static async start(options: FrontsOptions): Promise<Fronts> {
     const fronts = new Fronts(options);
+    const children = fronts.#running.map(spawnFront);
     await closingOnFailure(
-      () => fronts.stop(0),
       async () => {
-        await Promise.all(options.children.map((child, slot) => fronts.#startSlot(slot, child)));
+        await fronts.stop(0);
+        // `stop` knows only the servers that have finished starting.
+        for (const child of children) child.kill();
+      },
+      async () => {
+        await Promise.all(children.map((child, slot) => fronts.#startSlot(slot, child)));
       },
     );
     return fronts;

@@ -15,7 +15,6 @@ import { refuseAuthorityKeys } from './check/authority-keys.ts';
 import { closingOnFailure } from './closing-on-failure.ts';
 import { addressText, type NodeConfig } from './config.ts';
 import { freeReserveForStart } from './disk/disk-guard.ts';
-import type { EarlyChildren } from './early-children.ts';
 import { formCluster } from './forming.ts';
 import { Fronts } from './fronts.ts';
 import type { FolderIdentity } from './identity-file.ts';
@@ -57,8 +56,6 @@ export interface NodeOptions {
   readonly config: NodeConfig;
   readonly effects: NodeEffects;
   readonly log: Logger;
-  /** The processes of its writer and its fronts; who began them ends them when the start fails. */
-  readonly children: EarlyChildren;
   /** The node cannot go on (its disk failed, an invariant broke): the process must end. */
   readonly onFatal: (error: Error) => void;
 }
@@ -94,7 +91,6 @@ export const startNode = async (options: NodeOptions): Promise<RunningNode> => {
       changeBytes: config.cdc?.keptBytes ?? 0,
     },
     log,
-    options.children.writer,
   );
   return closingOnFailure(
     () => keeper.stop(writerStopMs),
@@ -157,7 +153,6 @@ const startOn = async (options: NodeOptions, opened: Opened): Promise<RunningNod
     identity,
     material: () => material.current(),
     bootstrap,
-    logThread: options.children.logThread,
     restore,
     keeper,
     database,
@@ -231,7 +226,6 @@ const startWithUsers = async (
   const { loop, members } = peers;
   const fronts = await Fronts.start({
     start: frontStartOf(config, identity.cluster),
-    children: options.children.fronts,
     handle: mayListen.then(() => handle),
     log,
     view: () => loop.view(),

@@ -26,15 +26,13 @@ export interface OpenedNodeLoop {
 
 /** @throws CodedError with what is wrong and what to do */
 export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNodeLoop> => {
-  const { config, effects, identity, bootstrap, database, keeper, logThread, onFatal, log } =
-    options;
+  const { config, effects, identity, bootstrap, database, keeper, onFatal, log } = options;
   let loop: NodeLoop | undefined;
   // Computed while the log is opened; a writer that is replaced meanwhile may not answer.
   const early = keeper.engine().catch(() => undefined);
   const consensus = await openConsensus({
     config,
     identity,
-    logThread,
     database: (log) => recoverAdoption(log, database, keeper, config.node.data, effects.files),
     bootstrap,
     ...effects,

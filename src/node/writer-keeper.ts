@@ -12,10 +12,9 @@ import { systemFiles } from '#io/file-system.ts';
 import { processorMsOf, residentBytesOf } from '#io/proc-text.ts';
 import type { Child } from '#process/child.ts';
 import type { WriterUsage } from '#replication/watchdog.ts';
-import { spawnWriter } from './early-children.ts';
 import type { Logger } from './logger.ts';
 import type { WriterStart } from './seams/writer-seam.ts';
-import { type OpenWriter, WriterProcess } from './writer-process.ts';
+import { type OpenWriter, spawnWriter, WriterProcess } from './writer-process.ts';
 
 const pauseMsMin = 50;
 const pauseMsMax = 5000;
@@ -77,16 +76,14 @@ export class WriterKeeper {
   }
 
   /**
-   * @param child the process of the first writer, where it was begun before
    * @throws CodedError when the first writer cannot open the database
    */
   static async open(
     start: Omit<WriterStart, 'generation'>,
     log: Logger,
-    child?: Child,
   ): Promise<{ readonly keeper: WriterKeeper; readonly writer: WriterProcess }> {
     const keeper = new WriterKeeper({ ...start, generation: undefined }, log);
-    const writer = await keeper.#spawn(undefined, child);
+    const writer = await keeper.#spawn(undefined);
     keeper.#marker = new Marker(start.folder);
     return { keeper, writer };
   }

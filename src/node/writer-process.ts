@@ -1,14 +1,14 @@
 // The writer as a child process: started, fed, restarted when it dies. While there is none, entries
 // wait in the log; nothing is lost, because the database says itself which entries it holds.
+import { fileURLToPath } from 'node:url';
 import type { Reaped } from '#db/writer.ts';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import type { Sample } from '#http/metrics/exposition.ts';
 import { resultFrameBytesMax } from '#limits.ts';
-import type { Child } from '#process/child.ts';
+import { type Child, spawnChild } from '#process/child.ts';
 import { type Method, Seam } from '#process/seam.ts';
 import type { ExecutingWriter } from '#replication/writer-client.ts';
 import type { ApplyingWriter } from './apply-feed.ts';
-import { spawnWriter } from './early-children.ts';
 import type { Logger } from './logger.ts';
 import {
   applyEntries,
@@ -196,3 +196,13 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
     await this.#child.ended;
   }
 }
+
+/** Starts a writer process. It opens no file until it receives `startWriter`. */
+export const spawnWriter = (): Child =>
+  spawnChild({
+    file: fileURLToPath(new URL('./writer-main.ts', import.meta.url)),
+    execArguments: [],
+    title: 'stockade-writer',
+    takesHandle: false,
+    shellLimits: 'ulimit -c 0',
+  });

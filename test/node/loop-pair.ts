@@ -10,7 +10,6 @@ import { prepareFolder } from '#cli/up/prepare.ts';
 import { decodeProposal } from '#command/proposal-codec.ts';
 import type { ProposeReply } from '#http/backend.ts';
 import { frameBytesMax } from '#limits.ts';
-import { startLogThread } from '#log/start-log-thread.ts';
 import { configFrom } from '#node/config.ts';
 import { createLogger } from '#node/logger.ts';
 import { systemEffects } from '#node/node-effects.ts';
@@ -37,11 +36,10 @@ const openLoop = async (path: string) => {
   const log = createLogger('fatal', 'json', { node: name, part: 'test' });
   const identity = readIdentity(folder, name, files);
   const material = openPeerMaterial(config.peer, identity, effects);
-  const logThread = startLogThread();
   const start = { folder, cluster: identity.cluster, foreignKeys: config.db.foreignKeys };
   const { keeper, writer } = await WriterKeeper.open({ ...start, changeBytes: 0 }, log);
   const { loop } = await openNodeLoop({
-    ...{ config, effects, log, identity, logThread, keeper, database: writer.started },
+    ...{ config, effects, log, identity, keeper, database: writer.started },
     material: () => material.current(),
     bootstrap: readBootstrap(folder, files),
     discovery: openDiscovery(config, files),

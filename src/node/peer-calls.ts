@@ -1,6 +1,5 @@
 // What nodes ask each other besides Raft: to answer a client's data request, and how they are.
 
-import { formatVersion } from '#command/format.ts';
 import type { BackendRefusal, ClusterNode, ReadIndexReply } from '#http/backend.ts';
 import { isNodeName, nodeNameFrom } from '#identity/node-name.ts';
 import type { Raft } from '#raft/raft.ts';
@@ -39,8 +38,6 @@ const descriptionBytesMax = 4096;
 interface NodeDescription {
   readonly version: string;
   readonly apiUrl: string;
-  /** The highest format of commands that it reads; 0: it is too old to say. */
-  readonly commandFormat: number;
 }
 
 /** What the calls need of the node. */
@@ -75,7 +72,7 @@ export const forwardToLeader = (
   });
 };
 
-/** Has the leader end a query. An earlier version declines, and reads on until its deadline. */
+/** Has the leader end a query. */
 export const abandonAtLeader = ({ raft, transport, self }: PeerCallsContext, id: string): void => {
   const { leader } = raft.softState;
   if (leader === undefined || !isNodeName(leader) || leader === self) return;
@@ -181,7 +178,6 @@ export const describeNode = (
 const ownDescription = (apiUrl: string): NodeDescription => ({
   version,
   apiUrl,
-  commandFormat: formatVersion,
 });
 
 const descriptionFrom = (payload: Buffer): NodeDescription => {
@@ -196,10 +192,7 @@ const descriptionFrom = (payload: Buffer): NodeDescription => {
       typeof fields === 'object' && fields !== null ? Reflect.get(fields, key) : undefined;
     return typeof value === 'string' ? value : '';
   };
-  const format: unknown =
-    typeof fields === 'object' && fields !== null ? Reflect.get(fields, 'commandFormat') : 0;
-  const commandFormat = typeof format === 'number' ? format : 0;
-  return { version: text('version'), apiUrl: text('apiUrl'), commandFormat };
+  return { version: text('version'), apiUrl: text('apiUrl') };
 };
 
 const encodeDescription = (description: NodeDescription): Buffer =>

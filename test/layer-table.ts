@@ -107,7 +107,6 @@ export const doors: readonly Door[] = [
   { module: 'fastify', only: ['http/'] },
   { module: '@fastify/', only: ['http/'] },
   { module: 'node-forge', only: ['certs-tool/'] },
-  { module: 'ipaddr.js', only: ['auth/'] },
   { module: 'node:timers/promises', only: ['node/'] },
   { module: 'bcryptjs', only: ['auth/'] },
   { module: 'lru-cache', only: effects },
@@ -115,7 +114,7 @@ export const doors: readonly Door[] = [
   { module: 'pino', only: ['node/'] },
   { module: '@bufbuild/', only: ['command/'] },
   { module: '@aws-sdk/', only: ['store/s3-store.ts'] },
-  { module: 'ipaddr.js', only: effects },
+  { module: 'ipaddr.js', only: ['auth/', 'certs-tool/'] },
   { module: 'js-yaml', only: ['io/yaml-text.ts'] },
   // The disk. certs-tool runs without a node and has one file of its own for it.
   { module: 'node:fs', only: ['io/', 'certs-tool/'] },

@@ -1,5 +1,6 @@
 // Feeds committed entries to the writer, in order and no faster than it applies, and hands its
 // outcomes to whoever waits. Entries come from the core's memory, older ones from the log.
+import { decodeLoadStep, isLoadStep } from '#command/load-step-codec.ts';
 import { decodeProposal } from '#command/proposal-codec.ts';
 import type { AppliedBatch, CommittedEntry } from '#db/writer.ts';
 import { invariant } from '#invariant.ts';
@@ -8,6 +9,9 @@ import type { DurableLog } from '#log/durable-log.ts';
 import type { Entry } from '#raft/entry.ts';
 import { indexAfter, type LogIndex, logIndex } from '#raft/log-index.ts';
 import type { Raft } from '#raft/raft.ts';
+
+/** A busy machine hashes, writes and checks a loaded file at about 10 MB/s. */
+const installBytesPerMs = 10_000;
 
 /** Most bytes of entries in one frame to the writer: a batch, not a backlog. */
 const frameEntriesBytesMax = 1024 * 1024;
@@ -127,7 +131,18 @@ export class ApplyFeed {
 
   /** `stalledMs` less the time that the entries now being applied are expected to take. */
   get overdueMs(): number {
-    return Math.max(0, this.stalledMs - slownessFactor * (this.leaderCpuMs ?? 0));
+    return Math.max(0, this.stalledMs - slownessFactor * (this.leaderCpuMs ?? this.#installMs));
+  }
+
+  /** The time allowed for installing a loaded file, which grows with its size. */
+  get #installMs(): number {
+    let bytes = 0;
+    for (const { kind, data } of this.#frames[0] ?? []) {
+      const command = kind === 'command' ? decodeProposal(data).command : undefined;
+      const step = command && isLoadStep(command) ? decodeLoadStep(command) : undefined;
+      if (step?.kind === 'database') bytes += step.bytes;
+    }
+    return bytes / installBytesPerMs;
   }
 
   /**

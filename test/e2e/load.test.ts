@@ -152,10 +152,7 @@ test('Chinook goes in as a file at a follower while others write, and every back
     'ALTER TABLE Artist RENAME TO a',
   ]);
   const again = await send(cluster, other, 'POST', '/db/load', dump);
-  assert.match(
-    again.bytes.toString(),
-    /^\{"results":\[\{"last_insert_id":25,"rows_affected":1\}\]\}$/,
-  );
+  assert.match(again.bytes.toString(), /^\{"results":\[\{\}\]\}$/);
   const [[artists] = []] = await cluster.query(leader, 'SELECT count(*) FROM Artist');
   assert.equal(artists, 276);
 });

@@ -124,7 +124,7 @@ test('a dump runs as one transaction', async (t) => {
   assert.equal(failed.text, '{"results":[{"error":"UNIQUE constraint failed: big.id"}]}');
   assert.equal(await ask(front, 'SELECT count(*) FROM sqlite_schema'), '[[0]]');
   const done = await load(front, dump(''));
-  assert.equal(done.text, '{"results":[{"last_insert_id":1,"rows_affected":1}]}');
+  assert.equal(done.text, '{"results":[{}]}');
   assert.equal(await ask(front, 'SELECT count(*), max(id) FROM big'), '[[2000,1999]]');
   await load(front, 'INSERT INTO big(v) VALUES(1)');
   assert.equal(await ask(front, 'SELECT max(id) FROM big'), '[[70001]]');

@@ -79,6 +79,9 @@ const reasonsMax = 1024;
 /** The record of committed transactions is not relied on shortly before it expires. */
 const rememberedMs = keptMs - 10 * 60_000;
 
+/** After these the API server asks the next leader, provided that `applied` is `no`. */
+const leadershipCodes = new Set(['no_leader', 'not_leader', 'leadership_lost']);
+
 const noSuch = refused(
   'transaction_ended',
   'no such transaction is open at the leader: it was ended, ran out of time, or the leader changed',
@@ -226,6 +229,9 @@ export class Transactions {
       if (result === noSuch && writer.logTimeMs() - Number.parseInt(step.id, 36) > rememberedMs) {
         const message = `${noSuch.message}; it is too old to tell whether it was committed`;
         done({ ...noSuch, message, applied: 'unknown' });
+      } else if (reply.kind === 'refused' && !leadershipCodes.has(reply.code)) {
+        // The fate of the question says nothing about the transaction.
+        done({ ...reply, applied: 'unknown' });
       } else done(result);
     });
   }

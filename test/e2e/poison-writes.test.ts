@@ -157,6 +157,11 @@ test('PILL-01..08 no write that stops nodes reaches the log, and others’ write
       cluster.ask(0, '/db/request', { body, user: login(`eve${at}`) }),
       cluster.execute(0, ['INSERT INTO good (v) VALUES (1)']),
     ]);
+    if (row.startsWith('an upsert whose trigger')) {
+      // It only looks endless: SQLite reads the ten source rows before the trigger adds any.
+      assert.match(answer.text, /"rows_affected":10/);
+      continue;
+    }
     assert.match(
       answer.text,
       /"code":"(?:statement_too_expensive|timeout)".*"applied":"no"/,

@@ -5,15 +5,16 @@ import type { Entry } from '#raft/entry.ts';
 import type { LogIndex } from '#raft/log-index.ts';
 import type { Proposed } from '#raft/ready.ts';
 import { SimulationFailure } from './checks.ts';
-import type { Operation } from './linearizability.ts';
+import { isLinearizable, type Operation } from './linearizability.ts';
 import { type Life, type NodeListener, runIn, type SimNode } from './sim-node.ts';
-import { commandOf, encodeCommand, type Input } from './workload.ts';
+import { commandOf, encodeCommand, type Input, modelFor } from './workload.ts';
 import type { World } from './world.ts';
 
 const keys = ['register-1', 'register-2', 'list-1', 'list-2'] as const;
 
 /** How long a client waits for an answer before it goes on without one. */
 const patienceMs = 150;
+const clientCount = 3;
 
 const staleRead = ({ node }: Life, index: LogIndex, committed: number): string =>
   `${node.id} reads at ${index} although ${committed} was committed when the read began`;
@@ -37,22 +38,22 @@ interface Open {
   readonly goOn: () => void;
 }
 
-/** The clients and what they saw. */
-export interface SimClients {
+/** The clients of a simulation. */
+export interface Workload {
   readonly listener: NodeListener;
-  start(world: World, clientCount: number): void;
+  /** The number of operations that have succeeded. */
+  readonly completed: number;
+  /** Whether no running node still owes a response. */
+  readonly idle: boolean;
+  start(world: World): void;
   /** No more operations begin. */
   stop(): void;
-  /**
-   * By key, every operation that took effect. Called when the cluster is at rest: a write whose
-   * client heard nothing took effect by its first apply anywhere, or never.
-   */
-  history(): ReadonlyMap<string, readonly Operation<Input, string>[]>;
-  readonly completed: number;
+  /** Checks the history, once the cluster is at rest. @throws SimulationFailure */
+  check(): void;
 }
 
 /** Clients that have done nothing yet. */
-export const createSimClients = (): SimClients => {
+export const createSimClients = (): Workload => {
   const histories = new Map<string, Operation<Input, string>[]>();
   const appliedAt = new Map<string, number>();
   let open: Open[] = [];
@@ -102,10 +103,7 @@ export const createSimClients = (): SimClients => {
       one.input.kind === 'read'
         ? node.raft.proposeBarrier()
         : node.raft.propose(
-            encodeCommand(
-              { id: idOf(one.calledAt), key: one.key, input: one.input },
-              Math.floor(world.queue.now),
-            ),
+            encodeCommand({ id: idOf(one.calledAt), key: one.key, input: one.input }),
           );
     if (proposed.kind === 'accepted') one.proposed = proposed;
     return proposed.kind === 'accepted';
@@ -161,6 +159,7 @@ export const createSimClients = (): SimClients => {
     get completed() {
       return completed;
     },
+    idle: true,
     listener: {
       onApplied(life, entry: Entry) {
         const id = commandOf(entry)?.id;
@@ -188,20 +187,24 @@ export const createSimClients = (): SimClients => {
         }
       },
     },
-    start(world, clientCount) {
+    start(world) {
       for (let client = 0; client < clientCount; client += 1) next(world);
     },
     stop() {
       isStopped = true;
     },
-    history() {
+    check() {
       for (const one of [...open]) end(one, 'unknown');
       const known = (operation: Operation<Input, string>): Operation<Input, string>[] => {
         if (operation.returned !== undefined) return [operation];
         const at = appliedAt.get(idOf(operation.calledAt));
         return at === undefined ? [] : [{ ...operation, returned: { at, output: undefined } }];
       };
-      return new Map([...histories].map(([key, history]) => [key, history.flatMap(known)]));
+      for (const [key, operations] of histories) {
+        const history = operations.flatMap(known);
+        if (isLinearizable(modelFor(history), history)) continue;
+        throw new SimulationFailure(`the history of ${key} is not linearizable`);
+      }
     },
   };
 };

@@ -1,6 +1,6 @@
 // Runs the simulator over many seeds and prints what happened in them.
 //
-//   node test/sim/sim-main.ts [--seeds N] [--from S] [--steps N] [--trace]
+//   node test/sim/sim-main.ts [--sequencer] [--seeds N] [--from S] [--steps N] [--trace]
 //
 // A seed that fails is run again for its timeline; the command that replays it stands last.
 import { parseArgs } from 'node:util';
@@ -13,6 +13,7 @@ const { values } = parseArgs({
     from: { type: 'string', default: '1' },
     steps: { type: 'string', default: '3000' },
     trace: { type: 'boolean', default: false },
+    sequencer: { type: 'boolean', default: false },
     keep: { type: 'boolean', default: false },
   },
 });
@@ -23,25 +24,28 @@ const print = (text: string): void => {
 };
 if (seeds === undefined || from === undefined || steps === undefined) process.exit(2);
 if (![seeds, from, steps].every((value) => Number.isSafeInteger(value) && value > 0)) {
-  print('usage: sim-main.ts [--seeds N] [--from S] [--steps N] [--trace] [--keep]');
+  print('usage: sim-main.ts [--sequencer] [--seeds N] [--from S] [--steps N] [--trace] [--keep]');
   process.exit(2);
 }
 
+const workload = values.sequencer ? 'sequencer' : 'raft';
 const totals = createCounts();
 const names = Object.keys(totals) as (keyof typeof totals)[];
 const startedAt = performance.now();
 let failures = 0;
 let done = 0;
 for (let seed = from; seed < from + seeds; seed += 1) {
-  const result = runSeed({ seed, steps, trace: values.trace });
+  const result = runSeed({ seed, workload, steps, trace: values.trace });
   done += 1;
   for (const name of names) totals[name] += result.counts[name];
   if (values.trace) print(result.timeline.join('\n'));
   if (result.failure === undefined) continue;
   failures += 1;
-  if (!values.trace) print(runSeed({ seed, steps, trace: true }).timeline.slice(-60).join('\n'));
+  if (!values.trace)
+    print(runSeed({ seed, workload, steps, trace: true }).timeline.slice(-60).join('\n'));
   print(`seed ${seed} failed: ${result.failure}`);
-  print(`replay: node test/sim/sim-main.ts --seeds 1 --from ${seed} --steps ${steps} --trace`);
+  const flag = values.sequencer ? '--sequencer ' : '';
+  print(`replay: npm run sim -- ${flag}--seeds 1 --from ${seed} --steps ${steps} --trace`);
   if (!values.keep) break;
 }
 const seconds = (performance.now() - startedAt) / 1000;

@@ -9,19 +9,20 @@ import { createRandom, type Random } from '../raft/random.ts';
 import { createChecks, SimulationFailure } from './checks.ts';
 import { EntryRegistry } from './entry-registry.ts';
 import { createEventQueue } from './event-queue.ts';
-import { isLinearizable } from './linearizability.ts';
-import { createSimClients, type SimClients } from './sim-clients.ts';
+import { createSimClients, type Workload } from './sim-clients.ts';
 import type { DiskOptions } from './sim-disk.ts';
 import { createSimNetwork } from './sim-network.ts';
 import { createSimNode, diskOf, isSound, type SimNode, start } from './sim-node.ts';
 import { restartLater, startTroubles } from './sim-operator.ts';
 import { drawWeather, fairWeather } from './weather.ts';
-import { modelFor } from './workload.ts';
 import { type Counts, createCounts, type World } from './world.ts';
+import { WritePathClients } from './write-path/clients.ts';
 
 /** How a run is made. */
 export interface RunOptions {
   readonly seed: number;
+  /** `raft` proposes directly, with many entries in flight; `sequencer` uses the write path. */
+  readonly workload: 'raft' | 'sequencer';
   /** Events in trouble; as many again, and no more, are allowed for the recovery. */
   readonly steps: number;
   /** Keep the last lines of what happened. */
@@ -80,7 +81,8 @@ export const runSeed = (options: RunOptions): RunResult => {
   const random = createRandom(seed);
   const queue = createEventQueue();
   const network = createSimNetwork();
-  const clients = createSimClients();
+  const clients: Workload =
+    options.workload === 'raft' ? createSimClients() : new WritePathClients(() => world);
   const cachedBytesMax = random.pick([0, 500, 100_000]);
   const diskOptions: DiskOptions = {
     // The first page and a few frames, some dozens, or all of a run.
@@ -129,11 +131,11 @@ export const runSeed = (options: RunOptions): RunResult => {
   let failure: string | undefined;
   try {
     for (const sim of nodes) start(world, sim);
-    clients.start(world, 3);
+    clients.start(world);
     startTroubles(world, network);
     for (let step = 0; step < steps && queue.runNext(); step += 1);
     recover(world, network, clients, steps);
-    judge(clients);
+    clients.check();
   } catch (error) {
     if (!(error instanceof SimulationFailure || error instanceof InvariantError)) throw error;
     failure = error.message;
@@ -147,7 +149,7 @@ export const runSeed = (options: RunOptions): RunResult => {
 const recover = (
   world: World,
   network: ReturnType<typeof createSimNetwork>,
-  clients: SimClients,
+  clients: Workload,
   steps: number,
 ): void => {
   world.trace(() => 'the weather clears');
@@ -160,7 +162,7 @@ const recover = (
   const completedBefore = clients.completed;
   const needed = completedBefore + 5;
   const stepsMax = steps + 10_000;
-  for (let step = 0; !isWell(world) || clients.completed < needed; step += 1) {
+  for (let step = 0; !isWell(world) || clients.completed < needed || !clients.idle; step += 1) {
     if (step > stepsMax) world.fail(whyUnwell(world, clients.completed - completedBefore));
     if (clients.completed >= needed) clients.stop();
     if (!world.queue.runNext()) world.fail('nothing happens any more');
@@ -188,10 +190,3 @@ const whyUnwell = (world: World, completed: number): string =>
   world.nodes
     .map(({ id, life, fate }) => `${fate} ${life?.node.raft.describe() ?? `${id} down`}`)
     .join('; ');
-
-const judge = (clients: SimClients): void => {
-  for (const [key, history] of clients.history()) {
-    if (isLinearizable(modelFor(history), history)) continue;
-    throw new SimulationFailure(`the history of ${key} is not linearizable`);
-  }
-};

@@ -1,8 +1,5 @@
 // What the simulated clients do: registers that are written and read, lists that are appended to
 // and read. Commands name their client and number, so that each is told apart from every other.
-import { decodeCommand as decode, encodeCommand as encode } from '#command/command-codec.ts';
-import { decodeProposal, encodeProposal } from '#command/proposal-codec.ts';
-import { invariant } from '#invariant.ts';
 import type { Entry } from '#raft/entry.ts';
 import type { Model, Operation } from './linearizability.ts';
 
@@ -19,38 +16,20 @@ export interface Command {
   readonly input: Input;
 }
 
-const decoded = new WeakMap<Entry, Command>();
-const seed = new Uint8Array(16);
+const prefix = 'raft workload ';
+const decoded = new WeakMap<Entry, Command | undefined>();
 
-/** The data of an entry, as a node makes it of a request: one statement with two parameters. */
-export const encodeCommand = ({ id, key, input }: Command, timeMs: number): Uint8Array =>
-  encodeProposal({
-    timeMs,
-    seed,
-    command: encode({
-      texts: [input.kind],
-      statements: [{ text: 0, positional: [key, input.value], named: [] }],
-      transaction: false,
-      schemaIndex: 0,
-      changesSchema: false,
-      user: 'client',
-      requestId: id,
-    }),
-  });
+/** The data of an entry. */
+export const encodeCommand = (command: Command): Uint8Array =>
+  Buffer.from(prefix + JSON.stringify(command));
 
-/** The command of an entry; undefined for entries of other kinds. */
+/** The command of an entry; undefined for other kinds of entries and for other workloads. */
 export const commandOf = (entry: Entry): Command | undefined => {
-  if (entry.kind !== 'command') return undefined;
-  const known = decoded.get(entry);
-  if (known !== undefined) return known;
-  const { texts, statements, requestId } = decode(decodeProposal(entry.data).command);
-  const [kind] = texts;
-  const [key, value] = statements[0]?.positional ?? [];
-  invariant(kind === 'write' || kind === 'append', 'a command is of a kind that clients send');
-  invariant(typeof key === 'string' && typeof value === 'string', 'it has a key and a value');
-  const command: Command = { id: requestId, key, input: { kind, value } };
-  decoded.set(entry, command);
-  return command;
+  if (entry.kind === 'command' && !decoded.has(entry)) {
+    const text = Buffer.from(entry.data).toString();
+    decoded.set(entry, text.startsWith(prefix) ? JSON.parse(text.slice(prefix.length)) : undefined);
+  }
+  return decoded.get(entry);
 };
 
 /** A value after a command. */

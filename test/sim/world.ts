@@ -49,6 +49,9 @@ export interface Counts {
   writes: number;
   reads: number;
   unknownOutcomes: number;
+  transactions: number;
+  limitsExceeded: number;
+  writerCrashes: number;
 }
 
 /** Counts of a run in which nothing happened yet. */
@@ -87,6 +90,9 @@ export const createCounts = (): Counts => ({
   writes: 0,
   reads: 0,
   unknownOutcomes: 0,
+  transactions: 0,
+  limitsExceeded: 0,
+  writerCrashes: 0,
 });
 
 /** One simulated world. */

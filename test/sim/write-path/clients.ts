@@ -1,0 +1,256 @@
+// Clients that write through the sequencer, beside an attacker whose writes never end.
+//
+// The log is the witness of linearizability: every result, errors and repeats included, must be
+// that of an entry committed between the request and its response.
+import type { Entry } from '#raft/entry.ts';
+import {
+  type Respond,
+  refused,
+  type WriteReply,
+  type WriteRequest,
+} from '#replication/write-request.ts';
+import type { Workload } from '#test/sim/sim-clients.ts';
+import { leadersOf } from '#test/sim/sim-disks.ts';
+import { type Life, runIn, type SimNode } from '#test/sim/sim-node.ts';
+import { fairWeather } from '#test/sim/weather.ts';
+import type { World } from '#test/sim/world.ts';
+import {
+  type Command,
+  type Executed,
+  encode,
+  executedIn,
+  type Statement,
+} from './model-database.ts';
+import { ModelWriter } from './model-writer.ts';
+
+const attacker = 'mallory';
+const users = ['alice', 'alice', 'bob', 'carol', attacker];
+const patienceMs = 200;
+
+const requestOf = (command: Command): WriteRequest => ({
+  user: command.user,
+  requestId: command.id,
+  command: encode(command),
+  render: 1,
+  limit: { ms: 15, name: 'the simulated limit' },
+  deadlineMs: 400,
+});
+
+/** One request or transaction of a client, at one node. */
+interface Operation {
+  readonly command: Command;
+  readonly writer: ModelWriter;
+  /** The cluster's commit index when the operation began. */
+  readonly commitIndex: number;
+  readonly done: () => void;
+}
+
+export class WritePathClients implements Workload {
+  completed = 0;
+  readonly #worldOf: () => World;
+  readonly #writers = new Map<Life, ModelWriter>();
+  readonly #logged = new Map<string, Executed & { readonly index: number }>();
+  readonly #notApplied = new Set<string>();
+  readonly #unanswered = new Map<Respond, ModelWriter>();
+  readonly #lastKeys = new Map<string, string>();
+  #requests = 0;
+  #stopped = false;
+
+  readonly listener = {
+    onApplied: (_life: Life, entry: Entry): void => this.#noteCommitted(entry),
+    onReadState: (): void => undefined,
+    afterTurn: (life: Life): void => this.#writerOf(life).afterTurn(),
+  };
+
+  constructor(worldOf: () => World) {
+    this.#worldOf = worldOf;
+  }
+
+  get #world(): World {
+    return this.#worldOf();
+  }
+
+  get idle(): boolean {
+    const running = this.#world.nodes.map(({ life }) => life && this.#writers.get(life));
+    return ![...this.#unanswered.values()].some((writer) => running.includes(writer));
+  }
+
+  start(): void {
+    for (const user of users) this.#next(user);
+    this.#disturb(this.#world.random.pick([60, 300, 3000]));
+  }
+
+  stop(): void {
+    this.#stopped = true;
+  }
+
+  check(): void {
+    for (const id of this.#notApplied) {
+      if (this.#logged.has(id)) this.#world.fail(`${id} got "applied: no" but is in the log`);
+    }
+  }
+
+  #next(user: string): void {
+    if (this.#stopped) return;
+    const world = this.#world;
+    let over = false;
+    const done = (): void => {
+      if (!over) this.#next(user);
+      over = true;
+    };
+    world.queue.schedule(1 + world.random.below(user === attacker ? 200 : 25), () => {
+      world.queue.schedule(patienceMs, done);
+      runIn(world, this.#target(), (life) => {
+        const { commitIndex } = world.checks;
+        const writer = this.#writerOf(life);
+        const operation = { command: this.#command(user), writer, commitIndex, done };
+        if (world.random.chance(0.2)) this.#transact(operation);
+        else if (world.random.chance(0.15)) this.#read(operation);
+        else writer.sequencer.submit(requestOf(operation.command), this.#expectWrite(operation));
+      });
+    });
+  }
+
+  #target(): SimNode {
+    const { random, nodes } = this.#world;
+    const leaders = leadersOf(this.#world);
+    return random.pick(leaders.length > 0 && random.chance(0.9) ? leaders : nodes);
+  }
+
+  #command(user: string): Command {
+    const { random } = this.#world;
+    this.#requests += 1;
+    const id = `r${this.#requests}`;
+    const idempotencyKey = random.chance(0.1) ? (this.#lastKeys.get(user) ?? id) : id;
+    this.#lastKeys.set(user, idempotencyKey);
+    const kinds: Statement[] =
+      user === attacker
+        ? ['hang', 'hang-if-odd', 'hang-if-odd', 'exhaust-memory']
+        : ['increment', 'increment-if-even'];
+    return { id, user, idempotencyKey, statements: [random.pick(kinds)] };
+  }
+
+  #read({ writer, commitIndex, done }: Operation): void {
+    const respond = this.#once(writer, (reply) => {
+      if (reply.kind === 'outcome' && writer.appliedIndex < commitIndex) {
+        this.#world.fail(`a strong read misses committed entry ${commitIndex}`);
+      }
+      done();
+    });
+    this.#world.counts.reads += 1;
+    writer.sequencer.submitBarrier(respond);
+  }
+
+  /** Runs the command's statement a few times with pauses between, then commits or rolls back. */
+  #transact(operation: Operation): void {
+    const { command, writer, done } = operation;
+    const { random, counts } = this.#world;
+    const { sequencer } = writer;
+    const request = requestOf(command);
+    let steps = 1 + random.below(3);
+    const lose = (): void => {
+      this.#notApplied.add(command.id);
+      done();
+    };
+    const proceed = (seen: string): void => {
+      if (this.#notApplied.has(command.id)) return;
+      steps -= 1;
+      if (steps >= 0) sequencer.runHeld(request, this.#once(writer, afterStep));
+      else if (random.chance(0.1)) sequencer.rollBackHeld(refused('timeout', 'rolled back'));
+      else {
+        counts.transactions += 1;
+        sequencer.commitHeld(request, this.#expectWrite(operation, seen));
+        if (random.chance(0.2)) this.#bounceLeadership();
+      }
+    };
+    const afterStep = (reply: WriteReply): void => {
+      const pauseMs = random.below(random.chance(0.05) ? 100 : 4);
+      if (reply.kind === 'refused') lose();
+      else writer.later(pauseMs, () => proceed(Buffer.from(reply.outcome).toString()));
+    };
+    sequencer.hold(request, this.#once(writer, afterStep), lose);
+  }
+
+  /** @param seen the results that the steps of a transaction have returned */
+  #expectWrite({ command, writer, commitIndex, done }: Operation, seen?: string): Respond {
+    const world: World = this.#world;
+    const { id } = command;
+    world.counts.writes += 1;
+    return this.#once(writer, (reply) => {
+      done();
+      if (reply.kind === 'refused') {
+        if (reply.applied === 'no') this.#notApplied.add(id);
+        else world.counts.unknownOutcomes += 1;
+        if (!reply.message.includes('exceeded')) return;
+        world.counts.limitsExceeded += 1;
+        if (!writer.hung.has(id)) world.fail(`${id} is blamed for another request`);
+        return;
+      }
+      const entry = this.#logged.get(id);
+      const result = Buffer.from(reply.outcome).toString();
+      if (entry?.index !== reply.index) world.fail(`${id} has a result but no committed entry`);
+      if (entry.result !== result || result !== (seen ?? result)) {
+        world.fail(`the result of ${id} is not that of its entry`);
+      }
+      if (entry.index <= commitIndex) world.fail(`${id} precedes an earlier write`);
+      if (writer.appliedIndex < entry.index) world.fail(`${id} has a result but is not readable`);
+      if (command.user !== attacker) this.completed += 1;
+    });
+  }
+
+  #once(writer: ModelWriter, handle: Respond): Respond {
+    const respond: Respond = (reply) => {
+      if (!this.#unanswered.delete(respond)) this.#world.fail('a request gets two responses');
+      handle(reply);
+    };
+    this.#unanswered.set(respond, writer);
+    return respond;
+  }
+
+  /** Crashes writers and cancels requests until the faults stop. */
+  #disturb(everyMs: number): void {
+    const world = this.#world;
+    world.queue.schedule(world.random.below(2 * everyMs), () => {
+      if (world.weather === fairWeather) return;
+      runIn(world, this.#target(), (life) => {
+        const writer = this.#writerOf(life);
+        if (world.random.chance(0.3)) {
+          const id = `r${this.#requests - world.random.below(3)}`;
+          writer.sequencer.cancel(id, refused('timeout', 'cancelled'));
+        } else {
+          world.counts.writerCrashes += 1;
+          writer.crash();
+        }
+      });
+      this.#disturb(everyMs);
+    });
+  }
+
+  /** Moves the leadership away and back, so that a slow execution ends in a later term. */
+  #bounceLeadership(): void {
+    const world = this.#world;
+    const [leader] = leadersOf(world);
+    if (leader === undefined || world.weather === fairWeather) return;
+    const other = world.random.pick(world.nodes);
+    const transfer = (from: SimNode, to: SimNode) => () =>
+      runIn(world, from, ({ node }) => node.raft.transferLeadership(to.id));
+    world.queue.schedule(0, transfer(leader, other));
+    world.queue.schedule(20 + world.random.below(40), transfer(other, leader));
+  }
+
+  #noteCommitted(entry: Entry): void {
+    const executed = executedIn(entry);
+    if (executed === undefined) return;
+    const { id } = executed.command;
+    const { index } = entry;
+    if ((this.#logged.get(id)?.index ?? index) !== index) this.#world.fail(`${id} is logged twice`);
+    this.#logged.set(id, { ...executed, index });
+  }
+
+  #writerOf(life: Life): ModelWriter {
+    const node = this.#world.nodeOf(life.node.id) ?? this.#world.fail('unknown node');
+    const writer = this.#writers.get(life) ?? new ModelWriter(this.#world, node, life);
+    this.#writers.set(life, writer);
+    return writer;
+  }
+}

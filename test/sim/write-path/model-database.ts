@@ -1,0 +1,67 @@
+// The database of the write-path simulation: one counter, and commands that may fail or never end.
+import type { Entry } from '#raft/entry.ts';
+
+export type Statement =
+  | 'increment'
+  /** Fails like a constraint if the counter is odd. */
+  | 'increment-if-even'
+  /** Never ends if the counter is odd, so it must run on exactly the state that its leader saw. */
+  | 'hang-if-odd'
+  | 'hang'
+  | 'exhaust-memory';
+
+export interface Command {
+  readonly id: string;
+  readonly user: string;
+  /** A command that repeats its user's previous key gets the previous result. */
+  readonly idempotencyKey: string;
+  readonly statements: readonly Statement[];
+}
+
+export interface State {
+  readonly counter: number;
+  /** The last command that was executed; with log matching, it identifies the history. */
+  readonly lastId: string;
+  readonly results: Readonly<Record<string, { readonly key: string; readonly result: string }>>;
+}
+
+/** The data of an entry: a command, and what its leader saw. */
+export interface Executed {
+  readonly command: Command;
+  readonly before: string;
+  readonly result: string;
+}
+
+export const emptyState: State = { counter: 0, lastId: '', results: {} };
+
+export const describeState = ({ counter, lastId }: State): string => `${counter} after ${lastId}`;
+
+export const encode = (value: Command | Executed): Uint8Array => Buffer.from(JSON.stringify(value));
+
+export const decodeCommand = (bytes: Uint8Array): Command =>
+  JSON.parse(Buffer.from(bytes).toString());
+
+export const executedIn = (entry: Entry): Executed | undefined =>
+  entry.kind === 'command' ? JSON.parse(Buffer.from(entry.data).toString()) : undefined;
+
+/** Returns undefined if the command never ends. The result of a failure starts with `!`. */
+export const execute = (
+  state: State,
+  { id, user, idempotencyKey: key, statements }: Command,
+): { readonly state: State; readonly result: string } | undefined => {
+  const previous = state.results[user];
+  if (previous?.key === key) return { state: { ...state, lastId: id }, result: previous.result };
+  let { counter } = state;
+  let result = '';
+  for (const kind of statements) {
+    const odd = counter % 2 === 1;
+    if (kind === 'hang' || kind === 'exhaust-memory' || (kind === 'hang-if-odd' && odd)) {
+      return undefined;
+    }
+    if (kind === 'increment-if-even' && odd) result += '!';
+    else counter += 1;
+    result += `${counter};`;
+  }
+  const results = { ...state.results, [user]: { key, result } };
+  return { state: { counter, lastId: id, results }, result };
+};

@@ -1,0 +1,310 @@
+// A model of the writer process, driven by the real sequencer. It has a committed state, an open
+// transaction and a marker, handles calls in order with random delays, and can die at any point.
+import type { Entry } from '#raft/entry.ts';
+import type { LogIndex } from '#raft/log-index.ts';
+import {
+  type Batch,
+  type Execution,
+  type SequencedWriter,
+  Sequencer,
+  type StepDone,
+} from '#replication/sequencer.ts';
+import type { WriterUsage } from '#replication/watchdog.ts';
+import type { WriteRequest } from '#replication/write-request.ts';
+import { type Life, runIn, type SimNode } from '#test/sim/sim-node.ts';
+import type { World } from '#test/sim/world.ts';
+import {
+  type Command,
+  decodeCommand,
+  describeState,
+  emptyState,
+  encode,
+  execute,
+  executedIn,
+  type State,
+  type Statement,
+} from './model-database.ts';
+
+const residentBytesMax = 1000;
+const tickMs = 10;
+
+interface Transaction {
+  state: State;
+  readonly entries: { readonly index: number; readonly data: Uint8Array }[];
+  /** The statements of a held transaction so far. */
+  readonly held: Statement[];
+}
+
+/** Everything that is lost when the process dies. */
+interface WriterProcess {
+  readonly calls: (() => void)[];
+  busy: boolean;
+  transaction?: Transaction | undefined;
+  hanging?: { readonly sinceMs: number; readonly command: Command };
+}
+
+/** The write path of one running node. */
+export class ModelWriter implements SequencedWriter {
+  readonly sequencer: Sequencer;
+  /** The last entry committed to the database: what a reader sees. */
+  appliedIndex = 0;
+  /** Ids of the commands that did not end. Only these may be blamed for exceeding a limit. */
+  readonly hung = new Set<string>();
+  readonly #world: World;
+  readonly #node: SimNode;
+  readonly #life: Life;
+  #state = emptyState;
+  #process: WriterProcess | undefined;
+  #marker = 0;
+  #extraDelayMs = 0;
+  #wantedIndex = 0;
+  #waking = false;
+  #ticking = false;
+  /** The entries that Raft has committed on this node. A snapshot replaces the array. */
+  #log: readonly Entry[];
+
+  constructor(world: World, node: SimNode, life: Life) {
+    this.#world = world;
+    this.#node = node;
+    this.#life = life;
+    this.#log = life.node.database.applied;
+    this.sequencer = new Sequencer({
+      raft: life.node.raft,
+      writer: this,
+      clock: { monotonicMs: () => world.queue.now },
+      wake: () => this.#wake(),
+      fingerprint: ({ requestId }) => requestId,
+      residentBytesMax,
+      blockMsMax: 30,
+    });
+    this.#replay(this.#log);
+    this.#restart();
+  }
+
+  /** Passes on what Raft did in the last turn. */
+  afterTurn(): void {
+    const { applied, appliedIndex } = this.#life.node.database;
+    if (applied !== this.#log) {
+      this.#log = applied;
+      this.crash();
+      this.sequencer.outcomesUnknown(appliedIndex);
+      this.#replay(applied.slice(this.appliedIndex));
+    }
+    this.sequencer.committed(appliedIndex);
+  }
+
+  /** The process dies without the sequencer having asked for it. */
+  crash(): void {
+    if (this.#process === undefined) return;
+    this.#restart();
+    this.sequencer.writerLost();
+  }
+
+  /** Runs `action` in the node process after a delay, unless the node has crashed by then. */
+  later(delayMs: number, action: () => void): void {
+    this.#world.queue.schedule(delayMs, () => runIn(this.#world, this.#node, action, this.#life));
+  }
+
+  applyThrough(index: LogIndex): void {
+    if (index <= this.#wantedIndex) return;
+    this.#wantedIndex = index;
+    this.#applyFromLog();
+  }
+
+  execute(batch: Batch, done: (executions: readonly Execution[]) => void): void {
+    this.#call((process) => {
+      const transaction = this.#begin(process);
+      if (batch.firstIndex !== this.appliedIndex + 1) this.#fail('executes ahead of its database');
+      const executions: Execution[] = [];
+      for (const [at, request] of batch.requests.entries()) {
+        this.#marker = batch.firstTicket + at;
+        const execution = this.#executeOne(transaction, batch, decodeCommand(request.command));
+        if (execution === undefined) return;
+        executions.push(execution);
+        if (this.#world.random.chance(0.15)) break;
+      }
+      this.#reply(() => done(executions));
+    });
+  }
+
+  begin(_request: WriteRequest, done: StepDone): void {
+    this.#call((process) => {
+      this.#begin(process);
+      this.#reply(() => done({ kind: 'outcome', index: 0, outcome: new Uint8Array() }));
+    });
+  }
+
+  run(request: WriteRequest, done: StepDone): void {
+    this.#call(() => {
+      const { held, state } = this.#transaction();
+      const command = decodeCommand(request.command);
+      held.push(...command.statements);
+      const result = this.#executeOrHang(state, { ...command, statements: held })?.result;
+      if (result === undefined) return;
+      this.#reply(() => done({ kind: 'outcome', index: 0, outcome: Buffer.from(result) }));
+    });
+  }
+
+  finish(batch: Batch, done: (executions: readonly Execution[]) => void): void {
+    // Checking deferred keys can take long enough for two elections.
+    if (this.#world.random.chance(0.25)) this.#extraDelayMs = 90;
+    this.#call(() => {
+      const transaction = this.#transaction();
+      const executions = batch.requests.flatMap(({ command }) => {
+        const whole = { ...decodeCommand(command), statements: transaction.held };
+        return this.#executeOne(transaction, batch, whole) ?? [];
+      });
+      this.#reply(() => done(executions));
+    });
+  }
+
+  commit(entries: readonly Entry[]): void {
+    this.#call((process) => {
+      const transaction = this.#transaction();
+      for (const { index, data } of transaction.entries) {
+        if (this.#log[index - 1]?.data !== data) this.#fail(`commits uncommitted entry ${index}`);
+      }
+      if (entries.length !== transaction.entries.length) this.#fail('commits an unlogged request');
+      process.transaction = undefined;
+      this.#replay(entries);
+      this.#reply(() => this.sequencer.applied(entries, []));
+    });
+  }
+
+  rollback(): void {
+    this.#call((process) => {
+      process.transaction = undefined;
+    });
+  }
+
+  kill(): void {
+    this.#restart();
+  }
+
+  usage(): WriterUsage {
+    const hanging = this.#process?.hanging;
+    const allocates = hanging?.command.statements.includes('exhaust-memory');
+    return {
+      ticket: this.#marker,
+      cpuMs: hanging === undefined ? 0 : this.#world.queue.now - hanging.sinceMs,
+      residentBytes: allocates ? residentBytesMax + 1 : 0,
+    };
+  }
+
+  #executeOne(transaction: Transaction, batch: Batch, command: Command): Execution | undefined {
+    const executed = this.#executeOrHang(transaction.state, command);
+    if (executed === undefined) return undefined;
+    const { result, state } = executed;
+    const data = encode({ command, before: describeState(transaction.state), result });
+    transaction.state = state;
+    transaction.entries.push({ index: batch.firstIndex + transaction.entries.length, data });
+    return { kind: 'entry', data, outcome: Buffer.from(result), wallMs: 1 };
+  }
+
+  #executeOrHang(state: State, command: Command): ReturnType<typeof execute> {
+    const executed = execute(state, command);
+    if (executed === undefined && this.#process !== undefined) {
+      this.#process.hanging = { sinceMs: this.#world.queue.now, command };
+      this.hung.add(command.id);
+    }
+    return executed;
+  }
+
+  #applyFromLog(): void {
+    const index = this.#wantedIndex;
+    this.#call((process) => {
+      const entries = this.#log.slice(this.appliedIndex, index);
+      if (entries.length === 0) return;
+      if (process.transaction !== undefined) this.#fail('applies the log in an open transaction');
+      this.#replay(entries);
+      this.#reply(() => this.sequencer.applied(entries, []));
+    });
+  }
+
+  /** Applies entries as a follower does, and checks each against what its leader saw. */
+  #replay(entries: readonly Entry[]): void {
+    for (const entry of entries) {
+      if (entry.index !== this.appliedIndex + 1) this.#fail(`skips to entry ${entry.index}`);
+      this.appliedIndex = entry.index;
+      const leader = executedIn(entry);
+      if (leader === undefined) continue;
+      const own = execute(this.#state, leader.command);
+      if (own === undefined) this.#fail(`never finishes entry ${entry.index}`);
+      if (describeState(this.#state) !== leader.before || own.result !== leader.result) {
+        this.#fail(`applies entry ${entry.index} to a state that its leader did not see`);
+      }
+      this.#state = own.state;
+    }
+  }
+
+  #begin(process: WriterProcess): Transaction {
+    if (process.transaction !== undefined) this.#fail('begins a second transaction');
+    process.transaction = { state: this.#state, entries: [], held: [] };
+    return process.transaction;
+  }
+
+  #transaction(): Transaction {
+    return this.#process?.transaction ?? this.#fail('has no open transaction');
+  }
+
+  #restart(): void {
+    this.#process = undefined;
+    this.later(1 + this.#world.random.below(15), () => {
+      this.#process = { calls: [], busy: false };
+      const term = this.#log[this.appliedIndex - 1]?.term ?? 0;
+      this.sequencer.writerReady({ index: this.appliedIndex, term });
+      this.#applyFromLog();
+    });
+  }
+
+  #call(handle: (process: WriterProcess) => void): void {
+    const process = this.#process;
+    if (process === undefined) return;
+    process.calls.push(() => handle(process));
+    this.#work(process);
+  }
+
+  /** A reply is a step of its own, so the process can die between the work and its reply. */
+  #reply(deliver: () => void): void {
+    this.#process?.calls.unshift(deliver);
+  }
+
+  #work(process: WriterProcess): void {
+    if (process.busy || process.hanging !== undefined || process.calls.length === 0) return;
+    process.busy = true;
+    const { random, weather } = this.#world;
+    const delayMs =
+      this.#extraDelayMs + random.below(random.chance(weather.slowSyncChance) ? 120 : 3);
+    this.#extraDelayMs = 0;
+    this.later(delayMs, () => {
+      if (this.#process !== process) return;
+      process.calls.shift()?.();
+      process.busy = false;
+      this.#work(process);
+    });
+  }
+
+  #wake(): void {
+    if (this.#waking) return;
+    this.#waking = true;
+    this.later(0, () => {
+      this.#waking = false;
+      this.sequencer.advance();
+      this.#tick();
+    });
+  }
+
+  #tick(): void {
+    if (this.#ticking || this.sequencer.size === 0) return;
+    this.#ticking = true;
+    this.later(tickMs, () => {
+      this.#ticking = false;
+      this.sequencer.tick();
+      this.#tick();
+    });
+  }
+
+  #fail(problem: string): never {
+    return this.#world.fail(`the writer of ${this.#node.id} ${problem}`);
+  }
+}

@@ -1,0 +1,27 @@
+// Deliberate bugs in the sequencer. The simulator must catch each of them.
+
+/** By name: a text that occurs once in src/replication/sequencer.ts, and its replacement. */
+export const sequencerMutations: Readonly<Record<string, readonly [string, string]>> = {
+  'proposing without checking the term': ['if (!this.#leadsIn(term)) {', 'if (false) {'],
+  'proposing without checking the index': ['this.#raft.lastIndex !== state.baseIndex', 'false'],
+  'executing before the log is applied': [
+    'this.#appliedIndex !== lastIndex',
+    'this.#appliedIndex === undefined',
+  ],
+  'COMMIT before the quorum': ['index >= state.lastIndex', 'true'],
+  'COMMIT after stepping down': [
+    "state.kind === 'replicating' && !this.#leadsIn(state.term)",
+    'false',
+  ],
+  'returning an SQL error without logging it': [
+    'else finished.push(',
+    `else if (Buffer.from(execution.outcome).includes('!')) {
+      write.respond({ kind: 'outcome', index: 0, outcome: execution.outcome });
+    } else finished.push(`,
+  ],
+  'responding before COMMIT': [
+    'this.#writer.commit(state.entries);',
+    'this.#proposed.applied(state.entries, []); this.#writer.commit(state.entries);',
+  ],
+  'blaming the wrong request': ['ticket - state.firstTicket', '0'],
+};

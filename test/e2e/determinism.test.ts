@@ -175,6 +175,19 @@ const sources: readonly (readonly [source: string, ...statements: readonly strin
     "INSERT INTO loop SELECT 'A' LIKE 'a' FROM loop LIMIT 1",
     'INSERT INTO loop SELECT a FROM loop LIMIT 3',
   ],
+  [
+    'counters, statistics, stored times and settings',
+    "UPDATE sqlite_sequence SET seq = 9 WHERE name = 'seq'",
+    'DELETE FROM sqlite_stat1',
+    'CREATE TABLE twice AS SELECT 1 AS a, 2 AS a',
+    'CREATE INDEX timed ON time(datetime(a))',
+    "CREATE TABLE stamped(a, b AS (strftime('%s', a)))",
+    'PRAGMA reverse_unordered_selects = ON',
+    'PRAGMA recursive_triggers = ON',
+    'PRAGMA automatic_index = OFF',
+    'PRAGMA optimize',
+    'CREATE TEMP TABLE local(a)',
+  ],
 ];
 
 /** Refused before the log, on whatever node they arrive. */
@@ -186,17 +199,7 @@ const refused: readonly string[] = [
   'INSERT INTO ids SELECT name FROM pragma_function_list',
   'INSERT INTO ids SELECT block FROM letters_data',
   'INSERT INTO ids SELECT rootpage FROM sqlite_schema',
-  "UPDATE sqlite_sequence SET seq = 9 WHERE name = 'seq'",
-  'DELETE FROM sqlite_stat1',
-  'CREATE TABLE twice AS SELECT 1 AS a, 2 AS a',
-  'CREATE INDEX timed ON time(datetime(a))',
-  "CREATE TABLE timed(a, b AS (strftime('%s', a)))",
   'PRAGMA case_sensitive_like = ON',
-  'PRAGMA reverse_unordered_selects = ON',
-  'PRAGMA recursive_triggers = ON',
-  'PRAGMA automatic_index = OFF',
-  'PRAGMA optimize',
-  'CREATE TEMP TABLE local(a)',
 ];
 
 const program = fileURLToPath(new URL('../../src/node/writer-main.ts', import.meta.url));

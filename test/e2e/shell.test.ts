@@ -54,7 +54,7 @@ test('nothing is run behind a BEGIN or a PRAGMA foreign_keys=OFF that was refuse
   for (const first of [
     '-- undo\nbegin;\n',
     'SELECT 1; SAVEPOINT s; ',
-    'PRAGMA foreign_keys /* y */ = OFF;\n',
+    'PRAGMA other.foreign_keys /* y */ = OFF;\n',
     'INSERT INTO greeting VALUES (9, last_insert_rowid());\n',
     'PRAGMA foreign_keys=ON; BEGIN;\n',
     `SELECT '${'x'.repeat(2 ** 20)}\n`,

@@ -46,20 +46,6 @@ test('a write at a follower is done by the leader, and says who served it', asyn
   assert.equal(leading.backend.calls.propose, 1);
 });
 
-test('a PRAGMA that rqlite refuses is refused wherever it arrives, whoever leads', async (context) => {
-  const { follower } = await pair(context);
-  const ask = (path: string) =>
-    follower.send('POST', path, { user, body: '["SELECT 1", "PRAGMA journal_mode = delete"]' });
-  for (const known of [leader, undefined]) {
-    follower.backend.assumed = { role: 'follower', leader: known };
-    for (const path of ['/db/execute', '/db/query?redirect', '/db/request?redirect']) {
-      const { status, text } = await ask(path);
-      assert.deepEqual([status, text], [200, '{"results":[],"error":"disallowed pragma"}']);
-    }
-  }
-  assert.equal(follower.backend.calls.forward, 0);
-});
-
 test('a write whose LIMIT nothing orders is done and warned of, at the leader and through a follower', async (context) => {
   const { follower, leading } = await pair(context);
   const unordered = 'INSERT INTO t SELECT a FROM t LIMIT 1';

@@ -9,6 +9,10 @@ export const isReliedOn = (statement: string): boolean =>
   /^(?:BEGIN|SAVEPOINT)\b/i.test(statement) ||
   (/^PRAGMA/i.test(statement) && turnsOff.test(piecesOf(statement).join(' ')));
 
+/** Whether it creates a TEMP object, which would be gone before the next statement. */
+export const createsTemporary = (statement: string): boolean =>
+  /^CREATE\s+(?:TEMP(?:ORARY)?\b|\w+\s+(?:IF\s+NOT\s+EXISTS\s+)?\W?temp\W?\s*\.)/i.test(statement);
+
 const counter = /^["`[]?(?:last_insert_rowid|changes)["`\]]?$/i;
 
 /** Whether it asks what the statement before it has done. */

@@ -6,7 +6,7 @@ import type { DataPath } from './data-path.ts';
 import type { Level } from './levels.ts';
 import { type Mode, rowsText, safeText } from './render.ts';
 import { resultsFrom, type StatementResult } from './results.ts';
-import { isReliedOn, looksBack } from './script-hazards.ts';
+import { createsTemporary, isReliedOn, looksBack } from './script-hazards.ts';
 import { isComplete, splitSql } from './split-sql.ts';
 
 /** What a session can be told to do otherwise. */
@@ -149,6 +149,12 @@ export class Session {
   }
 
   async #attempt(statement: string): Promise<void> {
+    if (createsTemporary(statement)) {
+      this.#fail(
+        'temporary objects end with their request, and each statement here is one\n  Use an ordinary table',
+      );
+      return;
+    }
     if (looksBack(statement)) {
       this.#fail(noneBefore);
       if (!/^SELECT\b/i.test(statement)) this.#hold = 'relied-on';

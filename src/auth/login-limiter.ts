@@ -22,6 +22,8 @@ const keysMax = 20_000;
 /** Identifies a client connection. A socket satisfies this interface. */
 export interface Connection {
   readonly destroyed: boolean;
+  /** The client has closed its sending side, which usually means that it has left. */
+  readonly readableEnded?: boolean;
 }
 
 export interface Attempt {
@@ -99,6 +101,7 @@ export class LoginLimiter {
     if (this.#pauseMs(attempt) === 0) return waiting < waitingMax;
     const { connection } = attempt;
     if (connection === undefined || waiting >= waitingWhilePausedMax) return false;
+    if (connection.readableEnded === true) return false;
     return this.#failuresOf(attempt)?.connections.has(connection) !== true;
   }
 

@@ -1,9 +1,8 @@
-// When this node's certificates end, as `/status`, `/readyz` and `/metrics` say it and the log
-// counts it down. A certificate ages by its own length of life: one of a day is renewed in hours,
-// one of a year in months.
+// Reports the expiry of this node's certificates. Thresholds are fractions of a certificate's
+// lifetime, so they suit both a one-day and a one-year certificate.
 import type { Sample } from './metrics/exposition.ts';
 
-/** One file's first certificate to end. */
+/** The certificate in a file that expires first. */
 export interface CertificateEnd {
   /** `peer`, `peer-ca`, `https` or `client-ca`. */
   readonly name: string;
@@ -12,14 +11,13 @@ export interface CertificateEnd {
   readonly notAfterMs: number;
 }
 
-/** How old a certificate is: renew it when it ages, at the latest when it is ending. */
+/** Renewal is due at `ageing` and urgent at `ending`. */
 export type CertificateAge = 'good' | 'ageing' | 'ending' | 'ended';
 
 const ageingBelow = 1 / 3;
 const endingBelow = 1 / 10;
 const dayMs = 86_400_000;
 
-/** The age at a moment. */
 export const ageOf = (end: CertificateEnd, nowMs: number): CertificateAge => {
   const leftMs = end.notAfterMs - nowMs;
   if (leftMs <= 0) return 'ended';
@@ -28,19 +26,19 @@ export const ageOf = (end: CertificateEnd, nowMs: number): CertificateAge => {
   return share < ageingBelow ? 'ageing' : 'good';
 };
 
-/** Days until the end, to a tenth; negative behind it. */
+/** Days until expiry, to one decimal. Negative after expiry. */
 export const daysLeft = ({ notAfterMs }: CertificateEnd, nowMs: number): number =>
   Math.round((10 * (notAfterMs - nowMs)) / dayMs) / 10;
 
 const iso = ({ notAfterMs }: CertificateEnd): string => new Date(notAfterMs).toISOString();
 
-/** What is said of one that is not good; of one that ended, that it did. */
+/** Describes a certificate that needs renewal. */
 export const endText = (end: CertificateEnd, nowMs: number): string =>
   ageOf(end, nowMs) === 'ended'
     ? `certificate ${end.name} expired on ${iso(end)}: renew it with stockade-certs renew`
     : `certificate ${end.name} ends in ${daysLeft(end, nowMs)} days`;
 
-/** The lines of `/readyz`: none while all is good; only one that ended keeps a node from ready. */
+/** Lines for `/readyz`. Only an expired certificate makes the node unready. */
 export const readyLines = (ends: readonly CertificateEnd[], nowMs: number): readonly string[] =>
   ends
     .filter((end) => ageOf(end, nowMs) !== 'good')

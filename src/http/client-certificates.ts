@@ -1,9 +1,9 @@
-// Client certificates as an identity beside Basic: whom a connection's certificate names is found
-// out once a connection, by whoever opened the front; its end is looked at with every request.
+// Authentication by client certificate. A certificate is parsed once per connection. Its expiry and
+// the deny list are checked on every request.
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 
-/** What a certificate says; `refused` is one that is there and does not prove anybody. */
+/** `refused` means that a certificate was presented but is not acceptable. */
 export type ClientIdentity =
   | { readonly kind: 'none' }
   | {
@@ -17,36 +17,34 @@ export type ClientIdentity =
     }
   | { readonly kind: 'refused'; readonly reason: string };
 
-/** How certificates are read. */
 export interface ClientCertificateOptions {
   readonly identify: (socket: TLSSocket) => ClientIdentity;
-  /** Whether the cluster shuts this certificate out. */
+  /** Whether the certificate is on the cluster's deny list. */
   readonly denied?: (shown: { readonly serial: string; readonly issuer: string }) => boolean;
-  /** Told of every request and connection that is turned away for its certificate. */
+  /** Called for each request or connection that is refused because of its certificate. */
   readonly onRefused?: () => void;
   /** The wall clock, milliseconds since 1970: certificates end by it. */
   readonly wallMs: () => number;
 }
 
-/** Remembers what each connection showed. */
 export class ClientCertificates {
   readonly #options: ClientCertificateOptions;
   readonly #shown = new WeakMap<Socket, ClientIdentity>();
-  /** Open connections whose certificate named somebody. */
+  /** Open connections whose certificate identified a user. */
   readonly #named = new Set<Socket>();
 
   constructor(options: ClientCertificateOptions) {
     this.#options = options;
   }
 
-  /** Whom this connection's certificate names now. */
+  /** The identity that the connection's certificate proves at this moment. */
   shownBy(socket: Socket): ClientIdentity {
-    const shown = this.#judge(socket);
+    const shown = this.#validate(socket);
     if (shown.kind === 'refused') this.#options.onRefused?.();
     return shown;
   }
 
-  #judge(socket: Socket): ClientIdentity {
+  #validate(socket: Socket): ClientIdentity {
     const shown = this.#shown.get(socket) ?? this.#read(socket);
     if (shown.kind !== 'user') return shown;
     if (this.#options.wallMs() >= shown.notAfterMs) return { kind: 'refused', reason: 'expired' };
@@ -54,10 +52,7 @@ export class ClientCertificates {
     return shown;
   }
 
-  /**
-   * Cuts connections whose certificate has ended or is denied by now, whatever they are doing;
-   * `all`: every one whose certificate named somebody.
-   */
+  /** Closes connections with an expired or denied certificate or, with `all`, with any. */
   sweep(all: boolean): void {
     for (const socket of this.#named) {
       if (all || this.shownBy(socket).kind === 'refused') socket.destroy();

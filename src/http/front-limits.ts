@@ -1,5 +1,4 @@
-// Bounds of the front that are not settings, each with its unit and reason. Bounds that other rooms
-// share are in limits.ts.
+// Fixed limits of the API server. Those shared with other processes are in limits.ts.
 
 /** Parameters in one query string; the longest honest request has ten. */
 export const queryKeysMax = 64;
@@ -14,10 +13,7 @@ export const contactElections = 4;
 export const contactMsMin = 5000;
 /** Between two tries of a request that was refused because leadership changes hands. */
 export const leaderAgainMs = 40;
-/**
- * A front that stops closes connections on which nothing was asked for so long: a client that is
- * about to ask gets an answer and learns from it that the connection ends.
- */
+/** During shutdown, idle connections stay open this long for requests that are in transit. */
 export const idleConnectionMs = 250;
 /** Requests waiting for a leader at once; beyond it they are told at once that there is none. */
 export const leaderWaitersMax = 1024;
@@ -52,10 +48,7 @@ export const pipelinedRequestsMax = 64;
 /** Bytes that an unauthenticated connection may send ahead of the request being served. */
 export const pipelinedBytesMax = 128 * 1024;
 
-/**
- * Chunks of a body beyond so many have so many bytes each on average: clients that write line by
- * line have more.
- */
+/** After the first `chunksFree`, the chunks of a body must average `chunkBytesMin`. */
 export const chunksFree = 1000;
 export const chunkBytesMin = 16;
 
@@ -108,14 +101,11 @@ export const loadRetryMsMax = 60_000;
 /** The longest time that any request body may take to arrive. */
 export const loadBodyMsMax = 5 * 3_600_000;
 
-/**
- * A known user whose request is refused before its body was read may go on sending for so long: who
- * sends on and on reads no answer, and most look for one when a few MiB are gone.
- */
+/** How long the rest of a refused body is discarded before its connection is closed. */
 export const unreadBodyMsMax = 2000;
-/** Of all such bodies together. */
+/** The rate at which all refused bodies together are discarded. */
 export const unreadBytesPerMs = 64 * 1024;
-/** Of one user so many bytes pass at that pace, and more as they come back. */
+/** Each user's token bucket for discarded bodies. */
 export const unreadBurstBytes = 64 * 1024 * 1024;
 export const unreadRefillBytesPerMs = 2 * 1024;
 

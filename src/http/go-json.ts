@@ -14,13 +14,13 @@ export const goJsonString = (text: string): string =>
     JSON.stringify(text),
   );
 
-/** Longer JSON stays compact: it may grow tenfold, and nobody else is served meanwhile. */
+/** Longer JSON stays compact: indenting can grow it tenfold and blocks the event loop. */
 const prettyBytesMax = 1024 * 1024;
 
 const indentBytes = 4;
 const [quote, backslash, comma, colon, newline] = [0x22, 0x5c, 0x2c, 0x3a, 0x0a];
 
-/** Writes over the spaces of `into` as far as that reaches; how many bytes all of it takes. */
+/** Writes the indented form into a buffer of spaces, as far as it fits. Returns its length. */
 const layOut = (compact: Uint8Array, into: Uint8Array): number => {
   let [length, level] = [0, 0];
   let [opened, inString, isEscaped] = [false, false, false];
@@ -48,10 +48,7 @@ const layOut = (compact: Uint8Array, into: Uint8Array): number => {
   return length;
 };
 
-/**
- * Compact JSON, in parts, laid out in lines: four spaces a level, `": "`, empty lists and objects
- * in one piece.
- */
+/** Indents compact JSON as Go does, with four spaces per level. */
 export const prettyParts = (parts: readonly Buffer[]): readonly Buffer[] => {
   if (parts.reduce((sum, { length }) => sum + length, 0) > prettyBytesMax) return parts;
   const compact = Buffer.concat(parts);
@@ -60,5 +57,4 @@ export const prettyParts = (parts: readonly Buffer[]): readonly Buffer[] => {
   return [pretty];
 };
 
-/** The same of a text. */
 export const prettyJson = (compact: string): string => prettyParts([Buffer.from(compact)]).join('');

@@ -1,9 +1,9 @@
-// For how long a front has had no word of a leader, which may be its own node.
+// How long the API server has not heard from a leader, which may be its own node.
 import type { Backend } from './backend.ts';
 
 /**
- * Milliseconds; 0 at a leader that nobody can have replaced unnoticed. One whose process has stood
- * still for an election time-out leads in its own eyes only.
+ * In milliseconds. It is 0 on the leader, unless the node has stalled for an election timeout and
+ * may have been replaced.
  */
 export const leaderSilentMs = (backend: Backend): number => {
   const { role, leaderContactMs } = backend.view;

@@ -102,15 +102,13 @@ export const parametersFrom = (query: string): Parameters | string => {
   const read = readParameters(query);
   if (typeof read === 'string' || read.q !== undefined) return read;
   if (kept.size >= keptMax) kept.clear();
-  // A part of a text keeps the whole alive, and that is a head with its credentials.
+  // Copy the string: a slice would keep the whole URL in memory.
   const own = structuredClone(query);
   kept.set(own, readParameters(own));
   return read;
 };
 
-/**
- * Clients send the same few options again and again; what holds a statement or an id is not kept.
- */
+/** Clients repeat the same few options, so query strings without SQL are cached. */
 const kept = new Map<string, Parameters | string>();
 const keptMax = 64;
 const keptCharactersMax = 128;

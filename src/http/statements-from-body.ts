@@ -7,8 +7,7 @@ import { parseStrictJson } from '#auth/strict-json.ts';
 import type { Statement } from '#command/command.ts';
 import type { Value } from '#command/value.ts';
 import { jsonDepthMax, parametersMax, statementBytesMax, statementsMax } from '#limits.ts';
-import { isTooDeep } from './json-depth.ts';
-import { firstStandIn, keysIn, withStandIns } from './json-numbers.ts';
+import { firstStandIn, isTooDeep, keysIn, withStandIns } from './json-scan.ts';
 
 /** Statements and the table of their texts. */
 export interface Statements {

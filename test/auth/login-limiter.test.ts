@@ -63,3 +63,10 @@ test('BF-04 memory is bounded, and invented names do not erase the failures of a
   for (let n = 0; n < 20_000; n++) await run(limiter, { ...ada, source: `s${n}` });
   assert.equal(limiter.isIdle(ada), true);
 });
+
+test('BF-09 a guesser that has hung up gets no place in a paused queue', async () => {
+  const { clock, limiter } = await paused();
+  const attempt = run(limiter, { ...ada, connection: { destroyed: false, readableEnded: true } });
+  clock.nowMs += 1000;
+  assert.equal(await attempt, 1000);
+});

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { codedAnswer } from '#http/coded-answer.ts';
 import { prettyJson } from '#http/go-json.ts';
-import { firstStandIn, withStandIns } from '#http/json-numbers.ts';
+import { firstStandIn, withStandIns } from '#http/json-scan.ts';
 import { queueStandard, WriteQueue } from '#http/queue/write-queue.ts';
 import { openTestFront } from './test-front.ts';
 

@@ -1,6 +1,5 @@
-// Streams of captured changes as server-sent events: polls the readers, woken when this node has
-// applied more. A stream holds one poll's worth of events at most, and no further poll is made
-// before its client has taken that.
+// Streams captured changes as server-sent events. A stream polls a reader when this node has
+// applied more entries, and only after the client has read the previous batch.
 import type { Principal } from '#auth/principal.ts';
 import { CodedError } from '#errors.ts';
 import type { Backend, ByteSource } from '#http/backend.ts';
@@ -14,13 +13,12 @@ import {
 import type { Sample } from '#http/metrics/exposition.ts';
 import type { ChangesReply, EntryChanges } from './backend-changes.ts';
 
-/** What a client asked for. */
 export interface StreamRequest {
   readonly principal: Principal;
-  /** Of the token that proved it. */
+  /** Whether the client's token has expired. */
   readonly hasExpired: (() => boolean) | undefined;
   readonly requestId: string;
-  /** Changes behind this entry; undefined: behind the last one that is there. */
+  /** Send changes after this log index. Undefined starts at the end of the log. */
   readonly after: number | undefined;
   /** Only of these tables; empty: of all. */
   readonly tables: readonly string[];
@@ -37,7 +35,6 @@ const gone = (through: number): CodedError =>
     hint: 'Read the tables anew, then ask without from, or raise cdc.keptBytes.',
   });
 
-/** The streams of one front. */
 export class ChangeStreams {
   readonly #backend: Backend;
   readonly #nowMs: () => number;
@@ -67,7 +64,7 @@ export class ChangeStreams {
       this.#open.delete(request);
     };
     try {
-      // Behind everything: where the store begins and ends, and none of its events.
+      // Polling past the end returns the retained range without any events.
       const first = await this.#poll(request, Number.MAX_SAFE_INTEGER);
       const after = request.after ?? first.storedIndex;
       if (after < first.droppedIndex) throw gone(first.droppedIndex);
@@ -89,7 +86,6 @@ export class ChangeStreams {
     this.#closed = true;
   }
 
-  /** What they come to, for `/metrics`. */
   samples(): readonly Sample[] {
     return [
       { name: 'stockade_change_streams', labels: {}, value: this.#open.size },
@@ -119,7 +115,7 @@ export class ChangeStreams {
         const moved = found.through > after;
         after = found.through;
         if (text !== '' || this.#nowMs() - saidMs >= changesKeepAliveMs) {
-          // An id without data: a client that comes back need not have seen these again.
+          // An id without data advances the position from which the client resumes.
           yield Buffer.from(text === '' ? `: nothing new\nid: ${after}\n\n` : text);
           saidMs = this.#nowMs();
         }
@@ -134,10 +130,10 @@ export class ChangeStreams {
     }
   }
 
-  /** What this user may see of an entry, and wants to. */
+  /** The events of an entry that the user asked for and may read. */
   #shown(principal: Principal, wanted: ReadonlySet<string>, entry: EntryChanges): string {
     const events = entry.events.flatMap(({ table, head, images }) => {
-      // Not by its table: '' is a name that one can have.
+      // A gap cannot be recognized by its empty table name, because '' is a valid name.
       if (!head.startsWith('"op":"GAP"')) {
         if (wanted.size > 0 && !wanted.has(table.toLowerCase())) return [];
         const reached = { access: 'read', reads: [table], writes: [] } as const;

@@ -1,5 +1,5 @@
-// The JSON of requests and answers as JSON Schema, for the API document. Tests hold every answer
-// that any of them gets to these, so a key that is not here is a fault.
+// JSON Schemas of request and response bodies. The HTTP tests validate every response against them,
+// so an undocumented key fails a test.
 
 import { forwardKinds } from '#command/forward.ts';
 

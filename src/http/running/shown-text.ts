@@ -1,10 +1,9 @@
-// How a statement is shown to others than its sender, in a list or a log: one line, not too long,
-// without the values in it. Clients that put parameters into the text by themselves are many.
+// Formats a statement for logs and `/queries`: one short line, with its literals redacted.
 
 /** Longer texts are cut, in characters. */
 export const shownCharactersMax = 200;
 
-/** So much of a text is looked at: blanks and comments fall away. */
+/** Only this much is scanned. Whitespace and comments in it are dropped. */
 const readCharactersMax = 2000;
 
 /** Literals, quoted names, comments, numbers that are no part of a name or a parameter. */

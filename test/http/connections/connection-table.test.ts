@@ -127,3 +127,15 @@ test('DOS-05 a connection of the anonymous user counts as unauthenticated', asyn
   await openTls(t, front);
   assert.equal(await anonymous.status(getRequest('/readyz')), 0);
 });
+
+test('DOS-50 unauthenticated requests choose neither the number nor the text of audit lines', async (t) => {
+  const front = await openTestFront(t, { front: { nowMs: () => 0 } });
+  for (let count = 0; count < 100; count++) {
+    assert.equal((await front.send('GET', `/console/chosen${count}`)).status, 401);
+    assert.equal((await front.send('GET', `/chosen${count}`)).status, 404);
+    assert.equal((await front.send('GET', `/%zzchosen${count}`)).status, 400);
+  }
+  assert.equal(front.audited.length, 1);
+  assert.doesNotMatch(JSON.stringify([front.audited, front.denials]), /chosen/);
+  assert.deepEqual(front.faults, []);
+});

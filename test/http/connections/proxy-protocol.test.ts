@@ -6,7 +6,7 @@ import { type TestContext, test } from 'node:test';
 import { addressRangeFrom } from '#auth/addresses.ts';
 import { parseProxyHeader } from '#http/connections/proxy-protocol.ts';
 import { credentialsOf, getRequest, metricOf, openTls, type RawClient } from '../raw-client.ts';
-import { openTestFront, type TestFront, testUsers } from '../test-front.ts';
+import { basic, openTestFront, type TestFront, testUsers } from '../test-front.ts';
 
 const v1 = (text: string): Buffer => Buffer.from(`PROXY ${text}\r\n`);
 const v2 = (hex: string): Buffer =>
@@ -29,6 +29,7 @@ const openBehindProxy = (t: TestContext, proxy = '127.0.0.0/8'): Promise<TestFro
   const range = addressRangeFrom(proxy);
   assert.ok(typeof range !== 'string');
   return openTestFront(t, {
+    authNowMs: () => 0,
     authFile: JSON.stringify([
       ...testUsers,
       { ...testUsers[0], username: 'remote', allow_from: ['192.0.2.0/24', '2001:db8::/32'] },
@@ -109,6 +110,18 @@ test("PROXY-03 one client's flood does not evict another client of the same prox
     await (await openVia(t, front, from('198.51.100.1'))).status(getRequest('/readyz'));
   }
   assert.equal(await user.status(as('remote')), 200);
+});
+
+test("PROXY-03 one client's failed logins do not throttle another client of the proxy", async (t) => {
+  const front = await openBehindProxy(t);
+  const guesser = await openVia(t, front, from('198.51.100.1'));
+  const statuses: number[] = [];
+  for (let count = 0; count < 6; count++) {
+    const header = `Authorization: ${basic('admin', `wrong ${count}`)}\r\n`;
+    statuses.push(await guesser.status(getRequest('/whoami', header)));
+  }
+  assert.deepEqual(statuses, [401, 401, 401, 401, 401, 429]);
+  assert.equal(await (await openVia(t, front, from('192.0.2.7'))).status(as('admin')), 200);
 });
 
 test('a header may arrive byte by byte', async (t) => {

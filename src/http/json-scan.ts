@@ -1,13 +1,45 @@
-// Numbers for which JSON.parse alone is not enough: those of 16 characters or more (beyond 2^53),
-// and integers written as reals (`1.0`, `1e3`). A reviver would be called for every value,
-// at 3 µs each; so they are taken out before, and numbers that no other can be stand in for them.
+// Scans of JSON text that make up for what JSON.parse lacks: a depth limit, exact numbers, and the
+// detection of duplicate keys.
 
-/** Part of each of them. It may match inside a string; that only costs time. */
+/** Shorter text parses quickly at any depth. */
+const scannedLengthMin = 16 * 1024;
+
+const [quote, backslash, colon] = [0x22, 0x5c, 0x3a];
+/** Setting the bit `curly` turns a square bracket into the matching brace. */
+const [opening, closing, curly] = [0x7b, 0x7d, 0x20];
+
+/** Index of the quote that ends the string which begins at `at`; -1 when there is none. */
+const endOfString = (source: Buffer, at: number): number => {
+  for (let end = at + 1; end < source.length; end += 1) {
+    if (source[end] === quote) return end;
+    if (source[end] === backslash) end += 1;
+  }
+  return -1;
+};
+
+/** A mebibyte of nested brackets would block JSON.parse for half a second. */
+export const isTooDeep = (source: Buffer, depthMax: number): boolean => {
+  if (source.length < scannedLengthMin) return false;
+  let depth = 0;
+  for (let at = 0; at < source.length; at += 1) {
+    const code = source[at] ?? 0;
+    if (code === quote) {
+      at = endOfString(source, at);
+      if (at < 0) return false;
+    } else if ((code | curly) === opening) {
+      depth += 1;
+      if (depth > depthMax) return true;
+    } else if ((code | curly) === closing) depth -= 1;
+  }
+  return false;
+};
+
+/** A quick test for numbers that need a stand-in. A match inside a string only costs time. */
 const delicatePart = /\d(?:[\d.]{15}|\.0|[eE])/;
 const delicate = /^.{16}|\.0+$|[eE]/;
 const jsonNumber = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?$/;
 
-/** Stands for the first of them; whatever else is as large has been taken out. */
+/** The first stand-in. Every real number this large has been replaced. */
 export const firstStandIn = 1e15;
 
 /** JSON with stand-ins, and what they stand for as it was written. */
@@ -15,8 +47,6 @@ export interface SteadyJson {
   readonly text: string;
   readonly numbers: readonly string[];
 }
-
-const [quote, backslash, colon] = [0x22, 0x5c, 0x3a];
 
 /** Digits, signs, the point, `e` and `E`. */
 const isOfNumber = (code: number): boolean =>
@@ -33,7 +63,10 @@ const closeOf = (source: string, open: number): number => {
 
 const none: readonly string[] = [];
 
-/** What is no JSON stays none. */
+/**
+ * Replaces the numbers that JSON.parse would change: long ones (beyond 2^53) and integers written
+ * as reals (`1.0`, `1e3`). A reviver would cost 3 µs for every value. Invalid JSON stays invalid.
+ */
 export const withStandIns = (source: string): SteadyJson => {
   if (!delicatePart.test(source)) return { text: source, numbers: none };
   const numbers: string[] = [];
@@ -52,7 +85,7 @@ export const withStandIns = (source: string): SteadyJson => {
   return { text: text + source.slice(copied), numbers };
 };
 
-/** How many keys all objects of valid JSON have together, as written. */
+/** Counts the keys in valid JSON, including duplicates. */
 export const keysIn = (source: string): number => {
   let keys = 0;
   for (let at = 0; at < source.length; at += 1) {

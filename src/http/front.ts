@@ -2,7 +2,6 @@
 // neither SQL nor Raft, and reaches the rest of the node through a Backend.
 
 import type { Server, ServerOptions } from 'node:https';
-import type { AddressRange } from '#auth/addresses.ts';
 import type { AuthReload } from '#auth/auth-file.ts';
 import type { Auth } from '#auth/open-auth.ts';
 import { bodyBytesMax, connectionsMax, connectionsUnauthenticatedMax } from '#limits.ts';
@@ -40,8 +39,8 @@ export interface FrontOptions {
   readonly peerAddress: string;
   /** The names accepted in a Host header. Undefined accepts all. */
   readonly hosts: KnownHosts | undefined;
-  /** The proxies that send a PROXY protocol header. */
-  readonly proxies?: readonly AddressRange[];
+  /** Addresses or CIDR ranges of the proxies that send a PROXY protocol header. */
+  readonly proxies?: readonly string[];
   /** Should be random, so that the request ids of two processes differ. */
   readonly requestIdPrefix: string;
   /** A monotonic clock, in milliseconds. */

@@ -3,7 +3,7 @@
 
 import { isIPv6 } from 'node:net';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
-import { type AddressRange, addressRangeFrom } from '#auth/addresses.ts';
+import { addressRangeFrom } from '#auth/addresses.ts';
 import { isPermission, type Permission, permissionNames } from '#auth/principal.ts';
 import { durationMsOf } from '#duration.ts';
 import { CodedError } from '#errors.ts';
@@ -48,7 +48,7 @@ export interface NodeConfig {
     readonly bodyBytesMax: number;
     readonly allowOrigins: readonly string[];
     readonly allowHosts: readonly string[];
-    readonly proxyProtocolFrom: readonly AddressRange[];
+    readonly proxyProtocolFrom: readonly string[];
   };
   readonly peer: {
     readonly listen: Address;
@@ -359,10 +359,10 @@ const hostsFrom = (key: string, text: string): readonly string[] =>
     throw invalid(`${key} holds ${JSON.stringify(host)}`, 'Use names or addresses, without ports.');
   });
 
-const rangesFrom = (key: string, text: string): readonly AddressRange[] =>
+const rangesFrom = (key: string, text: string): readonly string[] =>
   listFrom(text).map((written) => {
     const range = addressRangeFrom(written);
-    if (typeof range !== 'string') return range;
+    if (typeof range !== 'string') return written;
     throw invalid(`${key}: ${range}`, 'Use IP addresses or CIDR ranges, separated by commas.');
   });
 

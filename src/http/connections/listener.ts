@@ -4,7 +4,7 @@
 import { once } from 'node:events';
 import { createServer, type Server, type ServerOptions } from 'node:https';
 import { Server as NetServer, type Socket } from 'node:net';
-import { type AddressRange, inRanges, sourceOf } from '#auth/addresses.ts';
+import { type AddressRange, addressRangeFrom, inRanges, sourceOf } from '#auth/addresses.ts';
 import {
   connectionCheckMs,
   idleConnectionMs,
@@ -13,6 +13,7 @@ import {
   socketIdleMsMin,
 } from '#http/front-limits.ts';
 import { rejectConnection } from '#http/plugins/errors.ts';
+import { invariant } from '#invariant.ts';
 import {
   handshakeGraceMs,
   handshakeTimeoutMs,
@@ -32,8 +33,8 @@ export type ListenTarget =
 export interface ListenerOptions {
   readonly tls: ServerOptions;
   readonly connections: ConnectionTable;
-  /** Connections from these addresses must begin with a PROXY header. No others may. */
-  readonly proxies: readonly AddressRange[];
+  /** Connections from these CIDR ranges must begin with a PROXY header. No others may. */
+  readonly proxies: readonly string[];
   /** The longest time that a request may wait for its response, in milliseconds. */
   readonly responseWaitMs: number;
   /** Called for each connection that the server closes before TLS is established. */
@@ -45,6 +46,7 @@ const plainHttp = /^[A-Z]{3,7} \//;
 export class Listener {
   readonly server: Server;
   readonly #options: ListenerOptions;
+  readonly #proxies: readonly AddressRange[];
   readonly #handshakes: HandshakeQueue;
   /** Connections without TLS yet, by `endpointsOf`, which a TLS socket shares with its TCP one. */
   readonly #pending = new Map<string, Connection>();
@@ -52,6 +54,11 @@ export class Listener {
 
   constructor(options: ListenerOptions) {
     this.#options = options;
+    this.#proxies = options.proxies.map((text) => {
+      const range = addressRangeFrom(text);
+      invariant(typeof range !== 'string', 'the configuration has validated the proxy addresses');
+      return range;
+    });
     const server = createHttpsServer(options);
     this.server = server;
 
@@ -133,7 +140,7 @@ export class Listener {
   /** No TLS state is allocated until the client sends something, so silence costs only a socket. */
   #awaitFirstBytes(connection: Connection): void {
     const { socket } = connection;
-    let needsProxyHeader = inRanges(connection.address, this.#options.proxies);
+    let needsProxyHeader = inRanges(connection.address, this.#proxies);
     let received = Buffer.alloc(0);
     // Two timers, so that bytes that arrived while this process was paused are read in between.
     let timer = setTimeout(() => {

@@ -1,5 +1,4 @@
 // What the node and its fronts say to each other.
-import type { AddressRange } from '#auth/addresses.ts';
 import type { DeniedRecord } from '#command/member.ts';
 import { noBytes, WireReader, WireWriter, wireType } from '#command/wire.ts';
 import type { Applied, ErrorCode } from '#errors.ts';
@@ -46,7 +45,7 @@ export interface FrontStart extends UsersStart {
   readonly bodyBytesMax: number;
   readonly allowOrigins: readonly string[];
   readonly allowHosts: readonly string[];
-  readonly proxyProtocolFrom: readonly AddressRange[];
+  readonly proxyProtocolFrom: readonly string[];
   /** `compat.statusCodes`. */
   readonly alwaysUnauthorized: boolean;
   readonly queue: QueueSettings;

@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import { Duplex } from 'node:stream';
 import { type TestContext, test } from 'node:test';
-import { addressRangeFrom } from '#auth/addresses.ts';
 import { parseProxyHeader } from '#http/connections/proxy-protocol.ts';
 import { credentialsOf, getRequest, metricOf, openTls, type RawClient } from '../raw-client.ts';
 import { basic, openTestFront, type TestFront, testUsers } from '../test-front.ts';
@@ -25,19 +24,16 @@ const valid = [
   [v2('20 11 000c c0000207 0a000001 c350 0fa1'), undefined],
 ] as const;
 
-const openBehindProxy = (t: TestContext, proxy = '127.0.0.0/8'): Promise<TestFront> => {
-  const range = addressRangeFrom(proxy);
-  assert.ok(typeof range !== 'string');
-  return openTestFront(t, {
+const openBehindProxy = (t: TestContext, proxy = '127.0.0.0/8'): Promise<TestFront> =>
+  openTestFront(t, {
     authNowMs: () => 0,
     authFile: JSON.stringify([
       ...testUsers,
       { ...testUsers[0], username: 'remote', allow_from: ['192.0.2.0/24', '2001:db8::/32'] },
       { ...testUsers[0], username: 'local', allow_from: ['127.0.0.1'] },
     ]),
-    front: { proxies: [range], connectionsUnauthenticatedMax: 4 },
+    front: { proxies: [proxy], connectionsUnauthenticatedMax: 4 },
   });
-};
 
 /** Sends the header in the same segment as the ClientHello, as proxies usually do. */
 const openVia = (t: TestContext, front: TestFront, header: Buffer): Promise<RawClient> => {

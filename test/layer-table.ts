@@ -7,64 +7,62 @@ export const common: readonly string[] = [
   'invariant',
   'errors',
   'limits',
+  'version',
   'places',
   'duration',
   'table',
 ];
 
 /** Folders without effects: no clock, disk, network, randomness, process. */
-export const pure: readonly string[] = ['identity', 'raft', 'command', 'sql'];
+export const pure: readonly string[] = ['identity', 'raft', 'protocol', 'sql'];
 
-const ring = [...pure, 'io'];
+/** From the lowest layer to the highest. A layer imports only those listed before it. */
+export const layers: readonly string[] = [
+  ...common,
+  'identity',
+  'command-line',
+  'certs-tool',
+  'raft',
+  'io',
+  'sql',
+  'protocol',
+  'ipc',
+  'telemetry',
+  'log',
+  'tls',
+  'auth',
+  'audit',
+  'db/sqlite',
+  'db/storage',
+  'db/determinism',
+  'db/authorizer',
+  'db/changes',
+  'db/snapshot',
+  'db/reader',
+  'db/backup',
+  'db/load',
+  'db/writer',
+  'transport',
+  'config',
+  'data-directory',
+  'workers',
+  'replication',
+  'transactions',
+  'cluster',
+  'snapshot',
+  'consistency',
+  'cdc',
+  'backup',
+  'http',
+  'server',
+  'cli',
+];
 
-/** For each layer the other layers that it may import, the common files aside. */
-export const layers: Readonly<Record<string, readonly string[]>> = {
-  invariant: [],
-  errors: [],
-  limits: [],
-  places: [],
-  duration: [],
-  table: [],
-  'command-line': [],
-  identity: [],
-  raft: [],
-  command: [],
-  sql: [],
-  io: [],
-  log: ring,
-  tls: ring,
-  db: ring,
-  auth: ring,
-  audit: ring,
-  process: ring,
-  store: ring,
-  replication: [...ring, 'db'],
-  transactions: [...ring, 'replication'],
-  transport: [...ring, 'tls'],
-  cluster: [...ring, 'tls', 'transport'],
-  http: ['replication', 'transactions', 'auth', 'audit', 'command'],
-  // `join` is a newcomer without a node yet: it dials, checks and writes by itself.
-  cli: [
-    ...['certs-tool', 'command', 'io', 'identity', 'auth', 'audit', 'node', 'process'],
-    ...['cluster', 'tls', 'transport', 'store', 'command-line'],
-  ],
-  'certs-tool': ['identity', 'command-line'],
-  node: [
-    ...ring,
-    'log',
-    'tls',
-    'db',
-    'auth',
-    'audit',
-    'process',
-    'transport',
-    'cluster',
-    'store',
-    'http',
-    'replication',
-    'transactions',
-    'certs-tool',
-  ],
+/** Lower layers that a layer must not import either, by prefix. */
+export const forbidden: Readonly<Record<string, readonly string[]>> = {
+  io: ['raft'],
+  http: ['db', 'raft', 'log', 'transport', 'workers'],
+  cli: ['db/writer', 'db/reader'],
 };
 
 /**
@@ -76,27 +74,10 @@ export interface Door {
 }
 
 /** Everything with effects: all folders but the pure ones. */
-const effects = [
-  'io/',
-  'log/',
-  'tls/',
-  'transport/',
-  'db/',
-  'auth/',
-  'audit/',
-  'cluster/',
-  'store/',
-  'http/',
-  'process/',
-  'replication/write-path.ts',
-  'transactions/',
-  'node/',
-  'cli/',
-  'certs-tool/',
-];
+const effects = layers.filter((layer) => !pure.includes(layer)).map((layer) => `${layer}/`);
 
 /** Servers of HTTP, and clients of it. */
-const overHttp = ['http/', 'cli/', 'cluster/', 'store/'];
+const overHttp = ['http/', 'cli/', 'cluster/', 'backup/store/'];
 
 /**
  * Every module from outside that is imported at all. A name that ends in `/` stands for its scope.
@@ -107,13 +88,13 @@ export const doors: readonly Door[] = [
   { module: 'fastify', only: ['http/'] },
   { module: '@fastify/', only: ['http/'] },
   { module: 'node-forge', only: ['certs-tool/'] },
-  { module: 'node:timers/promises', only: ['node/'] },
+  { module: 'node:timers/promises', only: ['server/'] },
   { module: 'bcryptjs', only: ['auth/'] },
   { module: 'lru-cache', only: effects },
   { module: 'commander', only: ['command-line.ts', 'cli/', 'certs-tool/'] },
-  { module: 'pino', only: ['node/'] },
-  { module: '@bufbuild/', only: ['command/'] },
-  { module: '@aws-sdk/', only: ['store/s3-store.ts'] },
+  { module: 'pino', only: ['telemetry/'] },
+  { module: '@bufbuild/', only: ['protocol/'] },
+  { module: '@aws-sdk/', only: ['backup/store/s3-store.ts'] },
   { module: 'ipaddr.js', only: ['auth/', 'certs-tool/'] },
   { module: 'js-yaml', only: ['io/yaml-text.ts'] },
   // The disk. certs-tool runs without a node and has one file of its own for it.
@@ -123,23 +104,36 @@ export const doors: readonly Door[] = [
   { module: 'node:tls', only: ['tls/', 'transport/', 'cluster/', 'http/', 'cli/'] },
   {
     module: 'node:net',
-    only: ['transport/', 'cluster/', 'http/', 'process/', 'node/', 'cli/', 'certs-tool/'],
+    only: [
+      'transport/',
+      'cluster/',
+      'http/',
+      'ipc/',
+      'cli/',
+      'certs-tool/',
+      'config/',
+      'server/',
+      'tls/',
+    ],
   },
-  { module: 'node:https', only: [...overHttp, 'node/cdc/webhook-client.ts'] },
-  { module: 'node:http', only: [...overHttp, 'node/cdc/webhook-client.ts'] },
-  { module: '#io/plain-http.ts', only: [...overHttp, 'node/cdc/webhook-client.ts'] },
+  { module: 'node:https', only: [...overHttp, 'cdc/webhook-client.ts'] },
+  { module: 'node:http', only: [...overHttp, 'cdc/webhook-client.ts'] },
+  { module: '#io/plain-http.ts', only: [...overHttp, 'cdc/webhook-client.ts'] },
   { module: 'node:dns', only: ['transport/', 'cluster/'] },
   { module: 'node:dns/promises', only: ['transport/', 'cluster/'] },
   // Processes and threads. `stockade up` supervises whole nodes, so cli starts processes too.
-  { module: 'node:child_process', only: ['process/', 'cli/'] },
-  { module: 'node:worker_threads', only: ['io/start-thread.ts', 'log/', 'auth/', 'node/'] },
+  { module: 'node:child_process', only: ['ipc/', 'cli/'] },
+  {
+    module: 'node:worker_threads',
+    only: ['io/start-thread.ts', 'log/', 'auth/', 'audit/', 'ipc/', 'workers/'],
+  },
   // Code compiled before, kept beside the program.
   { module: 'node:module', only: ['io/code-cache.ts'] },
   // Standard streams, exit status, signals; the environment has a test of its own.
-  { module: 'node:process', only: ['node/', 'cli/', 'certs-tool/'] },
-  { module: 'node:os', only: ['io/', 'node/', 'cli/'] },
-  { module: 'node:v8', only: ['process/', 'node/'] },
-  { module: 'node:vm', only: ['node/collector.ts'] },
+  { module: 'node:process', only: ['cli/', 'certs-tool/'] },
+  { module: 'node:os', only: ['io/', 'cli/', 'server/'] },
+  { module: 'node:v8', only: ['ipc/', 'io/', 'workers/'] },
+  { module: 'node:vm', only: ['io/garbage-collector.ts'] },
   { module: 'node:readline', only: ['cli/', 'certs-tool/'] },
   { module: 'node:readline/promises', only: ['cli/', 'certs-tool/'] },
   { module: 'node:crypto', only: effects },
@@ -162,4 +156,125 @@ export interface Exception {
 }
 
 /** Each must be in use: one that no file needs any more fails the test. */
-export const exceptions: readonly Exception[] = [];
+export const exceptions: readonly Exception[] = [
+  {
+    file: 'src/backup/restore/restore-at-start.ts',
+    module: '#http/service/data-request.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/backup/restore/restore-at-start.ts',
+    module: '#http/service/load.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/backup/restore/restore-at-start.ts',
+    module: '#http/service/propose-step.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/cluster/bootstrap/bootstrap.ts',
+    module: '#server/node-loop-options.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/cluster/join/admission.ts',
+    module: '#server/admin/admin-rpc.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/cluster/membership/open-membership.ts',
+    module: '#server/node-loop-options.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/cluster/membership/step-down.ts',
+    module: '#server/api/cluster-rpc.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/cluster/peers/forwarded-writes.ts',
+    module: '#http/error-response.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/cluster/peers/peer-calls.ts',
+    module: '#server/api/api-servers.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/cluster/peers/peer-calls.ts',
+    module: '#server/api/node-rpc.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/cluster/peers/peer-vitals.ts',
+    module: '#server/disk/disk-guard.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/config/cdc-config.ts',
+    module: '#cdc/webhook-settings.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/config/config.ts',
+    module: '#http/queue/write-queue.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/config/config.ts',
+    module: '#server/maintenance/maintenance.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/config/settings.ts',
+    module: '#http/queue/write-queue.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/db/authorizer/authorizer.ts',
+    module: '#db/reader/reader.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/db/changes/open-capture.ts',
+    module: '#db/writer/vacuum.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/protocol/backend.ts',
+    module: '#auth/auth-file.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/protocol/backend.ts',
+    module: '#replication/write-path.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/protocol/backend.ts',
+    module: '#telemetry/exposition.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/protocol/backend.ts',
+    module: '#transactions/transactions.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/workers/writer/writer-process.ts',
+    module: '#replication/apply-feed.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/workers/writer/writer-process.ts',
+    module: '#replication/writer-client.ts',
+    reason: 'declared in a higher layer',
+  },
+  {
+    file: 'src/workers/writer/writer-supervisor.ts',
+    module: '#replication/watchdog.ts',
+    reason: 'declared in a higher layer',
+  },
+];

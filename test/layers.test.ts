@@ -1,12 +1,13 @@
 // The layer table as a test: every import of src and certs-tool goes where the table lets it.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { common, doors, exceptions, layers, pure } from './layer-table.ts';
+import { doors, exceptions, forbidden, layers, pure } from './layer-table.ts';
 import { codeOf, type Import, importsOf, type SourceFile, sourceFiles } from './source-text.ts';
 
 /** `src/raft/raft.ts` is `raft/raft.ts`, `certs-tool/main.ts` stays: the names the table uses. */
 const placeOf = (path: string): string => path.replace(/^src\//, '');
-const layerOf = (place: string): string => place.split('/')[0]?.replace(/\.ts$/, '') ?? '';
+const layerOf = (place: string): string =>
+  layers.find((layer) => place.startsWith(`${layer}/`) || place === `${layer}.ts`) ?? '';
 
 const folderOf = (path: string): string => path.slice(0, path.lastIndexOf('/') + 1);
 
@@ -22,8 +23,9 @@ const faultOfLayer = (place: string, module: string): string | undefined => {
     const sameFolder = folderOf(place) === folderOf(module.slice(1));
     return sameFolder ? 'inside a folder import ./x.ts' : undefined;
   }
-  if (!(to in layers)) return `there is no layer ${to}`;
-  if (common.includes(to) || layers[from]?.includes(to)) return undefined;
+  if (to === '') return 'it belongs to no layer';
+  const isLower = layers.indexOf(to) < layers.indexOf(from);
+  if (isLower && !forbidden[from]?.some((prefix) => to.startsWith(prefix))) return undefined;
   return `${from} must not see ${to}`;
 };
 
@@ -90,27 +92,27 @@ test('every exception is in use and has a reason', () => {
 });
 
 test('every folder of src is a layer of the table', () => {
-  for (const { path } of sources) assert.ok(layerOf(placeOf(path)) in layers, path);
+  for (const { path } of sources) assert.ok(layerOf(placeOf(path)) !== '', path);
 });
 
 test('an import across layers, past a door or by ../ is a fault', () => {
   for (const [path, text] of [
-    ['src/raft/x.ts', "import { decodeCommand } from '#command/command-codec.ts';"],
+    ['src/raft/x.ts', "import { decodeCommand } from '#protocol/command-codec.ts';"],
     ['src/raft/x.ts', "import { join } from 'node:path';"],
     ['src/raft/x.ts', "import { join } from 'path';"],
     ['src/io/x.ts', "import type { Entry } from '#raft/entry.ts';"],
-    ['src/db/x.ts', "import type { Role } from '../raft/role.ts';"],
-    ['src/db/x.ts', "import { engine } from '#db/engine.ts';"],
-    ['src/db/x.ts', "import { readFileSync } from 'node:fs';"],
-    ['src/db/x.ts', "export { engine } from './engine.ts';"],
-    ['src/db/x.ts', "export * from './engine.ts';"],
-    ['src/db/x.ts', "import { engine } from './engine';"],
-    ['src/node/x.ts', "import Database from 'better-sqlite3';"],
-    ['src/node/x.ts', "const name = 'fastify'; await import(name);"],
-    ['src/node/x.ts', "const forge = await import('node-forge');"],
-    ['src/http/x.ts', "import { open } from '#db/open-writer.ts';"],
+    ['src/db/sqlite/x.ts', "import type { Role } from '../raft/role.ts';"],
+    ['src/db/sqlite/x.ts', "import { engine } from '#db/sqlite/connection.ts';"],
+    ['src/db/sqlite/x.ts', "import { readFileSync } from 'node:fs';"],
+    ['src/db/sqlite/x.ts', "export { engine } from './engine.ts';"],
+    ['src/db/sqlite/x.ts', "export * from './engine.ts';"],
+    ['src/db/sqlite/x.ts', "import { engine } from './engine';"],
+    ['src/server/x.ts', "import Database from 'better-sqlite3';"],
+    ['src/server/x.ts', "const name = 'fastify'; await import(name);"],
+    ['src/server/x.ts', "const forge = await import('node-forge');"],
+    ['src/http/x.ts', "import { open } from '#db/writer/open-writer.ts';"],
     ['src/http/x.ts', "import { left } from 'left-pad';"],
-    ['src/cli/x.ts', "import { open } from '#db/open-writer.ts';"],
+    ['src/cli/x.ts', "import { open } from '#db/writer/open-writer.ts';"],
     ['src/http/console/x.js', "import { clock } from '#io/clock.ts';"],
     ['src/http/console/x.js', "import { left } from 'left-pad';"],
     ['certs-tool/x.ts', "import { clock } from '#io/clock.ts';"],
@@ -125,9 +127,9 @@ test('an import that the table allows is no fault', () => {
   for (const [path, text] of [
     ['src/raft/x.ts', "import { invariant } from '#invariant.ts';"],
     ['src/raft/x.ts', "import { y } from './y.ts';"],
-    ['src/db/x.ts', "import Database from 'better-sqlite3';"],
+    ['src/db/sqlite/x.ts', "import Database from 'better-sqlite3';"],
     ['src/http/x.ts', "import helmet from '@fastify/helmet';"],
-    ['src/cli/x.ts', "import { configFrom } from '#node/config.ts';"],
+    ['src/cli/x.ts', "import { configFrom } from '#config/config.ts';"],
     ['src/cli/x.ts', "import { issue } from '#certs-tool/pki/authority.ts';"],
     ['src/http/console/x.js', "import { y } from './y.js';"],
     ['src/cli/up/x.ts', "import type { Command } from '#cli/command.ts';"],
@@ -184,10 +186,12 @@ const environment = /\bprocess\s*\.\s*env\b|\{[^}]*\benv\b[^}]*\}\s*(?:=\s*proce
 
 test('the environment is read in one file, and changed in one, for SQLite', () => {
   for (const { path, text } of sources) {
-    if (path === 'src/node/process-environment.ts') continue;
+    if (path === 'src/config/process-environment.ts') continue;
     const code = codeOf(text);
     const rest =
-      path === 'src/node/spill-into.ts' ? code.replace(/process\.env\[[^\]]*\] = /, '') : code;
+      path === 'src/db/sqlite/temp-directory.ts'
+        ? code.replace(/process\.env\[[^\]]*\] = /, '')
+        : code;
     assert.doesNotMatch(rest, environment, path);
   }
   for (const text of ["import { env } from 'node:process';", 'const { env } = process;']) {

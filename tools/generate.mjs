@@ -1,15 +1,15 @@
-// Writes src/command/generated from the .proto files of src/command. The result is checked in; a
+// Writes src/protocol/generated from the .proto files of src/protocol. The result is checked in; a
 // test fails when it is stale. Works without a network: compiler and plugin come from the lock
 // file.
 //
-//   npm run generate                write src/command/generated
+//   npm run generate                write src/protocol/generated
 //   node tools/generate.mjs FOLDER  write into that folder instead (the test compares)
 import { spawnSync } from 'node:child_process';
 import { readdirSync, rmSync } from 'node:fs';
 import { delimiter, dirname, join, resolve } from 'node:path';
 import { findNode, root } from './find-node.mjs';
 
-const source = join(root, 'src', 'command');
+const source = join(root, 'src', 'protocol');
 const bin = (name) => join(root, 'node_modules', '.bin', name);
 const output = resolve(process.argv[2] ?? join(source, 'generated'));
 

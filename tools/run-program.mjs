@@ -5,7 +5,7 @@ import { constants } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { findNode, nodeMajorMin, root } from './find-node.mjs';
 
-/** The same as in src/process/child.ts: no announcement of node:sqlite, no debugger by signal. */
+/** The same as in src/ipc/child.ts: no announcement of node:sqlite, no debugger by signal. */
 export const runtimeOptions = ['--disable-warning=ExperimentalWarning', '--disable-sigusr1'];
 
 /** A Node.js that is new enough; without one the process ends with a sentence. */

@@ -1,11 +1,11 @@
 // `stockade audit verify`: whether an audit log is as it was written. Works without a node.
+
 import { join, resolve } from 'node:path';
 import { auditFiles, changedFiles, firstOf } from '#audit/audit-writer.ts';
-import type { ChainHead } from '#audit/chain.ts';
-import { verifyAudit } from '#audit/chain.ts';
+import { type ChainHead, verifyAudit } from '#audit/chain.ts';
+import { nodeFolder } from '#cli/cluster/node-directory.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { nodeFolder } from './cluster/node-folder.ts';
 import { dataOption } from './cluster/options.ts';
 import type { Command, CommandInput } from './command.ts';
 import { exitCodes } from './exit-code.ts';

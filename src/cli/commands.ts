@@ -1,7 +1,8 @@
 // All commands of `stockade`, in the order in which help shows them.
+
+import { checkCommand } from '#cli/check/check-command.ts';
 import { auditVerifyCommand } from './audit-command.ts';
 import { backupsCommand } from './backups/backups-command.ts';
-import { checkCommand } from './check-command.ts';
 import { reapCommand, snapshotCommand } from './client/disk-commands.ts';
 import { backupCommand, dumpCommand, restoreCommand } from './client/file-commands.ts';
 import { killCommand, queriesCommand } from './client/query-commands.ts';

@@ -1,9 +1,9 @@
 // The `stockade` program: registers the commands with commander, runs one and reports its errors.
 import { Option, type Command as Parser } from 'commander';
 import { addCommand, createProgram, parseCommandLine } from '#command-line.ts';
+import { environmentNameOf, settings } from '#config/settings.ts';
 import { CodedError } from '#errors.ts';
-import { environmentNameOf, settings } from '#node/settings.ts';
-import { version } from '#node/version.ts';
+import { version } from '#version.ts';
 import type { Command, CommandInput, CommandOption } from './command.ts';
 import { exitCodeOf, exitCodes } from './exit-code.ts';
 import { surviveEndsOfOutput } from './output-ends.ts';

@@ -1,7 +1,8 @@
 // `stockade run`: one node in the foreground, for systemd, containers and `stockade up`.
+
+import { processEnvironment } from '#config/process-environment.ts';
 import { CodedError } from '#errors.ts';
-import { refuseWeakening } from '#node/check/environment.ts';
-import { processEnvironment } from '#node/process-environment.ts';
+import { refuseWeakening } from '#server/environment.ts';
 import type { Command, CommandInput } from './command.ts';
 
 const onlyOwner = 0o077;

@@ -1,15 +1,16 @@
 // Reads the configuration, starts a node, notifies systemd and handles signals.
+
+import { addressText, configFrom } from '#config/config.ts';
+import { processEnvironment } from '#config/process-environment.ts';
+import { readPublicText } from '#data-directory/node-files.ts';
 import { keepCodeCache } from '#io/code-cache.ts';
+import { systemEffects } from '#io/effects.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { collectLessOften } from '#node/collector.ts';
-import { addressText, configFrom } from '#node/config.ts';
-import { createLogger } from '#node/logger.ts';
-import { startNode } from '#node/node.ts';
-import { systemEffects } from '#node/node-effects.ts';
-import { readPublicText } from '#node/node-files.ts';
-import { processEnvironment } from '#node/process-environment.ts';
-import { exitNow } from '#process/exit.ts';
-import { forbidCoreFiles } from '#process/forbid-core-files.ts';
+import { collectLessOften } from '#io/garbage-collector.ts';
+import { exitNow } from '#ipc/exit.ts';
+import { forbidCoreFiles } from '#ipc/forbid-core-files.ts';
+import { startNode } from '#server/server.ts';
+import { createLogger } from '#telemetry/logger.ts';
 import type { CommandInput } from './command.ts';
 import { exitCodes } from './exit-code.ts';
 import { notifySystemd, type Word } from './notify-systemd.ts';

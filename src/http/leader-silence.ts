@@ -1,5 +1,5 @@
 // How long the API server has not heard from a leader, which may be its own node.
-import type { Backend } from './backend.ts';
+import type { Backend } from '#protocol/backend.ts';
 
 /**
  * In milliseconds. It is 0 on the leader, unless the node has stalled for an election timeout and

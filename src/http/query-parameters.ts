@@ -1,9 +1,10 @@
 // Query parameters by rqlite's rules: keys are case sensitive, the first value of a repeated key
 // counts, flags are true by being there (`?pretty=false` too), durations are Go's, unknown keys are
 // ignored. Every known parameter is checked on every route, as rqlite does.
-import type { Level } from '#command/forward.ts';
+
 import { goDurationMsFrom } from '#duration.ts';
-import { queryKeysMax } from './front-limits.ts';
+import type { Level } from '#protocol/forward.ts';
+import { queryKeysMax } from './limits.ts';
 
 /** What the query string says; defaults where it says nothing. */
 export interface Parameters {

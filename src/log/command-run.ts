@@ -17,7 +17,7 @@ export interface CommandRun {
 /** What the log itself reads of a batch. */
 export type ReadRecord = LogRecord | CommandRun;
 
-/** The bytes before an entry's fields, and before each of them (src/command/log.proto). */
+/** The bytes before an entry's fields, and before each of them (src/protocol/log.proto). */
 const [recordTag, entryTag, indexTag, termTag, kindTag, dataTag] = [
   0x0a, 0x0a, 0x08, 0x10, 0x18, 0x22,
 ];

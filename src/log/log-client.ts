@@ -1,7 +1,8 @@
 // The log's main side: collects appends while the disk works, hands batches to the thread and tells
 // the owner what became durable. It never touches a file.
-import { WireWriter } from '#command/wire.ts';
+
 import { invariant, unreachable } from '#invariant.ts';
+import { WireWriter } from '#protocol/wire.ts';
 import type { Entry } from '#raft/entry.ts';
 import type { LogIndex } from '#raft/log-index.ts';
 import { appendRecords } from './append-records.ts';

@@ -1,8 +1,9 @@
-// The records of the log and their bytes: src/command/log.proto, written and read by hand. Record
+// The records of the log and their bytes: src/protocol/log.proto, written and read by hand. Record
 // bytes come from our own disk behind a checksum, but are read as strictly as a stranger's.
-import { WireReader, WireWriter, wireType } from '#command/wire.ts';
+
 import { CodedError } from '#errors.ts';
 import { unreachable } from '#invariant.ts';
+import { WireReader, WireWriter, wireType } from '#protocol/wire.ts';
 import type { Entry, EntryKind } from '#raft/entry.ts';
 import type { HardState } from '#raft/hard-state.ts';
 import { type LogIndex, logIndex } from '#raft/log-index.ts';

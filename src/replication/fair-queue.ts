@@ -3,7 +3,12 @@
 // Writer time above `freeMs` for one request is that user's debt. While other users are writing, a
 // user waits three times the debt, and so takes at most a quarter of the writer with slow writes.
 // SQL that was killed is refused for a while without being run, which stops retry storms.
-import { type Respond, refused, type WriteRefusal, type WriteRequest } from './write-request.ts';
+import {
+  type Respond,
+  refused,
+  type WriteRefusal,
+  type WriteRequest,
+} from '#protocol/write-request.ts';
 
 const freeMs = 20;
 const debtFactor = 3;

@@ -1,6 +1,11 @@
 // Requests whose entries are in the log. Each is answered by what is applied at its index: with its
 // outcome if that entry has its term, and with `applied: no` if it has another (Raft's log matching).
-import { type Respond, refused, type WriteRefusal, type WriteReply } from './write-request.ts';
+import {
+  type Respond,
+  refused,
+  type WriteRefusal,
+  type WriteReply,
+} from '#protocol/write-request.ts';
 
 /** Identifies a log entry. */
 export interface EntryId {

@@ -11,12 +11,6 @@
 //
 // This module has no I/O and no clock of its own, so the simulator runs it.
 import { invariant } from '#invariant.ts';
-import type { Entry } from '#raft/entry.ts';
-import { type LogIndex, logIndex } from '#raft/log-index.ts';
-import type { Raft } from '#raft/raft.ts';
-import { FairQueue, type QueuedWrite } from './fair-queue.ts';
-import { type EntryId, type EntryOutcome, ProposedWrites } from './proposed-writes.ts';
-import { checkWallTime, Watchdog, type WriterUsage } from './watchdog.ts';
 import {
   backendRefusalOf,
   notLeader,
@@ -25,7 +19,13 @@ import {
   type WriteRefusal,
   type WriteReply,
   type WriteRequest,
-} from './write-request.ts';
+} from '#protocol/write-request.ts';
+import type { Entry } from '#raft/entry.ts';
+import { type LogIndex, logIndex } from '#raft/log-index.ts';
+import type { Raft } from '#raft/raft.ts';
+import { FairQueue, type QueuedWrite } from './fair-queue.ts';
+import { type EntryId, type EntryOutcome, ProposedWrites } from './proposed-writes.ts';
+import { checkWallTime, Watchdog, type WriterUsage } from './watchdog.ts';
 
 /** Requests to execute as the entries from `firstIndex` on. */
 export interface Batch {

@@ -1,5 +1,5 @@
 // Decides from samples of the writer process whether a request has exceeded its limits.
-import { refused, type TimeLimit, type WriteRefusal } from './write-request.ts';
+import { refused, type TimeLimit, type WriteRefusal } from '#protocol/write-request.ts';
 
 const wallFactor = 5;
 /** A short CPU limit says nothing about how long the disk may take. */

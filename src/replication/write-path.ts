@@ -1,9 +1,9 @@
 // Runs the sequencer in a real node: connects it to the writer process and to timers, and works
 // out each request's time limit.
 import { createHash } from 'node:crypto';
-import { decodeCommand } from '#command/command-codec.ts';
+import { decodeCommand } from '#protocol/command-codec.ts';
+import type { Respond, TimeLimit, WriteRequest } from '#protocol/write-request.ts';
 import { Sequencer, type SequencerOptions } from './sequencer.ts';
-import type { Respond, TimeLimit, WriteRequest } from './write-request.ts';
 import { WriterClient, type WriterClientOptions } from './writer-client.ts';
 
 const tickMs = 10;

@@ -1,7 +1,6 @@
 // The sequencer's view of the writer process. It gives each request its time and seed, and
 // translates the writer's results.
-import { decodeCommand } from '#command/command-codec.ts';
-import { encodeOutcome } from '#command/outcome-codec.ts';
+
 import type {
   Executed,
   HeldBegin,
@@ -11,15 +10,22 @@ import type {
   RequestResult,
   StepResult,
   WriteBatch,
-} from '#db/writer.ts';
+} from '#db/writer/writer.ts';
 import { invariant } from '#invariant.ts';
 import type { Clock } from '#io/clock.ts';
 import type { Random } from '#io/random.ts';
+import { decodeCommand } from '#protocol/command-codec.ts';
+import { encodeOutcome } from '#protocol/outcome-codec.ts';
+import {
+  refused,
+  type WriteRefusal,
+  type WriteReply,
+  type WriteRequest,
+} from '#protocol/write-request.ts';
 import type { Entry } from '#raft/entry.ts';
 import type { LogIndex } from '#raft/log-index.ts';
 import type { Batch, Execution, SequencedWriter, StepDone } from './sequencer.ts';
 import type { WriterUsage } from './watchdog.ts';
-import { refused, type WriteRefusal, type WriteReply, type WriteRequest } from './write-request.ts';
 
 /** The leader's calls of `Writer`, made asynchronous. `done` is not called if the process dies. */
 export interface ExecutingWriter {

@@ -2,7 +2,7 @@
 // certificate's serial number. The list is replicated state; here it is only read, the same way for
 // the peer port, its diallers and the API.
 import type { X509Certificate } from 'node:crypto';
-import type { DeniedRecord } from '#command/member.ts';
+import type { DeniedRecord } from '#protocol/member.ts';
 
 /** What of a certificate a denial can name. */
 export interface CertificateMarks {

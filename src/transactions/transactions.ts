@@ -2,20 +2,20 @@
 // wait in the write queue. This module names them, binds them to their user and expires them.
 // See docs/TRANSACTIONS.md.
 import { createHash } from 'node:crypto';
-import type { Command } from '#command/command.ts';
-import { encodeCommand } from '#command/command-codec.ts';
-import { renderBits } from '#command/outcome.ts';
-import { decodeOutcome } from '#command/outcome-codec.ts';
 import { invariant, unreachable } from '#invariant.ts';
 import type { Random } from '#io/random.ts';
 import { keptMs, transactionIdleMs, transactionTotalMs } from '#limits.ts';
-import type { WritePath, WriteTimeouts } from '#replication/write-path.ts';
+import type { Command } from '#protocol/command.ts';
+import { encodeCommand } from '#protocol/command-codec.ts';
+import { renderBits } from '#protocol/outcome.ts';
+import { decodeOutcome } from '#protocol/outcome-codec.ts';
 import {
   refused,
   type WriteRefusal,
   type WriteReply,
   type WriteRequest,
-} from '#replication/write-request.ts';
+} from '#protocol/write-request.ts';
+import type { WritePath, WriteTimeouts } from '#replication/write-path.ts';
 
 /** What a client can do with a transaction. */
 export type TransactionAction =

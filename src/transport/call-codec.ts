@@ -1,7 +1,7 @@
 // Calls and their replies. A call's number is the caller's own, counted per connection; the reply
 // carries it back.
-import { CallSchema, ReplySchema } from '#command/generated/peer_pb.js';
-import { bufferOf, decodeProto, encodeProto } from '#command/protobuf.ts';
+import { CallSchema, ReplySchema } from '#protocol/generated/peer_pb.js';
+import { bufferOf, decodeProto, encodeProto } from '#protocol/protobuf.ts';
 import { broken, type Decoded, decoded } from './wire-fields.ts';
 
 /** A question to the other node; `method` is defined by the layer above. */

@@ -1,5 +1,5 @@
 // What a frame between nodes can be. The numbers are the wire format, documented beside the
-// payloads in src/command/peer.proto; they are never reused.
+// payloads in src/protocol/peer.proto; they are never reused.
 import type { Message } from '#raft/message.ts';
 
 /**

@@ -3,7 +3,7 @@
 // length is checked before anything is kept for it, against a cap that starts tiny.
 //
 // Frame: [length u32 LE, of what follows][kind u8][payload]. Kinds are in frame-kind.ts, payloads
-// in src/command/peer.proto.
+// in src/protocol/peer.proto.
 import { aliveAfterMs } from './bounds.ts';
 
 /** What a link needs of a socket. */

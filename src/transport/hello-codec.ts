@@ -1,10 +1,11 @@
 // The first frame of either side of a connection, and the last one when it is refused. A hello
 // never proves anything: the name in it must be the certificate's.
-import { HelloSchema, RefusalSchema } from '#command/generated/peer_pb.js';
-import { bufferOf, decodeProto, encodeProto } from '#command/protobuf.ts';
+
 import { type ClusterId, clusterIdFrom } from '#identity/cluster-id.ts';
 import type { NodeName } from '#identity/node-name.ts';
 import { type StoreId, storeIdFrom } from '#identity/store-id.ts';
+import { HelloSchema, RefusalSchema } from '#protocol/generated/peer_pb.js';
+import { bufferOf, decodeProto, encodeProto } from '#protocol/protobuf.ts';
 import { addressBytesMax, engineBytesMax, reasonBytesMax } from './bounds.ts';
 import type { ConnectionKind } from './frame-kind.ts';
 import {

@@ -1,9 +1,10 @@
-// Raft messages to bytes and back, as src/command/peer.proto documents them. Decoding takes nothing
+// Raft messages to bytes and back, as src/protocol/peer.proto documents them. Decoding takes nothing
 // on trust: what leaves here satisfies everything the consensus core may assume about a message's
 // form, so that no invariant of it can be broken from outside. An entry's data stays a view of the
 // frame.
-import { WireReader, WireWriter, wireType } from '#command/wire.ts';
+
 import { unreachable } from '#invariant.ts';
+import { WireReader, WireWriter, wireType } from '#protocol/wire.ts';
 import type { Entry, EntryKind } from '#raft/entry.ts';
 import { type LogIndex, logIndex } from '#raft/log-index.ts';
 import type { Membership } from '#raft/membership.ts';

@@ -16,12 +16,12 @@ import {
 } from './bounds.ts';
 import { Dialler } from './dialler.ts';
 import { connectionOf } from './frame-kind.ts';
-import { ImageReceiving } from './image-receiving.ts';
-import { ImageSending } from './image-sending.ts';
 import type { CallDone } from './outstanding-calls.ts';
 import { type ConnectionOwner, PeerConnection } from './peer-connection.ts';
 import { PeerLinks } from './peer-links.ts';
 import { openPeerListener, type PeerListener } from './peer-listener.ts';
+import { ImageReceiving } from './snapshot-receiving.ts';
+import { ImageSending } from './snapshot-sending.ts';
 import type { OutgoingImage, Transport, TransportOptions } from './transport.ts';
 
 /**

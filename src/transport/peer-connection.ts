@@ -37,9 +37,9 @@ import {
   encodeRefusal,
   protocolVersion,
 } from './hello-codec.ts';
-import type { ImageFrames } from './image-frames.ts';
 import { decodeMessage, encodeMessage } from './message-codec.ts';
 import { type CallDone, OutstandingCalls } from './outstanding-calls.ts';
+import type { ImageFrames } from './snapshot-frames.ts';
 import type { CallAnswer, PeerIdentity, TransportOptions } from './transport.ts';
 
 /** What a connection tells its owner. */

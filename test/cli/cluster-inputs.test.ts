@@ -5,8 +5,8 @@ import { durationMsFrom } from '#cli/cluster/duration.ts';
 import { keyWordsOf } from '#cli/cluster/key-words.ts';
 import { placesOf } from '#cli/cluster/places.ts';
 import { configText } from '#cli/cluster/prepare-first-node.ts';
+import { configFrom } from '#config/config.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
-import { configFrom } from '#node/config.ts';
 
 test('a duration is a number and a unit within its bounds, else usage with an example', () => {
   const of = (text: string) => durationMsFrom('ttl', text, 1000, 3_600_000);

@@ -6,8 +6,13 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { hashPassword } from '#auth/hash-password.ts';
+import {
+  type Answer,
+  openTestFront,
+  type TestFront,
+  testPassword,
+} from '#test/http/test-api-server.ts';
 import type { LocalBackend } from '../http/local-backend.ts';
-import { type Answer, openTestFront, type TestFront, testPassword } from '../http/test-front.ts';
 import { type VolatileRules, withoutVolatile } from './volatile-values.ts';
 
 interface Step {

@@ -1,8 +1,8 @@
 // The authorizer follows what earlier statements of a request have done to its connection.
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
-import type { AuthorizationOptions } from '#command/verdict.ts';
-import { Guard } from '#db/guard.ts';
+import { Guard } from '#db/authorizer/authorizer.ts';
+import type { AuthorizationOptions } from '#protocol/authorization.ts';
 
 const schema = [
   'CREATE TABLE parent (id INTEGER PRIMARY KEY)',

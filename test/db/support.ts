@@ -5,21 +5,21 @@ import { createHash } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Command, Idempotency, Interactive, Statement } from '#command/command.ts';
-import { encodeCommand } from '#command/command-codec.ts';
-import type { Outcome } from '#command/outcome.ts';
-import { decodeOutcome } from '#command/outcome-codec.ts';
-import { encodeProposal } from '#command/proposal-codec.ts';
-import type { Value } from '#command/value.ts';
-import type { Verdict } from '#command/verdict.ts';
-import { openReader } from '#db/open-reader.ts';
-import { openWriter, type WriterOptions } from '#db/open-writer.ts';
-import type { Reader, ReadRequest } from '#db/reader.ts';
-import type { CommittedEntry, RequestResult, WriteRequest, Writer } from '#db/writer.ts';
+import { openReader } from '#db/reader/open-reader.ts';
+import type { Reader, ReadRequest } from '#db/reader/reader.ts';
+import { openWriter, type WriterOptions } from '#db/writer/open-writer.ts';
+import type { CommittedEntry, RequestResult, WriteRequest, Writer } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
+import type { Verdict } from '#protocol/authorization.ts';
+import type { Command, Idempotency, Interactive, Statement } from '#protocol/command.ts';
+import { encodeCommand } from '#protocol/command-codec.ts';
+import type { Outcome } from '#protocol/outcome.ts';
+import { decodeOutcome } from '#protocol/outcome-codec.ts';
+import { encodeProposal } from '#protocol/proposal-codec.ts';
+import type { Value } from '#protocol/value.ts';
 
 /** A test, or whatever else tidies up at its end. */
 export interface Ending {

@@ -6,8 +6,8 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { loadAll } from 'js-yaml';
+import { configFrom } from '#config/config.ts';
 import { parseYaml } from '#io/yaml-text.ts';
-import { configFrom } from '#node/config.ts';
 
 const example = (name: string): string =>
   readFileSync(join(import.meta.dirname, '..', '..', 'config', name), 'utf8');

@@ -5,8 +5,8 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { errorMeanings } from '#errors.ts';
-import { families } from '#http/metrics/families.ts';
 import { parseYaml } from '#io/yaml-text.ts';
+import { families } from '#telemetry/families.ts';
 
 const config = join(import.meta.dirname, '..', '..', 'config');
 const textOf = (path: string): string => readFileSync(join(config, path), 'utf8');

@@ -19,9 +19,9 @@ import {
 import { authorityConstraints, subjectAltName } from '#certs-tool/x509/extensions.ts';
 import { publicKeyInfo } from '#certs-tool/x509/key-pair.ts';
 import { oidExtensionRequest } from '#certs-tool/x509/oid.ts';
-import { openJoinListener } from '#cluster/join-listener.ts';
-import { showProbe } from '#cluster/reach-back.ts';
-import { type JoinToken, tokenFrom, tokenText } from '#cluster/token.ts';
+import { openJoinListener } from '#cluster/join/join-listener.ts';
+import { showProbe } from '#cluster/join/reach-back.ts';
+import { type JoinToken, tokenFrom, tokenText } from '#cluster/join/token.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { storeIdFrom } from '#identity/store-id.ts';
 import { logIndex } from '#raft/log-index.ts';
@@ -32,7 +32,7 @@ import { openTransport } from '#transport/open-transport.ts';
 import { allowEverything } from '../transport/nodes.ts';
 import { eventually, stockade } from './cluster.ts';
 import { FormedCluster, type FormedStatus } from './formed-cluster.ts';
-import { claimOf, hostileConnection, hostileKey, signed } from './hostile-newcomer.ts';
+import { claimOf, hostileConnection, hostileKey, signed } from './hostile-joining-node.ts';
 
 let cluster: FormedCluster;
 let token: JoinToken;

@@ -7,10 +7,10 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { credentialEnvironment } from '#store/open-store.ts';
+import { credentialEnvironment } from '#backup/store/open-store.ts';
+import { S3Server } from '#test/backup/store/s3-server.ts';
 import { temporaryFolder } from '../db/support.ts';
 import { stockadeProgram } from '../programs.ts';
-import { S3Server } from '../store/s3-server.ts';
 import { Cluster, eventually } from './cluster.ts';
 import { ended } from './run-node.ts';
 

@@ -5,7 +5,7 @@ import { appendFileSync, existsSync, readdirSync, readFileSync, writeFileSync } 
 import { join } from 'node:path';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
-import { S3Server } from '../store/s3-server.ts';
+import { S3Server } from '#test/backup/store/s3-server.ts';
 import { eventually, stockade } from './cluster.ts';
 import { FormedCluster } from './formed-cluster.ts';
 import { pageWords } from './page.ts';

@@ -7,7 +7,7 @@ import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { type AddressInfo, connect, createServer, type Server } from 'node:net';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { tokenFrom, tokenText } from '#cluster/token.ts';
+import { tokenFrom, tokenText } from '#cluster/join/token.ts';
 import { eventually } from './cluster.ts';
 import { familyOf } from './family.ts';
 import { contentOf, FormedCluster } from './formed-cluster.ts';

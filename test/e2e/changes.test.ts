@@ -5,8 +5,8 @@ import { writeFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { openSink, type Sink, type SinkMessage } from '#test/cdc/sink.ts';
 import { temporaryFolder } from '../db/support.ts';
-import { openSink, type Sink, type SinkMessage } from '../node/cdc/sink.ts';
 import { Cluster, eventually } from './cluster.ts';
 
 const capturingCluster = async (t: TestContext, sink: Sink): Promise<Cluster> => {

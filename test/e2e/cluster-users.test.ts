@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { hashPassword } from '#auth/hash-password.ts';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
-import { adminStatus } from '#node/seams/admin-seam.ts';
+import { adminStatus } from '#server/admin/admin-rpc.ts';
 import { eventually, stockade, whenReady } from './cluster.ts';
 import { FormedCluster } from './formed-cluster.ts';
 import type { Running } from './running.ts';

@@ -10,10 +10,10 @@ import { join } from 'node:path';
 import { after, before, type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { issueUser } from '#certs-tool/pki/authority.ts';
-import { families } from '#http/metrics/families.ts';
 import { clusterIdFrom } from '#identity/cluster-id.ts';
 import { userNameFrom } from '#identity/user-name.ts';
 import { parseYaml, yamlFrom } from '#io/yaml-text.ts';
+import { families } from '#telemetry/families.ts';
 import { Cluster, eventually, freePortBase, stockade } from './cluster.ts';
 
 const prometheus = '/usr/bin/prometheus';

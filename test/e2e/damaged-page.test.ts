@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { closeSync, openSync, writeSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
-import { currentDatabaseFiles } from '#db/database-files.ts';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { Cluster, eventually, whenLed } from './cluster.ts';
 import { endedPid, startNode } from './run-node.ts';

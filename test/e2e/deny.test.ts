@@ -11,7 +11,7 @@ import { CodedError } from '#errors.ts';
 import { clusterIdFrom } from '#identity/cluster-id.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { storeIdFrom } from '#identity/store-id.ts';
-import { adminDeny } from '#node/seams/admin-seam.ts';
+import { adminDeny } from '#server/admin/admin-rpc.ts';
 import { openTransport } from '#transport/open-transport.ts';
 import type { Transport } from '#transport/transport.ts';
 import { allowEverything } from '../transport/nodes.ts';

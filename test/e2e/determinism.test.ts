@@ -8,13 +8,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import type { CommittedEntry } from '#db/writer.ts';
+import type { CommittedEntry } from '#db/writer/writer.ts';
+import { Seam } from '#ipc/channel.ts';
+import { spawnChild } from '#ipc/child.ts';
 import { frameBytesMax } from '#limits.ts';
-import { applyEntries, startWriter, stopWriter } from '#node/seams/writer-seam.ts';
-import { spawnChild } from '#process/child.ts';
-import { Seam } from '#process/seam.ts';
 import { contentIn } from '#test/db/invariance/database-content.ts';
 import { judgeLog } from '#test/db/invariance/judged-log.ts';
+import { applyEntries, startWriter, stopWriter } from '#workers/writer/writer-rpc.ts';
 
 /** How a writer is started, and how often it is started again. */
 interface Course {
@@ -202,7 +202,7 @@ const refused: readonly string[] = [
   'PRAGMA case_sensitive_like = ON',
 ];
 
-const program = fileURLToPath(new URL('../../src/node/writer-main.ts', import.meta.url));
+const program = fileURLToPath(new URL('../../src/workers/writer/writer-main.ts', import.meta.url));
 
 /** Applies the log in writer processes of one environment. */
 const applyIn = async (

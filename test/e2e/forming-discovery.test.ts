@@ -6,9 +6,9 @@ import { spawn } from 'node:child_process';
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { ConsulServer } from '#test/cluster/consul-server.ts';
-import { DnsServer } from '#test/cluster/dns-server.ts';
-import { EtcdServer, hasEtcd } from '#test/cluster/etcd-server.ts';
+import { ConsulServer } from '#test/cluster/discovery/consul-server.ts';
+import { DnsServer } from '#test/cluster/discovery/dns-server.ts';
+import { EtcdServer, hasEtcd } from '#test/cluster/discovery/etcd-server.ts';
 import { eventually, freePortBase } from './cluster.ts';
 import { MeetingNodes } from './meeting-nodes.ts';
 

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { appendFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { test } from 'node:test';
-import { currentDatabaseFiles } from '#db/database-files.ts';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { eventually, stockade, whenLed } from './cluster.ts';
 import { FormedCluster } from './formed-cluster.ts';

@@ -1,12 +1,13 @@
 // Puts an entry into the logs of stopped nodes that no node would have proposed: past the guard, as
 // a fault of the guard would.
-import { encodeCommand } from '#command/command-codec.ts';
-import { encodeProposal } from '#command/proposal-codec.ts';
-import { systemEffects } from '#node/node-effects.ts';
-import { openStoppedNode } from '#node/recovery/stopped-node.ts';
+
+import { systemEffects } from '#io/effects.ts';
+import { encodeCommand } from '#protocol/command-codec.ts';
+import { encodeProposal } from '#protocol/proposal-codec.ts';
 import type { Entry } from '#raft/entry.ts';
 import { indexAfter } from '#raft/log-index.ts';
 import { term } from '#raft/term.ts';
+import { openStoppedNode } from '#server/recovery/stopped-node.ts';
 
 /** Never ends, and writes nothing meanwhile. */
 export const endless =

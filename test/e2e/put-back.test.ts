@@ -5,7 +5,7 @@ import { execFileSync } from 'node:child_process';
 import { renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { termFloorAt } from '#node/recovery/epoch.ts';
+import { termFloorAt } from '#data-directory/epoch.ts';
 import { term } from '#raft/term.ts';
 import { eventually, removeFolder, stockade } from './cluster.ts';
 import { FormedCluster } from './formed-cluster.ts';

@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { after, before, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
-import { hashContent } from '#db/content-hash.ts';
-import { currentDatabaseFiles } from '#db/database-files.ts';
-import { openEngine } from '#db/engine.ts';
+import { hashContent } from '#db/reader/content-hash.ts';
+import { openEngine } from '#db/sqlite/connection.ts';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { loadRequestStatementsMax } from '#limits.ts';
 import {

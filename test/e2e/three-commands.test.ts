@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { tokenFrom } from '#cluster/token.ts';
+import { tokenFrom } from '#cluster/join/token.ts';
 import { eventually, stockade } from './cluster.ts';
 import { contentOf, FormedCluster } from './formed-cluster.ts';
 import type { Running } from './running.ts';

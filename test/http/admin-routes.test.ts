@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import type { ClusterNode } from '#http/backend.ts';
-import { jsonOf, openTestFront } from './test-front.ts';
+import type { ClusterNode } from '#protocol/backend.ts';
+import { jsonOf, openTestFront } from './test-api-server.ts';
 
 const user = 'admin';
 

@@ -5,14 +5,19 @@ import { readFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
 import { CodedError, type ErrorCode } from '#errors.ts';
-import { statusOf } from '#http/coded-answer.ts';
+import { statusOf } from '#http/error-response.ts';
 import { parameterList } from '#http/openapi/parameters.ts';
-import type { RouteInfo } from '#http/openapi/route-schema.ts';
-import { errorsByStatus, pluginErrors } from '#http/openapi/route-schema.ts';
+import { errorsByStatus, pluginErrors, type RouteInfo } from '#http/openapi/route-schema.ts';
 import { isBodyless } from '#http/plugins/bodies.ts';
 import { routes } from '#test/http/route-list.ts';
 import { codeOf, undocumented } from './documented.ts';
-import { type Answer, jsonOf, openTestFront, type Sent, type TestFront } from './test-front.ts';
+import {
+  type Answer,
+  jsonOf,
+  openTestFront,
+  type Sent,
+  type TestFront,
+} from './test-api-server.ts';
 
 interface Operation {
   readonly responses: Readonly<Record<string, unknown>>;

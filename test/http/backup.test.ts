@@ -9,10 +9,10 @@ import { connect } from 'node:tls';
 import { gunzipSync } from 'node:zlib';
 import Database from 'better-sqlite3';
 import { CodedError } from '#errors.ts';
-import type { ByteSource } from '#http/backend.ts';
+import type { ByteSource } from '#protocol/backend.ts';
 import { temporaryFolder } from '../db/support.ts';
 import { eventually } from '../e2e/cluster.ts';
-import { basic, jsonOf, openTestFront, type TestFront, testPassword } from './test-front.ts';
+import { basic, jsonOf, openTestFront, type TestFront, testPassword } from './test-api-server.ts';
 
 interface Fetched {
   readonly status: number;

@@ -7,7 +7,13 @@ import { newToken } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { eventually } from '../e2e/cluster.ts';
-import { basic, openTestFront, type TestFront, testPassword, testUsers } from './test-front.ts';
+import {
+  basic,
+  openTestFront,
+  type TestFront,
+  testPassword,
+  testUsers,
+} from './test-api-server.ts';
 
 /** An open stream: what came of it so far. */
 interface Stream {

@@ -11,7 +11,7 @@ import {
   testAuthority,
   testCertificate,
   testCluster,
-} from './test-front.ts';
+} from './test-api-server.ts';
 
 interface Identity {
   readonly cert: string;

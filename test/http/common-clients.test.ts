@@ -5,7 +5,7 @@ import type { Socket } from 'node:net';
 import { test } from 'node:test';
 import { eventually } from '../e2e/cluster.ts';
 import { credentialsOf, openTls, queryRequest } from './raw-client.ts';
-import { openTestFront } from './test-front.ts';
+import { openTestFront } from './test-api-server.ts';
 
 const user = 'admin';
 

@@ -8,11 +8,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { hashPassword } from '#auth/hash-password.ts';
 import { openAuth } from '#auth/open-auth.ts';
-import { createFront } from '#http/front.ts';
+import { createFront } from '#http/api-server.ts';
 import { queueStandard } from '#http/queue/write-queue.ts';
 import { resultBytesMax, rowsMax } from '#limits.ts';
 import { LocalBackend } from './local-backend.ts';
-import { readConsoleFile, testCertificate } from './test-front.ts';
+import { readConsoleFile, testCertificate } from './test-api-server.ts';
 
 interface RecordedUser {
   readonly username: string;

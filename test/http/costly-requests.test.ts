@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { codedAnswer } from '#http/coded-answer.ts';
+import { codedAnswer } from '#http/error-response.ts';
 import { prettyJson } from '#http/go-json.ts';
 import { firstStandIn, withStandIns } from '#http/json-scan.ts';
 import { queueStandard, WriteQueue } from '#http/queue/write-queue.ts';
-import { openTestFront } from './test-front.ts';
+import { openTestFront } from './test-api-server.ts';
 
 test('pretty is the layout of JSON.stringify, and a large result stays compact', async (t) => {
   fc.assert(

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { frontInFlightBytesMax } from '#limits.ts';
-import { openTestFront } from './test-front.ts';
+import { openTestFront } from './test-api-server.ts';
 
 const json = { 'Content-Type': 'application/json' };
 

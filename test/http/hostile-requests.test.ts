@@ -6,7 +6,7 @@ import { connect } from 'node:tls';
 import { frontInFlightBytesMax, headerBytesMax } from '#limits.ts';
 import { eventually, patienceMs } from '../e2e/cluster.ts';
 import { metricOf } from './raw-client.ts';
-import { basic, jsonOf, openTestFront, type TestFront, testPassword } from './test-front.ts';
+import { basic, jsonOf, openTestFront, type TestFront, testPassword } from './test-api-server.ts';
 
 const credentials = `Authorization: ${basic('admin', testPassword)}\r\n`;
 

@@ -1,7 +1,7 @@
 // Idempotency-Key: a write is applied once, however often it is sent; also through a follower.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { openTestFront, type Sent, type TestFront } from './test-front.ts';
+import { openTestFront, type Sent, type TestFront } from './test-api-server.ts';
 
 const user = 'admin';
 const json = { 'Content-Type': 'application/json' };

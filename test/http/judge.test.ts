@@ -4,9 +4,9 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { Judge, type Judged, type Judgement } from '#http/data/judge.ts';
+import { Judge, type Judged, type Judgement } from '#http/service/authorize.ts';
 import { LocalBackend } from './local-backend.ts';
-import { openTestFront, proposedTo } from './test-front.ts';
+import { openTestFront, proposedTo } from './test-api-server.ts';
 
 const openBackend = (context: TestContext): LocalBackend => {
   const folder = mkdtempSync(join(tmpdir(), 'stockade-judge-'));

@@ -1,11 +1,11 @@
 // The last step of a load that comes in pieces: when it is refused, and when its answer is lost.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { decodeLoadStep, isLoadStep } from '#command/load-step-codec.ts';
-import { codedAnswer } from '#http/coded-answer.ts';
-import { type DataReply, resultsReply } from '#http/data/data-request.ts';
-import { LoadReplication } from '#http/data/load.ts';
-import { openTestFront } from './test-front.ts';
+import { codedAnswer } from '#http/error-response.ts';
+import { type DataReply, resultsReply } from '#http/service/data-request.ts';
+import { LoadReplication } from '#http/service/load.ts';
+import { decodeLoadStep, isLoadStep } from '#protocol/load-step-codec.ts';
+import { openTestFront } from './test-api-server.ts';
 
 test('a text whose last step is refused leaves nothing that keeps the next load out', async (t) => {
   const front = await openTestFront(t);

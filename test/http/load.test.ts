@@ -16,7 +16,7 @@ import {
   type TestFront,
   testPassword,
   testUsers,
-} from './test-front.ts';
+} from './test-api-server.ts';
 
 const load = (front: TestFront, body: string | Buffer, user = 'only-load'): Promise<Answer> =>
   front.send('POST', '/db/load', { user, body });

@@ -2,13 +2,17 @@
 // Writes and transactions go through the real sequencer. What a test
 // wants to be otherwise (no leader, a follower, a refusal) it sets on the object.
 
-import { decodeCommand, encodeCommand } from '#command/command-codec.ts';
-import { decodeForwardReply, encodeForwardRequest } from '#command/forward-codec.ts';
+import { openLoad } from '#backup/load/open-load.ts';
+import { openBackup } from '#backup/open-backup.ts';
 import { ChangeReader } from '#db/changes/read-changes.ts';
-import { openReader } from '#db/open-reader.ts';
-import { openWriter } from '#db/open-writer.ts';
-import type { Reader } from '#db/reader.ts';
-import type { AppliedBatch, Writer } from '#db/writer.ts';
+import { openReader } from '#db/reader/open-reader.ts';
+import type { Reader } from '#db/reader/reader.ts';
+import { openWriter } from '#db/writer/open-writer.ts';
+import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
+import type { KillVerdict } from '#http/service/running-requests.ts';
+import { systemClock } from '#io/clock.ts';
+import { systemFiles } from '#io/file-system.ts';
+import { cryptoRandom } from '#io/random.ts';
 import type {
   Backend,
   BackendRead,
@@ -17,14 +21,10 @@ import type {
   NodeView,
   RunningQuery,
   UsersReply,
-} from '#http/backend.ts';
-import type { Sample } from '#http/metrics/exposition.ts';
-import type { KillVerdict } from '#http/running/running-requests.ts';
-import { systemClock } from '#io/clock.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { cryptoRandom } from '#io/random.ts';
-import { openBackup } from '#node/backups/open-backup.ts';
-import { openLoad } from '#node/loads/open-load.ts';
+} from '#protocol/backend.ts';
+import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
+import { decodeForwardReply, encodeForwardRequest } from '#protocol/forward-codec.ts';
+import type { Sample } from '#telemetry/exposition.ts';
 import { Transactions } from '#transactions/transactions.ts';
 import { capturing } from '../db/support.ts';
 import { openLocalWrites } from './local-writes.ts';

@@ -1,7 +1,7 @@
 // The real write path and transactions over a writer in this process. The log commits whatever is
 // proposed in the next turn of the event loop, and the writer cannot be killed.
 import assert from 'node:assert/strict';
-import type { AppliedBatch, Writer } from '#db/writer.ts';
+import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { logIndex } from '#raft/log-index.ts';
 import { term } from '#raft/term.ts';

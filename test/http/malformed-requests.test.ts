@@ -7,7 +7,7 @@ import type { RouteInfo } from '#http/openapi/route-schema.ts';
 import { isBodyless } from '#http/plugins/bodies.ts';
 import { routes } from '#test/http/route-list.ts';
 import { codeOf } from './documented.ts';
-import { type Answer, openTestFront, type Sent, type TestFront } from './test-front.ts';
+import { type Answer, openTestFront, type Sent, type TestFront } from './test-api-server.ts';
 
 const user = 'admin';
 const json = { 'Content-Type': 'application/json' };

@@ -3,10 +3,10 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { test } from 'node:test';
-import { exposition, summed } from '#http/metrics/exposition.ts';
-import { families } from '#http/metrics/families.ts';
-import { Histogram } from '#http/metrics/histogram.ts';
-import { openTestFront } from './test-front.ts';
+import { exposition, summed } from '#telemetry/exposition.ts';
+import { families } from '#telemetry/families.ts';
+import { Histogram } from '#telemetry/histogram.ts';
+import { openTestFront } from './test-api-server.ts';
 
 test('families are named with help and type, labels and help are escaped', () => {
   const text = exposition(

@@ -4,7 +4,13 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { newToken } from '#auth/credentials.ts';
 import { cryptoRandom } from '#io/random.ts';
-import { type Answer, jsonOf, openTestFront, type TestFront, testUsers } from './test-front.ts';
+import {
+  type Answer,
+  jsonOf,
+  openTestFront,
+  type TestFront,
+  testUsers,
+} from './test-api-server.ts';
 
 const expires = '2099-01-01T00:00:00Z';
 

@@ -1,7 +1,7 @@
 // Pages of allowed origins, and rqlite's status codes by setting.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { openTestFront } from './test-front.ts';
+import { openTestFront } from './test-api-server.ts';
 
 const page = 'https://app.example.com';
 

@@ -1,10 +1,10 @@
 // What a fault of our own in a callback of the backend costs: its request, and nobody else's.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { caught } from '#http/data/guarded.ts';
+import { caught } from '#http/service/guarded.ts';
 import { InvariantError } from '#invariant.ts';
 import type { LocalBackend } from './local-backend.ts';
-import { jsonOf, openTestFront } from './test-front.ts';
+import { jsonOf, openTestFront } from './test-api-server.ts';
 
 const user = 'admin';
 const leader = { name: 'n2', apiUrl: 'https://127.0.0.1:4003', peerAddress: '127.0.0.1:4004' };

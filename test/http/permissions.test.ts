@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { type Permission, permissionNames } from '#auth/principal.ts';
 import type { RouteInfo } from '#http/openapi/route-schema.ts';
 import { methodsByPath, routes } from '#test/http/route-list.ts';
-import { jsonOf, openTestFront, type Sent, testUsers } from './test-front.ts';
+import { jsonOf, openTestFront, type Sent, testUsers } from './test-api-server.ts';
 
 /** What each route needs, written down once more: the table of the routes must agree with it. */
 const needed: Readonly<Record<string, readonly Permission[]>> = {

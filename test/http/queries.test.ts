@@ -2,10 +2,10 @@
 // are shown to anybody.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import type { ReadReply } from '#http/backend.ts';
-import type { SlowRequest } from '#http/running/running-requests.ts';
-import { shownText } from '#http/running/shown-text.ts';
-import { jsonOf, openTestFront, type TestFront } from './test-front.ts';
+import type { SlowRequest } from '#http/service/running-requests.ts';
+import { shownText } from '#http/service/shown-text.ts';
+import type { ReadReply } from '#protocol/backend.ts';
+import { jsonOf, openTestFront, type TestFront } from './test-api-server.ts';
 
 const user = 'admin';
 

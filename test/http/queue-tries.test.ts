@@ -1,10 +1,10 @@
 // When a queued batch is sent again, and what its replies mean.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { resultsReply } from '#http/data/data-request.ts';
 import { type BatchEnd, batchEndFrom } from '#http/queue/batch-end.ts';
 import type { QueueFault } from '#http/queue/queued-write.ts';
 import { Tries } from '#http/queue/tries.ts';
+import { resultsReply } from '#http/service/data-request.ts';
 
 const failed = (code: QueueFault['code'], applied: QueueFault['applied'] = 'no'): BatchEnd => ({
   kind: 'failed',

@@ -1,11 +1,10 @@
 // Queued writes over HTTP: numbers, order, waiting, faults, whose statements they are, the end.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import type { BackendRefusal } from '#http/backend.ts';
-import type { QueueFailure, QueueSettings } from '#http/queue/write-queue.ts';
-import { queueStandard } from '#http/queue/write-queue.ts';
+import { type QueueFailure, type QueueSettings, queueStandard } from '#http/queue/write-queue.ts';
+import type { BackendRefusal } from '#protocol/backend.ts';
 import { eventually } from '../e2e/cluster.ts';
-import { jsonOf, openTestFront, type TestFront, testUsers } from './test-front.ts';
+import { jsonOf, openTestFront, type TestFront, testUsers } from './test-api-server.ts';
 
 const user = 'admin';
 const first = 1_700_000_000_000_000_001n;

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { connect as connectTcp, type Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 import { type ConnectionOptions, connect } from 'node:tls';
-import { basic, type TestFront, testPassword } from './test-front.ts';
+import { basic, type TestFront, testPassword } from './test-api-server.ts';
 
 /** An Authorization header line. */
 export const credentialsOf = (user: string): string =>

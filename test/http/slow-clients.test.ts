@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { connect, type TLSSocket } from 'node:tls';
 import { UnsentResponses } from '#http/plugins/responses.ts';
 import { headersTimeoutMs } from '#limits.ts';
-import { basic, jsonOf, openTestFront, type TestFront, testPassword } from './test-front.ts';
+import { basic, jsonOf, openTestFront, type TestFront, testPassword } from './test-api-server.ts';
 
 const mib = 1024 * 1024;
 const big = (bytes: number): string => `/db/query?q=SELECT+hex(zeroblob(${bytes / 2}))`;

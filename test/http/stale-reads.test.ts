@@ -1,7 +1,7 @@
 // How old what is read may be: `freshness`, and weak reads around a change of the leader.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { openTestFront } from './test-front.ts';
+import { openTestFront } from './test-api-server.ts';
 
 const leader = { name: 'n2', apiUrl: 'https://127.0.0.1:4003', peerAddress: '127.0.0.1:4004' };
 const user = 'admin';

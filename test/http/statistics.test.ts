@@ -1,7 +1,7 @@
 // ANALYZE through the API, and the lifetime of cached authorizations.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { openTestFront } from './test-front.ts';
+import { openTestFront } from './test-api-server.ts';
 
 const opened = async (context: TestContext) => {
   const { send, backend } = await openTestFront(context);

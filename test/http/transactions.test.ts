@@ -9,7 +9,7 @@ import {
   type Sent,
   type TestFront,
   testPassword,
-} from './test-front.ts';
+} from './test-api-server.ts';
 
 const user = 'admin';
 const json = { 'Content-Type': 'application/json' };

@@ -1,11 +1,11 @@
 // Request bodies and responses that are large or slow.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { bodyBytesPerSecondMin, connectionCheckMs } from '#http/front-limits.ts';
+import { bodyBytesPerSecondMin, connectionCheckMs } from '#http/limits.ts';
 import { requestTimeoutMs } from '#limits.ts';
 import { eventually } from '../e2e/cluster.ts';
 import { metricOf, openTls, queryRequest } from './raw-client.ts';
-import { openTestFront, type TestFront } from './test-front.ts';
+import { openTestFront, type TestFront } from './test-api-server.ts';
 
 const inFlight = (front: TestFront, count: number): Promise<unknown> =>
   eventually(`${count} requests`, async () => metricOf(front, 'http_requests_in_flight') === count);

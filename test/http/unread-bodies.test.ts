@@ -9,10 +9,10 @@ import {
   unreadBurstBytes,
   unreadBytesPerMs,
   unreadRefillBytesPerMs,
-} from '#http/front-limits.ts';
+} from '#http/limits.ts';
 import { BodyDiscarder } from '#http/plugins/bodies.ts';
 import { eventually } from '../e2e/cluster.ts';
-import { basic, openTestFront, testPassword } from './test-front.ts';
+import { basic, openTestFront, testPassword } from './test-api-server.ts';
 
 /** A client that announced a body beyond the bound, and has its answer before it sent any of it. */
 const refused = async (

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { connect } from 'node:tls';
-import { basic, openTestFront, testPassword } from './test-front.ts';
+import { basic, openTestFront, testPassword } from './test-api-server.ts';
 
 test('DOS-09 the API document is refused to who holds all the room that one may, and not to others', async (t) => {
   // The clock stands still: nobody is cut off for being slow.

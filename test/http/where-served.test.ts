@@ -1,9 +1,9 @@
 // Where a request is served: here, at the leader, or nowhere; at each level of consistency.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import type { BackendRefusal } from '#http/backend.ts';
-import type { FrontOptions } from '#http/front.ts';
-import { jsonOf, openTestFront, type TestFront, testUsers } from './test-front.ts';
+import type { FrontOptions } from '#http/api-server.ts';
+import type { BackendRefusal } from '#protocol/backend.ts';
+import { jsonOf, openTestFront, type TestFront, testUsers } from './test-api-server.ts';
 
 const leader = { name: 'n2', apiUrl: 'https://127.0.0.1:4003', peerAddress: '127.0.0.1:4004' };
 const user = 'admin';

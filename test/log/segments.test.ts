@@ -3,11 +3,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { crc32 } from 'node:zlib';
-import { WireWriter } from '#command/wire.ts';
 import { CodedError } from '#errors.ts';
 import { crcSeedOf, encodeFrameHeader } from '#log/frame.ts';
 import { segmentNameOf, spareNameOf } from '#log/segment-file.ts';
 import { encodeSegmentHeader, segmentHeaderFrom } from '#log/segment-header.ts';
+import { WireWriter } from '#protocol/wire.ts';
 import { logIndex } from '#raft/log-index.ts';
 import { term } from '#raft/term.ts';
 import { entriesAt, entryAt, hardStateOf, plain } from './log-fixtures.ts';

@@ -10,7 +10,6 @@ import { nodeNameFrom } from '#identity/node-name.ts';
 import { userNameFrom } from '#identity/user-name.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { routes } from '#test/http/route-list.ts';
-import { identifyUser } from '#tls/user-identity.ts';
 import {
   openTestFront,
   type Sent,
@@ -19,7 +18,8 @@ import {
   testCertificate,
   testCluster,
   testUsers,
-} from '../http/test-front.ts';
+} from '#test/http/test-api-server.ts';
+import { identifyUser } from '#tls/user-identity.ts';
 
 interface Identity {
   readonly kind: string;

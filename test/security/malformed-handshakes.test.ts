@@ -7,8 +7,8 @@ import { type AddressInfo, connect, createServer } from 'node:net';
 import { test } from 'node:test';
 import { connect as connectSecure } from 'node:tls';
 import { type Random, seededRandom } from '#io/random.ts';
+import { openTestFront } from '#test/http/test-api-server.ts';
 import { peerDialOptions } from '#tls/tls-options.ts';
-import { openTestFront } from '../http/test-front.ts';
 import { closeAll, connectAll, materialOf, openNode, still, until } from '../transport/nodes.ts';
 
 const seed = 20_261_125;

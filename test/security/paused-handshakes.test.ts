@@ -7,9 +7,9 @@ import { test } from 'node:test';
 import { connect, createServer } from 'node:tls';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { handshakeTimeoutMs } from '#limits.ts';
+import { openTestFront } from '#test/http/test-api-server.ts';
 import { peerServerOptions } from '#tls/tls-options.ts';
 import { frameKind } from '#transport/frame-kind.ts';
-import { openTestFront } from '../http/test-front.ts';
 import { fakePeerOn } from '../transport/fake-peer.ts';
 import { materialOf, openNode, still, until } from '../transport/nodes.ts';
 

@@ -2,7 +2,7 @@
 // with the real guard and the real SQLite behind it.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { openTestFront, type TestFront, testUsers } from '../http/test-front.ts';
+import { openTestFront, type TestFront, testUsers } from '#test/http/test-api-server.ts';
 
 const { password } = testUsers[0] ?? assert.fail();
 const perms = ['query', 'execute'];

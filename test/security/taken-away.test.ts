@@ -15,7 +15,7 @@ import {
   type TestFrontOptions,
   testPassword,
   testUsers,
-} from '../http/test-front.ts';
+} from '#test/http/test-api-server.ts';
 
 const [admin = assert.fail()] = testUsers;
 const { password } = admin;

@@ -3,8 +3,7 @@
 // applies.
 import { CodedError } from '#errors.ts';
 import { systemErrorCode } from '#io/file-system.ts';
-import { configurationCodec } from '#node/membership-codec.ts';
-import { startPlanOf } from '#node/raft-start.ts';
+import { configurationCodec } from '#protocol/membership-codec.ts';
 import type { Alarm } from '#raft/alarm.ts';
 import { describeMessage } from '#raft/describe.ts';
 import type { Entry } from '#raft/entry.ts';
@@ -14,6 +13,7 @@ import type { Message } from '#raft/message.ts';
 import { type NodeId, nodeId } from '#raft/node-id.ts';
 import type { LoadRequest, ReadState, Ready, SnapshotRequest } from '#raft/ready.ts';
 import { term, termZero } from '#raft/term.ts';
+import { startPlanOf } from '#replication/raft-start.ts';
 import { SimulatedDisk } from '../log/simulated-disk.ts';
 import type { DiskContents } from '../raft/memory-disk.ts';
 import {

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { noBindings, openEngine } from '#db/engine.ts';
+import { noBindings, openEngine } from '#db/sqlite/connection.ts';
 import { functionRuleOf, functionRules } from '#sql/functions.ts';
 import { pragmaRuleOf, pragmaRules, type Treatment } from '#sql/pragmas.ts';
 import { moduleRuleOf, moduleRules, type Rule, statementRules } from '#sql/statements.ts';

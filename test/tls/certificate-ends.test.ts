@@ -1,8 +1,8 @@
 // When the certificates of the API end.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { testCertificate } from '#test/http/test-api-server.ts';
 import { endsOfHttps } from '#tls/certificate-ends.ts';
-import { testCertificate } from '../http/test-front.ts';
 
 test('the files are parsed once, however often a stranger asks whether the node is ready', () => {
   const { cert: certificate, key, ca } = testCertificate();

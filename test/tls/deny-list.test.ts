@@ -4,8 +4,8 @@ import { X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
 import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
 import { parseCertificate } from '#certs-tool/x509/certificate.ts';
-import type { DeniedRecord } from '#command/member.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
+import type { DeniedRecord } from '#protocol/member.ts';
 import { canonicalSerial, denialOf, marksOf } from '#tls/deny-list.ts';
 import { cluster } from './hostile-certificates.ts';
 

@@ -12,8 +12,8 @@ import {
   TimeoutNowSchema,
   VoteReplySchema,
   VoteRequestSchema,
-} from '#command/generated/peer_pb.js';
-import { WireWriter } from '#command/wire.ts';
+} from '#protocol/generated/peer_pb.js';
+import { WireWriter } from '#protocol/wire.ts';
 import type { Entry } from '#raft/entry.ts';
 import { logIndex } from '#raft/log-index.ts';
 import type { Message } from '#raft/message.ts';

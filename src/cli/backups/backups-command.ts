@@ -1,9 +1,9 @@
 // `stockade backups`: which backups a store holds, the newest first.
 
+import { completeBackups, type ListedBackup } from '#backup/store/catalog.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError } from '#errors.ts';
-import { completeBackups, type ListedBackup } from '#store/catalog.ts';
 import { tableText } from '#table.ts';
 import { storeOption, withStore } from './open-store-file.ts';
 

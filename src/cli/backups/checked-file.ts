@@ -1,16 +1,16 @@
 // A backup on this machine, uncompressed and checked, in a folder of its own that is gone
 // afterwards.
 import { resolve } from 'node:path';
-import { withTemporaryFile } from '#cli/temporary-file.ts';
-import { openStream } from '#io/file-streams.ts';
-import { systemFiles } from '#io/file-system.ts';
 import {
   contentInPlace,
   type FetchedContent,
   fetchBackup,
   fetchChunks,
-} from '#node/backups/fetch-backup.ts';
-import type { BackupStore } from '#store/backup-store.ts';
+} from '#backup/fetch-backup.ts';
+import type { BackupStore } from '#backup/store/backup-store.ts';
+import { withTemporaryFile } from '#cli/temporary-file.ts';
+import { openStream } from '#io/file-streams.ts';
+import { systemFiles } from '#io/file-system.ts';
 
 const gzipStart = Buffer.from([0x1f, 0x8b]);
 

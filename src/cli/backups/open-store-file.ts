@@ -1,10 +1,10 @@
 // The store that a command is told of with `--store FILE`: the file that nodes have.
 
 import { resolve } from 'node:path';
+import type { BackupStore } from '#backup/store/backup-store.ts';
+import { openStore, readStoreSettings } from '#backup/store/open-store.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { systemFiles } from '#io/file-system.ts';
-import type { BackupStore } from '#store/backup-store.ts';
-import { openStore, readStoreSettings } from '#store/open-store.ts';
 
 /** Names the file. */
 export const storeOption: CommandOption = {

@@ -2,7 +2,7 @@
 // `up`, `init` or `join` made. Reads what is named there and nothing else.
 import { join, resolve } from 'node:path';
 import { diskFiles } from '#certs-tool/system.ts';
-import { nodeFolder } from '#cli/cluster/node-folder.ts';
+import { nodeFolder } from '#cli/cluster/node-directory.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { canAsk, secretFromFile, secretsFromTerminal } from '#cli/users/secret-input.ts';
 import { CodedError } from '#errors.ts';

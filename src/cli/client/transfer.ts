@@ -4,10 +4,10 @@
 import { resolve } from 'node:path';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
+import { requireWholeFile } from '#backup/whole-file.ts';
 import { CodedError } from '#errors.ts';
 import { openStream, saveStream } from '#io/file-streams.ts';
 import { systemErrorCode, systemFiles } from '#io/file-system.ts';
-import { requireWholeFile } from '#node/backups/whole-file.ts';
 import type { ApiClient } from './api-client.ts';
 
 /** Progress is told this often. */

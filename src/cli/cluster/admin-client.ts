@@ -3,8 +3,8 @@ import { connect } from 'node:net';
 import { join, relative } from 'node:path';
 import { CodedError, type ErrorCode, errorMeanings } from '#errors.ts';
 import { systemErrorCode } from '#io/file-system.ts';
-import { type AdminReply, adminFrameBytesMax, adminSocketName } from '#node/seams/admin-seam.ts';
-import { type Method, Seam } from '#process/seam.ts';
+import { type Method, Seam } from '#ipc/channel.ts';
+import { type AdminReply, adminFrameBytesMax, adminSocketName } from '#server/admin/admin-rpc.ts';
 
 /** An open line. */
 export interface AdminClient {

@@ -8,7 +8,7 @@ import { stopRequest } from '#cli/stop-request.ts';
 import { tokenTtlMsMax, tokenTtlMsMin } from '#cluster/bounds.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { admitNewcomers } from './admit-newcomers.ts';
+import { admitNewcomers } from './admit-joining-nodes.ts';
 import { admittingPlace } from './admitting-place.ts';
 import { openAuthority } from './authority.ts';
 import { admitCarried } from './carried-admit.ts';

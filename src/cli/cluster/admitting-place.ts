@@ -3,9 +3,9 @@
 import { dirname, join } from 'node:path';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import { adminSocketName } from '#node/seams/admin-seam.ts';
-import { namesIn } from './free-folder.ts';
-import { nodeFolder } from './node-folder.ts';
+import { adminSocketName } from '#server/admin/admin-rpc.ts';
+import { namesIn } from './free-directory.ts';
+import { nodeFolder } from './node-directory.ts';
 
 /** See the head of this file. */
 export interface AdmittingPlace {

@@ -3,10 +3,10 @@ import { resolve } from 'node:path';
 import type { CommandInput } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeName } from '#identity/node-name.ts';
-import type { AdminReply } from '#node/seams/admin-seam.ts';
-import type { Method } from '#process/seam.ts';
+import type { Method } from '#ipc/channel.ts';
+import type { AdminReply } from '#server/admin/admin-rpc.ts';
 import { openAdminClient } from './admin-client.ts';
-import { nodeFolder } from './node-folder.ts';
+import { nodeFolder } from './node-directory.ts';
 import { typedName } from './typed-name.ts';
 
 /** Asks the node of `--data`. @throws CodedError what it refused, `unreachable` */

@@ -19,7 +19,7 @@ import { parseCertificates } from '#certs-tool/x509/certificate.ts';
 import { keyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { CodedError } from '#errors.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
-import type { SignedCertificates, SignRequest } from '#node/seams/admin-seam.ts';
+import type { SignedCertificates, SignRequest } from '#server/admin/admin-rpc.ts';
 import { loopbackHosts } from './certified-hosts.ts';
 
 /** This machine, as the certificate tool wants it. */

@@ -5,9 +5,9 @@ import type { StopRequest } from '#cli/stop-request.ts';
 import { type SupervisedNode, superviseNode, type WatchedNode } from '#cli/up/supervise.ts';
 import { CodedError } from '#errors.ts';
 import { openAppend } from '#io/open-append.ts';
-import { type AdminStatus, adminStatus } from '#node/seams/admin-seam.ts';
+import { type AdminStatus, adminStatus } from '#server/admin/admin-rpc.ts';
 import { openAdminClient } from './admin-client.ts';
-import type { NodeFolder } from './node-folder.ts';
+import type { NodeFolder } from './node-directory.ts';
 
 const stopGraceMs = 15_000;
 const lookEveryMs = 100;

@@ -14,20 +14,20 @@ import {
   carriedAdmissionFrom,
   carriedAdmissionText,
   carriedRequestFrom,
-} from '#cluster/carried-files.ts';
+} from '#cluster/join/offline-files.ts';
+import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom } from '#identity/cluster-id.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
-import { readPublicText } from '#node/node-files.ts';
 import {
   type AdminCarriedIn,
   adminAdmitCarried,
   adminStatus,
   type SignedCertificates,
-} from '#node/seams/admin-seam.ts';
+} from '#server/admin/admin-rpc.ts';
 import { openAdminClient } from './admin-client.ts';
 import { openAuthority, requireSettled, requireSettledTrust, signNewcomer } from './authority.ts';
 import { certifiedHosts, namedHosts } from './certified-hosts.ts';

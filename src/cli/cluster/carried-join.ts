@@ -6,25 +6,29 @@ import { publicKeyFrom, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
 import type { CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { say } from '#cli/progress.ts';
-import { type FolderEffects, publicMode } from '#cli/whole-folder.ts';
+import { type FolderEffects, publicMode } from '#cli/whole-directory.ts';
 import {
   type CarriedRequest,
   carriedAdmissionFrom,
   carriedRequestFrom,
   carriedRequestText,
-} from '#cluster/carried-files.ts';
-import { decodeClusterRecord } from '#command/cluster-record-codec.ts';
+} from '#cluster/join/offline-files.ts';
+import { identityFileName, identityFrom } from '#data-directory/identity-file.ts';
+import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom } from '#identity/cluster-id.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
-import { identityFileName, identityFrom } from '#node/identity-file.ts';
-import { readPrivateText, readPublicText } from '#node/node-files.ts';
+import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { hostPortFrom } from '#transport/peer-address.ts';
-import { completeJoiningFolder, type JoiningFolder, openJoiningFolder } from './joining-folder.ts';
+import {
+  completeJoiningFolder,
+  type JoiningFolder,
+  openJoiningFolder,
+} from './joining-directory.ts';
+import { newcomerRequests } from './joining-node-requests.ts';
 import { keyWordsOf } from './key-words.ts';
-import { newcomerRequests } from './newcomer-requests.ts';
-import { nodeFolder } from './node-folder.ts';
+import { nodeFolder } from './node-directory.ts';
 import { type Places, placesOf } from './places.ts';
 import { startMember } from './start-member.ts';
 import { typedName } from './typed-name.ts';

@@ -4,8 +4,8 @@
 import { isIPv6 } from 'node:net';
 import { hostsFrom } from '#certs-tool/x509/host.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
-import type { MemberRecord } from '#command/member.ts';
 import { CodedError } from '#errors.ts';
+import type { MemberRecord } from '#protocol/member.ts';
 import { hostPortFrom } from '#transport/peer-address.ts';
 
 export const hostsOption: CommandOption = {

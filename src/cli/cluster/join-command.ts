@@ -6,21 +6,25 @@ import { publicKeyFrom, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { say } from '#cli/progress.ts';
 import { probeBytes } from '#cluster/bounds.ts';
-import { type Joined, joinCluster } from '#cluster/join-client.ts';
-import { showProbe } from '#cluster/reach-back.ts';
-import { type JoinToken, requireUnexpired, tokenFrom } from '#cluster/token.ts';
+import { type Joined, joinCluster } from '#cluster/join/join-client.ts';
+import { showProbe } from '#cluster/join/reach-back.ts';
+import { type JoinToken, requireUnexpired, tokenFrom } from '#cluster/join/token.ts';
+import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
-import { readPublicText } from '#node/node-files.ts';
 import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';
 import { addressesOf, hostPortFrom } from '#transport/peer-address.ts';
 import { joinCarried, prepareCarried } from './carried-join.ts';
-import { requireNoNode } from './free-folder.ts';
-import { completeJoiningFolder, type JoiningFolder, openJoiningFolder } from './joining-folder.ts';
+import { requireNoNode } from './free-directory.ts';
+import {
+  completeJoiningFolder,
+  type JoiningFolder,
+  openJoiningFolder,
+} from './joining-directory.ts';
+import { newcomerRequests } from './joining-node-requests.ts';
 import { keyWordsOf } from './key-words.ts';
-import { newcomerRequests } from './newcomer-requests.ts';
 import { dataOption, httpPortOption, peerPortOption } from './options.ts';
 import { type Places, placesOf } from './places.ts';
 import { standardInput } from './standard-input.ts';

@@ -1,6 +1,6 @@
 // Options that several of the cluster's commands share.
 import type { CommandOption } from '#cli/command.ts';
-import { standardFolder } from './node-folder.ts';
+import { standardFolder } from './node-directory.ts';
 
 const port = (name: string, standard: string, meaning: string): CommandOption => ({
   name,

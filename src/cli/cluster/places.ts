@@ -1,8 +1,8 @@
 // Where a node listens and what others are told, from the one host that the operator names.
 import { isIP } from 'node:net';
+import { type Address, addressText } from '#config/config.ts';
+import { isEverywhere, portBehind, requireApart } from '#config/own-addresses.ts';
 import { CodedError } from '#errors.ts';
-import { type Address, addressText } from '#node/config.ts';
-import { isEverywhere, portBehind, requireApart } from '#node/own-addresses.ts';
 import { hostPortFrom } from '#transport/peer-address.ts';
 
 /** Addresses of one node, and the hosts its certificates name. */

@@ -7,20 +7,25 @@ import { type IssuedFor, issueFor } from '#certs-tool/ca/issuance.ts';
 import type { Holder } from '#certs-tool/pki/holder.ts';
 import { adminName, newAdministrator } from '#cli/administrator.ts';
 import { nodeConfigText } from '#cli/node-config-text.ts';
-import { type FolderEffects, makeWholeFolder, publicMode, textWriter } from '#cli/whole-folder.ts';
-import type { ClusterId } from '#identity/cluster-id.ts';
-import type { NodeName } from '#identity/node-name.ts';
-import { storeIdFrom } from '#identity/store-id.ts';
-import { invariant } from '#invariant.ts';
-import { addressText } from '#node/config.ts';
+import {
+  type FolderEffects,
+  makeWholeFolder,
+  publicMode,
+  textWriter,
+} from '#cli/whole-directory.ts';
+import { addressText } from '#config/config.ts';
 import {
   bootstrapFileName,
   bootstrapText,
   identityFileName,
   identityText,
-} from '#node/identity-file.ts';
+} from '#data-directory/identity-file.ts';
+import type { ClusterId } from '#identity/cluster-id.ts';
+import type { NodeName } from '#identity/node-name.ts';
+import { storeIdFrom } from '#identity/store-id.ts';
+import { invariant } from '#invariant.ts';
 import { authorityMachine, noPassphrase } from './authority.ts';
-import { type NodeFolder, nodeFolder } from './node-folder.ts';
+import { type NodeFolder, nodeFolder } from './node-directory.ts';
 import type { Passphrase } from './passphrase.ts';
 import type { Places } from './places.ts';
 

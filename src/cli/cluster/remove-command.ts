@@ -2,7 +2,7 @@
 // leadership if it has to.
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
-import { adminRemove } from '#node/seams/admin-seam.ts';
+import { adminRemove } from '#server/admin/admin-rpc.ts';
 import { askNode, oneNameOf } from './ask-node.ts';
 import { dataOption } from './options.ts';
 

@@ -3,7 +3,7 @@ import { exitCodes } from '#cli/exit-code.ts';
 import { say } from '#cli/progress.ts';
 import { stopRequest } from '#cli/stop-request.ts';
 import { startBeside, stayBeside, stopBeside, untilNode } from './beside-node.ts';
-import type { NodeFolder } from './node-folder.ts';
+import type { NodeFolder } from './node-directory.ts';
 import type { Places } from './places.ts';
 
 /**

@@ -5,7 +5,7 @@ import { exitCodes } from '#cli/exit-code.ts';
 import { hasNoReader } from '#cli/output-ends.ts';
 import { type StopRequest, stopRequest } from '#cli/stop-request.ts';
 import { CodedError } from '#errors.ts';
-import { type AdminStatus, adminStatus } from '#node/seams/admin-seam.ts';
+import { type AdminStatus, adminStatus } from '#server/admin/admin-rpc.ts';
 import { askNode } from './ask-node.ts';
 import { dataOption, jsonOption, watchOption } from './options.ts';
 import { nodesText, statusText } from './status-text.ts';

@@ -1,6 +1,6 @@
 // How a node and its cluster stand, as people read it.
 
-import type { AdminMember, AdminStatus } from '#node/seams/admin-seam.ts';
+import type { AdminMember, AdminStatus } from '#server/admin/admin-rpc.ts';
 import { tableText } from '#table.ts';
 
 const heads = ['NAME', 'ROLE', 'STATE', 'BEHIND', 'PEER', 'API'] as const;

@@ -2,7 +2,7 @@
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError } from '#errors.ts';
-import { adminTransfer } from '#node/seams/admin-seam.ts';
+import { adminTransfer } from '#server/admin/admin-rpc.ts';
 import { askNode } from './ask-node.ts';
 import { dataOption } from './options.ts';
 import { typedName } from './typed-name.ts';

@@ -1,9 +1,9 @@
 // What a newcomer was given must be what its node can serve with: better now than at its start.
-import type { JoinAnswer } from '#cluster/join-messages.ts';
+import type { JoinAnswer } from '#cluster/join/join-messages.ts';
 import { systemClock } from '#io/clock.ts';
 import { checkHttpsMaterial, checkPeerMaterial } from '#tls/check-material.ts';
-import type { JoiningFolder } from './joining-folder.ts';
-import type { NewcomerName } from './newcomer-requests.ts';
+import type { JoiningFolder } from './joining-directory.ts';
+import type { NewcomerName } from './joining-node-requests.ts';
 
 /** @throws CodedError `certificate_invalid`, `certificate_expired` with what is wrong */
 export const requireUsable = (

@@ -1,18 +1,23 @@
 // `stockade recover`: what to do when a cluster cannot help itself any more. Works on the data
 // folders of stopped nodes. Without --apply it only looks and says what it would do.
 import { resolve } from 'node:path';
-import { nodeFolder } from '#cli/cluster/node-folder.ts';
+import { nodeFolder } from '#cli/cluster/node-directory.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
+import { readFolderIdentity } from '#data-directory/node-files.ts';
+import { hasSegments } from '#data-directory/store-memory.ts';
 import { CodedError } from '#errors.ts';
-import { systemEffects } from '#node/node-effects.ts';
-import { readFolderIdentity } from '#node/node-files.ts';
-import { neutralize, planNeutralize } from '#node/recovery/neutralize.ts';
-import { beginEpoch, type EpochPlan, planEpoch, type Survivor } from '#node/recovery/new-epoch.ts';
-import { finishRewrite } from '#node/recovery/rewrite-log.ts';
-import { openStoppedNode, type StoppedNode } from '#node/recovery/stopped-node.ts';
-import { hasSegments } from '#node/store-memory.ts';
-import { foldersText } from './folders-text.ts';
+import { systemEffects } from '#io/effects.ts';
+import { neutralize, planNeutralize } from '#server/recovery/neutralize.ts';
+import {
+  beginEpoch,
+  type EpochPlan,
+  planEpoch,
+  type Survivor,
+} from '#server/recovery/new-epoch.ts';
+import { finishRewrite } from '#server/recovery/rewrite-log.ts';
+import { openStoppedNode, type StoppedNode } from '#server/recovery/stopped-node.ts';
+import { foldersText } from './directories-text.ts';
 
 const say = (text: string): void => {
   process.stdout.write(`${text}\n`);

@@ -3,10 +3,10 @@
 import { resolve } from 'node:path';
 import { reap, takeSnapshot } from '#cli/client/disk-commands.ts';
 import { loadFile, saveBackup } from '#cli/client/transfer.ts';
+import { nearestOf } from '#config/nearest.ts';
 import { CodedError } from '#errors.ts';
 import { openStream } from '#io/file-streams.ts';
 import { appendText } from '#io/text-files.ts';
-import { nearestOf } from '#node/nearest.ts';
 import { tableText } from '#table.ts';
 import { levels } from './levels.ts';
 import { modes, safeText } from './render.ts';

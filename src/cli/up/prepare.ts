@@ -14,20 +14,20 @@ import {
   publicMode,
   textWriter,
   type WriteText,
-} from '#cli/whole-folder.ts';
-import type { MemberRecord } from '#command/member.ts';
+} from '#cli/whole-directory.ts';
+import {
+  bootstrapFileName,
+  bootstrapText,
+  identityFileName,
+  identityText,
+} from '#data-directory/identity-file.ts';
 import { type ClusterId, clusterIdFromBytes } from '#identity/cluster-id.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { storeIdFrom } from '#identity/store-id.ts';
 import { invariant } from '#invariant.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
-import {
-  bootstrapFileName,
-  bootstrapText,
-  identityFileName,
-  identityText,
-} from '#node/identity-file.ts';
+import type { MemberRecord } from '#protocol/member.ts';
 import { type NodeLayout, type UpLayout, upLayout } from './layout.ts';
 import { markText } from './mark.ts';
 

@@ -3,7 +3,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { codeCacheEnvironment } from '#io/code-cache.ts';
-import { runtimeOptions } from '#process/child.ts';
+import { runtimeOptions } from '#ipc/child.ts';
 
 const program = fileURLToPath(new URL('../main.ts', import.meta.url));
 

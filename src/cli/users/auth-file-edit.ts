@@ -1,16 +1,16 @@
 // Reads and edits an auth file on disk. A change is validated first and written atomically.
+
 import { dirname, resolve } from 'node:path';
-import type { AuthFileRules } from '#auth/auth-file.ts';
-import { authFileFrom, lenientRules } from '#auth/auth-file.ts';
-import { nodeFolder, standardFolder } from '#cli/cluster/node-folder.ts';
+import { type AuthFileRules, authFileFrom, lenientRules } from '#auth/auth-file.ts';
+import { nodeFolder, standardFolder } from '#cli/cluster/node-directory.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
+import { configFrom } from '#config/config.ts';
+import { nearestOf } from '#config/nearest.ts';
+import { processEnvironment } from '#config/process-environment.ts';
+import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
+import { systemEffects } from '#io/effects.ts';
 import { writeFileAtomically, writeNewFile } from '#io/write-file-atomically.ts';
-import { configFrom } from '#node/config.ts';
-import { nearestOf } from '#node/nearest.ts';
-import { systemEffects } from '#node/node-effects.ts';
-import { readPrivateText, readPublicText } from '#node/node-files.ts';
-import { processEnvironment } from '#node/process-environment.ts';
 
 /** A token as the file has it. */
 export interface RawToken {

@@ -1,7 +1,7 @@
 // `stockade user add`, `passwd`, `remove`, `grant`, `revoke`, `rules`.
 import { dirname } from 'node:path';
 import { hashPassword } from '#auth/hash-password.ts';
-import { nodeFolder } from '#cli/cluster/node-folder.ts';
+import { nodeFolder } from '#cli/cluster/node-directory.ts';
 import type { Command, CommandInput, CommandOption } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError } from '#errors.ts';

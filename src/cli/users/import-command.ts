@@ -2,9 +2,9 @@
 import { authFileFrom, lenientRules } from '#auth/auth-file.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
+import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
-import { systemEffects } from '#node/node-effects.ts';
-import { readPrivateText, readPublicText } from '#node/node-files.ts';
+import { systemEffects } from '#io/effects.ts';
 import { authFileOf, fileOptions, formatUsers, usersIn } from './auth-file-edit.ts';
 import { rqliteUsersFrom } from './rqlite-users.ts';
 import { oneName } from './user-options.ts';

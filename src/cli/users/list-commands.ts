@@ -4,8 +4,8 @@ import { type AuthFileRules, authFileFrom, type FileUser } from '#auth/auth-file
 import { bcryptCostDefault } from '#auth/credentials.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
-import { systemEffects } from '#node/node-effects.ts';
-import { readPrivateText } from '#node/node-files.ts';
+import { readPrivateText } from '#data-directory/node-files.ts';
+import { systemEffects } from '#io/effects.ts';
 import { tableText } from '#table.ts';
 import { authFileOf, fileOptions, type RawUser } from './auth-file-edit.ts';
 import { jsonOption } from './user-options.ts';

@@ -3,7 +3,7 @@
 import { passwordFault } from '#auth/credentials.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
-import { systemEffects } from '#node/node-effects.ts';
+import { systemEffects } from '#io/effects.ts';
 import { canAsk, secretFromFile, secretsFromTerminal } from './secret-input.ts';
 
 const charactersMin = 15;

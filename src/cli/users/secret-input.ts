@@ -1,8 +1,8 @@
 // Secrets that a person or a script hands to a command: typed without echo, or read from a file or
 // from standard input. Never from the command line, which everybody on the machine can see.
 import { CodedError } from '#errors.ts';
+import { systemEffects } from '#io/effects.ts';
 import { readPrivateFile } from '#io/private-path.ts';
-import { systemEffects } from '#node/node-effects.ts';
 
 /** A password has 72 bytes at most; the rest is what an editor may have added. */
 const secretBytesMax = 4096;

@@ -6,7 +6,7 @@ import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { durationMsOf } from '#duration.ts';
 import { CodedError } from '#errors.ts';
-import { systemEffects } from '#node/node-effects.ts';
+import { systemEffects } from '#io/effects.ts';
 import { tableText } from '#table.ts';
 import { fileOptions, type RawToken, userNamed, withUser } from './auth-file-edit.ts';
 import { jsonOption, listFrom, oneName, permissionsFrom } from './user-options.ts';

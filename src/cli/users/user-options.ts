@@ -2,8 +2,8 @@
 import { isPermission, permissionNames } from '#auth/principal.ts';
 import { durationMsFrom } from '#cli/cluster/duration.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
+import { nearestOf } from '#config/nearest.ts';
 import { CodedError } from '#errors.ts';
-import { nearestOf } from '#node/nearest.ts';
 import type { RawUser } from './auth-file-edit.ts';
 
 const text = (name: string, value: string, meaning: string): CommandOption => ({

@@ -4,18 +4,18 @@ import { usersDigest } from '#auth/auth-file.ts';
 import { bcryptCostOf } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
-import { nodeFolder } from '#cli/cluster/node-folder.ts';
+import { nodeFolder } from '#cli/cluster/node-directory.ts';
 import type { CommandInput } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
+import type { Method } from '#ipc/channel.ts';
 import {
   type AdminReply,
   adminGetUsers,
   adminSetUsers,
   replicatedUsersMarker,
   type UsersChange,
-} from '#node/seams/admin-seam.ts';
-import type { Method } from '#process/seam.ts';
+} from '#server/admin/admin-rpc.ts';
 import {
   authFileOf,
   createUsers,

@@ -1,10 +1,11 @@
 // What the earlier statements of a request have done to its connection, assuming that each
 // succeeds. The writer stops a request where that assumption fails (see `affectsAuthorization`).
-import { selectedText } from '#db/schema-rules.ts';
-import { isSchemaEdit } from '#db/statement-class.ts';
-import type { Piece } from '#db/statement-text.ts';
-import { keywordOf, nameOf } from '#db/tokenizer.ts';
+
 import { isPragmaOn } from '#sql/pragmas.ts';
+import { selectedText } from '#sql/schema-rules.ts';
+import { isSchemaEdit } from '#sql/statement-class.ts';
+import type { Piece } from '#sql/statement-text.ts';
+import { keywordOf, nameOf } from '#sql/tokenizer.ts';
 
 /** Values of the request-scoped pragmas, by name. A missing one is off. */
 export type Settings = Readonly<Record<string, boolean>>;

@@ -1,10 +1,10 @@
 // A private copy of the database to make a backup from, under a name of its own: several may be
 // made at once, and who reads a backup slowly holds up nobody.
 import { join } from 'node:path';
-import { makeFolder } from '#db/database-files.ts';
-import { type Engine, openEngine } from '#db/engine.ts';
-import { backupsFolder } from '#db/generations.ts';
-import { copyDatabase } from '#db/image/copy-database.ts';
+import { copyDatabase } from '#db/snapshot/copy-database.ts';
+import { type Engine, openEngine } from '#db/sqlite/connection.ts';
+import { makeFolder } from '#db/storage/database-files.ts';
+import { backupsFolder } from '#db/storage/generations.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 

@@ -1,7 +1,7 @@
 // VACUUM INTO, to the same content hash.
 
-import { type Engine, noBindings, openEngine } from '#db/engine.ts';
-import { literal } from '#db/names.ts';
+import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
+import { literal } from '#sql/names.ts';
 
 const hasCounters = (engine: Engine): boolean =>
   engine.value("SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_sequence'") === 1;

@@ -3,19 +3,19 @@
 // again when there are virtual tables: these are filled themselves, their shadow tables are not
 // named.
 import { isUtf8 } from 'node:buffer';
-import { type Engine, noBindings, type SqlValue } from '#db/engine.ts';
-import { unlessFailing } from '#db/machine-errors.ts';
-import { folded, quoted } from '#db/names.ts';
+import { type Engine, noBindings, type SqlValue } from '#db/sqlite/connection.ts';
+import { unlessFailing } from '#db/sqlite/machine-errors.ts';
 import {
   columnsOf,
   objectsOf,
   type SchemaObject,
   type TableKind,
   tablesAmong,
-} from '#db/schema-objects.ts';
-import { isInternalName } from '#db/statement-class.ts';
-import { tokensOf } from '#db/tokenizer.ts';
+} from '#db/sqlite/schema-objects.ts';
 import { CodedError } from '#errors.ts';
+import { folded, quoted } from '#sql/names.ts';
+import { isInternalName } from '#sql/statement-class.ts';
+import { tokensOf } from '#sql/tokenizer.ts';
 import { literalOf, textOfBytes } from './sql-literal.ts';
 
 type Table = SchemaObject & TableKind;

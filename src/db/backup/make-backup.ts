@@ -2,9 +2,9 @@
 // tables. Rows that were deleted before, of either, may stand in free pages unless it is vacuumed.
 // Runs in a process of its own.
 
-import { damageAdvice } from '#db/damage.ts';
-import { type Engine, noBindings } from '#db/engine.ts';
-import { damagedPagesQuickly } from '#db/image/find-damage.ts';
+import { damagedPagesQuickly } from '#db/snapshot/find-damage.ts';
+import { type Engine, noBindings } from '#db/sqlite/connection.ts';
+import { damageAdvice } from '#db/sqlite/damage.ts';
 import { CodedError } from '#errors.ts';
 import type { OpenFile } from '#io/file-system.ts';
 import { dropFile } from '#io/large-file.ts';

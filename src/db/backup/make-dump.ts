@@ -1,6 +1,6 @@
 // A dump in pieces that are asked for one by one, from a copy of the database: however slowly they
 // are asked for, the database itself is not held. Runs in a process of its own.
-import type { Engine } from '#db/engine.ts';
+import type { Engine } from '#db/sqlite/connection.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { type BackupSource, backupPath, openBackupCopy, removeBackupFile } from './backup-copy.ts';
 import { dumpSql } from './dump-sql.ts';

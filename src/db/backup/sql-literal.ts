@@ -1,5 +1,5 @@
 // Values as SQL literals that give back the same value, whatever it is. A long one comes in pieces.
-import type { SqlValue } from '#db/engine.ts';
+import type { SqlValue } from '#db/sqlite/connection.ts';
 
 /** Bytes of a BLOB in one piece of its literal. */
 const pieceBytes = 64 * 1024;

@@ -1,10 +1,10 @@
 // What a backup is of, and whether a file holds it: the position and the content hash of a
 // snapshot, and the content hash of a database file that came from somewhere.
 
-import { hashContent } from '#db/content-hash.ts';
-import { type Engine, openEngine, sqlErrorFrom } from '#db/engine.ts';
-import { damagedPages, damagedPagesOfCopy } from '#db/image/find-damage.ts';
-import { PositionStore } from '#db/position.ts';
+import { hashContent } from '#db/reader/content-hash.ts';
+import { damagedPages, damagedPagesOfCopy } from '#db/snapshot/find-damage.ts';
+import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { PositionStore } from '#db/storage/position.ts';
 import { CodedError } from '#errors.ts';
 
 /** Content as a backup's description has it: without the statistics of ANALYZE. */

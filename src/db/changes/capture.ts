@@ -4,6 +4,8 @@
 //
 // What a crash leaves is found again in the same log: it is written back only behind `secure`, and
 // until then holds every transaction whose events may not be stored.
+
+import { WalTail, type WrittenPages } from '#db/storage/wal-tail.ts';
 import { invariant } from '#invariant.ts';
 import type { OpenFile } from '#io/file-system.ts';
 import { entryEventBytesMax } from './bounds.ts';
@@ -11,7 +13,6 @@ import { bytesOf, type GapReason, gapEvent } from './change-event.ts';
 import type { ChangeStore, EntryEvents, StoredPosition } from './change-store.ts';
 import { CommitReader } from './commit-changes.ts';
 import { PageVersions } from './page-versions.ts';
-import { WalTail, type WrittenPages } from './wal-tail.ts';
 
 /** What is captured from, and into. */
 export interface CaptureOptions {

@@ -1,7 +1,7 @@
 // An event: what became of one row, in the form that rqlite sends. Its values are JSON text
 // already, so that integers stay exact; what only some receivers want lies in a part of its own.
-import type { SqlValue } from '#db/engine.ts';
-import { jsonReal, jsonString } from '#db/json-text.ts';
+import type { SqlValue } from '#db/sqlite/connection.ts';
+import { jsonReal, jsonString } from '#db/sqlite/json-text.ts';
 import { eventOverheadBytes } from './bounds.ts';
 import type { RowChange } from './row-changes.ts';
 import { rowFrom, type TableShape } from './table-shapes.ts';

@@ -1,14 +1,19 @@
 // Keeps events: a database file of its own beside the one that they tell of, bounded in bytes, the
 // oldest dropped first. Written by the writer only; page docs/formats/changes.md.
 import { join } from 'node:path';
-import { fileBytes, makeFolder, syncFile } from '#db/database-files.ts';
-import { type Engine, type EngineStatement, noBindings, openEngine } from '#db/engine.ts';
-import { secureLeftLog } from '#db/write-ahead-log.ts';
+import {
+  type Engine,
+  type EngineStatement,
+  noBindings,
+  openEngine,
+} from '#db/sqlite/connection.ts';
+import { fileBytes, makeFolder, syncFile } from '#db/storage/database-files.ts';
+import type { WalPosition } from '#db/storage/wal-tail.ts';
+import { secureLeftLog } from '#db/storage/write-ahead-log.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { droppedPortion, eventOverheadBytes } from './bounds.ts';
 import { bytesOf, type ChangeEvent } from './change-event.ts';
-import type { WalPosition } from './wal-tail.ts';
 
 /** Version of the file. */
 const formatVersion = 1;

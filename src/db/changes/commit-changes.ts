@@ -1,6 +1,7 @@
 // Turns the transactions of a database, one after the other, into events. It reads their pages and
 // decides nothing about entries or storage.
 
+import type { WrittenPages } from '#db/storage/wal-tail.ts';
 import { entryEventBytesMax, rewrittenValuesMax } from './bounds.ts';
 import { bytesOf, type ChangeEvent, rowEvent } from './change-event.ts';
 import { pairedByKey } from './keyed-rows.ts';
@@ -10,7 +11,6 @@ import { changedRows, type RowChange } from './row-changes.ts';
 import { type Shapes, shapesOf, type TableShape } from './table-shapes.ts';
 import { TreeMap } from './tree-map.ts';
 import { payloadOf, readTreePage, rowidOf, treeBelow } from './tree-page.ts';
-import type { WrittenPages } from './wal-tail.ts';
 
 /** Where a transaction left the database. */
 export interface CommitPosition {

@@ -1,6 +1,6 @@
 // Rows of tables WITHOUT ROWID: their primary key says which row of before is which row of now. An
 // UPDATE that gives a row another key is a removal and an addition, as one of the rowid is.
-import type { SqlValue } from '#db/engine.ts';
+import type { SqlValue } from '#db/sqlite/connection.ts';
 import { valuesOf } from './record.ts';
 import type { RowChange } from './row-changes.ts';
 import type { TableShape } from './table-shapes.ts';

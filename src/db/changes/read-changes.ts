@@ -1,6 +1,11 @@
 // Reads stored events, whole entries in their order, through a connection that cannot write.
 
-import { type Engine, type EngineStatement, noBindings, openEngine } from '#db/engine.ts';
+import {
+  type Engine,
+  type EngineStatement,
+  noBindings,
+  openEngine,
+} from '#db/sqlite/connection.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { bytesOf } from './change-event.ts';
 import { changeStorePath } from './change-store.ts';

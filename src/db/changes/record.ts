@@ -1,6 +1,6 @@
 // Reads the values of a row from its payload, as a SELECT would give them.
-import type { SqlValue } from '#db/engine.ts';
-import { textFromBytes } from '#db/json-text.ts';
+import type { SqlValue } from '#db/sqlite/connection.ts';
+import { textFromBytes } from '#db/sqlite/json-text.ts';
 import { varintAt } from './tree-page.ts';
 
 type TextOf = (bytes: Buffer) => string;

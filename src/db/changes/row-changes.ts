@@ -1,6 +1,8 @@
 // Finds which rows a committed transaction changed, by the pages it wrote: rows of the pages that
 // changed, as they were and as they are. Rows that only moved to another page cancel out. What it
 // costs goes with what was written, not with the size of the database.
+
+import type { WrittenPages } from '#db/storage/wal-tail.ts';
 import { invariant } from '#invariant.ts';
 import { changedBytesMax } from './bounds.ts';
 import type { PageReader, PageVersions } from './page-versions.ts';
@@ -14,7 +16,6 @@ import {
   type TreePage,
   treeBelow,
 } from './tree-page.ts';
-import type { WrittenPages } from './wal-tail.ts';
 
 /** A row that is not what it was: its payload before and after; undefined where there is none. */
 export interface RowChange {

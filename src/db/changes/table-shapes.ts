@@ -1,10 +1,10 @@
 // What the rows of each table mean: read from the schema's own rows, as they were in that version
 // of the database, so that no statement runs on the writer's connection for it.
 
-import { type Engine, noBindings, openEngine, type SqlValue } from '#db/engine.ts';
-import { folded, quoted } from '#db/names.ts';
-import { tablesAmong } from '#db/schema-objects.ts';
-import { tokensOf } from '#db/tokenizer.ts';
+import { type Engine, noBindings, openEngine, type SqlValue } from '#db/sqlite/connection.ts';
+import { tablesAmong } from '#db/sqlite/schema-objects.ts';
+import { folded, quoted } from '#sql/names.ts';
+import { tokensOf } from '#sql/tokenizer.ts';
 import type { PageReader } from './page-versions.ts';
 import { valuesOf } from './record.ts';
 import { payloadOf, treeBelow } from './tree-page.ts';

@@ -4,12 +4,12 @@
 // day. SQLite's own date() knows that it is called for an index, and fails. The writer's replacement
 // cannot know. So a temporary trigger evaluates such expressions once more for each written row,
 // with variants of the functions that fail as SQLite's do.
-import { type Engine, noBindings } from '#db/engine.ts';
-import { folded, quoted, rowidNames } from '#db/names.ts';
-import { hasRowids } from '#db/schema-objects.ts';
-import { argumentsOf, closeOf } from '#db/schema-rules.ts';
-import { pureVariantOf, timeFunctionNames } from '#db/time-functions.ts';
-import { keywordOf, nameOf, type Token, tokensOf } from '#db/tokenizer.ts';
+import { type Engine, noBindings } from '#db/sqlite/connection.ts';
+import { hasRowids } from '#db/sqlite/schema-objects.ts';
+import { folded, quoted, rowidNames } from '#sql/names.ts';
+import { argumentsOf, closeOf } from '#sql/schema-rules.ts';
+import { keywordOf, nameOf, type Token, tokensOf } from '#sql/tokenizer.ts';
+import { pureVariantOf, timeFunctionNames } from './time-functions.ts';
 
 export const timeGuardPrefix = '_stockade_times_';
 

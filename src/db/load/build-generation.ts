@@ -4,16 +4,16 @@
 // next start.
 
 import { join } from 'node:path';
-import { makeFolder } from '#db/database-files.ts';
-import { type Engine, noBindings, openEngine } from '#db/engine.ts';
+import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
+import { makeFolder } from '#db/storage/database-files.ts';
 import {
   addGeneration,
   clearFolder,
   databaseName,
   emptyFolder,
   loadingFolder,
-} from '#db/generations.ts';
-import { type Position, PositionStore } from '#db/position.ts';
+} from '#db/storage/generations.ts';
+import { type Position, PositionStore } from '#db/storage/position.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { syncedAsWritten } from '#io/large-file.ts';

@@ -2,13 +2,13 @@
 // schema, its pages, its counters. It is opened read-only; before its schema is judged nothing in
 // it is trusted, and nothing of it runs. Equal bytes get an equal verdict on every node.
 
-import { applySettings, checkVersion, readerSettings } from '#db/connection-settings.ts';
-import { defineDeterministicFunctions } from '#db/deterministic-functions.ts';
-import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/engine.ts';
-import { checkHeader } from '#db/image/check-header.ts';
-import { checkSchema } from '#db/image/check-schema.ts';
-import { damagedPages } from '#db/image/find-damage.ts';
-import { isMachineError, MachineError } from '#db/machine-errors.ts';
+import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
+import { checkHeader } from '#db/snapshot/check-header.ts';
+import { checkSchema } from '#db/snapshot/check-schema.ts';
+import { damagedPages } from '#db/snapshot/find-damage.ts';
+import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { isMachineError, MachineError } from '#db/sqlite/machine-errors.ts';
+import { applySettings, checkVersion, readerSettings } from '#db/storage/connection-settings.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { checkRows } from './check-rows.ts';
 import { exhaustedTable } from './exhausted-table.ts';

@@ -2,10 +2,10 @@
 // sqlite_schema that make nothing, and tables of virtual tables that those would have made
 // otherwise. SQLite opens such a file, and fails later in a way that stops every node.
 import { isUtf8 } from 'node:buffer';
-import { type Engine, noBindings, openEngine } from '#db/engine.ts';
-import { folded } from '#db/names.ts';
-import { hasRowids, type SchemaObject, tablesOf } from '#db/schema-objects.ts';
-import { keywordOf, tokensOf } from '#db/tokenizer.ts';
+import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
+import { hasRowids, type SchemaObject, tablesOf } from '#db/sqlite/schema-objects.ts';
+import { folded } from '#sql/names.ts';
+import { keywordOf, tokensOf } from '#sql/tokenizer.ts';
 import { refuseFile } from './refuse-file.ts';
 
 /**

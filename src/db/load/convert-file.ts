@@ -2,18 +2,18 @@
 // with the standard page size, and without Stockade's internal tables. Runs in the load process.
 
 import { createHash } from 'node:crypto';
+import { singleQuotedSchema } from '#db/authorizer/double-quoted.ts';
 import { compactCopy } from '#db/backup/compact-copy.ts';
-import { applySettings, checkVersion, readerSettings } from '#db/connection-settings.ts';
-import { defineDeterministicFunctions } from '#db/deterministic-functions.ts';
-import { singleQuotedSchema } from '#db/double-quoted.ts';
-import { type Engine, noBindings, openEngine } from '#db/engine.ts';
-import { checkSchema } from '#db/image/check-schema.ts';
-import { checkTables, damagedPages } from '#db/image/find-damage.ts';
-import { piecesOf } from '#db/image/pieces.ts';
-import { literal, quoted } from '#db/names.ts';
-import { headerMagic, pageBytesFrom } from '#db/page-size.ts';
-import { columnsOf, hasRowids, objectsOf, tablesOf } from '#db/schema-objects.ts';
+import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
+import { checkSchema } from '#db/snapshot/check-schema.ts';
+import { checkTables, damagedPages } from '#db/snapshot/find-damage.ts';
+import { piecesOf } from '#db/snapshot/pieces.ts';
+import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
+import { columnsOf, hasRowids, objectsOf, tablesOf } from '#db/sqlite/schema-objects.ts';
+import { applySettings, checkVersion, readerSettings } from '#db/storage/connection-settings.ts';
+import { headerMagic, pageBytesFrom } from '#db/storage/page-size.ts';
 import type { FileSystem } from '#io/file-system.ts';
+import { literal, quoted } from '#sql/names.ts';
 import { checkFile, refusingFile } from './check-file.ts';
 import { checkRows } from './check-rows.ts';
 import { refuseFile } from './refuse-file.ts';

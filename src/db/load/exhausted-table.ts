@@ -1,9 +1,10 @@
 // A loaded file may hold what no statement can make here: rowids near their end, behind which every
 // replica would draw others. See rowid-space.ts.
-import type { Engine } from '#db/engine.ts';
-import { quoted } from '#db/names.ts';
-import { rowidEnd } from '#db/rowid-space.ts';
-import { columnsOf, hasRowids, tablesOf } from '#db/schema-objects.ts';
+
+import { rowidEnd } from '#db/determinism/rowid-space.ts';
+import type { Engine } from '#db/sqlite/connection.ts';
+import { columnsOf, hasRowids, tablesOf } from '#db/sqlite/schema-objects.ts';
+import { quoted } from '#sql/names.ts';
 
 /** A primary key without an index is the rowid. */
 const keyText = `SELECT name FROM temp.pragma_table_info(:table) WHERE pk > 0

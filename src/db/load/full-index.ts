@@ -1,10 +1,11 @@
 // A loaded file may hold a full-text index that is out of segments, or soon will be: the next row
 // would look like a full disk on every node. See index-commands.ts.
-import { crowdingOf } from '#db/crowded-index.ts';
-import type { Engine } from '#db/engine.ts';
-import { crisisMergeMax, indexPageBytesMax } from '#db/index-commands.ts';
-import { quoted } from '#db/names.ts';
-import { tablesOf } from '#db/schema-objects.ts';
+
+import { crisisMergeMax, indexPageBytesMax } from '#db/authorizer/index-commands.ts';
+import type { Engine } from '#db/sqlite/connection.ts';
+import { tablesOf } from '#db/sqlite/schema-objects.ts';
+import { crowdingOf } from '#db/storage/crowded-index.ts';
+import { quoted } from '#sql/names.ts';
 
 const isFull = (engine: Engine, index: string): boolean => {
   const table = (suffix: string): string => quoted(`${index}_${suffix}`);

@@ -2,9 +2,9 @@
 // database, so restarts and snapshots keep them. Expiry goes by the log's time, so every replica
 // decides alike.
 import { createHash } from 'node:crypto';
-import { type LoadStep, loadExpiryMs } from '#command/load-step.ts';
-import { type Engine, noBindings } from '#db/engine.ts';
-import type { PositionStore } from '#db/position.ts';
+import { type Engine, noBindings } from '#db/sqlite/connection.ts';
+import type { PositionStore } from '#db/storage/position.ts';
+import { type LoadStep, loadExpiryMs } from '#protocol/load-step.ts';
 
 const activeKey = 'load';
 const finishedKey = 'loaded';

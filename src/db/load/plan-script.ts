@@ -1,8 +1,8 @@
 // Reads SQL text once before any of it runs. That finds truncated input, and decides whether the
 // text can be one ordinary write request or must run on a private copy of the database.
-import { openEngine, sqlErrorFrom } from '#db/engine.ts';
-import { keywordOf, nameOf, tokensOf } from '#db/tokenizer.ts';
+import { openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { loadRequestBytesMax, loadRequestStatementsMax } from '#limits.ts';
+import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 import {
   leadingKeywords,
   leadingTokens,

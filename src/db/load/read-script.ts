@@ -1,9 +1,9 @@
 // Splits a stream of SQL text into statements. Memory use follows the longest statement, not the
 // script. The split is no security boundary: see `ScriptRunner.#executeOne`.
 import { isUtf8 } from 'node:buffer';
-import { keywordOf, type Token, tokenFrom, tokensOf } from '#db/tokenizer.ts';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { dumpStatementBytesMax } from '#limits.ts';
+import { keywordOf, type Token, tokenFrom, tokensOf } from '#sql/tokenizer.ts';
 
 export interface ScriptStatement {
   /** From its first token up to its semicolon, which is left out. */

@@ -1,14 +1,14 @@
 // Runs SQL text on a private database file, in the load process. The text may do anything to that
 // file, because the result is validated like an uploaded one. It must not reach any other file.
 
-import { defineDeterministicFunctions } from '#db/deterministic-functions.ts';
-import { withSingleQuotes } from '#db/double-quoted.ts';
-import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/engine.ts';
-import { folded, literal, quoted } from '#db/names.ts';
-import { objectsOf } from '#db/schema-objects.ts';
-import { takeSentApart } from '#db/statement-text.ts';
-import { keywordOf, nameOf } from '#db/tokenizer.ts';
-import { Twin } from '#db/twin.ts';
+import { withSingleQuotes } from '#db/authorizer/double-quoted.ts';
+import { Twin } from '#db/authorizer/schema-database.ts';
+import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
+import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { objectsOf } from '#db/sqlite/schema-objects.ts';
+import { folded, literal, quoted } from '#sql/names.ts';
+import { takeSentApart } from '#sql/statement-text.ts';
+import { keywordOf, nameOf } from '#sql/tokenizer.ts';
 import { actionOf, type VirtualRow } from './plan-script.ts';
 import { leadingTokens, type ScriptStatement, scriptError } from './read-script.ts';
 

@@ -2,14 +2,14 @@
 // file that is made from it.
 import { join } from 'node:path';
 import { removeBackupFile } from '#db/backup/backup-copy.ts';
-import { recordedSettings } from '#db/cluster-settings.ts';
-import { currentDatabaseFiles } from '#db/database-files.ts';
-import { emptyFolder, uploadsFolder } from '#db/generations.ts';
-import { copyDatabase } from '#db/image/copy-database.ts';
-import { piecesOf } from '#db/image/pieces.ts';
-import { requireRoom } from '#db/image/require-room.ts';
-import { PositionStore } from '#db/position.ts';
-import { writeText } from '#db/result-text.ts';
+import { copyDatabase } from '#db/snapshot/copy-database.ts';
+import { piecesOf } from '#db/snapshot/pieces.ts';
+import { requireRoom } from '#db/snapshot/require-room.ts';
+import { writeText } from '#db/sqlite/results.ts';
+import { recordedSettings } from '#db/storage/cluster-settings.ts';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import { emptyFolder, uploadsFolder } from '#db/storage/generations.ts';
+import { PositionStore } from '#db/storage/position.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
 import { dropFile, syncedAsWritten } from '#io/large-file.ts';

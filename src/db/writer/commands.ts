@@ -1,13 +1,14 @@
 // Executes the command of one entry within the writer's transaction: detects a repeated request,
 // runs the statements in a session, and stores what a later repetition will be told.
-import type { Command } from '#command/command.ts';
-import { decodeCommand } from '#command/command-codec.ts';
-import type { Outcome } from '#command/outcome.ts';
-import type { KeptOutcome, Proposal } from '#command/proposal.ts';
-import type { DeterministicFunctions } from '#db/deterministic-functions.ts';
-import type { SqlError } from '#db/engine.ts';
-import { keptFormOf } from '#db/kept-outcomes.ts';
+
+import type { DeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
+import type { SqlError } from '#db/sqlite/connection.ts';
+import type { Command } from '#protocol/command.ts';
+import { decodeCommand } from '#protocol/command-codec.ts';
+import type { Outcome } from '#protocol/outcome.ts';
+import type { KeptOutcome, Proposal } from '#protocol/proposal.ts';
 import { isPragmaOn } from '#sql/pragmas.ts';
+import { keptFormOf } from './idempotency.ts';
 import type { EntryPlace, Ledger } from './ledger.ts';
 import { isRead, type Plan, planOf } from './plan.ts';
 import { foreignKeyError, type PlanResult, Session } from './session.ts';

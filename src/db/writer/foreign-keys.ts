@@ -1,12 +1,13 @@
 // Foreign keys on a connection that always has a transaction open. SQLite checks deferred keys only
 // at COMMIT, which comes after replication, and ignores PRAGMA foreign_keys inside a transaction.
-import type { ConnectionCounters } from '#db/connection-counters.ts';
-import { type Engine, type EngineStatement, noBindings } from '#db/engine.ts';
-import { explain } from '#db/explain.ts';
-import { ofMachine, unlessFailing } from '#db/machine-errors.ts';
-import type { Piece } from '#db/statement-text.ts';
-import { keywordOf, nameOf } from '#db/tokenizer.ts';
+
+import { type Engine, type EngineStatement, noBindings } from '#db/sqlite/connection.ts';
+import type { ConnectionCounters } from '#db/sqlite/connection-counters.ts';
+import { explain } from '#db/sqlite/explain.ts';
+import { ofMachine, unlessFailing } from '#db/sqlite/machine-errors.ts';
 import { invariant } from '#invariant.ts';
+import type { Piece } from '#sql/statement-text.ts';
+import { keywordOf, nameOf } from '#sql/tokenizer.ts';
 
 /**
  * SQLite counts violated deferred keys, but its binding does not expose the count. Only while the

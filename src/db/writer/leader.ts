@@ -1,16 +1,27 @@
 // What only the leader's writer does: it executes requests that are not in the log yet, and turns
 // those that finish into entries. Their transaction stays open until Raft has committed them.
-import type { Command } from '#command/command.ts';
-import { decodeCommand, encodeCommand } from '#command/command-codec.ts';
-import type { Outcome } from '#command/outcome.ts';
-import { encodeOutcome } from '#command/outcome-codec.ts';
-import type { Execution } from '#command/proposal.ts';
-import { encodeProposal } from '#command/proposal-codec.ts';
-import { noBytes } from '#command/wire.ts';
-import { currentDatabaseFiles } from '#db/database-files.ts';
-import { sqlErrorFrom } from '#db/engine.ts';
-import { hasSoundPages } from '#db/image/find-damage.ts';
-import { isMachineError, MachineError, machineFault } from '#db/machine-errors.ts';
+
+import { hasSoundPages } from '#db/snapshot/find-damage.ts';
+import { sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { isMachineError, MachineError, machineFault } from '#db/sqlite/machine-errors.ts';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import { CodedError, type ErrorCode } from '#errors.ts';
+import { invariant } from '#invariant.ts';
+import type { Clock } from '#io/clock.ts';
+import { batchOutcomesBytesMax, carriedBytesMax } from '#limits.ts';
+import type { Command } from '#protocol/command.ts';
+import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
+import type { Outcome } from '#protocol/outcome.ts';
+import { encodeOutcome } from '#protocol/outcome-codec.ts';
+import type { Execution } from '#protocol/proposal.ts';
+import { encodeProposal } from '#protocol/proposal-codec.ts';
+import { noBytes } from '#protocol/wire.ts';
+import { type Job, noResults } from './commands.ts';
+import type { EntryPlace } from './ledger.ts';
+import type { Marker } from './marker.ts';
+import { isRead, type Plan, planOf } from './plan.ts';
+import { ForeignKeysConflict, type PlanResult, type Session } from './session.ts';
+import { isSql, type StateMachine } from './state-machine.ts';
 import type {
   CommittedEntry,
   Executed,
@@ -23,17 +34,7 @@ import type {
   StepResult,
   WriteBatch,
   WriteRequest,
-} from '#db/writer.ts';
-import { CodedError, type ErrorCode } from '#errors.ts';
-import { invariant } from '#invariant.ts';
-import type { Clock } from '#io/clock.ts';
-import { batchOutcomesBytesMax, carriedBytesMax } from '#limits.ts';
-import { type Job, noResults } from './commands.ts';
-import type { EntryPlace } from './ledger.ts';
-import type { Marker } from './marker.ts';
-import { isRead, type Plan, planOf } from './plan.ts';
-import { ForeignKeysConflict, type PlanResult, type Session } from './session.ts';
-import { isSql, type StateMachine } from './state-machine.ts';
+} from './writer.ts';
 
 /** A batch takes no further request after this long, or beyond this many bytes of entries. */
 const batchMsMax = 20;

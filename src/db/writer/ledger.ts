@@ -1,13 +1,14 @@
 // The writer's transaction, and the log position that is stored with it. No transaction begins
 // unless the database is where this writer left it, and none commits without its position.
-import { EndedTransactions } from '#db/ended-transactions.ts';
-import type { Engine } from '#db/engine.ts';
-import { KeptOutcomes } from '#db/kept-outcomes.ts';
-import { OutcomeChain } from '#db/outcome-chain.ts';
-import type { Position, PositionStore } from '#db/position.ts';
-import type { CommittedEntry } from '#db/writer.ts';
+
+import type { Engine } from '#db/sqlite/connection.ts';
+import { OutcomeChain } from '#db/storage/outcome-chain.ts';
+import type { Position, PositionStore } from '#db/storage/position.ts';
 import { invariant } from '#invariant.ts';
+import { EndedTransactions } from './ended-transactions.ts';
+import { KeptOutcomes } from './idempotency.ts';
 import { Transactions } from './transactions.ts';
+import type { CommittedEntry } from './writer.ts';
 
 /** Where an entry is in the log. */
 export type EntryPlace = Pick<CommittedEntry, 'index' | 'term'>;

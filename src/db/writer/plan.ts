@@ -1,8 +1,9 @@
 // Splits a command into the SQL statements to execute. A pure function of the command.
-import type { Command, Statement } from '#command/command.ts';
-import { type Piece, touchesSchema } from '#db/statement-text.ts';
-import type { CachedText, TextCache } from '#db/text-cache.ts';
+
+import type { CachedText, TextCache } from '#db/sqlite/text-cache.ts';
 import { invariant } from '#invariant.ts';
+import type { Command, Statement } from '#protocol/command.ts';
+import { type Piece, touchesSchema } from '#sql/statement-text.ts';
 
 /** One SQL statement. An element of the request has several if its text does. */
 export interface Unit {

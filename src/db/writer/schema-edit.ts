@@ -3,14 +3,20 @@
 // edit, so the statement is never run as it is. The writer computes the new definitions, and stores
 // them only if they differ in column types, NOT NULL and literal defaults, and the rows still fit.
 // Such an edit changes neither the file's structure nor what a statement can reach.
-import { type Bindings, type Engine, noBindings, openEngine, StatementError } from '#db/engine.ts';
-import { definitionsOf, refuseUnsteady } from '#db/generated-columns.ts';
-import { literal } from '#db/names.ts';
-import { tablesOf } from '#db/schema-objects.ts';
-import { closeOf, refuseSchemaText, tableConstraints } from '#db/schema-rules.ts';
-import { type Piece, takeSentApart } from '#db/statement-text.ts';
-import { keywordOf, type Token, tokensOf } from '#db/tokenizer.ts';
+import {
+  type Bindings,
+  type Engine,
+  noBindings,
+  openEngine,
+  StatementError,
+} from '#db/sqlite/connection.ts';
+import { tablesOf } from '#db/sqlite/schema-objects.ts';
 import { statementBytesMax } from '#limits.ts';
+import { definitionsOf, refuseUnsteady } from '#sql/generated-columns.ts';
+import { literal } from '#sql/names.ts';
+import { closeOf, refuseSchemaText, tableConstraints } from '#sql/schema-rules.ts';
+import { type Piece, takeSentApart } from '#sql/statement-text.ts';
+import { keywordOf, type Token, tokensOf } from '#sql/tokenizer.ts';
 
 /**
  * Applies an edit whose form `classify` has checked. Returns the number of rows that it matched.

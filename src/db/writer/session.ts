@@ -1,12 +1,12 @@
 // Makes one log entry behave like a short-lived SQLite connection, inside the writer's transaction.
 // The user's BEGIN and savepoints become the writer's savepoints, COMMIT probes the deferred foreign
 // keys, and pragmas are reset at the end. Leader and followers run the same code.
-import type { SqlError } from '#db/engine.ts';
-import { OutcomeChain } from '#db/outcome-chain.ts';
-import { errorText, shortened } from '#db/result-text.ts';
-import { affectsAuthorization, type Piece, touchesSchema } from '#db/statement-text.ts';
-import { keywordOf, nameOf } from '#db/tokenizer.ts';
+import type { SqlError } from '#db/sqlite/connection.ts';
+import { errorText, shortened } from '#db/sqlite/results.ts';
+import { OutcomeChain } from '#db/storage/outcome-chain.ts';
 import { isPragmaOn } from '#sql/pragmas.ts';
+import { affectsAuthorization, type Piece, touchesSchema } from '#sql/statement-text.ts';
+import { keywordOf, nameOf } from '#sql/tokenizer.ts';
 import { isRead, type Plan, type Unit } from './plan.ts';
 import type { StatementOutcome, StatementRunner } from './statement-runner.ts';
 import type { Transactions } from './transactions.ts';

@@ -1,30 +1,31 @@
 // Applies log entries to one database file, several in one SQLite transaction. The same log gives
 // the same database, wherever transactions end and restarts happen (docs/SQL.md).
-import { decodeConfiguration, encodeConfiguration } from '#command/configuration-codec.ts';
-import { isLoadStep } from '#command/load-step-codec.ts';
-import { isMaintenance, maintenanceFrom } from '#command/maintenance-codec.ts';
-import type { Outcome } from '#command/outcome.ts';
-import { encodeOutcome } from '#command/outcome-codec.ts';
-import type { Proposal } from '#command/proposal.ts';
-import { decodeProposal } from '#command/proposal-codec.ts';
-import { brokenMessage, noBytes } from '#command/wire.ts';
-import { asMachine, LoadApplier, type LoadEffects, takeIntoUse } from '#db/apply-load.ts';
-import { requireSettings } from '#db/cluster-settings.ts';
-import { currentDatabaseFiles } from '#db/database-files.ts';
-import type { DeterministicFunctions } from '#db/deterministic-functions.ts';
-import type { Engine } from '#db/engine.ts';
-import { MachineError, machineFault } from '#db/machine-errors.ts';
-import { maintainedKey } from '#db/maintained.ts';
-import { type OutcomeMark, outcomeMarkStride } from '#db/outcome-chain.ts';
-import { configurationKey, type Position, type PositionStore } from '#db/position.ts';
-import type { ResultBounds } from '#db/result-text.ts';
-import { vacuumGeneration } from '#db/vacuum-generation.ts';
-import type { AppliedBatch, CommittedEntry } from '#db/writer.ts';
+
+import type { DeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
+import type { Engine } from '#db/sqlite/connection.ts';
+import { MachineError, machineFault } from '#db/sqlite/machine-errors.ts';
+import type { ResultBounds } from '#db/sqlite/results.ts';
+import { requireSettings } from '#db/storage/cluster-settings.ts';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import { maintainedKey } from '#db/storage/maintained.ts';
+import { type OutcomeMark, outcomeMarkStride } from '#db/storage/outcome-chain.ts';
+import { configurationKey, type Position, type PositionStore } from '#db/storage/position.ts';
 import { invariant } from '#invariant.ts';
 import { batchOutcomesBytesMax } from '#limits.ts';
+import { decodeConfiguration, encodeConfiguration } from '#protocol/configuration-codec.ts';
+import { isLoadStep } from '#protocol/load-step-codec.ts';
+import { isMaintenance, maintenanceFrom } from '#protocol/maintenance-codec.ts';
+import type { Outcome } from '#protocol/outcome.ts';
+import { encodeOutcome } from '#protocol/outcome-codec.ts';
+import type { Proposal } from '#protocol/proposal.ts';
+import { decodeProposal } from '#protocol/proposal-codec.ts';
+import { brokenMessage, noBytes } from '#protocol/wire.ts';
+import { asMachine, LoadApplier, type LoadEffects, takeIntoUse } from './apply-load.ts';
 import { Commands, type Job } from './commands.ts';
 import { type EntryPlace, Ledger } from './ledger.ts';
 import { StatementRunner } from './statement-runner.ts';
+import { vacuumGeneration } from './vacuum.ts';
+import type { AppliedBatch, CommittedEntry } from './writer.ts';
 
 export interface StateMachineOptions {
   readonly engine: Engine;

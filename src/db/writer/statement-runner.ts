@@ -1,18 +1,30 @@
 // Runs single statements on the writer's connection, and keeps the connection's caches and guards
 // in step with the schema. The caller has opened a transaction and decides what an error undoes.
-import { renderBits } from '#command/outcome.ts';
-import { AddedObjects } from '#db/added-objects.ts';
-import { bindParameters } from '#db/bind-parameters.ts';
-import { ConnectionCounters } from '#db/connection-counters.ts';
-import { watchCrowding } from '#db/crowded-index.ts';
+
+import { AddedObjects } from '#db/authorizer/added-objects.ts';
+import type { DeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
+import {
+  dropGuards,
+  guardAddedRowids,
+  guardRowids,
+  rowidError,
+  rowidErrorFrom,
+  rowidsExhausted,
+  watchGuards,
+} from '#db/determinism/rowid-space.ts';
 import { dropTimeGuards, storesTime } from '#db/determinism/stored-times.ts';
-import type { DeterministicFunctions } from '#db/deterministic-functions.ts';
-import type { Bindings, Engine, EngineStatement, SqlError, SqlValue } from '#db/engine.ts';
-import { explain } from '#db/explain.ts';
-import { objectSeesCounters, schemaSeesCounters } from '#db/leftover-counters.ts';
-import { ofMachine, statementErrorFrom, unlessFailing } from '#db/machine-errors.ts';
-import { MergedInserts } from '#db/merged-inserts.ts';
-import { isPlainCreate } from '#db/plain-create.ts';
+import { bindParameters } from '#db/sqlite/bind-parameters.ts';
+import type {
+  Bindings,
+  Engine,
+  EngineStatement,
+  SqlError,
+  SqlValue,
+} from '#db/sqlite/connection.ts';
+import { ConnectionCounters } from '#db/sqlite/connection-counters.ts';
+import { explain } from '#db/sqlite/explain.ts';
+import { objectSeesCounters, schemaSeesCounters } from '#db/sqlite/leftover-counters.ts';
+import { ofMachine, statementErrorFrom, unlessFailing } from '#db/sqlite/machine-errors.ts';
 import {
   errorText,
   nothingRead,
@@ -22,27 +34,22 @@ import {
   shortened,
   withinBytes,
   writeText,
-} from '#db/result-text.ts';
-import {
-  dropGuards,
-  guardAddedRowids,
-  guardRowids,
-  rowidError,
-  rowidErrorFrom,
-  rowidsExhausted,
-  watchGuards,
-} from '#db/rowid-space.ts';
-import { createdKind } from '#db/schema-rules.ts';
-import { forgetShadowStatistics } from '#db/shadow-tables.ts';
-import { isSchemaEdit } from '#db/statement-class.ts';
-import { type Piece, touchesSchema } from '#db/statement-text.ts';
-import { type PreparedPiece, TextCache } from '#db/text-cache.ts';
-import { withVisibleSchema } from '#db/visible-schema.ts';
-import { writesLast } from '#db/writes-last.ts';
+} from '#db/sqlite/results.ts';
+import { forgetShadowStatistics } from '#db/sqlite/shadow-tables.ts';
+import { type PreparedPiece, TextCache } from '#db/sqlite/text-cache.ts';
+import { watchCrowding } from '#db/storage/crowded-index.ts';
+import { renderBits } from '#protocol/outcome.ts';
+import { isPlainCreate } from '#sql/plain-create.ts';
+import { createdKind } from '#sql/schema-rules.ts';
+import { isSchemaEdit } from '#sql/statement-class.ts';
+import { type Piece, touchesSchema } from '#sql/statement-text.ts';
+import { withVisibleSchema } from '#sql/visible-schema.ts';
 import { ForeignKeys } from './foreign-keys.ts';
+import { MergedInserts } from './merged-inserts.ts';
 import type { Plan, Unit } from './plan.ts';
 import { editSchema } from './schema-edit.ts';
 import type { Transactions } from './transactions.ts';
+import { writesLast } from './writes-last.ts';
 
 /** What a statement did. */
 export interface StatementOutcome {

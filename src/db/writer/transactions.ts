@@ -1,6 +1,11 @@
 // BEGIN, COMMIT and savepoints on the writer's connection.
-import { type Engine, type EngineStatement, noBindings, type SqlError } from '#db/engine.ts';
-import { MachineError, ofMachine, statementErrorFrom } from '#db/machine-errors.ts';
+import {
+  type Engine,
+  type EngineStatement,
+  noBindings,
+  type SqlError,
+} from '#db/sqlite/connection.ts';
+import { MachineError, ofMachine, statementErrorFrom } from '#db/sqlite/machine-errors.ts';
 
 /** A savepoint that is used again and again. */
 export class Savepoint {

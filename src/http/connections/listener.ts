@@ -11,7 +11,7 @@ import {
   idleReserveMs,
   loadBodyMsMax,
   socketIdleMsMin,
-} from '#http/front-limits.ts';
+} from '#http/limits.ts';
 import { rejectConnection } from '#http/plugins/errors.ts';
 import { invariant } from '#invariant.ts';
 import {

@@ -11,7 +11,7 @@ import {
   chunksFree,
   pipelinedBytesMax,
   pipelinedRequestsMax,
-} from '#http/front-limits.ts';
+} from '#http/limits.ts';
 import { rejectConnection } from '#http/plugins/errors.ts';
 import type { ConnectionTable } from './connection-table.ts';
 

@@ -6,7 +6,7 @@
 import type { FastifyInstance } from 'fastify';
 import type { Permission } from '#auth/principal.ts';
 import type { ErrorCode } from '#errors.ts';
-import { statusOf } from '#http/coded-answer.ts';
+import { statusOf } from '#http/error-response.ts';
 import { isBodyless } from '#http/plugins/bodies.ts';
 import { invariant } from '#invariant.ts';
 import type { ParameterName } from './parameters.ts';

@@ -1,7 +1,7 @@
 // JSON Schemas of request and response bodies. The HTTP tests validate every response against them,
 // so an undocumented key fails a test.
 
-import { forwardKinds } from '#command/forward.ts';
+import { forwardKinds } from '#protocol/forward.ts';
 
 type Json = Readonly<Record<string, unknown>>;
 

@@ -6,7 +6,7 @@ import type { Auth, AuthDecision } from '#auth/open-auth.ts';
 import type { Login, Principal } from '#auth/principal.ts';
 import type { ErrorCode } from '#errors.ts';
 import type { ClientCertificates } from '#http/client-certificates.ts';
-import { type CodedAnswer, codedAnswer } from '#http/coded-answer.ts';
+import { type CodedAnswer, codedAnswer } from '#http/error-response.ts';
 import { invariant } from '#invariant.ts';
 import { loggedPath } from './audit.ts';
 import { HttpError } from './errors.ts';

@@ -12,7 +12,7 @@ import {
   unreadBurstBytes,
   unreadBytesPerMs,
   unreadRefillBytesPerMs,
-} from '#http/front-limits.ts';
+} from '#http/limits.ts';
 import { MemoryBudget } from '#http/memory-budget.ts';
 import { frontInFlightBytesMax, requestTimeoutMs } from '#limits.ts';
 import { rejectSlowRequest } from './errors.ts';

@@ -4,7 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
 import type { FastifyInstance, FastifyReply } from 'fastify';
-import { type CodedAnswer, codedAnswer, codedAnswerFrom, codedBody } from '#http/coded-answer.ts';
+import { type CodedAnswer, codedAnswer, codedAnswerFrom, codedBody } from '#http/error-response.ts';
 import { jsonType } from '#http/go-json.ts';
 import { headerBytesMax, headersMax } from '#limits.ts';
 

@@ -1,7 +1,6 @@
 // What the reply to a batch means for the writes in it.
-import type { Applied, ErrorCode } from '#errors.ts';
-import { errorMeanings } from '#errors.ts';
-import type { DataReply } from '#http/data/data-request.ts';
+import { type Applied, type ErrorCode, errorMeanings } from '#errors.ts';
+import type { DataReply } from '#http/service/data-request.ts';
 import type { QueueFault } from './queued-write.ts';
 
 /** How a batch ended. */

@@ -1,12 +1,12 @@
 // One queued write, and how several of one user become one request for data.
 import type { TableRules } from '#auth/principal.ts';
-import type { Statement } from '#command/command.ts';
-import { renderBits } from '#command/outcome.ts';
 import type { Applied, ErrorCode } from '#errors.ts';
-import type { DataRequest } from '#http/data/data-request.ts';
-import { queueRunTimeoutMs } from '#http/front-limits.ts';
-import type { Statements } from '#http/statements-from-body.ts';
+import { queueRunTimeoutMs } from '#http/limits.ts';
+import type { Statements } from '#http/parse-request.ts';
+import type { DataRequest } from '#http/service/data-request.ts';
 import { statementsMax } from '#limits.ts';
+import type { Statement } from '#protocol/command.ts';
+import { renderBits } from '#protocol/outcome.ts';
 
 /** Why a queued write was not done, or not as it was meant. */
 export interface QueueFault {

@@ -1,6 +1,6 @@
 // Whether a batch is sent again, and what is known of it when it is not. All tries go under one
 // key, so that one of them at most is applied, as long as the key is remembered.
-import { queueDoubtMsMax, queueRetryMsMax } from '#http/front-limits.ts';
+import { queueDoubtMsMax, queueRetryMsMax } from '#http/limits.ts';
 import { type BatchEnd, inDoubt, isLeaderless, isOfOneStatement, isPassing } from './batch-end.ts';
 
 /** The tries of one batch. */

@@ -1,7 +1,7 @@
 // Queued writes: taken at once, written in order and in batches, one batch at a time. Whatever a
 // batch meets is said under its numbers, and the queue goes on. Held in memory only: what has not
 // been written when the process dies is lost, as rqlite's is.
-import type { DataDone, DataRequest } from '#http/data/data-request.ts';
+
 import {
   queueBatchBytesMax,
   queueBytesMax,
@@ -10,7 +10,8 @@ import {
   queueLastTryMs,
   queueRetryMs,
   queueWaitersMax,
-} from '#http/front-limits.ts';
+} from '#http/limits.ts';
+import type { DataDone, DataRequest } from '#http/service/data-request.ts';
 import { type BatchEnd, batchEndFrom, isOfOneStatement } from './batch-end.ts';
 import {
   batchLength,

@@ -4,9 +4,9 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { parseStrictJson } from '#auth/strict-json.ts';
 import { goDurationText } from '#duration.ts';
 import { CodedError } from '#errors.ts';
-import type { ClusterNode } from '#http/backend.ts';
 import { jsonType } from '#http/go-json.ts';
 import { bodyOf } from '#http/plugins/bodies.ts';
+import type { ClusterNode } from '#protocol/backend.ts';
 import {
   noLeaderError,
   redirectTo,

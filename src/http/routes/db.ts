@@ -1,19 +1,19 @@
 // /db/execute, /db/query and /db/request run SQL. /db/sql only checks it.
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import type { Verdict } from '#command/verdict.ts';
 import { CodedError } from '#errors.ts';
-import type { BackendRefusal, BackendVerdicts } from '#http/backend.ts';
-import { judgeDeadlineMs } from '#http/front-limits.ts';
 import { goJsonString } from '#http/go-json.ts';
+import { judgeDeadlineMs } from '#http/limits.ts';
 import { readParameters, resultParameters } from '#http/openapi/parameters.ts';
 import { dataErrors, writeErrors } from '#http/openapi/route-schema.ts';
-import { bodyOf } from '#http/plugins/bodies.ts';
 import {
   type BodyFault,
   type Statements,
   statementsFromJson,
   statementsFromText,
-} from '#http/statements-from-body.ts';
+} from '#http/parse-request.ts';
+import { bodyOf } from '#http/plugins/bodies.ts';
+import type { Verdict } from '#protocol/authorization.ts';
+import type { BackendRefusal, BackendVerdicts } from '#protocol/backend.ts';
 import {
   parseBody,
   queueStatements,

@@ -2,7 +2,7 @@
 // database file or SQL text.
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError, type ErrorCode } from '#errors.ts';
-import { type LoadResults, load } from '#http/data/load.ts';
+import { type LoadResults, load } from '#http/service/load.ts';
 import { awaitLeader, redirectTo, remoteLeaderUrl, setServedBy } from './replies.ts';
 import { idempotencyKeyOf, sendResults } from './statements.ts';
 

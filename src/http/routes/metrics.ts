@@ -1,10 +1,10 @@
 // GET /metrics: the metrics of this node and all its API servers, for Prometheus.
 import type { FastifyInstance } from 'fastify';
-import type { NodeNumbers, NodeView } from '#http/backend.ts';
-import { samplesOfEnds } from '#http/certificate-ends.ts';
 import { leaderSilentMs } from '#http/leader-silence.ts';
-import { exposition, expositionType, type Sample, summed } from '#http/metrics/exposition.ts';
-import { families } from '#http/metrics/families.ts';
+import type { NodeNumbers, NodeView } from '#protocol/backend.ts';
+import { exposition, expositionType, type Sample, summed } from '#telemetry/exposition.ts';
+import { families } from '#telemetry/families.ts';
+import { samplesOfEnds } from '#tls/expiry-monitor.ts';
 
 export const metricsRoutes = async (app: FastifyInstance): Promise<void> => {
   app.route({

@@ -1,8 +1,8 @@
 // Responses and waits that several routes share.
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
-import type { BackendRefusal } from '#http/backend.ts';
 import { jsonType, prettyJson } from '#http/go-json.ts';
+import type { BackendRefusal } from '#protocol/backend.ts';
 
 declare global {
   interface JSON {

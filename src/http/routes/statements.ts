@@ -1,26 +1,26 @@
 // Carries statements from an HTTP request to the data service or the write queue, and the result
 // back. This is the hot path, so results come through callbacks, a batch at a time.
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import { isIdempotencyKey } from '#command/command.ts';
-import { renderBits } from '#command/outcome.ts';
 import { CodedError } from '#errors.ts';
-import { appliedSaid, type CodedAnswer, codedAnswer, codedBody } from '#http/coded-answer.ts';
-import { type DataReply, type DataRequest, saidWithKey } from '#http/data/data-request.ts';
-import { resultsBody } from '#http/data/results-body.ts';
+import { appliedSaid, type CodedAnswer, codedAnswer, codedBody } from '#http/error-response.ts';
 import { jsonType } from '#http/go-json.ts';
-import { principalOf } from '#http/plugins/auth.ts';
-import { bodyOf } from '#http/plugins/bodies.ts';
-import { HttpError } from '#http/plugins/errors.ts';
-import type { Parameters } from '#http/query-parameters.ts';
-import type { QueueFault } from '#http/queue/queued-write.ts';
 import {
   type BodyFault,
   noStatements,
   type Statements,
   statementsFromJson,
   statementsFromTextBody,
-} from '#http/statements-from-body.ts';
+} from '#http/parse-request.ts';
+import { principalOf } from '#http/plugins/auth.ts';
+import { bodyOf } from '#http/plugins/bodies.ts';
+import { HttpError } from '#http/plugins/errors.ts';
+import type { Parameters } from '#http/query-parameters.ts';
+import type { QueueFault } from '#http/queue/queued-write.ts';
+import { type DataReply, type DataRequest, saidWithKey } from '#http/service/data-request.ts';
+import { resultsBody } from '#http/service/results-body.ts';
 import { unreachable } from '#invariant.ts';
+import { isIdempotencyKey } from '#protocol/command.ts';
+import { renderBits } from '#protocol/outcome.ts';
 import { awaitLeader, elapsedSeconds, redirectTo, sendJsonText, setServedBy } from './replies.ts';
 
 export const emptyRequest: Statements = { texts: [], statements: [] };

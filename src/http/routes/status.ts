@@ -3,13 +3,13 @@
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { goDurationText } from '#duration.ts';
 import { CodedError } from '#errors.ts';
-import { readyLines, statusOfEnds } from '#http/certificate-ends.ts';
-import { contactElections, contactMsMin } from '#http/front-limits.ts';
 import { jsonType } from '#http/go-json.ts';
 import { leaderSilentMs } from '#http/leader-silence.ts';
+import { contactElections, contactMsMin } from '#http/limits.ts';
 import { principalOf } from '#http/plugins/auth.ts';
 import type { Services } from '#http/plugins/context.ts';
 import type { WriteQueue } from '#http/queue/write-queue.ts';
+import { readyLines, statusOfEnds } from '#tls/expiry-monitor.ts';
 import { catchUp, sendJson, toJson } from './replies.ts';
 
 export const statusRoutes = async (app: FastifyInstance): Promise<void> => {

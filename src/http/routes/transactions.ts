@@ -1,11 +1,11 @@
 // Interactive transactions. The leader holds them, and other nodes forward each step to it.
 import type { FastifyInstance } from 'fastify';
-import { isTransactionId } from '#command/command.ts';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { resultParameters } from '#http/openapi/parameters.ts';
 import { dataErrors } from '#http/openapi/route-schema.ts';
+import { statementsFromJson } from '#http/parse-request.ts';
 import { bodyOf } from '#http/plugins/bodies.ts';
-import { statementsFromJson } from '#http/statements-from-body.ts';
+import { isTransactionId } from '#protocol/command.ts';
 import { emptyRequest, runStatements } from './statements.ts';
 
 const stepErrors: readonly ErrorCode[] = [...dataErrors, 'leadership_lost', 'transaction_ended'];

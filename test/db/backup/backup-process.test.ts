@@ -5,8 +5,8 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
+import { openBackup } from '#backup/open-backup.ts';
 import { CodedError } from '#errors.ts';
-import { openBackup } from '#node/backups/open-backup.ts';
 import { execute, executed, temporaryFolder, writerIn } from '../support.ts';
 import { assertSameContent, writerWithEverything } from './support.ts';
 

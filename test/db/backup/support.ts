@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import type Database from 'better-sqlite3';
-import { encodeClusterRecord } from '#command/cluster-record-codec.ts';
-import { encodeConfiguration } from '#command/configuration-codec.ts';
-import { noClusterRecord } from '#command/member.ts';
-import type { Writer } from '#db/writer.ts';
-import { lookInto } from '../counted-log.ts';
+import type { Writer } from '#db/writer/writer.ts';
+import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
+import { encodeConfiguration } from '#protocol/configuration-codec.ts';
+import { noClusterRecord } from '#protocol/member.ts';
+import { lookInto } from '#test/db/writer/counted-log.ts';
 import { executed, type Written, writerIn } from '../support.ts';
 
 /** A store id that no backup may hold. */

@@ -1,6 +1,6 @@
 // What a node's store of changes holds, as a test reads it.
 import { changeStorePath } from '#db/changes/change-store.ts';
-import { noBindings, openEngine } from '#db/engine.ts';
+import { noBindings, openEngine } from '#db/sqlite/connection.ts';
 
 /** An event as it was stored. */
 export interface StoredEvent {

@@ -3,15 +3,15 @@ import assert from 'node:assert/strict';
 import { cpSync, mkdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
-import { encodeMaintenance } from '#command/maintenance-codec.ts';
-import { encodeProposal } from '#command/proposal-codec.ts';
 import { ChangeReader } from '#db/changes/read-changes.ts';
-import { currentDatabaseFiles } from '#db/database-files.ts';
-import { openWriter } from '#db/open-writer.ts';
-import { writeQuarantine } from '#db/quarantine-mark.ts';
-import type { CommittedEntry } from '#db/writer.ts';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import { writeQuarantine } from '#db/storage/quarantine-mark.ts';
+import { openWriter } from '#db/writer/open-writer.ts';
+import type { CommittedEntry } from '#db/writer/writer.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
 import { frameBytesMax } from '#limits.ts';
+import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
+import { encodeProposal } from '#protocol/proposal-codec.ts';
 import { applySteps, converted, fileOf, stepsOf } from '../load/support.ts';
 import {
   capturing,

@@ -2,7 +2,7 @@
 // tables before and behind it. `STOCKADE_CHANGE_SEEDS=2000` runs more of them.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { openWriter } from '#db/open-writer.ts';
+import { openWriter } from '#db/writer/open-writer.ts';
 import { drawFrom } from '../invariance/draw.ts';
 import { drawLog } from '../invariance/hostile-log.ts';
 import { judgeLog } from '../invariance/judged-log.ts';

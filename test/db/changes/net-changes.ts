@@ -1,6 +1,7 @@
 // What an entry changed, found the slow way: every table read whole before and behind it.
-import { currentDatabaseFiles } from '#db/database-files.ts';
-import { type Engine, noBindings, openEngine, type SqlValue } from '#db/engine.ts';
+
+import { type Engine, noBindings, openEngine, type SqlValue } from '#db/sqlite/connection.ts';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
 
 const tablesText = `SELECT l.name, s.sql, s.rootpage, (SELECT group_concat(

@@ -1,5 +1,5 @@
 // Statements that make, change and fill schemas out of a few names that get in each other's way.
-import { quoted } from '#db/names.ts';
+import { quoted } from '#sql/names.ts';
 import type { Draw } from '../invariance/draw.ts';
 
 const words = (text: string): readonly string[] => text.split(' ');

@@ -4,16 +4,16 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { constants, DatabaseSync } from 'node:sqlite';
-import type { Verdict } from '#command/verdict.ts';
-import { nullBindings } from '#db/bind-parameters.ts';
-import { defineDeterministicFunctions } from '#db/deterministic-functions.ts';
-import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/engine.ts';
-import { isMachineError } from '#db/machine-errors.ts';
-import { openReader } from '#db/open-reader.ts';
-import { openWriter } from '#db/open-writer.ts';
-import type { Reader } from '#db/reader.ts';
-import { guardRowids, watchGuards } from '#db/rowid-space.ts';
-import { type Piece, takeApart } from '#db/statement-text.ts';
+import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
+import { guardRowids, watchGuards } from '#db/determinism/rowid-space.ts';
+import { openReader } from '#db/reader/open-reader.ts';
+import type { Reader } from '#db/reader/reader.ts';
+import { nullBindings } from '#db/sqlite/bind-parameters.ts';
+import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { isMachineError } from '#db/sqlite/machine-errors.ts';
+import { openWriter } from '#db/writer/open-writer.ts';
+import type { Verdict } from '#protocol/authorization.ts';
+import { type Piece, takeApart } from '#sql/statement-text.ts';
 import { commandEntry, effects } from '../support.ts';
 
 /** What random texts are written for. */

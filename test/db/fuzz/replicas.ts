@@ -3,13 +3,13 @@ import assert from 'node:assert/strict';
 import { dumpSql } from '#db/backup/dump-sql.ts';
 import { makeBackup } from '#db/backup/make-backup.ts';
 import { contentOfFile, takenStateOf } from '#db/backup/taken-state.ts';
-import { currentDatabaseFiles } from '#db/database-files.ts';
-import { type Engine, noBindings, openEngine } from '#db/engine.ts';
-import type { Reader } from '#db/reader.ts';
-import { hasRowids, tablesOf } from '#db/schema-objects.ts';
-import type { Writer } from '#db/writer.ts';
+import type { Reader } from '#db/reader/reader.ts';
+import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
+import { hasRowids, tablesOf } from '#db/sqlite/schema-objects.ts';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import type { Writer } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
-import { bytesOf, cluster, filledWriter, imageOf, take } from '../image/support.ts';
+import { bytesOf, cluster, filledWriter, imageOf, take } from '#test/db/snapshot/support.ts';
 import { applySteps, built, converted, fileWith, stepsOf } from '../load/support.ts';
 import {
   capturing,

@@ -4,10 +4,10 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { openReader } from '#db/open-reader.ts';
-import { openWriter } from '#db/open-writer.ts';
-import type { Reader } from '#db/reader.ts';
-import type { Writer } from '#db/writer.ts';
+import { openReader } from '#db/reader/open-reader.ts';
+import type { Reader } from '#db/reader/reader.ts';
+import { openWriter } from '#db/writer/open-writer.ts';
+import type { Writer } from '#db/writer/writer.ts';
 import { drawFrom } from '../invariance/draw.ts';
 import { commandEntry, effects } from '../support.ts';
 import { drawText } from './hostile-text.ts';

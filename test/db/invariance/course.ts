@@ -2,13 +2,13 @@
 // in between, when it breaks off. Applies a log along one, in this process.
 
 import assert from 'node:assert/strict';
-import { decodeCommand, encodeCommand } from '#command/command-codec.ts';
-import { renderBits } from '#command/outcome.ts';
-import { decodeProposal } from '#command/proposal-codec.ts';
 import type { CaptureSettings } from '#db/changes/open-capture.ts';
-import { openWriter } from '#db/open-writer.ts';
-import type { AppliedBatch, CommittedEntry, Writer } from '#db/writer.ts';
+import { openWriter } from '#db/writer/open-writer.ts';
+import type { AppliedBatch, CommittedEntry, Writer } from '#db/writer/writer.ts';
 import type { Clock } from '#io/clock.ts';
+import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
+import { renderBits } from '#protocol/outcome.ts';
+import { decodeProposal } from '#protocol/proposal-codec.ts';
 import { effects, interactiveOf } from '../support.ts';
 import type { Draw } from './draw.ts';
 import type { JudgedLog } from './judged-log.ts';

@@ -1,8 +1,9 @@
 // Everything a database holds, as one text that two databases can be compared by: every table with
 // its rowids, shadow tables and statistics included, and all that the state machine keeps beside
 // them.
-import { currentDatabaseFiles } from '#db/database-files.ts';
-import { type Engine, noBindings, openEngine, type SqlValue } from '#db/engine.ts';
+
+import { type Engine, noBindings, openEngine, type SqlValue } from '#db/sqlite/connection.ts';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
 
 const tables = `SELECT name, wr FROM pragma_table_list

@@ -3,9 +3,9 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { decodeOutcome } from '#command/outcome-codec.ts';
-import { decodeProposal } from '#command/proposal-codec.ts';
-import { openWriter } from '#db/open-writer.ts';
+import { openWriter } from '#db/writer/open-writer.ts';
+import { decodeOutcome } from '#protocol/outcome-codec.ts';
+import { decodeProposal } from '#protocol/proposal-codec.ts';
 import { eventsIn } from '../changes/events.ts';
 import { capturing, effects } from '../support.ts';
 import { applyAlong, drawStops } from './course.ts';

@@ -1,10 +1,11 @@
 // Makes a log as a leader does: each command judged by the guard under the schema of the moment,
 // then executed and committed alone. What the guard refuses is in no log.
-import { renderBits } from '#command/outcome.ts';
-import { openReader } from '#db/open-reader.ts';
-import { openWriter } from '#db/open-writer.ts';
-import type { Reader } from '#db/reader.ts';
-import type { CommittedEntry, Executed, Writer } from '#db/writer.ts';
+
+import { openReader } from '#db/reader/open-reader.ts';
+import type { Reader } from '#db/reader/reader.ts';
+import { openWriter } from '#db/writer/open-writer.ts';
+import type { CommittedEntry, Executed, Writer } from '#db/writer/writer.ts';
+import { renderBits } from '#protocol/outcome.ts';
 import { type CommandOptions, effects, entryTimeMs, interactiveOf, requestOf } from '../support.ts';
 import type { DrawnCommand, DrawnLog } from './hostile-log.ts';
 

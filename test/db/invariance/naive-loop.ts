@@ -1,13 +1,13 @@
 // How a state machine over SQLite is written at first: a transaction for each batch, in it one
 // statement after the other. The proof that the rules of the real one are needed.
 
-import { decodeCommand } from '#command/command-codec.ts';
-import { decodeProposal } from '#command/proposal-codec.ts';
-import { bindParameters } from '#db/bind-parameters.ts';
-import { defineDeterministicFunctions } from '#db/deterministic-functions.ts';
-import { type Engine, openEngine, sqlErrorFrom } from '#db/engine.ts';
-import { TextCache } from '#db/text-cache.ts';
+import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
+import { bindParameters } from '#db/sqlite/bind-parameters.ts';
+import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { TextCache } from '#db/sqlite/text-cache.ts';
 import { planOf } from '#db/writer/plan.ts';
+import { decodeCommand } from '#protocol/command-codec.ts';
+import { decodeProposal } from '#protocol/proposal-codec.ts';
 import { contentOn } from './database-content.ts';
 import type { JudgedLog } from './judged-log.ts';
 

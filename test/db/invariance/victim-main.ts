@@ -1,6 +1,6 @@
 // A writer in a process of its own, for a test that kills it: applies the logs it is sent, batch by
 // batch, and says when one is done.
-import { openWriter } from '#db/open-writer.ts';
+import { openWriter } from '#db/writer/open-writer.ts';
 import { capturing, effects } from '../support.ts';
 import { applyStops, type Stop } from './course.ts';
 import type { VictimTask } from './victims.ts';

@@ -3,7 +3,7 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
-import type { CommittedEntry } from '#db/writer.ts';
+import type { CommittedEntry } from '#db/writer/writer.ts';
 import { drawStops, type Stop } from './course.ts';
 import type { Draw } from './draw.ts';
 import type { JudgedLog } from './judged-log.ts';

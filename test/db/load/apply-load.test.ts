@@ -2,9 +2,9 @@
 // and restarts, and never a piece of one in another.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { LoadStep } from '#command/load-step.ts';
-import { openReader } from '#db/open-reader.ts';
-import type { CommittedEntry, Writer } from '#db/writer.ts';
+import { openReader } from '#db/reader/open-reader.ts';
+import type { CommittedEntry, Writer } from '#db/writer/writer.ts';
+import type { LoadStep } from '#protocol/load-step.ts';
 import {
   commandEntry,
   effects,

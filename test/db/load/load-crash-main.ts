@@ -3,8 +3,8 @@
 //
 //   node load-crash-main.ts FOLDER ENTRY KILL-BEFORE
 import { readFileSync } from 'node:fs';
-import { openWriter } from '#db/open-writer.ts';
-import type { CommittedEntry } from '#db/writer.ts';
+import { openWriter } from '#db/writer/open-writer.ts';
+import type { CommittedEntry } from '#db/writer/writer.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';

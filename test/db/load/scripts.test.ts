@@ -7,11 +7,11 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { dumpSql } from '#db/backup/dump-sql.ts';
 import { literalOf } from '#db/backup/sql-literal.ts';
-import { type Engine, noBindings, openEngine } from '#db/engine.ts';
 import { convertFile } from '#db/load/convert-file.ts';
 import { planScript } from '#db/load/plan-script.ts';
 import { readScript } from '#db/load/read-script.ts';
-import { objectsOf } from '#db/schema-objects.ts';
+import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
+import { objectsOf } from '#db/sqlite/schema-objects.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { built as builtIn, fileOf } from './support.ts';
 

@@ -4,16 +4,16 @@ import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import Database from 'better-sqlite3';
-import type { LoadStep } from '#command/load-step.ts';
-import { encodeLoadStep } from '#command/load-step-codec.ts';
-import { decodeOutcome } from '#command/outcome-codec.ts';
-import { encodeProposal } from '#command/proposal-codec.ts';
 import { convertFile } from '#db/load/convert-file.ts';
 import { planScript } from '#db/load/plan-script.ts';
 import { readScript } from '#db/load/read-script.ts';
 import { runScript } from '#db/load/run-script.ts';
-import type { CommittedEntry, Writer } from '#db/writer.ts';
+import type { CommittedEntry, Writer } from '#db/writer/writer.ts';
 import { systemFiles } from '#io/file-system.ts';
+import type { LoadStep } from '#protocol/load-step.ts';
+import { encodeLoadStep } from '#protocol/load-step-codec.ts';
+import { decodeOutcome } from '#protocol/outcome-codec.ts';
+import { encodeProposal } from '#protocol/proposal-codec.ts';
 import { type Ending, entryTimeMs, resultsText, seedOf, temporaryFolder } from '../support.ts';
 
 /** A database file made by these statements, in a folder that is removed when the test ends. */

@@ -4,6 +4,7 @@ import { Socket } from 'node:net';
 import { test } from 'node:test';
 import { ConnectionTable } from '#http/connections/connection-table.ts';
 import { eventually } from '#test/e2e/cluster.ts';
+import { openTestFront, testUsers } from '#test/http/test-api-server.ts';
 import {
   credentialsOf,
   getRequest,
@@ -12,7 +13,6 @@ import {
   openTls,
   type RawClient,
 } from '../raw-client.ts';
-import { openTestFront, testUsers } from '../test-front.ts';
 
 const asAdmin = getRequest('/whoami', credentialsOf('admin'));
 

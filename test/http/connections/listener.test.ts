@@ -4,8 +4,8 @@ import { Socket } from 'node:net';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { HandshakeQueue } from '#http/connections/listener.ts';
+import { openTestFront } from '#test/http/test-api-server.ts';
 import { getRequest, metricOf, openTcp, openTls, queryRequest } from '../raw-client.ts';
-import { openTestFront } from '../test-front.ts';
 
 test('DOS-01 DOS-02 a client that is silent before, during or after the handshake is closed', async (t) => {
   const front = await openTestFront(t);

@@ -4,8 +4,8 @@ import { connect } from 'node:net';
 import { Duplex } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import { parseProxyHeader } from '#http/connections/proxy-protocol.ts';
+import { basic, openTestFront, type TestFront, testUsers } from '#test/http/test-api-server.ts';
 import { credentialsOf, getRequest, metricOf, openTls, type RawClient } from '../raw-client.ts';
-import { basic, openTestFront, type TestFront, testUsers } from '../test-front.ts';
 
 const v1 = (text: string): Buffer => Buffer.from(`PROXY ${text}\r\n`);
 const v2 = (hex: string): Buffer =>

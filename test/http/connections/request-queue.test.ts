@@ -2,10 +2,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { connect } from 'node:tls';
-import { pipelinedRequestsMax } from '#http/front-limits.ts';
+import { pipelinedRequestsMax } from '#http/limits.ts';
+import {
+  basic,
+  openTestFront,
+  type TestFront,
+  testPassword,
+  testUsers,
+} from '#test/http/test-api-server.ts';
 import { eventually } from '../../e2e/cluster.ts';
 import { getRequest, metricOf, openTls, queryRequest } from '../raw-client.ts';
-import { basic, openTestFront, type TestFront, testPassword, testUsers } from '../test-front.ts';
 
 const headOf = (line: string, user = 'admin'): string =>
   `${line} HTTP/1.1\r\nHost: a\r\nAuthorization: ${basic(user, testPassword)}\r\n`;

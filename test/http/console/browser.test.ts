@@ -6,8 +6,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
+import { openTestFront, type TestFront, testPassword } from '#test/http/test-api-server.ts';
 import { Browser, chromiumFile } from '../../../tools/pictures/browser.ts';
-import { openTestFront, type TestFront, testPassword } from '../test-front.ts';
 
 const skip = existsSync(chromiumFile) ? false : `there is no ${chromiumFile}`;
 

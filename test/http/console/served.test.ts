@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { consoleFileNames } from '#http/routes/console.ts';
 import { consoleFileBytesMax } from '#limits.ts';
-import { jsonOf, openTestFront } from '../test-front.ts';
+import { jsonOf, openTestFront } from '#test/http/test-api-server.ts';
 
 const folder = join(import.meta.dirname, '..', '..', '..', 'src', 'http', 'console');
 const textOf = (name: string): string => readFileSync(join(folder, name), 'utf8');

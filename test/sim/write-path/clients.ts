@@ -2,13 +2,14 @@
 //
 // The log is the witness of linearizability: every result, errors and repeats included, must be
 // that of an entry committed between the request and its response.
-import type { Entry } from '#raft/entry.ts';
+
 import {
   type Respond,
   refused,
   type WriteReply,
   type WriteRequest,
-} from '#replication/write-request.ts';
+} from '#protocol/write-request.ts';
+import type { Entry } from '#raft/entry.ts';
 import type { Workload } from '#test/sim/sim-clients.ts';
 import { leadersOf } from '#test/sim/sim-disks.ts';
 import { type Life, runIn, type SimNode } from '#test/sim/sim-node.ts';

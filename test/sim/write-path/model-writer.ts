@@ -1,5 +1,7 @@
 // A model of the writer process, driven by the real sequencer. It has a committed state, an open
 // transaction and a marker, handles calls in order with random delays, and can die at any point.
+
+import type { WriteRequest } from '#protocol/write-request.ts';
 import type { Entry } from '#raft/entry.ts';
 import type { LogIndex } from '#raft/log-index.ts';
 import {
@@ -10,7 +12,6 @@ import {
   type StepDone,
 } from '#replication/sequencer.ts';
 import type { WriterUsage } from '#replication/watchdog.ts';
-import type { WriteRequest } from '#replication/write-request.ts';
 import { type Life, runIn, type SimNode } from '#test/sim/sim-node.ts';
 import type { World } from '#test/sim/world.ts';
 import {

@@ -1,0 +1,47 @@
+// The load process. It parses, runs and validates untrusted input, and can be killed at any time.
+
+import { Upload } from '#db/load/upload.ts';
+import { spillInto } from '#db/sqlite/temp-directory.ts';
+import { uploadsFolder } from '#db/storage/generations.ts';
+import { systemEffects } from '#io/effects.ts';
+import { standBack } from '#io/stand-back.ts';
+import type { Method } from '#ipc/channel.ts';
+import { failureOf, serveJob } from '#ipc/job.ts';
+import { endWithParent } from '#ipc/orphan-guard.ts';
+import { buildLoad, type LoadReply, planLoad, readLoad, startLoad, writeLoad } from './load-rpc.ts';
+
+let cleanUp = (): void => undefined;
+
+const channel = serveJob(() => cleanUp());
+
+const serve = <Request, Value>(
+  method: Method<Request, LoadReply<Value>>,
+  work: (request: Request) => Value | Promise<Value>,
+): void =>
+  channel.serve(method, (request, reply) => {
+    new Promise<Value>((resolve) => resolve(work(request))).then(
+      (value) => reply({ kind: 'done', value }),
+      (error: unknown) => reply(failureOf(error)),
+    );
+  });
+
+serve(startLoad, (dataFolder) => {
+  spillInto(uploadsFolder(dataFolder));
+  const upload = new Upload({ dataFolder, ...systemEffects });
+  cleanUp = () => upload.close();
+  serve(writeLoad, (bytes) => upload.write(bytes));
+  serve(planLoad, ({ replace }) => {
+    const plan = upload.plan(replace);
+    // A load that holds the write lock keeps its priority: other writes wait for it.
+    if (plan.kind === 'replace') standBack();
+    return plan;
+  });
+  serve(buildLoad, () => {
+    endWithParent();
+    return upload.build(Date.now());
+  });
+  channel.serve(readLoad, ({ position, bytes }, reply) => {
+    const chunk = Buffer.allocUnsafe(bytes);
+    reply(chunk.subarray(0, upload.read(chunk, position)));
+  });
+});

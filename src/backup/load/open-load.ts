@@ -1,0 +1,103 @@
+// Starts the load process and drives it from the API server.
+
+import { uncompressed } from '#backup/fetch-backup.ts';
+import { clearFolder, uploadsFolder } from '#db/storage/generations.ts';
+import { CodedError } from '#errors.ts';
+import { systemErrorCode, systemFiles } from '#io/file-system.ts';
+import type { Method } from '#ipc/channel.ts';
+import { startJob } from '#ipc/job.ts';
+import { loadBytesPerMsMin } from '#limits.ts';
+import type { LoadJob } from '#protocol/backend.ts';
+import { buildLoad, planLoad, readLoad, startLoad, writeLoad } from './load-rpc.ts';
+
+/** For every call; those that go through all the data get more in proportion. */
+const stepDeadlineMs = 120_000;
+
+/** Of a process that was killed. What the disk refuses to remove is tried again by the next. */
+const clearUploads = (folder: string): void => {
+  try {
+    clearFolder(uploadsFolder(folder), systemFiles);
+  } catch (error) {
+    if (systemErrorCode(error) === undefined) throw error;
+  }
+};
+
+/** @throws CodedError `storage_failed` */
+export const openLoad = async (
+  folder: string,
+): Promise<LoadJob & { readonly ended: Promise<unknown> }> => {
+  const job = startJob(new URL('./load-main.ts', import.meta.url), 'stockade-load');
+  const ended = job.ended.then(() => clearUploads(folder));
+  const call = <Request, Reply extends object>(
+    method: Method<Request, Reply>,
+    request: Request,
+    bytes = 0,
+  ) =>
+    job
+      .call(method, request, stepDeadlineMs + bytes / loadBytesPerMsMin)
+      .catch((error: unknown) => {
+        if (!(error instanceof CodedError)) throw error;
+        throw new CodedError(error.code, error.message, { ...error.details, applied: 'no' });
+      });
+  let workBytes = 0;
+  const load: LoadJob = {
+    receive: async (chunks, replace) => {
+      for await (const chunk of inBlocks(decompressed(inBlocks(chunks)))) {
+        await call(writeLoad, chunk);
+        workBytes += chunk.length;
+      }
+      const { value: plan } = await call(planLoad, { replace }, workBytes);
+      if (plan.kind !== 'request') workBytes = plan.bytes;
+      return plan;
+    },
+    build: async () => {
+      const { value: built } = await call(buildLoad, undefined, workBytes);
+      return {
+        ...built,
+        digest: Buffer.from(built.digest, 'hex'),
+        read: (position, bytes) => call(readLoad, { position, bytes }),
+      };
+    },
+    release: async () => {
+      job.release();
+      await ended;
+    },
+  };
+  try {
+    await call(startLoad, folder);
+    return { ...load, ended };
+  } catch (error) {
+    // The next one may begin when this is thrown, in the same folder.
+    await load.release();
+    throw error;
+  }
+};
+
+const blockBytes = 256 * 1024;
+
+/** Joins small chunks: each block costs a round trip, and the first must show the file type. */
+async function* inBlocks(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  const held: Buffer[] = [];
+  let bytes = 0;
+  for await (const chunk of chunks) {
+    held.push(chunk);
+    bytes += chunk.length;
+    if (bytes < blockBytes) continue;
+    yield Buffer.concat(held.splice(0));
+    bytes = 0;
+  }
+  if (bytes > 0) yield Buffer.concat(held);
+}
+
+async function* decompressed(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  try {
+    yield* uncompressed(chunks);
+  } catch (cause) {
+    if (systemErrorCode(cause)?.startsWith('Z_') !== true) throw cause;
+    throw new CodedError('bad_request', 'the gzip data is truncated or corrupt', {
+      hint: 'Nothing was changed.',
+      applied: 'no',
+      cause,
+    });
+  }
+}

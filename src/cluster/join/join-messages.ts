@@ -1,0 +1,143 @@
+// The messages of the join listener (src/protocol/join.proto). Input is hostile on both sides: a
+// node hears strangers, a newcomer hears whoever answers.
+import { hash } from 'node:crypto';
+import { joinRequestBytesMax } from '#cluster/bounds.ts';
+import { checkFormat, formatVersion } from '#protocol/format.ts';
+import {
+  JoinAnswerSchema,
+  JoinOfferSchema,
+  JoinRefusalSchema,
+  JoinRequestSchema,
+} from '#protocol/generated/join_pb.js';
+import { decodeProto, encodeProto } from '#protocol/protobuf.ts';
+import { type Decoded, decoded, printableText } from '#transport/wire-fields.ts';
+
+/** Kinds of frames, in the order in which they are said. */
+export const joinFrame = { offer: 1, request: 2, answer: 3, refusal: 4 } as const;
+
+/** What a newcomer asks for, without its signature. */
+export interface JoinClaim {
+  readonly cluster: string;
+  readonly name: string;
+  readonly storeId: string;
+  /** host:port */
+  readonly peerAddress: string;
+  /** https://host:port */
+  readonly apiUrl: string;
+  /** PKCS#10, PEM. */
+  readonly peerRequest: string;
+  readonly httpsRequest: string;
+  readonly probe: Uint8Array;
+}
+
+/** A claim and the proof that the token's holder made it on this connection. */
+export interface JoinRequest extends JoinClaim {
+  readonly signature: Uint8Array;
+}
+
+/** What a new member gets; PEM but for the record. */
+export interface JoinAnswer {
+  readonly peerCertificate: string;
+  readonly peerCa: string;
+  readonly httpsCertificate: string;
+  readonly clientCa: string;
+  readonly authFile: string;
+  /** Encoded cluster record. */
+  readonly clusterRecord: Uint8Array;
+}
+
+/** Why somebody is no member. */
+export interface JoinRefusal {
+  readonly code: string;
+  readonly message: string;
+  readonly hint: string;
+}
+
+/** The label of the keying material that binds a proof to its connection (RFC 9266's idea). */
+export const bindingLabel = 'stockade-join';
+export const bindingBytes = 32;
+
+const requirePrintable = (...texts: readonly string[]): void => {
+  for (const text of texts) printableText(text, joinRequestBytesMax);
+};
+
+/** @param ca the peer CA as PEM, which the joining node compares with its token */
+export const encodeOffer = (ca: string): Buffer =>
+  encodeProto(JoinOfferSchema, { format: formatVersion, ca });
+
+export const decodeOffer = (payload: Uint8Array): Decoded<string> =>
+  decoded(() => {
+    const { format, ca } = decodeProto(JoinOfferSchema, payload);
+    checkFormat('join offer', format);
+    return ca;
+  });
+
+export const encodeRequest = (request: JoinRequest): Buffer =>
+  encodeProto(JoinRequestSchema, { format: formatVersion, ...request });
+
+export const decodeRequest = (payload: Uint8Array): Decoded<JoinRequest> =>
+  decoded(() => {
+    const { $typeName, format, ...request } = decodeProto(JoinRequestSchema, payload);
+    checkFormat('join request', format);
+    const { cluster, name, storeId, peerAddress, apiUrl } = request;
+    requirePrintable(cluster, name, storeId, peerAddress, apiUrl);
+    return request;
+  });
+
+export const encodeAnswer = (answer: JoinAnswer): Buffer =>
+  encodeProto(JoinAnswerSchema, { format: formatVersion, ...answer });
+
+export const decodeAnswer = (payload: Uint8Array): Decoded<JoinAnswer> =>
+  decoded(() => {
+    const { $typeName, format, ...answer } = decodeProto(JoinAnswerSchema, payload);
+    checkFormat('join answer', format);
+    return answer;
+  });
+
+/** A refusal is printed on the operator's terminal, so it holds no control characters. */
+const printable = (text: string): string => text.replace(/[^\x20-\x7e]/g, '?').slice(0, 1000);
+
+export const encodeRefusal = ({ code, message, hint }: JoinRefusal): Buffer =>
+  encodeProto(JoinRefusalSchema, {
+    format: formatVersion,
+    code: printable(code),
+    message: printable(message),
+    hint: printable(hint),
+  });
+
+export const decodeRefusal = (payload: Uint8Array): Decoded<JoinRefusal> =>
+  decoded(() => {
+    const { format, code, message, hint } = decodeProto(JoinRefusalSchema, payload);
+    checkFormat('join refusal', format);
+    requirePrintable(code, message, hint);
+    return { code, message, hint };
+  });
+
+const claimFields = (claim: JoinClaim): readonly (string | Uint8Array)[] => [
+  claim.cluster,
+  claim.name,
+  claim.storeId,
+  claim.peerAddress,
+  claim.apiUrl,
+  claim.peerRequest,
+  claim.httpsRequest,
+  claim.probe,
+];
+
+/**
+ * What the token's key signs: all that is asked for, the key that the handshake proved, and keying
+ * material of this very connection. A proof that somebody relays fails on his own connection.
+ */
+export const proofOf = (claim: JoinClaim, keyPin: string, binding: Uint8Array): Buffer =>
+  hash(
+    'sha512',
+    Buffer.concat(
+      [`${bindingLabel}/1`, ...claimFields(claim), keyPin, binding].flatMap((part) => {
+        const bytes = typeof part === 'string' ? Buffer.from(part, 'utf8') : part;
+        const length = Buffer.alloc(4);
+        length.writeUInt32BE(bytes.length);
+        return [length, bytes];
+      }),
+    ),
+    'buffer',
+  );

@@ -1,0 +1,101 @@
+// A node that forwards a request vouches for its user. The leader records that in its audit log for
+// every request that can write, and refuses read replicas if `cluster.replicaWrites` is off.
+import type { AuditEvent } from '#audit/audit-event.ts';
+import type { AuditLog } from '#audit/audit-log.ts';
+import type { Members } from '#cluster/membership/members.ts';
+import { codedAnswer, codedBody } from '#http/error-response.ts';
+import type { NodeName } from '#identity/node-name.ts';
+import { forwardKinds } from '#protocol/forward.ts';
+import { encodeForwardReply } from '#protocol/forward-codec.ts';
+import type { CallAnswer } from '#transport/transport.ts';
+import { decoded, WireFields } from '#transport/wire-fields.ts';
+
+/** Users recorded by name, per node and interval. A hostile node can invent any number. */
+const usersMax = 16;
+const textBytesMax = 64;
+
+/** Field numbers of ForwardRequest in forward.proto. */
+const field = { kind: 2, user: 7, requestId: 8, clientAddress: 9 } as const;
+const fieldTypes = {
+  [field.kind]: 'varint',
+  [field.user]: 'bytes',
+  [field.requestId]: 'bytes',
+  [field.clientAddress]: 'bytes',
+} as const;
+
+const readOnly = codedAnswer(
+  'permission_denied',
+  'Read replicas may forward only /db/query, because cluster.replicaWrites is off. Send this request to a voter.',
+  'no',
+);
+
+interface Tally {
+  readonly event: AuditEvent;
+  repeated: number;
+}
+
+export class ForwardedWrites {
+  readonly #members: Members;
+  readonly #audit: Pick<AuditLog, 'record'>;
+  readonly #replicaWrites: boolean;
+  /** By node, then by user, since the last flush. */
+  readonly #tallies = new Map<NodeName, Map<string, Tally>>();
+
+  constructor(members: Members, audit: Pick<AuditLog, 'record'>, replicaWrites: boolean) {
+    this.#members = members;
+    this.#audit = audit;
+    this.#replicaWrites = replicaWrites;
+  }
+
+  /** Returns the response that refuses an encoded ForwardRequest, or undefined to serve it. */
+  check(from: NodeName, request: Buffer): CallAnswer | undefined {
+    // Skips the statements, and rejects duplicate fields that the API server might read differently.
+    const header = decoded(() => new WireFields(request, fieldTypes, 1));
+    if (header.kind === 'broken') return 'declined';
+    const kind = forwardKinds[header.value.varint(field.kind) - 1];
+    if (kind === undefined) return 'declined';
+    if (kind === 'query') return undefined;
+    const text = (number: number): string =>
+      header.value.bytes(number).toString('utf8', 0, textBytesMax).replace(/\p{C}/gu, '?');
+    const isAllowed = this.#replicaWrites || this.#members.otherVoters.includes(from);
+    const requestId = text(field.requestId);
+    const event: AuditEvent = {
+      event: 'forwarded',
+      by: `node ${from}`,
+      ...(isAllowed ? {} : { code: readOnly.code }),
+    };
+    const details = { action: kind, requestId, address: text(field.clientAddress) };
+    this.#record(from, text(field.user), event, details);
+    if (isAllowed) return undefined;
+    return encodeForwardReply({
+      status: readOnly.status,
+      json: codedBody(readOnly, requestId),
+      error: '',
+      raftIndex: 0,
+      servedBy: '',
+      microseconds: 0,
+      warning: '',
+    });
+  }
+
+  /** Writes the counts of repeated requests. Call it once a minute and at shutdown. */
+  flush(): void {
+    const events = [...this.#tallies.values()]
+      .flatMap((users) => [...users.values()])
+      .filter(({ repeated }) => repeated > 0)
+      .map(({ event, repeated }) => ({ ...event, repeated }));
+    this.#tallies.clear();
+    if (events.length > 0) this.#audit.record(events);
+  }
+
+  #record(from: NodeName, name: string, event: AuditEvent, details: Partial<AuditEvent>): void {
+    const users = this.#tallies.get(from) ?? new Map<string, Tally>();
+    this.#tallies.set(from, users);
+    const user = users.has(name) || users.size < usersMax ? name : '(other users)';
+    const tally = users.get(user);
+    if (tally === undefined) {
+      users.set(user, { event: { ...event, user }, repeated: 0 });
+      this.#audit.record([{ ...event, user, ...details }]);
+    } else tally.repeated += 1;
+  }
+}

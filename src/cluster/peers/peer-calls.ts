@@ -1,0 +1,218 @@
+// What nodes ask each other besides Raft: to answer a client's data request, and how they are.
+
+import type { Members } from '#cluster/membership/members.ts';
+import { votingNames } from '#cluster/membership/voting-names.ts';
+import { isNodeName, nodeNameFrom } from '#identity/node-name.ts';
+import type { BackendRefusal, ClusterNode, ReadIndexReply } from '#protocol/backend.ts';
+import { refused } from '#protocol/write-request.ts';
+import type { Raft } from '#raft/raft.ts';
+import type { ReadRounds } from '#replication/read-rounds.ts';
+import type { Fronts } from '#server/api/api-servers.ts';
+import type { FrontForward, FrontForwarded } from '#server/api/node-rpc.ts';
+import type { CallAnswer, Transport } from '#transport/transport.ts';
+import { version } from '#version.ts';
+
+/**
+ * Numbers of the calls on the wire, all of them; never reused. `handOver` asks the leader for its
+ * office, `leave` to be removed; what changes the membership answers both. `introduce` asks a
+ * member whom it knows. `abandon` has the id of a forwarded query that nobody waits for.
+ */
+export const peerCalls = {
+  ...{ forward: 1, describe: 2, readIndex: 3, handOver: 4 },
+  ...{ prepareCheck: 5, collectCheck: 6, orderQuarantine: 7 },
+  ...{ askForImage: 8, askForReport: 9, askForDigests: 10 },
+  ...{ leave: 11, vitals: 12, introduce: 13, changesSent: 14, abandon: 15 },
+  usersDigest: 20,
+} as const;
+
+/** A follower asks the leader so long from which index on a read is linearizable. */
+const readIndexMs = 5000;
+
+/** Nothing follows from the answer; its place is held so long at most. */
+const abandonMs = 1000;
+/** More than the id of any request has. */
+const idBytesMax = 256;
+const descriptionBytesMax = 4096;
+
+/** What a node says of itself; unknown fields are left alone. */
+interface NodeDescription {
+  readonly version: string;
+  readonly apiUrl: string;
+}
+
+/** What the calls need of the node. */
+export interface PeerCallsContext {
+  readonly raft: Raft;
+  readonly transport: Transport;
+  readonly members: Members;
+  readonly rounds: ReadRounds;
+  readonly self: string;
+  /** https://host:port of this node's API. */
+  readonly apiUrl: string;
+  /** Monotonic milliseconds. */
+  readonly now: () => number;
+}
+
+const noLeader = refused('no_leader', 'no node leads at the moment');
+
+/** Passes a data request to the leader. */
+export const forwardToLeader = (
+  context: PeerCallsContext,
+  { request, deadlineMs }: FrontForward,
+  done: (reply: FrontForwarded) => void,
+): void => {
+  const { leader } = context.raft.softState;
+  if (leader === undefined || !isNodeName(leader)) {
+    done(noLeader);
+    return;
+  }
+  context.transport.call(leader, peerCalls.forward, request, deadlineMs, (reply) => {
+    if (reply.kind === 'reply') done({ kind: 'reply', bytes: reply.payload });
+    else done(notForwarded(leader, reply.reason, reply.sent));
+  });
+};
+
+/** Has the leader end a query. */
+export const abandonAtLeader = ({ raft, transport, self }: PeerCallsContext, id: string): void => {
+  const { leader } = raft.softState;
+  if (leader === undefined || !isNodeName(leader) || leader === self) return;
+  transport.call(leader, peerCalls.abandon, Buffer.from(id), abandonMs, () => undefined);
+};
+
+/** From which index on a read at this follower is linearizable, by the leader's word. */
+export const leaderReadIndex = (
+  context: PeerCallsContext,
+  done: (reply: ReadIndexReply) => void,
+): void => {
+  const { leader } = context.raft.softState;
+  if (leader === undefined || !isNodeName(leader)) {
+    done(noLeader);
+    return;
+  }
+  const nothing = Buffer.alloc(0);
+  context.transport.call(leader, peerCalls.readIndex, nothing, readIndexMs, (reply) => {
+    if (reply.kind === 'failed') {
+      done(refused('unreachable', `the leader ${leader} cannot be asked: ${reply.reason}`));
+    } else done(readIndexFrom(reply.payload));
+  });
+};
+
+/** Eight bytes; anything else is a refusal. */
+const readIndexFrom = (payload: Buffer): ReadIndexReply => {
+  const index = payload.length === 8 ? Number(payload.readBigUInt64LE()) : Number.NaN;
+  return Number.isSafeInteger(index)
+    ? { kind: 'index', index }
+    : refused('not_leader', 'the node that was asked does not lead');
+};
+
+const encodeReadIndex = (reply: ReadIndexReply): Buffer => {
+  if (reply.kind === 'refused') return Buffer.alloc(0);
+  const payload = Buffer.alloc(8);
+  payload.writeBigUInt64LE(BigInt(reply.index));
+  return payload;
+};
+
+const notForwarded = (leader: string, reason: string, sent: boolean): BackendRefusal => ({
+  kind: 'refused',
+  code: 'unreachable',
+  message: sent
+    ? `the leader ${leader} did not answer: ${reason}; whether a write was applied is not known`
+    : `the leader ${leader} cannot be reached: ${reason}`,
+  applied: sent ? 'unknown' : 'no',
+});
+
+/** Asks every member how it is. */
+export const probeMembers = async (
+  context: PeerCallsContext,
+  replicas: boolean,
+  timeoutMs: number,
+): Promise<readonly ClusterNode[]> => {
+  const voting = votingNames(context.raft.membership);
+  const wanted = context.members.all.filter(({ name }) => replicas || voting.has(name));
+  const probed = await Promise.all(
+    wanted.map(async ({ name, apiUrl, peerAddress }) => {
+      const since = context.now();
+      const answer = await describeNode(context, name, timeoutMs);
+      return {
+        name,
+        apiUrl,
+        peerAddress,
+        voter: voting.has(name),
+        version: answer.description?.version ?? '',
+        reachable: answer.description !== undefined,
+        seconds: (context.now() - since) / 1000,
+        error: answer.error,
+      };
+    }),
+  );
+  // Behind the last answer: another may lead by then.
+  const { leader } = context.raft.softState;
+  return probed.map((node) => ({ ...node, leader: node.name === leader }));
+};
+
+interface Described {
+  readonly description: NodeDescription | undefined;
+  readonly error: string;
+}
+
+/** Asks one member how it is. */
+export const describeNode = (
+  context: Pick<PeerCallsContext, 'self' | 'apiUrl'> & {
+    readonly transport: Pick<Transport, 'call'>;
+  },
+  name: string,
+  timeoutMs: number,
+): Promise<Described> => {
+  if (name === context.self) {
+    return Promise.resolve({ description: ownDescription(context.apiUrl), error: '' });
+  }
+  return new Promise((resolve) => {
+    const to = nodeNameFrom(name);
+    context.transport.call(to, peerCalls.describe, Buffer.alloc(0), timeoutMs, (reply) => {
+      if (reply.kind === 'failed') resolve({ description: undefined, error: reply.reason });
+      else resolve({ description: descriptionFrom(reply.payload), error: '' });
+    });
+  });
+};
+
+const ownDescription = (apiUrl: string): NodeDescription => ({
+  version,
+  apiUrl,
+});
+
+const descriptionFrom = (payload: Buffer): NodeDescription => {
+  let fields: unknown;
+  try {
+    if (payload.length <= descriptionBytesMax) fields = JSON.parse(payload.toString('utf8'));
+  } catch {
+    // A malformed reply describes nothing; it must not stop this node.
+  }
+  const text = (key: string): string => {
+    const value: unknown =
+      typeof fields === 'object' && fields !== null ? Reflect.get(fields, key) : undefined;
+    return typeof value === 'string' ? value : '';
+  };
+  return { version: text('version'), apiUrl: text('apiUrl') };
+};
+
+const encodeDescription = (description: NodeDescription): Buffer =>
+  Buffer.from(JSON.stringify(description));
+
+/** Answers what a peer asks. */
+export const answerPeer = (
+  context: PeerCallsContext,
+  fronts: Fronts | undefined,
+  method: number,
+  payload: Buffer,
+  reply: (answer: CallAnswer) => void,
+): void => {
+  if (method === peerCalls.describe) {
+    reply(encodeDescription(ownDescription(context.apiUrl)));
+  } else if (method === peerCalls.readIndex) {
+    context.rounds.request((answer) => reply(encodeReadIndex(answer)));
+  } else if (method === peerCalls.forward && fronts !== undefined) {
+    fronts.serveForwarded(payload, reply);
+  } else if (method === peerCalls.abandon && fronts !== undefined && payload.length <= idBytesMax) {
+    void fronts.kill(payload.toString()).then(() => reply(Buffer.alloc(0)));
+  } else reply('declined');
+};

@@ -1,0 +1,200 @@
+// Enforces peer-permissions.ts. The transport asks this gate about everything that a peer sends,
+// before any other part of the node sees it.
+
+import type { Members } from '#cluster/membership/members.ts';
+import { isReachableTerm } from '#data-directory/epoch.ts';
+import type { NodeName } from '#identity/node-name.ts';
+import type { Message } from '#raft/message.ts';
+import { nodeId } from '#raft/node-id.ts';
+import type { Raft } from '#raft/raft.ts';
+import type { Alarms } from '#telemetry/alarms.ts';
+import type { ThrottledLog } from '#telemetry/throttled-log.ts';
+import type { FrameName } from '#transport/frame-kind.ts';
+import type {
+  Admission,
+  PeerIdentity,
+  PeerKey,
+  PeerPolicy,
+  Transport,
+} from '#transport/transport.ts';
+import type { Engines } from './engines.ts';
+import type { Introductions } from './introductions.ts';
+import { peerCalls } from './peer-calls.ts';
+import { framesWhileIsolated, type PeerRole, peerPermissions } from './peer-permissions.ts';
+import { RemovalWord } from './removal-notice.ts';
+
+/** Several redial intervals, so that a restart or a dropped connection is not isolation. */
+export const isolatedAfterMs = 10_000;
+
+/** How long the alarm `impossible_term` stands after the last such message. */
+const termAlarmMs = 10 * 60_000;
+
+const callNames = new Map<number, string>(
+  Object.entries(peerCalls).map(([name, method]) => [method, name]),
+);
+const callRoles = new Map(Object.entries(peerPermissions.calls));
+
+export interface PeerGateOptions {
+  readonly self: NodeName;
+  readonly raft: Pick<Raft, 'softState' | 'lastTerm'>;
+  readonly members: Members;
+  readonly engines: Engines;
+  readonly introductions: Pick<Introductions, 'ask'>;
+  /** Undefined until the peer port is open. */
+  readonly transport: () => Pick<Transport, 'isUp' | 'silentMs'> | undefined;
+  readonly log: ThrottledLog;
+  readonly monotonicMs: () => number;
+  readonly onAddressChanged: () => void;
+}
+
+export class PeerGate implements PeerPolicy {
+  readonly removal: RemovalWord;
+  readonly #options: PeerGateOptions;
+  readonly #startedMs: number;
+  #alarms: Pick<Alarms, 'raise' | 'clear'> | undefined;
+  #impossibleTerm: { readonly peer: PeerKey; readonly atMs: number } | undefined;
+  /**
+   * Raises the term limit by one for each term of a voter that it rejected. Otherwise a forged term
+   * exactly at the limit would put the next real election out of this node's reach for good.
+   */
+  #extraTerms = 0;
+
+  constructor(options: PeerGateOptions) {
+    this.#options = options;
+    this.#startedMs = options.monotonicMs();
+    this.removal = new RemovalWord(options.self, () => options.members.otherVoters.length);
+  }
+
+  attachAlarms(alarms: Pick<Alarms, 'raise' | 'clear'>): void {
+    this.#alarms = alarms;
+  }
+
+  /** Checks a handshake and uses its fields. Runs again for open connections when roles change. */
+  admit(peer: PeerIdentity): Admission {
+    const { members, engines, onAddressChanged } = this.#options;
+    const { hello } = peerPermissions;
+    const role = members.roleOf(peer);
+    let admission = members.admit(peer);
+    if (hello.engine.includes(role)) admission = engines.admit(peer, admission);
+    if (admission.kind === 'refused') return admission;
+    if (hello.address.includes(role) && members.told(peer.name, peer.address)) onAddressChanged();
+    return admission;
+  }
+
+  isMember(peer: PeerKey): boolean {
+    const role = this.#options.members.roleOf(peer);
+    return role === 'voter' || role === 'read-replica';
+  }
+
+  storeIdOf(name: NodeName): string | undefined {
+    return this.#options.members.record(name)?.storeId;
+  }
+
+  allowsFrame(peer: PeerKey, frame: FrameName): boolean {
+    const role = this.#options.members.roleOf(peer);
+    if (peerPermissions.frames[frame].includes(role)) return true;
+    if (role !== 'removed' && framesWhileIsolated.includes(frame)) {
+      if (this.#mayLeadUnverified(peer)) return true;
+      // The peer may have joined or been promoted while this node was down. Raft sends again.
+      this.#options.introductions.ask();
+    }
+    return this.#drop(peer, role, frame);
+  }
+
+  allowsCall(peer: PeerKey, method: number): boolean {
+    if (!this.allowsFrame(peer, 'call')) return false;
+    const role = this.#options.members.roleOf(peer);
+    const name = callNames.get(method) ?? 'unknown';
+    return callRoles.get(name)?.includes(role) === true || this.#drop(peer, role, `call ${name}`);
+  }
+
+  allowsMessage(peer: PeerKey, frame: Message['kind'] | 'imageOffer', term: number): boolean {
+    const { raft, members } = this.#options;
+    if (term <= raft.softState.term) return this.allowsFrame(peer, frame);
+    const role = members.roleOf(peer);
+    const isBelieved = peerPermissions.claims.newerTerm.includes(role);
+    if (!isReachableTerm(term, raft.softState.term, raft.lastTerm, this.#extraTerms)) {
+      if (isBelieved || raft.lastTerm === 0) this.#extraTerms += 1;
+      if (this.isMember(peer)) this.#raiseTermAlarm(peer, term);
+      return this.#drop(peer, role, 'an impossible term');
+    }
+    if (!this.allowsFrame(peer, frame)) return false;
+    return (
+      isBelieved || framesWhileIsolated.includes(frame) || this.#drop(peer, role, 'a newer term')
+    );
+  }
+
+  /** Verifying a snapshot takes time, and its sender may have lost its role since the offer. */
+  mayInstallSnapshotOf(name: NodeName): boolean {
+    const { raft, members } = this.#options;
+    return raft.softState.leader === nodeId(name) || members.otherVoters.includes(name);
+  }
+
+  onDialRefused(peer: PeerKey, reason: string): void {
+    const { members, transport } = this.#options;
+    if (!peerPermissions.claims.removal.includes(members.roleOf(peer))) return;
+    // A voter that has really removed this node keeps no connection to it.
+    if (transport()?.isUp(peer.name) === true) return;
+    this.removal.refused(peer.name, reason);
+    this.reviewAlarms();
+  }
+
+  /** A peer is connected, which withdraws any refusal made under its name. */
+  onConnected(name: NodeName): void {
+    this.removal.accepted(name);
+    this.reviewAlarms();
+  }
+
+  /** Updates the alarms. Call it periodically and when the membership changes. */
+  reviewAlarms(): void {
+    if (this.removal.removed) this.#alarms?.raise('removed', this.removal.advice);
+    else this.#alarms?.clear('removed');
+    if (this.#impossibleTerm === undefined) return;
+    const { peer, atMs } = this.#impossibleTerm;
+    if (this.isMember(peer) && this.#options.monotonicMs() - atMs < termAlarmMs) return;
+    this.#impossibleTerm = undefined;
+    this.#alarms?.clear('impossible_term');
+  }
+
+  /** See `framesWhileIsolated`. */
+  #mayLeadUnverified({ name }: PeerKey): boolean {
+    const { raft, members, monotonicMs, log } = this.#options;
+    const { role, leader } = raft.softState;
+    // A node that replays the log passes through records from before its leader joined.
+    if (leader === nodeId(name) || members.all.length === 0) return true;
+    const transport = this.#options.transport();
+    if (role === 'leader' || transport === undefined) return false;
+    const isIsolated =
+      monotonicMs() - this.#startedMs >= isolatedAfterMs &&
+      members.otherVoters.every(
+        (voter) => !transport.isUp(voter) && transport.silentMs(voter) >= isolatedAfterMs,
+      );
+    if (isIsolated) {
+      log.warn(
+        'isolated',
+        { peer: name },
+        'no known voter is reachable; trusting a peer that claims to be a voter',
+      );
+    }
+    return isIsolated;
+  }
+
+  #raiseTermAlarm(peer: PeerKey, term: number): void {
+    if (this.#impossibleTerm === undefined) {
+      this.#alarms?.raise(
+        'impossible_term',
+        `${peer.name} sent term ${term}, which no election or recovery can have reached. The message was dropped. The node is faulty or its key was stolen: run "stockade remove ${peer.name}".`,
+      );
+    }
+    this.#impossibleTerm = { peer, atMs: this.#options.monotonicMs() };
+  }
+
+  #drop({ name }: PeerKey, role: PeerRole, sent: string): false {
+    this.#options.log.warn(
+      role,
+      { peer: name, role, sent },
+      'dropped a message that the peer may not send',
+    );
+    return false;
+  }
+}

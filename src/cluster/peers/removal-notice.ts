@@ -1,0 +1,53 @@
+// Decides from the refusals of voters whether this node has been removed. A removal needs a
+// majority of the other voters. One voter is enough to report a recovery that excluded this node,
+// because it may be the only survivor, and the excluded nodes must not form a second cluster.
+
+import { recoveredSentence, removedSentence } from '#cluster/membership/members.ts';
+import type { NodeName } from '#identity/node-name.ts';
+
+export class RemovalWord {
+  readonly #self: NodeName;
+  readonly #otherVoters: () => number;
+  readonly #removedBy = new Set<NodeName>();
+  readonly #recoveredBy = new Set<NodeName>();
+
+  /** @param otherVoters how many voters this node knows besides itself */
+  constructor(self: NodeName, otherVoters: () => number) {
+    this.#self = self;
+    this.#otherVoters = otherVoters;
+  }
+
+  /** Whether this node must stop serving and campaigning. */
+  get removed(): boolean {
+    const { size } = this.#removedBy;
+    return this.leftBehind || (size > 0 && size * 2 > this.#otherVoters());
+  }
+
+  /** Whether a recovery excluded this node. It must then ignore the other excluded nodes too. */
+  get leftBehind(): boolean {
+    return this.#recoveredBy.size > 0;
+  }
+
+  /** The text of the alarm. A peer can lie, so it advises nothing that destroys data. */
+  get advice(): string {
+    const names = [...new Set([...this.#recoveredBy, ...this.#removedBy])].sort().join(', ');
+    return `the other members removed this node from the cluster, according to ${names}. It has stopped serving and campaigning. Keep its data until "stockade nodes" on the other nodes confirms the removal.`;
+  }
+
+  /** Whether Raft gets ticks. A removed leader needs them to notice that it has no quorum. */
+  feelsTime(leads: boolean): boolean {
+    return leads || !this.removed;
+  }
+
+  /** A voter refused a connection from this node. */
+  refused(voter: NodeName, reason: string): void {
+    const [sentence] = reason.split(';');
+    if (sentence === removedSentence(this.#self)) this.#removedBy.add(voter);
+    if (sentence === recoveredSentence(this.#self)) this.#recoveredBy.add(voter);
+  }
+
+  accepted(voter: NodeName): void {
+    this.#removedBy.delete(voter);
+    this.#recoveredBy.delete(voter);
+  }
+}

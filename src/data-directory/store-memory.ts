@@ -1,0 +1,43 @@
+// Whether this disk still knows what it promised. A node's votes and acknowledged entries are in
+// its log; one that lost the log under its old store id would vote twice and have its word counted
+// for entries that it does not have. So the identity says, from the first log on, that there is
+// one.
+import { join } from 'node:path';
+import { rejoinAdvice } from '#db/sqlite/damage.ts';
+import { CodedError } from '#errors.ts';
+import type { FileSystem } from '#io/file-system.ts';
+import type { Random } from '#io/random.ts';
+import { writeFileAtomically } from '#io/write-file-atomically.ts';
+import { type FolderIdentity, identityFileName, identityText } from './identity-file.ts';
+
+/** Whether there is any part of a log in this data folder. */
+export const hasSegments = (dataFolder: string, files: FileSystem): boolean => {
+  const folder = join(dataFolder, 'raft');
+  if (files.status(folder) === undefined) return false;
+  return files.list(folder).some((name) => name.endsWith('.log'));
+};
+
+/** @throws CodedError `log_damaged` when there was a log on this disk and it is gone */
+export const requireLog = (
+  dataFolder: string,
+  identity: FolderIdentity,
+  files: FileSystem,
+): void => {
+  if (!identity.hasLog || hasSegments(dataFolder, files)) return;
+  throw new CodedError(
+    'log_damaged',
+    `the Raft log of ${dataFolder} is gone: this node forgot its votes and what it acknowledged`,
+    { hint: rejoinAdvice },
+  );
+};
+
+/** The log is there: from now on it must be. */
+export const rememberLog = (
+  dataFolder: string,
+  identity: FolderIdentity,
+  effects: { readonly files: FileSystem; readonly random: Random },
+): void => {
+  if (identity.hasLog) return;
+  const content = Buffer.from(identityText({ ...identity, hasLog: true }));
+  writeFileAtomically({ path: join(dataFolder, identityFileName), content }, effects);
+};

@@ -1,0 +1,207 @@
+// Decides on each report of SQLite's authorizer about one statement, and records the tables that
+// the statement reaches. An action that is not listed here is refused.
+import { constants as sqlite } from 'node:sqlite';
+import { functionRuleOf } from '#sql/functions.ts';
+import { folded, rowidNames } from '#sql/names.ts';
+import { isDeniedName, isInternalName, type Refusal } from '#sql/statement-class.ts';
+import type { Piece } from '#sql/statement-text.ts';
+import { moduleRuleOf } from '#sql/statements.ts';
+import { nameOf } from '#sql/tokenizer.ts';
+import type { Report, Twin } from './schema-database.ts';
+
+const refusal = (reason: string, hint: string): Refusal => ({ reason, hint });
+
+/** Schema actions whose second argument is the table. */
+const actionsOnTable = new Set<number>([
+  sqlite.SQLITE_CREATE_INDEX,
+  sqlite.SQLITE_CREATE_TEMP_INDEX,
+  sqlite.SQLITE_CREATE_TRIGGER,
+  sqlite.SQLITE_CREATE_TEMP_TRIGGER,
+  sqlite.SQLITE_DROP_INDEX,
+  sqlite.SQLITE_DROP_TEMP_INDEX,
+  sqlite.SQLITE_DROP_TRIGGER,
+  sqlite.SQLITE_DROP_TEMP_TRIGGER,
+  sqlite.SQLITE_ALTER_TABLE,
+]);
+
+const schemaActions = new Set<number>([
+  ...actionsOnTable,
+  sqlite.SQLITE_CREATE_TABLE,
+  sqlite.SQLITE_CREATE_TEMP_TABLE,
+  sqlite.SQLITE_CREATE_VIEW,
+  sqlite.SQLITE_CREATE_TEMP_VIEW,
+  sqlite.SQLITE_CREATE_VTABLE,
+  sqlite.SQLITE_DROP_TABLE,
+  sqlite.SQLITE_DROP_TEMP_TABLE,
+  sqlite.SQLITE_DROP_VIEW,
+  sqlite.SQLITE_DROP_TEMP_VIEW,
+  sqlite.SQLITE_DROP_VTABLE,
+  sqlite.SQLITE_REINDEX,
+  sqlite.SQLITE_ANALYZE,
+]);
+
+/** Page numbers and the order of rows in these depend on the history of a node's file. */
+const schemaTable = /^sqlite_(?:temp_)?(?:schema|master)$/;
+
+/** Table-valued pragmas whose rows depend only on replicated state. */
+const replicatedPragma = /^pragma_(?:index_x?info|foreign_key_list|user_version|application_id)$/;
+
+/** What one statement reaches. */
+export class Reach {
+  readonly reads = new Set<string>();
+  /** Read without a column: tables, or subqueries that SQLite reports by their alias. */
+  readonly bare = new Set<string>();
+  readonly writes = new Set<string>();
+  /** Lower case: tables whose rows it changes, and those of them that may grow. */
+  readonly changes = new Set<string>();
+  readonly fills = new Set<string>();
+  /** Lower case: tables into which its triggers insert. */
+  readonly triggerInserts = new Set<string>();
+  /** Views, common table expressions and triggers that it runs. */
+  readonly through = new Set<string>();
+  readonly #piece: Piece;
+  readonly #twin: Twin;
+  readonly #shadows: ReadonlySet<string>;
+  readonly #describesTables: boolean;
+
+  constructor(piece: Piece, twin: Twin) {
+    this.#piece = piece;
+    this.#twin = twin;
+    // Look these up now: no query may run inside the authorizer callback.
+    this.#shadows = twin.shadowTables();
+    this.#describesTables = describesOnlyTables(piece, twin);
+  }
+
+  /** Decides on a report and records it. */
+  judge(report: Report): Refusal | undefined {
+    if (report.through !== null) this.through.add(report.through);
+    switch (report.action) {
+      case sqlite.SQLITE_SELECT:
+      case sqlite.SQLITE_RECURSIVE:
+        return undefined;
+      case sqlite.SQLITE_READ:
+        return this.#read(report);
+      case sqlite.SQLITE_FUNCTION:
+        return this.#function(folded(report.second ?? ''));
+      case sqlite.SQLITE_INSERT:
+      case sqlite.SQLITE_UPDATE:
+      case sqlite.SQLITE_DELETE:
+        return this.#write(report);
+      default:
+        return this.#schema(report);
+    }
+  }
+
+  get #changesSchema(): boolean {
+    return this.#piece.access === 'schema' || this.#piece.access === 'maintenance';
+  }
+
+  /** SQLite's own work for DDL. Excludes triggers, which DROP TABLE fires through foreign keys. */
+  #isSchemaWork({ through }: Report): boolean {
+    return this.#changesSchema && through === null;
+  }
+
+  #mentions(name: string): boolean {
+    const { text, tokens } = this.#piece;
+    return tokens.some((token) => nameOf(text, token) === name);
+  }
+
+  #read(report: Report): Refusal | undefined {
+    const table = report.first ?? '';
+    const name = folded(table);
+    if (isDeniedName(name))
+      return refusal(`the table ${table} is not accessible`, 'read another table');
+    // ADD COLUMN checks existing rows with it.
+    if (this.#piece.verb === 'ALTER' && name === 'pragma_quick_check') return undefined;
+    if (this.#piece.access !== 'read' && this.#differsByNode(name, report)) {
+      return refusal(
+        `a write cannot read ${table}, which may differ between nodes`,
+        'query it first, and pass the result as a parameter',
+      );
+    }
+    (report.second === '' ? this.bare : this.reads).add(table);
+    return undefined;
+  }
+
+  #differsByNode(name: string, report: Report): boolean {
+    if (schemaTable.test(name)) return !this.#isSchemaWork(report);
+    if (tableInfo.test(name)) return !this.#describesTables || this.through.size > 0;
+    if (name.startsWith('pragma_')) return !replicatedPragma.test(name);
+    // A virtual table reads its own shadow tables too. That does not count.
+    if (this.#shadows.has(name)) return report.through !== null || this.#mentions(name);
+    return moduleRuleOf(this.#twin.virtualTables().get(name)?.module ?? '')?.treatment === 'read';
+  }
+
+  #function(name: string): Refusal | undefined {
+    // ALTER TABLE uses internal functions.
+    if (this.#piece.verb === 'ALTER' && name.startsWith('sqlite_')) return undefined;
+    const rule = functionRuleOf(name);
+    if (rule === undefined || rule.treatment === 'refused') {
+      return refusal(`the function ${name}() is not available`, 'see docs/SQL-REFERENCE.md');
+    }
+    if (rule.treatment !== 'read') return undefined;
+    if (this.#piece.access !== 'read') {
+      return refusal(`the function ${name}() may differ between nodes`, 'use it in a query only');
+    }
+    // It reads whichever table its argument names.
+    if (name === 'rtreecheck') this.reads.add('pragma_integrity_check');
+    return undefined;
+  }
+
+  #write(report: Report): Refusal | undefined {
+    const table = report.first ?? '';
+    const name = folded(table);
+    if (isInternalName(name)) return refusal(`the table ${table} is reserved`, 'use another table');
+    if (name.startsWith('sqlite_')) {
+      if (this.#isSchemaWork(report)) return undefined;
+      if (schemaTable.test(name)) {
+        return refusal(`the table ${table} cannot be written`, 'use CREATE, ALTER or DROP');
+      }
+      // These tables cannot have the triggers that keep rowids deterministic (rowid-space.ts).
+      if (report.through !== null || rowidNames.some((rowid) => this.#mentions(rowid))) {
+        return refusal(
+          `${table} cannot be written by a trigger, or by a statement that names a rowid`,
+          'send a plain INSERT, UPDATE or DELETE',
+        );
+      }
+    }
+    this.writes.add(table);
+    if (this.#isSchemaWork(report)) return undefined;
+    this.changes.add(name);
+    if (report.action === sqlite.SQLITE_INSERT && report.through !== null)
+      this.triggerInserts.add(name);
+    if (report.action !== sqlite.SQLITE_DELETE) this.fills.add(name);
+    return undefined;
+  }
+
+  #schema({ action, first, second, database }: Report): Refusal | undefined {
+    if (!schemaActions.has(action) || !this.#changesSchema) {
+      return refusal(`SQLite's action ${action} is not allowed in this statement`, 'remove it');
+    }
+    if (action === sqlite.SQLITE_ANALYZE && database === 'temp') {
+      return refusal('statistics of a TEMP table would outlive the request', 'remove this ANALYZE');
+    }
+    const denied = [first, second].map((name) => folded(name ?? '')).find(isDeniedName);
+    if (denied !== undefined) return refusal(`the name ${denied} is reserved`, 'use another name');
+    const table = actionsOnTable.has(action) ? second : first;
+    // REINDEX names the index, not its table.
+    if (table !== null && action !== sqlite.SQLITE_REINDEX) this.writes.add(table);
+    return undefined;
+  }
+}
+
+const tableInfo = /^pragma_table_x?info$/;
+
+/**
+ * Whether every use of pragma_table_info() in the text names a table by a literal. For a view it
+ * can return column names that SQLite has chosen at random.
+ */
+const describesOnlyTables = ({ text, tokens }: Piece, twin: Twin): boolean =>
+  /pragma_table_x?info/i.test(text) &&
+  tokens.every((token, at) => {
+    if (!tableInfo.test(nameOf(text, token))) return true;
+    const [open, table, close] = tokens.slice(at + 1, at + 4);
+    const isLiteral = open?.kind === 'open' && table?.kind === 'string' && close?.kind === 'close';
+    const name = nameOf(text, table);
+    return isLiteral && !isInternalName(name) && !twin.isView(name);
+  });

@@ -1,0 +1,174 @@
+// Double-quoted strings. Most builds of SQLite read "text" as a string where no column has that
+// name; ours does not. Such strings are given single quotes before a statement is authorized and
+// logged, so every replica runs the same text whatever its settings.
+
+import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
+import { folded, literal } from '#sql/names.ts';
+import { createdKind } from '#sql/schema-rules.ts';
+import { type Piece, takeApart } from '#sql/statement-text.ts';
+import { keywordOf, nameOf, type Token, tokensOf } from '#sql/tokenizer.ts';
+import { Twin } from './schema-database.ts';
+
+/** The statement with single quotes around its strings; the same object if it needs no change. */
+export const withSingleQuotes = (piece: Piece, twin: Twin): Piece => {
+  if (piece.verb === 'PRAGMA' || piece.access === 'unknown' || !piece.text.includes('"'))
+    return piece;
+  const candidates = piece.tokens.filter((_token, at) => mayBeString(piece, at));
+  if (candidates.length === 0) return piece;
+  const strings = resolvesNamesLater(piece)
+    ? storedStrings(piece, twin.objects())
+    : preparedStrings(piece, candidates, twin);
+  return strings.size === 0 ? piece : (takeApart(rewritten(piece, strings)).pieces[0] ?? piece);
+};
+
+/**
+ * The objects of a loaded file that have double-quoted strings, each with single quotes in its
+ * `sql`. SQLite makes the same change to a whole schema when a column is renamed.
+ */
+export const singleQuotedSchema = <Row extends SchemaObject>(
+  objects: readonly Row[],
+): readonly Row[] => {
+  if (!objects.some(({ sql }) => sql.includes('"'))) return [];
+  // The file is not trusted yet: run nothing but single CREATE statements that pass the token rules.
+  const plain = objects.filter(({ sql }) => {
+    const [piece, ...others] = takeApart(sql).pieces;
+    return piece?.verb === 'CREATE' && piece.refusal === undefined && others.length === 0;
+  });
+  const scratch = new Twin(plain, scratchOptions);
+  try {
+    const before = new Set(scratch.objects().map(({ sql }) => sql));
+    const changed = fixQuotes(scratch).filter(({ sql }) => !before.has(sql));
+    const sqlByKey = new Map(changed.map((object) => [keyOf(object), object.sql]));
+    return plain.flatMap((object) => {
+      const sql = sqlByKey.get(keyOf(object));
+      return sql === undefined ? [] : [{ ...object, sql }];
+    });
+  } finally {
+    scratch.close();
+  }
+};
+
+const keyOf = ({ type, name }: SchemaObject): string => `${type} ${name}`;
+
+const scratchOptions = { doubleQuotedStrings: true, defensive: false };
+
+/** RENAME COLUMN calls sqlite_rename_quotefix(); with writable_schema it skips invalid objects. */
+const fixQuotes = (scratch: Twin): readonly SchemaObject[] => {
+  scratch.execute(`PRAGMA writable_schema = ON; CREATE TABLE _stockade_quotes(a);
+    ALTER TABLE _stockade_quotes RENAME COLUMN a TO b`);
+  return scratch.objects();
+};
+
+const beforeNames = new Set(['AS', 'TABLE', 'COLUMN', 'ADD', 'VIEW', 'TRIGGER', 'INTO', 'JOIN']);
+
+const mayBeString = ({ text, tokens }: Piece, at: number): boolean => {
+  const [before, token, after] = [tokens[at - 1], tokens[at], tokens[at + 1]];
+  if (token?.kind !== 'name' || text[token.start] !== '"') return false;
+  if (before?.kind === 'dot' || after?.kind === 'dot' || after?.kind === 'open') return false;
+  return !beforeNames.has(keywordOf(text, before));
+};
+
+const contentOf = (text: string, { start, end }: Token): string =>
+  text.slice(start + 1, end - 1).replaceAll('""', '"');
+
+const rewritten = ({ text, tokens }: Piece, strings: ReadonlySet<Token>): string => {
+  let result = '';
+  let copied = 0;
+  for (const token of tokens.filter((one) => strings.has(one))) {
+    const separator = text[token.end] === "'" ? ' ' : '';
+    result += text.slice(copied, token.start) + literal(contentOf(text, token)) + separator;
+    copied = token.end;
+  }
+  return result + text.slice(copied);
+};
+
+/** Preparing these does not resolve the names in their expressions. */
+const resolvesNamesLater = (piece: Piece): boolean =>
+  ['VIEW', 'TRIGGER'].includes(createdKind(piece)) ||
+  (piece.verb === 'ALTER' &&
+    piece.tokens.some((token) => ['CHECK', 'AS'].includes(keywordOf(piece.text, token))));
+
+/** Runs DDL on a copy of the objects that it names, and sees which quotes SQLite changes. */
+const storedStrings = (piece: Piece, schema: readonly SchemaObject[]): ReadonlySet<Token> => {
+  const scratch = new Twin(objectsNamedBy(piece.text, schema), scratchOptions);
+  try {
+    const before = new Set(scratch.objects().map(({ sql }) => sql));
+    scratch.execute(piece.text);
+    const made = scratch.objects().find(({ sql }) => !before.has(sql));
+    const fixed = made && fixQuotes(scratch).find((object) => keyOf(object) === keyOf(made));
+    if (made === undefined || fixed === undefined) return new Set();
+    // The stored SQL contains the end of the statement verbatim, which gives each token's place.
+    const fixedTokens = tokensOf(fixed.sql);
+    const offsets = tokensOf(made.sql)
+      .filter(({ kind }, at) => kind === 'name' && fixedTokens[at]?.kind === 'string')
+      .map(({ start }) => start);
+    const [first = -1] = offsets;
+    const anchor = piece.tokens.find(
+      ({ start }) => first >= 0 && made.sql.startsWith(piece.text.slice(start), first),
+    );
+    const starts = new Set(anchor && offsets.map((offset) => offset - first + anchor.start));
+    return new Set(piece.tokens.filter(({ kind, start }) => kind === 'name' && starts.has(start)));
+  } finally {
+    scratch.close();
+  }
+};
+
+/** The tables and views that a text may use, directly or through views. */
+const objectsNamedBy = (text: string, schema: readonly SchemaObject[]): readonly SchemaObject[] => {
+  const namesIn = (sql: string): readonly string[] =>
+    tokensOf(sql).map((token) => nameOf(sql, token));
+  const relations = schema.filter(({ type }) => type === 'table' || type === 'view');
+  const byName = new Map(relations.map((object) => [folded(object.name), object]));
+  const names = new Set(namesIn(text));
+  for (const name of names) {
+    const object = byName.get(name);
+    if (object?.type === 'view') for (const inner of namesIn(object.sql)) names.add(inner);
+  }
+  return relations.filter(({ name }) => names.has(folded(name)));
+};
+
+const misquotedError =
+  /^no such column: "(.*)" - should this be a string literal in single-quotes\?$/s;
+
+/** Prepares the statement repeatedly: each time, SQLite's error names one more string. */
+const preparedStrings = (
+  piece: Piece,
+  candidates: readonly Token[],
+  twin: Twin,
+): ReadonlySet<Token> => {
+  const strings = new Set(insertedValues(piece, candidates));
+  const misquoted = (): string | undefined =>
+    misquotedError.exec(twin.errorOf(rewritten(piece, strings)) ?? '')?.[1];
+  const byContent = Map.groupBy(
+    candidates.filter((token) => !strings.has(token)),
+    (token) => contentOf(piece.text, token),
+  );
+  const repeated: Token[] = [];
+  for (let content = misquoted(); content !== undefined; content = misquoted()) {
+    const tokens = byContent.get(content);
+    if (tokens === undefined) return strings;
+    byContent.delete(content);
+    for (const token of tokens) strings.add(token);
+    if (tokens.length > 1) repeated.push(...tokens);
+  }
+  // The same word may be a string in one place and a column in another.
+  for (const token of repeated) {
+    strings.delete(token);
+    if (misquoted() !== undefined) strings.add(token);
+  }
+  return strings;
+};
+
+/** The rows of a plain INSERT ... VALUES cannot name columns, so a bulk insert needs no search. */
+const insertedValues = (
+  { verb, text, tokens }: Piece,
+  candidates: readonly Token[],
+): readonly Token[] => {
+  if (verb !== 'INSERT' && verb !== 'REPLACE') return [];
+  const words = tokens.map((token) => keywordOf(text, token));
+  if (words.some((word) => ['SELECT', 'WITH', 'IN'].includes(word))) return [];
+  const from = tokens[words.indexOf('VALUES')]?.start ?? text.length;
+  const clause = words.findIndex((word) => word === 'ON' || word === 'RETURNING');
+  const until = tokens[clause]?.start ?? text.length;
+  return candidates.filter(({ start }) => from < start && start < until);
+};

@@ -1,0 +1,168 @@
+// Settings of FTS5 indexes (`INSERT INTO ft(ft, rank) VALUES('pgsz', 4072)`), read from tokens. Some
+// values damage the index or make replicas differ, so a setting must be a literal. A trigger on the
+// table of settings cannot check them: SQLite would recurse without end.
+import type { Refusal } from '#sql/statement-class.ts';
+import { keywordOf, nameOf, type Token } from '#sql/tokenizer.ts';
+
+/** Segments of a level before they are merged: an index is full after 256 to the eighth writes. */
+export const crisisMergeMax = 256;
+
+/** Of `pgsz`: offsets within a page have 16 bits, and a word may add 32 KiB to it. */
+export const indexPageBytesMax = 16_384;
+
+const settingsMax: ReadonlyMap<string, number> = new Map([
+  ['crisismerge', crisisMergeMax],
+  ['pgsz', indexPageBytesMax],
+]);
+
+/** Index of the token behind the parenthesis that closes the one at `open`. */
+const behind = (tokens: readonly Token[], open: number): number => {
+  let depth = 0;
+  for (let at = open; at < tokens.length; at += 1) {
+    if (tokens[at]?.kind === 'open') depth += 1;
+    if (tokens[at]?.kind === 'close') depth -= 1;
+    if (depth === 0) return at + 1;
+  }
+  return tokens.length;
+};
+
+/** Tokens cut at the commas between them. */
+const listOf = (tokens: readonly Token[]): readonly (readonly Token[])[] => {
+  const list: Token[][] = [[]];
+  let depth = 0;
+  for (const token of tokens) {
+    if (token.kind === 'open') depth += 1;
+    if (token.kind === 'close') depth -= 1;
+    if (token.kind === 'comma' && depth === 0) list.push([]);
+    else list.at(-1)?.push(token);
+  }
+  return list;
+};
+
+/** What stands between the parenthesis at `open` and its close. */
+const listAt = (tokens: readonly Token[], open: number): readonly (readonly Token[])[] =>
+  listOf(tokens.slice(open + 1, behind(tokens, open) - 1));
+
+/** Words behind which a SELECT has more results, or has none any longer. */
+const compounds = new Set(['UNION', 'EXCEPT', 'INTERSECT', 'VALUES']);
+
+type Row = readonly (readonly Token[])[];
+
+/** The rows that are inserted, as far as the text says; undefined when it does not. */
+const rowsFrom = (
+  text: string,
+  tokens: readonly Token[],
+  from: number,
+): readonly Row[] | undefined => {
+  const verb = keywordOf(text, tokens[from]);
+  if (verb === 'SELECT') {
+    let at = from + 1;
+    let end = -1;
+    while (at < tokens.length && tokens[at]?.kind !== 'semicolon') {
+      const word = keywordOf(text, tokens[at]);
+      if (compounds.has(word)) return undefined;
+      if (word === 'FROM' && end < 0) end = at;
+      at = tokens[at]?.kind === 'open' ? behind(tokens, at) : at + 1;
+    }
+    return [listOf(tokens.slice(from + 1, end < 0 ? at : end))];
+  }
+  if (verb !== 'VALUES') return undefined;
+  const rows: Row[] = [];
+  let at = from;
+  while (at === from || tokens[at]?.kind === 'comma') {
+    rows.push(listAt(tokens, at + 1));
+    at = behind(tokens, at + 1);
+  }
+  return compounds.has(keywordOf(text, tokens[at])) ? undefined : rows;
+};
+
+const unreadable: Refusal = {
+  reason: 'the name of an FTS5 setting must be a literal',
+  hint: "write it as in VALUES('automerge', 8)",
+};
+
+const tooHigh: Refusal = {
+  reason: `crisismerge goes up to ${crisisMergeMax}, pgsz to ${indexPageBytesMax}`,
+  hint: 'give a smaller number, in the text',
+};
+
+const twoSpellings: Refusal = {
+  reason:
+    'a setting of a full-text index in capitals would be kept beside the one in small letters',
+  hint: 'write its name in small letters',
+};
+
+/** What the text commands; `value` is NaN where that is no plain number. */
+interface IndexCommand {
+  readonly name: string;
+  readonly value: number;
+  readonly hasCapitals: boolean;
+}
+
+const numberFrom = (text: string, tokens: readonly Token[] = []): number => {
+  const [sign] = tokens;
+  const isNegative = sign?.kind === 'operator' && text[sign.start] === '-';
+  const [number, ...more] = isNegative ? tokens.slice(1) : tokens;
+  if (number?.kind !== 'number' || more.length > 0) return Number.NaN;
+  const value = Number(text.slice(number.start, number.end));
+  return isNegative ? -value : value;
+};
+
+/** The commands of the INSERT whose INTO is at `into`; undefined when they cannot be read. */
+const commandsAt = (
+  text: string,
+  tokens: readonly Token[],
+  into: number,
+  isIndex: (name: string) => boolean,
+): readonly IndexCommand[] | undefined => {
+  const table = tokens[into + 2]?.kind === 'dot' ? into + 3 : into + 1;
+  const index = nameOf(text, tokens[table]);
+  const open = keywordOf(text, tokens[table + 1]) === 'AS' ? table + 3 : table + 1;
+  if (tokens[open]?.kind !== 'open') return [];
+  const columns = listAt(tokens, open).map(([column]) => nameOf(text, column));
+  const command = columns.indexOf(index);
+  if (command < 0 || !columns.includes('rank') || !isIndex(index)) return [];
+  if (new Set(columns).size < columns.length) return undefined;
+  const rank = columns.indexOf('rank');
+  const rows = rowsFrom(text, tokens, behind(tokens, open));
+  const found = rows?.flatMap((row) => {
+    const [name, ...more] = row[command] ?? [];
+    // `*` stands for any number of results.
+    const isShifted = row
+      .slice(0, Math.max(command, rank))
+      .some((result) => text[result.at(-1)?.start ?? 0] === '*');
+    const isWritten = name?.kind === 'string' && more.length === 0 && !isShifted;
+    const value = numberFrom(text, row[rank]);
+    if (!isWritten) return [];
+    const hasCapitals = /[A-Z]/.test(text.slice(name.start, name.end));
+    return [{ name: nameOf(text, name), value, hasCapitals }];
+  });
+  return found?.length === rows?.length ? found : undefined;
+};
+
+const isTooHigh = ({ name, value }: IndexCommand): boolean =>
+  settingsMax.has(name) && !(value >= 0 && value <= (settingsMax.get(name) ?? 0));
+
+/** All others are settings. */
+const actions = /^(?:delete|delete-all|rebuild|optimize|merge|integrity-check|flush)$/;
+
+/** Of two spellings a writer has the last that was set, and one that starts the last by order. */
+const refusalOf = (command: IndexCommand): Refusal | undefined => {
+  if (isTooHigh(command)) return tooHigh;
+  return command.hasCapitals && !actions.test(command.name) ? twoSpellings : undefined;
+};
+
+/** Checks a statement or a trigger's body. `isIndex` recognises FTS5 tables by lower-case name. */
+export const refuseIndexSettings = (
+  { text, tokens }: { readonly text: string; readonly tokens: readonly Token[] },
+  isIndex: (name: string) => boolean,
+): Refusal | undefined => {
+  for (const [at, token] of tokens.entries()) {
+    if (keywordOf(text, token) !== 'INTO') continue;
+    const commands = commandsAt(text, tokens, at, isIndex);
+    if (commands === undefined) return unreadable;
+    const refusal = commands.map(refusalOf).find((found) => found !== undefined);
+    if (refusal !== undefined) return refusal;
+  }
+  return undefined;
+};

@@ -1,0 +1,75 @@
+// A value is marked as JSON while it is written, and no longer when it is read again. Functions
+// that build JSON see the mark, so what they compute from a column is another value the next time:
+// no index may hold it, or go by it. That is so for a STORED column too, which each UPDATE computes
+// anew without a look at its indexes.
+import { definitionsOf, generatedColumnsOf } from '#sql/generated-columns.ts';
+import { createdKind, tableConstraints } from '#sql/schema-rules.ts';
+import type { Refusal } from '#sql/statement-class.ts';
+import type { Piece } from '#sql/statement-text.ts';
+import { keywordOf, nameOf, type Token } from '#sql/tokenizer.ts';
+import type { Twin } from './schema-database.ts';
+
+const seeing = /\b(?:subtype|jsonb?_(?:quote|array|object|set|insert|replace|array_insert))\b/i;
+
+const callsOne = (text: string, tokens: readonly Token[]): boolean =>
+  tokens.some((token, at) => tokens[at + 1]?.kind === 'open' && seeing.test(nameOf(text, token)));
+
+const beforeNames = new Set(['open', 'comma', 'dot']);
+
+/** What may be names of columns: no functions, and a text only where SQLite may take it for one. */
+const columnsIn = (text: string, tokens: readonly Token[]): readonly string[] =>
+  tokens
+    .filter(({ kind }, at) =>
+      kind === 'string'
+        ? beforeNames.has(tokens[at - 1]?.kind ?? '')
+        : tokens[at + 1]?.kind !== 'open',
+    )
+    .map((token) => nameOf(text, token));
+
+const namesOneOf = (text: string, tokens: readonly Token[], names: ReadonlySet<string>): boolean =>
+  columnsIn(text, tokens).some((name) => names.has(name));
+
+/** Generated columns that call such a function, or are made of one that does. */
+const unsteadyColumns = (sql: string): ReadonlySet<string> => {
+  const found = new Set<string>();
+  if (!seeing.test(sql)) return found;
+  const users = new Map<string, string[]>();
+  for (const { name: column, expression } of generatedColumnsOf(sql)) {
+    if (callsOne(sql, expression)) found.add(column);
+    for (const name of new Set(columnsIn(sql, expression))) {
+      if (users.get(name)?.push(column) === undefined) users.set(name, [column]);
+    }
+  }
+  // What is added is visited as well.
+  for (const name of found) for (const user of users.get(name) ?? []) found.add(user);
+  return found;
+};
+
+const isInIndex = (twin: Twin, { text, tokens }: Piece): boolean => {
+  const on = tokens.findIndex((token) => keywordOf(text, token) === 'ON');
+  const terms = tokens.slice(on + 2);
+  const sql = twin.textOfTable(nameOf(text, tokens[on + 1]));
+  return callsOne(text, terms) || namesOneOf(text, terms, unsteadyColumns(sql));
+};
+
+const isUnique = ({ text, tokens }: Piece): boolean => {
+  const unsteady = unsteadyColumns(text);
+  return (unsteady.size > 0 ? definitionsOf(tokens) : []).some(
+    (one) =>
+      one.some((token) => keywordOf(text, token) === 'UNIQUE') &&
+      (tableConstraints.has(keywordOf(text, one[0]))
+        ? namesOneOf(text, one, unsteady)
+        : unsteady.has(nameOf(text, one[0]))),
+  );
+};
+
+/** Of a statement that would make such an index. */
+export const refuseJsonMarks = (twin: Twin, piece: Piece): Refusal | undefined => {
+  const kind = createdKind(piece);
+  if (!(kind === 'INDEX' ? isInIndex(twin, piece) : kind === 'TABLE' && isUnique(piece)))
+    return undefined;
+  return {
+    reason: 'a function that builds JSON would corrupt this index',
+    hint: 'index an ordinary column that holds the value, not a generated one',
+  };
+};

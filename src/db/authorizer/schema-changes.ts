@@ -1,0 +1,198 @@
+// Tries a schema statement on the twin and judges the schema that comes of it: it must open again,
+// and pass in an image or a backup, where each object is judged by the text that it has by then.
+
+import { hasRowids, isVirtual, type SchemaObject } from '#db/sqlite/schema-objects.ts';
+import { statementBytesMax } from '#limits.ts';
+import type { Verdict } from '#protocol/authorization.ts';
+import { refuseBuiltins, refuseUnsteady } from '#sql/generated-columns.ts';
+import { folded, quoted, rowidNames } from '#sql/names.ts';
+import {
+  createdKind,
+  refuseHiding,
+  refuseSchemaText,
+  refuseTruthColumn,
+  selectedText,
+} from '#sql/schema-rules.ts';
+import type { Refusal } from '#sql/statement-class.ts';
+import { type Piece, takeApart } from '#sql/statement-text.ts';
+import { keywordOf, nameOf } from '#sql/tokenizer.ts';
+import { refuseIndexSettings } from './index-commands.ts';
+import { refuseJsonMarks } from './json-marks.ts';
+import { failed, refused } from './refusals.ts';
+import type { SchemaChange } from './request-state.ts';
+import { Twin } from './schema-database.ts';
+import { reachOf } from './table-access.ts';
+import { refuseVirtualText } from './virtual-rules.ts';
+import { refuseWideDefault } from './wide-default.ts';
+
+/**
+ * Where statements are from: a `request`, a `file` that is loaded, or an `image` of what the
+ * cluster has already.
+ */
+export type Origin = 'request' | 'file' | 'image';
+
+const firstOf = <Item>(items: Iterable<Item>, refuse: (item: Item) => Refusal | undefined) => {
+  for (const item of items) {
+    const refusal = refuse(item);
+    if (refusal !== undefined) return refusal;
+  }
+  return undefined;
+};
+
+const strayReference = (table: string | undefined): Refusal | undefined =>
+  table === undefined
+    ? undefined
+    : {
+        reason: `a foreign key would refer to ${table}, which is no table of users`,
+        hint: 'refer to an ordinary table',
+      };
+
+const namesBehind = ({ text, tokens }: Piece, keyword: string): readonly string[] =>
+  tokens
+    .filter((_token, at) => keywordOf(text, tokens[at - 1]) === keyword)
+    .map((token) => nameOf(text, token));
+
+/** A unique one would fail by how a virtual table cuts its rows into pieces. */
+const refuseShadowIndex = (twin: Twin, piece: Piece): Refusal | undefined => {
+  const table = namesBehind(piece, 'INDEX').length > 0 ? namesBehind(piece, 'ON')[0] : undefined;
+  if (table === undefined || !twin.isKept(table)) return undefined;
+  return { reason: `${table} belongs to a virtual table`, hint: 'index an ordinary table' };
+};
+
+/** SQLite takes it in a branch that is never run, and VACUUM then fails or changes rowids. */
+const refuseRaise = (piece: Piece): Refusal | undefined => {
+  const { text, tokens } = piece;
+  const raises = tokens.some(
+    (token, at) => keywordOf(text, token) === 'RAISE' && tokens[at + 1]?.kind === 'open',
+  );
+  if (!raises || createdKind(piece) === 'TRIGGER') return undefined;
+  return { reason: 'RAISE is for triggers', hint: 'leave it out' };
+};
+
+/** What CREATE TABLE AS stores is judged as what INSERT does; its names are stored too. */
+const refuseFill = (twin: Twin, select: string): Refusal | undefined =>
+  firstOf(takeApart(select).pieces, (piece) => {
+    const { prepared } = reachOf(twin, { ...piece, access: 'write' });
+    if (prepared.kind === 'refused') return prepared.refusal;
+    // SQLite numbers repeated names up to `a:4`, then at random.
+    const named = twin.prepare(`SELECT * FROM (${piece.text})`, () => undefined);
+    const columns = named.kind === 'prepared' ? named.columns : [];
+    const random = columns.find((name) => Number(/:(\d+)$/.exec(name)?.[1]) > 4);
+    if (random === undefined) return undefined;
+    const reason = `the column name ${random.replace(/:\d+$/, '')} occurs more than five times`;
+    return { reason, hint: 'give each column a name of its own with AS, without a colon' };
+  });
+
+/** ALTER TABLE takes what CREATE TABLE would not, such as a misspelt name in double quotes. */
+const refuseRemaking = ({ sql }: SchemaObject): Refusal | undefined => {
+  // With room to spare: where a program is too long depends on the allocator, by a factor of two.
+  const empty = new Twin([], { instructionsMax: 250_000 });
+  const reason = empty.execute(sql);
+  empty.close();
+  return reason ? { reason, hint: 'the table could not be made again from its text' } : undefined;
+};
+
+/** Of a table that is new, or has another text now. */
+const refuseTable = (twin: Twin, table: SchemaObject): Refusal | undefined => {
+  const prepared = twin.prepare(`SELECT * FROM ${quoted(table.name)}`, () => undefined);
+  if (prepared.kind === 'error') {
+    const reason = `its table could not be read: ${prepared.message}`;
+    return { reason, hint: 'use another name, or fewer generated columns' };
+  }
+  const columns = prepared.kind === 'prepared' ? prepared.columns.map(folded) : [];
+  if (!hasRowids(table) || !rowidNames.every((name) => columns.includes(name))) return undefined;
+  return { reason: 'columns would have all names of the rowid', hint: 'rename one of them' };
+};
+
+/** Of any object that is new, or has another text now. */
+const refuseObject = (twin: Twin, object: SchemaObject): Refusal | undefined => {
+  if (Buffer.byteLength(object.sql) > statementBytesMax) {
+    const reason = `a text in the schema would have more than ${statementBytesMax} bytes`;
+    return { reason, hint: 'use shorter names and expressions' };
+  }
+  return (
+    firstOf(takeApart(object.sql).pieces, (piece) => piece.refusal ?? refuseSchemaText(piece)) ??
+    (object.type === 'table' ? (refuseTable(twin, object) ?? refuseRemaking(object)) : undefined)
+  );
+};
+
+/** Of a name that has come to stand for a virtual table: others may have used it before. */
+const refuseVirtual = (
+  twin: Twin,
+  name: string,
+  objects: readonly SchemaObject[],
+): Refusal | undefined => {
+  const virtual = twin.virtualTables().get(folded(name));
+  if (virtual === undefined) return undefined;
+  const near = objects.filter((object) => virtual.reserved.includes(folded(object.name)));
+  const taken = near.find(
+    (one) => one.type !== 'table' || !virtual.made.includes(folded(one.name)),
+  );
+  if (taken !== undefined) {
+    const reason = `the ${taken.type} ${taken.name} would belong to the virtual table`;
+    return { reason, hint: 'give one of them another name' };
+  }
+  if (virtual.module === 'fts5' && near.length < virtual.made.length) {
+    return { reason: 'SQLite would leave a table of this index behind', hint: 'make it anew' };
+  }
+  const triggers = objects.filter(({ type }) => type === 'trigger');
+  return (
+    strayReference(twin.strayReferences().find((parent) => virtual.made.includes(parent))) ??
+    firstOf(
+      triggers.flatMap(({ sql }) => takeApart(sql).pieces),
+      (piece) => refuseIndexSettings(piece, twin.isFullText),
+    )
+  );
+};
+
+const refuseChanged = (twin: Twin, before: ReadonlySet<string>): Refusal | undefined => {
+  const objects = twin.objects();
+  return firstOf(
+    objects.filter(({ name, sql }) => !before.has(sql) && !name.startsWith('sqlite_')),
+    (object) => refuseObject(twin, object) ?? refuseVirtual(twin, object.name, objects),
+  );
+};
+
+const refuseTemporary = (twin: Twin, object: SchemaObject): Refusal | undefined => {
+  const hint = 'create an ordinary one, and drop it at the end of the request';
+  if (isVirtual(object)) return { reason: 'a virtual table cannot be temporary', hint };
+  if (object.name === 'sqlite_sequence' || !twin.isHidden(object.name)) return undefined;
+  const reason = `the TEMP ${object.type} ${object.name} would hide an object of the same name`;
+  return { reason, hint: 'use another name' };
+};
+
+/** Other statements add their own text to the schema and nothing else: no need to compare. */
+const mayDoMore = /\b(?:alter|virtual|_rowid_)\b/i;
+
+/** Applies a statement to the twin; the verdict where it fails or is refused, else undefined. */
+export const trySchema = (
+  twin: Twin,
+  piece: Piece,
+  change: SchemaChange,
+  origin: Origin,
+): Verdict | undefined => {
+  const selected = selectedText(piece);
+  const early =
+    refuseSchemaText(piece) ??
+    (origin === 'request'
+      ? (refuseUnsteady(piece) ?? refuseWideDefault(piece) ?? refuseJsonMarks(twin, piece))
+      : undefined) ??
+    refuseBuiltins(piece, (name) => twin.textOfTable(name)) ??
+    (origin === 'image' ? undefined : refuseVirtualText(piece, origin === 'request')) ??
+    (selected && refuseFill(twin, selected.select));
+  if (early !== undefined) return refused(early);
+  const compares = origin === 'request' && (selected !== undefined || mayDoMore.test(piece.text));
+  const before = compares ? new Set(twin.objects().map(({ sql }) => sql)) : undefined;
+  const error = twin.apply(change);
+  if (error !== undefined) return failed(error);
+  if (origin === 'image') return undefined;
+  const later =
+    firstOf(twin.temporaryObjects(), (object) => refuseTemporary(twin, object)) ??
+    refuseHiding(piece, (name) => twin.has(name)) ??
+    refuseTruthColumn(piece) ??
+    refuseRaise(piece) ??
+    strayReference(namesBehind(piece, 'REFERENCES').find(twin.isKept)) ??
+    refuseShadowIndex(twin, piece) ??
+    (before && refuseChanged(twin, before));
+  return later && refused(later);
+};

@@ -1,0 +1,351 @@
+// The schema-only database: in memory, with the schema of the real one and no rows. It uses
+// node:sqlite for its authorizer callback, through which SQLite reports every table, function and
+// trigger that a statement reaches. It never opens a file: two SQLite libraries on one file in one
+// process would break each other's locks.
+//
+// No transaction is kept open, because SQLite ignores `PRAGMA foreign_keys` inside one. DDL is
+// undone by building the database again.
+import { constants, DatabaseSync } from 'node:sqlite';
+import { isDeepStrictEqual } from 'node:util';
+import { currentFunctionNames } from '#db/determinism/time-functions.ts';
+import { type Instruction, instructionFrom } from '#db/sqlite/explain.ts';
+import { inLoadOrder, type SchemaObject, tablesAmong } from '#db/sqlite/schema-objects.ts';
+import { statementBytesMax } from '#limits.ts';
+import { folded, quoted } from '#sql/names.ts';
+import type { Refusal } from '#sql/statement-class.ts';
+import type { Piece } from '#sql/statement-text.ts';
+import type { VirtualTable } from '#sql/virtual-tables.ts';
+import { computedAmong } from './computed-conditions.ts';
+import type { SchemaChange, Settings } from './request-state.ts';
+
+/** An object of the schema that cannot be created, and SQLite's error. */
+export interface BrokenObject {
+  readonly name: string;
+  readonly error: string;
+}
+
+/** One call of SQLite's authorizer; `through` names the trigger or view that causes it. */
+export interface Report {
+  readonly action: number;
+  readonly first: string | null;
+  readonly second: string | null;
+  readonly database: string | null;
+  readonly through: string | null;
+}
+
+/** Decides on one report; undefined allows it. */
+type Judge = (report: Report) => Refusal | undefined;
+
+export type Preparation =
+  | { readonly kind: 'prepared'; readonly columns: readonly string[] }
+  | { readonly kind: 'refused'; readonly refusal: Refusal }
+  | { readonly kind: 'error'; readonly message: string };
+
+interface TwinOptions {
+  /** SQLITE_DBCONFIG_DEFENSIVE, once the schema is loaded; on by default. */
+  readonly defensive?: boolean;
+  readonly doubleQuotedStrings?: boolean;
+  /** Limit on the program of one statement. An instruction takes 24 bytes. */
+  readonly instructionsMax?: number;
+}
+
+/** SQLite's message for an error in this database; undefined for any other exception. */
+export const twinErrorFrom = (thrown: unknown): string | undefined =>
+  thrown instanceof Error && 'code' in thrown && thrown.code === 'ERR_SQLITE_ERROR'
+    ? thrown.message
+    : undefined;
+
+export class Twin {
+  /** The first object of the schema that could not be created. */
+  broken: BrokenObject | undefined;
+  readonly #schema: readonly SchemaObject[];
+  readonly #options: TwinOptions;
+  #database: DatabaseSync;
+  #changes: SchemaChange[] = [];
+  #settings: Settings = {};
+  #judge: Judge | undefined;
+  #refusal: Refusal | undefined;
+  /** Caches, cleared when the schema changes. */
+  #computed: ReadonlySet<number> | undefined;
+  #shadows: ReadonlySet<string> | undefined;
+  #virtuals: ReadonlyMap<string, VirtualTable> | undefined;
+
+  constructor(schema: readonly SchemaObject[], options: TwinOptions = {}) {
+    this.#schema = schema;
+    this.#options = options;
+    this.#database = this.#open();
+    this.#load();
+  }
+
+  /**
+   * Brings the database to its original schema plus `changes`. This is cheap if they continue those
+   * that are applied already, as the steps of a held transaction do. Returns SQLite's error, if any.
+   */
+  moveTo(changes: readonly SchemaChange[]): string | undefined {
+    if (!this.#changes.every((change, at) => isDeepStrictEqual(change, changes[at]))) {
+      this.#database.close();
+      this.#database = this.#open();
+      this.#load();
+    }
+    for (const change of changes.slice(this.#changes.length)) {
+      const error = this.apply(change);
+      if (error !== undefined) return error;
+    }
+    return undefined;
+  }
+
+  /** Runs authorized DDL. Returns SQLite's error, if any. */
+  apply(change: SchemaChange): string | undefined {
+    this.configure(change.settings);
+    const error = this.execute(change.text);
+    if (error === undefined) this.#changes.push(change);
+    return error;
+  }
+
+  /** As `apply`, for a throwaway database: `moveTo` does not learn of it. */
+  execute(text: string): string | undefined {
+    this.#computed = undefined;
+    if (/\b(?:virtual|alter|drop)\b/i.test(text)) this.#forgetSchema();
+    try {
+      this.#database.exec(text);
+      return undefined;
+    } catch (thrown) {
+      this.#forgetSchema();
+      return messageOf(thrown);
+    }
+  }
+
+  /** Sets the request-scoped pragmas. */
+  configure(settings: Settings): void {
+    for (const name of Object.keys({ ...this.#settings, ...settings })) {
+      const value = settings[name] ?? false;
+      if (value !== (this.#settings[name] ?? false))
+        this.#database.exec(`PRAGMA ${name} = ${value}`);
+    }
+    this.#settings = settings;
+  }
+
+  /** Prepares a statement and shows each report to `judge`. */
+  prepare(text: string, judge: Judge): Preparation {
+    this.virtualTables();
+    this.#judge = judge;
+    this.#refusal = undefined;
+    try {
+      const statement = this.#database.prepare(text);
+      const columns = statement.columns().map(({ name }) => name);
+      return { kind: 'prepared', columns };
+    } catch (thrown) {
+      return this.#refusal === undefined
+        ? { kind: 'error', message: messageOf(thrown) }
+        : { kind: 'refused', refusal: this.#refusal };
+    } finally {
+      this.#judge = undefined;
+    }
+  }
+
+  /** Why a text cannot be prepared, whatever it reaches; undefined if it can. */
+  errorOf(text: string): string | undefined {
+    const prepared = this.prepare(text, () => undefined);
+    return prepared.kind === 'error' ? prepared.message : undefined;
+  }
+
+  /** The program of an authorized statement. */
+  explain({ text, explained }: Pick<Piece, 'text' | 'explained'>): readonly Instruction[] {
+    const statement = this.#database.prepare(explained ? text : `EXPLAIN ${text}`);
+    statement.setReturnArrays(true);
+    // Node's types do not reflect setReturnArrays().
+    return statement.all().map((row) => instructionFrom(row as unknown as readonly unknown[]));
+  }
+
+  /** All objects, including temporary ones. */
+  objects(): readonly SchemaObject[] {
+    return this.#objectsIn(bothSchemas);
+  }
+
+  temporaryObjects(): readonly SchemaObject[] {
+    return this.#objectsIn('temp.sqlite_schema');
+  }
+
+  /** The lower-case table of the TEMP trigger with this name, if there is one. */
+  readonly tablesOfTemporaryTrigger = (name: string): readonly string[] =>
+    this.#column(
+      "SELECT lower(tbl_name) FROM temp.sqlite_schema WHERE type = 'trigger' AND name = ?",
+      name,
+    );
+
+  /** By lower-case name. */
+  virtualTables(): ReadonlyMap<string, VirtualTable> {
+    if (this.#virtuals !== undefined) return this.#virtuals;
+    const candidates = this.#objectsIn('(SELECT * FROM main.sqlite_schema WHERE rootpage = 0)');
+    this.#virtuals = new Map(
+      tablesAmong(candidates).flatMap(({ name, virtual }) =>
+        virtual === undefined ? [] : [[folded(name), virtual] as const],
+      ),
+    );
+    // Connect them now, or their own queries would be reported for the next statement.
+    for (const name of this.#virtuals.keys()) this.errorOf(`SELECT 1 FROM ${quoted(name)}`);
+    return this.#virtuals;
+  }
+
+  /** Lower-case names of the tables in which virtual tables store their data. */
+  shadowTables(): ReadonlySet<string> {
+    this.#shadows ??= new Set([...this.virtualTables().values()].flatMap(({ made }) => made));
+    return this.#shadows;
+  }
+
+  /** The table of the main database to which a root page, its own or an index's, belongs. */
+  tableAt(root: number): string {
+    return (
+      this.#column('SELECT tbl_name FROM main.sqlite_schema WHERE rootpage = ?', root)[0] ?? ''
+    );
+  }
+
+  /** Parent tables of foreign keys that only SQLite or a virtual table writes to. */
+  strayReferences(): readonly string[] {
+    return this.#column(parentsQuery).filter(this.isKept);
+  }
+
+  /** Root pages of the partial UNIQUE indexes whose WHERE clause computes a value. */
+  computedIndexes(): ReadonlySet<number> {
+    this.#computed ??= computedAmong(this.#database.prepare(partialIndexesQuery).all());
+    return this.#computed;
+  }
+
+  /** Whether a table (lower case) belongs to SQLite or to a virtual table. */
+  readonly isKept = (name: string): boolean =>
+    name.startsWith('sqlite_') || this.shadowTables().has(name);
+
+  /** Whether a table (lower case) is an FTS5 index. */
+  readonly isFullText = (name: string): boolean =>
+    this.virtualTables().get(name)?.module === 'fts5';
+
+  readonly isView = (name: string): boolean => this.#named(name, "type = 'view'").length > 0;
+
+  /** The SQL of the view and the trigger with this name. */
+  readonly textsOf = (name: string): readonly string[] =>
+    this.#named(name, "type IN ('view', 'trigger')");
+
+  /** Whether no two rows of a table can be equal in all of these lower-case columns. */
+  readonly isUnique = (table: string, columns: readonly string[]): boolean => {
+    const given = JSON.stringify(columns);
+    try {
+      return this.#database.prepare(uniqueQuery).get({ table, given }) !== undefined;
+    } catch {
+      // A view of a dropped table has no columns.
+      return false;
+    }
+  };
+
+  has(name: string): boolean {
+    return this.#named(name, '1').length > 0;
+  }
+
+  /** Whether a temporary object hides a permanent one with this name. */
+  isHidden(name: string): boolean {
+    return this.#named(name, "type <> 'trigger'").length > 1;
+  }
+
+  /** The SQL of a table; empty if there is none. */
+  textOfTable(name: string): string {
+    return this.#named(name, "type = 'table'")[0] ?? '';
+  }
+
+  close(): void {
+    this.#database.close();
+  }
+
+  #open(): DatabaseSync {
+    const { instructionsMax = 8_000_000, doubleQuotedStrings = false } = this.#options;
+    const database = new DatabaseSync(':memory:', {
+      enableForeignKeyConstraints: false,
+      enableDoubleQuotedStringLiterals: doubleQuotedStrings,
+      limits: { attach: 0, sqlLength: 2 * statementBytesMax, vdbeOp: instructionsMax },
+    });
+    database.exec('PRAGMA temp_store = MEMORY');
+    // This build of SQLite lacks it.
+    database.function('soundex', { varargs: true, deterministic: true }, () => null);
+    // As in the writer, these are not constants.
+    for (const name of currentFunctionNames) database.function(name, () => null);
+    return database;
+  }
+
+  #load(): void {
+    this.#changes = [];
+    this.#settings = {};
+    this.#forgetSchema();
+    const shadows = tablesAmong(this.#schema).filter(({ kind }) => kind === 'shadow');
+    const shadowNames = new Set(shadows.map(({ name }) => name));
+    this.#database.enableDefensive(false);
+    for (const { type, name, sql } of inLoadOrder(this.#schema)) {
+      if (name.startsWith('sqlite_')) continue;
+      if (type === 'table' && shadowNames.has(name) && this.has(name)) continue;
+      const error = this.execute(sql);
+      if (error !== undefined) this.broken ??= { name, error };
+    }
+    this.#database.exec(sqliteTables);
+    this.#database.enableDefensive(this.#options.defensive ?? true);
+    this.#database.setAuthorizer((action, first, second, database, through) => {
+      const refusal = this.#judge?.({ action, first, second, database, through });
+      if (refusal === undefined) return constants.SQLITE_OK;
+      this.#refusal ??= refusal;
+      return constants.SQLITE_DENY;
+    });
+  }
+
+  #forgetSchema(): void {
+    this.#computed = undefined;
+    this.#shadows = undefined;
+    this.#virtuals = undefined;
+  }
+
+  #objectsIn(source: string): readonly SchemaObject[] {
+    return this.#database
+      .prepare(`SELECT type, name, sql FROM ${source} WHERE sql IS NOT NULL`)
+      .all()
+      .map(({ type, name, sql }) => ({ type: String(type), name: String(name), sql: String(sql) }));
+  }
+
+  #named(name: string, condition: string): readonly string[] {
+    const query = `SELECT sql FROM ${bothSchemas} WHERE name = ? COLLATE NOCASE AND ${condition}`;
+    return this.#column(query, name);
+  }
+
+  #column(query: string, ...values: readonly (string | number)[]): readonly string[] {
+    const rows = this.#database.prepare(query).all(...values);
+    return rows.map((row) => String(Object.values(row)[0]));
+  }
+}
+
+const messageOf = (thrown: unknown): string =>
+  thrown instanceof Error ? thrown.message : String(thrown);
+
+const bothSchemas = '(SELECT * FROM main.sqlite_schema UNION ALL SELECT * FROM temp.sqlite_schema)';
+
+/** Always present here. If the real database lacks one, it reports that itself. */
+const sqliteTables = `PRAGMA writable_schema = ON;
+  CREATE TABLE IF NOT EXISTS sqlite_sequence(name,seq);
+  CREATE TABLE sqlite_stat1(tbl,idx,stat);
+  CREATE TABLE sqlite_stat4(tbl,idx,neq,nlt,ndlt,sample);
+  PRAGMA writable_schema = OFF`;
+
+const parentsQuery = `SELECT lower(f."table")
+  FROM sqlite_schema AS t, temp.pragma_foreign_key_list(t.name) AS f
+  WHERE t.type = 'table' AND t.rootpage > 0`;
+
+const partialIndexesQuery = `SELECT i.rootpage AS root, i.sql,
+    (SELECT sql FROM ${bothSchemas} WHERE type = 'table' AND name = i.tbl_name) AS tableSql
+  FROM ${bothSchemas} AS i WHERE i.type = 'index' AND i.sql LIKE 'CREATE UNIQUE %WHERE%'`;
+
+/** Finds a rowid, a primary key or a unique index without NULLs among the given columns. */
+const uniqueQuery = `WITH given(name) AS (SELECT value FROM temp.json_each(:given)),
+  columns AS (SELECT lower(name) AS name, lower(type) AS type, pk, "notnull" AS filled
+    FROM temp.pragma_table_info(:table))
+  SELECT 1 FROM sqlite_schema t WHERE t.rootpage > 0 AND lower(t.name) = lower(:table) AND EXISTS (
+    SELECT 1 FROM given WHERE name IN ('rowid', 'oid', '_rowid_')
+      AND name NOT IN (SELECT name FROM columns))
+  UNION ALL SELECT 1 FROM columns WHERE pk = 1 AND type = 'integer'
+    AND (SELECT count(*) FROM columns WHERE pk > 0) = 1 AND name IN (SELECT name FROM given)
+  UNION ALL SELECT 1 FROM temp.pragma_index_list(:table) i WHERE i."unique" = 1 AND i.partial = 0
+    AND NOT EXISTS (SELECT 1 FROM temp.pragma_index_info(i.name) c
+      WHERE c.name IS NULL OR lower(c.name) NOT IN (SELECT name FROM given)
+        OR lower(c.name) NOT IN (SELECT name FROM columns WHERE filled = 1))`;

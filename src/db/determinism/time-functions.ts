@@ -1,0 +1,142 @@
+// Date and time functions while an entry is applied: 'now' (said or left out) is the entry's time
+// and 'localtime' is UTC; everything else is left to SQLite's own functions on a side connection,
+// so that every modifier gives the same value and storage class as it always did.
+import {
+  type Engine,
+  type EngineStatement,
+  type SqlFunction,
+  type SqlValue,
+  StatementError,
+} from '#db/sqlite/connection.ts';
+
+/** The time that 'now' means, milliseconds since 1970 UTC. */
+export interface EntryClock {
+  timeMs: number;
+  /** How often it was asked for. */
+  reads: number;
+  /** The statement builds an index or alters a table, so every call must be pure. */
+  isForbidden: boolean;
+}
+
+/** SQLite reads these words to the first NUL: what stands behind it must not hide one. */
+const isText = (value: SqlValue | undefined, ...words: readonly string[]): boolean => {
+  const text = value instanceof Uint8Array ? Buffer.from(value).toString('latin1') : value;
+  if (typeof text !== 'string') return false;
+  const end = text.indexOf('\0');
+  return words.includes((end < 0 ? text : text.slice(0, end)).toLowerCase());
+};
+
+/** Does nothing at any place where a modifier may stand, and keeps the others' places. */
+const noModifier = '+0 seconds';
+
+const withoutZone = (value: SqlValue): SqlValue =>
+  isText(value, 'localtime', 'utc') ? noModifier : value;
+
+const entryTimeText = (clock: EntryClock): string => {
+  clock.reads += 1;
+  return new Date(clock.timeMs).toISOString().replace('T', ' ').replace('Z', '');
+};
+
+/** The arguments with the time value at `at` made explicit. */
+const withTime = (
+  values: readonly SqlValue[],
+  at: number,
+  clock: EntryClock,
+): readonly SqlValue[] => {
+  if (values.length < at) return values;
+  const before = values.slice(0, at);
+  const modifiers = values.slice(at + 1).map(withoutZone);
+  const time = values[at];
+  if (time === undefined || isText(time, 'now')) {
+    return [...before, entryTimeText(clock), ...modifiers];
+  }
+  // 'subsec' in the place of the time is 'now' with fractions; as a modifier it may stand anywhere.
+  if (isText(time, 'subsec', 'subsecond')) {
+    return [...before, entryTimeText(clock), ...modifiers, 'subsec'];
+  }
+  return [...before, time, ...modifiers];
+};
+
+/** SQLite's own function on the side connection, prepared once per number of arguments. */
+const native = (side: Engine, name: string): ((values: readonly SqlValue[]) => SqlValue) => {
+  const prepared: EngineStatement[] = [];
+  return (values) => {
+    prepared[values.length] ??= side.prepare(`SELECT ${name}(${values.map(() => '?').join(',')})`);
+    return prepared[values.length]?.all({ anonymous: values }, true)[0]?.[0] ?? null;
+  };
+};
+
+/** A function to define: its name and number of arguments (undefined: any). */
+export interface NamedFunction {
+  readonly name: string;
+  readonly parameters: number | undefined;
+  readonly call: SqlFunction;
+}
+
+/** Index of the argument that is a time value, by function. */
+const timeValueAt: Readonly<Record<string, number>> = {
+  date: 0,
+  time: 0,
+  datetime: 0,
+  julianday: 0,
+  unixepoch: 0,
+  strftime: 1,
+};
+
+const currentWords: Readonly<Record<string, string>> = {
+  current_date: 'date',
+  current_time: 'time',
+  current_timestamp: 'datetime',
+};
+
+/** CURRENT_DATE and its kin, which SQLite keeps out of indexes and checks by itself. */
+export const currentFunctions = (side: Engine, clock: EntryClock): readonly NamedFunction[] =>
+  Object.entries(currentWords).map(([name, delegate]) => {
+    const call = native(side, delegate);
+    // They are called for each row, and the same for all of an entry.
+    let last: { readonly timeMs: number; readonly value: SqlValue } | undefined;
+    const current = (): SqlValue => {
+      if (last?.timeMs === clock.timeMs) clock.reads += 1;
+      else last = { timeMs: clock.timeMs, value: call([entryTimeText(clock)]) };
+      return last.value;
+    };
+    return { name, parameters: 0, call: current };
+  });
+
+/** The time functions that take arguments. */
+export const timeFunctionNames: readonly string[] = [...Object.keys(timeValueAt), 'timediff'];
+
+/** The variant of a function that fails for 'now' and for time zones; see stored-times.ts. */
+export const pureVariantOf = (name: string): string => `_stockade_${name}`;
+
+/** Each function and its pure variant. `side` is a `:memory:` connection that nothing else uses. */
+export const timeFunctions = (side: Engine, clock: EntryClock): readonly NamedFunction[] =>
+  timeFunctionNames.flatMap((name): readonly NamedFunction[] => {
+    const original = native(side, name);
+    const at = timeValueAt[name];
+    const call = (values: readonly SqlValue[], mustBePure: boolean): SqlValue => {
+      const explicit =
+        at === undefined
+          ? values.map((value) => withTime([value], 0, clock)[0] ?? null)
+          : withTime(values, at, clock);
+      const result = original(explicit);
+      if (
+        mustBePure &&
+        result !== null &&
+        explicit.some((value, place) => value !== values[place])
+      ) {
+        const message = `non-deterministic use of ${name}() in an index, a generated column or a CHECK constraint`;
+        // The same code as a rowid guard's: which of the two triggers fires first differs by node.
+        throw new StatementError('SQLITE_CONSTRAINT_TRIGGER', message);
+      }
+      return result;
+    };
+    const parameters = at === undefined ? 2 : undefined;
+    return [
+      { name, parameters, call: (...values) => call(values, clock.isForbidden) },
+      { name: pureVariantOf(name), parameters, call: (...values) => call(values, true) },
+    ];
+  });
+
+/** The functions behind CURRENT_DATE and its kin. */
+export const currentFunctionNames: readonly string[] = Object.keys(currentWords);

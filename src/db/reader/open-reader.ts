@@ -1,0 +1,205 @@
+// Opens a reader: a read-only connection on the current generation that judges statements and runs
+// queries. Every layer here stops the main attacks by itself: the classification by tokens, the
+// filled attach slots, query_only, the read-only file.
+
+import { Guard } from '#db/authorizer/authorizer.ts';
+import { objectsOf } from '#db/sqlite/schema-objects.ts';
+import { StatementGarbage } from '#db/sqlite/statement-garbage.ts';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import { PositionStore } from '#db/storage/position.ts';
+import { openQueryConnection, type QueryConnection } from '#db/storage/query-connection.ts';
+import type { Clock } from '#io/clock.ts';
+import type { FileSystem } from '#io/file-system.ts';
+import type { Random } from '#io/random.ts';
+import { isInternalName } from '#sql/statement-class.ts';
+import { hashContent } from './content-hash.ts';
+import { QueryRunner } from './query.ts';
+import type {
+  ContentHash,
+  JudgeReply,
+  JudgeRequest,
+  Reader,
+  ReadReply,
+  ReadRequest,
+} from './reader.ts';
+
+/** How to open a reader. */
+export interface ReaderOptions {
+  /** The data folder; a writer has made the database. */
+  readonly dataFolder: string;
+  readonly files: FileSystem;
+  /** Unpredictable: makes names that no statement can guess. */
+  readonly random: Random;
+  /** For durations. */
+  readonly clock: Clock;
+  /** Runs the garbage collector, all of it; nothing unless given. */
+  readonly collect?: () => void;
+}
+
+/** No read joins an older snapshot: it would keep the write-ahead log from beginning anew. */
+const sharedMsMax = 2;
+
+/** A read transaction that is open. */
+interface Snapshot {
+  readonly appliedIndex: number;
+  readonly schemaIndex: number;
+  readonly sinceMs: number;
+}
+
+class OpenReader implements Reader {
+  readonly #connection: QueryConnection;
+  readonly #options: ReaderOptions;
+  readonly #store: PositionStore;
+  readonly #queries: QueryRunner;
+  readonly #garbage: StatementGarbage;
+  #lookedAfter = -1;
+  #isTogether = false;
+  /** Left open by a read for the next one. */
+  #shared: Snapshot | undefined;
+  #guard: Guard | undefined;
+  #schemaIndex = -1;
+
+  constructor(connection: QueryConnection, options: ReaderOptions) {
+    const { engine } = connection;
+    this.#connection = connection;
+    this.#options = options;
+    this.#store = new PositionStore(engine);
+    this.#garbage = new StatementGarbage(options.collect ?? (() => undefined));
+    this.#queries = new QueryRunner(connection, () => options.clock.monotonicMs());
+  }
+
+  judge(request: JudgeRequest): JudgeReply {
+    this.#garbage.count(request.texts);
+    return this.#inSnapshot(({ schemaIndex }) => {
+      return { schemaIndex, verdicts: this.#currentGuard().judge(request) };
+    });
+  }
+
+  read(request: ReadRequest): ReadReply {
+    const startedMs = this.#options.clock.monotonicMs();
+    try {
+      const snapshot = this.#shared ?? this.#begin();
+      const { preparations } = this.#queries;
+      const { json, error } = this.#queries.run(request);
+      const endedMs = this.#options.clock.monotonicMs();
+      const isNew = this.#queries.preparations !== preparations;
+      if (isNew) this.#garbage.count(request.texts);
+      const stays = this.#isTogether && !isNew && endedMs - snapshot.sinceMs < sharedMsMax;
+      // Some errors end the transaction.
+      if (stays && this.#connection.engine.inTransaction) this.#shared = snapshot;
+      else this.#end();
+      const { appliedIndex, schemaIndex } = snapshot;
+      const microseconds = Math.round((endedMs - startedMs) * 1000);
+      return { json, error, appliedIndex, schemaIndex, microseconds };
+    } catch (thrown) {
+      this.#end();
+      throw thrown;
+    }
+  }
+
+  together(work: () => void): void {
+    this.#isTogether = true;
+    try {
+      work();
+    } finally {
+      this.#isTogether = false;
+      this.#end();
+    }
+  }
+
+  contentHash(onSnapshot: (appliedIndex: number) => void = () => undefined): ContentHash {
+    const { engine } = this.#connection;
+    return this.#inSnapshot(({ schemaIndex, appliedIndex }) => {
+      const { term, chain } = this.#store.read();
+      onSnapshot(appliedIndex);
+      return {
+        appliedIndex,
+        appliedTerm: term,
+        schemaIndex,
+        outcomeChain: chain.toString('hex'),
+        ...hashContent(engine),
+      };
+    });
+  }
+
+  intact(): boolean {
+    // Only what was prepared since the last look can have changed anything; most texts come again.
+    const { preparations } = this.#queries;
+    if (preparations === this.#lookedAfter) {
+      return this.#shared !== undefined || !this.#connection.engine.inTransaction;
+    }
+    if (this.#shared !== undefined) this.#end();
+    if (!this.#connection.unchanged()) return false;
+    this.#lookedAfter = preparations;
+    return true;
+  }
+
+  enforcesForeignKeys(): boolean {
+    return this.#connection.engine.value('PRAGMA foreign_keys') === 1;
+  }
+
+  tidy(): void {
+    this.#garbage.collectWhenMuch();
+  }
+
+  close(): void {
+    this.#guard?.close();
+    this.#connection.engine.close();
+  }
+
+  #inSnapshot<Reply>(work: (snapshot: Snapshot) => Reply): Reply {
+    try {
+      return work(this.#shared ?? this.#begin());
+    } finally {
+      this.#end();
+    }
+  }
+
+  #begin(): Snapshot {
+    this.#connection.begin();
+    const { schemaIndex, index: appliedIndex } = this.#store.readIndexes();
+    if (schemaIndex !== this.#schemaIndex) {
+      this.#forgetSchema();
+      this.#schemaIndex = schemaIndex;
+    }
+    return { appliedIndex, schemaIndex, sinceMs: this.#options.clock.monotonicMs() };
+  }
+
+  #end(): void {
+    this.#shared = undefined;
+    this.#connection.end();
+  }
+
+  #currentGuard(): Guard {
+    const { engine } = this.#connection;
+    this.#guard ??= new Guard(
+      objectsOf(engine).filter(({ name }) => !isInternalName(name)),
+      { foreignKeys: this.enforcesForeignKeys() },
+    );
+    return this.#guard;
+  }
+
+  #forgetSchema(): void {
+    this.#guard?.close();
+    this.#guard = undefined;
+    this.#queries.forgetPrepared();
+    // SQLite notices other tables by itself, but not other statistics.
+    this.#connection.engine.readSchemaAnew();
+  }
+}
+
+/**
+ * Opens a reader of a data folder.
+ *
+ * @throws CodedError `data_folder_foreign`, `storage_failed`
+ */
+export const openReader = (options: ReaderOptions): Reader => {
+  const { database } = currentDatabaseFiles(options.dataFolder, options.files);
+  const connection = openQueryConnection(database, options.random);
+  try {
+    return new OpenReader(connection, options);
+  } catch (thrown) {
+    connection.engine.close();
+    throw thrown;
+  }
+};

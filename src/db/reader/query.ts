@@ -1,0 +1,237 @@
+// Runs the statements of a read request on a reader's connection, within its snapshot, and writes
+// their results as JSON. A statement that changes anything is an error here, as it is in rqlite.
+
+import { bindParameters } from '#db/sqlite/bind-parameters.ts';
+import { type Bindings, sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { explain } from '#db/sqlite/explain.ts';
+import { isMachineError } from '#db/sqlite/machine-errors.ts';
+import { loopsOf } from '#db/sqlite/program-shape.ts';
+import {
+  errorText,
+  NeedsExact,
+  nothingRead,
+  type ResultBounds,
+  ResultError,
+  type ResultShape,
+  RowsText,
+  withinBytes,
+} from '#db/sqlite/results.ts';
+import { type CachedText, type PreparedPiece, TextCache } from '#db/sqlite/text-cache.ts';
+import type { QueryConnection } from '#db/storage/query-connection.ts';
+import { CodedError } from '#errors.ts';
+import type { Statement } from '#protocol/command.ts';
+import { renderBits } from '#protocol/outcome.ts';
+import type { Piece } from '#sql/statement-text.ts';
+import { encodedRowsMax, prepareEncoded, readEncoded } from './encoded-query.ts';
+import type { ReadRequest } from './reader.ts';
+
+/** Elements of `results`, or the error of the request as a whole. */
+export interface QueryResult {
+  readonly json: Buffer;
+  readonly error: string;
+}
+
+/**
+ * SQLite encodes the rows of a query that has run so often and with so many rows that preparing it
+ * pays, and so quickly that it does no harm if it has to be run twice.
+ */
+const encodedFrom = { runs: 3, rows: 32, msMax: 50 };
+
+const writeInQuery = 'attempt to change database via query operation';
+
+/** A statement's error before any row was asked for, or while rows came. */
+type Failure = { readonly message: string; readonly running: boolean };
+
+/** A statement that is ready to run. */
+type Ready = {
+  readonly piece: Piece;
+  readonly prepared: PreparedPiece;
+  readonly shape: ResultShape;
+  readonly bindings: Bindings;
+};
+
+const spillError = 'SQLITE_IOERR_WRITE';
+
+/** Errors of the file itself end the request; one statement's memory or lock is its own error. */
+const endsRequest = (code: string): boolean =>
+  isMachineError(code) &&
+  code !== spillError &&
+  !/^SQLITE_(NOMEM|BUSY|LOCKED|READONLY|FULL|INTERRUPT)/.test(code);
+
+const messageFrom = (thrown: unknown): string => {
+  if (thrown instanceof ResultError) return thrown.message;
+  const error = sqlErrorFrom(thrown);
+  if (error === undefined) throw thrown;
+  if (endsRequest(error.code)) {
+    throw new CodedError('storage_failed', `reading failed: ${error.message} (${error.code})`, {
+      hint: 'check the disk',
+      cause: thrown,
+    });
+  }
+  // A reader writes nothing but what it sorts.
+  if (error.code === spillError) return 'the query needs too much temporary space';
+  return error.code.startsWith('SQLITE_READONLY') ? writeInQuery : error.message;
+};
+
+/** Runs queries on one connection. */
+export class QueryRunner {
+  readonly #connection: QueryConnection;
+  readonly #texts: TextCache;
+  readonly #nowMs: () => number;
+
+  constructor(connection: QueryConnection, nowMs: () => number) {
+    this.#connection = connection;
+    this.#texts = new TextCache(connection.engine, (piece) => connection.textOf(piece));
+    this.#nowMs = nowMs;
+  }
+
+  /** Statements prepared so far. */
+  get preparations(): number {
+    return this.#texts.preparations;
+  }
+
+  /** After a change of the schema. */
+  forgetPrepared(): void {
+    this.#texts.forgetPrepared();
+  }
+
+  /** @throws CodedError `storage_failed` */
+  run(request: ReadRequest): QueryResult {
+    const texts: string[] = [];
+    let bytesLeft = request.bytesMax;
+    for (const statement of request.statements) {
+      const source = request.texts[statement.text] ?? '';
+      if (source === '') continue;
+      const bounds = { rowsMax: request.rowsMax, bytesMax: bytesLeft, areSettings: true };
+      const whole = this.#runStatement(source, statement, request.render, bounds);
+      const text = withinBytes(whole, bytesLeft, request.render, true);
+      bytesLeft = Math.max(0, bytesLeft - Buffer.byteLength(text));
+      texts.push(text);
+    }
+    return { json: Buffer.from(texts.join(',')), error: '' };
+  }
+
+  #runStatement(
+    source: string,
+    statement: Statement,
+    render: number,
+    bounds: ResultBounds,
+  ): string {
+    const started = this.#nowMs();
+    const cached = this.#texts.get(source);
+    if (cached.refusal !== undefined) return errorText(render, cached.refusal.reason, true);
+    const ready = this.#prepareAll(cached, statement);
+    if (ready === undefined) return nothingRead(render, (this.#nowMs() - started) / 1000);
+    // The unified endpoint has no `rows` beside errors that came before the first row.
+    const unified = (render & renderBits.rows) !== 0;
+    if ('message' in ready) return errorText(render, ready.message, ready.running || !unified);
+    try {
+      this.#countRun(ready);
+      const rows = this.#encodedRows(ready, render, bounds) ?? this.#rowsOf(ready, render, bounds);
+      const ms = this.#nowMs() - started;
+      if (ready.prepared.encoded === 'untried') this.#tryEncoding(ready, rows, ms);
+      return rows.finish(render, ms / 1000);
+    } catch (thrown) {
+      if (thrown instanceof ResultError) ready.prepared.wasTooLarge = true;
+      return errorText(render, messageFrom(thrown), true);
+    }
+  }
+
+  /** Every statement of the text has to be a query; the last one's rows are the result. */
+  #prepareAll(cached: CachedText, statement: Statement): Ready | Failure | undefined {
+    let ready: Ready | undefined;
+    let taken = 0;
+    for (const [at, piece] of cached.pieces.entries()) {
+      const next = this.#preparePiece(cached, at, statement, taken);
+      if (next !== undefined && 'message' in next) return next;
+      ready = next ?? ready;
+      taken += piece.parameters.length;
+    }
+    return ready;
+  }
+
+  #preparePiece(
+    cached: CachedText,
+    at: number,
+    statement: Statement,
+    taken: number,
+  ): Ready | Failure | undefined {
+    const piece = cached.pieces[at];
+    if (piece === undefined || piece.refusal !== undefined) {
+      return { message: piece?.refusal?.reason ?? '', running: false };
+    }
+    // A read has one snapshot already, and the request-scoped pragmas only affect writes.
+    if (piece.access === 'connection') return undefined;
+    if (piece.verb === 'VACUUM') return { message: writeInQuery, running: true };
+    let prepared: PreparedPiece;
+    try {
+      prepared = this.#texts.prepare(cached, at);
+    } catch (thrown) {
+      return { message: messageFrom(thrown), running: false };
+    }
+    const { shape } = prepared;
+    if (piece.verb === 'PRAGMA' && piece.access === 'read' && shape === undefined) return undefined;
+    // SQLite says of EXPLAIN what it says of the statement behind it, which is not run, and takes
+    // any PRAGMA for a write that could be one with an argument; the list of PRAGMAs knows better.
+    const reads = piece.explained || piece.verb === 'PRAGMA' || prepared.statement.readonly;
+    if (piece.access !== 'read' || !reads || shape === undefined) {
+      return { message: writeInQuery, running: true };
+    }
+    const bound = bindParameters(piece, statement, taken);
+    return bound.kind === 'error'
+      ? { message: bound.message, running: true }
+      : { piece, prepared, shape, bindings: bound.bindings };
+  }
+
+  #tryEncoding({ piece, prepared, bindings }: Ready, rows: RowsText, ms: number): void {
+    const { statement, runs } = prepared;
+    if (rows.count < encodedFrom.rows || rows.count > encodedRowsMax || !rows.isPlain) return;
+    if (runs < encodedFrom.runs || ms > encodedFrom.msMax) return;
+    prepared.encoded = 'unfit';
+    if (piece.explained || piece.verb !== 'SELECT') return;
+    const query = { text: this.#connection.textOf(piece), statement, bindings };
+    prepared.encoded = prepareEncoded(this.#connection.engine, query) ?? 'unfit';
+  }
+
+  #encodedRows(ready: Ready, render: number, bounds: ResultBounds): RowsText | undefined {
+    const { prepared, shape, bindings } = ready;
+    const statement = prepared.encoded;
+    if (typeof statement === 'string') return undefined;
+    const rows = new RowsText(shape, render, bounds);
+    if (!rows.isPlain) return undefined;
+    // Unless this goes well: no text is run twice more than once.
+    prepared.encoded = 'unfit';
+    const found = readEncoded(statement, bindings, bounds.bytesMax);
+    if (found === undefined || found.count > bounds.rowsMax) return undefined;
+    prepared.encoded = statement;
+    rows.addEncoded(found.text, found.count);
+    return rows;
+  }
+
+  /** Reads with plain numbers where they suffice, and anew with exact ones where they did not. */
+  #rowsOf(ready: Ready, render: number, bounds: ResultBounds): RowsText {
+    const { shape } = ready;
+    if (shape.needsExact) return this.#read(ready, new RowsText(shape, render, bounds), true);
+    try {
+      return this.#read(ready, new RowsText(shape, render, bounds, false), false);
+    } catch (thrown) {
+      if (!(thrown instanceof NeedsExact)) throw thrown;
+      return this.#read(ready, new RowsText(shape, render, bounds), true);
+    }
+  }
+
+  #read({ prepared, bindings }: Ready, rows: RowsText, exact: boolean): RowsText {
+    const { statement, fewRows, wasTooLarge } = prepared;
+    // All at once is faster by half, but it is one block of memory: only where few rows can come.
+    if (fewRows && !wasTooLarge) rows.addAll(statement.all(bindings, exact));
+    else for (const row of statement.iterate(bindings, exact)) rows.add(row);
+    return rows;
+  }
+
+  /** When a text comes again, finds out whether it has no loop, as a lookup by key has none. */
+  #countRun({ piece, prepared }: Ready): void {
+    prepared.runs += 1;
+    if (prepared.runs !== 2 || piece.explained || piece.verb === 'PRAGMA') return;
+    prepared.fewRows = loopsOf(explain(this.#connection.engine, piece)).length === 0;
+  }
+}

@@ -1,0 +1,119 @@
+// Parameters of a request to the bindings of one statement, by the rules of rqlite's driver: too
+// few are an error, extra ones are ignored, a name that matches nothing is ignored, a place that no
+// name fills is NULL.
+import type { Statement } from '#protocol/command.ts';
+import type { Value } from '#protocol/value.ts';
+import type { Piece } from '#sql/statement-text.ts';
+import { type Bindings, noBindings, type SqlValue } from './connection.ts';
+
+/** The bindings, or the message of the statement's error. */
+export type Bound =
+  | { readonly kind: 'bound'; readonly bindings: Bindings }
+  | { readonly kind: 'error'; readonly message: string };
+
+const none: Bound = { kind: 'bound', bindings: noBindings };
+
+/** What is bound for a parameter. */
+export const sqlValue = (value: Value): SqlValue =>
+  typeof value === 'boolean' ? (value ? 1n : 0n) : value;
+
+const withoutBooleans = (values: readonly Value[]): values is readonly SqlValue[] => {
+  for (const value of values) if (typeof value === 'boolean') return false;
+  return true;
+};
+
+const plainValues = (values: readonly Value[], count: number): readonly SqlValue[] => {
+  if (values.length === count && withoutBooleans(values)) return values;
+  return values.slice(0, count).map(sqlValue);
+};
+
+const startsWithLetter = /^\p{L}/u;
+const isBadName = ([name]: readonly [string, Value]): boolean => !startsWithLetter.test(name);
+
+/** What was given with a statement, to be looked up by each of the pieces of its text. */
+interface Given {
+  readonly badName: string | undefined;
+  readonly byName: ReadonlyMap<string | undefined, Value>;
+  /** From 1, among all that were given: names in front of a value count. */
+  readonly byPlace: ReadonlyMap<number, Value>;
+}
+
+const known = new WeakMap<Statement, Given>();
+
+const givenWith = (statement: Statement): Given => {
+  const { positional, named, places } = statement;
+  const given = known.get(statement) ?? {
+    badName: named.find(isBadName)?.[0],
+    byName: new Map(named),
+    byPlace: new Map(positional.map((value, at) => [places?.[at] ?? at + 1, value])),
+  };
+  if (positional.length + named.length > fewValuesMax) known.set(statement, given);
+  return given;
+};
+
+/** So few are quicker gone through again than remembered. */
+const fewValuesMax = 32;
+
+/** Values by index less one, as the driver assigns them: a name goes to all its places. */
+const valuesByIndex = (
+  piece: Piece,
+  { byName, byPlace }: Given,
+  taken: number,
+): readonly SqlValue[] =>
+  piece.parameters.map((name, at) =>
+    sqlValue((byName.has(name) ? byName.get(name) : byPlace.get(taken + at + 1)) ?? null),
+  );
+
+const namedBindings = (piece: Piece, values: readonly SqlValue[]): Bindings => {
+  const anonymous: SqlValue[] = [];
+  const named: Record<string, SqlValue> = {};
+  for (const [at, name] of piece.parameters.entries()) {
+    const value = values[at] ?? null;
+    if (name === undefined) anonymous.push(value);
+    else Object.defineProperty(named, name, { value, enumerable: true });
+  }
+  return { anonymous, named: piece.named ? named : undefined };
+};
+
+/** NULL for every parameter: for EXPLAIN, which runs nothing. */
+export const nullBindings = (piece: Piece): Bindings =>
+  namedBindings(
+    piece,
+    piece.parameters.map(() => null),
+  );
+
+/** The engine binds `:a` and `@a` by one name. */
+const boundTwice = ({ parameters }: Piece, values: readonly SqlValue[]): string | undefined => {
+  const last = new Map(parameters.map((name, at) => [name, values[at]]));
+  return parameters.find(
+    (name, at) => name !== undefined && !Object.is(last.get(name), values[at]),
+  );
+};
+
+const error = (message: string): Bound => ({ kind: 'error', message });
+
+/**
+ * Binds the parameters of `statement` to one of its pieces; `taken` is how many earlier pieces of
+ * the same text have used up; a named parameter counts as one place.
+ */
+export const bindParameters = (piece: Piece, statement: Statement, taken: number): Bound => {
+  const { positional, named } = statement;
+  const wanted = piece.parameters.length;
+  const given = positional.length + named.length;
+  const indexed = piece.named || named.length > 0 ? givenWith(statement) : undefined;
+  if (indexed?.badName !== undefined) {
+    return error(`name ${JSON.stringify(indexed.badName)} does not begin with a letter`);
+  }
+  if (given - taken < wanted) {
+    return error(`not enough args to execute query: want ${wanted} got ${given}`);
+  }
+  if (wanted === 0) return none;
+  if (indexed === undefined) {
+    const own = taken === 0 ? positional : positional.slice(taken, taken + wanted);
+    return { kind: 'bound', bindings: { anonymous: plainValues(own, wanted) } };
+  }
+  const values = valuesByIndex(piece, indexed, taken);
+  const twice = piece.named ? boundTwice(piece, values) : undefined;
+  if (twice !== undefined) return error(`two parameters named ${twice} are given different values`);
+  return { kind: 'bound', bindings: namedBindings(piece, values) };
+};

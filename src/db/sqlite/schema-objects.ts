@@ -1,0 +1,105 @@
+// What a schema holds, read from its rows. `PRAGMA table_list` would say the same, but prepares
+// every view first, and views may take as long as their maker likes.
+
+import { folded, rowidNames } from '#sql/names.ts';
+import { keywordOf, tokensOf } from '#sql/tokenizer.ts';
+import { type VirtualTable, virtualTableFrom } from '#sql/virtual-tables.ts';
+import { type Engine, noBindings } from './connection.ts';
+
+/** A row of sqlite_schema. */
+export interface SchemaObject {
+  readonly type: string;
+  readonly name: string;
+  readonly sql: string;
+}
+
+/** The same, with the table or view that it belongs to. */
+export interface StoredObject extends SchemaObject {
+  readonly table: string;
+}
+
+/** What a table is besides. */
+export interface TableKind {
+  /** `shadow`: by its name a virtual table keeps its rows there. */
+  readonly kind: 'table' | 'virtual' | 'shadow';
+  readonly virtual: VirtualTable | undefined;
+}
+
+/** A file from elsewhere may have anything in these columns that SQLite reads as text. */
+const objectsText = `SELECT lower(type), CAST(name AS TEXT), CAST(tbl_name AS TEXT),
+  CAST(sql AS TEXT) FROM main.sqlite_schema WHERE sql IS NOT NULL ORDER BY rowid`;
+
+/** All that were made by a text, the oldest first; this program's own too. */
+export const objectsOf = (engine: Engine): readonly StoredObject[] =>
+  engine
+    .prepare(objectsText)
+    .all(noBindings, false)
+    .map(([type, name, table, sql]) => ({
+      type: String(type),
+      name: String(name),
+      table: String(table),
+      sql: String(sql),
+    }));
+
+/** The tables among all objects of a schema. */
+export const tablesAmong = <Row extends SchemaObject>(
+  objects: readonly Row[],
+): readonly (Row & TableKind)[] => {
+  const tables = objects.filter(({ type }) => type === 'table');
+  const virtuals = tables.map(({ name, sql }) => virtualTableFrom(name, sql));
+  const reserved = new Set(virtuals.flatMap((virtual) => virtual?.reserved ?? []));
+  return tables.map((table, at) => {
+    const virtual = virtuals[at];
+    const stored = reserved.size > 0 && reserved.has(folded(table.name)) ? 'shadow' : 'table';
+    return { ...table, kind: virtual === undefined ? stored : 'virtual', virtual };
+  });
+};
+
+/** The tables of a database. */
+export const tablesOf = (engine: Engine): readonly (StoredObject & TableKind)[] =>
+  tablesAmong(objectsOf(engine));
+
+/** Of a table: WITHOUT ROWID does not stand behind its columns. */
+export const hasRowids = ({ sql }: SchemaObject): boolean => {
+  if (!/without/i.test(sql)) return true;
+  const tokens = tokensOf(sql);
+  const options = tokens.slice(tokens.findLastIndex(({ kind }) => kind === 'close'));
+  return !options.some((token) => keywordOf(sql, token) === 'WITHOUT');
+};
+
+/** Names of a table's columns. */
+export interface Columns {
+  /** Those that hold a value of their own. */
+  readonly stored: readonly string[];
+  /** Generated ones that are computed when they are read, which may fail. */
+  readonly computed: readonly string[];
+  /** A name for the rowid that no column has taken. */
+  readonly rowid: string | undefined;
+}
+
+const columnsText = "SELECT name, hidden FROM temp.pragma_table_xinfo(?, 'main') ORDER BY cid";
+const hiddenAs = { stored: 0, computed: 2 };
+
+/** Of a table. @throws what SQLite says of a virtual table that it cannot open */
+export const columnsOf = (engine: Engine, table: string): Columns => {
+  const rows = engine.prepare(columnsText).all({ anonymous: [table] }, false);
+  const named = (kind: number): readonly string[] =>
+    rows.filter(([, hidden]) => hidden === kind).map(([name]) => String(name));
+  const taken = new Set(rows.map(([name]) => folded(String(name))));
+  const rowid = rowidNames.find((name) => !taken.has(name));
+  return { stored: named(hiddenAs.stored), computed: named(hiddenAs.computed), rowid };
+};
+
+const loadOrder = ['table', 'index', 'view', 'trigger'];
+
+/** Whether an object is a virtual table. */
+export const isVirtual = ({ type, name, sql }: SchemaObject): boolean =>
+  type === 'table' && virtualTableFrom(name, sql) !== undefined;
+
+/** As they can be made. Virtual tables first: they make their shadow tables themselves. */
+export const inLoadOrder = (objects: readonly SchemaObject[]): readonly SchemaObject[] => [
+  ...objects.filter(isVirtual),
+  ...loadOrder.flatMap((type) =>
+    objects.filter((object) => object.type === type && !isVirtual(object)),
+  ),
+];

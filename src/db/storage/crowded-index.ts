@@ -1,0 +1,75 @@
+// A full-text index that runs out of segments: with 2,000 SQLite says that the disk is full, which
+// every writer would take for its own. Merging keeps that far away (index-commands.ts), except
+// where deletes move single segments from level to level: there the writer looks behind each write.
+import { type Engine, noBindings, type SqlError } from '#db/sqlite/connection.ts';
+import { ofMachine, unlessFailing } from '#db/sqlite/machine-errors.ts';
+import { tablesOf } from '#db/sqlite/schema-objects.ts';
+import { quoted } from '#sql/names.ts';
+
+/** Half of what SQLite allows; an index that merges its segments has some dozens. */
+const segmentsMax = 1000;
+
+/** Older versions added an empty one with each `optimize`. SQLite calls 2,001 corrupt. */
+const levelsMax = 1900;
+
+/** The row of `_data` that says which segments there are, and its mark of the second format. */
+const [structureId, secondFormat] = [10, 0xff_00_00_01];
+
+/**
+ * A cookie, perhaps that mark, and two numbers of seven bits a byte: levels, and segments. Neither
+ * needs more than two bytes.
+ */
+const isCrowded = (structure: Buffer): boolean => {
+  const goesOn = (at: number): boolean => (structure[at] ?? 0) >= 0x80;
+  const numberAt = (at: number): number => {
+    const [first = 0, second = 0] = structure.subarray(at);
+    if (!goesOn(at)) return first;
+    return goesOn(at + 1) ? Number.POSITIVE_INFINITY : (first & 0x7f) * 128 + second;
+  };
+  const levelsAt = structure.length >= 8 && structure.readUInt32BE(4) === secondFormat ? 8 : 4;
+  const segmentsAt = levelsAt + (goesOn(levelsAt) ? 2 : 1);
+  return numberAt(levelsAt) > levelsMax || numberAt(segmentsAt) > segmentsMax;
+};
+
+/** Makes the question whether an index has too many now. */
+export const crowdingOf = (engine: Engine, index: string): (() => boolean) => {
+  const statement = engine.prepare(`SELECT substr(CAST(block AS BLOB), 1, 32)
+    FROM main.${quoted(`${index}_data`)} WHERE id = ${structureId}`);
+  return () => {
+    const structure = statement.all(noBindings, false)[0]?.[0];
+    return structure instanceof Uint8Array && isCrowded(Buffer.from(structure));
+  };
+};
+
+/** A level takes two bytes and a segment three: no shorter structure is crowded. */
+const crowdedFromBytes = 3 * segmentsMax;
+
+/** Asked about in one statement; SQLite nests 1,000 terms. */
+const indexesPerLook = 100;
+
+const anyIsLong = (engine: Engine, indexes: readonly string[]): (() => boolean) => {
+  const terms = indexes.map(
+    (index) => `EXISTS (SELECT 1 FROM main.${quoted(`${index}_data`)}
+      WHERE id = ${structureId} AND octet_length(block) >= ${crowdedFromBytes})`,
+  );
+  const statement = engine.prepare(`SELECT ${terms.join(' OR ')}`);
+  return () => statement.all(noBindings, false)[0]?.[0] === 1;
+};
+
+/** Under the present schema: gives the error of a write that leaves such an index too many. */
+export const watchCrowding = (engine: Engine): (() => SqlError | undefined) => {
+  const watched = tablesOf(engine)
+    .filter(({ virtual }) => virtual?.keepsTombstones === true)
+    .map(({ name }) => ({ name, isCrowded: unlessFailing(() => crowdingOf(engine, name)) }));
+  const names = watched.flatMap(({ name, isCrowded }) => (isCrowded === undefined ? [] : [name]));
+  const looks = Array.from({ length: Math.ceil(names.length / indexesPerLook) }, (_, at) =>
+    anyIsLong(engine, names.slice(at * indexesPerLook, (at + 1) * indexesPerLook)),
+  );
+  return () => {
+    if (!ofMachine(() => looks.some((isLong) => isLong()))) return undefined;
+    const name = ofMachine(() => watched.find(({ isCrowded }) => isCrowded?.()))?.name;
+    if (name === undefined) return undefined;
+    const message = `the full-text index ${name} has too many segments: give it the command 'optimize'`;
+    return { code: 'INDEX_CROWDED', message };
+  };
+};

@@ -1,0 +1,38 @@
+// One server per data folder: an exclusive lock on a file of its own, held by SQLite for as long as
+// the connection lives. The operating system frees it when the process dies, however it dies.
+
+import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { CodedError } from '#errors.ts';
+import { folderInUse } from './database-files.ts';
+
+/** A held lock. */
+export interface DataLock {
+  release(): void;
+}
+
+const hold = (engine: Engine): void => {
+  engine.execute('PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE');
+};
+
+/** Takes the lock. @throws CodedError `data_folder_in_use` when another process holds it */
+export const takeDataLock = (path: string): DataLock => {
+  const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
+  try {
+    hold(engine);
+  } catch (thrown) {
+    engine.close();
+    const code = sqlErrorFrom(thrown)?.code;
+    if (code === 'SQLITE_NOTADB') {
+      throw new CodedError('data_folder_foreign', `${path} is no lock of this program`, {
+        hint: 'it holds no data: remove it while no node runs, then start again',
+      });
+    }
+    if (code?.startsWith('SQLITE_BUSY') !== true) throw thrown;
+    throw folderInUse(path);
+  }
+  return {
+    release: () => {
+      engine.close();
+    },
+  };
+};

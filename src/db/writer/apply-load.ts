@@ -1,0 +1,162 @@
+// Applies the steps of a load. Chunks are kept in the database until the last step turns them into
+// a new generation, in which the writer continues.
+
+import { buildGeneration, loadGeneration } from '#db/load/build-generation.ts';
+import { type LoadEnd, LoadStore } from '#db/load/load-store.ts';
+import { type Engine, sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { MachineError, machineFault } from '#db/sqlite/machine-errors.ts';
+import type { FileEffects } from '#db/storage/database-files.ts';
+import { makeCurrent } from '#db/storage/generations.ts';
+import type { Position, PositionStore } from '#db/storage/position.ts';
+import { CodedError } from '#errors.ts';
+import { meansNoRoom } from '#io/file-system.ts';
+import type { LoadStep } from '#protocol/load-step.ts';
+import { decodeLoadStep } from '#protocol/load-step-codec.ts';
+import type { Outcome } from '#protocol/outcome.ts';
+import type { Proposal } from '#protocol/proposal.ts';
+import type { Ledger } from './ledger.ts';
+import type { CommittedEntry } from './writer.ts';
+
+/** Where generations are made. */
+export interface LoadEffects extends FileEffects {
+  readonly dataFolder: string;
+}
+
+/** What steps are applied with. */
+export interface LoadContext {
+  readonly ledger: Ledger;
+  readonly engine: Engine;
+  readonly store: PositionStore;
+  readonly effects: LoadEffects;
+}
+
+/** An entry that is a step of a load. */
+export interface LoadEntry {
+  readonly entry: CommittedEntry;
+  readonly proposal: Proposal;
+}
+
+/** What a step came to. */
+export type LoadApplied =
+  /** It has its place in the batch, or had a transaction of its own. */
+  | { readonly kind: 'recorded'; readonly outcome: Outcome | undefined }
+  /** Another database is in use from here on. */
+  | { readonly kind: 'replaced'; readonly outcome: Outcome; readonly position: Position };
+
+const said = (error: string): Outcome => ({
+  kind: 'results',
+  json: Buffer.alloc(0),
+  error,
+  microseconds: 0,
+});
+
+/** Applies steps. */
+export class LoadApplier {
+  readonly #context: LoadContext;
+  readonly #loads: LoadStore;
+
+  constructor(context: LoadContext) {
+    this.#context = context;
+    this.#loads = new LoadStore(context.engine, context.store);
+  }
+
+  /**
+   * Applies one step. No transaction is open before it, and the caller commits after it.
+   *
+   * @throws MachineError
+   */
+  apply(entry: LoadEntry): LoadApplied {
+    return asMachine(() => this.#apply(entry));
+  }
+
+  #apply(entry: LoadEntry): LoadApplied {
+    const step = stepOf(entry.proposal);
+    if (step === undefined) return this.#record(entry, 'it cannot be read');
+    if (step.kind !== 'database') {
+      this.#begin();
+      return this.#record(entry, this.#loads.take(step, entry.entry.index, entry.proposal.timeMs));
+    }
+    if (this.#loads.isFinished(step)) return this.#record(entry, undefined);
+    const problem = this.#loads.problemOf(step, entry.proposal.timeMs);
+    if (problem !== undefined) return this.#record(entry, problem);
+    return this.#database(entry, step);
+  }
+
+  /** Whether a load holds the write lock. The leader must then execute no user's request. */
+  blocksWrites(timeMs: number): boolean {
+    return asMachine(() => this.#loads.blocksWrites(timeMs));
+  }
+
+  #begin(): void {
+    const { ledger } = this.#context;
+    if (!ledger.begun) ledger.begin();
+  }
+
+  /** Within the batch: that the step was taken, or why not. */
+  #record({ entry, proposal }: LoadEntry, problem: string | undefined): LoadApplied {
+    const { ledger } = this.#context;
+    this.#begin();
+    ledger.startEntry(entry);
+    ledger.chain.record(problem === undefined ? '' : 'LOAD_REFUSED', 0, 0n);
+    ledger.moveTo(ledger.after(entry, proposal.timeMs, false));
+    return { kind: 'recorded', outcome: said(problem ?? '') };
+  }
+
+  #database(load: LoadEntry, step: LoadEnd): LoadApplied {
+    const { ledger, engine, effects } = this.#context;
+    const { entry, proposal } = load;
+    ledger.startEntry(entry);
+    ledger.chain.record('', 0, 0n);
+    const position = ledger.after(entry, proposal.timeMs, true);
+    const pieces = this.#loads.pieces();
+    const problem = buildGeneration({ ...effects, engine, pieces, position, step });
+    if (problem !== undefined) {
+      this.#begin();
+      this.#loads.clear();
+      return this.#record(load, problem);
+    }
+    takeIntoUse(loadGeneration(position), effects);
+    return { kind: 'replaced', outcome: said(''), position };
+  }
+}
+
+/** What can be read of replicated bytes; nobody else reads more of them than we. */
+const readable = <Value>(read: () => Value): Value | undefined => {
+  try {
+    return read();
+  } catch (thrown) {
+    if (thrown instanceof CodedError && thrown.code === 'bad_request') return undefined;
+    throw thrown;
+  }
+};
+
+const stepOf = ({ command }: Proposal): LoadStep | undefined =>
+  readable(() => decodeLoadStep(command));
+
+/** Whatever goes wrong with files of our own is this machine's fault, never the step's. */
+export const asMachine = <Value>(work: () => Value): Value => {
+  try {
+    return work();
+  } catch (thrown) {
+    const error = sqlErrorFrom(thrown);
+    if (error !== undefined) throw new MachineError(error);
+    if (!(thrown instanceof Error) || !('code' in thrown) || !('syscall' in thrown)) throw thrown;
+    const code = meansNoRoom(thrown) ? 'SQLITE_FULL' : 'SQLITE_IOERR';
+    throw new MachineError({ code, message: thrown.message });
+  }
+};
+
+/**
+ * Makes a generation the current one. When that fails nobody knows which is: this writer must not
+ * try the entry again on the file that it has open.
+ *
+ * @throws CodedError `storage_failed`, `disk_full`
+ */
+export const takeIntoUse = (generation: string, effects: LoadEffects): void => {
+  try {
+    asMachine(() => makeCurrent(effects.dataFolder, generation, effects));
+  } catch (thrown) {
+    if (!(thrown instanceof MachineError)) throw thrown;
+    throw machineFault('a new database file cannot be taken into use', thrown);
+  }
+};

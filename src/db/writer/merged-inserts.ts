@@ -1,0 +1,140 @@
+// Runs many equal INSERTs of one row each as one INSERT of many rows, at a third of the cost. Only
+// where nobody can tell: same rows, rowids, results and counters, so that a replica that does not
+// merge stays equal. What fails is undone and left to the caller.
+// In case that somebody can tell after all, what is merged follows from command and schema alone.
+
+import { sqlValue } from '#db/sqlite/bind-parameters.ts';
+import type { Engine, EngineStatement, SqlValue } from '#db/sqlite/connection.ts';
+import { statementErrorFrom } from '#db/sqlite/machine-errors.ts';
+import { invariant } from '#invariant.ts';
+import type { Piece } from '#sql/statement-text.ts';
+import { type PlainInsert, plainInsertOf } from './plain-insert.ts';
+import type { Unit } from './plan.ts';
+import type { Transactions } from './transactions.ts';
+
+/** Rows of one statement: fewer gain little, more gain little more. */
+const rowsMin = 8;
+const rowsMax = 32;
+/** Texts that are remembered; each keeps some 130 kB at most. */
+const textsMax = 256;
+const textLengthMax = 4096;
+
+interface Plan extends PlainInsert {
+  /** By number of rows. */
+  readonly statements: Map<number, EngineStatement>;
+}
+
+/** The rowid that a unit chooses; null where it leaves that to SQLite. */
+const keyOf = (unit: Unit | undefined, { keyAt }: Plan): unknown =>
+  keyAt === undefined ? null : unit?.statement.positional[keyAt];
+
+/** How many units from `from` on are of one text and find their rowids in one way. */
+const countAlike = (units: readonly Unit[], from: number, until: number, plan: Plan): number => {
+  const first = units[from];
+  const chooses = keyOf(first, plan) !== null;
+  for (let at = from; at < until; at++) {
+    const unit = units[at];
+    const key = keyOf(unit, plan);
+    const isAlike =
+      unit?.statement.text === first?.statement.text &&
+      unit?.statement.positional.length === plan.width &&
+      unit.statement.named.length === 0 &&
+      (chooses ? typeof key === 'bigint' : key === null);
+    if (!isAlike) return at - from;
+  }
+  return until - from;
+};
+
+/** Merges on one connection, within a transaction that is open. */
+export class MergedInserts {
+  readonly #engine: Engine;
+  readonly #transactions: Transactions;
+  readonly #plans = new Map<string, Plan | undefined>();
+  #failed = false;
+
+  constructor(engine: Engine, transactions: Transactions) {
+    this.#engine = engine;
+    this.#transactions = transactions;
+  }
+
+  /** Before a command: each has one try that may be in vain. */
+  startCommand(): void {
+    this.#failed = false;
+  }
+
+  /** After a change of the schema. */
+  forgetSchema(): void {
+    this.#plans.clear();
+  }
+
+  /**
+   * Runs some units from `from` on, all before `until`, and gives the rowid of each. Undefined:
+   * nothing was done.
+   *
+   * @throws MachineError
+   */
+  run(units: readonly Unit[], from: number, until: number): readonly bigint[] | undefined {
+    if (this.#failed || until - from <= rowsMin) return undefined;
+    const before = from > 0 ? units[from - 1] : undefined;
+    if (before === undefined || before.statement.text !== units[from]?.statement.text) {
+      return undefined;
+    }
+    if (before.statement.text !== units[from + rowsMin]?.statement.text) return undefined;
+    const { cached } = before;
+    const [piece] = cached.pieces;
+    // The first of its kind ran alone; unless that prepared it, it is refused or no SQL at all.
+    if (piece === undefined || cached.pieces.length > 1 || cached.prepared[0] === undefined) {
+      return undefined;
+    }
+    const plan = this.#planOf(piece);
+    if (plan === undefined) return undefined;
+    // The last of its kind runs alone: it leaves changes() as whoever comes next expects it.
+    const count = countAlike(units, from, Math.min(until, from + rowsMax + 1), plan) - 1;
+    if (count < rowsMin) return undefined;
+    return this.#insert(plan, units.slice(from, from + (count < rowsMax ? rowsMin : rowsMax)));
+  }
+
+  #planOf(piece: Piece): Plan | undefined {
+    const plans = this.#plans;
+    if (piece.verb !== 'INSERT' || piece.text.length > textLengthMax) return undefined;
+    if (!plans.has(piece.text)) {
+      if (plans.size >= textsMax) plans.clear();
+      const insert = plainInsertOf(this.#engine, piece);
+      plans.set(piece.text, insert && { ...insert, statements: new Map() });
+    }
+    return plans.get(piece.text);
+  }
+
+  #insert(plan: Plan, units: readonly Unit[]): readonly bigint[] | undefined {
+    const anonymous: SqlValue[] = [];
+    for (const { statement } of units) {
+      for (const value of statement.positional) anonymous.push(sqlValue(value));
+    }
+    let rowid = 0n;
+    this.#transactions.statement.begin();
+    try {
+      const { changes, lastInsertRowid } = this.#statementOf(plan, units.length).run({ anonymous });
+      invariant(changes === units.length, 'a plain INSERT leaves out no row');
+      rowid = lastInsertRowid - BigInt(changes);
+    } catch (thrown) {
+      // Any error but the machine's comes again, for the one statement that it belongs to.
+      statementErrorFrom(thrown);
+      this.#failed = true;
+    }
+    this.#transactions.statement.end(!this.#failed);
+    if (this.#failed) return undefined;
+    return units.map((unit) => {
+      const key = keyOf(unit, plan);
+      rowid += 1n;
+      return typeof key === 'bigint' ? key : rowid;
+    });
+  }
+
+  #statementOf({ statements, text, width }: Plan, rows: number): EngineStatement {
+    const statement =
+      statements.get(rows) ??
+      this.#engine.prepare(text + `,(?${',?'.repeat(width - 1)})`.repeat(rows - 1));
+    statements.set(rows, statement);
+    return statement;
+  }
+}

@@ -1,0 +1,368 @@
+// Opens the writer: takes the data folder's lock, opens the current generation, checks every
+// setting, raises the writer's epoch and hands out the Writer. Synchronous; a process of its own
+// wraps it.
+import { basename, dirname } from 'node:path';
+import { forgetChanges } from '#db/changes/change-store.ts';
+import { type CaptureSettings, captureFrom, type OpenCapture } from '#db/changes/open-capture.ts';
+import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
+import { engineFingerprint } from '#db/determinism/engine-fingerprint.ts';
+import { LoadStore, makeLoadTable } from '#db/load/load-store.ts';
+import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { isMachineError, machineFault } from '#db/sqlite/machine-errors.ts';
+import { type ClusterSettings, openSettings } from '#db/storage/cluster-settings.ts';
+import {
+  applySettings,
+  checkVersion,
+  clusterPragmas,
+  writerSettings,
+} from '#db/storage/connection-settings.ts';
+import { refuseRottedLog } from '#db/storage/corrupt-wal.ts';
+import { type DataLock, takeDataLock } from '#db/storage/data-lock.ts';
+import {
+  currentDatabaseFiles,
+  type DatabasePaths,
+  firstGeneration,
+  generationsFolder,
+  prepareDatabaseFiles,
+  prepareLockFile,
+} from '#db/storage/database-files.ts';
+import { reusableBytesOf } from '#db/storage/free-pages.ts';
+import { makeCurrent, removeLeftovers } from '#db/storage/generations.ts';
+import { maintainedIn } from '#db/storage/maintained.ts';
+import { clusterKey, makeTables, PositionStore } from '#db/storage/position.ts';
+import { readQuarantine } from '#db/storage/quarantine-mark.ts';
+import { RetiredDatabases } from '#db/storage/retired-databases.ts';
+import { storedConfiguration } from '#db/storage/stored-configuration.ts';
+import { refuseCutFile } from '#db/storage/truncated-file.ts';
+import { forgetWalIndex } from '#db/storage/wal-index.ts';
+import {
+  busyTimeoutMs,
+  secureLeftLog,
+  WriteAheadLog,
+  type WriteBackAside,
+} from '#db/storage/write-ahead-log.ts';
+import { CodedError } from '#errors.ts';
+import { invariant } from '#invariant.ts';
+import type { Clock } from '#io/clock.ts';
+import type { FileSystem } from '#io/file-system.ts';
+import type { Random } from '#io/random.ts';
+import { resultBytesMax, rowsMax } from '#limits.ts';
+import { EndedTransactions, makeEndedTable } from './ended-transactions.ts';
+import { KeptOutcomes, makeKeptTable } from './idempotency.ts';
+import { Leader } from './leader.ts';
+import { Marker } from './marker.ts';
+import { StateMachine } from './state-machine.ts';
+import type { AppliedBatch, CommittedEntry, Writer } from './writer.ts';
+
+/** How to open a writer. */
+export interface WriterOptions {
+  /** The data folder; made when missing. */
+  readonly dataFolder: string;
+  /** The cluster that the data is of: written down by the first writer, compared by every other. */
+  readonly cluster?: string;
+  /** The generation to use from now on, when it is not the current one: an adopted image. */
+  readonly generation?: string;
+  /**
+   * Whether foreign keys are enforced, as the node's configuration has it: compared with what the
+   * cluster has. Without it the database decides; a new one has it off, as rqlite.
+   */
+  readonly foreignKeys?: boolean;
+  /** What entries change is captured; undefined: it is not. */
+  readonly changes?: CaptureSettings;
+  /** Who writes back much of the log while writes go on; without one they wait for it. */
+  readonly aside?: (paths: DatabasePaths) => WriteBackAside;
+  /** Rows and bytes of one request's results (defaults: limits.ts). */
+  readonly rowsMax?: number;
+  readonly bytesMax?: number;
+  readonly files: FileSystem;
+  readonly random: Random;
+  /** For durations only; the log's time comes with the entries. */
+  readonly clock: Clock;
+}
+
+const requireCluster = (store: PositionStore, cluster: string | undefined): void => {
+  if (cluster === undefined) return;
+  const stored = store.readValue(clusterKey);
+  if (stored === null) store.writeValue(clusterKey, cluster);
+  else if (stored !== cluster) {
+    throw new CodedError('data_folder_foreign', 'the database is of another cluster', {
+      hint: 'Check that db/ was not copied from elsewhere; an empty folder can join the cluster.',
+    });
+  }
+};
+
+/** What a writer has when it has taken office. */
+interface Office {
+  readonly store: PositionStore;
+  readonly epoch: number;
+  readonly settings: ClusterSettings;
+}
+
+/** Opens the tables and takes office, in one transaction. */
+const takeOffice = (engine: Engine, { cluster, foreignKeys }: WriterOptions): Office => {
+  engine.execute('BEGIN IMMEDIATE');
+  makeTables(engine);
+  makeLoadTable(engine);
+  makeKeptTable(engine);
+  makeEndedTable(engine);
+  const store = new PositionStore(engine);
+  requireCluster(store, cluster);
+  const settings = openSettings(store, foreignKeys === undefined ? undefined : { foreignKeys });
+  const epoch = store.raiseEpoch();
+  engine.execute('COMMIT');
+  return { store, epoch, settings };
+};
+
+/** One generation, open. */
+interface OpenGeneration {
+  /** What computes the data. */
+  readonly fingerprint: () => string;
+  readonly usedBytes: () => number;
+  readonly reusableBytes: () => number;
+  readonly machine: StateMachine;
+  readonly leader: Leader;
+  readonly store: PositionStore;
+  readonly writeAheadLog: WriteAheadLog;
+  readonly paths: DatabasePaths;
+  readonly capture: OpenCapture | undefined;
+  close(): void;
+}
+
+const usedBytesOf = (engine: Engine, store: PositionStore): number => {
+  const pragma = (name: string): number => Number(engine.value(`PRAGMA ${name}`));
+  const own = [LoadStore, KeptOutcomes, EndedTransactions].reduce(
+    (sum, Table) => sum + new Table(engine, store).bytes,
+    0,
+  );
+  return Math.max(0, pragma('page_count') * pragma('page_size') - reusableBytesOf(engine) - own);
+};
+
+const openOn = (
+  engine: Engine,
+  writeAheadLog: WriteAheadLog,
+  paths: DatabasePaths,
+  options: WriterOptions,
+): OpenGeneration => {
+  checkVersion(engine);
+  applySettings(engine, writerSettings);
+  const { store, epoch, settings } = takeOffice(engine, options);
+  applySettings(engine, clusterPragmas(settings));
+  // The directory entry of the -wal file, which opening has made.
+  options.files.syncFolder(dirname(paths.writeAheadLog));
+  const functions = defineDeterministicFunctions(engine);
+  const bounds = {
+    rowsMax: options.rowsMax ?? rowsMax,
+    bytesMax: options.bytesMax ?? resultBytesMax,
+  };
+  const machine = new StateMachine({
+    engine,
+    store,
+    functions,
+    epoch,
+    bounds,
+    effects: options,
+    oneByOne: options.changes !== undefined,
+    nowMs: () => options.clock.monotonicMs(),
+  });
+  const capture =
+    options.changes === undefined
+      ? undefined
+      : captureFrom(options.changes, paths, machine.position.index, options);
+  const marker = new Marker(options.dataFolder);
+  marker.write(0);
+  return {
+    fingerprint: () => engineFingerprint(engine),
+    usedBytes: () => usedBytesOf(engine, store),
+    reusableBytes: () => reusableBytesOf(engine),
+    machine,
+    leader: new Leader(machine, marker, options.clock),
+    store,
+    writeAheadLog,
+    paths,
+    capture,
+    close: () => {
+      // A batch that broke off has committed entries as well.
+      capture?.follow();
+      capture?.secure();
+      marker.close();
+      functions.close();
+      writeAheadLog.settle();
+      engine.close();
+      // Behind the engine: closing a file of the database drops the locks that SQLite has on it.
+      capture?.close();
+      writeAheadLog.close();
+    },
+  };
+};
+
+const openCurrent = (options: WriterOptions): OpenGeneration => {
+  const paths = currentDatabaseFiles(options.dataFolder, options.files);
+  // Whatever a writer before this one has left may be in memory only, the name in CURRENT too.
+  options.files.syncFolder(generationsFolder(options.dataFolder));
+  refuseCutFile(paths, basename(dirname(paths.database)) === firstGeneration, options.files);
+  secureLeftLog(paths.writeAheadLog, options.files);
+  refuseRottedLog(paths, options.files);
+  forgetWalIndex(paths.database, options.files);
+  const engine = openEngine(paths.database, { readonly: false, busyTimeoutMs });
+  const nowMs = (): number => options.clock.monotonicMs();
+  // Capture reads what pages were before a commit: nothing may write them over ahead of it.
+  const aside = options.changes === undefined ? options.aside?.(paths) : undefined;
+  const writeAheadLog = new WriteAheadLog(engine, paths.writeAheadLog, options.files, nowMs, aside);
+  try {
+    return openOn(engine, writeAheadLog, paths, options);
+  } catch (thrown) {
+    engine.close();
+    writeAheadLog.close();
+    throw thrown;
+  }
+};
+
+/**
+ * What took so long is durable before it is answered: were it applied anew behind a cut of power,
+ * reads would not wait for it (src/replication/catch-up.ts).
+ */
+const syncedFromMs = 1000;
+
+/** The writer on whichever generation is the current one. */
+const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
+  const { dataFolder, files } = options;
+  let open = openCurrent(options);
+  let vacuumsSkipped = 0;
+  const retired = new RetiredDatabases(dataFolder, files, () => options.clock.monotonicMs());
+  /** Time spent on what the next commit stores. */
+  let workMs = 0;
+  const timed = <Result>(work: () => Result): Result => {
+    const sinceMs = options.clock.monotonicMs();
+    const result = work();
+    workMs += options.clock.monotonicMs() - sinceMs;
+    return result;
+  };
+  /** What a load leaves over of the entries is applied to the database that it has brought. */
+  const apply = (entries: readonly CommittedEntry[]): AppliedBatch => {
+    const batch = timed(() => open.machine.apply(entries));
+    if (workMs > syncedFromMs) open.writeAheadLog.sync();
+    workMs = 0;
+    open.capture?.follow();
+    if (!batch.replaced) return batch;
+    vacuumsSkipped += open.machine.vacuumsSkipped;
+    open.close();
+    open = openCurrent(options);
+    const rest = apply(entries.filter(({ index }) => index > batch.appliedIndex));
+    return {
+      ...rest,
+      marks: [...batch.marks, ...rest.marks],
+      outcomes: [...batch.outcomes, ...rest.outcomes],
+      replaced: true,
+      mismatches: [...batch.mismatches, ...rest.mismatches],
+    };
+  };
+  const beforeWriteBack = (): void => open.capture?.secure();
+  /**
+   * Not with the next entry: in a log that it has not heard of capture finds none behind a crash.
+   */
+  const beginLog = (): void => {
+    open.machine.commitNothing();
+    open.capture?.follow();
+    open.capture?.secure();
+  };
+  return {
+    get state() {
+      const { index, term, schemaIndex, timeMs, chain } = open.machine.position;
+      return {
+        appliedIndex: index,
+        appliedTerm: term,
+        schemaIndex,
+        outcomeChain: chain,
+        timeMs,
+        ...storedConfiguration(open.store),
+      };
+    },
+    engine: () => open.fingerprint(),
+    apply: (entries) => {
+      open.leader.rollback();
+      const next = open.machine.position.index + 1;
+      invariant(
+        entries.every(({ index }, at) => index === next + at),
+        'entries are applied in order',
+      );
+      return apply(entries);
+    },
+    execute: (batch) => timed(() => open.leader.execute(batch)),
+    commit: () => apply(open.leader.takeEntries()),
+    rollback: () => open.leader.rollback(),
+    beginHeld: (begin) => open.leader.beginHeld(begin),
+    stepHeld: (step) => timed(() => open.leader.stepHeld(step)),
+    finishHeld: (finish) => open.leader.finishHeld(finish),
+    usedBytes: () => open.usedBytes(),
+    reusableBytes: () => open.reusableBytes(),
+    maintained: () => ({
+      lastMs: maintainedIn(open.store),
+      vacuumsSkipped: vacuumsSkipped + open.machine.vacuumsSkipped,
+    }),
+    noteHighWater: (index) => open.capture?.noteHighWater(index),
+    get captured() {
+      return open.capture?.numbers();
+    },
+    maintain: () => {
+      retired.step();
+      return open.leader.isIdle && open.writeAheadLog.maintain(beforeWriteBack, beginLog);
+    },
+    durableIndex: () => {
+      // What is committed is in the WAL before this, so syncing the WAL makes all of it durable.
+      const { index } = open.machine.position;
+      open.writeAheadLog.sync();
+      return index;
+    },
+    removeLeftovers: (temporary) => {
+      removeLeftovers(dataFolder, temporary, files);
+      retired.notice();
+    },
+    reap: () => {
+      beforeWriteBack();
+      const generations = removeLeftovers(dataFolder, false, files);
+      retired.removeAtOnce();
+      return {
+        generations,
+        checkpoints: open.leader.isIdle && open.writeAheadLog.writeBack() ? 1 : 0,
+      };
+    },
+    close: () => {
+      open.close();
+      retired.close();
+      lock.release();
+    },
+  };
+};
+
+/**
+ * Opens the writer of a data folder.
+ *
+ * @throws CodedError `data_folder_in_use`, `data_folder_foreign`, `storage_failed`, `disk_full`,
+ *   `config_invalid` when the cluster has other settings; else errors of the operating system
+ */
+export const openWriter = (options: WriterOptions): Writer => {
+  try {
+    return openLocked(options);
+  } catch (thrown) {
+    const error = sqlErrorFrom(thrown);
+    if (error === undefined || !isMachineError(error.code)) throw thrown;
+    throw machineFault(`the database in ${options.dataFolder} cannot be opened`, error);
+  }
+};
+
+const openLocked = (options: WriterOptions): Writer => {
+  const lock = takeDataLock(prepareLockFile(options.dataFolder, options.files));
+  try {
+    const { dataFolder, generation, files } = options;
+    prepareDatabaseFiles(dataFolder, options);
+    if (generation !== undefined) {
+      // What was captured of wrong data is wrong.
+      if (readQuarantine(dataFolder, files) !== undefined) forgetChanges(dataFolder, files);
+      makeCurrent(dataFolder, generation, options);
+    }
+    return currentWriter(options, lock);
+  } catch (thrown) {
+    lock.release();
+    throw thrown;
+  }
+};

@@ -1,0 +1,221 @@
+// The interface of the writer, the only connection that changes the database.
+//
+// A follower calls `apply` with committed entries. A leader calls `execute`, proposes the entries
+// that it returns, and calls `commit` once Raft has committed all of them, or else `rollback`. An
+// interactive transaction replaces `execute` with `beginHeld`, `stepHeld` and `finishHeld`.
+
+import type { CaptureNumbers } from '#db/changes/open-capture.ts';
+import type { OutcomeMark } from '#db/storage/outcome-chain.ts';
+import type { ErrorCode } from '#errors.ts';
+import type { Idempotency } from '#protocol/command.ts';
+import type { EntryKind } from '#raft/entry.ts';
+import type { Membership } from '#raft/membership.ts';
+
+/** A committed entry to apply. */
+export interface CommittedEntry {
+  readonly index: number;
+  readonly term: number;
+  readonly kind: EntryKind;
+  readonly data: Uint8Array;
+  /** `renderBits` of the outcome; 0 if no client of this node waits for it. */
+  readonly render: number;
+}
+
+/** The result of `apply` or `commit`. Everything that it reports is committed in SQLite. */
+export interface AppliedBatch {
+  readonly appliedIndex: number;
+  readonly appliedTerm: number;
+  readonly schemaIndex: number;
+  /** Digest of the outcomes of all entries up to `appliedIndex`, 32 bytes; equal on all replicas. */
+  readonly outcomeChain: Uint8Array;
+  /** The chain at those entries of the batch where replicas compare it, in order. */
+  readonly marks: readonly OutcomeMark[];
+  /** Encoded outcomes that were asked for and that `execute` has not returned, in order. */
+  readonly outcomes: readonly { readonly index: number; readonly outcome: Uint8Array }[];
+  /** Another file has replaced the database, so readers must reopen it. */
+  readonly replaced: boolean;
+  /** Indexes of the entries whose outcomes differ from their leader's. */
+  readonly mismatches: readonly number[];
+}
+
+/** A request that is not in the log yet. */
+export interface WriteRequest {
+  /** A positive number that the marker file holds while this request executes. */
+  readonly ticket: number;
+  /** Milliseconds since 1970: the value of 'now'. */
+  readonly timeMs: number;
+  /** 16 random bytes. */
+  readonly seed: Uint8Array;
+  /** An encoded Command, load step or maintenance command. Empty: a `barrier` entry. */
+  readonly command: Uint8Array;
+  /** `renderBits` of its outcome. */
+  readonly render: number;
+}
+
+/** Requests to execute in one transaction. */
+export interface WriteBatch {
+  readonly term: number;
+  /** The index of the first entry: the applied index plus one. */
+  readonly firstIndex: number;
+  readonly requests: readonly WriteRequest[];
+}
+
+/** The statements were authorized for another schema, and must be authorized again. */
+export interface Stale {
+  readonly kind: 'stale';
+  readonly schemaIndex: number;
+}
+
+/** The request left no trace: answer with this error and `applied: no`. */
+export interface Refused {
+  readonly kind: 'refused';
+  readonly code: ErrorCode;
+  readonly message: string;
+  readonly hint: string;
+}
+
+/** The request finished. Only such requests take an index. */
+export interface Executed {
+  readonly kind: 'executed';
+  /** `data` of the entry to propose; empty for a barrier. */
+  readonly data: Uint8Array;
+  /**
+   * The encoded Outcome, to be sent after `commit`. It is empty for a barrier, and for work that
+   * cannot be rolled back (maintenance, loading a file): `commit` does that and reports its outcome.
+   */
+  readonly outcome: Uint8Array;
+}
+
+export type RequestResult = (Executed | Stale | Refused) & {
+  /** How long the request occupied the writer, in whole milliseconds. */
+  readonly wallMs: number;
+};
+
+/** Opens an interactive transaction. */
+export interface HeldBegin {
+  /** What `isTransactionId` accepts. */
+  readonly id: string;
+  readonly user: string;
+  /** 'now' and the source of randomness for all of its statements. */
+  readonly timeMs: number;
+  readonly seed: Uint8Array;
+  /** Overrides the cluster's setting. */
+  readonly foreignKeys?: boolean;
+}
+
+/** One request within an interactive transaction. */
+export interface HeldStep {
+  readonly ticket: number;
+  /**
+   * An encoded Command. With `transaction` a failed statement undoes and ends the step. Its
+   * `schemaIndex` is that of the committed schema.
+   */
+  readonly command: Uint8Array;
+  readonly render: number;
+}
+
+/** After `stale` the transaction continues. After `refused` it has been rolled back. */
+export type StepResult =
+  | {
+      readonly kind: 'ran';
+      /** The elements of `results`, comma separated; UTF-8. */
+      readonly json: Uint8Array;
+      /** A statement failed. */
+      readonly failed: boolean;
+      /** SQLite rolled the whole transaction back (`OR ROLLBACK`), and the writer is idle. */
+      readonly rolledBack: boolean;
+      /** The transaction's successful DDL, pragmas and savepoint statements, for the authorizer. */
+      readonly schemaPrefix: readonly string[];
+    }
+  | Stale
+  | Refused;
+
+/** Turns an interactive transaction into an entry. */
+export interface HeldFinish {
+  readonly ticket: number;
+  readonly term: number;
+  /** Log time of the entry. */
+  readonly timeMs: number;
+  readonly requestId: string;
+  readonly idempotency?: Idempotency | undefined;
+}
+
+/** The committed position of the database. */
+export interface WriterState {
+  readonly appliedIndex: number;
+  readonly appliedTerm: number;
+  readonly schemaIndex: number;
+  /** The outcome chain after `appliedIndex`, see {@link AppliedBatch}. */
+  readonly outcomeChain: Uint8Array;
+  /** Log time of the last applied entry. */
+  readonly timeMs: number;
+  readonly membership: Membership;
+  /** The encoded cluster record of the last configuration entry, base64; empty before the first. */
+  readonly clusterRecord: string;
+}
+
+/** The result of `reap`. */
+export interface Reaped {
+  /** Generations that were removed. */
+  readonly generations: number;
+  /** 1 if frames of the WAL were checkpointed. */
+  readonly checkpoints: number;
+}
+
+/** The state of periodic maintenance. */
+export interface Maintained {
+  /** When each kind last ran, in log time (milliseconds since 1970); absent if it never did. */
+  readonly lastMs: Readonly<Record<string, number>>;
+  /** How often this disk had no space for a VACUUM since the writer was opened. */
+  readonly vacuumsSkipped: number;
+}
+
+/** An open writer. Every method is synchronous. Only `apply` and `commit` commit entries. */
+export interface Writer {
+  readonly state: WriterState;
+  /** The fingerprint of the engine, see engine-fingerprint.ts. Takes about 50 ms. */
+  engine(): string;
+  /**
+   * Rolls back any open transaction, then applies and commits the entries.
+   *
+   * @throws CodedError `storage_failed` or `disk_full` for faults of this machine, `config_invalid`
+   *   if the cluster's settings differ from this writer's. The writer is unusable afterwards.
+   */
+  apply(entries: readonly CommittedEntry[]): AppliedBatch;
+  /**
+   * Executes a prefix of the requests, at least one, and returns a result for each of those. The
+   * transaction stays open if any result is `executed`; otherwise the writer is idle again.
+   */
+  execute(batch: WriteBatch): readonly RequestResult[];
+  /** Commits what `execute` or `finishHeld` left open. @throws as `apply` */
+  commit(): AppliedBatch;
+  /** Discards an open batch or interactive transaction, if there is one. */
+  rollback(): void;
+  beginHeld(begin: HeldBegin): void;
+  stepHeld(step: HeldStep): StepResult;
+  /**
+   * Continues like a batch of one request. If a deferred foreign key is violated, the entry changes
+   * nothing and its outcome has an `error`. If configuration entries have taken its index, call
+   * `rollback` and apply it from the log.
+   */
+  finishHeld(finish: HeldFinish): Executed | Refused;
+  /** Bytes of the pages in use, less what users cannot delete: kept outcomes, chunks of a load. */
+  usedBytes(): number;
+  /** Bytes of the free pages, which are filled before the file grows. */
+  reusableBytes(): number;
+  maintained(): Maintained;
+  /** Captured changes up to this entry have been delivered. */
+  noteHighWater(index: number): void;
+  /** Metrics of change capture; undefined if it is off. */
+  readonly captured: CaptureNumbers | undefined;
+  /** Checkpoints if the WAL is large and no transaction is open. Returns whether it did. */
+  maintain(): boolean;
+  /** Syncs the WAL and returns the committed index, which now survives a power failure. */
+  durableIndex(): number;
+  /** Removes unused generations, and with `temporary` (at startup) unfinished snapshots too. */
+  removeLeftovers(temporary: boolean): void;
+  /** Removes unused generations, and checkpoints unless a transaction is open. */
+  reap(): Reaped;
+  /** Rolls back any open transaction and closes the database. */
+  close(): void;
+}

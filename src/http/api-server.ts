@@ -1,0 +1,230 @@
+// The API server: wires the listener, the services and the fastify application together. It knows
+// neither SQL nor Raft, and reaches the rest of the node through a Backend.
+
+import type { Server, ServerOptions } from 'node:https';
+import type { AuthReload } from '#auth/auth-file.ts';
+import type { Auth } from '#auth/open-auth.ts';
+import { ConnectionTable } from '#http/connections/connection-table.ts';
+import { Listener, type ListenTarget } from '#http/connections/listener.ts';
+import { type AuditOptions, RequestAudit } from '#http/plugins/audit.ts';
+import type { Denial } from '#http/plugins/auth.ts';
+import { RequestBodies } from '#http/plugins/bodies.ts';
+import type { Services } from '#http/plugins/context.ts';
+import { UnsentResponses } from '#http/plugins/responses.ts';
+import type { KnownHosts } from '#http/plugins/security.ts';
+import { type QueueFailure, type QueueSettings, WriteQueue } from '#http/queue/write-queue.ts';
+import { type ReadConsoleFile, readConsoleFiles } from '#http/routes/console.ts';
+import { ChangeStreams } from '#http/service/change-streams.ts';
+import { DataService, type ReadLimits } from '#http/service/data-service.ts';
+import {
+  type KillVerdict,
+  RunningRequests,
+  type SlowRequest,
+} from '#http/service/running-requests.ts';
+import { serveForwarded } from '#http/service/serve-forwarded.ts';
+import { bodyBytesMax, connectionsMax, connectionsUnauthenticatedMax } from '#limits.ts';
+import type { Backend, RunningQuery } from '#protocol/backend.ts';
+import type { Sample } from '#telemetry/exposition.ts';
+import type { CertificateEnd } from '#tls/expiry-monitor.ts';
+import { startApp } from './app.ts';
+import { type ClientCertificateOptions, ClientCertificates } from './client-certificates.ts';
+import { FrontCounters } from './counters.ts';
+
+export interface FrontOptions {
+  readonly tls: ServerOptions;
+  readonly auth: Auth;
+  readonly backend: Backend;
+  /** The value of X-RQLITE-VERSION. */
+  readonly version: string;
+  readonly readConsoleFile: ReadConsoleFile;
+  /** The `host:port` at which clients reach this node. */
+  readonly advertisedAddress: string;
+  /** The `host:port` at which other nodes reach this node. */
+  readonly peerAddress: string;
+  /** The names accepted in a Host header. Undefined accepts all. */
+  readonly hosts: KnownHosts | undefined;
+  /** Addresses or CIDR ranges of the proxies that send a PROXY protocol header. */
+  readonly proxies?: readonly string[];
+  /** Should be random, so that the request ids of two processes differ. */
+  readonly requestIdPrefix: string;
+  /** A monotonic clock, in milliseconds. */
+  readonly nowMs: () => number;
+  readonly reads: ReadLimits;
+  readonly queue: QueueSettings;
+  /** The number of the first queued write: nanoseconds since 1970, so that none is reused. */
+  readonly firstSequence: bigint;
+  readonly connectionsMax?: number;
+  readonly connectionsUnauthenticatedMax?: number;
+  readonly bodyBytesMax?: number;
+  /** Enables authentication by client certificate. */
+  readonly certificates?: ClientCertificateOptions;
+  /** The expiry of this node's certificates, for `/status`, `/readyz` and `/metrics`. */
+  readonly certificateEnds?: () => readonly CertificateEnd[];
+  /** The origins whose pages may use this API, such as `https://a.example`. */
+  readonly allowOrigins?: readonly string[];
+  /** `compat.statusCodes`: every denial has status 401, as in rqlite. */
+  readonly alwaysUnauthorized?: boolean;
+  readonly audit: AuditOptions;
+  readonly onDenied: (denial: Denial) => void;
+  /** Requests that take at least this long are passed to `onSlow`. 0 turns that off. */
+  readonly slowMs?: number;
+  /** `compat.doubleQuotedStrings`: double-quoted text is redacted from logged statements too. */
+  readonly doubleQuotedStrings?: boolean;
+  readonly onSlow?: (slow: SlowRequest) => void;
+  readonly onQueueFailure: (failure: QueueFailure & Sender) => void;
+  /** Logs an unexpected error. */
+  readonly onFault: (requestId: string, error: unknown) => void;
+}
+
+type Sender = Pick<Denial, 'requestId' | 'address' | 'user'>;
+
+export interface Front {
+  readonly server: Server;
+  /** Starts listening and returns the port. */
+  listen(target: ListenTarget): Promise<number>;
+  /** Serves an encoded ForwardRequest from another node, and yields an encoded ForwardReply. */
+  serveForwarded(bytes: Buffer, done: (reply: Uint8Array) => void): void;
+  /** Ends what relies on revoked credentials or permissions. Returns the connections closed. */
+  cutOff(reload: AuthReload): number;
+  /**
+   * Closes connections whose client certificate has expired or been denied. With `all`, closes
+   * every connection that has a certificate, as needed when the trusted authorities change.
+   */
+  sweepCertificates(all?: boolean): void;
+  /** Cancels reads whose clients have disconnected. */
+  endAbandoned(): void;
+  queries(): readonly RunningQuery[];
+  /** Cancels a request of this API server, if it has not gone too far. */
+  kill(id: string): KillVerdict;
+  samples(): readonly Sample[];
+  /** Stops accepting connections, and closes those that remain after `graceMs`. */
+  close(graceMs: number): Promise<void>;
+}
+
+/** Creates an API server that is not listening yet. */
+export const createFront = async (options: FrontOptions): Promise<Front> => {
+  const { auth, backend, nowMs } = options;
+  const running = new RunningRequests({
+    nowMs,
+    slowMs: options.slowMs ?? 0,
+    doubleQuotedStrings: options.doubleQuotedStrings ?? false,
+    cancel: (requestId) => backend.cancel(requestId),
+    abandon: (requestId) => backend.abandon(requestId),
+    onSlow: options.onSlow ?? (() => {}),
+  });
+  const services = await createServices(options, running);
+  const { listener, connections, bodies, changes, counters, data, queue } = services;
+  const certificates =
+    options.certificates === undefined
+      ? undefined
+      : new ClientCertificates({
+          ...options.certificates,
+          onRefused: () => counters.refused('certificate'),
+        });
+  await startApp(services, {
+    auth,
+    certificates,
+    alwaysUnauthorized: options.alwaysUnauthorized ?? false,
+    onDenied: options.onDenied,
+    hosts: options.hosts,
+    requestIdPrefix: options.requestIdPrefix,
+  });
+  return {
+    server: listener.server,
+    listen: (target) => listener.listen(target),
+    serveForwarded: (bytes, done) => {
+      serveForwarded({ auth, data, nowMs, peerAddress: options.peerAddress }, bytes, done);
+    },
+    cutOff: (reload) => {
+      bodies.abortUploadsOf(reload.changed);
+      changes.endOf(reload.changed);
+      return connections.closeRevoked(reload);
+    },
+    sweepCertificates: (all = false) => certificates?.sweep(all),
+    endAbandoned: () => running.endAbandoned(),
+    queries: () => running.list(),
+    kill: (id) => running.kill(id),
+    samples: () => [
+      ...counters.samples(),
+      ...ownSamples(data, queue, running, backend),
+      ...changes.samples(),
+    ],
+    close: async (graceMs) => {
+      changes.close();
+      await Promise.all([listener.close(graceMs), queue.close(graceMs)]);
+      data.close();
+      bodies.close();
+      services.unsent.close();
+      services.audit.close();
+    },
+  };
+};
+
+const createServices = async (
+  options: FrontOptions,
+  running: RunningRequests,
+): Promise<Services> => {
+  const { backend, nowMs, onFault } = options;
+  const counters = new FrontCounters(nowMs);
+  const connections = new ConnectionTable(
+    {
+      totalMax: options.connectionsMax ?? connectionsMax,
+      unauthenticatedMax: options.connectionsUnauthenticatedMax ?? connectionsUnauthenticatedMax,
+    },
+    () => counters.refused('displaced'),
+  );
+  const listener = new Listener({
+    tls: options.tls,
+    connections,
+    proxies: options.proxies ?? [],
+    responseWaitMs: options.reads.deadlineMs,
+    onRefused: (reason) => counters.refused(reason),
+  });
+  const data = new DataService(backend, options.reads, nowMs, running, onFault, options.auth);
+  const queue = new WriteQueue({
+    ...options.queue,
+    firstSequence: options.firstSequence,
+    nowMs,
+    run: (request, done) => data.run(request, done),
+    onFailure: (failure, { user, requestId, clientAddress: address }) => {
+      options.onQueueFailure({ ...failure, user, requestId, address });
+    },
+  });
+  return {
+    backend,
+    data,
+    queue,
+    changes: new ChangeStreams(backend, nowMs),
+    listener,
+    connections,
+    bodies: new RequestBodies(options.bodyBytesMax ?? bodyBytesMax, nowMs),
+    unsent: new UnsentResponses(nowMs),
+    audit: new RequestAudit(options.audit, nowMs),
+    counters,
+    consoleFiles: await readConsoleFiles(options.readConsoleFile),
+    version: options.version,
+    advertisedAddress: options.advertisedAddress,
+    allowOrigins: new Set(options.allowOrigins),
+    certificateEnds: options.certificateEnds ?? (() => []),
+    onFault,
+    wallMs: options.certificates?.wallMs ?? Date.now,
+    nowMs,
+  };
+};
+
+const ownSamples = (
+  data: DataService,
+  queue: WriteQueue,
+  running: RunningRequests,
+  backend: Backend,
+): readonly Sample[] =>
+  Object.entries({
+    stockade_verdict_cache_hits_total: data.verdicts.hits,
+    stockade_verdict_cache_misses_total: data.verdicts.misses,
+    stockade_readers_killed_total: backend.readersKilled,
+    stockade_readers: backend.readers,
+    stockade_slow_requests_total: running.slow,
+    stockade_requests_killed_total: running.killed,
+    stockade_queue_waiting: queue.size,
+    stockade_queue_failures_total: queue.failuresTotal,
+  }).map(([name, value]) => ({ name, labels: {}, value }));

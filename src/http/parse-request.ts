@@ -1,0 +1,225 @@
+// A request body to statements, by rqlite's rules (JSON form): strings and arrays of a string and
+// its parameters, mixed. Integers are exact: a number written as an integer that fits 64 bits is
+// INTEGER, any other is REAL. Each distinct text is kept once.
+
+import { isUtf8 } from 'node:buffer';
+import { parseStrictJson } from '#auth/strict-json.ts';
+import { jsonDepthMax, parametersMax, statementBytesMax, statementsMax } from '#limits.ts';
+import type { Statement } from '#protocol/command.ts';
+import type { Value } from '#protocol/value.ts';
+import { firstStandIn, isTooDeep, keysIn, withStandIns } from './json-scan.ts';
+
+/** Statements and the table of their texts. */
+export interface Statements {
+  readonly texts: readonly string[];
+  readonly statements: readonly Statement[];
+}
+
+/** Why a body is not accepted; the texts are rqlite's where it has one. */
+export interface BodyFault {
+  readonly fault: string;
+}
+
+/** What a body without a statement is told; rqlite's words. */
+export const noStatements = 'no statements';
+
+class Fault extends Error {}
+
+const fail = (fault: string): never => {
+  throw new Fault(fault);
+};
+
+const int64Max = 2n ** 63n - 1n;
+const int64Min = -(2n ** 63n);
+const integerSource = /^-?\d{1,19}$/;
+const blobText = /^\s*[xX]'((?:[0-9a-fA-F]{2})*)'\s*$/;
+
+/** Statements of a JSON body. */
+export const statementsFromJson = (body: Buffer): Statements | BodyFault => {
+  try {
+    return statementsFrom(body);
+  } catch (error) {
+    if (error instanceof Fault) return { fault: error.message };
+    throw error;
+  }
+};
+
+/** One statement text as the whole request: a GET's `q`, or a text/plain body. */
+export const statementsFromText = (text: string): Statements | BodyFault => {
+  if (text === '') return { texts: [], statements: [] };
+  if (text.length > statementBytesMax) return { fault: tooLong };
+  return { texts: [text], statements: [{ text: 0, positional: [], named: [] }] };
+};
+
+/** A text/plain body; it must be UTF-8. */
+export const statementsFromTextBody = (body: Buffer): Statements | BodyFault =>
+  isUtf8(body) ? statementsFromText(body.toString('utf8')) : { fault: notUtf8 };
+
+const notUtf8 = 'the body is not UTF-8';
+const tooLong = `a statement has more than ${statementBytesMax} bytes`;
+
+const statementsFrom = (body: Buffer): Statements => {
+  if (isTooDeep(body, jsonDepthMax)) fail(`nested deeper than ${jsonDepthMax} levels`);
+  const source = body.toString('utf8');
+  // What is not UTF-8 has become this character.
+  if (source.includes('\ufffd') && !isUtf8(body)) fail(notUtf8);
+  const { text, numbers } = withStandIns(source);
+  const parsed = parse(text);
+  if (!Array.isArray(parsed)) return fail('invalid request');
+  if (parsed.length === 0) fail(noStatements);
+  if (parsed.length > statementsMax)
+    fail(`more than ${statementsMax} statements; split the request`);
+  const table = new TextTable();
+  const reading = { numbers, keys: 0 };
+  const statements: Statement[] = [];
+  for (const element of parsed) {
+    const statement = statementFrom(element, table, reading);
+    if (statement !== undefined) statements.push(statement);
+  }
+  if (reading.keys > 0 && reading.keys !== keysIn(source)) refuseRepeatedKeys(source);
+  return { texts: table.texts, statements };
+};
+
+/** So many texts are found by comparing; a Map costs more than most requests have of them. */
+const comparedTextsMax = 8;
+
+/** Each distinct text once, in order. */
+class TextTable {
+  readonly texts: string[] = [];
+  #numbers: Map<string, number> | undefined;
+
+  /** Where a text stands from now on. */
+  numberOf(text: string): number {
+    const known = this.#numbers?.get(text) ?? (this.#numbers ? -1 : this.texts.indexOf(text));
+    if (known >= 0) return known;
+    const number = this.texts.push(text) - 1;
+    this.#numbers?.set(text, number);
+    if (this.texts.length === comparedTextsMax) {
+      this.#numbers = new Map(this.texts.map((one, at) => [one, at]));
+    }
+    return number;
+  }
+}
+
+const parse = (source: string): unknown => {
+  try {
+    return JSON.parse(source);
+  } catch {
+    return fail('invalid JSON body');
+  }
+};
+
+/** Integers become bigint, so that whatever stays a number is REAL. */
+const exactNumber = (source: string): bigint | number => {
+  const integer = integerSource.test(source) ? BigInt(source) : undefined;
+  if (integer !== undefined && integer >= int64Min && integer <= int64Max) return integer;
+  const real = Number(source);
+  return Number.isFinite(real) ? real : fail(invalidNumber(source));
+};
+
+const invalidNumber = (source: string): string => `invalid number ${source.slice(0, 40)}`;
+
+interface Reading {
+  /** What stand-ins stand for. */
+  readonly numbers: readonly string[];
+  /** Of all objects so far. */
+  keys: number;
+}
+
+/** Undefined for an empty text, which has no result entry. */
+const statementFrom = (
+  element: unknown,
+  table: TextTable,
+  reading: Reading,
+): Statement | undefined => {
+  const parts: readonly unknown[] = Array.isArray(element) ? element : [element];
+  const text = parts[0];
+  if (typeof text !== 'string') return fail('invalid request');
+  if (text.length > statementBytesMax) fail(tooLong);
+  if (parts.length - 1 > parametersMax) fail(`more than ${parametersMax} parameters`);
+  const positional: Value[] = [];
+  let named: Map<string, Value> | undefined;
+  let places: number[] | undefined;
+  for (let at = 1; at < parts.length; at++) {
+    const part = parts[at];
+    if (isObject(part)) {
+      named ??= new Map();
+      places ??= positional.map((_value, before) => before + 1);
+      addNamed(named, part, reading);
+    } else {
+      places?.push(positional.length + (named?.size ?? 0) + 1);
+      positional.push(valueFrom(part, reading));
+    }
+  }
+  if (text === '') return undefined;
+  const number = table.numberOf(text);
+  if (named === undefined || named.size === 0) return { text: number, positional, named: none };
+  const statement = { text: number, positional, named: [...named] };
+  // Only where a name stands in front of a value does that take another place than its own.
+  return places !== undefined && (places.at(-1) ?? 0) > positional.length
+    ? { ...statement, places }
+    : statement;
+};
+
+const isObject = (part: unknown): part is object =>
+  typeof part === 'object' && part !== null && !Array.isArray(part);
+
+const none: readonly (readonly [string, Value])[] = [];
+
+const addNamed = (named: Map<string, Value>, part: object, reading: Reading): void => {
+  for (const [name, value] of Object.entries(part)) {
+    if (named.has(name)) fail(`the parameter ${JSON.stringify(name)} is given twice`);
+    if (named.size === parametersMax) fail(`more than ${parametersMax} parameters`);
+    named.set(name, valueFrom(value, reading));
+    reading.keys += 1;
+  }
+};
+
+const valueFrom = (part: unknown, reading: Reading): Value => {
+  if (typeof part === 'string') return textOrBlob(part);
+  if (typeof part === 'number') return numberFrom(part, reading);
+  if (typeof part === 'boolean' || part === null) return part;
+  return Array.isArray(part) ? bytesFrom(part, reading) : fail(unsupported(part));
+};
+
+const numberFrom = (value: number, { numbers }: Reading): bigint | number => {
+  if (value >= firstStandIn) return exactNumber(numbers[value - firstStandIn] ?? '');
+  return Number.isInteger(value) ? BigInt(value) : value;
+};
+
+/** rqlite stores a text of the form X'hex' as the bytes it spells. */
+const textOrBlob = (text: string): Value => {
+  if (!text.includes("'")) return text;
+  if (!text.endsWith("'") && !/'\s+$/.test(text.slice(-64))) return text;
+  const hex = blobText.exec(text)?.[1];
+  return hex === undefined ? text : Buffer.from(hex, 'hex');
+};
+
+const bytesFrom = (items: readonly unknown[], reading: Reading): Uint8Array => {
+  const bytes = Buffer.alloc(items.length);
+  for (let at = 0; at < items.length; at += 1) {
+    const byte = items[at];
+    if (typeof byte !== 'number') return fail(unsupported(byte));
+    if ((byte & 0xff) !== byte) return fail(unsupported(numberFrom(byte, reading)));
+    bytes[at] = byte;
+  }
+  return bytes;
+};
+
+/** The words rqlite has for a value that cannot be bound; Go's names of types are part of them. */
+const unsupported = (value: unknown): string => {
+  if (value === null) return 'unsupported type <nil>';
+  if (Array.isArray(value)) return 'unsupported type []interface {}';
+  if (typeof value === 'string') return 'unsupported type string';
+  if (typeof value === 'boolean') return 'unsupported type bool';
+  if (typeof value === 'number' || typeof value === 'bigint') return `unsupported type ${value}`;
+  return 'unsupported type map[string]interface {}';
+};
+
+/**
+ * JSON.parse keeps the last of two equal keys without a word; two readers may keep different ones.
+ */
+const refuseRepeatedKeys = (source: string): void => {
+  const strict = parseStrictJson(source, jsonDepthMax);
+  if (strict.kind === 'fault') fail(`invalid JSON body: ${strict.reason}`);
+};

@@ -1,0 +1,171 @@
+// Reads at each level of consistency: what has to be known before a reader may answer, and what its
+// answer becomes. Statements are judged before they come here.
+import type { Auth } from '#auth/open-auth.ts';
+import { codedAnswer, codedAnswerFrom } from '#http/error-response.ts';
+import { leaderSilentMs } from '#http/leader-silence.ts';
+import { takingOfficeMs } from '#limits.ts';
+import type { Backend, BackendRefusal, ReadIndexReply, ReadReply } from '#protocol/backend.ts';
+import { encodeCommand } from '#protocol/command-codec.ts';
+import { renderBits } from '#protocol/outcome.ts';
+import type { SeenSchema } from '#protocol/seen-schema.ts';
+import { type DataReply, type DataRequest, failedReply, resultsReply } from './data-request.ts';
+import type { ReadLimits } from './data-service.ts';
+import { guarded, type OnFault } from './guarded.ts';
+import type { RunningRequests } from './running-requests.ts';
+
+/** Takes the reply, and the schema of the snapshot when something was read. */
+export type JudgedDone = (reply: DataReply, schema?: SeenSchema) => void;
+
+const confirmMsMin = 1000;
+
+/** Runs reads on this node. */
+export class ReadRunner {
+  readonly #backend: Backend;
+  readonly #limits: ReadLimits;
+  readonly #auth: Pick<Auth, 'principal'>;
+  readonly #onFault: OnFault;
+  readonly #running: RunningRequests;
+
+  constructor(
+    backend: Backend,
+    limits: ReadLimits,
+    running: RunningRequests,
+    onFault: OnFault,
+    auth: Pick<Auth, 'principal'>,
+  ) {
+    this.#auth = auth;
+    this.#running = running;
+    this.#onFault = onFault;
+    this.#backend = backend;
+    this.#limits = limits;
+  }
+
+  /** Level `none`: the data as it is here, unless the client wants it fresher. */
+  local(request: DataRequest, done: JudgedDone): void {
+    if (this.#tooOld(request)) done(failedReply('stale read'));
+    else this.#read(request, 0, done);
+  }
+
+  /** The other levels, on the leader. */
+  asLeader(request: DataRequest, done: JudgedDone): void {
+    switch (request.level) {
+      case 'strong':
+      case 'linearizable':
+        this.#confirmed(request, request.level, done);
+        return;
+      case 'none':
+      case 'weak':
+      case 'auto':
+        this.#weak(request, done);
+    }
+  }
+
+  #weak(request: DataRequest, done: JudgedDone): void {
+    const backend = this.#backend;
+    const { appliedIndex, inheritedIndex } = backend.view;
+    if (leaderSilentMs(backend) > 0) this.#confirmed(request, 'linearizable', done);
+    else if (appliedIndex >= inheritedIndex) this.#read(request, 0, done);
+    else if (this.#running.enter(request, 'waiting')) {
+      // Behind a write that never ends no node has more, and reads go on.
+      const waited = guarded(this.#onFault, request, done, () => this.#read(request, 0, done));
+      backend.whenApplied(inheritedIndex, takingOfficeMs, waited);
+    }
+  }
+
+  #tooOld({ freshnessMs, freshnessStrict }: DataRequest): boolean {
+    if (freshnessMs === 0) return false;
+    const backend = this.#backend;
+    if (leaderSilentMs(backend) > freshnessMs) return true;
+    const { role, dataAgeMs } = backend.view;
+    // As in rqlite no bound is too small for a leader, unless its writer is far behind.
+    const boundMs = role === 'leader' ? Math.max(freshnessMs, backend.electionMs) : freshnessMs;
+    return freshnessStrict && dataAgeMs + backend.viewAgeMs() > boundMs;
+  }
+
+  #confirmed(request: DataRequest, level: 'strong' | 'linearizable', done: JudgedDone): void {
+    if (!this.#running.enter(request, 'waiting')) return;
+    const deadlineMs = request.linearizableTimeoutMs;
+    const guard = <Reply>(callback: (reply: Reply) => void) =>
+      guarded(this.#onFault, request, done, callback);
+    const confirmed = guard((reply: ReadIndexReply) => {
+      if (reply.kind === 'refused') {
+        done(errorOf(reply));
+        return;
+      }
+      const { index } = reply;
+      const ready = guard((applied: boolean) => {
+        if (applied) this.#read(request, level === 'strong' ? index : 0, done);
+        else done(failedReply(`index ${index}: timeout waiting for fsm`));
+      });
+      this.#backend.whenApplied(index, deadlineMs, ready);
+    });
+    // As in rqlite the client's bound is for the database; who leads has a moment at least.
+    this.#backend.readIndex(level, Math.max(deadlineMs, confirmMsMin), confirmed);
+  }
+
+  #read(request: DataRequest, raftIndex: number, done: JudgedDone): void {
+    if (!this.#running.enter(request, 'reading')) return;
+    if (this.#backend.view.quarantined) {
+      done({ kind: 'error', answer: codedAnswer('replica_differs', differs) });
+      return;
+    }
+    const { texts, statements, transaction, user, requestId, render } = request;
+    const dbTimeoutMs =
+      this.#auth.principal(user)?.readMs(request.dbTimeoutMs) ?? request.dbTimeoutMs;
+    const { rowsMax, bytesMax, deadlineMs } = this.#limits;
+    let command: Buffer;
+    try {
+      command = encodeCommand({
+        texts,
+        statements,
+        transaction,
+        schemaIndex: 0,
+        changesSchema: false,
+        user,
+        requestId,
+      });
+    } catch (error) {
+      done({ kind: 'error', answer: codedAnswerFrom(error) });
+      return;
+    }
+    this.#backend.read(
+      {
+        user,
+        requestId,
+        mayBeStale: request.level === 'none' && request.freshnessMs === 0,
+        texts,
+        command,
+        render,
+        rowsMax,
+        bytesMax,
+        deadlineMs: Math.min(dbTimeoutMs ?? deadlineMs, deadlineMs),
+      },
+      guarded(this.#onFault, request, done, (reply) => {
+        done(readReply(request, reply, raftIndex), reply.kind === 'rows' ? reply : undefined);
+      }),
+    );
+  }
+}
+
+const differs = 'The data of this node is not what the others have; ask another node';
+
+const errorOf = (refusal: BackendRefusal): DataReply => ({
+  kind: 'error',
+  answer: codedAnswer(refusal.code, refusal.message),
+});
+
+const readReply = (request: DataRequest, reply: ReadReply, raftIndex: number): DataReply => {
+  if (reply.kind === 'rows') {
+    const { json, error } = reply;
+    return resultsReply(json, raftIndex, error);
+  }
+  if (reply.code === 'timeout') return resultsReply(timedOut(request), raftIndex);
+  return errorOf(reply);
+};
+
+/** The reader was killed: every statement of the request has rqlite's error, none has rows. */
+const timedOut = (request: DataRequest): Buffer => {
+  const associative = (request.render & renderBits.associative) !== 0;
+  const entry = associative ? '{"rows":[],"error":"query timeout"}' : '{"error":"query timeout"}';
+  return Buffer.from(request.statements.map(() => entry).join(','));
+};

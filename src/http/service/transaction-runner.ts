@@ -1,0 +1,130 @@
+// The API server's part of an interactive transaction, on the leader. Statements are authorized
+// against the schema as the transaction has changed it, then run by the node that holds it.
+import type { Auth } from '#auth/open-auth.ts';
+import { type CodedAnswer, codedAnswer, codedAnswerFrom } from '#http/error-response.ts';
+import { proposeDeadlineMs, schemaAttemptsMax } from '#http/limits.ts';
+import { unreachable } from '#invariant.ts';
+import { transactionIdleMs, transactionTotalMs } from '#limits.ts';
+import type { Backend } from '#protocol/backend.ts';
+import { encodeCommand } from '#protocol/command-codec.ts';
+import type { ForwardKind } from '#protocol/forward.ts';
+import { refused } from '#protocol/write-request.ts';
+import type { TransactionAction, TransactionReply } from '#transactions/transactions.ts';
+import type { Judge, Judgement } from './authorize.ts';
+import { type DataReply, type DataRequest, resultsReply } from './data-request.ts';
+import type { RunningRequests } from './running-requests.ts';
+import { timeoutsOf } from './write-runner.ts';
+
+/** Whether a request is a step of an interactive transaction. */
+export const isStep = (kind: ForwardKind): boolean => kind.startsWith('transaction-');
+
+export class TransactionRunner {
+  readonly #backend: Backend;
+  readonly #judge: Judge;
+  readonly #running: RunningRequests;
+  readonly #auth: Pick<Auth, 'principal'>;
+
+  constructor(
+    backend: Backend,
+    judge: Judge,
+    running: RunningRequests,
+    auth: Pick<Auth, 'principal'>,
+  ) {
+    this.#backend = backend;
+    this.#judge = judge;
+    this.#running = running;
+    this.#auth = auth;
+  }
+
+  async run(request: DataRequest): Promise<DataReply> {
+    const { kind, transactionId: id = '', idempotencyKey: key } = request;
+    if (kind === 'transaction-run') return this.#runStatements(request, id);
+    let action: TransactionAction = { kind: 'open' };
+    if (kind === 'transaction-commit') action = { kind: 'commit', id, key };
+    if (kind === 'transaction-rollback') action = { kind: 'rollback', id };
+    return replyOf(await this.#transact(request, action));
+  }
+
+  async #runStatements(request: DataRequest, id: string): Promise<DataReply> {
+    const { user, requestId, render } = request;
+    for (let attempt = 1; ; attempt++) {
+      const state = await this.#transact(request, { kind: 'inspect', id });
+      if (state.kind !== 'state') return replyOf(state);
+      const { prefix, revision } = state;
+      this.#running.enter(request, 'judging');
+      const judgement = await new Promise<Judgement>((resolve) => {
+        this.#judge.judge({ ...request, prefix }, resolve);
+      });
+      if (judgement.kind === 'refused') return errorReply(judgement.answer);
+      const { texts, statements, schemaIndex } = judgement;
+      const changesSchema = judgement.access === 'schema';
+      let command: Buffer;
+      try {
+        command = encodeCommand({
+          texts,
+          statements,
+          schemaIndex,
+          changesSchema,
+          transaction: true,
+          user,
+          requestId,
+        });
+      } catch (error) {
+        return errorReply({ ...codedAnswerFrom(error), applied: 'no' });
+      }
+      const timeouts = timeoutsOf(request, changesSchema, this.#auth);
+      const reply = await this.#transact(request, {
+        kind: 'run',
+        id,
+        revision,
+        command,
+        render,
+        ...timeouts,
+      });
+      if (reply.kind !== 'schema-changed' || attempt === schemaAttemptsMax) return replyOf(reply);
+      this.#judge.advance(reply.schemaIndex);
+    }
+  }
+
+  #transact(request: DataRequest, action: TransactionAction): Promise<TransactionReply> {
+    const { user, requestId } = request;
+    return new Promise((resolve) => {
+      const step = { ...action, user, requestId, deadlineMs: proposeDeadlineMs };
+      if (this.#running.enter(request, 'proposed')) this.#backend.transact(step, resolve);
+      else resolve(refused('killed', 'the request was ended'));
+    });
+  }
+}
+
+const errorReply = (answer: CodedAnswer): DataReply => ({ kind: 'error', answer });
+
+const bodyReply = (body: object, raftIndex = 0): DataReply =>
+  resultsReply(Buffer.from(JSON.stringify(body)), raftIndex);
+
+const keptChanging = 'The schema changed after the statements were authorized; send them again';
+
+const replyOf = (reply: TransactionReply): DataReply => {
+  switch (reply.kind) {
+    case 'opened':
+      return bodyReply({
+        id: reply.id,
+        idle_ms: transactionIdleMs,
+        total_ms: transactionTotalMs,
+        block_ms: reply.blockMs,
+      });
+    case 'state':
+      return bodyReply({ state: 'open' });
+    case 'ran':
+      return resultsReply(reply.json, 0);
+    case 'committed':
+      return bodyReply({ state: 'committed', raft_index: reply.index }, reply.index);
+    case 'rolled-back':
+      return bodyReply({ state: 'rolled_back' });
+    case 'schema-changed':
+      return errorReply(codedAnswer('schema_changed', keptChanging, 'no'));
+    case 'refused':
+      return errorReply(codedAnswer(reply.code, reply.message, reply.applied));
+    default:
+      return unreachable(reply);
+  }
+};

@@ -1,0 +1,201 @@
+// The API server's part of a write on the leader: authorizes it, submits it to the sequencer, and
+// authorizes it again if the schema has changed in between.
+
+import type { Auth } from '#auth/open-auth.ts';
+import { codedAnswer, codedAnswerFrom } from '#http/error-response.ts';
+import { proposeDeadlineMs, schemaAttemptsMax } from '#http/limits.ts';
+import type { Backend, ProposeReply } from '#protocol/backend.ts';
+import { encodeCommand } from '#protocol/command-codec.ts';
+import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
+import type { Outcome } from '#protocol/outcome.ts';
+import { decodeOutcome } from '#protocol/outcome-codec.ts';
+import type { WriteTimeouts } from '#replication/write-path.ts';
+import type { Judge, Judgement } from './authorize.ts';
+import type { DataDone, DataReply, DataRequest } from './data-request.ts';
+import { guarded, type OnFault } from './guarded.ts';
+import { idempotencyOf } from './idempotency-of.ts';
+import type { RunningRequests } from './running-requests.ts';
+
+/** What the node needs to choose the time limit. The leader's record of the user counts. */
+export const timeoutsOf = (
+  { kind, user, dbTimeoutMs = 0 }: DataRequest,
+  changesSchema: boolean,
+  auth: Pick<Auth, 'principal'>,
+): WriteTimeouts => ({
+  long: changesSchema || kind === 'load',
+  userTimeoutMs: auth.principal(user)?.writeTimeoutMs ?? 0,
+  dbTimeoutMs,
+});
+
+/** Runs writes on the leader. */
+export class WriteRunner {
+  readonly #backend: Backend;
+  readonly #judge: Judge;
+  readonly #auth: Pick<Auth, 'principal'>;
+  readonly #onFault: OnFault;
+  readonly #running: RunningRequests;
+
+  constructor(
+    backend: Backend,
+    judge: Judge,
+    running: RunningRequests,
+    onFault: OnFault,
+    auth: Pick<Auth, 'principal'>,
+  ) {
+    this.#auth = auth;
+    this.#onFault = onFault;
+    this.#backend = backend;
+    this.#judge = judge;
+    this.#running = running;
+  }
+
+  /** Judges and proposes. */
+  run(request: DataRequest, done: DataDone, attempts: number = schemaAttemptsMax): void {
+    if (!this.#running.enter(request, 'judging')) return;
+    const judged = (judgement: Judgement): void => {
+      if (judgement.kind === 'refused') done({ kind: 'error', answer: judgement.answer });
+      else this.#propose(request, judgement, attempts, done);
+    };
+    this.#judge.judge(request, guarded(this.#onFault, request, done, judged));
+  }
+
+  #propose(
+    request: DataRequest,
+    judgement: Extract<Judgement, { kind: 'judged' }>,
+    attempts: number,
+    done: DataDone,
+  ): void {
+    const { transaction, user, requestId, render, idempotencyKey } = request;
+    const { texts, statements, schemaIndex } = judgement;
+    const changesSchema = judgement.access === 'schema';
+    const sent = {
+      texts,
+      statements,
+      transaction,
+      schemaIndex,
+      changesSchema,
+      user,
+      requestId,
+    };
+    let command: Buffer;
+    try {
+      command = encodeCommand(
+        idempotencyKey === '' ? sent : { ...sent, idempotency: idempotencyOf(request) },
+      );
+    } catch (error) {
+      // A text with a lone surrogate, or a bound that only the codec knows.
+      done({ kind: 'error', answer: { ...codedAnswerFrom(error), applied: 'no' } });
+      return;
+    }
+    const proposal = {
+      command,
+      render,
+      user,
+      requestId,
+      ...timeoutsOf(request, changesSchema, this.#auth),
+      frees: judgement.frees,
+      deadlineMs: proposeDeadlineMs,
+    };
+    if (!this.#running.enter(request, 'proposed')) return;
+    const warning = judgement.unordered ? unorderedLimit : '';
+    const warned: DataDone = (data) => {
+      if (data.kind !== 'results') done(data);
+      else if (judgement.vacuum) this.#vacuum(request, { ...data, warning }, done);
+      else done(warning === '' ? data : { ...data, warning });
+    };
+    const proposed = (reply: ProposeReply): void => {
+      this.#proposed(request, reply, attempts - 1, warned, done);
+    };
+    this.#backend.propose(proposal, guarded(this.#onFault, request, done, proposed));
+  }
+
+  /** VACUUM replaces the database file, so it is an entry of its own, after the request's. */
+  #vacuum(
+    request: DataRequest,
+    results: Extract<DataReply, { kind: 'results' }>,
+    done: DataDone,
+  ): void {
+    const { user, requestId, render } = request;
+    const command = encodeMaintenance('vacuum');
+    const vacuumed = (reply: ProposeReply): void => {
+      if (reply.kind !== 'refused') done({ ...results, raftIndex: reply.index });
+      else
+        done({
+          ...results,
+          error:
+            results.error ||
+            `the request was applied, but its VACUUM may not have run: ${reply.message}`,
+        });
+    };
+    this.#backend.propose(
+      { command, render, user, requestId, long: true, frees: true, deadlineMs: proposeDeadlineMs },
+      guarded(this.#onFault, request, done, vacuumed),
+    );
+  }
+
+  /** `done` gets this attempt's reply; `retried` gets that of the next attempt, if one is needed. */
+  #proposed(
+    request: DataRequest,
+    reply: ProposeReply,
+    attempts: number,
+    done: DataDone,
+    retried: DataDone,
+  ): void {
+    if (reply.kind === 'refused') {
+      done({ kind: 'error', answer: codedAnswer(reply.code, reply.message, reply.applied) });
+      return;
+    }
+    const outcome = outcomeFrom(reply.outcome);
+    // Only the look-up of a transaction has the outcome `conflict`.
+    if (outcome === undefined || outcome.kind === 'conflict') {
+      const message = 'The write was applied, but its result cannot be read';
+      done({ kind: 'error', answer: codedAnswer('result_lost', message, 'yes') });
+      return;
+    }
+    if (outcome.kind === 'results') {
+      const { json, error } = outcome;
+      done({ kind: 'results', json, error, raftIndex: reply.index, servedBy: '', warning: '' });
+      return;
+    }
+    if (outcome.kind === 'repeated') {
+      done(repeatedReply(outcome));
+      return;
+    }
+    if (outcome.kind === 'key-reused') {
+      done({ kind: 'error', answer: codedAnswer('key_reused', otherRequest, 'no') });
+      return;
+    }
+    this.#judge.advance(outcome.schemaIndex);
+    if (attempts > 0) this.run(request, retried, attempts);
+    else done({ kind: 'error', answer: codedAnswer('schema_changed', keptChanging, 'no') });
+  }
+}
+
+const unorderedLimit =
+  'limit_unordered: LIMIT without ORDER BY on a unique key; which rows it takes may change with the query plan';
+
+/** What came of a request that was carried out before. */
+const repeatedReply = ({
+  index,
+  json,
+  error,
+  lost,
+}: Extract<Outcome, { kind: 'repeated' }>): DataReply => {
+  if (!lost) return { kind: 'results', json, error, raftIndex: index, servedBy: '', warning: '' };
+  const message = `The write was carried out when it was sent first, as entry ${index}; its results were not kept`;
+  return { kind: 'error', answer: codedAnswer('result_lost', message, 'yes') };
+};
+
+const otherRequest =
+  'This Idempotency-Key was used for another request; what was sent first under it stands';
+
+const keptChanging =
+  'The schema changed each time between judging the statements and applying them; send the request again';
+
+const outcomeFrom = (bytes: Uint8Array): Outcome | undefined => {
+  try {
+    return decodeOutcome(bytes);
+  } catch {
+    return undefined;
+  }
+};

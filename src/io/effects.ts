@@ -1,0 +1,18 @@
+// What a node does to the world, handed in: disk, clocks, randomness.
+import { type Clock, systemClock } from './clock.ts';
+import { type FileSystem, systemFiles } from './file-system.ts';
+import { cryptoRandom, type Random } from './random.ts';
+
+/** The effects of one node. */
+export interface NodeEffects {
+  readonly files: FileSystem;
+  readonly clock: Clock;
+  readonly random: Random;
+}
+
+/** The effects of this machine. */
+export const systemEffects: NodeEffects = {
+  files: systemFiles,
+  clock: systemClock,
+  random: cryptoRandom,
+};

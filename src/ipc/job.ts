@@ -1,0 +1,122 @@
+// Jobs are child processes that work on one backup, snapshot or load. They keep slow work and
+// untrusted files out of the server's own processes. A job ends when its IPC channel closes.
+import { fileURLToPath } from 'node:url';
+import { CodedError, type ErrorCode } from '#errors.ts';
+import { meansNoRoom, systemErrorCode } from '#io/file-system.ts';
+import { resultFrameBytesMax } from '#limits.ts';
+import { type Method, Seam } from './channel.ts';
+import { pipeToParent, spawnChild } from './child.ts';
+import { exitNow } from './exit.ts';
+import { letGo } from './let-go.ts';
+
+/** A released job has this long to remove its files before it is killed. */
+const cleanUpMs = 60_000;
+
+/** No core files, and address space in KiB. Node reserves several GiB without using them. */
+const shellLimits = 'ulimit -c 0; ulimit -v 16000000';
+
+const timerMsMax = 2 ** 31 - 1;
+
+/** An error of a job, as it crosses the channel. */
+export interface JobFailure {
+  readonly kind: 'failed';
+  readonly code: ErrorCode;
+  readonly message: string;
+  readonly hint: string;
+}
+
+export const failureOf = (error: unknown): JobFailure => {
+  const coded = error instanceof CodedError ? error : undefined;
+  const isFull = meansNoRoom(error) || systemErrorCode(error) === 'SQLITE_FULL';
+  return {
+    kind: 'failed',
+    code: coded?.code ?? (isFull ? 'disk_full' : 'storage_failed'),
+    message: error instanceof Error ? error.message : String(error),
+    hint: coded?.details.hint ?? '',
+  };
+};
+
+export const errorOf = ({ code, message, hint }: JobFailure): CodedError =>
+  new CodedError(code, message, { hint });
+
+const isFailure = (reply: object): reply is JobFailure =>
+  'kind' in reply && reply.kind === 'failed';
+
+/** The parent's handle on a job. */
+export interface Job {
+  readonly pid: number;
+  readonly seam: Seam;
+  /** Resolves when the process has exited. */
+  readonly ended: Promise<unknown>;
+  /**
+   * Calls a method, and kills the job if it has not replied after `deadlineMs`.
+   *
+   * @throws CodedError the job's failure, or `storage_failed` if it has ended
+   */
+  call<Request, Reply extends object>(
+    method: Method<Request, Reply>,
+    request: Request,
+    deadlineMs?: number,
+  ): Promise<Exclude<Reply, JobFailure>>;
+  /** Tells the job to clean up and exit. May be called more than once. */
+  readonly release: () => void;
+}
+
+interface JobOptions {
+  /** Further environment variables. */
+  readonly environment?: Readonly<Record<string, string>>;
+  /** Called if the job ends before it is released. */
+  readonly onLost?: () => void;
+}
+
+/** @param title the process name that `ps` shows */
+export const startJob = (
+  program: URL,
+  title: string,
+  { environment = {}, onLost }: JobOptions = {},
+): Job => {
+  const child = spawnChild({
+    file: fileURLToPath(program),
+    execArguments: ['--max-semi-space-size=2'],
+    title,
+    takesHandle: false,
+    shellLimits,
+    environment,
+  });
+  let isReleased = false;
+  const seam = new Seam(child.stream, {
+    frameBytesMax: resultFrameBytesMax,
+    onClose: () => {
+      if (isReleased) return;
+      release();
+      onLost?.();
+    },
+  });
+  const close = letGo(child, seam, cleanUpMs);
+  const release = (): void => {
+    isReleased = true;
+    close();
+  };
+  const call: Job['call'] = async (method, request, deadlineMs = timerMsMax) => {
+    const timer = setTimeout(() => child.kill(), Math.min(deadlineMs, timerMsMax));
+    const reply = await seam
+      .ask(method, request)
+      .catch((cause: unknown) => {
+        throw new CodedError('storage_failed', `the process ${title} ended`, {
+          hint: 'It may have needed too much memory or time; see the log.',
+          cause,
+        });
+      })
+      .finally(() => clearTimeout(timer));
+    if (isFailure(reply)) throw errorOf(reply);
+    return reply as Exclude<typeof reply, JobFailure>;
+  };
+  return { pid: child.pid, seam, ended: child.ended, call, release };
+};
+
+/** In the job's process: opens the channel. When that closes, runs `cleanUp` and exits. */
+export const serveJob = (cleanUp: () => void | Promise<void>): Seam =>
+  new Seam(pipeToParent(), {
+    frameBytesMax: resultFrameBytesMax,
+    onClose: () => void Promise.resolve(cleanUp()).then(() => exitNow(0)),
+  });

@@ -1,0 +1,34 @@
+// After a power failure the log may hold acknowledged writes that the database lacks. A node that
+// leads, or will because it is alone, serves no reads until it has applied them again.
+import { visibleWaitMs } from '#limits.ts';
+import type { ApplyFeed } from './apply-feed.ts';
+
+/** What is looked at; all of it changes. */
+export interface CatchUpContext {
+  readonly lastIndex: () => number;
+  readonly leadsOrIsAlone: () => boolean;
+  readonly feed: Pick<ApplyFeed, 'appliedIndex' | 'overdueMs'>;
+  /** Whether a writer runs, on a disk that works. */
+  readonly writerIsWell: () => boolean;
+}
+
+/** See the head of this file. */
+export class CatchUp {
+  readonly #context: CatchUpContext;
+  /** The end of the log at the start, unless a leader has cut it since. */
+  #index: number;
+
+  constructor(context: CatchUpContext) {
+    this.#context = context;
+    this.#index = context.lastIndex();
+  }
+
+  /** Whether the database may lack what this node answered before it started. */
+  get isBehind(): boolean {
+    const { lastIndex, leadsOrIsAlone, feed, writerIsWell } = this.#context;
+    this.#index = Math.min(this.#index, lastIndex());
+    if (feed.appliedIndex >= this.#index || !leadsOrIsAlone()) return false;
+    // An entry that seems never to end must not stop reads for good.
+    return !(feed.overdueMs > visibleWaitMs / 2 && writerIsWell());
+  }
+}

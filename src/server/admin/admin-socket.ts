@@ -1,0 +1,82 @@
+// The node's own socket, `<data>/admin.sock`: a Unix socket in a folder that only its owner enters,
+// itself 0600. Commands of this machine ask here what no network may ask.
+import { createServer, type Server } from 'node:net';
+import { join } from 'node:path';
+import { CodedError } from '#errors.ts';
+import type { FileSystem } from '#io/file-system.ts';
+import { Seam } from '#ipc/channel.ts';
+import type { Logger } from '#telemetry/logger.ts';
+import { SocketPool } from '#transport/handshake-queue.ts';
+import { type AdminFailure, adminFrameBytesMax, adminSocketName } from './admin-rpc.ts';
+
+/** Connections before their first request, and after it. Beyond this the oldest is closed. */
+const connectionsMax = 128;
+
+/** Longest path that a Unix socket can have on Linux (sockaddr_un, 108 with the final zero). */
+const pathBytesMax = 107;
+
+/** What the socket's mode 0600 leaves out. */
+const othersAndExecute = 0o177;
+
+/** An open socket. */
+export interface AdminSocket {
+  close(): Promise<void>;
+}
+
+/** An error as a command prints it. */
+export const adminFailure = (error: unknown): AdminFailure => ({
+  kind: 'failed',
+  code: error instanceof CodedError ? error.code : 'internal',
+  message: error instanceof Error ? error.message : String(error),
+  hint: error instanceof CodedError ? (error.details.hint ?? '') : '',
+});
+
+/** Opens it; `serve` gives each connection its methods and hears when it ends. */
+export const openAdminSocket = async (
+  dataFolder: string,
+  files: FileSystem,
+  log: Logger,
+  serve: (seam: Seam) => { readonly closed: () => void },
+): Promise<AdminSocket | undefined> => {
+  const path = join(dataFolder, adminSocketName);
+  if (Buffer.byteLength(path) > pathBytesMax) {
+    log.warn({ path }, 'the path is too long for a socket: admit and remove cannot be used here');
+    return undefined;
+  }
+  // What an earlier run left behind; the data folder is locked by now, so nobody listens on it.
+  if (files.status(path) !== undefined) files.remove(path);
+  const silent = new SocketPool(connectionsMax, (socket) => socket.destroy());
+  const active = new SocketPool(connectionsMax, (socket) => socket.destroy());
+  const server = createServer((socket) => {
+    silent.add(socket);
+    const seam = new Seam(socket, {
+      frameBytesMax: adminFrameBytesMax,
+      closesOnError: true,
+      onBatchEnd: () => {
+        if (silent.delete(socket)) active.add(socket);
+      },
+      onClose: () => served.closed(),
+    });
+    const served = serve(seam);
+  });
+  await listening(server, path);
+  return {
+    close: () =>
+      new Promise((resolve) => {
+        server.close(() => resolve());
+        silent.destroyAll();
+        active.destroyAll();
+      }),
+  };
+};
+
+const listening = (server: Server, path: string): Promise<void> =>
+  new Promise((resolve, reject) => {
+    server.once('error', (cause) => {
+      reject(new CodedError('storage_failed', `${path} cannot be listened on`, { cause }));
+    });
+    // Binding happens within `listen`, so the socket never exists with a wider mode.
+    const before = process.umask(othersAndExecute);
+    server.listen(path, resolve);
+    process.umask(before);
+  });

@@ -1,0 +1,58 @@
+// Opens what commands of this machine talk to: the node's own socket, and behind it admission.
+
+import type { AuditLog } from '#audit/audit-log.ts';
+import { Admission } from '#cluster/join/admission.ts';
+import type { NodeLoopOptions } from '#server/node-loop-options.ts';
+import type { NodeUsers } from '#server/node-users.ts';
+import type { OpenedNodeLoop } from '#server/open-node-loop.ts';
+import { ThrottledLog } from '#telemetry/throttled-log.ts';
+import { serveAdmin } from './admin-service.ts';
+import { openAdminSocket } from './admin-socket.ts';
+import { auditedBy } from './audited.ts';
+
+/** Open until closed. */
+export interface OpenAdmin {
+  close(): Promise<void>;
+}
+
+/** @throws CodedError `storage_failed` when the socket cannot be opened */
+export const openAdmin = async (
+  options: Pick<NodeLoopOptions, 'config' | 'effects' | 'log' | 'identity' | 'material'>,
+  { loop, members, membership }: OpenedNodeLoop,
+  audit: AuditLog,
+  users: NodeUsers,
+): Promise<OpenAdmin> => {
+  const { config, effects, log, identity, material } = options;
+  const admission = new Admission({
+    cluster: identity.cluster,
+    config,
+    material,
+    members,
+    membership,
+    authFile: () => users.text,
+    log,
+    refusals: new ThrottledLog(log, () => effects.clock.monotonicMs()),
+    wallMs: () => effects.clock.wallMs(),
+  });
+  const socket = await openAdminSocket(config.node.data, effects.files, log, (seam) => {
+    const audited = auditedBy(audit, config.audit.refuses);
+    users.serveAdmin(seam, audited);
+    serveAdmin(seam, {
+      self: identity.name,
+      cluster: identity.cluster,
+      members,
+      membership,
+      admission,
+      audited,
+      view: () => loop.view(),
+      alarms: () => loop.alarms().map(({ name, message }) => `${name}: ${message}`),
+    });
+    return { closed: () => admission.signerGone(seam) };
+  });
+  return {
+    close: async () => {
+      admission.close();
+      await socket?.close();
+    },
+  };
+};

@@ -1,0 +1,381 @@
+// The front's view of its node: implements the interface that `http` declares, over the seam to the
+// node and the pool of readers.
+
+import { openLoad } from '#backup/load/open-load.ts';
+import { openBackup } from '#backup/open-backup.ts';
+import { CodedError } from '#errors.ts';
+import { Deadlines } from '#io/deadlines.ts';
+import { oneAtATime } from '#io/one-at-a-time.ts';
+import type { Answer, Seam } from '#ipc/channel.ts';
+import { carriedBytesMax } from '#limits.ts';
+import type {
+  Backend,
+  BackendRefusal,
+  ForwardedReply,
+  NodeView,
+  ProposeReply,
+  ReadIndexReply,
+} from '#protocol/backend.ts';
+import type { ForwardRequest } from '#protocol/forward.ts';
+import { decodeForwardReply, encodeForwardRequest } from '#protocol/forward-codec.ts';
+import { refused } from '#protocol/write-request.ts';
+import { ReadGate } from '#replication/read-gate.ts';
+import type { TransactionReply } from '#transactions/transactions.ts';
+import type { ReaderPool } from '#workers/reader/reader-pool.ts';
+import {
+  beginWork,
+  consistencyReport,
+  endWork,
+  nodeNumbers,
+  nodeStatus,
+  probeNodes,
+  reapDisk,
+  removeMember,
+  stepDown,
+  takeSnapshot,
+  type WorkKind,
+} from './cluster-rpc.ts';
+import {
+  type FrontStart,
+  forward,
+  propose,
+  readIndex,
+  transact,
+  type ViewPush,
+} from './node-rpc.ts';
+import { abandonQuery, killQuery, listQueries } from './queries-rpc.ts';
+import { reloadAuthFile } from './users-rpc.ts';
+
+/** A running node pushes its view every 20 ms. */
+const nodeSilenceMs = 30_000;
+
+const gone: BackendRefusal = {
+  kind: 'refused',
+  code: 'not_ready',
+  message: 'the node behind this front is gone',
+  applied: 'unknown',
+};
+
+const late = (applied: BackendRefusal['applied']): BackendRefusal => ({
+  kind: 'refused',
+  code: 'timeout',
+  message:
+    applied === 'no'
+      ? 'the time for this request is over'
+      : 'the time for this request is over; whether it is applied is not known',
+  applied,
+});
+
+const capturesNothing: BackendRefusal = {
+  kind: 'refused',
+  code: 'changes_off',
+  message: 'this node captures no changes; set cdc.enabled and restart it',
+  applied: 'no',
+};
+
+interface IndexWaiter {
+  readonly index: number;
+  readonly done: (applied: boolean) => void;
+}
+
+/** A backend over the pipe to the node. */
+export class FrontBackend implements Backend {
+  view: NodeView;
+  readonly electionMs: number;
+  readonly #seam: Seam;
+  readonly #readers: ReaderPool;
+  readonly #gate = new ReadGate();
+  readonly #deadlines: Deadlines;
+  readonly #nowMs: () => number;
+  readonly #indexWaiters = new Set<IndexWaiter>();
+  /** When the view was said, by this front's clock. */
+  #saidMs: number;
+  readonly #folder: string;
+  readonly #captures: boolean;
+
+  constructor(
+    {
+      name,
+      dataFolder,
+      capturesChanges,
+      electionMs,
+    }: Pick<FrontStart, 'name' | 'dataFolder' | 'capturesChanges' | 'electionMs'>,
+    seam: Seam,
+    readers: ReaderPool,
+    nowMs: () => number,
+  ) {
+    this.electionMs = electionMs;
+    this.#folder = dataFolder;
+    this.#captures = capturesChanges;
+    this.#seam = seam;
+    this.#readers = readers;
+    this.#nowMs = nowMs;
+    this.#saidMs = nowMs();
+    this.#deadlines = new Deadlines(nowMs);
+    this.view = {
+      name,
+      role: 'follower',
+      voter: false,
+      term: 0,
+      leader: undefined,
+      commitIndex: 0,
+      appliedIndex: 0,
+      schemaIndex: 0,
+      leaderContactMs: Number.MAX_SAFE_INTEGER,
+      dataAgeMs: Number.MAX_SAFE_INTEGER,
+      inheritedIndex: 0,
+      ready: false,
+      quarantined: false,
+      generation: 0,
+    };
+  }
+
+  /** The node says how it stands; `machineNowMs` is of the clock of `push.atMs`. */
+  update(push: ViewPush, machineNowMs: number): void {
+    const { catchingUp, atMs, ...view } = push;
+    // First the readers: who is told below that an entry is applied reads it in the new database.
+    if (view.generation !== this.view.generation) this.#readers.renew();
+    this.view = { name: this.view.name, ...view };
+    this.#saidMs = this.#nowMs() - (machineNowMs - atMs);
+    this.#gate.update(catchingUp);
+    for (const { index, done } of this.#indexWaiters) if (index <= push.appliedIndex) done(true);
+  }
+
+  viewAgeMs(): number {
+    return this.#nowMs() - this.#saidMs;
+  }
+
+  propose: Backend['propose'] = (proposal, done) => {
+    if (proposal.command.length > carriedBytesMax) {
+      done(tooLarge);
+      return;
+    }
+    this.#whileNodeRuns<ProposeReply>(late('unknown'), done, (answered) => {
+      this.#seam.call(propose, proposal, (answer) => answered(replyOf(answer)));
+    });
+  };
+
+  transact: Backend['transact'] = (step, done) => {
+    if (step.kind === 'run' && step.command.length > carriedBytesMax) {
+      done(tooLarge);
+      return;
+    }
+    // Only a commit can have changed anything by then.
+    const applied = step.kind === 'commit' ? 'unknown' : 'no';
+    this.#whileNodeRuns<TransactionReply>(late(applied), done, (answered) => {
+      this.#seam.call(transact, step, (answer) => answered(replyOf(answer)));
+    });
+  };
+
+  readIndex: Backend['readIndex'] = (kind, deadlineMs, done) => {
+    this.#within<ReadIndexReply>(deadlineMs, late('no'), done, (answered) => {
+      this.#seam.call(readIndex, { kind }, (answer) => answered(replyOf(answer)));
+    });
+  };
+
+  whenApplied: Backend['whenApplied'] = (index, deadlineMs, done) => {
+    if (this.view.appliedIndex >= index) {
+      done(true);
+      return;
+    }
+    let waiter: IndexWaiter;
+    const over = (applied: boolean): void => {
+      this.#indexWaiters.delete(waiter);
+      done(applied);
+    };
+    this.#within<boolean>(deadlineMs, false, over, (answered) => {
+      waiter = { index, done: answered };
+      this.#indexWaiters.add(waiter);
+    });
+  };
+
+  judge: Backend['judge'] = (request, done) => {
+    const { user, requestId, deadlineMs, ...asked } = request;
+    this.#readers.judge({ user, requestId }, asked, deadlineMs, (reply) => {
+      done('kind' in reply ? reply : { kind: 'verdicts', ...reply });
+    });
+  };
+
+  read: Backend['read'] = (request, done) => {
+    this.#gate.pass(request, (refusal) => {
+      if (refusal !== undefined) {
+        done(refusal);
+        return;
+      }
+      this.#readers.read(request, request, request.deadlineMs, (reply) => {
+        if ('kind' in reply) done(reply);
+        else {
+          const { json, error, schemaIndex, microseconds } = reply;
+          done({ kind: 'rows', json, error, schemaIndex, microseconds });
+        }
+      });
+    });
+  };
+
+  changes: Backend['changes'] = (request, done) => {
+    if (!this.#captures) {
+      done(capturesNothing);
+      return;
+    }
+    const { user, requestId, after, bytesMax, deadlineMs } = request;
+    this.#readers.changes({ user, requestId }, { after, bytesMax }, deadlineMs, (reply) => {
+      if ('kind' in reply) done(reply);
+      else done(reply.found === null ? capturesNothing : { kind: 'changes', ...reply.found });
+    });
+  };
+
+  forward: Backend['forward'] = (request, done) => {
+    const { timeoutMs } = request;
+    const encoded = forwardable(request);
+    if ('kind' in encoded) {
+      done(encoded);
+      return;
+    }
+    // Whether a `request` only reads is the leader's to judge.
+    const applied = request.kind === 'query' ? 'no' : 'unknown';
+    this.#within<ForwardedReply>(timeoutMs, late(applied), done, (answered) => {
+      this.#seam.call(forward, { deadlineMs: timeoutMs, request: encoded }, (answer) => {
+        const reply = replyOf(answer);
+        if (reply.kind === 'refused') answered(reply);
+        else answered(forwardedFrom(reply.bytes));
+      });
+    });
+  };
+
+  backup: Backend['backup'] = (request, mayBeStale) =>
+    this.#permitted('backup', 'This node makes as many backups as it may; try later', async () => {
+      const refusal = await new Promise<BackendRefusal | undefined>((resolve) => {
+        this.#gate.pass({ requestId: '', mayBeStale }, resolve);
+      });
+      if (refusal !== undefined) throw new CodedError(refusal.code, refusal.message);
+      return openBackup({ folder: this.#folder, ...request });
+    });
+
+  openLoad: Backend['openLoad'] = () =>
+    this.#permitted('load', 'Another load is running on this node; try again later', () =>
+      openLoad(this.#folder),
+    );
+
+  nodes: Backend['nodes'] = (replicas, timeoutMs) =>
+    this.#seam.ask(probeNodes, { replicas, timeoutMs });
+
+  stepDown: Backend['stepDown'] = (to, waitMs) => this.#seam.ask(stepDown, { to, waitMs });
+
+  snapshot: Backend['snapshot'] = (trailing) => this.#seam.ask(takeSnapshot, { trailing });
+  consistency: Backend['consistency'] = (check, waitMs) =>
+    this.#seam.ask(consistencyReport, { check, waitMs });
+  removeMember: Backend['removeMember'] = (name) => this.#seam.ask(removeMember, { name });
+
+  reap: Backend['reap'] = () => this.#seam.ask(reapDisk, undefined);
+  reloadUsers: Backend['reloadUsers'] = (requestId) =>
+    this.#seam.ask(reloadAuthFile, { requestId });
+
+  numbers: Backend['numbers'] = oneAtATime(() => this.#seam.ask(nodeNumbers, undefined));
+
+  queries: Backend['queries'] = oneAtATime(() => this.#seam.ask(listQueries, undefined));
+  kill: Backend['kill'] = (id) => this.#seam.ask(killQuery, { id });
+  abandon: Backend['abandon'] = (id) => this.#seam.notify(abandonQuery, { id });
+  cancel: Backend['cancel'] = (requestId) =>
+    this.#gate.cancel(requestId) || this.#readers.cancel(requestId);
+
+  get readers(): number {
+    return this.#readers.pids().length;
+  }
+
+  get readersKilled(): number {
+    return this.#readers.killed;
+  }
+
+  status: Backend['status'] = oneAtATime(() => this.#seam.ask(nodeStatus, undefined));
+
+  /** Opens something of which a node has few at once; it counts until its process has ended. */
+  async #permitted<Opened extends { readonly ended: Promise<unknown> }>(
+    kind: WorkKind,
+    full: string,
+    open: () => Promise<Opened>,
+  ): Promise<Opened> {
+    const { granted } = await this.#seam.ask(beginWork, { kind });
+    if (!granted) throw new CodedError('queue_full', full, { applied: 'no' });
+    const over = (): void => this.#seam.notify(endWork, { kind });
+    try {
+      const opened = await open();
+      void opened.ended.then(over);
+      return opened;
+    } catch (error) {
+      over();
+      throw error;
+    }
+  }
+
+  /** Like `#within`, for calls whose deadlines the node enforces: gives up only if it falls silent. */
+  #whileNodeRuns<Reply>(
+    otherwise: Reply,
+    done: (reply: Reply) => void,
+    start: (answered: (reply: Reply) => void) => void,
+  ): void {
+    let open = true;
+    const finish = (reply: Reply): void => {
+      if (open) done(reply);
+      open = false;
+    };
+    const check = (): void => {
+      if (this.viewAgeMs() > nodeSilenceMs / 2) finish(otherwise);
+      else deadline = this.#deadlines.after(nodeSilenceMs, check);
+    };
+    let deadline = this.#deadlines.after(nodeSilenceMs, check);
+    start((reply) => {
+      if (open) deadline.cancel();
+      finish(reply);
+    });
+  }
+
+  /** Calls `done` with what `start` answers, or with `otherwise` when the time is over first. */
+  #within<Reply>(
+    ms: number,
+    otherwise: Reply,
+    done: (reply: Reply) => void,
+    start: (answered: (reply: Reply) => void) => void,
+  ): void {
+    let open = true;
+    const deadline = this.#deadlines.after(ms, () => {
+      if (!open) return;
+      open = false;
+      done(otherwise);
+    });
+    start((reply) => {
+      if (!open) return;
+      open = false;
+      deadline.cancel();
+      done(reply);
+    });
+  }
+}
+
+/** Another node's bytes may be anything: what cannot be read says nothing of what was done. */
+const forwardedFrom = (bytes: Buffer): ForwardedReply => {
+  try {
+    return { kind: 'reply', ...decodeForwardReply(bytes) };
+  } catch {
+    const message = 'the leader gave an answer that cannot be read';
+    return { kind: 'refused', code: 'internal', message, applied: 'unknown' };
+  }
+};
+
+const replyOf = <Reply>(answer: Answer<Reply>): Reply | BackendRefusal =>
+  answer.kind === 'reply' ? answer.reply : gone;
+
+const tooLarge = refused(
+  'body_too_large',
+  `The request makes more than ${carriedBytesMax} bytes; split it`,
+);
+
+const forwardable = (request: ForwardRequest): Uint8Array | BackendRefusal => {
+  try {
+    const encoded = encodeForwardRequest(request);
+    return encoded.length > carriedBytesMax ? tooLarge : encoded;
+  } catch (error) {
+    // A text with a lone surrogate, or a bound that only the codec knows.
+    if (error instanceof CodedError) return refused(error.code, error.message);
+    throw error;
+  }
+};

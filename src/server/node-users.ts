@@ -1,0 +1,342 @@
+// Decides which users a node enforces, and passes them to its API servers (docs/USERS.md).
+//
+// A node follows its auth file until the cluster record holds users. From then on it follows the
+// committed record and keeps the file as a copy. The record is part of the log and of every
+// snapshot, so returning and joining nodes need no further mechanism.
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { AuditEvent } from '#audit/audit-event.ts';
+import type { AuditLog } from '#audit/audit-log.ts';
+import {
+  type AuthFileRules,
+  authFileFrom,
+  restrictAnonymous,
+  usersDigest,
+} from '#auth/auth-file.ts';
+import { AuthFileKeeper, keptFor } from '#auth/auth-file-watcher.ts';
+import { peerCalls } from '#cluster/peers/peer-calls.ts';
+import type { NodeConfig } from '#config/config.ts';
+import { readPrivateText } from '#data-directory/node-files.ts';
+import { CodedError } from '#errors.ts';
+import { nodeNameFrom } from '#identity/node-name.ts';
+import type { NodeEffects } from '#io/effects.ts';
+import { writeFileAtomically } from '#io/write-file-atomically.ts';
+import type { Seam } from '#ipc/channel.ts';
+import type { UsersReply } from '#protocol/backend.ts';
+import {
+  adminGetUsers,
+  adminSetUsers,
+  replicatedUsersMarker,
+  type UsersChange,
+  type UsersChanged,
+} from '#server/admin/admin-rpc.ts';
+import type { Audited } from '#server/admin/audited.ts';
+import type { Fronts } from '#server/api/api-servers.ts';
+import { recordAudit, reloadAuthFile } from '#server/api/users-rpc.ts';
+import type { Logger } from '#telemetry/logger.ts';
+import type { OpenedNodeLoop } from './open-node-loop.ts';
+
+/** The limit of the auth file, which must be able to hold a copy. */
+const textBytesMax = 1024 * 1024;
+const compareEveryMs = 2000;
+/** A change takes a moment to reach every node, so only a lasting difference raises the alarm. */
+const differingRoundsMin = 3;
+const callMs = 2000;
+/** How long a change waits for connected members to enforce it. */
+const confirmMs = 5000;
+const confirmEveryMs = 25;
+
+export interface NodeUsersOptions {
+  readonly config: Pick<NodeConfig, 'auth' | 'node'>;
+  readonly rules: AuthFileRules;
+  readonly effects: NodeEffects;
+  readonly log: Logger;
+  readonly audit: AuditLog;
+  readonly cluster: OpenedNodeLoop;
+}
+
+export class NodeUsers {
+  readonly #options: NodeUsersOptions;
+  readonly #file: AuthFileKeeper;
+  /** Holds the digest that the auth file had after the last attempt to update it. */
+  readonly #markerPath: string;
+  #fronts: Fronts | undefined;
+  /** The committed users. Undefined while this node follows its file. */
+  #replicated: string | undefined;
+  #digest: string;
+  #differingRounds = 0;
+  #timer: NodeJS.Timeout | undefined;
+
+  /** @throws CodedError `config_invalid`, `file_permissions`, `auth_file_invalid` */
+  constructor(options: NodeUsersOptions) {
+    const { config, effects, log, cluster } = options;
+    this.#options = options;
+    this.#markerPath = join(config.node.data, replicatedUsersMarker);
+    this.#file = new AuthFileKeeper({
+      path: config.auth.file,
+      read: () => readPrivateText(config.auth.file, effects.files),
+      apply: (text) => this.#applyFile(text),
+      onReloaded: (why, reply, requestId) => this.#record(why, reply, requestId),
+      log,
+    });
+    if (config.auth.replicate) this.#replicated = cluster.members.committed.users;
+    else if (this.#readMarker() !== undefined) effects.files.remove(this.#markerPath);
+    this.#digest = usersDigest(this.#replicated ?? this.#file.text);
+  }
+
+  /**
+   * The users in force, as the text of an auth file. Replicated users must never be refused, or a
+   * revocation would be lost. Anonymous access that this node does not allow is removed instead.
+   */
+  get text(): string {
+    if (this.#replicated === undefined) return this.#file.text;
+    return restrictAnonymous(this.#replicated, this.#options.rules);
+  }
+
+  /** The digest of the users that the API servers have acknowledged. */
+  get digest(): string {
+    return this.#digest;
+  }
+
+  /** Starts following changes. Call it before the API servers learn that the node is ready. */
+  attach(fronts: Fronts): void {
+    this.#fronts = fronts;
+    this.#file.watch();
+    this.#timer = setInterval(() => void this.#compare(), compareEveryMs).unref();
+    if (!this.#options.config.auth.replicate) return;
+    if (this.#replicated !== undefined) {
+      if (this.#isEdited(this.#file.text)) void this.reload('start');
+      else this.#updateFile();
+    }
+    this.#options.cluster.members.watchUsers(() => void this.#applyCommitted());
+    void this.#applyCommitted();
+  }
+
+  serveFront(seam: Seam): void {
+    seam.serve(reloadAuthFile, ({ requestId }, reply) => {
+      void this.#file.reload('API', requestId).then(reply);
+    });
+    seam.serve(recordAudit, (event, reply) => {
+      this.#options.audit.record([event], (durable) => reply({ durable }));
+    });
+  }
+
+  serveAdmin(seam: Seam, audited: Audited): void {
+    seam.serve(adminGetUsers, (_request, reply) => {
+      void this.#textToEdit().then((value) => reply({ kind: 'done', value }));
+    });
+    seam.serve(adminSetUsers, (change, reply) => {
+      audited('change users', reply, () => this.#replace(change));
+    });
+  }
+
+  /** Reads the auth file now. */
+  reload(why: string): Promise<UsersReply> {
+    return this.#file.reload(why);
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+    this.#file.close();
+  }
+
+  async #textToEdit(): Promise<{ readonly text: string } | null> {
+    if (!this.#options.config.auth.replicate) return null;
+    // The first change overwrites the file, so it must include an edit made a moment ago.
+    if (this.#replicated === undefined) await this.reload('stockade user');
+    return { text: this.#replicated ?? this.#file.text };
+  }
+
+  async #replace({ text, basedOn }: UsersChange): Promise<UsersChanged> {
+    const { cluster, rules, effects } = this.#options;
+    if (Buffer.byteLength(text) > textBytesMax) {
+      throw new CodedError('auth_file_invalid', `the users exceed ${textBytesMax} bytes`, {
+        hint: 'Remove unused users and expired tokens.',
+      });
+    }
+    authFileFrom(text, { ...rules, plaintextPasswords: false });
+    if (basedOn !== undefined && this.#replicated === undefined) await this.#requireSameFiles();
+    await cluster.membership.change((record) => {
+      if (record.users === text) return { changes: [], record };
+      if (basedOn !== undefined && basedOn !== usersDigest(record.users ?? this.#file.text)) {
+        throw new CodedError('users_changed', 'another command changed the users meanwhile', {
+          hint: 'Nothing was changed. Run the command again.',
+        });
+      }
+      return { changes: [], record: { ...record, users: text } };
+    });
+    const untilMs = effects.clock.monotonicMs() + confirmMs;
+    for (;;) {
+      // A later change includes this one.
+      const wanted = usersDigest(cluster.members.committed.users ?? text);
+      const { differing, silent } = await this.#poll(this.#memberNames, wanted);
+      if (differing.length === 0 || effects.clock.monotonicMs() > untilMs) {
+        return { unconfirmed: [...differing, ...silent] };
+      }
+      await delay(confirmEveryMs);
+    }
+  }
+
+  /** Replicating an outdated file would restore credentials that other nodes have revoked. */
+  async #requireSameFiles(): Promise<void> {
+    const { clock } = this.#options.effects;
+    const untilMs = clock.monotonicMs() + confirmMs;
+    for (;;) {
+      const { differing } = await this.#poll(this.#memberNames, this.#digest);
+      if (differing.length === 0 || this.#replicated !== undefined) return;
+      if (clock.monotonicMs() > untilMs) {
+        throw new CodedError('not_ready', `the auth file differs on ${differing.join(', ')}`, {
+          hint: 'Choose the file for the whole cluster first: stockade user apply FILE',
+        });
+      }
+      await delay(confirmEveryMs);
+    }
+  }
+
+  /**
+   * Sends the users synchronously with the commit. The API servers therefore have them before they
+   * learn, over the same channel, that the node has caught up and is ready.
+   */
+  async #applyCommitted(): Promise<void> {
+    const { cluster, log } = this.#options;
+    const { users } = cluster.members.committed;
+    if (users === undefined || users === this.#replicated) return;
+    try {
+      const digest = usersDigest(users);
+      this.#replicated = users;
+      const reply = await this.#send(this.text);
+      this.#record('replicated', reply);
+      if (users !== this.#replicated) return;
+      this.#digest = digest;
+      this.#updateFile();
+      log.info('the replicated users changed');
+    } catch (error) {
+      log.error({ err: error }, 'the replicated users are invalid; run stockade user apply FILE');
+    }
+  }
+
+  async #applyFile(text: string): Promise<UsersReply> {
+    const { cluster, config, rules } = this.#options;
+    authFileFrom(text, rules);
+    if (this.#replicated === undefined) {
+      const reply = await this.#send(text);
+      if (reply.kind === 'reloaded') this.#digest = usersDigest(text);
+      return reply;
+    }
+    if (!this.#isEdited(text)) {
+      cluster.loop.alarmRegistry.clear('auth_file_ignored');
+      return this.#send(this.text);
+    }
+    const message = `users are replicated, so edits of the auth file take effect only with: stockade user apply ${config.auth.file}`;
+    cluster.loop.alarmRegistry.raise('auth_file_ignored', message);
+    throw new CodedError('auth_file_invalid', message);
+  }
+
+  async #send(text: string): Promise<UsersReply> {
+    const reply = await this.#fronts?.replaceUsers(text).catch(keptFor);
+    return reply ?? { kind: 'kept', code: 'not_ready', message: 'the node is starting' };
+  }
+
+  /** A read-only file that this node could not update does not count as edited. */
+  #isEdited(fileText: string): boolean {
+    const digest = usersDigest(fileText);
+    return digest !== usersDigest(this.text) && digest !== (this.#readMarker() ?? digest);
+  }
+
+  /** Keeps the auth file current, so that editing and applying it restores nothing revoked. */
+  #updateFile(): void {
+    const { config, cluster } = this.#options;
+    const isWritten = this.#write(config.auth.file, this.text);
+    this.#write(this.#markerPath, usersDigest(isWritten ? this.text : this.#file.text));
+    cluster.loop.alarmRegistry.clear('auth_file_ignored');
+  }
+
+  #write(path: string, text: string): boolean {
+    const { effects, log } = this.#options;
+    try {
+      writeFileAtomically({ path, content: Buffer.from(text) }, effects);
+      return true;
+    } catch (error) {
+      log.warn(
+        { path, err: error },
+        'cannot update this file; stockade user export prints the current users',
+      );
+      return false;
+    }
+  }
+
+  #readMarker(): string | undefined {
+    const { files } = this.#options.effects;
+    return files.status(this.#markerPath) && readPrivateText(this.#markerPath, files);
+  }
+
+  #record(why: string, reply: UsersReply, requestId?: string): void {
+    const { audit, cluster } = this.#options;
+    audit.record([
+      { ...reloadEvent(why, reply), ...(requestId === undefined ? {} : { requestId }) },
+    ]);
+    if (reply.kind === 'reloaded')
+      cluster.loop.usersChanged([...reply.reload.removed, ...reply.reload.changed]);
+  }
+
+  /** The leader compares its users with every member's, and the others with the leader's. */
+  async #compare(): Promise<void> {
+    const { loop } = this.#options.cluster;
+    const { role, leader } = loop.view();
+    if (leader === undefined) return;
+    const { differing } = await this.#poll(
+      role === 'leader' ? this.#memberNames : [leader.name],
+      this.#digest,
+    );
+    this.#differingRounds = differing.length === 0 ? 0 : this.#differingRounds + 1;
+    if (differing.length === 0) loop.alarmRegistry.clear('users_differ');
+    if (this.#differingRounds < differingRoundsMin) return;
+    loop.alarmRegistry.raise(
+      'users_differ',
+      `the users of this node differ from those of ${differing.join(', ')}: give all nodes the same auth file and auth.source, or run stockade user apply FILE`,
+    );
+  }
+
+  get #memberNames(): readonly string[] {
+    return this.#options.cluster.members.all.map(({ name }) => name);
+  }
+
+  async #poll(
+    names: readonly string[],
+    wanted: string,
+  ): Promise<{ differing: string[]; silent: string[] }> {
+    const digests = await Promise.all(names.map((name) => this.#digestAt(name)));
+    return {
+      differing: names.filter((_name, at) => (digests[at] ?? wanted) !== wanted),
+      silent: names.filter((_name, at) => digests[at] === undefined),
+    };
+  }
+
+  #digestAt(name: string): Promise<string | undefined> {
+    const { config, cluster } = this.#options;
+    if (name === config.node.name) return Promise.resolve(this.#digest);
+    return new Promise((resolve) => {
+      cluster.loop.transport.call(
+        nodeNameFrom(name),
+        peerCalls.usersDigest,
+        Buffer.alloc(0),
+        callMs,
+        (reply) => resolve(reply.kind === 'reply' ? reply.payload.toString() : undefined),
+      );
+    });
+  }
+}
+
+/** A file can have thousands of users; a line names the first of each kind. */
+const namesMax = 100;
+
+const reloadEvent = (action: string, reply: UsersReply): AuditEvent => {
+  if (reply.kind === 'kept') {
+    return { event: 'users', action, code: reply.code, detail: reply.message };
+  }
+  const parts = Object.entries(reply.reload).flatMap(([what, names]: [string, string[]]) => {
+    const more = names.length > namesMax ? ` and ${names.length - namesMax} more` : '';
+    return names.length === 0 ? [] : [`${what}: ${names.slice(0, namesMax).join(', ')}${more}`];
+  });
+  return { event: 'users', action, ...(parts.length === 0 ? {} : { detail: parts.join('; ') }) };
+};

@@ -1,0 +1,106 @@
+// Replaces a committed entry that no writer can finish, on a majority of the nodes, by one that
+// only records an error. The other nodes notice that their log differs, and install a snapshot.
+
+import { votingNames } from '#cluster/membership/voting-names.ts';
+import { CodedError } from '#errors.ts';
+import type { FileSystem } from '#io/file-system.ts';
+import { entryDigest } from '#log/entry-digest.ts';
+import type { Entry } from '#raft/entry.ts';
+import { logIndex } from '#raft/log-index.ts';
+import { isNeutral, neutralEntry } from './neutral-entry.ts';
+import { rewriteLog } from './rewrite-log.ts';
+import type { StoppedNode } from './stopped-node.ts';
+
+/** An entry as it stands in one node's log. */
+export interface FoundEntry {
+  readonly node: StoppedNode;
+  readonly entry: Entry;
+  readonly digest: string;
+  readonly isNeutral: boolean;
+}
+
+/** What neutralizing would do. */
+export interface NeutralizePlan {
+  readonly index: number;
+  readonly term: number;
+  /** Of the entry as it was. */
+  readonly digest: string;
+  readonly found: readonly FoundEntry[];
+  readonly voters: readonly string[];
+  /** The folders at hand are of a majority of the voters. */
+  readonly isMajority: boolean;
+}
+
+const guard = (what: string, hint: string): CodedError =>
+  new CodedError('recovery_refused', what, { hint });
+
+const find = async (node: StoppedNode, index: number): Promise<FoundEntry> => {
+  const { folder, writer, stopped } = node;
+  const [entry] = await stopped.log.read(logIndex(index), 1);
+  if (entry?.index !== index) {
+    throw guard(
+      `entry ${index} is not in the log of ${folder}`,
+      'Leave this folder out: the node gets what it lacks from the others.',
+    );
+  }
+  if (entry.kind !== 'command') {
+    throw guard(
+      `entry ${index} is no write: it is a ${entry.kind}, which every writer finishes`,
+      'The alarm of the node (stockade status, or its log) names the entry.',
+    );
+  }
+  if (writer.state.appliedIndex >= index) {
+    throw guard(
+      `the database of ${folder} holds entry ${index} already`,
+      'Leave this folder out: what was applied cannot be taken back here.',
+    );
+  }
+  return { node, entry, digest: entryDigest(entry), isNeutral: isNeutral(entry) };
+};
+
+/**
+ * Looks for the entry in all folders.
+ *
+ * @throws CodedError `recovery_refused` when it is not the same entry everywhere, or not one to
+ *   neutralize
+ */
+export const planNeutralize = async (
+  nodes: readonly StoppedNode[],
+  index: number,
+): Promise<NeutralizePlan> => {
+  const found = await Promise.all(nodes.map((node) => find(node, index)));
+  const [first] = found;
+  if (first === undefined) throw guard('no data folder was named', 'Name at least one.');
+  const open = found.filter((one) => !one.isNeutral);
+  const digests = new Set(open.map(({ digest }) => digest));
+  const terms = new Set(found.map(({ entry }) => entry.term));
+  if (digests.size > 1 || terms.size > 1) {
+    throw guard(
+      `entry ${index} is not the same in ${found.map(({ node }) => node.folder).join(' and ')}`,
+      'It is committed on one of them at most: start the nodes, let them agree, stop them again.',
+    );
+  }
+  const voters = [...votingNames(first.node.membership)];
+  const here = found.filter(({ node }) => voters.includes(node.identity.name));
+  return {
+    index,
+    term: first.entry.term,
+    digest: (open[0] ?? first).digest,
+    found,
+    voters,
+    isMajority: here.length * 2 > voters.length,
+  };
+};
+
+/** Does it, in every folder of the plan. */
+export const neutralize = async (plan: NeutralizePlan, files: FileSystem): Promise<void> => {
+  for (const { node } of plan.found.filter((one) => !one.isNeutral)) {
+    await rewriteLog(
+      node.folder,
+      node.stopped,
+      `neutralize-${plan.index}`,
+      (entry) => (entry.index === plan.index ? neutralEntry(entry) : entry),
+      files,
+    );
+  }
+};

@@ -1,0 +1,171 @@
+// The data folder of a node that does not run, opened to be looked at and repaired: identity, log
+// and database, with the lock that a running node holds. Opening does what every start does and
+// changes nothing else.
+import { join } from 'node:path';
+import type { FolderIdentity } from '#data-directory/identity-file.ts';
+import { readFolderIdentity } from '#data-directory/node-files.ts';
+import { requireLog } from '#data-directory/store-memory.ts';
+import { takeNodeLock } from '#db/storage/node-lock.ts';
+import { openWriter } from '#db/writer/open-writer.ts';
+import type { Writer } from '#db/writer/writer.ts';
+import { CodedError } from '#errors.ts';
+import { closingOnFailure } from '#io/closing-on-failure.ts';
+import type { NodeEffects } from '#io/effects.ts';
+import type { DurableLog, LogAppend } from '#log/durable-log.ts';
+import { openDurableLog } from '#log/open-durable-log.ts';
+import type { ClusterRecord } from '#protocol/member.ts';
+import { configurationCodec, membershipFrom } from '#protocol/membership-codec.ts';
+import type { Entry } from '#raft/entry.ts';
+import { type LogIndex, logIndex } from '#raft/log-index.ts';
+import type { Membership } from '#raft/membership.ts';
+import type { Term } from '#raft/term.ts';
+import { ClusterRecords } from '#replication/cluster-records.ts';
+import type { OpenWriter } from '#workers/writer/writer-process.ts';
+
+/** Size of a segment that a repair writes; the node goes on with its own setting. */
+const segmentBytes = 16 * 1024 * 1024;
+/** Entries of one read. */
+export const readBytesMax = 4 * 1024 * 1024;
+
+/** An open log that can be waited for. */
+export interface StoppedLog {
+  readonly log: DurableLog;
+  /**
+   * Makes one append durable. Rejects with CodedError `disk_full`, where a node that runs would
+   * wait for room, or with what the disk reports; nothing can be appended then.
+   */
+  append(append: LogAppend): Promise<void>;
+  /** Harmless when it was closed before. */
+  close(): Promise<void>;
+}
+
+const noRoom = (folder: string): CodedError =>
+  new CodedError('disk_full', `the disk has no room for what is to be written to ${folder}`, {
+    hint: 'Make room, then run the same command again: what it has begun counts for nothing.',
+  });
+
+/** Opens the log in this folder. @throws CodedError what the log says of itself */
+export const openStoppedLog = async (folder: string): Promise<StoppedLog> => {
+  let settle: { readonly resolve: () => void; readonly reject: (error: Error) => void } | undefined;
+  let failure: Error | undefined;
+  const fail = (error: Error): void => {
+    failure ??= error;
+    settle?.reject(failure);
+  };
+  let sequence = 0;
+  let closed: Promise<void> | undefined;
+  const log = await openDurableLog(
+    { folder, segmentBytes, recentBytesMax: readBytesMax },
+    {
+      onDurable: () => settle?.resolve(),
+      onDiskFull: (full) => {
+        if (full) fail(noRoom(folder));
+      },
+      onFailed: fail,
+    },
+  );
+  return {
+    log,
+    append: (append) =>
+      new Promise((resolve, reject) => {
+        settle = { resolve, reject };
+        // The disk may have failed between two appends: the log then drops all without a word.
+        if (failure !== undefined) {
+          reject(failure);
+          return;
+        }
+        sequence += 1;
+        log.append(sequence, append);
+      }),
+    close: () => {
+      closed ??= log.close();
+      return closed;
+    },
+  };
+};
+
+/** A stopped node. */
+export interface StoppedNode {
+  readonly folder: string;
+  readonly identity: FolderIdentity;
+  readonly writer: Writer;
+  readonly stopped: StoppedLog;
+  readonly lastIndex: LogIndex;
+  readonly lastTerm: Term;
+  /** The newest configuration in its log, committed or not, and its record. */
+  readonly membership: Membership;
+  readonly record: ClusterRecord;
+  close(): Promise<void>;
+}
+
+/** Where the log of a data folder lies. */
+export const logFolder = (dataFolder: string): string => join(dataFolder, 'raft');
+
+/** What a database knows of the cluster's members. */
+type DatabaseConfiguration = Pick<OpenWriter, 'appliedIndex' | 'membership' | 'clusterRecord'>;
+
+/** The newest configuration of a log behind what the database holds. */
+export const newestConfiguration = (
+  { appliedIndex, membership, clusterRecord }: DatabaseConfiguration,
+  entries: readonly Entry[],
+): { readonly record: ClusterRecord; readonly membership: Membership } => {
+  const later = entries.filter(({ index }) => index > appliedIndex);
+  const records = new ClusterRecords(logIndex(appliedIndex), Buffer.from(clusterRecord, 'base64'));
+  records.appended(later);
+  const last = later.at(-1);
+  return {
+    record: records.latest.record,
+    membership:
+      last === undefined
+        ? membershipFrom(membership)
+        : configurationCodec.decode(last.data).membership,
+  };
+};
+
+/**
+ * @throws CodedError `data_folder_in_use` while the node runs, `data_folder_foreign`,
+ *   `log_damaged`, `storage_failed`
+ */
+export const openStoppedNode = async (
+  folder: string,
+  effects: NodeEffects,
+): Promise<StoppedNode> => {
+  const identity = readFolderIdentity(folder, effects.files);
+  const lock = takeNodeLock(folder, effects.files);
+  const release = async (): Promise<void> => lock.release();
+  const node = await closingOnFailure(release, () => openLocked(folder, identity, effects));
+  return { ...node, close: () => node.close().finally(() => lock.release()) };
+};
+
+const openLocked = async (
+  folder: string,
+  identity: FolderIdentity,
+  effects: NodeEffects,
+): Promise<StoppedNode> => {
+  requireLog(folder, identity, effects.files);
+  const writer = openWriter({ dataFolder: folder, cluster: identity.cluster, ...effects });
+  try {
+    const stopped = await openStoppedLog(logFolder(folder));
+    const { recovered } = stopped.log;
+    const { appliedIndex } = writer.state;
+    if (recovered.lastIndex < appliedIndex || recovered.trimmedIndex > appliedIndex) {
+      await stopped.close();
+      throw new CodedError('log_damaged', `log and database of ${folder} are not of one moment`, {
+        hint: 'Start the node once, as an image may be half adopted; then stop it and try again. If it does not start: "A log or a database cannot be read" in docs/DISASTERS.md.',
+      });
+    }
+    const lastTerm = recovered.terms.at(-1)?.term ?? recovered.trimmedTerm;
+    return {
+      ...{ folder, identity, writer, stopped, lastTerm },
+      ...newestConfiguration(writer.state, recovered.configurationEntries),
+      lastIndex: recovered.lastIndex,
+      close: async () => {
+        await stopped.close();
+        writer.close();
+      },
+    };
+  } catch (error) {
+    writer.close();
+    throw error;
+  }
+};

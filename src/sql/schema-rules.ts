@@ -1,0 +1,157 @@
+// What a schema statement may not put into the schema, read from its tokens: SQLite reports the
+// functions of defaults, views and triggers only when they are used, and never what a string names.
+
+import { functionRuleOf } from './functions.ts';
+import { isDeniedName, type Refusal } from './statement-class.ts';
+import type { Piece } from './statement-text.ts';
+import { keywordOf, nameOf, type Token } from './tokenizer.ts';
+
+const refusal = (reason: string, hint: string): Refusal => ({ reason, hint });
+
+/** Words behind which a name with a parenthesis is a table or a module, not a call. */
+const beforeNames = new Set(['TABLE', 'EXISTS', 'INTO', 'ON', 'REFERENCES', 'USING']);
+
+/** Whether token `at` is called: by a name in quotes as well as by a word. */
+const isCall = ({ text, tokens }: Piece, at: number): boolean => {
+  const before = tokens[at - 1];
+  return (
+    tokens[at + 1]?.kind === 'open' &&
+    before?.kind !== 'dot' &&
+    !beforeNames.has(keywordOf(text, before))
+  );
+};
+
+/** A function that is called in the text and that no write may use. */
+const forbiddenFunction = (piece: Piece): string | undefined => {
+  for (const [at, token] of piece.tokens.entries()) {
+    if (!isCall(piece, at)) continue;
+    const name = nameOf(piece.text, token);
+    const treatment = functionRuleOf(name)?.treatment;
+    if (treatment === 'read' || treatment === 'refused') return name;
+  }
+  return undefined;
+};
+
+/** A string can name a table: the content table of a full-text index, a quoted name. */
+const forbiddenString = (piece: Piece): string | undefined =>
+  piece.tokens
+    .filter(({ kind }) => kind === 'string')
+    .map((token) => nameOf(piece.text, token))
+    .find(isDeniedName);
+
+/** Index of the parenthesis that closes the one at `open`. */
+export const closeOf = (tokens: readonly Token[], open: number): number => {
+  let depth = 0;
+  for (let at = open; at < tokens.length; at++) {
+    if (tokens[at]?.kind === 'open') depth += 1;
+    if (tokens[at]?.kind === 'close') depth -= 1;
+    if (depth === 0) return at;
+  }
+  return tokens.length;
+};
+
+/** What a definition in a table begins with that is no column. */
+export const tableConstraints: ReadonlySet<string> = new Set([
+  'CONSTRAINT',
+  'PRIMARY',
+  'UNIQUE',
+  'CHECK',
+  'FOREIGN',
+]);
+
+/** The arguments of the call whose parenthesis opens at `open`. */
+export const argumentsOf = (
+  tokens: readonly Token[],
+  open: number,
+): readonly (readonly Token[])[] => {
+  const found: Token[][] = [[]];
+  let depth = 0;
+  for (const token of tokens.slice(open + 1, closeOf(tokens, open))) {
+    if (token.kind === 'open') depth += 1;
+    if (token.kind === 'close') depth -= 1;
+    if (token.kind === 'comma' && depth === 0) found.push([]);
+    else found.at(-1)?.push(token);
+  }
+  return found;
+};
+
+/** Index of the AS in CREATE TABLE ... AS; -1 when there is none. */
+const asOf = ({ text, tokens }: Piece): number => {
+  let depth = 0;
+  for (const [at, token] of tokens.entries()) {
+    if (token.kind === 'open') depth += 1;
+    else if (token.kind === 'close') depth -= 1;
+    else if (depth === 0 && keywordOf(text, token) === 'AS') return at;
+  }
+  return -1;
+};
+
+/** TABLE, INDEX, VIEW, TRIGGER or VIRTUAL for a CREATE statement; empty for any other. */
+export const createdKind = ({ text, tokens }: Piece): string => {
+  const [first, second = '', third = ''] = tokens
+    .slice(0, 3)
+    .map((token) => keywordOf(text, token));
+  if (first !== 'CREATE') return '';
+  return ['TEMP', 'TEMPORARY', 'UNIQUE'].includes(second) ? third : second;
+};
+
+/** What CREATE TABLE AS selects. */
+export interface SelectedText {
+  readonly select: string;
+  /**
+   * The statement for a database without rows: the query of a table is not run, it could never end.
+   */
+  readonly emptied: string;
+}
+
+/** The query in CREATE TABLE AS; undefined for other statements. */
+export const selectedText = (piece: Piece): SelectedText | undefined => {
+  if (createdKind(piece) !== 'TABLE') return undefined;
+  const end = piece.tokens[asOf(piece)]?.end;
+  if (end === undefined) return undefined;
+  const select = piece.text.slice(end);
+  return { select, emptied: `${piece.text.slice(0, end)} SELECT * FROM (${select}\n) LIMIT 0` };
+};
+
+/** And the virtual table whose shadow tables would be taken for this program's own. */
+const builtinTable = /^(?:_stockade$|pragma_|jsonb?_(?:each|tree)$)/;
+
+/**
+ * Of a statement that was tried out: it made what hides a table-valued function of SQLite. Our own
+ * statements ask for these behind `temp.`, but table rules go by the name.
+ */
+export const refuseHiding = (
+  { text, tokens }: Piece,
+  exists: (table: string) => boolean,
+): Refusal | undefined => {
+  const name = tokens
+    .map((token) => nameOf(text, token))
+    .find((one) => builtinTable.test(one) && exists(one));
+  if (name === undefined) return undefined;
+  return refusal(`the name ${name} is reserved`, 'use another name');
+};
+
+const beforeColumns = new Set(['ADD', 'DROP', 'COLUMN', 'TO']);
+
+/** TRUE and FALSE mean a column where there is one of that name, also in indexes made before. */
+export const refuseTruthColumn = ({ verb, text, tokens }: Piece): Refusal | undefined => {
+  const isTruth = (token: Token, at: number): boolean =>
+    ['true', 'false'].includes(nameOf(text, token)) &&
+    beforeColumns.has(keywordOf(text, tokens[at - 1]));
+  if (verb !== 'ALTER' || !tokens.some(isTruth)) return undefined;
+  return refusal('the name true or false would change what the schema means', 'use another name');
+};
+
+/** Why this statement may not change the schema; undefined when it may. */
+export const refuseSchemaText = (piece: Piece): Refusal | undefined => {
+  const called = forbiddenFunction(piece);
+  if (called !== undefined) {
+    return refusal(
+      `the function ${called}() may differ between nodes`,
+      'leave it out of the schema',
+    );
+  }
+  const string = forbiddenString(piece);
+  if (string !== undefined) return refusal(`the name ${string} is reserved`, 'use another name');
+  return undefined;
+};

@@ -1,0 +1,239 @@
+// Classifies a statement from its tokens, by the tables in src/sql, before SQLite sees the text.
+import { classifyPragma, type Pragma, pragmaRuleOf } from './pragmas.ts';
+import { moduleRuleOf, moduleRules, type StatementAccess, statementRuleOf } from './statements.ts';
+import { keywordOf, nameOf, type Token } from './tokenizer.ts';
+
+/** Why a statement may not run, and what to do instead. */
+export interface Refusal {
+  readonly reason: string;
+  readonly hint: string;
+}
+
+/** A classified statement. */
+export interface StatementClass {
+  readonly access: StatementAccess;
+  /** Verb in upper case (`INSERT`), that of the explained statement under EXPLAIN. */
+  readonly verb: string;
+  /** EXPLAIN or EXPLAIN QUERY PLAN stands before it. */
+  readonly explained: boolean;
+  readonly refusal: Refusal | undefined;
+  /** Set for a well-formed PRAGMA. */
+  readonly pragma?: Pragma | undefined;
+}
+
+/** Whether a verb is INSERT, REPLACE, UPDATE or DELETE. */
+export const isDataChange = (verb: string): boolean => statementRuleOf(verb)?.access === 'write';
+
+/** Classifies one statement. Its tokens hold no semicolon, except in the body of a trigger. */
+export const classify = (text: string, tokens: readonly Token[]): StatementClass => {
+  const explained = keywordOf(text, tokens[0]) === 'EXPLAIN';
+  const plan = explained && keywordOf(text, tokens[1]) === 'QUERY';
+  const at = explained ? (plan ? 3 : 1) : 0;
+  const first = keywordOf(text, tokens[at]);
+  if (first === 'PRAGMA') return classOfPragma(text, tokens.slice(at + 1), explained);
+  const verb = first === 'WITH' ? verbAfterWith(text, tokens, at + 1) : first;
+  if (first === 'UPDATE' && !explained && updatesSchemaTable(text, tokens)) {
+    return { access: 'schema', verb, explained, refusal: refuseSchemaEdit(text, tokens) };
+  }
+  let access = statementRuleOf(verb)?.access ?? 'unknown';
+  // Every node must load changed statistics at the same point of the log, as after ANALYZE.
+  if (access === 'write' && namesStatistics(text, tokens)) access = 'maintenance';
+  if (explained && access !== 'unknown') access = 'read';
+  return { access, verb, explained, refusal: refusalOf(text, tokens, verb) };
+};
+
+/** Whether a statement is an UPDATE of sqlite_schema, which writer/schema-edit.ts emulates. */
+export const isSchemaEdit = ({ access, verb }: StatementClass): boolean =>
+  access === 'schema' && verb === 'UPDATE';
+
+const updatesSchemaTable = (text: string, tokens: readonly Token[]): boolean => {
+  const isQualified = nameOf(text, tokens[1]) === 'main' && tokens[2]?.kind === 'dot';
+  return /^sqlite_(?:schema|master)$/.test(nameOf(text, tokens[isQualified ? 3 : 1]));
+};
+
+const namesInSchemaEdit =
+  /^(?:type|name|tbl_name|sql|where|and|or|not|is|null|like|replace|substr|instr|length|lower|upper)$/;
+
+/** An edit is not prepared under the authorizer, so it may name nothing outside its own row. */
+const refuseSchemaEdit = (text: string, tokens: readonly Token[]): Refusal | undefined => {
+  const [set, column, equals, ...rest] = tokens.slice(tokens[2]?.kind === 'dot' ? 4 : 2);
+  const setsSql =
+    keywordOf(text, set) === 'SET' &&
+    nameOf(text, column) === 'sql' &&
+    text[equals?.start ?? 0] === '=';
+  const isPlain = rest.every((token, at) => {
+    if (token.kind !== 'word' && token.kind !== 'name') return token.kind !== 'illegal';
+    return keywordOf(text, token) === 'IN'
+      ? rest[at + 1]?.kind === 'open'
+      : namesInSchemaEdit.test(nameOf(text, token));
+  });
+  if (setsSql && isPlain) return undefined;
+  return refusal(
+    'this UPDATE of sqlite_schema could corrupt the database',
+    'set only the column sql, to a string or a replace(), without subqueries',
+  );
+};
+
+/** SQLite does nothing for a pragma that it does not know. */
+const noOperation = 'PRAGMA no_operation';
+
+const fixedResponses: ReadonlyMap<string, string> = new Map([
+  ['database_list', "SELECT 0 AS seq, 'main' AS name, '' AS file"],
+  ['wal_checkpoint', 'SELECT 0 AS busy, 0 AS log, 0 AS checkpointed'],
+]);
+
+/** The harmless text to run for a statement that SQLite must not see; otherwise undefined. */
+export const substituteFor = ({ verb, pragma, refusal }: StatementClass): string | undefined => {
+  if (refusal !== undefined) return undefined;
+  if (verb === 'VACUUM') return noOperation;
+  if (pragma === undefined) return undefined;
+  const fixed = fixedResponses.get(pragma.name);
+  if (fixed !== undefined || pragma.treatment !== 'ignored') return fixed;
+  return pragmaRuleOf(pragma.name)?.echoes === true ? `PRAGMA ${pragma.name}` : noOperation;
+};
+
+/** Whether a lower-case name is reserved for Stockade's own tables, triggers and functions. */
+export const isInternalName = (name: string): boolean => name.startsWith('_stockade_');
+
+/** Refused by name as well, for connections that have no authorizer callback. */
+const deniedFunctions = new Set(['load_extension', 'fts3_tokenizer', 'sqlite_log', 'fts5_locale']);
+
+/** Whether a lower-case name is reserved or reaches outside the database. */
+export const isDeniedName = (name: string): boolean => {
+  if (name.startsWith('pragma_')) {
+    const pragma = name.slice('pragma_'.length);
+    return fixedResponses.has(pragma) || (pragmaRuleOf(pragma)?.bare ?? 'read') !== 'read';
+  }
+  return (
+    isInternalName(name) || deniedFunctions.has(name) || moduleRuleOf(name)?.treatment === 'refused'
+  );
+};
+
+const refusal = (reason: string, hint: string): Refusal => ({ reason, hint });
+
+const namesStatistics = (text: string, tokens: readonly Token[]): boolean =>
+  /sqlite_stat/i.test(text) &&
+  tokens.some(
+    (token, at) =>
+      /^sqlite_stat\d$/.test(nameOf(text, token)) &&
+      ['word', 'dot'].includes(tokens[at - 1]?.kind ?? ''),
+  );
+
+const afterWith = new Set(['SELECT', 'VALUES', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
+
+/** The verb after WITH: the first one outside all parentheses. */
+const verbAfterWith = (text: string, tokens: readonly Token[], from: number): string => {
+  let depth = 0;
+  for (const token of tokens.slice(from)) {
+    if (token.kind === 'open') depth += 1;
+    else if (token.kind === 'close') depth -= 1;
+    else if (depth === 0) {
+      const word = keywordOf(text, token);
+      if (afterWith.has(word)) return word;
+    }
+  }
+  return '';
+};
+
+const beforeTables = new Set(['FROM', 'JOIN', 'INTO', 'UPDATE', 'TABLE']);
+
+const deniedNameIn = (text: string, tokens: readonly Token[]): string | undefined => {
+  for (const [at, token] of tokens.entries()) {
+    const named = token.kind === 'word' || token.kind === 'name';
+    // SQLite takes a string for a name where only a name can stand.
+    const tableString =
+      token.kind === 'string' && beforeTables.has(keywordOf(text, tokens[at - 1]));
+    const name = named || tableString ? nameOf(text, token) : '';
+    if (isDeniedName(name)) return name;
+  }
+  return undefined;
+};
+
+/** Parses `PRAGMA [schema.]name [= value | (value)]`; `tokens` begin after the keyword. */
+const pragmaFrom = (text: string, tokens: readonly Token[]): Pragma | undefined => {
+  const raw = (token: Token | undefined): string =>
+    token ? text.slice(token.start, token.end) : '';
+  const [first, opener, ...rest] = tokens.slice(tokens[1]?.kind === 'dot' ? 2 : 0);
+  const name = nameOf(text, first);
+  if (name === '') return undefined;
+  if (opener === undefined) return classifyPragma(name, undefined);
+  if (opener.kind === 'open' ? rest.pop()?.kind !== 'close' : raw(opener) !== '=') return undefined;
+  const value = rest.pop();
+  const sign = rest.map(raw).join('');
+  if (value?.kind === 'number' && ['', '+', '-'].includes(sign)) {
+    return classifyPragma(name, `${sign === '-' ? sign : ''}${raw(value).toLowerCase()}`);
+  }
+  const isName = value?.kind === 'word' || value?.kind === 'name' || value?.kind === 'string';
+  return isName && sign === '' ? classifyPragma(name, nameOf(text, value)) : undefined;
+};
+
+const classOfPragma = (
+  text: string,
+  tokens: readonly Token[],
+  explained: boolean,
+): StatementClass => {
+  const pragma = pragmaFrom(text, tokens);
+  const schema = tokens[1]?.kind === 'dot' ? nameOf(text, tokens[0]) : 'main';
+  const treatment = pragma?.treatment;
+  const access =
+    treatment === 'replicated' ? 'schema' : treatment === 'request' ? 'connection' : 'read';
+  const refused = refusePragma(pragma, schema, explained);
+  return refused === undefined
+    ? { access, verb: 'PRAGMA', explained, refusal: undefined, pragma }
+    : { access: 'read', verb: 'PRAGMA', explained, refusal: refused };
+};
+
+const refusePragma = (
+  pragma: Pragma | undefined,
+  schema: string,
+  explained: boolean,
+): Refusal | undefined => {
+  if (pragma === undefined) {
+    return refusal(
+      'syntax error in PRAGMA',
+      'write PRAGMA name or PRAGMA name = value, without parameters',
+    );
+  }
+  const { name, treatment } = pragma;
+  if (treatment === 'refused') {
+    const rule = pragmaRuleOf(name);
+    return refusal(`PRAGMA ${name} is refused: ${rule?.note}`, rule?.hint ?? '');
+  }
+  if (explained && treatment !== 'read')
+    return refusal(`EXPLAIN would run PRAGMA ${name}`, 'remove EXPLAIN');
+  if (schema === 'main' || (schema === 'temp' && treatment !== 'replicated')) return undefined;
+  return refusal(`PRAGMA ${name} is not available for the database ${schema}`, 'use main');
+};
+
+const refuseModule = (text: string, tokens: readonly Token[]): Refusal | undefined => {
+  const using = tokens.findIndex((token) => keywordOf(text, token) === 'USING');
+  const module = nameOf(text, tokens[using + 1]);
+  const available = moduleRules.flatMap(({ names, treatment }) =>
+    treatment === 'refused' ? [] : names,
+  );
+  if (available.includes(module)) return undefined;
+  return refusal(
+    `the virtual table module ${module} is not available`,
+    `use one of ${available.join(', ')}`,
+  );
+};
+
+const refusalOf = (text: string, tokens: readonly Token[], verb: string): Refusal | undefined => {
+  const rule = statementRuleOf(verb);
+  if (rule?.treatment === 'refused') {
+    return refusal(`${verb} is refused: ${rule.note}`, 'import data with /db/load');
+  }
+  const second = nameOf(text, tokens[1]);
+  if (verb === 'VACUUM' && tokens.length > (second === 'main' ? 2 : 1)) {
+    return refusal(
+      'VACUUM can only rewrite the main database in place',
+      'use /db/backup?vacuum for a compact copy',
+    );
+  }
+  if (verb === 'ANALYZE' && second === 'temp') {
+    return refusal('statistics of TEMP tables would outlive the request', 'remove this ANALYZE');
+  }
+  const denied = deniedNameIn(text, tokens);
+  if (denied !== undefined) return refusal(`the name ${denied} is reserved`, 'use another name');
+  return verb === 'CREATE' && second === 'virtual' ? refuseModule(text, tokens) : undefined;
+};

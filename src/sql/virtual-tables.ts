@@ -1,0 +1,136 @@
+// What CREATE VIRTUAL TABLE says, read as SQLite's modules read it.
+
+import { folded } from './names.ts';
+import { argumentsOf } from './schema-rules.ts';
+import { moduleRuleOf } from './statements.ts';
+import { keywordOf, nameOf, type Token, tokensOf } from './tokenizer.ts';
+
+/** A virtual table; all names in lower case. */
+export interface VirtualTable {
+  readonly module: string;
+  /**
+   * Of a full-text index, the table or view whose text it shows (SQLite's authorizer does not
+   * tell); '' when it keeps no text, undefined when it keeps its own.
+   */
+  readonly content: string | undefined;
+  /** A further column that it fetches from there: FTS5's `content_rowid`, FTS4's `languageid`. */
+  readonly contentRowid?: string | undefined;
+  /** It stores nothing, and only shows the terms of the index in `content`, if any. */
+  readonly isDerived?: boolean;
+  /** It may have `contentless_delete`. */
+  readonly keepsTombstones?: boolean;
+  /** Its table of unindexed columns has places for locales that SQLite does not fill. */
+  readonly lacksLocales?: boolean;
+  /** Names that SQLite takes for its shadow tables, whoever made them. */
+  readonly reserved: readonly string[];
+  /** Those of them that it makes. */
+  readonly made: readonly string[];
+}
+
+/** In the order in which FTS5 tries them: it takes the beginning of a word for all of it. */
+const optionNames = [
+  'content',
+  'contentless_delete',
+  'contentless_unindexed',
+  'content_rowid',
+  'columnsize',
+  'locale',
+];
+
+const optionsOf = (sql: string, tokens: readonly Token[]): ReadonlyMap<string, string> => {
+  const options = new Map<string, string>();
+  for (const [at, { start, end }] of tokens.entries()) {
+    const value = tokens[at + 1];
+    if (sql.slice(start, end) !== '=' || value === undefined) continue;
+    const written = nameOf(sql, tokens[at - 1]);
+    const name = optionNames.find((option) => option.startsWith(written));
+    const number = value.kind === 'number' ? folded(sql.slice(value.start, value.end)) : undefined;
+    if (name !== undefined) options.set(name, number ?? nameOf(sql, value));
+  }
+  return options;
+};
+
+const moduleArguments = (tokens: readonly Token[]): readonly (readonly Token[])[] => {
+  const open = tokens.findIndex(({ kind }) => kind === 'open');
+  return open < 0 ? [] : argumentsOf(tokens, open).filter(({ length }) => length > 0);
+};
+
+/** Lower case. FTS takes an unquoted value as it is, and ignores what follows a quoted one. */
+const dequoted = (value: string): string =>
+  /^['"`[]/.test(value) ? nameOf(value, tokensOf(value)[0]) : folded(value);
+
+/** The options and the number of columns. FTS4 splits the raw text of an argument at its `=`. */
+export const fts4ArgumentsOf = (
+  sql: string,
+  tokens: readonly Token[],
+): { readonly options: ReadonlyMap<string, string>; readonly columns: number } => {
+  const options = new Map<string, string>();
+  let columns = 0;
+  for (const argument of moduleArguments(tokens)) {
+    const raw = sql.slice(argument[0]?.start, argument.at(-1)?.end);
+    const equals = raw.indexOf('=');
+    if (equals >= 0) options.set(folded(raw.slice(0, equals)), dequoted(raw.slice(equals + 1)));
+    else if (!/^tokenize\W/i.test(raw)) columns += 1;
+  }
+  return { options, columns };
+};
+
+/** Of a table's name and text in the schema; undefined for an ordinary table. */
+export const virtualTableFrom = (name: string, sql: string): VirtualTable | undefined => {
+  if (sql.startsWith('CREATE TABLE ')) return undefined;
+  const tokens = tokensOf(sql);
+  if (keywordOf(sql, tokens[1]) !== 'VIRTUAL') return undefined;
+  const using = tokens.findIndex((token) => keywordOf(sql, token) === 'USING');
+  const module = nameOf(sql, tokens[using + 1]);
+  const named = (...suffixes: readonly string[]): readonly string[] =>
+    suffixes.map((suffix) => `${folded(name)}_${suffix}`);
+  if (moduleRuleOf(module)?.treatment === 'read') {
+    const [index = []] = moduleArguments(tokens);
+    const content =
+      module === 'fts3tokenize' ? '' : dequoted(sql.slice(index[0]?.start, index.at(-1)?.end));
+    return { module, content, isDerived: true, reserved: [], made: [] };
+  }
+  if (module === 'fts3' || module === 'fts4') {
+    const options = module === 'fts4' ? fts4ArgumentsOf(sql, tokens).options : undefined;
+    const content = options?.get('content');
+    // FTS3 creates `stat` with its first merge command.
+    const always = named('segments', 'segdir', 'stat');
+    const made = [
+      ...always,
+      ...(options === undefined || options.has('matchinfo') ? [] : named('docsize')),
+      ...(content === undefined ? named('content') : []),
+    ];
+    const contentRowid = options?.get('languageid');
+    return {
+      module,
+      content,
+      contentRowid,
+      reserved: [...always, ...named('docsize', 'content')],
+      made,
+    };
+  }
+  if (module !== 'fts5') {
+    const made = named('node', 'parent', 'rowid');
+    return { module, content: undefined, reserved: made, made };
+  }
+  const options = optionsOf(sql, tokens);
+  const content = options.get('content');
+  const keepsUnindexed =
+    options.get('contentless_unindexed') === '1' &&
+    tokens.some(
+      (token, at) => nameOf(sql, token) === 'unindexed' && nameOf(sql, tokens[at - 1]) !== '',
+    );
+  const always = named('config', 'data', 'idx');
+  const made = [
+    ...always,
+    ...(content === undefined || keepsUnindexed ? named('content') : []),
+    ...(options.get('columnsize') === '0' ? [] : named('docsize')),
+  ];
+  const reserved = [...always, ...named('content', 'docsize')];
+  const contentRowid = options.get('content_rowid');
+  const kind = {
+    keepsTombstones: options.has('contentless_delete'),
+    lacksLocales: keepsUnindexed && options.get('locale') === '1',
+  };
+  return { module, content, contentRowid, ...kind, reserved, made };
+};

@@ -1,0 +1,143 @@
+// The main program of a reader process: judges statements and runs reads for one front. It holds no
+// state worth keeping: whoever waits too long for it kills it and starts another.
+
+import { ChangeReader } from '#db/changes/read-changes.ts';
+import { openReader } from '#db/reader/open-reader.ts';
+import type { Reader } from '#db/reader/reader.ts';
+import { sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { spillInto } from '#db/sqlite/temp-directory.ts';
+import { prepareSpillFolder } from '#db/storage/database-files.ts';
+import { CodedError } from '#errors.ts';
+import { keepCodeCache } from '#io/code-cache.ts';
+import { systemEffects } from '#io/effects.ts';
+import { collectGarbage } from '#io/garbage-collector.ts';
+import { Seam } from '#ipc/channel.ts';
+import { pipeToParent } from '#ipc/child.ts';
+import { exitNow } from '#ipc/exit.ts';
+import { resultFrameBytesMax } from '#limits.ts';
+import { decodeCommand } from '#protocol/command-codec.ts';
+import { QuickTexts } from './quick-texts.ts';
+import {
+  hashContent,
+  judgeTexts,
+  readChanges,
+  readerFailed,
+  runRead,
+  snapshotOpen,
+  startReader,
+  stopReader,
+} from './reader-rpc.ts';
+import { ReaderTurns } from './reader-turns.ts';
+
+let reader: Reader | undefined;
+let changes: ChangeReader | undefined;
+let folder = '';
+let doubleQuotedStrings = false;
+const quick = new QuickTexts();
+
+/** Whose read was done last: its answer may not have left. */
+let lastUser: string | undefined;
+
+const together = (work: () => void): void => {
+  try {
+    if (reader === undefined) work();
+    else reader.together(work);
+  } catch (error) {
+    const said = sqlErrorFrom(error instanceof CodedError ? error.cause : error);
+    if (said !== undefined) seam.notify(readerFailed, `${said.message} (${said.code})`);
+    seam.flush();
+    throw error;
+  }
+  // Answers first: nobody waits for the collector.
+  seam.flush();
+  reader?.tidy();
+};
+
+const seam: Seam = new Seam(pipeToParent(), {
+  frameBytesMax: resultFrameBytesMax,
+  onBatchEnd: () => turns.begin(),
+  onClose: () => exitNow(0),
+});
+const turns = new ReaderTurns(seam, together);
+
+/** For all but reads: nobody's answer waits for it, and its own waits for nobody. */
+const alone = (): boolean => {
+  lastUser = undefined;
+  return false;
+};
+
+seam.serve(startReader, (start, reply) => {
+  keepCodeCache();
+  try {
+    ({ doubleQuotedStrings, folder } = start);
+    spillInto(prepareSpillFolder(folder, systemEffects.files));
+    reader = openReader({
+      dataFolder: start.folder,
+      ...systemEffects,
+      collect: collectGarbage,
+    });
+    reply({ error: '' });
+  } catch (error) {
+    reply({ error: error instanceof Error ? error.message : String(error) });
+  }
+});
+
+seam.serve(judgeTexts, (request, reply) => {
+  // New texts all of them: how long each takes nobody knows.
+  turns.take(alone, () => {
+    if (reader !== undefined) reply(reader.judge({ doubleQuotedStrings, ...request }));
+  });
+});
+
+seam.serve(runRead, (request, reply) => {
+  const { texts, statements, transaction, user } = decodeCommand(request.command);
+  const { render, rowsMax, bytesMax } = request;
+  const read = { texts, statements, transaction, render, rowsMax, bytesMax };
+  turns.take(
+    // A text that was quick may be endless with other values, and whose answer is kept back by it
+    // would be killed in its place: that is never somebody else.
+    () => user === lastUser && quick.all(texts),
+    () => {
+      if (reader === undefined) return;
+      lastUser = user;
+      const rows = reader.read(read);
+      quick.ran(texts, rows.microseconds / 1000);
+      reply({
+        intact: reader.intact(),
+        appliedIndex: rows.appliedIndex,
+        schemaIndex: rows.schemaIndex,
+        microseconds: rows.microseconds,
+        error: rows.error,
+        json: rows.json,
+      });
+    },
+  );
+});
+
+seam.serve(readChanges, (wanted, reply) => {
+  turns.take(alone, () => {
+    changes ??= ChangeReader.open(folder, systemEffects.files);
+    reply(changes?.read(wanted) ?? null);
+  });
+});
+
+seam.serve(hashContent, (_request, reply) => {
+  try {
+    const content = reader?.contentHash((appliedIndex) => {
+      // The node lets the writer go on: that must not wait for the hash.
+      seam.notify(snapshotOpen, { appliedIndex });
+      seam.flush();
+    });
+    if (content !== undefined) reply({ kind: 'content', content });
+  } catch (error) {
+    reply({ kind: 'failed', reason: error instanceof Error ? error.message : String(error) });
+  }
+});
+
+seam.serve(stopReader, (_request, reply) => {
+  reader?.close();
+  changes?.close();
+  reply(undefined);
+  seam.flush();
+  setImmediate(() => exitNow(0));
+});

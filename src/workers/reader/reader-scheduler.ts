@@ -1,0 +1,179 @@
+// The scheduling policy of the reader pool: which reader gets a job, and when a reader is killed.
+// A user's share counts the readers that it has destroyed as well as those that it occupies.
+import { LRUCache } from 'lru-cache';
+import { readerResidentBytesMax } from '#limits.ts';
+import type { BackendRefusal } from '#protocol/backend.ts';
+import { type Job, type PooledReader, refusal } from './reader-jobs.ts';
+
+/** A job that runs longer is slow: no other job is queued after it. */
+export const slowMs = 25;
+/** Jobs in flight to one reader: enough for a batch, few enough to move to another reader. */
+const flightsMax = 64;
+/** A reader with more expected work than this gets no further job. */
+export const aheadMsMax = 5;
+/** A batch is filled with this much work before another reader is woken. */
+const batchMs = 1;
+/** An abandoned job may run this long, because starting another reader costs as much. */
+const unwantedMs = 250;
+
+/** The moving average of a user's jobs: its initial value, the cap and the weight of a sample. */
+const firstExpectedMs = 1;
+const sampleMsMax = 50;
+const sampleWeight = 0.25;
+const usersMax = 10_000;
+
+/** Each destroyed reader adds this much to its user's debt, which runs down with the clock. */
+const debtPerKillMs = 10_000;
+const debtMsMax = 6 * debtPerKillMs;
+/** An occasional timeout is normal. A user with more debt than this is a repeat offender. */
+const toleratedDebtMs = 2 * debtPerKillMs;
+/** After a kill a repeat offender waits for this share of its excess debt: 4 seconds at most. */
+const waitShare = 0.1;
+/** It waits only if another user has had a job this recently. */
+const contentionMs = 10_000;
+
+interface UserState {
+  expectedMs: number;
+  lastJobMs: number;
+  debtUntilMs: number;
+  waitUntilMs: number;
+  /** The reader that was started in place of the last one that this user destroyed. */
+  replacement: PooledReader | undefined;
+}
+
+export class ReaderScheduler {
+  readonly #readers: ReadonlySet<PooledReader>;
+  readonly #readersMax: number;
+  readonly #users = new LRUCache<string, UserState>({ max: usersMax });
+
+  /** @param readers the pool's live set */
+  constructor(readers: ReadonlySet<PooledReader>, readersMax: number) {
+    this.#readers = readers;
+    this.#readersMax = readersMax;
+  }
+
+  /** How long the user's next job is likely to take. */
+  expectedMs(user: string): number {
+    return this.#stateOf(user).expectedMs;
+  }
+
+  /** Records that a job took `ms`, or has been running for that long. */
+  ran(user: string, ms: number, now: number): void {
+    const state = this.#stateOf(user);
+    state.expectedMs += (Math.min(ms, sampleMsMax) - state.expectedMs) * sampleWeight;
+    state.lastJobMs = now;
+  }
+
+  /** Records that a user's job cost the pool a reader, for whatever reason. */
+  destroyed(user: string, replacement: PooledReader | undefined, now: number): void {
+    const state = this.#stateOf(user);
+    const debtMs = Math.min(debtMsMax, Math.max(0, state.debtUntilMs - now) + debtPerKillMs);
+    state.debtUntilMs = now + debtMs;
+    state.replacement = replacement;
+    const competitor = this.#users.find(
+      (other) => other !== state && now - other.lastJobMs < contentionMs,
+    );
+    if (competitor !== undefined) state.waitUntilMs = now + (debtMs - toleratedDebtMs) * waitShare;
+  }
+
+  /** Whether the user must wait however many readers are free. */
+  isSuspended(user: string, now: number): boolean {
+    return now < this.#stateOf(user).waitUntilMs;
+  }
+
+  /**
+   * The reader for a user's next job: one whose small batch is about to leave, else the least
+   * loaded. Undefined if the job must wait. A user never occupies all of `readersMax`.
+   */
+  readerFor(user: string, now: number): PooledReader | undefined {
+    if (this.isSuspended(user, now)) return undefined;
+    const mustLeaveSpare = this.#readersMax > 1 && this.#isOffender(user, now);
+    let held = 0;
+    for (const reader of this.#readers) if (isHeldBy(reader, user)) held += 1;
+    const atShare = held >= Math.max(1, this.#readersMax - 1);
+    let best: PooledReader | undefined;
+    for (const reader of this.#readers) {
+      if (!takesMore(reader, now) || (atShare && !isHeldBy(reader, user))) continue;
+      if (mustLeaveSpare && !this.#hasSpareBesides(reader, now)) continue;
+      if (isFilledBy(reader, user)) return reader;
+      if (best === undefined || reader.flights.length < best.flights.length) best = reader;
+    }
+    return best;
+  }
+
+  #isOffender(user: string, now: number): boolean {
+    const { replacement, debtUntilMs } = this.#stateOf(user);
+    if (debtUntilMs - now > toleratedDebtMs) return true;
+    return replacement !== undefined && !replacement.ready && this.#readers.has(replacement);
+  }
+
+  /** Whether another reader is running that no offender can destroy. */
+  #hasSpareBesides(reader: PooledReader, now: number): boolean {
+    return [...this.#readers].some(
+      (other) =>
+        other !== reader &&
+        other.ready &&
+        !other.flights.some(({ job }) => this.#isOffender(job.user, now)),
+    );
+  }
+
+  #stateOf(user: string): UserState {
+    let state = this.#users.get(user);
+    if (state === undefined) {
+      state = {
+        expectedMs: firstExpectedMs,
+        lastJobMs: Number.NEGATIVE_INFINITY,
+        debtUntilMs: 0,
+        waitUntilMs: 0,
+        replacement: undefined,
+      };
+      this.#users.set(user, state);
+    }
+    return state;
+  }
+}
+
+/** Whether a reader is too busy for a checkpoint to wait for it. */
+export const isSlow = ({ flights, aheadMs, headSince }: PooledReader, now: number): boolean =>
+  flights.length > 0 && (aheadMs > aheadMsMax || now - headSince > aheadMsMax);
+
+/** The reader whose current job started first; undefined when all are idle. */
+export const longestBusy = (readers: ReadonlySet<PooledReader>): PooledReader | undefined =>
+  [...readers]
+    .filter(({ flights }) => flights.length > 0)
+    .sort((left, right) => left.headSince - right.headSince)[0];
+
+/** The running job occupies its reader even if it was moved or cancelled. */
+const isHeldBy = ({ flights }: PooledReader, user: string): boolean =>
+  flights.some(({ job, moved }, at) => job.user === user && (at === 0 || !(moved || job.over)));
+
+/** Not another user's batch: what looks quick there may be made slow on purpose. */
+const isFilledBy = ({ process, aheadMs, flights }: PooledReader, user: string): boolean =>
+  process.seam.isCollecting && aheadMs < batchMs && flights.every(({ job }) => job.user === user);
+
+const takesMore = ({ ready, flights, headSince, aheadMs }: PooledReader, now: number): boolean =>
+  ready &&
+  flights.length < flightsMax &&
+  aheadMs <= aheadMsMax &&
+  (flights.length === 0 || now - headSince <= slowMs);
+
+const tooLong = refusal('timeout', 'the statement ran longer than it may and was killed');
+const tooLarge = refusal(
+  'statement_too_expensive',
+  'the statement took more memory than a query may and was killed; ask for fewer or shorter values',
+);
+
+/** Why the reader must be killed while it runs `head`, or undefined. */
+export const endOf = (
+  { flights, headSince, process }: PooledReader,
+  head: Job,
+  now: number,
+  residentBytes: (pid: number) => number,
+): BackendRefusal | undefined => {
+  const ranMs = now - Math.max(headSince, head.since);
+  // One that was ended or moved before its turn holds up this reader for nothing.
+  const isUnwanted = head.over || flights[0]?.moved === true;
+  const isLate = now - head.since > head.deadlineMs || ranMs > head.runMs;
+  if (isUnwanted ? ranMs > unwantedMs : isLate) return tooLong;
+  return residentBytes(process.pid) > readerResidentBytesMax ? tooLarge : undefined;
+};

@@ -1,0 +1,240 @@
+// The writer process: opens the database, serves the node's messages in order, and exits when the
+// pipe closes. The node starts a spare one ahead of time, which opens nothing until it is told to.
+
+import { sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { isMachineError, machineFault } from '#db/sqlite/machine-errors.ts';
+import { generationsFolder, readCurrent } from '#db/storage/database-files.ts';
+import { writeBackRetryMs } from '#db/storage/write-ahead-log.ts';
+import { openWriter, type WriterOptions } from '#db/writer/open-writer.ts';
+import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
+import { CodedError } from '#errors.ts';
+import { keepCodeCache } from '#io/code-cache.ts';
+import { systemEffects } from '#io/effects.ts';
+import { meansNoRoom, systemErrorText } from '#io/file-system.ts';
+import { type Method, Seam } from '#ipc/channel.ts';
+import { pipeToParent } from '#ipc/child.ts';
+import { exitNow } from '#ipc/exit.ts';
+import { endWithParent } from '#ipc/orphan-guard.ts';
+import { resultFrameBytesMax } from '#limits.ts';
+import { ProcessNumbers } from '#telemetry/process-metrics.ts';
+import { writeBackAside } from './background-checkpoint.ts';
+import { maintainedSamples } from './maintained-samples.ts';
+import { capturedSamples, WriterNumbers } from './writer-metrics.ts';
+import {
+  applyEntries,
+  beginHeld,
+  captureFailed,
+  changesSent,
+  commitBatch,
+  durableIndexOf,
+  engineOfWriter,
+  executeBatch,
+  finishHeld,
+  reapFolder,
+  removeLeftovers,
+  reusableBytesOf,
+  rollbackBatch,
+  startedFrom,
+  startWriter,
+  stepHeld,
+  stopWriter,
+  usedBytesOf,
+  type WriterFailure,
+  type WriterStart,
+  writerFailed,
+  writerSamples,
+} from './writer-rpc.ts';
+
+/** The guard against orphans (a thread) is started so long after the database is open. */
+const guardAfterMs = 1000;
+
+let writer: Writer | undefined;
+let appliedIndex = 0;
+
+const nowMs = (): number => systemEffects.clock.monotonicMs();
+const numbers = new WriterNumbers(nowMs);
+const processNumbers = new ProcessNumbers('writer', systemEffects.files, nowMs);
+
+const maintain = (): void => {
+  // Answers first: the checkpoint that may follow is nobody's wait.
+  seam.flush();
+  guarded(() => {
+    if (writer !== undefined) numbers.maintain(writer);
+  });
+};
+// Reads that held it up may end while nothing is written.
+setInterval(maintain, writeBackRetryMs).unref();
+
+const seam = new Seam(pipeToParent(), {
+  frameBytesMax: resultFrameBytesMax,
+  onBatchEnd: () => seam.flush(),
+  onClose: () => {
+    writer?.close();
+    exitNow(0);
+  },
+});
+
+const brokenDisk = 'look into the kernel log and at the health of the disk';
+
+/** What the operating system says of the files beside SQLite; undefined for all else. */
+const diskFailureFrom = (error: unknown): WriterFailure | undefined => {
+  if (!(error instanceof Error && 'syscall' in error)) return undefined;
+  return {
+    code: meansNoRoom(error) ? 'disk_full' : 'storage_failed',
+    message: `the disk of the database reported an error: ${systemErrorText(error)}`,
+    hint: brokenDisk,
+  };
+};
+
+const failureFrom = (error: unknown): WriterFailure => {
+  const ofEngine = sqlErrorFrom(error);
+  if (ofEngine !== undefined && isMachineError(ofEngine.code)) {
+    return failureFrom(machineFault('the database cannot be written', ofEngine));
+  }
+  if (error instanceof CodedError) {
+    return { code: error.code, message: error.message, hint: error.details.hint ?? '' };
+  }
+  const ofDisk = diskFailureFrom(error);
+  if (ofDisk !== undefined) return ofDisk;
+  const message = error instanceof Error ? (error.stack ?? error.message) : String(error);
+  return { code: 'internal', message, hint: '' };
+};
+
+let isFailed = false;
+
+/**
+ * Runs what may meet an error of this machine: says so and exits, for the node to decide. What came
+ * along behind it is not begun: it would only fail for want of what is missing.
+ */
+const guarded = (work: () => void): void => {
+  if (isFailed) return;
+  try {
+    work();
+  } catch (error) {
+    isFailed = true;
+    seam.notify(writerFailed, failureFrom(error));
+    seam.flush();
+    setImmediate(() => exitNow(1));
+  }
+};
+
+let hasGuard = false;
+const guardFromNowOn = (): void => {
+  if (!hasGuard) endWithParent();
+  hasGuard = true;
+};
+
+const changesOf = ({ changeBytes }: WriterStart): Pick<WriterOptions, 'changes'> => {
+  if (changeBytes === 0) return {};
+  const onProblem = (error: unknown): void => {
+    seam.notify(captureFailed, { reason: error instanceof Error ? error.message : String(error) });
+  };
+  return { changes: { keptBytes: changeBytes, onProblem } };
+};
+
+seam.serve(startWriter, (start, reply) => {
+  keepCodeCache();
+  try {
+    const opened = openWriter({
+      dataFolder: start.folder,
+      cluster: start.cluster,
+      foreignKeys: start.foreignKeys,
+      aside: writeBackAside,
+      ...changesOf(start),
+      ...(start.generation === undefined ? {} : { generation: start.generation }),
+      ...systemEffects,
+    });
+    writer = opened;
+    appliedIndex = opened.state.appliedIndex;
+    reply(startedFrom(opened, readCurrent(generationsFolder(start.folder), systemEffects.files)));
+  } catch (error) {
+    const coded = error instanceof CodedError ? error : undefined;
+    reply({
+      kind: 'failed',
+      code: coded?.code ?? 'storage_failed',
+      message: error instanceof Error ? error.message : String(error),
+      hint: coded?.details.hint ?? '',
+      ...diskFailureFrom(error),
+    });
+  }
+  seam.flush();
+  // Not while the node starts; or before the first statement that may keep this thread for ever.
+  if (writer !== undefined) setTimeout(guardFromNowOn, guardAfterMs).unref();
+});
+
+/** Serves a method on the open database. `then` runs after the reply. */
+const serve = <Request, Reply>(
+  method: Method<Request, Reply>,
+  work: (open: Writer, request: Request) => Reply,
+  then?: () => void,
+): void => {
+  seam.serve(method, (request, reply) => {
+    guarded(() => {
+      // Earlier replies must not wait for this work, which may never end.
+      seam.flush();
+      if (writer !== undefined) reply(work(writer, request));
+    });
+    then?.();
+  });
+};
+
+const commit = (work: () => AppliedBatch): AppliedBatch => {
+  const batch = numbers.commit(appliedIndex, work);
+  appliedIndex = batch.appliedIndex;
+  return batch;
+};
+
+serve(
+  applyEntries,
+  (open, entries) => {
+    if (entries.some(({ kind }) => kind === 'command')) guardFromNowOn();
+    return commit(() => open.apply(entries));
+  },
+  maintain,
+);
+
+serve(executeBatch, (open, batch) => {
+  guardFromNowOn();
+  return numbers.execute(() => open.execute(batch));
+});
+
+// On a busy leader this is the only moment without an open transaction, as a checkpoint requires.
+serve(commitBatch, (open) => commit(() => open.commit()), maintain);
+seam.hear(rollbackBatch, () => guarded(() => writer?.rollback()));
+
+seam.hear(beginHeld, (begin) => {
+  guardFromNowOn();
+  guarded(() => writer?.beginHeld(begin));
+});
+serve(stepHeld, (open, step) => open.stepHeld(step));
+serve(finishHeld, (open, finish) => open.finishHeld(finish));
+
+seam.hear(changesSent, ({ index }) => guarded(() => writer?.noteHighWater(index)));
+serve(durableIndexOf, (open) => ({ index: open.durableIndex() }));
+serve(usedBytesOf, (open) => open.usedBytes());
+serve(reusableBytesOf, (open) => open.reusableBytes());
+serve(engineOfWriter, (open) => ({ engine: open.engine() }));
+serve(reapFolder, (open) => open.reap());
+
+seam.serve(writerSamples, (_request, reply) => {
+  const maintained = writer === undefined ? [] : maintainedSamples(writer.maintained());
+  reply([
+    ...numbers.samples(),
+    ...capturedSamples(writer?.captured),
+    ...processNumbers.samples(),
+    ...maintained,
+  ]);
+});
+
+seam.serve(removeLeftovers, ({ temporary }, reply) => {
+  guarded(() => writer?.removeLeftovers(temporary));
+  reply(undefined);
+});
+
+seam.serve(stopWriter, (_request, reply) => {
+  guarded(() => writer?.close());
+  writer = undefined;
+  reply(undefined);
+  seam.flush();
+  setImmediate(() => exitNow(0));
+});

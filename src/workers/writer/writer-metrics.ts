@@ -1,0 +1,63 @@
+// What the writer process counts: batches of entries and write-backs of the write-ahead log, each
+// timed around the call.
+import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
+import type { Sample } from '#telemetry/exposition.ts';
+import { Histogram } from '#telemetry/histogram.ts';
+
+/** Of captured changes; none where nothing is captured. */
+export const capturedSamples = (captured: Writer['captured']): readonly Sample[] => {
+  if (captured === undefined) return [];
+  const { storedIndex, keptBytes, gaps } = captured;
+  return [
+    { name: 'stockade_changes_stored_index', labels: {}, value: storedIndex },
+    { name: 'stockade_changes_kept_bytes', labels: {}, value: keptBytes },
+    { name: 'stockade_changes_gaps_total', labels: {}, value: gaps },
+  ];
+};
+
+/** Counts around a writer. */
+export class WriterNumbers {
+  readonly #nowMs: () => number;
+  readonly #batches = new Histogram();
+  readonly #checkpoints = new Histogram();
+  #entries = 0;
+  #executedMs = 0;
+
+  /** @param nowMs a monotonic clock, milliseconds */
+  constructor(nowMs: () => number) {
+    this.#nowMs = nowMs;
+  }
+
+  /** Times the leader's execution of a batch. It is counted when the batch commits. */
+  execute<Result>(work: () => Result): Result {
+    const since = this.#nowMs();
+    const result = work();
+    this.#executedMs = this.#nowMs() - since;
+    return result;
+  }
+
+  /** Times `Writer.apply` or `Writer.commit` of the entries after `appliedIndex`. */
+  commit(appliedIndex: number, work: () => AppliedBatch): AppliedBatch {
+    const since = this.#nowMs() - this.#executedMs;
+    const batch = work();
+    this.#batches.observe((this.#nowMs() - since) / 1000);
+    this.#executedMs = 0;
+    this.#entries += batch.appliedIndex - appliedIndex;
+    return batch;
+  }
+
+  /** Writes the write-ahead log back when it is large. */
+  maintain(writer: Writer): void {
+    const since = this.#nowMs();
+    if (writer.maintain()) this.#checkpoints.observe((this.#nowMs() - since) / 1000);
+  }
+
+  /** The numbers now. */
+  samples(): readonly Sample[] {
+    return [
+      { name: 'stockade_writer_entries_total', labels: {}, value: this.#entries },
+      ...this.#batches.samples('stockade_writer_batch_duration_seconds'),
+      ...this.#checkpoints.samples('stockade_wal_checkpoint_duration_seconds'),
+    ];
+  }
+}

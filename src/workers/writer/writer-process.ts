@@ -1,0 +1,208 @@
+// The writer as a child process: started, fed, restarted when it dies. While there is none, entries
+// wait in the log; nothing is lost, because the database says itself which entries it holds.
+import { fileURLToPath } from 'node:url';
+import type { Reaped } from '#db/writer/writer.ts';
+import { CodedError, type ErrorCode } from '#errors.ts';
+import { type Method, Seam } from '#ipc/channel.ts';
+import { type Child, spawnChild } from '#ipc/child.ts';
+import { resultFrameBytesMax } from '#limits.ts';
+import type { ApplyingWriter } from '#replication/apply-feed.ts';
+import type { ExecutingWriter } from '#replication/writer-client.ts';
+import type { Sample } from '#telemetry/exposition.ts';
+import type { Logger } from '#telemetry/logger.ts';
+import {
+  applyEntries,
+  beginHeld,
+  captureFailed,
+  changesSent,
+  commitBatch,
+  durableIndexOf,
+  engineOfWriter,
+  executeBatch,
+  finishHeld,
+  reapFolder,
+  removeLeftovers,
+  reusableBytesOf,
+  rollbackBatch,
+  startWriter,
+  stepHeld,
+  stopWriter,
+  usedBytesOf,
+  type WriterStart,
+  type WriterStarted,
+  writerFailed,
+  writerSamples,
+} from './writer-rpc.ts';
+
+/** A started writer's first report. */
+export type OpenWriter = Extract<WriterStarted, { readonly kind: 'open' }>;
+
+/** What the node hears of its writer. */
+export interface WriterProcessEvents {
+  /**
+   * The writer ended without being asked to stop; with what it said before, if it did.
+   *
+   * @param abandoned where `abandon` has ended it: resolves when it is gone, its locks with it
+   */
+  readonly onLost: (failure: CodedError | undefined, abandoned?: Promise<unknown>) => void;
+}
+
+/** One writer process. */
+export class WriterProcess implements ApplyingWriter, ExecutingWriter {
+  readonly started: OpenWriter;
+  readonly pid: number;
+  readonly #child: Child;
+  readonly #seam: Seam;
+  #stopping: boolean;
+  #isAbandoned = false;
+
+  private constructor(child: Child, seam: Seam, started: OpenWriter) {
+    this.#child = child;
+    this.pid = child.pid;
+    this.#seam = seam;
+    this.started = started;
+    this.#stopping = false;
+  }
+
+  /**
+   * Starts a writer and opens the database.
+   *
+   * @throws CodedError what the writer reported (`data_folder_in_use`, `storage_failed`, ...)
+   */
+  static async start(
+    start: WriterStart,
+    log: Logger,
+    events: WriterProcessEvents,
+    child = spawnWriter(),
+  ): Promise<WriterProcess> {
+    let writer: WriterProcess | undefined;
+    let failure: CodedError | undefined;
+    const seam = new Seam(child.stream, {
+      frameBytesMax: resultFrameBytesMax,
+      onClose: () => {
+        if (writer === undefined || writer.#stopping) return;
+        events.onLost(failure, writer.#isAbandoned ? child.ended : undefined);
+      },
+    });
+    seam.hear(writerFailed, ({ code, message, hint }) => {
+      failure = new CodedError(code as ErrorCode, message, { hint });
+      log.error({ code, reason: message, hint }, 'the writer stops');
+    });
+    seam.hear(captureFailed, ({ reason }) => {
+      log.error({ reason }, 'changes could not be captured: their stream has a gap');
+    });
+    const started = await seam.ask(startWriter, start).catch((cause: unknown) => {
+      throw new CodedError('storage_failed', 'the writer process ended while it started', {
+        cause,
+        hint: 'Its own message stands above in the log.',
+      });
+    });
+    if (started.kind === 'failed') {
+      child.kill();
+      throw new CodedError(started.code as ErrorCode, started.message, { hint: started.hint });
+    }
+    writer = new WriterProcess(child, seam, started);
+    return writer;
+  }
+
+  readonly apply: ApplyingWriter['apply'] = (entries, done) =>
+    this.#call(applyEntries, entries, done);
+
+  readonly commit: ApplyingWriter['commit'] = (done) => this.#call(commitBatch, undefined, done);
+
+  readonly execute: ExecutingWriter['execute'] = (batch, done) =>
+    this.#call(executeBatch, batch, done);
+
+  readonly beginHeld: ExecutingWriter['beginHeld'] = (begin) => this.#seam.notify(beginHeld, begin);
+
+  readonly stepHeld: ExecutingWriter['stepHeld'] = (step, done) => this.#call(stepHeld, step, done);
+
+  readonly finishHeld: ExecutingWriter['finishHeld'] = (finish, done) =>
+    this.#call(finishHeld, finish, done);
+
+  rollback(): void {
+    this.#seam.notify(rollbackBatch, undefined);
+  }
+
+  #call<Request, Reply>(
+    method: Method<Request, Reply>,
+    request: Request,
+    done: (reply: Reply) => void,
+  ): void {
+    this.#seam.call(method, request, (answer) => {
+      if (answer.kind === 'reply') done(answer.reply);
+    });
+  }
+
+  /** Captured changes up to this entry were posted and taken. */
+  noteHighWater(index: number): void {
+    this.#seam.notify(changesSent, { index });
+  }
+
+  /** SIGKILL; `onLost` is called, so that another one is started. */
+  abandon(): void {
+    this.#isAbandoned = true;
+    this.#child.kill();
+  }
+
+  /** The highest applied index that survives a power cut. */
+  async durableIndex(): Promise<number> {
+    return (await this.#seam.ask(durableIndexOf, undefined)).index;
+  }
+
+  /** Bytes of the database that are in use. */
+  usedBytes(): Promise<number> {
+    return this.#seam.ask(usedBytesOf, undefined);
+  }
+
+  /** See `Writer.reusableBytes`. */
+  reusableBytes(): Promise<number> {
+    return this.#seam.ask(reusableBytesOf, undefined);
+  }
+
+  /** The fingerprint of what computes the data. */
+  async engine(): Promise<string> {
+    return (await this.#seam.ask(engineOfWriter, undefined)).engine;
+  }
+
+  /** What it has counted. */
+  samples(): Promise<readonly Sample[]> {
+    return this.#seam.ask(writerSamples, undefined);
+  }
+
+  /** Closes the database and ends the process; kills it when that takes longer than `graceMs`. */
+  async stop(graceMs: number): Promise<void> {
+    this.#stopping = true;
+    const timer = setTimeout(() => this.#child.kill(), graceMs);
+    await this.#seam.ask(stopWriter, undefined).catch(() => undefined);
+    await this.#child.ended;
+    clearTimeout(timer);
+  }
+
+  /** Removes what is not in use; see the seam. */
+  async removeLeftovers(temporary: boolean): Promise<void> {
+    await this.#seam.ask(removeLeftovers, { temporary });
+  }
+
+  /** Tidies up its folder; see the seam. */
+  reap(): Promise<Reaped> {
+    return this.#seam.ask(reapFolder, undefined);
+  }
+
+  /** SIGKILL; `onLost` is not called. Resolves when it is gone, its locks with it. */
+  async kill(): Promise<void> {
+    this.#stopping = true;
+    this.#child.kill();
+    await this.#child.ended;
+  }
+}
+
+/** Starts a writer process. It opens no file until it receives `startWriter`. */
+export const spawnWriter = (): Child =>
+  spawnChild({
+    file: fileURLToPath(new URL('./writer-main.ts', import.meta.url)),
+    execArguments: [],
+    title: 'stockade-writer',
+    takesHandle: false,
+    shellLimits: 'ulimit -c 0',
+  });

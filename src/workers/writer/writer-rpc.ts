@@ -1,0 +1,371 @@
+// The IPC messages between the node and its writer process, which handles them in order.
+import { deserialize, serialize } from 'node:v8';
+import type {
+  AppliedBatch,
+  CommittedEntry,
+  Executed,
+  HeldBegin,
+  HeldFinish,
+  HeldStep,
+  Reaped,
+  Refused,
+  RequestResult,
+  StepResult,
+  WriteBatch,
+  WriteRequest,
+  Writer,
+} from '#db/writer/writer.ts';
+import { invariant } from '#invariant.ts';
+import {
+  cloneCodec,
+  emptyCodec,
+  jsonCodec,
+  type Method,
+  type SeamCodec,
+  type SeamEvent,
+} from '#ipc/channel.ts';
+import { WireReader, WireWriter, wireType } from '#protocol/wire.ts';
+import type { EntryKind } from '#raft/entry.ts';
+import type { Membership } from '#raft/membership.ts';
+import type { Sample } from '#telemetry/exposition.ts';
+
+/** One writer for all: the link copies what it is lent, and no encoding calls another one. */
+const scratch = new WireWriter();
+
+/** What a writer needs to open the database. */
+export interface WriterStart {
+  readonly folder: string;
+  readonly cluster: string;
+  /** As the node is configured; the cluster's own decides. */
+  readonly foreignKeys: boolean;
+  /** Bytes of captured changes that are kept; 0: nothing is captured. */
+  readonly changeBytes: number;
+  /** The generation to make the current one first; undefined: none. */
+  readonly generation: string | undefined;
+}
+
+/** Where the database stood when it was opened, or why it could not be. */
+export type WriterStarted =
+  | {
+      readonly kind: 'open';
+      /** The name of the generation in use. */
+      readonly generation: string;
+      readonly appliedIndex: number;
+      readonly appliedTerm: number;
+      readonly schemaIndex: number;
+      /** Hexadecimal. */
+      readonly outcomeChain: string;
+      readonly timeMs: number;
+      readonly membership: Membership;
+      /** The encoded cluster record, base64; empty before the first. */
+      readonly clusterRecord: string;
+    }
+  | {
+      readonly kind: 'failed';
+      readonly code: string;
+      readonly message: string;
+      readonly hint: string;
+    };
+
+/** Why a writer cannot go on: an error of this machine, or of the node's configuration. */
+export interface WriterFailure {
+  readonly code: string;
+  readonly message: string;
+  readonly hint: string;
+}
+
+const kinds: readonly EntryKind[] = ['command', 'configuration', 'barrier'];
+
+const entriesCodec: SeamCodec<readonly CommittedEntry[]> = {
+  encode: (entries) => {
+    const out = scratch;
+    for (const entry of entries) {
+      out.varintField(1, entry.index);
+      out.varintField(2, entry.term);
+      out.varintField(3, kinds.indexOf(entry.kind));
+      out.varintField(4, entry.render);
+      out.bytesField(5, entry.data);
+    }
+    return out.lend();
+  },
+  decode: (bytes) => {
+    // One copy for the whole batch: entries outlive the frame they came in.
+    const input = new WireReader(Buffer.from(bytes));
+    const entries: CommittedEntry[] = [];
+    while (!input.done) {
+      const index = number(input, 1);
+      const term = number(input, 2);
+      const kind = kinds[number(input, 3)];
+      const render = number(input, 4);
+      invariant(kind !== undefined, 'an entry sent to the writer has a known kind');
+      field(input, 5, wireType.bytes);
+      entries.push({ index, term, kind, render, data: input.bytes() });
+    }
+    return entries;
+  },
+};
+
+const appliedCodec: SeamCodec<AppliedBatch> = {
+  encode: (batch) => {
+    const out = scratch;
+    out.varintField(1, batch.appliedIndex);
+    out.varintField(2, batch.appliedTerm);
+    out.varintField(3, batch.schemaIndex);
+    out.bytesField(4, batch.outcomeChain);
+    out.varintField(7, batch.marks.length);
+    for (const { index, chain } of batch.marks) {
+      out.varintField(8, index);
+      out.bytesField(9, chain);
+    }
+    out.varintField(10, batch.replaced ? 1 : 0);
+    out.varintField(11, batch.mismatches.length);
+    for (const index of batch.mismatches) out.varintField(12, index);
+    for (const { index, outcome } of batch.outcomes) {
+      out.varintField(5, index);
+      out.bytesField(6, outcome);
+    }
+    return out.lend();
+  },
+  decode: (bytes) => {
+    const input = new WireReader(Buffer.from(bytes));
+    const appliedIndex = number(input, 1);
+    const appliedTerm = number(input, 2);
+    const schemaIndex = number(input, 3);
+    field(input, 4, wireType.bytes);
+    const outcomeChain = input.bytes();
+    const marks = Array.from({ length: number(input, 7) }, () => {
+      const index = number(input, 8);
+      field(input, 9, wireType.bytes);
+      return { index, chain: input.bytes() };
+    });
+    const replaced = number(input, 10) === 1;
+    const mismatches = Array.from({ length: number(input, 11) }, () => number(input, 12));
+    const outcomes: { index: number; outcome: Buffer }[] = [];
+    while (!input.done) {
+      const index = number(input, 5);
+      field(input, 6, wireType.bytes);
+      outcomes.push({ index, outcome: input.bytes() });
+    }
+    return {
+      appliedIndex,
+      appliedTerm,
+      schemaIndex,
+      outcomeChain,
+      marks,
+      outcomes,
+      replaced,
+      mismatches,
+    };
+  },
+};
+
+const batchCodec: SeamCodec<WriteBatch> = {
+  encode: ({ term, firstIndex, requests }) => {
+    scratch.varintField(1, term);
+    scratch.varintField(2, firstIndex);
+    for (const request of requests) {
+      scratch.varintField(3, request.ticket);
+      scratch.varintField(4, request.timeMs);
+      scratch.varintField(5, request.render);
+      scratch.bytesField(6, request.seed);
+      scratch.bytesField(7, request.command);
+    }
+    return scratch.lend();
+  },
+  decode: (bytes) => {
+    const input = new WireReader(Buffer.from(bytes));
+    const term = number(input, 1);
+    const firstIndex = number(input, 2);
+    const requests: WriteRequest[] = [];
+    while (!input.done) {
+      requests.push({
+        ticket: number(input, 3),
+        timeMs: number(input, 4),
+        render: number(input, 5),
+        seed: buffer(input, 6),
+        command: buffer(input, 7),
+      });
+    }
+    return { term, firstIndex, requests };
+  },
+};
+
+const resultsCodec: SeamCodec<readonly RequestResult[]> = {
+  encode: (results) => {
+    for (const result of results) {
+      scratch.varintField(1, result.kind === 'executed' ? 1 : 0);
+      if (result.kind === 'executed') {
+        scratch.bytesField(2, result.data);
+        scratch.bytesField(3, result.outcome);
+        scratch.varintField(5, result.wallMs);
+      } else scratch.bytesField(4, serialize(result));
+    }
+    return scratch.lend();
+  },
+  decode: (bytes) => {
+    const input = new WireReader(Buffer.from(bytes));
+    const results: RequestResult[] = [];
+    while (!input.done) {
+      results.push(
+        number(input, 1) === 1
+          ? {
+              kind: 'executed',
+              data: buffer(input, 2),
+              outcome: buffer(input, 3),
+              wallMs: number(input, 5),
+            }
+          : (deserialize(buffer(input, 4)) as RequestResult),
+      );
+    }
+    return results;
+  },
+};
+
+const buffer = (input: WireReader, wanted: number): Buffer => {
+  field(input, wanted, wireType.bytes);
+  return input.bytes();
+};
+
+const field = (input: WireReader, wanted: number, type: number): void => {
+  const tag = input.tag();
+  invariant(tag === wanted * 8 + type, 'both ends of a seam are of one version');
+};
+
+const number = (input: WireReader, wanted: number): number => {
+  field(input, wanted, wireType.varint);
+  return input.varint();
+};
+
+/** Opens the database; the first thing said. */
+export const startWriter: Method<WriterStart, WriterStarted> = {
+  kind: 1,
+  request: jsonCodec(),
+  reply: jsonCodec(),
+};
+
+/** Applies entries in order; several frames may be under way, answered in order. */
+export const applyEntries: Method<readonly CommittedEntry[], AppliedBatch> = {
+  kind: 2,
+  request: entriesCodec,
+  reply: appliedCodec,
+};
+
+/** The highest applied index that survives a power cut. */
+export const durableIndexOf: Method<undefined, { readonly index: number }> = {
+  kind: 3,
+  request: emptyCodec,
+  reply: jsonCodec(),
+};
+
+/** See `Writer.usedBytes`. */
+export const usedBytesOf: Method<undefined, number> = {
+  kind: 19,
+  request: emptyCodec,
+  reply: jsonCodec(),
+};
+
+/** See `Writer.reusableBytes`. */
+export const reusableBytesOf: Method<undefined, number> = { ...usedBytesOf, kind: 20 };
+
+/** See `Writer.execute`. It may be sent right after `commitBatch`, without awaiting that reply. */
+export const executeBatch: Method<WriteBatch, readonly RequestResult[]> = {
+  kind: 6,
+  request: batchCodec,
+  reply: resultsCodec,
+};
+
+/** See `Writer.commit`. */
+export const commitBatch: Method<undefined, AppliedBatch> = {
+  kind: 7,
+  request: emptyCodec,
+  reply: appliedCodec,
+};
+
+/** See `Writer.rollback`. */
+export const rollbackBatch: SeamEvent<undefined> = { kind: 12, value: emptyCodec };
+
+/** See `Writer.beginHeld`. */
+export const beginHeld: SeamEvent<HeldBegin> = { kind: 13, value: cloneCodec() };
+
+/** See `Writer.stepHeld`. */
+export const stepHeld: Method<HeldStep, StepResult> = {
+  kind: 17,
+  request: cloneCodec(),
+  reply: cloneCodec(),
+};
+
+/** See `Writer.finishHeld`. */
+export const finishHeld: Method<HeldFinish, Executed | Refused> = {
+  kind: 18,
+  request: cloneCodec(),
+  reply: cloneCodec(),
+};
+
+/** Closes the database; the writer exits after its answer. */
+export const stopWriter: Method<undefined, undefined> = {
+  kind: 4,
+  request: emptyCodec,
+  reply: emptyCodec,
+};
+
+/** The writer cannot go on; it exits right after. */
+export const writerFailed: SeamEvent<WriterFailure> = {
+  kind: 5,
+  value: jsonCodec(),
+};
+
+/** Captured changes up to this entry were posted and taken. */
+export const changesSent: SeamEvent<{ readonly index: number }> = {
+  kind: 14,
+  value: jsonCodec(),
+};
+
+/** Changes could not be captured: the stream has a gap. */
+export const captureFailed: SeamEvent<{ readonly reason: string }> = {
+  kind: 15,
+  value: jsonCodec(),
+};
+
+/** Removes generations that are not in use; `temporary`: unfinished images as well. */
+export const removeLeftovers: Method<{ readonly temporary: boolean }, undefined> = {
+  kind: 9,
+  request: jsonCodec(),
+  reply: emptyCodec,
+};
+
+/** Removes generations that are not in use and writes the WAL back. */
+export const reapFolder: Method<undefined, Reaped> = {
+  kind: 10,
+  request: emptyCodec,
+  reply: jsonCodec(),
+};
+
+/** The fingerprint of what computes the data; src/db/determinism/engine-fingerprint.ts. */
+export const engineOfWriter: Method<undefined, { readonly engine: string }> = {
+  kind: 16,
+  request: emptyCodec,
+  reply: jsonCodec(),
+};
+
+/** What the writer process has counted. */
+export const writerSamples: Method<undefined, readonly Sample[]> = {
+  kind: 11,
+  request: emptyCodec,
+  reply: jsonCodec(),
+};
+
+/** The state a started writer reports, as the node keeps it. */
+export const startedFrom = (
+  { state }: Pick<Writer, 'state'>,
+  generation: string,
+): WriterStarted => ({
+  kind: 'open',
+  generation,
+  appliedIndex: state.appliedIndex,
+  appliedTerm: state.appliedTerm,
+  schemaIndex: state.schemaIndex,
+  outcomeChain: Buffer.from(state.outcomeChain).toString('hex'),
+  timeMs: state.timeMs,
+  membership: state.membership,
+  clusterRecord: state.clusterRecord,
+});

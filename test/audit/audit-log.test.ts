@@ -1,0 +1,107 @@
+// The audit log of a node: its thread on a real disk, what it says when that disk fails, and that
+// nothing is lost when it works again.
+import assert from 'node:assert/strict';
+import { mkdirSync, mkdtempSync, readFileSync, rmdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { AuditLog } from '#audit/audit-log.ts';
+import { auditFiles } from '#audit/audit-writer.ts';
+import { verifyAudit } from '#audit/chain.ts';
+import { systemFiles } from '#io/file-system.ts';
+import { Alarms } from '#telemetry/alarms.ts';
+import { createLogger } from '#telemetry/logger.ts';
+
+const opened = (context: TestContext) => {
+  const folder = mkdtempSync(join(tmpdir(), 'stockade-audit-log-'));
+  context.after(() => rmSync(folder, { recursive: true, force: true }));
+  const path = join(folder, 'audit.log');
+  const log = createLogger('silent', 'json', { node: 'n1', part: 'node' });
+  const prepared = (): AuditLog =>
+    new AuditLog({ path, node: 'n1', fileBytes: 1_000_000, filesMax: 3 }, log);
+  const open = (): AuditLog => {
+    const audit = prepared();
+    audit.begin();
+    return audit;
+  };
+  const lines = (): readonly string[] => readFileSync(path, 'utf8').split('\n').slice(0, -1);
+  return { path, prepared, open, lines, log };
+};
+
+const recorded = (audit: AuditLog, user: string): Promise<boolean> =>
+  new Promise((resolve) => audit.record([{ event: 'login', user }], resolve));
+
+test('whoever is told that an event is durable finds it in the file', async (context) => {
+  const { path, open, lines } = opened(context);
+  const audit = open();
+  const answers = await Promise.all(
+    Array.from({ length: 500 }, (_, at) => recorded(audit, `user-${at}`)),
+  );
+  assert.ok(answers.every(Boolean));
+  assert.equal(lines().length, 500);
+  await audit.close({ event: 'stop' });
+  assert.match(lines().at(-1) ?? '', /"event":"stop"/);
+  assert.equal(verifyAudit(auditFiles(path, systemFiles), systemFiles).fault, undefined);
+});
+
+test('what was recorded before its thread began is written first', async (context) => {
+  const { prepared, lines } = opened(context);
+  const audit = prepared();
+  const early = recorded(audit, 'early');
+  audit.begin();
+  const late = recorded(audit, 'late');
+  assert.deepEqual(await Promise.all([early, late]), [true, true]);
+  const users = lines().map((line) => (JSON.parse(line) as { user: string }).user);
+  assert.deepEqual(users, ['early', 'late']);
+  await audit.close({ event: 'stop' });
+});
+
+test('a node that stops before its audit log began still leaves its lines', async (context) => {
+  const { prepared, lines } = opened(context);
+  const audit = prepared();
+  audit.record([{ event: 'start' }]);
+  await audit.close({ event: 'stop' });
+  assert.deepEqual(
+    lines().map((line) => (JSON.parse(line) as { event: string }).event),
+    ['start', 'stop'],
+  );
+});
+
+test('AUD-04 while the file cannot be written nobody is told that it was; later nothing is missing', async (context) => {
+  const { path, open, lines } = opened(context);
+  // A folder stands where the file must be: like a full or a broken disk, it refuses every write.
+  mkdirSync(path);
+  const audit = open();
+  assert.equal(await recorded(audit, 'first'), false);
+  assert.equal(await recorded(audit, 'second'), false);
+  const failing = audit.state;
+  assert.deepEqual([failing.fault, failing.lines, failing.lost], ['EISDIR', 0, 0]);
+  rmdirSync(path);
+  while (!(await recorded(audit, 'third'))) await new Promise((resolve) => setTimeout(resolve, 20));
+  const { fault, lines: written, hash, waiting } = audit.state;
+  assert.deepEqual([fault, written, waiting], ['', lines().length, 0]);
+  assert.ok(lines().at(-1)?.includes(hash), 'the hash of the last line');
+  const users = lines().map((line) => (JSON.parse(line) as { user: string }).user);
+  assert.deepEqual(users.slice(0, 2), ['first', 'second']);
+  await audit.close({ event: 'stop' });
+  assert.equal(verifyAudit(auditFiles(path, systemFiles), systemFiles).fault, undefined);
+});
+
+test('a log that fails is an alarm, as is one that was removed; what waited keeps its time', async (context) => {
+  const { path, open, lines, log } = opened(context);
+  const alarms = new Alarms(log, () => 0);
+  const standing = (): readonly string[] => alarms.standing.map(({ name }) => name);
+  const audit = open();
+  audit.alarmBy(alarms);
+  await recorded(audit, 'first');
+  rmSync(dirname(path), { recursive: true });
+  writeFileSync(dirname(path), '');
+  assert.equal(await recorded(audit, 'waits'), false);
+  const failedMs = Date.now();
+  assert.ok(standing().includes('audit_failed'));
+  rmSync(dirname(path));
+  assert.equal(await recorded(audit, 'later'), true);
+  assert.deepEqual(standing(), ['audit_changed']);
+  assert.ok(Date.parse((JSON.parse(lines()[0] ?? '') as { time: string }).time) <= failedMs);
+  await audit.close({ event: 'stop' });
+});

@@ -1,0 +1,18 @@
+// What a backup that failed is called on its way to the node.
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import Database from 'better-sqlite3';
+import { failureOf } from '#ipc/job.ts';
+import { temporaryFolder } from '#test/db/support.ts';
+
+test('a copy that SQLite has no room for is a full disk, as a file of our own is', (t) => {
+  const database = new Database(join(temporaryFolder(t), 'full.sqlite'));
+  t.after(() => database.close());
+  database.exec('CREATE TABLE t(a); PRAGMA max_page_count = 2');
+  const fill = (): unknown => database.exec('INSERT INTO t VALUES(zeroblob(100000))');
+  assert.throws(fill, (error) => failureOf(error).code === 'disk_full');
+  const system = Object.assign(new Error('ENOSPC: no space left on device'), { code: 'ENOSPC' });
+  assert.equal(failureOf(system).code, 'disk_full');
+  assert.equal(failureOf(new Error('anything else')).code, 'storage_failed');
+});

@@ -1,0 +1,104 @@
+// Asking members for members: over real transports, one question at a time, broken answers aside.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Members } from '#cluster/membership/members.ts';
+import { Introductions } from '#cluster/peers/introductions.ts';
+import { nodeNameFrom } from '#identity/node-name.ts';
+import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
+import { type MemberRecord, noClusterRecord } from '#protocol/member.ts';
+import { logIndex } from '#raft/log-index.ts';
+import { ClusterRecords } from '#replication/cluster-records.ts';
+import { closeAll, connectAll, openNode, still, until } from '#test/transport/nodes.ts';
+import type { Transport } from '#transport/transport.ts';
+
+const recordOf = (name: string): MemberRecord => ({
+  name,
+  storeId: 'disk',
+  keyPin: 'key',
+  peerAddress: `${name}.lan:4002`,
+  apiUrl: `https://${name}.lan:4001`,
+});
+
+const membersOf = (self: string, names: readonly string[]): Members => {
+  const record = { ...noClusterRecord, members: names.map(recordOf) };
+  const records = new ClusterRecords(logIndex(1), encodeClusterRecord(record));
+  return new Members(nodeNameFrom(self), records);
+};
+
+test('a node that slept asks the member it knows, and learns of the one that came meanwhile', async () => {
+  const slept = membersOf('n1', ['n1', 'n2']);
+  const awake = membersOf('n2', ['n1', 'n2', 'n3']);
+  const isIntroduced = (name: string): boolean =>
+    slept.roleOf({ name: nodeNameFrom(name), keyPin: 'key' }) === 'voter';
+  let nowMs = 0;
+  const base = { monotonicMs: () => nowMs, onTold: () => undefined };
+  const answering = new Introductions({
+    ...base,
+    self: nodeNameFrom('n2'),
+    members: awake,
+    transport: () => undefined,
+  });
+  let asked = 0;
+  const nodes = [
+    await openNode('n1', still),
+    await openNode('n2', {
+      ...still,
+      onCall: (_from, method, _payload, reply) => {
+        asked += 1;
+        // The first answer is garbage.
+        if (asked === 1) reply(Buffer.from('ffff', 'hex'));
+        else assert.ok(answering.answer(method, reply));
+      },
+    }),
+  ] as const;
+  try {
+    await connectAll(nodes);
+    const asking = new Introductions({
+      ...base,
+      self: nodeNameFrom('n1'),
+      members: slept,
+      transport: () => nodes[0].transport,
+    });
+    assert.deepEqual(asking.known, ['n2']);
+    asking.ask();
+    asking.ask();
+    await until('it is asked', () => asked === 1);
+    assert.equal(isIntroduced('n3'), false);
+    nowMs += 1000;
+    asking.ask();
+    await until('n3 is introduced', () => isIntroduced('n3'));
+    assert.equal(asked, 2, 'two questions in one breath are one');
+    assert.equal(isIntroduced('n7'), false);
+  } finally {
+    await closeAll(nodes);
+  }
+});
+
+test('who is asked also says where a member is by now; a member that is connected is not looked for', () => {
+  const awake = membersOf('n2', ['n1', 'n2', 'n3', 'n4']);
+  const slept = membersOf('n1', ['n1', 'n2', 'n3', 'n4']);
+  for (const name of ['n3', 'n4']) awake.told(nodeNameFrom(name), `${name}.new:4002`);
+  /** Who is connected to the node, and what a call of it comes to. */
+  const wired = (up: readonly string[], called?: Introductions) => () => ({
+    isUp: (name: string) => up.includes(name),
+    sweep: () => undefined,
+    call: (...[, method, , , done]: Parameters<Transport['call']>) => {
+      called?.answer(method, (payload) => done({ kind: 'reply', payload: Buffer.from(payload) }));
+    },
+  });
+  let told = 0;
+  const base = { monotonicMs: () => 0, onTold: () => (told += 1) };
+  const self = nodeNameFrom('n2');
+  const transport = wired(['n1', 'n3']);
+  const answering = new Introductions({ ...base, self, members: awake, transport });
+  new Introductions({
+    ...base,
+    self: nodeNameFrom('n1'),
+    members: slept,
+    transport: wired(['n2'], answering),
+  }).ask();
+  assert.equal(slept.addresses().get(nodeNameFrom('n3')), 'n3.new:4002');
+  // Not even the one that is asked reaches n4 where it once said to be.
+  assert.equal(slept.addresses().get(nodeNameFrom('n4')), 'n4.lan:4002');
+  assert.equal(told, 1);
+});

@@ -1,0 +1,91 @@
+// What a leader does whose data is not right, and to whom it gives its office.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { looksUntilLeaderStops } from '#consistency/bounds.ts';
+import { Policy, type PolicyOptions } from '#consistency/policy.ts';
+import { logIndex } from '#raft/log-index.ts';
+import { nodeId } from '#raft/node-id.ts';
+
+/** The policy of leader n1, of voters n2 to n4 with logs that grow by name, and what it does. */
+const leader = ({ stalled = '', quarantined = '', down = '', behind = '' } = {}) => {
+  const done: string[] = [];
+  const followers = ['n2', 'n3', 'n4'].map((name, at) => ({
+    node: nodeId(name),
+    match: logIndex(at + 1),
+    isStalled: name === stalled,
+    needsImage: name === behind,
+  }));
+  const options = {
+    self: 'n1',
+    raft: {
+      membership: { voters: ['n1', 'n2', 'n3', 'n4'] },
+      followers,
+      transferLeadership: (to: string) => done.push(to),
+    },
+    transport: { isUp: (name: string) => name !== down },
+    comparison: { isQuarantined: (name: string) => name === quarantined },
+    quarantine: { begin: () => done.push('quarantine') },
+    alarms: { raise: (name: string) => done.push(name), clear: () => undefined },
+    drain: () => undefined,
+  };
+  return { policy: new Policy(options as unknown as PolicyOptions), done };
+};
+
+const heirOf = (heirs: readonly string[], how = {}): string | undefined => {
+  const { policy, done } = leader(how);
+  policy.handOver(heirs);
+  return done[0];
+};
+
+test('the office goes to the longest log of those who may have it', () => {
+  assert.equal(heirOf(['n2', 'n3', 'n4']), 'n4');
+  assert.equal(heirOf(['n1', 'n2', 'n3']), 'n3');
+  assert.equal(heirOf(['n1']), undefined);
+});
+
+test('who is quarantined, not there or stands still behind its log is passed over', () => {
+  for (const reason of ['stalled', 'quarantined', 'down']) {
+    assert.equal(heirOf(['n3', 'n4'], { [reason]: 'n4' }), 'n3', reason);
+    assert.equal(heirOf(['n4'], { [reason]: 'n4' }), undefined, reason);
+  }
+});
+
+test('a leader that differs hands over first, and stops serving when it leads no more', () => {
+  const { policy, done } = leader();
+  policy.act('content', { kind: 'leader-differs', nodes: ['n2', 'n3'] }, 7);
+  policy.look({ kind: 'agree' }, 7);
+  assert.deepEqual([done, policy.differsItself], [['content_differs', 'n3'], true]);
+  policy.rest();
+  assert.deepEqual(done.slice(2), ['quarantine']);
+});
+
+test('one that finds no heir stops serving all the same', () => {
+  const { policy, done } = leader({ down: 'n2' });
+  policy.act('content', { kind: 'leader-differs', nodes: ['n2'] }, 7);
+  for (let looks = 1; looks < looksUntilLeaderStops; looks++) policy.look({ kind: 'agree' }, 7);
+  assert.deepEqual(done, ['content_differs']);
+  policy.look({ kind: 'agree' }, 7);
+  assert.deepEqual(done, ['content_differs', 'quarantine']);
+});
+
+test('without a majority there is an alarm, and nobody stops', () => {
+  const { policy, done } = leader();
+  policy.act('content', { kind: 'no-majority', nodes: ['n2', 'n3'] }, 7);
+  for (let looks = 0; looks <= looksUntilLeaderStops; looks++) policy.look({ kind: 'agree' }, 7);
+  policy.rest();
+  assert.deepEqual(done, ['content_differs']);
+});
+
+test('a leader whose database is damaged gives way once, and only to one who can take over', () => {
+  const givesWay = (how: Parameters<typeof leader>[0]): readonly string[] => {
+    const { policy, done } = leader(how);
+    policy.giveWay(['n1', 'n2', 'n3'], 'n2', 7);
+    policy.look({ kind: 'agree' }, 7);
+    policy.rest();
+    return done;
+  };
+  assert.deepEqual(givesWay({}), ['n3', 'quarantine']);
+  for (const how of [{ down: 'n3' }, { behind: 'n3' }, { quarantined: 'n2' }]) {
+    assert.deepEqual(givesWay(how), [], JSON.stringify(how));
+  }
+});

@@ -1,0 +1,96 @@
+// What a quarantined node says and obeys once an image has mended it, on whole loops.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { type AgreementCall, askForDigests, askPeer, orderQuarantine } from '#consistency/calls.ts';
+import { type LoopNode, makeLeader, openLoopPair } from '#test/server/loop-pair.ts';
+import { until } from '#test/transport/nodes.ts';
+import type { Transport } from '#transport/transport.ts';
+
+process.umask(0o077);
+
+/** What `to` answers to a call that comes from `from`. */
+const ask = <Request, Reply>(
+  from: LoopNode,
+  to: LoopNode,
+  agreementCall: AgreementCall<Request, Reply>,
+  request: Request,
+): Promise<Reply | undefined> => {
+  const call: Transport['call'] = (_to, method, payload, _deadlineMs, done) =>
+    to.loop.onCall(from.name, method, Buffer.from(payload), (answer) => {
+      assert.ok(answer !== 'declined');
+      done({ kind: 'reply', payload: Buffer.from(answer) });
+    });
+  return askPeer({ call }, to.name, agreementCall, request, 0);
+};
+
+/** Whether a follower is quarantined behind its leader's order about the data up to `index`. */
+const obeys = async (follower: LoopNode, leader: LoopNode, index: number): Promise<boolean> => {
+  const answer = await ask(leader, follower, orderQuarantine, { reason: 'it differs', index });
+  assert.deepEqual(answer, { done: true }, 'or the leader would say it again and again');
+  return follower.loop.view().quarantined;
+};
+
+const appliedBy = ({ loop }: LoopNode): number => loop.view().appliedIndex;
+
+const repaired = async (follower: LoopNode, leader: LoopNode): Promise<void> => {
+  const { generation } = follower.loop.view();
+  assert.equal(await obeys(follower, leader, appliedBy(follower)), true);
+  await until('an image is in use', () => !follower.loop.view().quarantined);
+  assert.equal(follower.loop.view().generation, generation + 1, 'fronts forget their verdicts');
+};
+
+test('behind the image that mends a node nothing counts that came of its wrong data', async (t) => {
+  const [first, second] = await openLoopPair(t);
+  await makeLeader(first, second);
+  // The first one takes a write and never applies it; the image brings it.
+  first.halt();
+  const waiting = first.write('CREATE TABLE t (a)');
+  await until('the other one has applied it', () => second.loop.view().schemaIndex > 0);
+  await makeLeader(second, first);
+  const imagedIndex = appliedBy(second);
+  await repaired(first, second);
+  first.resume();
+
+  await t.test(
+    'a write that waited there is not called applied: nobody saw how it ended',
+    async () => {
+      const reply = await waiting;
+      assert.partialDeepStrictEqual(reply, { code: 'leadership_lost', applied: 'unknown' });
+    },
+  );
+
+  await t.test('a late order about entries that the image holds is not obeyed', async () => {
+    for (const index of [1, imagedIndex]) assert.equal(await obeys(first, second, index), false);
+  });
+
+  await t.test(
+    'once it leads, its digests match nobody’s up to the image, and only so far',
+    async () => {
+      const range = { from: imagedIndex, through: imagedIndex + 1 };
+      await second.write('INSERT INTO t VALUES (1)');
+      const [inImage, behind] = (await ask(first, second, askForDigests, range))?.entries ?? [];
+      assert.deepEqual([inImage?.digest.length, behind?.digest.length], [64, 64]);
+      await makeLeader(first, second);
+      const answer = await ask(second, first, askForDigests, range);
+      assert.deepEqual(answer?.entries, [{ index: imagedIndex, digest: '' }, behind]);
+    },
+  );
+
+  await t.test(
+    'an order about what the wrong data had beyond the image is late too; a newer one is obeyed',
+    async () => {
+      await makeLeader(first, second);
+      first.halt();
+      const { schemaIndex } = second.loop.view();
+      const written = first.write('CREATE TABLE u (a)');
+      await until('the follower is ahead', () => second.loop.view().schemaIndex > schemaIndex);
+      const wrongIndex = appliedBy(second);
+      await repaired(second, first);
+      assert.ok(appliedBy(first) < wrongIndex, 'the image is older than what it replaced');
+      first.resume();
+      await written;
+      assert.equal(await obeys(second, first, wrongIndex), false);
+      assert.equal(await obeys(second, first, wrongIndex + 1), true);
+    },
+  );
+});

@@ -1,0 +1,64 @@
+// When an entry counts as one that is never applied.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { lookEveryMs, stallMs } from '#consistency/bounds.ts';
+import { Stall, type StallOptions } from '#consistency/stall.ts';
+import { logIndex } from '#raft/log-index.ts';
+import { Alarms } from '#telemetry/alarms.ts';
+import { createLogger } from '#telemetry/logger.ts';
+
+/** A node whose entry 7 is committed and not applied, that looks whenever time passes. */
+const stuckNode = () => {
+  const log = createLogger('fatal', 'json', { node: 'n1', part: 'test' });
+  const alarms = new Alarms(log, () => 0);
+  const from = logIndex(7);
+  const feed = { overdueMs: 0, stuckAt: { from, through: from, suspects: [from] } };
+  let trouble = '';
+  const options = { feed, alarms, trouble: () => trouble };
+  const stall = new Stall(options as unknown as StallOptions);
+  return {
+    stall,
+    alarms,
+    blame: (reason: string) => {
+      trouble = reason;
+    },
+    pass: (ms: number) => {
+      feed.overdueMs += ms;
+      stall.look(undefined);
+    },
+  };
+};
+
+test('an entry that is not applied for seconds is an alarm', () => {
+  const { stall, alarms, pass } = stuckNode();
+  for (let ms = 0; ms < stallMs; ms += lookEveryMs) {
+    assert.equal(stall.isStalled, false);
+    pass(lookEveryMs);
+  }
+  assert.equal(stall.isStalled, true);
+  assert.match(alarms.standing[0]?.message ?? '', /^entry 7 is committed and is not applied/);
+});
+
+test('the alarm is up within five seconds, however soon behind a look the entry began', () => {
+  const { alarms, pass } = stuckNode();
+  pass(lookEveryMs - 1);
+  for (let ms = 2 * lookEveryMs - 1; ms <= 5000; ms += lookEveryMs) pass(lookEveryMs);
+  assert.equal(alarms.standing.length, 1);
+});
+
+test('one that was under way when the machine stood still is none', () => {
+  const { stall, alarms, pass } = stuckNode();
+  pass(lookEveryMs);
+  pass(10 * stallMs);
+  assert.equal(stall.isStalled, false);
+  assert.deepEqual(alarms.standing, []);
+});
+
+test('where the disk keeps the database from being written no entry is blamed', () => {
+  const { alarms, blame, pass } = stuckNode();
+  blame('the database in /data cannot be opened: disk I/O error (SQLITE_IOERR_WRITE)');
+  for (let ms = 0; ms <= stallMs; ms += lookEveryMs) pass(lookEveryMs);
+  const message = alarms.standing[0]?.message ?? '';
+  assert.match(message, /SQLITE_IOERR_WRITE.*look at its disk, no entry is to blame/);
+  assert.doesNotMatch(message, /entry 7|DISASTERS/);
+});

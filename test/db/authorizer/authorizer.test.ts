@@ -1,0 +1,425 @@
+// What the guard refuses, in every disguise, and what it lets through.
+import assert from 'node:assert/strict';
+import { readdirSync } from 'node:fs';
+import { type TestContext, test } from 'node:test';
+import { Guard } from '#db/authorizer/authorizer.ts';
+import type { Reader } from '#db/reader/reader.ts';
+import {
+  executed,
+  queried,
+  readerIn,
+  temporaryFolder,
+  verdict,
+  writerIn,
+} from '#test/db/support.ts';
+
+const openGuarded = (t: TestContext): { readonly reader: Reader; readonly folder: string } => {
+  const folder = temporaryFolder(t);
+  const writer = writerIn(t, folder);
+  executed(writer, [
+    'CREATE TABLE t(id INTEGER PRIMARY KEY, a, b)',
+    'CREATE TABLE secret(k)',
+    'CREATE VIEW v AS SELECT k FROM secret',
+    'CREATE TABLE logged(a)',
+    'CREATE TRIGGER log AFTER INSERT ON logged BEGIN INSERT INTO t(a) SELECT k FROM secret; END',
+    'CREATE VIRTUAL TABLE ft USING fts5(a)',
+    'CREATE VIEW stored AS SELECT block FROM ft_data',
+    'CREATE TABLE telltale(a)',
+    'CREATE TRIGGER tells AFTER INSERT ON telltale BEGIN INSERT INTO t(a) SELECT k FROM ft_config; END',
+  ]);
+  return { reader: readerIn(t, folder), folder };
+};
+
+const filesIn = (folder: string): ReadonlySet<string> =>
+  new Set(readdirSync(folder, { recursive: true, encoding: 'utf8' }));
+
+const refusedTexts: readonly (readonly [why: string, text: string])[] = [
+  ['SQL-01 ATTACH', "ATTACH '/etc/passwd' AS x"],
+  ['SQL-01 ATTACH by a parameter', 'ATTACH ? AS x'],
+  ['SQL-01 ATTACH of memory', "ATTACH ':memory:' AS x"],
+  ['SQL-01 ATTACH behind a query', "SELECT 1; ATTACH 'x' AS y"],
+  ['SQL-01 EXPLAIN ATTACH', "EXPLAIN ATTACH 'x' AS y"],
+  ['SQL-02 DETACH', 'DETACH x'],
+  ['SQL-13 VACUUM INTO', "VACUUM INTO '/tmp/stolen'"],
+  ['SQL-13 VACUUM INTO of main', "VACUUM main INTO '/tmp/stolen'"],
+  ['SQL-14 EXPLAIN VACUUM', 'EXPLAIN VACUUM'],
+  ['SQL-15 load_extension', "SELECT load_extension('/tmp/x.so')"],
+  ['SQL-15 load_extension in quotes', 'SELECT "load_extension"(\'x\')'],
+  ['SQL-15 load_extension in brackets', "SELECT [load_extension]('x')"],
+  [
+    'SQL-15 load_extension in a trigger',
+    "CREATE TRIGGER g AFTER INSERT ON t BEGIN SELECT load_extension('x'); END",
+  ],
+  ['SQL-16 fts3_tokenizer', "SELECT fts3_tokenizer('x')"],
+  ['SQL-17 dbstat', 'SELECT * FROM dbstat'],
+  ['SQL-17 dbstat as a string', "SELECT * FROM 'dbstat'"],
+  ['SQL-18 the database list', 'SELECT * FROM pragma_database_list'],
+  ['SQL-18 the database list in capitals', 'SELECT * FROM PRAGMA_DATABASE_LIST'],
+  ['SQL-18 pragma_optimize writes', 'SELECT * FROM pragma_optimize'],
+  ['SQL-18 pragma_optimize in a view', 'CREATE VIEW w AS SELECT * FROM pragma_optimize'],
+  ['SQL-20 a setting', 'PRAGMA ignore_check_constraints=ON'],
+  ['SQL-20 behind semicolons', ';;PRAGMA ignore_check_constraints=ON'],
+  ['SQL-20 behind a comment', '/**/PRAGMA ignore_check_constraints=ON'],
+  ['SQL-20 behind a line comment', '-- x\nPRAGMA ignore_check_constraints=ON'],
+  ['SQL-20 a comment for a space', 'PRAGMA/**/ignore_check_constraints=ON'],
+  ['SQL-20 behind a form feed', '\fPRAGMA ignore_check_constraints=ON'],
+  ['SQL-20 behind a byte order mark', '\ufeffPRAGMA ignore_check_constraints=ON'],
+  ['SQL-20 of a schema', 'PRAGMA main.ignore_check_constraints=ON'],
+  ['SQL-20 in quotes', 'PRAGMA "ignore_check_constraints"=ON'],
+  ['SQL-20 in brackets, as a call', 'PRAGMA [ignore_check_constraints](ON)'],
+  ['SQL-20 as a call', 'PRAGMA ignore_check_constraints(ON)'],
+  ['SQL-20 under EXPLAIN', 'EXPLAIN PRAGMA ignore_check_constraints=ON'],
+  ['SQL-20 under EXPLAIN QUERY PLAN', 'EXPLAIN QUERY PLAN PRAGMA ignore_check_constraints=ON'],
+  ['SQL-20 before a NUL', 'PRAGMA ignore_check_constraints=ON\0'],
+  ['SQL-20 behind a NUL', 'SELECT 1;\0PRAGMA ignore_check_constraints=ON'],
+  ['SQL-20 in a schema that is attached', 'PRAGMA other.table_info(t)'],
+  ['SQL-25 temp_store_directory', "PRAGMA temp_store_directory='/tmp'"],
+  ['SQL-27 a root page', 'UPDATE sqlite_schema SET rootpage = 2'],
+  ['SQL-27 a subquery in an edit', 'UPDATE sqlite_schema SET sql = (SELECT k FROM secret)'],
+  ['SQL-27 a table in an edit', "UPDATE sqlite_schema SET sql = sql WHERE name IN 'secret'"],
+  [
+    'SQL-29 a temporary trigger that skips ours',
+    'CREATE TEMP TRIGGER x AFTER INSERT ON t BEGIN SELECT RAISE(IGNORE); END; INSERT INTO t(a) VALUES(1)',
+  ],
+  [
+    'SQL-29 a temporary trigger that takes the next rowid',
+    'CREATE TEMP TRIGGER x AFTER INSERT ON t BEGIN INSERT INTO t(a) VALUES(2); END; INSERT INTO t(a) VALUES(1)',
+  ],
+  ['SQL-29 a temporary virtual table', 'CREATE VIRTUAL TABLE temp.x USING fts5(a)'],
+  ['SQL-29 a temporary table that hides another', 'CREATE TEMP TABLE secret(a)'],
+  ['SQL-29 a temporary table that hides a function', 'CREATE TEMP TABLE json_each(a)'],
+  ['SQL-29 temporary statistics', 'CREATE TEMP TABLE x(a); ANALYZE x'],
+  ['SQL-29 a header field of temp', 'PRAGMA temp.user_version = 1'],
+  ['the schema in a temporary table', 'CREATE TEMP TABLE x AS SELECT rootpage FROM sqlite_schema'],
+  ['the temporary schema in a write', 'INSERT INTO t(a) SELECT name FROM sqlite_temp_schema'],
+  [
+    'a function called by FTS4',
+    'CREATE VIRTUAL TABLE x USING fts4(a, compress=hex, uncompress=hex)',
+  ],
+  [
+    'our tables as the content of FTS4',
+    'CREATE VIRTUAL TABLE x USING fts4(a, content=_stockade_meta)',
+  ],
+  ['a rowid of the sequences', 'UPDATE sqlite_sequence SET rowid = 9223372036854775807'],
+  [
+    'the schema in the statistics',
+    'INSERT INTO sqlite_stat1 SELECT 1, 2, rootpage FROM sqlite_schema',
+  ],
+  ['our tables read', 'SELECT * FROM _stockade_meta'],
+  ['our tables read in quotes', 'SELECT * FROM "_STOCKADE_meta"'],
+  ['our tables written', 'DELETE FROM _stockade_meta'],
+  ['our tables dropped', 'DROP TABLE _stockade_state'],
+  ['our names taken', 'CREATE TABLE _stockade_x(a)'],
+  [
+    'our tables as the content of an index',
+    "CREATE VIRTUAL TABLE x USING fts5(a, content='_stockade_meta')",
+  ],
+  ['an unknown module', 'CREATE VIRTUAL TABLE x USING csv(filename)'],
+  ['the module dbstat', 'CREATE VIRTUAL TABLE x USING dbstat'],
+  ['a function that differs by version, in a write', 'INSERT INTO t(a) SELECT sqlite_version()'],
+  ['total_changes in a write', 'INSERT INTO t(a) VALUES(total_changes())'],
+  ['what the build offers, in a write', 'INSERT INTO t(a) SELECT name FROM pragma_function_list'],
+  ['compile options, in a write', 'INSERT INTO t(a) SELECT * FROM pragma_compile_options'],
+  [
+    'the order of indexes in memory, in a write',
+    "DELETE FROM t WHERE a IN (SELECT name FROM pragma_index_list('t'))",
+  ],
+  ['the tables of this version, in a write', 'INSERT INTO t(a) SELECT rootpage FROM sqlite_schema'],
+  [
+    'the tables of this version, in a new table',
+    'CREATE TABLE x AS SELECT name FROM sqlite_master',
+  ],
+  ['the build, in a new table', 'CREATE TABLE x AS SELECT name FROM pragma_module_list'],
+  ['how an index stores its text, in a write', 'INSERT INTO t(a) SELECT block FROM ft_data'],
+  ['how an index stores its text, in quotes', 'UPDATE t SET a = (SELECT max(id) FROM "FT_data")'],
+  ['how an index stores its text, behind a view', 'INSERT INTO t(a) SELECT block FROM stored'],
+  ['how an index stores its text, in a trigger', 'INSERT INTO telltale VALUES(1)'],
+  ['fts5_locale draws random bytes', "INSERT INTO ft VALUES(fts5_locale('en', 'x'))"],
+  ['a default that differs', 'CREATE TABLE x(a DEFAULT (sqlite_source_id()))'],
+  ['a repeated column name', 'CREATE TABLE x AS SELECT a, a, a, a, a, A FROM t'],
+  ['names of columns in a write', "INSERT INTO t(a) SELECT name FROM pragma_table_info('v')"],
+  ['a lone surrogate', "SELECT '\ud800'"],
+];
+
+for (const [why, text] of refusedTexts) {
+  test(`${why}: refused, with a hint, and the reader is unchanged: ${JSON.stringify(text)}`, (t) => {
+    const { reader, folder } = openGuarded(t);
+    const files = filesIn(folder);
+    const found = verdict(reader, text);
+    assert.equal(found.kind, 'refused', JSON.stringify(found));
+    if (found.kind === 'refused') assert.ok(found.hint.length > 0);
+    // The layers behind the guard, by themselves.
+    assert.match(queried(reader, [text]), /^\[\{"error"/);
+    assert.equal(reader.intact(), true);
+    assert.deepEqual(filesIn(folder), files);
+  });
+}
+
+test('SQL-21 SQL-22 SQL-23 SQL-24 SQL-26 SQL-28 settings and transaction control are accepted, and leave the reader unchanged', (t) => {
+  const { reader } = openGuarded(t);
+  for (const text of [
+    'PRAGMA query_only=OFF',
+    'PRAGMA query_only=-1',
+    'PRAGMA journal_mode=DELETE',
+    'PRAGMA wal_checkpoint(TRUNCATE)',
+    'PRAGMA locking_mode=EXCLUSIVE',
+    'PRAGMA optimize',
+    'PRAGMA temp.cache_size=1',
+    'PRAGMA read_uncommitted=1',
+    'PRAGMA hard_heap_limit=1',
+    '\ufeffPRAGMA foreign_keys=ON /* open',
+    'PRAGMA recursive_triggers=ON',
+    'PRAGMA database_list',
+    'BEGIN IMMEDIATE',
+    'COMMIT',
+    'END',
+    'ROLLBACK',
+    'SAVEPOINT x',
+    'RELEASE x',
+  ]) {
+    assert.equal(verdict(reader, text).kind, 'allowed', text);
+    assert.doesNotMatch(queried(reader, [text]), /error|slot_|sqlite/, text);
+    assert.equal(reader.intact(), true, text);
+  }
+});
+
+test('sqlite_schema cannot be written', (t) => {
+  const folder = temporaryFolder(t);
+  const writer = writerIn(t, folder);
+  executed(writer, [
+    'CREATE TABLE s(id INTEGER PRIMARY KEY AUTOINCREMENT)',
+    'CREATE INDEX i ON s(id)',
+  ]);
+  executed(writer, ['ANALYZE'], {});
+  const reader = readerIn(t, folder);
+  for (const text of [
+    'DELETE FROM sqlite_schema',
+    "INSERT INTO sqlite_master VALUES('table', 'x', 'x', 9, 'CREATE TABLE x(a)')",
+  ]) {
+    assert.notEqual(verdict(reader, text).kind, 'allowed', text);
+  }
+});
+
+interface Expected {
+  readonly text: string;
+  readonly access: 'read' | 'write' | 'schema';
+  readonly rows?: boolean;
+  readonly parameters?: number;
+  readonly reads?: readonly string[];
+  readonly writes?: readonly string[];
+}
+
+const allowedTexts: readonly Expected[] = [
+  { text: 'SELECT a FROM t', access: 'read', rows: true, reads: ['t'] },
+  {
+    text: '/* x */ select ?, ?1, :n, @n, $n FROM t;',
+    access: 'read',
+    rows: true,
+    parameters: 4,
+    reads: ['t'],
+  },
+  { text: 'VALUES(1)', access: 'read', rows: true },
+  { text: 'WITH x AS (SELECT 1) SELECT * FROM x', access: 'read', rows: true },
+  { text: 'EXPLAIN INSERT INTO t(a) VALUES(1)', access: 'read', rows: true, writes: ['t'] },
+  { text: 'EXPLAIN QUERY PLAN DELETE FROM t', access: 'read', rows: true, writes: ['t'] },
+  { text: 'PRAGMA table_info(t)', access: 'read', rows: true, reads: ['pragma_table_info'] },
+  { text: 'PRAGMA temp.table_info("t")', access: 'read', rows: true, reads: ['pragma_table_info'] },
+  {
+    text: 'PRAGMA read_uncommitted',
+    access: 'read',
+    rows: true,
+    reads: ['pragma_read_uncommitted'],
+  },
+  { text: 'PRAGMA main."table_list"', access: 'read', rows: true, reads: ['pragma_table_list'] },
+  { text: 'WITH x AS (SELECT 1) SELECT count(*) FROM x', access: 'read', rows: true },
+  { text: 'SELECT count(*) FROM main.T', access: 'read', rows: true, reads: ['T'] },
+  {
+    text: "SELECT name FROM pragma_table_info('t')",
+    access: 'read',
+    rows: true,
+    reads: ['pragma_table_info'],
+  },
+  { text: 'PRAGMA user_version', access: 'read', rows: true, reads: ['pragma_user_version'] },
+  { text: 'SELECT * FROM v', access: 'read', rows: true, reads: ['secret', 'v'] },
+  { text: 'SELECT name FROM sqlite_schema', access: 'read', rows: true, reads: ['sqlite_master'] },
+  { text: 'SELECT block FROM stored', access: 'read', rows: true, reads: ['ft_data', 'stored'] },
+  {
+    text: "INSERT INTO t(a) SELECT name FROM pragma_index_info('t')",
+    access: 'write',
+    reads: ['pragma_index_info'],
+    writes: ['t'],
+  },
+  { text: "SELECT * FROM ft WHERE ft MATCH 'x'", access: 'read', rows: true, reads: ['ft'] },
+  {
+    text: 'SELECT soundex(a), random(), sqlite_version() FROM t',
+    access: 'read',
+    rows: true,
+    reads: ['t'],
+  },
+  { text: '-- nothing', access: 'read' },
+  { text: 'INSERT INTO t(a) VALUES(?)', access: 'write', parameters: 1, writes: ['t'] },
+  {
+    text: 'INSERT INTO t(a) VALUES(?) RETURNING b',
+    access: 'write',
+    rows: true,
+    parameters: 1,
+    reads: ['t'],
+    writes: ['t'],
+  },
+  {
+    text: 'INSERT INTO t(id, a) VALUES(1, 2) ON CONFLICT(id) DO UPDATE SET b = (SELECT k FROM secret)',
+    access: 'write',
+    reads: ['t', 'secret'],
+    writes: ['t'],
+  },
+  {
+    text: 'INSERT INTO logged VALUES(1)',
+    access: 'write',
+    reads: ['secret'],
+    writes: ['logged', 't'],
+  },
+  {
+    text: 'WITH x AS (SELECT k FROM secret) DELETE FROM t WHERE a IN x',
+    access: 'write',
+    reads: ['t', 'secret'],
+    writes: ['t'],
+  },
+  { text: "INSERT INTO t(a) VALUES(datetime('now')), (random())", access: 'write', writes: ['t'] },
+  {
+    text: "INSERT INTO t(a) VALUES('PRAGMA x; ATTACH y; _stockade_meta')",
+    access: 'write',
+    writes: ['t'],
+  },
+  {
+    text: 'INSERT INTO t(a) VALUES(1); INSERT INTO secret VALUES(?)',
+    access: 'write',
+    parameters: 1,
+    writes: ['t', 'secret'],
+  },
+  { text: 'SELECT 1; DELETE FROM t WHERE id = 1', access: 'write', reads: ['t'], writes: ['t'] },
+  {
+    text: "CREATE TABLE n(a DEFAULT (datetime('now')), b DEFAULT CURRENT_TIMESTAMP)",
+    access: 'schema',
+    writes: ['n'],
+  },
+  { text: "CREATE INDEX n ON t(date(a, 'unixepoch'))", access: 'schema', writes: ['t'] },
+  { text: "CREATE TABLE n(a DEFAULT (date('now', 'localtime')))", access: 'schema', writes: ['n'] },
+  { text: 'CREATE VIRTUAL TABLE n USING fts5(a)', access: 'schema', writes: ['n'] },
+  {
+    text: 'CREATE TRIGGER n AFTER INSERT ON t BEGIN DELETE FROM t; SELECT 1; END; DROP TRIGGER n',
+    access: 'schema',
+    writes: ['t'],
+  },
+  { text: 'ALTER TABLE t RENAME COLUMN a TO c', access: 'schema', writes: ['t'] },
+  { text: 'ALTER TABLE t DROP COLUMN b', access: 'schema', writes: ['t'] },
+  { text: 'DROP TABLE logged', access: 'schema', writes: ['logged'] },
+  { text: 'ANALYZE secret', access: 'schema', writes: ['secret'] },
+  { text: 'REINDEX', access: 'schema' },
+];
+
+for (const { text, access, rows = false, parameters = 0, reads, writes } of allowedTexts) {
+  test(`allowed, and known what it touches: ${text}`, (t) => {
+    const { reader } = openGuarded(t);
+    const found = verdict(reader, text);
+    assert.ok(found.kind === 'allowed', JSON.stringify(found));
+    assert.deepEqual(
+      { access: found.access, rows: found.returnsRows, parameters: found.parameters },
+      { access, rows, parameters },
+    );
+    const own = (names: readonly string[]): readonly string[] =>
+      names.filter((name) => access !== 'schema' || !name.startsWith('sqlite_')).toSorted();
+    if (reads !== undefined || access !== 'schema') {
+      assert.deepEqual(own(found.reads), [...(reads ?? [])].sort());
+    }
+    assert.deepEqual(own(found.writes), [...(writes ?? [])].sort());
+  });
+}
+
+test('what SQLite cannot prepare is an error in its words, and a text that only fails stands for it', (t) => {
+  const { reader, folder } = openGuarded(t);
+  const texts = {
+    'SELECT * FROM nope': 'no such table: nope',
+    nonsense: 'near "nonsense": syntax error',
+    'INSERT INTO t(nope) VALUES(1)': 'table t has no column named nope',
+    "SELECT 'open": 'unrecognized token: "\'open"',
+    'SELECT nope()': 'no such function: nope',
+    'UPDATE t SET a = 1 LIMIT 1': 'near "LIMIT": syntax error',
+  };
+  const writer = writerIn(t, temporaryFolder(t));
+  for (const [text, message] of Object.entries(texts)) {
+    const found = verdict(reader, text);
+    assert.ok(found.kind === 'error', text);
+    assert.equal(found.message, message);
+    assert.equal(executed(writer, [found.instead]), JSON.stringify([{ error: message }]));
+  }
+  assert.ok(folder);
+});
+
+test('schema statements are in force for later texts of the same request, and for no other', (t) => {
+  const { reader } = openGuarded(t);
+  const texts = ['CREATE TABLE n(a)', 'INSERT INTO n VALUES(1)', 'DROP TABLE n', 'SELECT * FROM n'];
+  const kinds = reader.judge({ texts }).verdicts.map(({ kind }) => kind);
+  assert.deepEqual(kinds, ['allowed', 'allowed', 'allowed', 'error']);
+  assert.equal(verdict(reader, 'SELECT * FROM n').kind, 'error');
+});
+
+test('verdicts follow the schema that the writer changes', (t) => {
+  const folder = temporaryFolder(t);
+  const writer = writerIn(t, folder);
+  executed(writer, ['CREATE TABLE t(a)']);
+  const reader = readerIn(t, folder);
+  assert.equal(verdict(reader, 'SELECT b FROM t').kind, 'error');
+  executed(writer, ['ALTER TABLE t ADD COLUMN b']);
+  const { schemaIndex, verdicts } = reader.judge({ texts: ['SELECT b FROM t'] });
+  assert.equal(schemaIndex, 2);
+  assert.equal(verdicts[0]?.kind, 'allowed');
+});
+
+test('a schema that the guard cannot load is not judged: everything is refused, with its name', () => {
+  const schema = [{ type: 'table', name: 'odd', sql: 'CREATE TABLE odd(a) NONSENSE' }];
+  const guard = new Guard(schema);
+  const [found] = guard.judge({ texts: ['SELECT 1'] });
+  guard.close();
+  assert.ok(found?.kind === 'refused');
+  assert.match(found.reason, /odd/);
+});
+
+test('full-text and R-tree tables, sequences and statistics load into the guard', (t) => {
+  const folder = temporaryFolder(t);
+  const writer = writerIn(t, folder);
+  executed(writer, [
+    'CREATE VIRTUAL TABLE ft USING fts5(a)',
+    'CREATE VIRTUAL TABLE rt USING rtree(id, x0, x1)',
+    'CREATE TABLE s(id INTEGER PRIMARY KEY AUTOINCREMENT, a)',
+    'CREATE INDEX i ON s(a)',
+    "INSERT INTO s(a) VALUES('x')",
+    'CREATE VIEW late AS SELECT * FROM missing',
+  ]);
+  executed(writer, ['ANALYZE']);
+  const reader = readerIn(t, folder);
+  for (const text of [
+    "INSERT INTO ft VALUES('x')",
+    'INSERT INTO rt VALUES(1, 2, 3)',
+    'SELECT * FROM sqlite_sequence, sqlite_stat1',
+    'SELECT a FROM s INDEXED BY i WHERE a = 1',
+  ]) {
+    assert.equal(verdict(reader, text).kind, 'allowed', text);
+  }
+  assert.equal(verdict(reader, 'SELECT * FROM late').kind, 'error');
+  // What belongs to the full-text index itself is written by nobody else.
+  assert.notEqual(verdict(reader, 'DELETE FROM ft_data').kind, 'allowed');
+});
+
+test('what SQLAlchemy asks of a new connection and of a table is answered as by SQLite, and leaves the reader as it was', (t) => {
+  const { reader } = openGuarded(t);
+  assert.equal(
+    queried(reader, ['PRAGMA read_uncommitted']),
+    '[{"columns":["read_uncommitted"],"types":["integer"],"values":[[0]]}]',
+  );
+  const rows = queried(reader, [
+    'PRAGMA main.table_info("nowhere")',
+    'PRAGMA temp.table_info("t")',
+  ]);
+  assert.doesNotMatch(rows, /"error"|"values"/);
+  assert.equal(reader.intact(), true);
+});

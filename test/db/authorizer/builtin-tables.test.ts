@@ -1,0 +1,71 @@
+// A table of a user would hide SQLite's table-valued function of the same name, from this program
+// too: CREATE TABLE pragma_table_info(x) stopped every writer. Behind `temp.` nothing can hide one.
+import assert from 'node:assert/strict';
+import { globSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import {
+  capturing,
+  executed,
+  queried,
+  readerIn,
+  temporaryFolder,
+  verdict,
+  writerIn,
+} from '#test/db/support.ts';
+
+const names = [
+  'pragma_table_info',
+  'pragma_table_xinfo',
+  'pragma_table_list',
+  'pragma_index_list',
+  'pragma_foreign_key_list',
+  'pragma_compile_options',
+  'json_each',
+];
+
+test('the guard lets nothing take such a name', (t) => {
+  const folder = temporaryFolder(t);
+  executed(writerIn(t, folder), ['CREATE TABLE t(a)']);
+  const reader = readerIn(t, folder);
+  for (const name of [...names, "'JSONB_Tree'"]) {
+    for (const text of [
+      `CREATE TABLE ${name}(x)`,
+      `CREATE VIEW main.${name} AS SELECT 1`,
+      `CREATE VIRTUAL TABLE ${name} USING fts5(x)`,
+      `ALTER TABLE t RENAME TO ${name}`,
+    ]) {
+      assert.equal(verdict(reader, text).kind, 'refused', text);
+    }
+  }
+  const uses = 'CREATE VIEW v AS SELECT value FROM t, json_each(a)';
+  assert.equal(verdict(reader, uses).kind, 'allowed');
+});
+
+test('a log that has such tables already is applied, read and hashed, and they can go', (t) => {
+  const folder = temporaryFolder(t);
+  const first = writerIn(t, folder, { changes: capturing });
+  const tables = [...names, 't'].map((name) => `CREATE TABLE ${name}(a)`);
+  assert.doesNotMatch(executed(first, tables), /error/);
+  first.close();
+  const writer = writerIn(t, folder, { changes: capturing });
+  const bulk = Array.from({ length: 12 }, () => ['INSERT INTO t VALUES(?)', 1n] as const);
+  assert.doesNotMatch(executed(writer, bulk), /error/);
+  const reader = readerIn(t, folder);
+  assert.match(queried(reader, ['SELECT count(*) FROM t']), /\[\[12\]\]/);
+  assert.equal(reader.contentHash().appliedIndex, 2);
+  for (const text of [
+    'INSERT INTO t SELECT a FROM t ORDER BY a LIMIT 1',
+    ...names.map((one) => `DROP TABLE ${one}`),
+  ]) {
+    assert.equal(verdict(reader, text).kind, 'allowed', text);
+  }
+});
+
+test('the sources ask for each of them behind `temp.`', () => {
+  const bare = /(?:FROM|JOIN|,)\s+(?:pragma_\w+|jsonb?_(?:each|tree)\()/;
+  const files = globSync(join(import.meta.dirname, '../../src/db/**/*.ts'));
+  assert.ok(files.length > 0);
+  for (const file of files)
+    assert.equal(bare.exec(readFileSync(file, 'utf8'))?.[0], undefined, file);
+});

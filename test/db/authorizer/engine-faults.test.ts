@@ -1,0 +1,232 @@
+// Faults of SQLite by which statements spoil a sound file, or compute with the wrong functions.
+import assert from 'node:assert/strict';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { type TestContext, test } from 'node:test';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import {
+  effects,
+  executed,
+  queried,
+  readerIn,
+  temporaryFolder,
+  verdict,
+  writerIn,
+} from '#test/db/support.ts';
+
+const opened = (t: TestContext, schema: readonly string[]) => {
+  const folder = temporaryFolder(t);
+  const writer = writerIn(t, folder, { foreignKeys: true });
+  for (const text of schema) assert.doesNotMatch(executed(writer, [text]), /error/, text);
+  return { folder, writer, kindOf: (text: string) => verdict(readerIn(t, folder), text).kind };
+};
+
+const upsert = 'INSERT INTO t(a) VALUES (1), (3) ON CONFLICT DO UPDATE SET b = 1';
+const table = 'CREATE TABLE t(id INTEGER PRIMARY KEY, a UNIQUE, b); CREATE TABLE u(a)';
+const trigger = (when: string, body: string): string =>
+  `CREATE TRIGGER "${when}" ${when} BEGIN ${body}; END`;
+
+test('an upsert whose BEFORE trigger may take its row away is refused: it broke the tree', (t) => {
+  for (const body of [
+    'DELETE FROM t WHERE id = old.id',
+    'DELETE FROM t',
+    'UPDATE t SET id = id + 10 WHERE id = old.id',
+  ]) {
+    const fired = trigger('AFTER INSERT ON u', upsert);
+    const { kindOf } = opened(t, [table, trigger('BEFORE UPDATE ON t', body), fired]);
+    const kinds = [upsert, 'INSERT INTO u VALUES (1)', 'UPDATE t SET b = 1'].map(kindOf);
+    assert.deepEqual(kinds, ['refused', 'refused', 'allowed'], body);
+  }
+});
+
+test('not one with triggers that check, stamp and log', (t) => {
+  const { kindOf } = opened(t, [
+    table,
+    trigger('BEFORE UPDATE ON t', "SELECT RAISE(ABORT, 'no') WHERE new.b < 0; DELETE FROM u"),
+    trigger('AFTER UPDATE ON t', 'UPDATE t SET b = 2, a = a WHERE id = new.id'),
+  ]);
+  assert.equal(kindOf(upsert), 'allowed');
+});
+
+test('what SQLite would check with its own functions, or could not fill, is refused', (t) => {
+  const { kindOf } = opened(t, [table, 'CREATE TABLE g(a, e AS (exp(a)))']);
+  for (const text of [
+    'ALTER TABLE t ADD CHECK (random() > 0)',
+    `ALTER TABLE main.t ADD CONSTRAINT c CHECK ("time"(a, 'unixepoch', b) = '')`,
+    'ALTER TABLE g ADD CHECK (e > 1)',
+    'ALTER TABLE g ALTER e SET NOT NULL',
+    "CREATE VIRTUAL TABLE f USING fts5(a, b UNINDEXED, content='', contentless_u=1, l='1')",
+    `CREATE TABLE j(a, g CHECK (0 AND (WITH x AS (SELECT 1) SELECT 1)) AS (json_quote(a)) UNIQUE)`,
+    'CREATE TABLE s(a INT, g REAL AS (a), h ANY AS (g) STORED) STRICT',
+    'ALTER TABLE t ADD g NOT NULL GENERATED/**/ALWAYS AS (1)',
+  ]) {
+    assert.equal(kindOf(text), 'refused', text);
+  }
+  for (const text of [
+    'ADD CHECK (abs(a) > 0)',
+    'ALTER a SET NOT NULL',
+    'ADD c CHECK (exp(a))',
+    'ADD /**/ always',
+  ]) {
+    assert.equal(kindOf(`ALTER TABLE t ${text}`), 'allowed', text);
+  }
+});
+
+test('the CHECK of an added column has the random numbers of its entry', (t) => {
+  const results = Array.from({ length: 12 }, () => {
+    const { writer } = opened(t, ['CREATE TABLE t(a); INSERT INTO t VALUES (1)']);
+    return executed(writer, ['ALTER TABLE t ADD b CHECK (random() > 0)']);
+  });
+  assert.equal(new Set(results).size, 1);
+});
+
+/** The action of the foreign key changes the row that is updated; its entry outlives it. */
+const staleIndex = [
+  `CREATE TABLE t(id INTEGER PRIMARY KEY, name UNIQUE, parent REFERENCES t ON DELETE SET NULL, x);
+   CREATE INDEX i ON t(x) WHERE parent IS NULL; CREATE TABLE u(a)`,
+  "INSERT INTO t VALUES (1, 'a', NULL, 0), (2, 'b', 1, 0); INSERT INTO u VALUES (0)",
+  "UPDATE OR REPLACE t SET name = 'a' WHERE id = 2",
+  'DELETE FROM t WHERE id = 2',
+];
+const meetsIt = 'INSERT INTO u SELECT name FROM t WHERE x = 0 AND parent IS NULL';
+
+test('a request that meets a stale index in a sound file is refused, and REINDEX repairs it', (t) => {
+  const { writer } = opened(t, staleIndex);
+  executed(writer, ['INSERT INTO u VALUES (1)']);
+  for (const texts of [['DELETE FROM u', meetsIt], [meetsIt]]) {
+    assert.throws(() => executed(writer, texts), { code: 'statement_refused', message: /index/ });
+  }
+  const mended = executed(writer, ['REINDEX t', meetsIt, 'DELETE FROM u']);
+  assert.equal(mended, '[{},{},{"rows_affected":2}]');
+});
+
+test('where a page is damaged as well, the writer stops as ever', (t) => {
+  const { folder, writer } = opened(t, [...staleIndex, "CREATE TABLE v AS SELECT 'in ' || 'v'"]);
+  writer.close();
+  const path = currentDatabaseFiles(folder, effects.files).database;
+  const bytes = readFileSync(path);
+  const page = bytes.indexOf('in v') & ~4095;
+  writeFileSync(path, bytes.fill(0xff, page, page + 4096));
+  assert.throws(() => executed(writerIn(t, folder), [meetsIt]), { code: 'storage_failed' });
+});
+
+test('a REPLACE whose foreign keys write to its own table is refused where SQLite cannot do it', (t) => {
+  const schema = [table, 'CREATE TABLE c(p REFERENCES t ON DELETE CASCADE)'];
+  const replace = 'REPLACE INTO t(a) VALUES (1), (2)';
+  const texts = [
+    'INSERT INTO u VALUES (1)',
+    'UPDATE OR REPLACE t SET a = 1',
+    replace,
+    'UPDATE t SET id = 5, a = 1',
+  ];
+  const kindsWith = (body: string): string => {
+    const triggers = [trigger('AFTER DELETE ON c', body), trigger('AFTER INSERT ON u', replace)];
+    return texts.map(opened(t, [...schema, ...triggers]).kindOf).join(' ');
+  };
+  assert.equal(kindsWith('INSERT INTO t VALUES (9, 9, 9)'), 'refused allowed allowed allowed');
+  assert.equal(kindsWith('UPDATE t SET b = 1'), 'refused refused allowed allowed');
+  assert.equal(kindsWith('DELETE FROM u'), 'allowed allowed allowed allowed');
+});
+
+test('a frequent DELETE that misses an entry of an index leaves nothing, as a rare one', (t) => {
+  const { folder, writer } = opened(t, [
+    `${table}; CREATE INDEX i ON t(b); CREATE TABLE c(p REFERENCES t ON DELETE CASCADE)`,
+    trigger('AFTER DELETE ON c', 'UPDATE t SET b = 1'),
+    'INSERT INTO t VALUES (1, 1, 0), (2, 2, 0); INSERT INTO c VALUES (1)',
+    'UPDATE OR REPLACE t SET a = 1 WHERE id = 2',
+    'DROP TABLE c; CREATE INDEX j ON t(a)',
+  ]);
+  const text = 'DELETE FROM t WHERE id = ?';
+  for (let run = 0; run < 20; run++) executed(writer, [[text, 7n]]);
+  assert.match(executed(writer, [[text, 2n]]), /malformed/);
+  const found = queried(readerIn(t, folder), ['SELECT id FROM t INDEXED BY j WHERE a = 1']);
+  assert.match(found, /\[\[2\]\]/);
+});
+
+test('an UPDATE that replaces the parent of its own row is refused, without any trigger too', (t) => {
+  for (const [or, clause, kind] of [
+    ['OR REPLACE', '', ''],
+    ['OR REPLACE', '', 'WITHOUT ROWID'],
+    ['', 'ON CONFLICT REPLACE', ''],
+    ['', 'ON CONFLICT REPLACE', 'WITHOUT ROWID'],
+  ]) {
+    const update = `UPDATE ${or} t SET name = 'a' WHERE id = 2`;
+    const schema = (action: string) => [
+      `CREATE TABLE t(id PRIMARY KEY, name UNIQUE ${clause}, up REFERENCES t ON DELETE ${action})
+       ${kind}; CREATE INDEX i ON t(up)`,
+      "INSERT INTO t VALUES (1, 'a', NULL), (2, 'b', 1)",
+    ];
+    const texts = [update, "REPLACE INTO t VALUES (3, 'a', 2)", 'UPDATE OR ABORT t SET id = 5'];
+    const { folder, writer, kindOf } = opened(t, schema('SET NULL'));
+    assert.deepEqual(texts.map(kindOf), ['refused', 'allowed', 'allowed'], `${or} ${kind}`);
+    assert.equal(opened(t, schema('CASCADE')).kindOf(update), 'allowed');
+    executed(writer, [update]);
+    assert.match(queried(readerIn(t, folder), ['PRAGMA integrity_check']), /missing from index/);
+  }
+});
+
+test('of added columns, those are refused whose index would not survive a DROP COLUMN', (t) => {
+  const wide = '9007199254740993';
+  for (const column of [
+    ...[wide, `-${wide}`, `' ${wide}'`, `"${wide}"`, '0x20000000000001', '9_007_199_254_740_993']
+      .concat(['(CAST(1e30 AS INT))', `(-x'${Buffer.from(wide).toString('hex')}')`])
+      .concat([`${wide}.0`, '3.14159265358979323846', '1e18', '-1', "'none'"])
+      .map((value) => `c REAL DEFAULT ${value}`),
+    `COLUMN c DOUBLE PRECISION NOT NULL DEFAULT ${wide}`,
+    `c INTEGER CONSTRAINT really DEFAULT ${wide}`,
+    `c FLOAT DEFAULT 1 CHECK (c < ${wide})`,
+  ]) {
+    const { folder, writer, kindOf } = opened(t, [
+      'CREATE TABLE t(a, b); INSERT INTO t VALUES (1, 1)',
+    ]);
+    const add = `ALTER TABLE t ADD ${column}`;
+    const kind = kindOf(add);
+    executed(writer, [add, 'CREATE INDEX i ON t(c)', 'ALTER TABLE t DROP b']);
+    const found = queried(readerIn(t, folder), ['PRAGMA integrity_check']);
+    assert.equal(kind, found.includes('missing from index') ? 'refused' : 'allowed', column);
+  }
+});
+
+test('no REPLACE meets what a computed condition has left in a partial UNIQUE index', (t) => {
+  const replace = 'REPLACE INTO s(id, a, u, h) VALUES (2, 7, 9, 0.5)';
+  const texts = [
+    replace,
+    'UPDATE OR REPLACE s SET u = 1',
+    'INSERT INTO u VALUES (1)',
+    'INSERT INTO s(id, u) VALUES (1, 1) ON CONFLICT DO UPDATE SET id = 8',
+    'INSERT OR IGNORE INTO s(id, u) VALUES (1, 1)',
+    "UPDATE s SET t = replace(t, 'a', 'b'), u = 2",
+  ];
+  const computed = [
+    ...[
+      "typeof(h) = 'real'",
+      "h || '' = '1.0'",
+      'h / 2 > 0',
+      'g > 0',
+      'a > 0 AND s."G" > 0',
+      "s.'g'",
+    ],
+    ...['t IN (h)', '+h = t', '-h < 0', "h LIKE '%.0'", 'CAST(h AS TEXT) = t', 'rowid > 1'],
+  ];
+  const plain = [
+    'h IS NOT NULL',
+    "t = 'a' AND (a > -1 OR NOT s.a)",
+    "t NOT IN ('a', 'b')",
+    'a <> u',
+  ];
+  for (const kind of ['STRICT', 'STRICT, WITHOUT ROWID']) {
+    for (const where of [...computed, ...plain]) {
+      if (where.includes('rowid') && kind.includes('ROWID')) continue;
+      const { kindOf } = opened(t, [
+        `CREATE TABLE s(id INTEGER PRIMARY KEY, a INT, g REAL AS (a), u INT, h ANY, t TEXT) ${kind};
+         CREATE INDEX listed ON s(a) WHERE a IN (101, 102, 103);
+         CREATE TABLE u(a); ${trigger('AFTER INSERT ON u', replace)}`,
+      ]);
+      const kinds = texts.map((text) =>
+        kindOf(`CREATE UNIQUE INDEX i ON s(u) WHERE ${where}; ${text}`),
+      );
+      const replacing = computed.includes(where) ? 'refused' : 'allowed';
+      const expected = texts.map((_text, at) => (at < 3 ? replacing : 'allowed'));
+      assert.deepEqual(kinds, expected, `${where} ${kind}`);
+    }
+  }
+});

@@ -1,0 +1,50 @@
+// What a full-text index does for a write without SQLite's authorizer reporting it.
+import assert from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import { executed, readerIn, temporaryFolder, verdict, writerIn } from '#test/db/support.ts';
+
+const kindsUnder = (t: TestContext, schema: readonly string[]): ((text: string) => string) => {
+  const folder = temporaryFolder(t);
+  assert.doesNotMatch(executed(writerIn(t, folder), schema), /error/);
+  const reader = readerIn(t, folder);
+  return (text) => verdict(reader, text).kind;
+};
+
+test('an index of another index does not fetch the number of its cursor for a write', (t) => {
+  const kind = kindsUnder(t, [
+    'CREATE TABLE sink(a)',
+    'CREATE VIRTUAL TABLE f USING fts5(x)',
+    "CREATE VIRTUAL TABLE named USING fts5('F', content = 'f')",
+    "CREATE VIRTUAL TABLE keyed USING fts5(x, content = 'f', content_rowid = f)",
+    "CREATE VIRTUAL TABLE honest USING fts5(x, content = 'f')",
+  ]);
+  for (const text of [
+    'INSERT INTO sink SELECT f FROM named',
+    'INSERT INTO sink SELECT rowid FROM keyed',
+    "INSERT INTO named(named) VALUES ('rebuild')",
+  ]) {
+    assert.equal(kind(text), 'refused', text);
+  }
+  assert.equal(kind('INSERT INTO sink SELECT x FROM honest'), 'allowed');
+});
+
+test('what would leave a full-text index different on replicas is refused', (t) => {
+  const kind = kindsUnder(t, [
+    'CREATE TABLE o(a)',
+    'CREATE VIRTUAL TABLE f USING fts5(a)',
+    "CREATE VIEW v AS SELECT 1 AS rowid, bm25(f) AS a FROM f('*reads')",
+    'CREATE VIRTUAL TABLE g USING fts5(a, content = v)',
+  ]);
+  const command = (values: string): string => `INSERT INTO f(f, rank) VALUES (${values})`;
+  for (const text of [
+    ...["'RANK', 'bm25(0)'", "'Pgsz', 32"].map(command),
+    "INSERT INTO o SELECT bm25(x.f) FROM f('x') y CROSS JOIN f(?) x",
+    'INSERT INTO o SELECT a FROM g',
+  ]) {
+    assert.equal(kind(text), 'refused', text);
+  }
+  for (const values of ["'rank', 'BM25(0)'", "'MERGE', 8"]) {
+    assert.equal(kind(command(values)), 'allowed', values);
+  }
+  assert.equal(kind('INSERT INTO o SELECT bm25(f) FROM f(?)'), 'allowed');
+});

@@ -1,0 +1,64 @@
+// Names that passed the guard and then stopped writers, made replicas differ or spoilt images.
+import assert from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import { checkSchema } from '#db/snapshot/check-schema.ts';
+import { openEngine } from '#db/sqlite/connection.ts';
+import { CodedError } from '#errors.ts';
+import { executed, readerIn, temporaryFolder, verdict, writerIn } from '#test/db/support.ts';
+
+const opened = (t: TestContext, schema: string) => {
+  const folder = temporaryFolder(t);
+  const writer = writerIn(t, folder);
+  assert.doesNotMatch(executed(writer, [schema]), /error/);
+  return { writer, reader: readerIn(t, folder) };
+};
+
+test('a trigger that has the name of a table is judged with the writes that fire it', (t) => {
+  const { reader } = opened(
+    t,
+    `CREATE TABLE t(a INTEGER PRIMARY KEY AUTOINCREMENT);
+    CREATE TRIGGER t AFTER DELETE ON t BEGIN UPDATE sqlite_sequence SET seq = 9; END`,
+  );
+  assert.equal(verdict(reader, 'DELETE FROM t').kind, 'refused');
+  assert.equal(verdict(reader, 'DROP TRIGGER t').kind, 'allowed');
+});
+
+const verdicts = [
+  ['refused', 'ALTER TABLE t ADD "true" DEFAULT 0'],
+  ['refused', "ALTER TABLE t RENAME a TO 'FALSE'"],
+  ['allowed', 'ALTER TABLE t ADD COLUMN b DEFAULT true'],
+  ['refused', 'ALTER TABLE f RENAME TO a'],
+  ['refused', 'ALTER TABLE f RENAME TO rank'],
+  ['refused', 'ALTER TABLE f RENAME TO "É"'],
+  ['allowed', 'ALTER TABLE f RENAME TO "Ö"'],
+  ['refused', 'ALTER TABLE f RENAME TO _Stockade'],
+  ['refused', 'CREATE VIRTUAL TABLE _stockade USING fts5(a)'],
+  ['refused', 'CREATE TABLE u AS SELECT * FROM (SELECT 1 a, 1 a, 1 a, 1 a, 1 a, 1 a)'],
+  ['refused', 'CREATE TABLE u AS SELECT g.* FROM t z, (t a, t b, t c, t d, t e, t f, t g)'],
+] as const;
+
+for (const [kind, text] of verdicts) {
+  test(`${kind}: ${text}`, (t) => {
+    const { reader } = opened(t, 'CREATE TABLE t(a); CREATE VIRTUAL TABLE f USING fts5(a, É)');
+    assert.equal(verdict(reader, text).kind, kind);
+    assert.equal(verdict(reader, 'SELECT a FROM f').kind, 'allowed');
+  });
+}
+
+test('a view named as a shadow table does not take the guard off rowids', (t) => {
+  const schema =
+    'CREATE VIEW f_docsize AS SELECT 1; CREATE VIRTUAL TABLE f USING fts5(a, columnsize=0)';
+  const insert = 'INSERT INTO f(rowid) VALUES(9223372036854775807)';
+  assert.match(executed(opened(t, schema).writer, [insert]), /rowid_space_exhausted/);
+});
+
+test('an image may hold a view whose tables came to share the name of a column', (t) => {
+  const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
+  t.after(() => engine.close());
+  engine.execute(`CREATE TABLE t(a); CREATE TABLE u(b); CREATE VIEW v AS SELECT * FROM t, u;
+    ALTER TABLE t ADD b`);
+  assert.deepEqual(
+    checkSchema(engine, (why) => new CodedError('bad_request', why), true),
+    ['view v'],
+  );
+});

@@ -1,0 +1,228 @@
+// Schemas and requests that got past the guard, or that passed it and spoilt something else.
+
+import assert from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import { eventsIn } from '#test/db/changes/events.ts';
+import { Replicas } from '#test/db/fuzz/replicas.ts';
+import { fuzzSchema } from '#test/db/fuzz/schema-fuzz.ts';
+import { converted, fileOf } from '#test/db/load/support.ts';
+import { queried, verdict } from '#test/db/support.ts';
+
+const made = (t: TestContext, ...requests: readonly string[]): Replicas => {
+  const replicas = new Replicas(t, true);
+  for (const text of ["CREATE TABLE t(a); INSERT INTO t VALUES ('x')", ...requests]) {
+    assert.doesNotMatch(replicas.send([text]), /error|refused/, text.slice(0, 200));
+  }
+  return replicas;
+};
+
+const times = (length: number, text: (at: number) => string): string[] =>
+  Array.from({ length }, (_, at) => text(at));
+const index = (options: string): string => `CREATE VIRTUAL TABLE f USING fts5(${options})`;
+const endless = 'WITH RECURSIVE c(a) AS (SELECT 1 UNION ALL SELECT a + 1 FROM c)';
+const endlessView = `CREATE VIEW v AS ${endless} SELECT a AS rowid, a FROM c`;
+const child = 'CREATE TABLE p(a PRIMARY KEY); CREATE TABLE c(a REFERENCES p ON DELETE CASCADE)';
+const onCascade = `${child}; CREATE TRIGGER g AFTER DELETE ON c BEGIN
+  INSERT INTO t SELECT rootpage FROM sqlite_schema; END`;
+
+const sound: Readonly<Record<string, readonly string[]>> = {
+  'a generated column that fails': [
+    'CREATE INDEX i ON t(a); ALTER TABLE t ADD c TEXT AS (json(a))',
+  ],
+  '2,000 columns': [
+    `CREATE TABLE w(${times(2000, (at) => `c${at}`).join()})`,
+    'INSERT INTO w(c7) VALUES (1), (2)',
+  ],
+  'an index that shows no rows': [index("a, content='', columnsize=0")],
+  'an index of a missing table': [index('a, content=missing')],
+  'an index of an endless view': [endlessView, index('a, c=v')],
+  'a table that refers to itself and to another': [
+    'CREATE TABLE n(a PRIMARY KEY, b REFERENCES n, c REFERENCES t DEFERRABLE INITIALLY DEFERRED, d REFERENCES n ON DELETE CASCADE)',
+  ],
+  'an index named as if it were a shadow': [
+    'CREATE VIRTUAL TABLE t_rowid USING fts5(b, c=t)',
+    'INSERT INTO t SELECT value FROM json_each(1)',
+  ],
+  'a check that SQLite does not trust': ['CREATE TABLE m(a CHECK (a IS NULL OR bm25(a)))'],
+  'an index of itself': [index('a, content=f')],
+  'an index of a random view': [
+    'CREATE VIEW v AS SELECT 1 AS rowid, random() AS a',
+    index('a, c=v'),
+  ],
+  'an index of a virtual table': [
+    "CREATE VIRTUAL TABLE g USING fts5(a); INSERT INTO g VALUES ('x')",
+    index('a, c=g'),
+  ],
+  'a view with a name twice': ['CREATE VIEW v AS SELECT * FROM t AS x, t AS y'],
+  'counters without a table': ['CREATE TABLE n(a INTEGER PRIMARY KEY AUTOINCREMENT); DROP TABLE n'],
+  'statistics and a gap in rowids': ['INSERT INTO t(rowid) VALUES (9)', 'ANALYZE'],
+  'a child whose name comes first': [child, 'INSERT INTO p VALUES (1); INSERT INTO c VALUES (1)'],
+};
+
+for (const [name, requests] of Object.entries(sound)) {
+  test(`hash, image, backup and dump work with ${name}`, (t) => made(t, ...requests).check());
+}
+
+const refusals: readonly (readonly [before: string, text: string, why: RegExp])[] = [
+  ['', 'ALTER TABLE t ADD b AS ("misspelt")', /no such column/],
+  ['', 'CREATE TABLE u(rowid, oid, _rowid_)', /all names of the rowid/],
+  ['CREATE VIEW f_content AS SELECT 1', index('a, content=t'), /would belong/],
+  [index('a'), 'CREATE UNIQUE INDEX i ON f_idx(1 + 1)', /belongs to a virtual table/],
+  [index("a, b UNINDEXED, c='', contentless_unindexed=1"), 'ALTER TABLE f RENAME TO g', /behind/],
+  [index('name, content=sqlite_schema'), 'INSERT INTO t SELECT * FROM f', /may differ/],
+  [index('name, content=sqlite_schema'), "INSERT INTO f(f) VALUES ('rebuild')", /may differ/],
+  [index('name, content=sqlite_schema'), 'DELETE FROM f', /may differ/],
+  [onCascade, 'DELETE FROM p', /may differ/],
+  [onCascade, 'DROP TABLE p', /may differ/],
+  [
+    `CREATE VIEW v AS SELECT ${times(30, () => 'a').join('+')} FROM t`,
+    `ALTER TABLE t RENAME a TO ${'n'.repeat(300_000)}`,
+    /more than \d+ bytes/,
+  ],
+];
+
+for (const [before, text, why] of refusals) {
+  test(`refused: ${text.slice(0, 70)}`, (t) => {
+    const found = verdict(made(t, before).reader, text);
+    assert.match(found.kind === 'refused' ? found.reason : found.kind, why);
+  });
+}
+
+test('what fails on the twin behind a foreign key or an index does not run', (t) => {
+  const { reader } = made(
+    t,
+    `${child}; CREATE TRIGGER g AFTER DELETE ON c BEGIN SELECT 1 FROM missing; END`,
+    `CREATE VIEW v AS SELECT 1 AS rowid, a FROM missing, t; ${index('a, c=v')}`,
+  );
+  for (const text of ['DELETE FROM p', 'SELECT * FROM f'])
+    assert.equal(verdict(reader, text).kind, 'error');
+});
+
+for (const [options, damage] of [
+  ['a', 'DROP TABLE f_content'],
+  ["a, c=''", "UPDATE f_data SET block = x'00000000ffffffff' WHERE id = 10"],
+  ['a, c=t', 'DELETE FROM f_data WHERE id > 10'],
+] as const) {
+  test(`a file is not loaded behind ${damage}`, (t) => {
+    const filled = `CREATE TABLE t(a); ${index(options)}; INSERT INTO f(rowid, a) VALUES (1, 'x')`;
+    assert.throws(() => converted(t, fileOf(t, `${filled}; ${damage}`)), { code: 'bad_request' });
+  });
+}
+
+test('a dump fills an index of a view', (t) => {
+  const view = "CREATE VIEW v AS SELECT t.rowid AS rowid, a FROM t, json_each('[1]')";
+  const replicas = new Replicas(t);
+  const dump = made(t, view, index('a, c=v')).dump();
+  replicas.send([dump.replaceAll(/^(?:PRAGMA|BEGIN|COMMIT).*/gm, '')]);
+  assert.match(queried(replicas.reader, ["SELECT rowid FROM f('x')"]), /\[\[1\]\]/);
+});
+
+test('a dump that would not load is refused', (t) => {
+  assert.throws(() => made(t, index("a, c=''")).dump(), /keeps no text/);
+  assert.throws(() => made(t, 'ALTER TABLE t ADD c AS (json(a))').dump(), /generated column/);
+});
+
+test('views that take for ever to prepare hold up nobody who does not use them', (t) => {
+  // From the top down: each is of what is not there yet.
+  const views = times(
+    15,
+    (at) => `CREATE VIEW v${at} AS SELECT x.a FROM v${at + 1} x, v${at + 1} y`,
+  );
+  const above = times(200, (at) => `CREATE VIEW w${at} AS SELECT * FROM v0`);
+  const { reader } = made(
+    t,
+    [...above, ...views].join(';'),
+    'CREATE TABLE v15(a)',
+    'DELETE FROM t',
+  );
+  assert.equal(reader.contentHash().rows, 0);
+});
+
+test('changes are captured beside virtual tables, with defaults as SQLite reads them', (t) => {
+  const { folder } = made(
+    t,
+    `${index('a')}; CREATE VIRTUAL TABLE É USING fts5(a); CREATE TABLE f_stat(a); CREATE TABLE é_data(a)`,
+    'ALTER TABLE t ADD b DEFAULT hello; ALTER TABLE t ADD c DEFAULT "x"',
+    'INSERT INTO f_stat VALUES (1); INSERT INTO é_data VALUES (1); DELETE FROM t',
+  );
+  for (const part of [/ f_stat /, / é_data /, /"b":"hello","c":"x"/])
+    assert.match(eventsIn(folder), part);
+});
+
+test('an index of É reads É, not é', (t) => {
+  const { reader } = made(t, 'CREATE TABLE É(a); CREATE TABLE é(a)', index('a, content=É'));
+  const found = verdict(reader, 'SELECT * FROM f');
+  assert.deepEqual(found.kind === 'allowed' && found.reads, ['f', 'É']);
+});
+
+const swap = 'ALTER TABLE t RENAME TO mine; CREATE VIEW t AS SELECT * FROM mine';
+
+for (const [end, reads] of [
+  ['nonsense', ['mine', 't']],
+  ['DETACH x', ['t']],
+] as const) {
+  test(`later texts see only what will run of a text that ends in ${end}`, (t) => {
+    const { verdicts } = made(t).reader.judge({ texts: [`${swap}; ${end}`, 'SELECT a FROM t'] });
+    assert.deepEqual(verdicts[1]?.kind === 'allowed' && verdicts[1].reads, reads);
+  });
+}
+
+for (const first of [
+  'CREATE TABLE v AS SELECT json(a) AS a FROM t',
+  'UPDATE t SET a = json(a); CREATE TABLE v(a)',
+]) {
+  test(`nothing runs behind a change of the schema that is not made: ${first}`, (t) => {
+    const replicas = made(t);
+    const view = 'CREATE VIEW IF NOT EXISTS v AS SELECT rootpage AS a FROM sqlite_schema';
+    const results = replicas.send([first, view, 'INSERT INTO t SELECT a FROM v']);
+    assert.match(results, /^\[\{"error":"malformed JSON"\}(?:,\{"error":"not run: [^"]+"\}){2}\]$/);
+    assert.match(queried(replicas.reader, ['SELECT a FROM t']), /"values":\[\["x"\]\]/);
+  });
+}
+
+test('other failures stop nothing', (t) => {
+  const texts = ['CREATE TABLE t(a)', 'UPDATE t SET a = json(a)', 'CREATE TABLE u(a)'];
+  assert.match(made(t).send(texts), /already exists"\},\{"error":"malformed JSON"\},\{\}\]/);
+});
+
+test('rowids of a full-text index stay guarded behind ALTER TABLE in one transaction', (t) => {
+  const texts = ['ALTER TABLE t ADD b', 'INSERT INTO f(rowid) VALUES (9223372036854775807)'];
+  assert.match(made(t, index('a')).send(texts, true), /rowid_space_exhausted/);
+});
+
+test('random schemas of hostile names', async () => {
+  for (let seed = 1; seed <= 8; seed += 1) assert.equal(await fuzzSchema(seed), undefined);
+});
+
+test('what honest applications send stays allowed', (t) => {
+  const replicas = made(
+    t,
+    'CREATE TABLE p(a INTEGER PRIMARY KEY); CREATE TABLE c(a REFERENCES p DEFERRABLE INITIALLY DEFERRED)',
+    index('a, content=missing'),
+    'ANALYZE',
+    'SELECT count(*) FROM sqlite_stat1',
+    "SELECT rowid FROM f('x')",
+    `ALTER TABLE t RENAME TO u; CREATE TABLE q(a INTEGER PRIMARY KEY); INSERT INTO q SELECT * FROM p;
+      DROP TABLE p; ALTER TABLE q RENAME TO p`,
+  );
+  for (const text of [
+    'INSERT INTO c VALUES (1); INSERT INTO p VALUES (1)',
+    "SELECT name FROM sqlite_master WHERE name NOT LIKE 'sqlite~_%' ESCAPE '~' ORDER BY name",
+    'SELECT EXISTS (SELECT 1 FROM sqlite_master WHERE lower(tbl_name) = ? LIMIT 1)',
+  ]) {
+    const found = verdict(replicas.reader, text);
+    assert.ok(found.kind === 'allowed', text);
+  }
+});
+
+test('a counter that was used up spoils no backup and no dump', async (t) => {
+  const replicas = made(t, 'CREATE TABLE n(id INTEGER PRIMARY KEY AUTOINCREMENT, u NOT NULL)');
+  replicas.send(
+    times(
+      60,
+      () => 'INSERT OR IGNORE INTO n VALUES (iif(random() > 0, 0x7fffffffffffffff, 1), NULL)',
+    ),
+  );
+  assert.match(replicas.send(['INSERT INTO n(u) VALUES (1)']), /exhausted/);
+  await replicas.check();
+});

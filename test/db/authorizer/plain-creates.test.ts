@@ -1,0 +1,48 @@
+// Plain CREATEs spare the writer its looks at the whole schema: nothing may show that.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { rowidEnd } from '#db/determinism/rowid-space.ts';
+import { executed, readerIn, temporaryFolder, writerIn } from '#test/db/support.ts';
+
+const statements = [
+  'CREATE TABLE log(what)',
+  'CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT, a, b)',
+  'CREATE UNIQUE INDEX by_a ON t(a)',
+  'CREATE UNIQUE INDEX by_b ON t(b)',
+  ...['z', 'a', 'm'].map(
+    (name) =>
+      `CREATE TRIGGER ${name} AFTER INSERT ON t BEGIN INSERT INTO log VALUES ('${name}'); END`,
+  ),
+  'CREATE TABLE IF NOT EXISTS t(other)',
+  'CREATE TABLE keyed(a PRIMARY KEY) WITHOUT ROWID',
+  'INSERT INTO t(a, b) VALUES (1, 1)',
+  'INSERT INTO t(a, b) VALUES (1, 1)',
+  'CREATE VIRTUAL TABLE ft USING fts5(a)',
+  'CREATE TABLE ft_notes(a)',
+  'CREATE VIEW v AS SELECT * FROM log',
+  `INSERT INTO ft_notes(rowid) VALUES (${rowidEnd})`,
+  `INSERT INTO t(id) VALUES (${rowidEnd})`,
+];
+
+test('CREATEs in a row come to what they do with a restart behind each', (context) => {
+  const [together, apart] = [temporaryFolder(context), temporaryFolder(context)];
+  const results = executed(writerIn(context, together), statements);
+  const each = statements.map((statement) => {
+    const writer = writerIn(context, apart);
+    const result = executed(writer, [statement]);
+    writer.close();
+    return result.slice(1, -1);
+  });
+  assert.equal(results, `[${each.join()}]`);
+  assert.equal(results.match(/rowid_space_exhausted/g)?.length, 2);
+  const hashOf = (folder: string) => readerIn(context, folder).contentHash().digest;
+  assert.equal(hashOf(together), hashOf(apart));
+});
+
+test('a table has its guards at once, also where one of its name was undone', (context) => {
+  const writer = writerIn(context, temporaryFolder(context));
+  for (const columns of ['a', 'rowid, b']) {
+    const both = [`CREATE TABLE t(${columns})`, `INSERT INTO t(oid) VALUES (${rowidEnd})`];
+    assert.match(executed(writer, both, { transaction: true }), /rowid_space_exhausted/);
+  }
+});

@@ -1,0 +1,94 @@
+// Errors of this machine are never the result of a command.
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { isMachineError } from '#db/sqlite/machine-errors.ts';
+import type { CodedError } from '#errors.ts';
+import { spawnChild } from '#ipc/child.ts';
+import { createLogger } from '#telemetry/logger.ts';
+import { commandEntry, executed, temporaryFolder, writerIn } from '#test/db/support.ts';
+import { WriterProcess } from '#workers/writer/writer-process.ts';
+
+test('the extended code decides whether an error is of this machine or of the statement', () => {
+  const machine = [
+    'SQLITE_FULL',
+    'SQLITE_IOERR',
+    'SQLITE_IOERR_WRITE',
+    'SQLITE_NOMEM',
+    'SQLITE_CORRUPT',
+    'SQLITE_BUSY',
+    'SQLITE_BUSY_SNAPSHOT',
+    'SQLITE_LOCKED',
+    'SQLITE_CANTOPEN',
+    'SQLITE_CANTOPEN_ISDIR',
+    'SQLITE_PROTOCOL',
+    'SQLITE_INTERRUPT',
+    'SQLITE_READONLY_DBMOVED',
+    'SQLITE_NOTADB',
+  ];
+  const statement = [
+    'SQLITE_ERROR',
+    'SQLITE_CONSTRAINT_UNIQUE',
+    'SQLITE_CONSTRAINT_FOREIGNKEY',
+    'SQLITE_TOOBIG',
+    'SQLITE_MISMATCH',
+    'SQLITE_CORRUPT_VTAB',
+    'SQLITE_CORRUPT_INDEX',
+    'SQLITE_ERROR_RETRY',
+  ];
+  for (const code of machine) assert.equal(isMachineError(code), true, code);
+  for (const code of statement) assert.equal(isMachineError(code), false, code);
+});
+
+test("an error of the disk stops the writer at the last entry that fits, and is no entry's result", (t) => {
+  const folder = temporaryFolder(t);
+  const first = writerIn(t, folder);
+  executed(first, ['CREATE TABLE t(a)']);
+  first.close();
+  // A file may not grow beyond 400 blocks of 1 kB, whatever the disk has room for.
+  const program = join(import.meta.dirname, 'fill-disk-main.ts');
+  const shell = 'trap \'\' XFSZ; ulimit -f 400; exec "$0" "$@"';
+  const limited = spawnSync('sh', ['-c', shell, process.execPath, program, folder], {
+    encoding: 'utf8',
+    env: {},
+  });
+  assert.equal(limited.stderr, '');
+  const report: unknown = JSON.parse(limited.stdout);
+  assert.ok(
+    typeof report === 'object' && report !== null && 'applied' in report && 'code' in report,
+  );
+  assert.ok(report.code === 'storage_failed' || report.code === 'disk_full', limited.stdout);
+  const applied = Number(report.applied);
+  // In a batch of ten those before the one that does not fit are applied, each by itself.
+  assert.ok(applied > 1 && applied % 10 !== 1, limited.stdout);
+  const writer = writerIn(t, folder);
+  assert.equal(writer.state.appliedIndex, applied);
+  assert.match(
+    executed(writer, ['SELECT count(*) FROM t'], { render: 17 }),
+    new RegExp(`\\[\\[${applied - 1}\\]\\]`),
+  );
+});
+
+test('a writer that the disk fails names the entry and the reason, whatever else was on its way to it', async (t) => {
+  const folder = temporaryFolder(t);
+  const child = spawnChild({
+    file: fileURLToPath(import.meta.resolve('#workers/writer/writer-main.ts')),
+    execArguments: [],
+    title: 'stockade-writer',
+    takesHandle: false,
+    shellLimits: "trap '' XFSZ; ulimit -f 400",
+  });
+  const log = createLogger('silent', 'json', { node: 'n', part: 'writer' });
+  const { promise: lost, resolve: onLost } = Promise.withResolvers<CodedError | undefined>();
+  const start = { folder, cluster: 'c', foreignKeys: false, changeBytes: 0, generation: undefined };
+  const writer = await WriterProcess.start(start, log, { onLost }, child);
+  t.after(() => writer.kill());
+  writer.apply([commandEntry(1, ['CREATE TABLE t(a)'])], () => undefined);
+  for (let index = 2; index < 400; index++) {
+    const text = 'INSERT INTO t VALUES(randomblob(3000))';
+    writer.apply([commandEntry(index, [text], { schemaIndex: 1 })], () => undefined);
+  }
+  assert.match(String(await lost), /entry \d+ cannot be applied on this machine: .*\(SQLITE_/);
+});

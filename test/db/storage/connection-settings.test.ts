@@ -1,0 +1,34 @@
+// The settings of connections: none is taken for granted.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { type Engine, openEngine } from '#db/sqlite/connection.ts';
+import { applySettings, checkVersion, writerSettings } from '#db/storage/connection-settings.ts';
+
+const engineOf = (version: string): Engine => {
+  const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
+  engine.define('sqlite_version', 0, { deterministic: true, call: () => version });
+  return engine;
+};
+
+test('an SQLite whose write-ahead log can corrupt data is refused, newer ones are not', () => {
+  for (const version of ['3.51.2', '3.50.9', '2.99.99']) {
+    const engine = engineOf(version);
+    assert.throws(() => checkVersion(engine), { code: 'storage_failed' }, version);
+    engine.close();
+  }
+  for (const version of ['3.51.3', '3.52.0', '4.0.0']) {
+    const engine = engineOf(version);
+    checkVersion(engine);
+    engine.close();
+  }
+});
+
+test('a setting that SQLite does not take is an error, whoever would go on without it', () => {
+  const engine = engineOf('3.54.1');
+  // A database in memory has no write-ahead log.
+  assert.throws(() => applySettings(engine, writerSettings), {
+    code: 'storage_failed',
+    message: /journal_mode = WAL/,
+  });
+  engine.close();
+});

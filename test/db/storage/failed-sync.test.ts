@@ -1,0 +1,127 @@
+// A sync of the write-ahead log that failed: the kernel reports it once and keeps what it could not
+// write in memory as if it had been written, so the next sync succeeds and proves nothing. What is
+// on the disk then is reckoned page by page, and a power cut leaves exactly that.
+import assert from 'node:assert/strict';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
+import { test } from 'node:test';
+import Database from 'better-sqlite3';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import { type FileSystem, systemFiles } from '#io/file-system.ts';
+import { executed, temporaryFolder, writerIn } from '#test/db/support.ts';
+import { assertEachOnce, countedEntries, lookInto } from '#test/db/writer/counted-log.ts';
+import { filesOf, folderWith } from './power-cut-files.ts';
+
+const pageBytes = 4096;
+
+/** The disk beneath the write-ahead log of a folder, whose syncs may fail. */
+class ForgetfulDisk {
+  folder: string;
+  fails = false;
+  /** What a power cut would leave. */
+  durable: Buffer = Buffer.alloc(0);
+  /** What the kernel takes for written although it is not, since a sync failed. */
+  #forgotten: Buffer = Buffer.alloc(0);
+  /** Pages that were written again since, with what they held. */
+  readonly #again = new Set<number>();
+
+  constructor(folder: string) {
+    this.folder = folder;
+  }
+
+  readonly files: FileSystem = {
+    ...systemFiles,
+    open: (path, access) => {
+      const file = systemFiles.open(path, access);
+      if (path !== currentDatabaseFiles(this.folder, systemFiles).writeAheadLog) return file;
+      return {
+        ...file,
+        write: (parts, position) => {
+          file.write(parts, position);
+          const end = parts.reduce((sum, part) => sum + part.length, position);
+          const first = Math.floor(position / pageBytes);
+          for (let page = first; page * pageBytes < end; page++) this.#again.add(page);
+        },
+        syncData: () => this.#sync(),
+      };
+    },
+  };
+
+  #sync(): void {
+    const now = filesOf(this.folder).writeAheadLog;
+    if (this.fails) {
+      this.#forgotten = now;
+      this.#again.clear();
+      throw Object.assign(new Error('EIO: i/o error, fdatasync'), { code: 'EIO' });
+    }
+    const durable = Buffer.alloc(now.length);
+    this.durable.copy(durable);
+    for (let at = 0; at < now.length; at += pageBytes) {
+      const page = now.subarray(at, at + pageBytes);
+      const isForgotten = page.equals(this.#forgotten.subarray(at, at + pageBytes));
+      if (!isForgotten || this.#again.has(at / pageBytes)) page.copy(durable, at);
+    }
+    this.durable = durable;
+  }
+}
+
+test('what a writer reports as durable is so, although a sync of the writer before it has failed', (t) => {
+  const disk = new ForgetfulDisk(temporaryFolder(t));
+  const first = writerIn(t, disk.folder, { files: disk.files });
+  first.apply(countedEntries(1, 20));
+  assert.equal(first.durableIndex(), 20);
+  first.apply(countedEntries(21, 60));
+  disk.fails = true;
+  assert.throws(() => first.durableIndex(), { code: 'EIO' });
+  disk.fails = false;
+
+  // The process of the first ends without closing anything: the next one finds these files.
+  disk.folder = folderWith(t, filesOf(disk.folder));
+  const second = writerIn(t, disk.folder, { files: disk.files });
+  second.apply(countedEntries(61, 70));
+  const durable = second.durableIndex();
+  assert.equal(durable, 70);
+
+  const { database } = filesOf(disk.folder);
+  const left = folderWith(t, { database, writeAheadLog: disk.durable });
+  const found = writerIn(t, left).state.appliedIndex;
+  assert.ok(found >= durable, `${found} after a power cut, ${durable} was reported as durable`);
+  const content = lookInto(left);
+  assertEachOnce(content, found);
+  content.close();
+});
+
+test('pages of a checkpoint that was half done are written back again by the next writer', (t) => {
+  const folder = temporaryFolder(t);
+  const first = writerIn(t, folder);
+  const { database } = currentDatabaseFiles(folder, systemFiles);
+  executed(first, ['CREATE TABLE t(a)', 'INSERT INTO t VALUES(randomblob(1500000))']);
+  // It ends the checkpoint early, and keeps the index of the log alive beyond the writer.
+  const reader = new Database(database, { readonly: true });
+  t.after(() => reader.close());
+  reader.exec('BEGIN; SELECT count(*) FROM t');
+  executed(first, ['INSERT INTO t VALUES(1)']);
+  first.maintain();
+  reader.exec('ROLLBACK');
+  first.close();
+  // What a sync that failed leaves of them, once the kernel has let go of its copies.
+  assert.ok(statSync(database).size > 1_000_000);
+  writeFileSync(database, readFileSync(database).fill(0, 200 * pageBytes, 210 * pageBytes));
+  assert.equal(writerIn(t, folder).maintain(), true);
+  assert.equal(reader.pragma('integrity_check(1)', { simple: true }), 'ok');
+});
+
+test('a page of the log that the kernel has let go of is not built on by the next writer', (t) => {
+  const folder = temporaryFolder(t);
+  const first = writerIn(t, folder);
+  const { database, writeAheadLog } = currentDatabaseFiles(folder, systemFiles);
+  executed(first, ['CREATE TABLE t(a)']);
+  const reader = new Database(database, { readonly: true });
+  t.after(() => reader.close());
+  reader.exec('SELECT count(*) FROM t');
+  const lostAt = statSync(writeAheadLog).size + 5 * pageBytes;
+  executed(first, ['INSERT INTO t VALUES(randomblob(100000))']);
+  first.close();
+  writeFileSync(writeAheadLog, readFileSync(writeAheadLog).fill(0, lostAt, lostAt + pageBytes));
+  assert.equal(writerIn(t, folder).durableIndex(), 1, 'the rest comes from the Raft log again');
+  assert.equal(reader.pragma('integrity_check(1)', { simple: true }), 'ok');
+});

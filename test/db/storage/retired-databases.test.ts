@@ -1,0 +1,128 @@
+// The large file of a generation that is not in use any more goes a step at a time, and never from
+// under somebody who reads it.
+import assert from 'node:assert/strict';
+import { linkSync, readdirSync, rmSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { openReader } from '#db/reader/open-reader.ts';
+import { currentDatabaseFiles, generationsFolder } from '#db/storage/database-files.ts';
+import type { FileSystem } from '#io/file-system.ts';
+import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
+import { encodeProposal } from '#protocol/proposal-codec.ts';
+import { effects, executed, queried, seedOf, temporaryFolder, writerIn } from '#test/db/support.ts';
+
+const mib = 2 ** 20;
+const wholeValue = ['SELECT length(hex(b)), count(*) FROM t'];
+
+/** A writer with 20 MB in a generation that `replace` retires, on a clock that stands. */
+const largeDatabase = (t: TestContext, more: Partial<FileSystem> = {}) => {
+  const folder = temporaryFolder(t);
+  const cuts: number[] = [];
+  let nowMs = 0;
+  const files: FileSystem = {
+    ...effects.files,
+    space: () => ({ freeBytes: 2 ** 40, totalBytes: 2 ** 41 }),
+    open: (path, access) => {
+      const file = effects.files.open(path, access);
+      const truncate = (bytes: number): void => {
+        cuts.push(file.status().bytes - bytes);
+        file.truncate(bytes);
+      };
+      return { ...file, truncate };
+    },
+    ...more,
+  };
+  const open = () =>
+    writerIn(t, folder, { files, clock: { ...effects.clock, monotonicMs: () => nowMs } });
+  let writer = open();
+  executed(writer, ['CREATE TABLE t AS SELECT zeroblob(20000000) AS b']);
+  writer.reap();
+  return {
+    folder,
+    cuts,
+    names: () => readdirSync(generationsFolder(folder)).sort(),
+    replace: () => {
+      const command = encodeMaintenance('vacuum');
+      const data = encodeProposal({ timeMs: 1, seed: seedOf(2), command });
+      writer.apply([{ index: 2, term: 1, kind: 'command', data, render: 0 }]);
+      writer.removeLeftovers(false);
+    },
+    restart: () => {
+      writer.close();
+      writer = open();
+    },
+    pass: (steps: number, stepMs = 50) => {
+      for (let step = 0; step < steps; step++) {
+        nowMs += stepMs;
+        writer.maintain();
+      }
+    },
+  };
+};
+
+const tidy = ['CURRENT', 'v2t1'];
+const retired = ['CURRENT', 'retired-00000001', 'v2t1'];
+
+test('it is cut by 4 MiB at a time, when the last reader has left, by the next writer too', (t) => {
+  const database = largeDatabase(t);
+  const reader = openReader({ dataFolder: database.folder, ...effects });
+  database.replace();
+  database.pass(20);
+  assert.deepEqual([database.names(), database.cuts], [retired, []]);
+  assert.match(queried(reader, wholeValue), /\[\[40000000,1\]\]/);
+  database.restart();
+  reader.close();
+  database.pass(2);
+  assert.deepEqual([database.names(), database.cuts], [tidy, [4 * mib]]);
+  database.pass(20, 0);
+  assert.equal(database.cuts.length, 1, 'not with every batch');
+  database.pass(20);
+  assert.equal(database.cuts.length, 4);
+});
+
+test('for a reader that stays it loses its name only', (t) => {
+  const database = largeDatabase(t);
+  const reader = openReader({ dataFolder: database.folder, ...effects });
+  t.after(() => reader.close());
+  database.replace();
+  database.pass(20, 10_000);
+  assert.deepEqual([database.names(), database.cuts], [tidy, []]);
+  assert.match(queried(reader, wholeValue), /\[\[40000000,1\]\]/);
+});
+
+test('a file that somebody has given a second name stays whole', (t) => {
+  const database = largeDatabase(t);
+  const kept = join(database.folder, 'kept');
+  linkSync(currentDatabaseFiles(database.folder, effects.files).database, kept);
+  database.replace();
+  database.pass(20);
+  assert.deepEqual([database.names(), database.cuts], [tidy, []]);
+  assert.ok(statSync(kept).size > 20_000_000);
+});
+
+test('on a disk that is short of room it goes at once', (t) => {
+  const database = largeDatabase(t, { space: () => ({ freeBytes: 2 ** 37, totalBytes: 2 ** 40 }) });
+  database.replace();
+  database.pass(1);
+  assert.deepEqual([database.names(), database.cuts], [tidy, []]);
+});
+
+test('one that cannot be removed stops no writer', (t) => {
+  const database = largeDatabase(t, {
+    remove: (path) => {
+      if (path.includes('retired-')) throw Object.assign(new Error('no'), { code: 'EPERM' });
+      effects.files.remove(path);
+    },
+  });
+  database.replace();
+  database.pass(20);
+  assert.deepEqual([database.names(), database.cuts], [retired, []]);
+});
+
+test('where CURRENT is lost no empty database is put beside the one that there is', (t) => {
+  const database = largeDatabase(t);
+  database.replace();
+  rmSync(join(generationsFolder(database.folder), 'CURRENT'));
+  assert.throws(() => database.restart(), /CURRENT is missing/);
+  assert.deepEqual(database.names(), retired.slice(1));
+});

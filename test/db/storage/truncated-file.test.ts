@@ -1,0 +1,44 @@
+// A database file that has lost its end is not built on; one that a checkpoint left so is.
+import assert from 'node:assert/strict';
+import { copyFileSync, renameSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import { systemFiles } from '#io/file-system.ts';
+import { executed, queried, readerIn, temporaryFolder, writerIn } from '#test/db/support.ts';
+
+const value = 'x'.repeat(20_000);
+const writes = ['CREATE TABLE t(a)', ['INSERT INTO t VALUES(?)', value] as const];
+const cut = (path: string): void => truncateSync(path, statSync(path).size - 2000);
+const damaged = (message: RegExp) => ({ code: 'storage_failed', message });
+
+test('a file that ends within a page is refused as damaged', (t) => {
+  const folder = temporaryFolder(t);
+  const writer = writerIn(t, folder);
+  executed(writer, writes);
+  writer.close();
+  cut(currentDatabaseFiles(folder, systemFiles).database);
+  assert.throws(() => writerIn(t, folder), damaged(/ends within page \d+ \(SQLITE_CORRUPT\)/));
+});
+
+test('one whose last page is still in the write-ahead log opens, with all of it', (t) => {
+  const folder = temporaryFolder(t);
+  const writer = writerIn(t, folder);
+  executed(writer, writes);
+  const { database, writeAheadLog } = currentDatabaseFiles(folder, systemFiles);
+  copyFileSync(writeAheadLog, `${writeAheadLog}.kept`);
+  writer.close();
+  renameSync(`${writeAheadLog}.kept`, writeAheadLog);
+  cut(database);
+  writerIn(t, folder).reap();
+  assert.ok(queried(readerIn(t, folder), ['SELECT a FROM t']).includes(`"${value}"`));
+});
+
+test('an image or a load whose file is empty is refused, not filled anew', (t) => {
+  const folder = temporaryFolder(t);
+  writerIn(t, folder).close();
+  renameSync(join(folder, 'db', '00000001'), join(folder, 'db', 'l5t2'));
+  writeFileSync(join(folder, 'db', 'CURRENT'), 'l5t2\n');
+  truncateSync(join(folder, 'db', 'l5t2', 'state.sqlite'));
+  assert.throws(() => writerIn(t, folder), damaged(/it is empty/));
+});

@@ -1,0 +1,87 @@
+// What a statement that fails leaves behind without `transaction`: the same as in plain SQLite.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import Database from 'better-sqlite3';
+import { openEngine } from '#db/sqlite/connection.ts';
+import { explain } from '#db/sqlite/explain.ts';
+import { writesLast } from '#db/writer/writes-last.ts';
+import { takeApart } from '#sql/statement-text.ts';
+import { executed, queried, readerIn, temporaryFolder, writerIn } from '#test/db/support.ts';
+
+const filled = (options: string): readonly string[] => [
+  `CREATE TABLE t(id INTEGER PRIMARY KEY, n INTEGER UNIQUE, j TEXT) ${options}`,
+  `INSERT INTO t VALUES (1, 10, '[1]'), (2, 15, '[broken'), (3, 20, '[]')`,
+];
+
+const failing = [
+  'UPDATE t SET n = n * 1.1',
+  'UPDATE OR REPLACE t SET n = n * 1.1',
+  'UPDATE t SET j = (SELECT count(*) FROM json_each(j))',
+  'DELETE FROM t WHERE id = (SELECT count(*) FROM json_each(j))',
+  "INSERT INTO t VALUES (4, 1, ''), (5, 'x', '')",
+  "INSERT OR IGNORE INTO t VALUES (4, 1, ''), (5, 'x', '')",
+  "REPLACE INTO t VALUES (1, 20, ''), (5, 'x', '')",
+  "INSERT INTO t VALUES (1, 1, ''), (2, 2, '') ON CONFLICT DO UPDATE SET n = n * 1.1",
+  "INSERT OR FAIL INTO t VALUES (4, 1, ''), (5, 10, '')",
+  "INSERT OR FAIL INTO t VALUES (4, 1, ''), (5, 'x', '')",
+  'UPDATE OR FAIL t SET n = 1',
+];
+
+const all = 'SELECT * FROM t';
+
+for (const [where, schema] of [
+  ['in a batch', filled('STRICT')],
+  ['without rowids', filled('STRICT, WITHOUT ROWID')],
+  ['beside a virtual table', [...filled('STRICT'), 'CREATE VIRTUAL TABLE f USING fts5(x)']],
+  [
+    'in a transaction of its own',
+    [...filled('STRICT'), 'CREATE TABLE r(a UNIQUE ON CONFLICT ROLLBACK)'],
+  ],
+] as const) {
+  test(`a statement that fails midway leaves what it does in SQLite, ${where}`, (t) => {
+    const folder = temporaryFolder(t);
+    const writer = writerIn(t, folder);
+    executed(writer, schema);
+    const reader = readerIn(t, folder);
+    const plain = new Database(':memory:').exec(schema.join(';'));
+    t.after(() => plain.close());
+    for (const text of failing) {
+      const anew = ['DELETE FROM t', schema[1] ?? ''];
+      assert.throws(() => plain.exec([...anew, text].join(';')), text);
+      assert.match(executed(writer, [...anew, text]), /"error"/, text);
+      const [{ values }] = JSON.parse(queried(reader, [all]));
+      assert.deepEqual(values, plain.prepare(all).raw().all(), text);
+    }
+  });
+}
+
+test('only what changes one row, and can fail at nothing behind that, goes without a savepoint', (t) => {
+  const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
+  t.after(() => engine.close());
+  engine.execute(`${filled('STRICT').join(';')};
+    CREATE TABLE v(a); CREATE TRIGGER r AFTER UPDATE ON v BEGIN UPDATE t SET n = 'x'; END`);
+  const goes = (text: string): boolean =>
+    writesLast(explain(engine, takeApart(text).pieces[0] ?? assert.fail()));
+  for (const text of ['UPDATE t SET n = n + 1 WHERE id = ?', 'DELETE FROM t WHERE n = ?']) {
+    assert.ok(goes(text), text);
+  }
+  for (const text of [
+    ...failing,
+    'UPDATE t SET n = 1 WHERE id IN (?, ?)',
+    'UPDATE t SET n = 1 WHERE id = ? OR n = ?',
+    'UPDATE t SET n = 1 WHERE id = ? RETURNING abs(n)',
+    'UPDATE OR REPLACE t SET n = ? WHERE id = ?',
+    'UPDATE v SET a = 1 WHERE rowid = ?',
+  ]) {
+    assert.ok(!goes(text), text);
+  }
+});
+
+test('no statement can tell how often it has run', (t) => {
+  const folder = temporaryFolder(t);
+  const writer = writerIn(t, folder);
+  executed(writer, filled('STRICT'));
+  const counting = ['UPDATE t SET j = 1', 'UPDATE t SET n = n + changes() * 100 WHERE id = 1'];
+  for (let run = 0; run < 40; run += 1) executed(writer, counting);
+  assert.match(queried(readerIn(t, folder), ['SELECT n FROM t WHERE id = 1']), /\[\[12010\]\]/);
+});

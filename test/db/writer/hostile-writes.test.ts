@@ -1,0 +1,213 @@
+// Writes that passed the guard and then stopped all writers, or made replicas differ.
+
+import assert from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import {
+  commandEntry,
+  entryTimeMs,
+  execute,
+  executed,
+  queried,
+  readerIn,
+  temporaryFolder,
+  verdict,
+  writerIn,
+} from '#test/db/support.ts';
+
+const opened = (t: TestContext) => {
+  const folder = temporaryFolder(t);
+  const writer = writerIn(t, folder, { foreignKeys: true });
+  executed(writer, ['CREATE TABLE t(a)', 'CREATE VIRTUAL TABLE f USING fts5(a)']);
+  return { writer, reader: readerIn(t, folder) };
+};
+
+const withParameter = 'CREATE VIRTUAL TABLE r USING rtree(id, a, b ?)';
+
+test('they are refused', (t) => {
+  const { reader } = opened(t);
+  for (const text of [
+    withParameter,
+    "INSERT INTO f(f, rank) VALUES ('pgsz', 65536)",
+    "INSERT INTO f(f, rank) VALUES ('automerge', 0) UNION ALL SELECT 'crisismerge', 1999",
+    "INSERT INTO f(a, f, rank) SELECT *, '1999' FROM (SELECT 1, 'crisismerge')",
+    "INSERT INTO \vf(f, rank) VALUES ('crisismerge', 1999)",
+    'CREATE TABLE d(a DEFAULT (sqlite_version \v()))',
+    'INSERT INTO t SELECT f FROM f',
+    'CREATE TABLE u AS SELECT f FROM f',
+    "INSERT INTO t SELECT highlight(f, 0, f, '') FROM f('x')",
+    "INSERT INTO t SELECT bm25(a) FROM f('x')",
+    'UPDATE f SET a = f',
+    'CREATE INDEX i ON t(a) WHERE subtype(a)',
+    "ALTER TABLE t ADD g AS (json_quote(a)); CREATE INDEX i ON t(a) WHERE g = '[]'",
+    'CREATE TABLE u(a, g AS (json_quote(a)) UNIQUE)',
+    "CREATE TABLE u(a, g AS (json_quote(a))); CREATE INDEX i ON u('g')",
+    'CREATE TABLE u(a, h AS (g) STORED, g AS ("json_array"(a)), UNIQUE(a, [H]))',
+    "CREATE TABLE u(a, g AS (json_quote(a)) STORED); CREATE INDEX i ON U(a) WHERE g = '[1]'",
+    'CREATE INDEX i ON t(a) WHERE 1 OR RAISE(IGNORE)',
+    `CREATE VIRTUAL TABLE r USING rtree(id, x, y, +--\n${'a, +'.repeat(20)}"\nb)--")`,
+    'CREATE VIRTUAL TABLE r USING rtree_i32(id, x, CONSTRAINT c)',
+    'CREATE VIRTUAL TABLE r USING geopoly(a, CHECK(1))',
+  ]) {
+    assert.equal(verdict(reader, text).kind, 'refused', text);
+  }
+});
+
+test('their honest kin are not', (t) => {
+  const { reader } = opened(t);
+  for (const text of [
+    "INSERT INTO f(f, rank) VALUES ('pgsz', 8192)",
+    "INSERT INTO f(f, rowid, a) SELECT 'delete', rowid, * FROM t",
+    "INSERT INTO t SELECT highlight(f, 0, '[', a) || bm25(f) FROM f WHERE f MATCH 'x' ORDER BY bm25(f)",
+    "UPDATE f SET a = 'y' WHERE f MATCH 'x'",
+    'UPDATE f SET a = t.a FROM t WHERE t.rowid = f.rowid',
+    "DELETE FROM f WHERE f = 'x'",
+    "CREATE TABLE u(a UNIQUE, g AS (json_object('a', a))); CREATE INDEX i ON u(a)",
+    "CREATE TABLE u(a DEFAULT (json_array()) UNIQUE, g AS (a ->> 'x') UNIQUE)",
+    'CREATE VIRTUAL TABLE r USING rtree(id, -- key\n "x 0", [x 1], +name TEXT /* shown */)',
+    "CREATE TABLE u(a, json AS (json_array(a))); CREATE INDEX i ON u(json(a)) WHERE a = 'json'",
+    "CREATE TABLE u(a, g AS (json_array(a)), b UNIQUE DEFAULT 'g')",
+    'CREATE VIRTUAL TABLE r USING geopoly()',
+    "CREATE INDEX i ON t(a ->> 'x') WHERE json_extract(a, '$.y')",
+    "DELETE FROM t WHERE rowid IN (SELECT rowid FROM f('x') ORDER BY rank)",
+  ]) {
+    assert.equal(verdict(reader, text).kind, 'allowed', text);
+  }
+});
+
+test('a parameter that SQLite does not count is an error', (t) => {
+  assert.match(executed(opened(t).writer, [[withParameter, 1n]]), /Too many parameter values/);
+});
+
+test('an error is short, whatever it names', (t) => {
+  const table = `CREATE TABLE c(a CONSTRAINT ${'x'.repeat(54_000)} CHECK (a > 0))`;
+  assert.match(
+    executed(opened(t).writer, [table, 'INSERT INTO c VALUES (0)']),
+    /: x{900,1000}\.\.\."/,
+  );
+});
+
+test('an index that fails as it is written fails its statement', (t) => {
+  const { writer } = opened(t);
+  executed(writer, ["INSERT INTO f(f, rank) VALUES ('pgsz', 65536), ('crisismerge', 2)"]);
+  const insert = ['INSERT INTO f VALUES (?)', 'a '.repeat(70_000)] as const;
+  assert.match([1, 2, 3, 4].map(() => executed(writer, [insert])).join(), /error/);
+  assert.doesNotMatch(executed(writer, ['INSERT INTO t VALUES (1)']), /error/);
+});
+
+const lastRowid = 2n ** 63n - 1n;
+
+test('a counter that was used up behind the back of its guard is no full disk', (t) => {
+  const { writer } = opened(t);
+  executed(writer, ['CREATE TABLE n(id INTEGER PRIMARY KEY AUTOINCREMENT, u NOT NULL)']);
+  const draw = `INSERT OR IGNORE INTO n VALUES (iif(random() > 0, ${lastRowid}, 1), NULL)`;
+  executed(
+    writer,
+    Array.from({ length: 40 }, () => draw),
+  );
+  assert.match(executed(writer, ['INSERT INTO n(u) VALUES (1)']), /rowid_space_exhausted/);
+});
+
+test('no trigger behind a foreign key keeps the last rowid', (t) => {
+  const schema = `CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(a REFERENCES p ON UPDATE CASCADE);
+    CREATE TRIGGER g AFTER UPDATE ON c BEGIN SELECT RAISE(FAIL, 'x'); END;
+    INSERT INTO p VALUES (1); INSERT INTO c VALUES (1)`;
+  assert.match(
+    executed(opened(t).writer, [schema, `UPDATE p SET id = ${lastRowid}`]),
+    /rowid_space_exhausted/,
+  );
+});
+
+test('a plan does not depend on the time at which a replica first met its text', (t) => {
+  const copy = 'INSERT INTO t SELECT c FROM s WHERE a > unixepoch() AND b > 100';
+  const [known, fresh] = [copy, `${copy} `].map((later) => {
+    const { writer, reader } = opened(t);
+    executed(writer, [
+      'CREATE TABLE s(a, b, c); CREATE INDEX sa ON s(a); CREATE INDEX sb ON s(b)',
+      `WITH RECURSIVE n(i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n LIMIT 200)
+        INSERT INTO s SELECT unixepoch() + i, iif(i > 190, 400 - i, i % 120), i FROM n`,
+      'ANALYZE',
+    ]);
+    executed(writer, [copy]);
+    executed(writer, [later], { timeMs: entryTimeMs + 195_000 });
+    return reader.contentHash().digest;
+  });
+  assert.equal(known, fresh);
+});
+
+test('a text that is too long to be kept has the columns of the moment', (t) => {
+  const insert = `INSERT INTO t(a) VALUES (1) ${' '.repeat(20_000)} RETURNING *`;
+  assert.match(
+    executed(opened(t).writer, [insert, 'ALTER TABLE t ADD b', insert]),
+    /"columns":\["a","b"\]/,
+  );
+});
+
+test('the outcomes of a batch are bounded together, but not at the cost of short ones', (t) => {
+  const entries = [6e6, 6e6, 6e6, 1].map((bytes, at) =>
+    commandEntry(2 + at, [`INSERT INTO t VALUES (1) RETURNING hex(zeroblob(${bytes}))`], {
+      schemaIndex: 1,
+    }),
+  );
+  assert.deepEqual(
+    opened(t)
+      .writer.apply(entries)
+      .outcomes.map(({ index }) => index),
+    [2, 3, 5],
+  );
+});
+
+test('who repeats a write that failed with a long error does not hear that it was applied', (t) => {
+  const { writer } = opened(t);
+  const send = () => execute(writer, [`INSERT INTO ${'n'.repeat(200)} VALUES (1)`], { key: 'k' });
+  send();
+  const again = send();
+  assert.ok(again.kind === 'repeated' && !again.lost && again.error.includes('failed'));
+});
+
+test('OR IGNORE gets no rowid past the guard of an R-tree: no backup would load', (t) => {
+  const { writer, reader } = opened(t);
+  executed(writer, [
+    'CREATE VIRTUAL TABLE r USING rtree(id, x, y)',
+    'CREATE TRIGGER g AFTER INSERT ON t BEGIN INSERT OR IGNORE INTO r VALUES(new.a, 1, 2); END',
+  ]);
+  // For a moment an ordinary table has the name and the text of the guarded one.
+  const ordinary = 'CREATE TABLE "r_rowid"(rowid INTEGER PRIMARY KEY,nodeno)';
+  executed(writer, ['DROP TABLE r', ordinary, 'SELECT json(0, 0)'], { transaction: true });
+  const last = '9223372036854775807';
+  const texts = [`INSERT OR IGNORE INTO r VALUES(${last}, 1, 2)`, `INSERT INTO t VALUES(${last})`];
+  for (const text of texts) {
+    for (const transaction of [false, true]) {
+      assert.match(executed(writer, [text], { transaction }), /rowid_space_exhausted/);
+    }
+  }
+  assert.doesNotMatch(executed(writer, ['INSERT INTO t VALUES(7)']), /error/);
+  assert.match(queried(reader, ['SELECT id FROM r']), /\[\[7\]\]/);
+});
+
+test('a DROP whose cascade leaves an R-tree open fails, and the writer goes on', (t) => {
+  const { writer } = opened(t);
+  executed(writer, [
+    'CREATE VIRTUAL TABLE r USING rtree(id, x, y)',
+    'CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(p REFERENCES p ON DELETE CASCADE)',
+    `CREATE TRIGGER g AFTER DELETE ON c BEGIN
+      INSERT INTO r VALUES(NULL, 1, 2); SELECT count(*) FROM r; END`,
+    'INSERT INTO p VALUES(1); INSERT INTO c VALUES(1)',
+  ]);
+  assert.equal(executed(writer, ['DROP TABLE p']), '[{"error":"database table is locked"}]');
+  assert.equal(executed(writer, ['DELETE FROM c']), '[{"rows_affected":1}]');
+});
+
+test('nor one of a full-text index through the cascade of a DROP: the next was drawn at random', (t) => {
+  const { writer } = opened(t);
+  executed(writer, [
+    'CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(p REFERENCES p ON DELETE CASCADE)',
+    `CREATE TRIGGER g AFTER DELETE ON c BEGIN
+      INSERT OR IGNORE INTO f(rowid, a) VALUES(9223372036854775807, 'x'); END`,
+    'INSERT INTO p VALUES(1); INSERT INTO c VALUES(1)',
+  ]);
+  for (const transaction of [false, true]) {
+    assert.match(executed(writer, ['DROP TABLE p'], { transaction }), /rowid_space_exhausted/);
+  }
+  assert.match(executed(writer, ["INSERT INTO f VALUES('y')"]), /"last_insert_id":1,/);
+  assert.match(executed(writer, ['INSERT INTO p VALUES(9223372036854775807)']), /rowid_space/);
+});

@@ -1,0 +1,111 @@
+// Bulks on two writers; for one of them neighbours differ by a comment, so that it merges nothing.
+// Results, rows, the outcome chain and what lies on which page are the same.
+//
+//   STOCKADE_MERGE_SEEDS=1000    how many times each table is tried (1)
+import assert from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import Database from 'better-sqlite3';
+import { renderBits } from '#protocol/outcome.ts';
+import type { Value } from '#protocol/value.ts';
+import { contentIn } from '#test/db/invariance/database-content.ts';
+import { type Draw, drawFrom } from '#test/db/invariance/draw.ts';
+import { executed, temporaryFolder, type Written, writerIn } from '#test/db/support.ts';
+import { lookInto } from './counted-log.ts';
+
+const seeds = Number(process.env['STOCKADE_MERGE_SEEDS'] ?? 1);
+
+const plain = [
+  't(id INTEGER PRIMARY KEY, a, b)',
+  't(id, a TEXT, b REAL); CREATE INDEX i ON t(a, abs(b)) WHERE b > 0',
+  't(id INTEGER PRIMARY KEY DESC, a UNIQUE, b NOT NULL)',
+  't(id INTEGER, a, b NUMERIC, PRIMARY KEY(id DESC))',
+  't(id INT PRIMARY KEY, a CHECK(a IS NOT 0), b DEFAULT CURRENT_TIMESTAMP)',
+  't(a DEFAULT -1, "ID" INTEGER PRIMARY KEY, b)',
+  't(id INTEGER PRIMARY KEY, a INTEGER, b TEXT) STRICT',
+  't(id INTEGER PRIMARY KEY, a UNIQUE, b); CREATE TABLE c(x REFERENCES t(a))',
+];
+
+const others = [
+  't(id INTEGER PRIMARY KEY AUTOINCREMENT, a, b)',
+  't(id, a PRIMARY KEY, b) WITHOUT ROWID',
+  't(id, a UNIQUE ON CONFLICT IGNORE, b)',
+  't(id INTEGER PRIMARY KEY, a REFERENCES t, b)',
+  't(id, a, b DEFAULT (random()))',
+  't(id, a, b REAL DEFAULT (json(1)), g AS (subtype(b)) STORED)',
+  't(id, a, b REAL DEFAULT (json(1))); CREATE INDEX i ON t(subtype(b))',
+  't(id, a, b DEFAULT (changes()))',
+  't(id, a, b); CREATE TRIGGER r AFTER INSERT ON T BEGIN DELETE FROM t WHERE a % 3; END',
+];
+
+const texts = [
+  'INSERT INTO t VALUES(?, ?, ?)',
+  'insert into "T" ([b], `Id`, a) values (?,?,?); -- three',
+  'INSERT INTO t(a, b) VALUES(?, ?)',
+  'INSERT INTO t(a) VALUES(?)',
+  'INSERT INTO t(oid, a, b) VALUES(?, ?, ?)',
+  'INSERT INTO t(id, id, b) VALUES(?, ?, ?)',
+  'INSERT OR IGNORE INTO t VALUES(?, ?, ?)',
+];
+
+const odd = [null, 0n, -7n, 2n ** 63n - 1n, -(2n ** 63n), 3, -0, 1.5, '12', true, Buffer.of(1)];
+
+const drawBulk = (draw: Draw, text: string): readonly (readonly Value[])[] => {
+  const oddPercent = draw.pick([0, 0, 1, 3]);
+  const columns = [...text.matchAll(/\?/g)].map(() => draw.below(8));
+  const value = (kind: number): Value => {
+    if (draw.chance(oddPercent)) return draw.pick<Value>(odd);
+    if (kind === 0) return null;
+    return kind === 1 ? 'x'.repeat(draw.below(5000)) : BigInt(draw.below(1e6) - 1e5);
+  };
+  return Array.from({ length: 8 + draw.below(70) }, () =>
+    columns.slice(draw.chance(oddPercent) ? 1 : 0).map(value),
+  );
+};
+
+const replica = (t: TestContext, table: string, seed: number, merges: boolean) => {
+  const folder = temporaryFolder(t);
+  const writer = writerIn(t, folder, { foreignKeys: seed % 2 === 1 });
+  const draw = drawFrom(seed);
+  const made = executed(writer, [`CREATE TABLE ${table}`, 'CREATE TABLE seen(a, b)']);
+  assert.equal(made, '[{},{}]');
+  const results = [...texts, ...texts, ...texts].map((text) => {
+    const bulk = drawBulk(draw, text).map(
+      (values, at): Written => [merges ? text : `/*${at % 2}*/${text}`, ...values],
+    );
+    const behind = draw.pick([
+      'INSERT INTO seen VALUES(changes(), last_insert_rowid())',
+      'DELETE FROM t WHERE a > 500000',
+    ]);
+    const options = {
+      transaction: draw.chance(30),
+      render: draw.pick([1, 1 | renderBits.associative]),
+    };
+    return executed(writer, [...bulk, behind], options);
+  });
+  const database = lookInto(folder);
+  const pages = database.prepare('SELECT name, path, pageno, ncell, unused FROM dbstat').all();
+  database.close();
+  return { results, content: contentIn(folder), pages };
+};
+
+for (const [at, table] of [...plain, ...others].entries()) {
+  for (let seed = at + 1; seed <= seeds * 101; seed += 101) {
+    test(`merged or one by one, seed ${seed}: ${table}`, (t) => {
+      const { mock } = t.mock.method(Database.prototype, 'prepare');
+      const hasMerged = () => mock.calls.some((call) => call.arguments[0].includes('),(?'));
+      const expected = replica(t, table, seed, false);
+      assert.equal(hasMerged(), false);
+      assert.deepEqual(replica(t, table, seed, true), expected);
+      assert.equal(hasMerged(), plain.includes(table));
+    });
+  }
+}
+
+test('a trigger that comes later ends the merging', (t) => {
+  const writer = writerIn(t, temporaryFolder(t));
+  const bulk = Array.from({ length: 20 }, (): Written => ['INSERT INTO t VALUES(?)', 1n]);
+  executed(writer, ['CREATE TABLE t(a)']);
+  executed(writer, bulk);
+  executed(writer, ['CREATE TRIGGER r BEFORE INSERT ON t BEGIN SELECT RAISE(IGNORE); END']);
+  assert.equal(executed(writer, bulk), JSON.stringify(bulk.map(() => ({}))));
+});

@@ -1,0 +1,136 @@
+// Writes that any user may send and that once stopped every writer, for ever or for hours: what
+// SQLite says of them looks like an error of the machine, ends its process, or takes no loop.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import {
+  executed,
+  readerIn,
+  temporaryFolder,
+  verdict,
+  type Written,
+  writerIn,
+} from '#test/db/support.ts';
+
+test('a write to an R-tree that the statement is reading is an error of the statement', (t) => {
+  const writer = writerIn(t, temporaryFolder(t));
+  executed(writer, [
+    'CREATE VIRTUAL TABLE rt USING rtree(id, x0, x1)',
+    'INSERT INTO rt VALUES(1, 1, 2), (2, 2, 3)',
+    'CREATE VIRTUAL TABLE gp USING geopoly(a)',
+    "INSERT INTO gp(_shape) VALUES('[[0,0],[1,0],[0,1],[0,0]]')",
+  ]);
+  const locked = '[{"error":"database table is locked"}]';
+  for (const text of [
+    'INSERT INTO rt VALUES((SELECT id + 50 FROM rt LIMIT 1), 2, 3)',
+    'DELETE FROM rt WHERE id = 2 AND EXISTS (SELECT 1 FROM rt r WHERE r.id > rt.x0 - 5)',
+    'DELETE FROM gp WHERE rowid = 1 AND EXISTS (SELECT 1 FROM gp g WHERE g.rowid > gp.rowid - 5)',
+  ]) {
+    assert.equal(executed(writer, [text]), locked, text);
+  }
+  assert.equal(
+    executed(writer, ['INSERT INTO rt VALUES(3, 1, 2)']),
+    '[{"last_insert_id":3,"rows_affected":1}]',
+  );
+});
+
+test('no command makes a full-text index run out of segments', (t) => {
+  const folder = temporaryFolder(t);
+  executed(writerIn(t, folder), [
+    'CREATE VIRTUAL TABLE ft USING fts5(a)',
+    'CREATE TABLE early(early)',
+    'CREATE TABLE t(t, rank)',
+    'CREATE TRIGGER g AFTER INSERT ON t BEGIN INSERT INTO later(later, rank) VALUES(new.t, 1999); END',
+  ]);
+  const reader = readerIn(t, folder);
+  for (const text of [
+    "INSERT INTO ft(ft, rank) VALUES('crisismerge', 1999)",
+    "INSERT INTO main.'ft' AS x (rank, [FT]) VALUES(1, 'optimize'), (0x7cf, 'CrisisMerge')",
+    "INSERT INTO ft(ft, rank) VALUES('crisismerge', ?)",
+    "INSERT INTO ft(ft, rank) VALUES('crisis' || 'merge', 1999)",
+    'INSERT INTO ft(ft, rank) VALUES(?, 1999)',
+    "INSERT INTO ft(ft, rank) SELECT 'merge', 1 UNION ALL SELECT 'crisismerge', 1999",
+    'CREATE TRIGGER h AFTER INSERT ON t BEGIN INSERT INTO ft(ft, rank) VALUES(new.t, 1999); END',
+    'CREATE VIRTUAL TABLE later USING fts5(a)',
+  ]) {
+    assert.equal(verdict(reader, text).kind, 'refused', text);
+  }
+  for (const text of [
+    "INSERT INTO ft(ft, rank) VALUES('crisismerge', 256)",
+    "INSERT INTO ft(ft, rowid, a) VALUES('delete', ?, ?)",
+    "INSERT INTO ft(ft, rowid, a) SELECT 'delete', rowid, t FROM t",
+    'INSERT INTO early(early) VALUES(?)',
+  ]) {
+    assert.equal(verdict(reader, text).kind, 'allowed', text);
+  }
+});
+
+test('a command with a number behind thousands of signs is an error, and ends no reader', (t) => {
+  const folder = temporaryFolder(t);
+  executed(writerIn(t, folder), ['CREATE VIRTUAL TABLE ft USING fts5(a)']);
+  const text = `INSERT INTO ft(ft, rank) VALUES('merge', ${'- '.repeat(20_000)}1)`;
+  assert.equal(verdict(readerIn(t, folder), text).kind, 'error');
+});
+
+test('names beyond ASCII are told apart as SQLite does', (t) => {
+  const folder = temporaryFolder(t);
+  executed(writerIn(t, folder), ['CREATE VIRTUAL TABLE "É" USING fts5(a)', 'CREATE TABLE t(a)']);
+  const reader = readerIn(t, folder);
+  for (const text of [
+    'INSERT INTO "É"("É", rank) VALUES(\'crisismerge\', 1999)',
+    'INSERT INTO t SELECT block FROM "É_data"',
+  ]) {
+    assert.equal(verdict(reader, text).kind, 'refused', text);
+  }
+});
+
+test('no foreign key refers to what SQLite or a virtual table keeps for itself', (t) => {
+  const folder = temporaryFolder(t);
+  executed(writerIn(t, folder), [
+    'CREATE VIRTUAL TABLE ft USING fts5(a)',
+    'CREATE VIRTUAL TABLE rt USING rtree(id, x0, x1)',
+    'CREATE TABLE s(id INTEGER PRIMARY KEY AUTOINCREMENT)',
+    'CREATE TABLE early(a REFERENCES later_data(id))',
+  ]);
+  const reader = readerIn(t, folder);
+  for (const text of [
+    // With one of these the next write to the index ended the process.
+    'CREATE TABLE c(a REFERENCES ft_data(id))',
+    'CREATE TABLE c(a, FOREIGN KEY (a) REFERENCES "RT_node")',
+    'ALTER TABLE s ADD COLUMN a REFERENCES ft_docsize(id)',
+    'CREATE VIRTUAL TABLE later USING fts5(a)',
+    // With this one every ANALYZE did.
+    'CREATE TABLE c(a REFERENCES sqlite_stat1(tbl))',
+    'CREATE TABLE c(a REFERENCES sqlite_sequence(name))',
+  ]) {
+    assert.equal(verdict(reader, text).kind, 'refused', text);
+  }
+  assert.equal(verdict(reader, 'CREATE TABLE c(a REFERENCES s)').kind, 'allowed');
+});
+
+test('a long text that is nearly a number costs its length, not the square of it', (t) => {
+  const writer = writerIn(t, temporaryFolder(t));
+  const digits = '1'.repeat(1_000_000);
+  const statements: readonly Written[] = [
+    ['SELECT sin(?), exp(?)', `${digits}x`, `${' '.repeat(500_000)}${digits}.${digits}e`],
+  ];
+  assert.match(executed(writer, statements, { render: 17 }), /"values":\[\[null,null\]\]/);
+});
+
+test('an index whose deletes can pile up segments takes no more than a thousand, until optimized', (t) => {
+  const writer = writerIn(t, temporaryFolder(t));
+  const insert = "INSERT INTO ft VALUES ('a')";
+  // The guard would refuse this short way there.
+  executed(writer, [
+    "CREATE VIRTUAL TABLE ft USING fts5(a, content = '', contentless_delete = 1)",
+    "INSERT INTO ft(ft, rank) VALUES ('automerge', 0), ('crisismerge', 1999)",
+  ]);
+  assert.doesNotMatch(executed(writer, Array(1000).fill(insert)), /error/);
+  for (const transaction of [false, true]) {
+    assert.match(executed(writer, [insert], { transaction }), /ft has too many segments/);
+  }
+  assert.doesNotMatch(
+    executed(writer, ["INSERT INTO ft(ft) VALUES ('optimize')", insert]),
+    /error/,
+  );
+  assert.match(executed(writer, ["SELECT bm25(ft) FROM ft('*id')"]), /"no such cursor"/);
+});

@@ -1,0 +1,56 @@
+// What counts against `db.quotaBytes`: nothing that a user cannot get rid of by deleting rows.
+import assert from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import { applySteps, stepsOf } from '#test/db/load/support.ts';
+import {
+  type CommandOptions,
+  commandEntry,
+  executed,
+  interactiveOf,
+  temporaryFolder,
+  writerIn,
+} from '#test/db/support.ts';
+
+/** Pages are not full to the byte. */
+const slackBytes = 16_384;
+
+const opened = (t: TestContext) => {
+  const writer = writerIn(t, temporaryFolder(t));
+  executed(writer, ['CREATE TABLE t (a)']);
+  const before = writer.usedBytes();
+  return { writer, grownBytes: (): number => writer.usedBytes() - before };
+};
+
+test('rows count against the quota, and the pages that they leave free do not', (t) => {
+  const { writer, grownBytes } = opened(t);
+  executed(writer, ['INSERT INTO t VALUES (zeroblob(200000))']);
+  assert.ok(Math.abs(grownBytes() - 200_000) < slackBytes, `${grownBytes()}`);
+  executed(writer, ['DELETE FROM t']);
+  assert.equal(grownBytes(), 0);
+});
+
+test('the pieces of a load that is not over do not count against the quota', (t) => {
+  const { writer, grownBytes } = opened(t);
+  applySteps(writer, stepsOf(Buffer.alloc(200_000), 1, 100_000).slice(0, -1));
+  assert.ok(Math.abs(grownBytes()) < slackBytes, `${grownBytes()}`);
+});
+
+const remembered: Readonly<Record<string, (index: number) => CommandOptions>> = {
+  'outcomes under idempotency keys': (index) => ({ key: `key-${index}` }),
+  'ended transactions': (index) => ({ interactive: { ...interactiveOf(index), steps: [] } }),
+};
+
+for (const [what, optionsAt] of Object.entries(remembered)) {
+  test(`${what} do not count against the quota, and hide few bytes of rows`, (t) => {
+    const { writer, grownBytes } = opened(t);
+    executed(writer, ['INSERT INTO t VALUES (zeroblob(1000000))']);
+    const rowsBytes = grownBytes();
+    const { appliedIndex, schemaIndex } = writer.state;
+    const indexes = Array.from({ length: 500 }, (_, at) => appliedIndex + 1 + at);
+    const idle = ['DELETE FROM t WHERE 0'];
+    writer.apply(indexes.map((at) => commandEntry(at, idle, { schemaIndex, ...optionsAt(at) })));
+    // What they take is estimated, on the high side.
+    const hiddenBytes = rowsBytes - grownBytes();
+    assert.ok(hiddenBytes > 0 && hiddenBytes < 256 * indexes.length, `${hiddenBytes}`);
+  });
+}

@@ -1,0 +1,32 @@
+// A process ends although a thread of V8 waits for a collection; `process.exit` hangs there.
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { test } from 'node:test';
+
+const ending = (how: string) => {
+  const program = `import { exitNow } from '${import.meta.resolve('#ipc/exit.ts')}';
+    import { pipeToParent } from '${import.meta.resolve('#ipc/child.ts')}';
+    pipeToParent();
+    process.on('exit', () => {
+      process.stdout.write('heard');
+      // The other thread fills the heap meanwhile.
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 500);
+    });
+    setImmediate(() => { ${how} });`;
+  const stress = ['--stress-concurrent-allocation', '--max-old-space-size=64'];
+  return spawnSync(process.execPath, [...stress, '--input-type=module', '-e', program], {
+    ...{ encoding: 'utf8', timeout: 120_000, killSignal: 'SIGKILL' },
+    stdio: ['ignore', 'pipe', 'pipe', 'pipe'],
+  });
+};
+
+test('a process ends with its code, behind its listeners', () => {
+  const { status, stdout, stderr } = ending('exitNow(3)');
+  assert.deepEqual([status, stdout, stderr], [3, 'heard', '']);
+});
+
+test('a child that meets a fault says which, and ends', () => {
+  const { status, stderr } = ending("throw new Error('out of order')");
+  assert.equal(status, 1);
+  assert.match(stderr, /Error: out of order\n +at /);
+});

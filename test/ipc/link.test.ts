@@ -1,0 +1,261 @@
+// Links and seams over real sockets: framing, batches, bounds, the end of the other side.
+import assert from 'node:assert/strict';
+import { EventEmitter, once } from 'node:events';
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
+import { type TestContext, test } from 'node:test';
+import {
+  bytesCodec,
+  emptyCodec,
+  jsonCodec,
+  type Method,
+  Seam,
+  type SeamEvent,
+} from '#ipc/channel.ts';
+import { Link } from '#ipc/link.ts';
+import { watchAnswers } from '#ipc/watch-responses.ts';
+
+/** A connected pair of real sockets, destroyed after the test. */
+const socketPair = async (t: TestContext): Promise<[Socket, Socket]> => {
+  const server = createServer();
+  server.listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const left = connect((server.address() as AddressInfo).port, '127.0.0.1');
+  const [right] = (await once(server, 'connection')) as [Socket];
+  t.after(() => {
+    left.destroy();
+    right.destroy();
+    server.close();
+  });
+  return [left, right];
+};
+
+interface Received {
+  readonly kind: number;
+  readonly request: number;
+  readonly text: string;
+}
+
+const collectFrames = (
+  socket: Socket,
+  frameBytesMax: number,
+): { frames: Received[]; closed: Promise<Error | undefined>; batches: () => number } => {
+  const frames: Received[] = [];
+  let batches = 0;
+  const closed = new Promise<Error | undefined>((resolve) => {
+    new Link(socket, {
+      frameBytesMax,
+      onFrame: ({ kind, request, payload }) => {
+        frames.push({ kind, request, text: payload.toString() });
+      },
+      onBatchEnd: () => {
+        batches += 1;
+      },
+      onClose: resolve,
+    });
+  });
+  return { frames, closed, batches: () => batches };
+};
+
+const ignore = { frameBytesMax: 1024, onFrame: () => undefined, onClose: () => undefined };
+
+test('frames sent in one turn arrive in order and leave in one write', async (t) => {
+  const [left, right] = await socketPair(t);
+  const { frames, closed } = collectFrames(right, 1024);
+  let writes = 0;
+  const link = new Link(
+    {
+      write: (bytes: Buffer) => {
+        writes += 1;
+        return left.write(bytes);
+      },
+      writableLength: 0,
+      on: left.on.bind(left),
+      destroy: () => left.destroy(),
+    },
+    ignore,
+  );
+  for (let request = 1; request <= 100; request++) {
+    link.send(7, request, Buffer.from('a'), Buffer.from(String(request)));
+  }
+  await new Promise((resolve) => setImmediate(resolve));
+  left.end();
+  assert.equal(await closed, undefined);
+  assert.equal(writes, 1);
+  assert.equal(frames.length, 100);
+  assert.deepEqual(frames[41], { kind: 7, request: 42, text: 'a42' });
+});
+
+test('a frame that arrives byte by byte is put together', async (t) => {
+  const [left, right] = await socketPair(t);
+  right.setNoDelay(true);
+  left.setNoDelay(true);
+  const { frames, closed } = collectFrames(right, 1024);
+  const frame = Buffer.concat([Buffer.from([10, 0, 0, 0, 3, 9, 0, 0, 0]), Buffer.from('hello')]);
+  for (const byte of frame) {
+    await new Promise((resolve) => left.write(Buffer.from([byte]), resolve));
+  }
+  left.end();
+  await closed;
+  assert.deepEqual(frames, [{ kind: 3, request: 9, text: 'hello' }]);
+});
+
+test('frames arrive whole wherever their bytes are cut, also large ones beside small ones', async () => {
+  const sizes = [0, 1, 70_000, 3, 0, 200];
+  const texts = sizes.map((size, at) => String(at).repeat(size));
+  const whole = Buffer.concat(
+    texts.map((text, at) => {
+      const header = Buffer.alloc(9);
+      header.writeUInt32LE(text.length + 5);
+      header[4] = at;
+      header.writeUInt32LE(at + 1, 5);
+      return Buffer.concat([header, Buffer.from(text)]);
+    }),
+  );
+  for (const step of [1, 2, 3, 4, 5, 7, 11, 4096, 65_536, whole.length]) {
+    const stream = Object.assign(new EventEmitter(), {
+      writableLength: 0,
+      write: () => true,
+      destroy: () => {},
+    });
+    const frames: Received[] = [];
+    let batches = 0;
+    let batchedFrames = 0;
+    new Link(stream, {
+      frameBytesMax: 100_000,
+      onFrame: ({ kind, request, payload }) =>
+        frames.push({ kind, request, text: payload.toString() }),
+      onBatchEnd: () => {
+        batches += 1;
+        assert.ok(frames.length > batchedFrames, 'a batch has a frame');
+        batchedFrames = frames.length;
+      },
+      onClose: () => undefined,
+    });
+    for (let at = 0; at < whole.length; at += step) {
+      stream.emit('data', whole.subarray(at, at + step));
+    }
+    assert.deepEqual(
+      frames,
+      texts.map((text, at) => ({ kind: at, request: at + 1, text })),
+      `cut every ${step} bytes`,
+    );
+    assert.equal(batchedFrames, frames.length);
+    assert.ok(batches > 0);
+  }
+});
+
+test('a length above the cap ends the link before anything is read', async (t) => {
+  const [left, right] = await socketPair(t);
+  const { frames, closed } = collectFrames(right, 1024);
+  left.write(Buffer.from([0xff, 0xff, 0xff, 0xff, 1, 1, 0, 0, 0]));
+  assert.match(String((await closed)?.message), /4294967295 bytes is outside 5\.\.1024/);
+  assert.equal(frames.length, 0);
+});
+
+test('a length below a header ends the link', async (t) => {
+  const [left, right] = await socketPair(t);
+  const { closed } = collectFrames(right, 1024);
+  left.write(Buffer.from([4, 0, 0, 0, 1, 1, 0, 0, 0]));
+  assert.match(String((await closed)?.message), /a frame of 4 bytes/);
+});
+
+const double: Method<{ n: number }, { n: number }> = {
+  kind: 1,
+  request: jsonCodec(),
+  reply: jsonCodec(),
+};
+const never: Method<Uint8Array, Uint8Array> = { kind: 2, request: bytesCodec, reply: bytesCodec };
+const news: SeamEvent<string> = { kind: 3, value: jsonCodec() };
+
+const seamPair = async (t: TestContext): Promise<[Seam, Seam, Socket]> => {
+  const [left, right] = await socketPair(t);
+  const options = { frameBytesMax: 1024 * 1024, onClose: () => undefined };
+  return [new Seam(left, options), new Seam(right, options), right];
+};
+
+test('calls are answered to whoever asked, in any order of answers', async (t) => {
+  const [caller, server] = await seamPair(t);
+  const waiting: (() => void)[] = [];
+  server.serve(double, ({ n }, reply) => {
+    waiting.push(() => reply({ n: n * 2 }));
+    if (waiting.length === 3) for (const answer of waiting.reverse()) answer();
+  });
+  const answers = await Promise.all([1, 2, 3].map((n) => caller.ask(double, { n })));
+  assert.deepEqual(answers, [{ n: 2 }, { n: 4 }, { n: 6 }]);
+  assert.equal(caller.callsInFlight, 0);
+});
+
+test('events arrive without an answer', async (t) => {
+  const [left, right] = await seamPair(t);
+  const heard = new Promise<string>((resolve) => right.hear(news, resolve));
+  left.notify(news, 'leader changed');
+  assert.equal(await heard, 'leader changed');
+});
+
+test('a call whose other side dies ends once, as gone', async (t) => {
+  const [caller, server, socket] = await seamPair(t);
+  const arrived = new Promise<void>((resolve) => server.serve(never, () => resolve()));
+  const ended: string[] = [];
+  const gone = new Promise<void>((resolve) => {
+    caller.call(never, Buffer.from('x'), ({ kind }) => {
+      ended.push(kind);
+      resolve();
+    });
+  });
+  await arrived;
+  socket.destroy();
+  await gone;
+  assert.deepEqual(ended, ['gone']);
+  assert.equal(caller.closed, true);
+  caller.call(never, Buffer.from('y'), ({ kind }) => ended.push(kind));
+  assert.deepEqual(ended, ['gone', 'gone']);
+});
+
+test('a link that gathers writes when turns bring no more, when it has much, or behind 32 turns', async () => {
+  /** Frames in each write, when one is sent in each of so many turns. */
+  const batchesOf = async (turns: number, frameBytes: number): Promise<readonly number[]> => {
+    const batches: number[] = [];
+    const write = (bytes: Buffer): boolean => batches.push(bytes.length / frameBytes) > 0;
+    const stream = Object.assign(new EventEmitter(), { writableLength: 0, write, destroy() {} });
+    const link = new Link(stream, { ...ignore, gathers: true });
+    for (let turn = 0; turn < turns + 2; turn++) {
+      if (turn < turns) link.send(1, 0, Buffer.alloc(frameBytes - 9));
+      await new Promise((resolve) => setImmediate(resolve));
+    }
+    return batches;
+  };
+  assert.deepEqual(await batchesOf(1, 100), [1]);
+  assert.deepEqual(await batchesOf(10, 100), [10]);
+  assert.deepEqual(await batchesOf(40, 100), [32, 8]);
+  assert.deepEqual(await batchesOf(7, 4096), [3, 3, 1]);
+});
+
+test('a call over a stream that had closed before anybody listened is answered: gone', async (t) => {
+  const [left] = await socketPair(t);
+  await once(left.destroy(), 'close');
+  const seam = new Seam(left, { frameBytesMax: 1024, onClose: () => undefined });
+  const answer = await new Promise((resolve) => {
+    seam.call({ kind: 1, request: bytesCodec, reply: bytesCodec }, Buffer.alloc(0), resolve);
+  });
+  assert.deepEqual(answer, { kind: 'gone' });
+});
+
+test('who answers is left alone; who does not is told of, once', async (t) => {
+  const [left, right] = await socketPair(t);
+  const options = { frameBytesMax: 1024, onClose: () => undefined };
+  const [node, child] = [new Seam(left, options), new Seam(right, options)];
+  const ping = { kind: 1, request: emptyCodec, reply: emptyCodec };
+  child.serve(ping, (_request, reply) => reply(undefined));
+  t.mock.timers.enable({ apis: ['setInterval'] });
+  const onSilent = t.mock.fn();
+  watchAnswers(node, ping, 3, onSilent);
+  for (let look = 0; look < 10; look += 1) {
+    t.mock.timers.tick(1000);
+    await node.ask(ping, undefined);
+  }
+  t.mock.timers.tick(3000);
+  assert.equal(onSilent.mock.callCount(), 0);
+  t.mock.timers.tick(1000);
+  t.mock.timers.tick(1000);
+  assert.equal(onSilent.mock.callCount(), 1);
+});

@@ -1,0 +1,53 @@
+// The entries on their way to the writer are bounded.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { writerBytesInFlightMax, writerFramesInFlightMax } from '#limits.ts';
+import type { DurableLog } from '#log/durable-log.ts';
+import type { Entry } from '#raft/entry.ts';
+import { logIndex } from '#raft/log-index.ts';
+import type { Raft } from '#raft/raft.ts';
+import { term } from '#raft/term.ts';
+import { ApplyFeed, type ApplyingWriter } from '#replication/apply-feed.ts';
+
+const mib = 1024 * 1024;
+
+/** A node whose entries all have so many bytes, and whose writer answers when it is told to. */
+const nodeOf = (bytes: number) => {
+  const data = Buffer.alloc(bytes);
+  const entryAt = (index: number): Entry => ({
+    ...{ index: logIndex(index), term: term(1) },
+    ...{ kind: 'command', data },
+  });
+  const raft = { commitIndex: 0, cachedEntries: (from: number) => [entryAt(from)] };
+  const feed = new ApplyFeed(raft as unknown as Raft, {} as DurableLog, logIndex(0), () => 0, {
+    renderOf: () => 0,
+    onApplied: () => undefined,
+    pausesBehind: () => false,
+    onPaused: () => undefined,
+    onFailed: assert.ifError,
+  });
+  const sent: Parameters<ApplyingWriter['apply']>[] = [];
+  feed.attach({ apply: (...frame) => sent.push(frame), commit: () => assert.fail() }, logIndex(0));
+  const applyOne = (): void => {
+    const [entries, done] = sent.shift() ?? assert.fail();
+    done({
+      ...{ appliedIndex: entries.at(-1)?.index ?? 0, appliedTerm: 1, schemaIndex: 0 },
+      ...{ outcomeChain: Buffer.alloc(32), marks: [], outcomes: [], mismatches: [] },
+      replaced: false,
+    });
+  };
+  return { feed, sent, applyOne };
+};
+
+for (const [what, bytes, inFlight] of [
+  ['number', 10, writerFramesInFlightMax],
+  ['bytes', mib, writerBytesInFlightMax / mib],
+] as const) {
+  test(`a writer that does not answer is sent no more entries: by ${what}`, () => {
+    const { feed, sent, applyOne } = nodeOf(bytes);
+    feed.committed(logIndex(1000));
+    assert.equal(sent.length, inFlight);
+    applyOne();
+    assert.deepEqual([feed.appliedIndex, sent.length], [1, inFlight]);
+  });
+}

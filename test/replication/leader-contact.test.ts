@@ -1,0 +1,138 @@
+// How old a node's data may be, by what it has heard of leaders.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { logIndex } from '#raft/log-index.ts';
+import type { Membership } from '#raft/membership.ts';
+import type { Heartbeat } from '#raft/message.ts';
+import { nodeId } from '#raft/node-id.ts';
+import type { SoftState } from '#raft/ready.ts';
+import { term } from '#raft/term.ts';
+import { LeaderContact } from '#replication/leader-contact.ts';
+
+const [n1, n2, n3] = [nodeId('n1'), nodeId('n2'), nodeId('n3')];
+
+const beat = (committed: number, from = n2): Heartbeat => ({
+  ...{ kind: 'heartbeat', from, to: n1, term: term(2), commitIndex: logIndex(0), readContext: 0 },
+  leaderCommitIndex: logIndex(committed),
+});
+
+/** n1, which follows n2. */
+const follower = (voters = [n1, n2, n3]) => {
+  const clock = { nowMs: 0 };
+  const raft = {
+    softState: { role: 'follower', term: term(2), leader: n2 } as SoftState,
+    commitIndex: logIndex(5),
+    lastIndex: logIndex(8),
+    membership: { voters } as unknown as Membership,
+  };
+  const contact = new LeaderContact({ raft, nowMs: () => clock.nowMs, electionMs: 600 });
+  /** Time passes while the process runs. */
+  const run = (ms: number, appliedIndex: number) => {
+    for (let left = ms; left > 0; left -= 100) {
+      contact.ages(appliedIndex);
+      clock.nowMs += 100;
+    }
+    return contact.ages(appliedIndex);
+  };
+  const lead = (): void => {
+    raft.softState = { role: 'leader', term: term(3), leader: n1 };
+  };
+  return { clock, raft, contact, run, lead };
+};
+
+test('without a leader the data ages from the last word of one; others do not count', () => {
+  const { raft, contact, run } = follower();
+  assert.equal(contact.ages(5).leaderContactMs, Number.MAX_SAFE_INTEGER);
+  contact.heard([beat(5)]);
+  run(1000, 5);
+  contact.heard([beat(5, n3), { ...beat(5), term: term(1) }]);
+  raft.softState = { role: 'pre-candidate', term: term(2), leader: undefined };
+  assert.deepEqual(run(5000, 5), {
+    atMs: 6000,
+    leaderContactMs: 6000,
+    dataAgeMs: 6000,
+    inheritedIndex: 0,
+  });
+});
+
+test('a node that hears heartbeats while its log is far behind has old data', () => {
+  const { contact, run } = follower();
+  contact.heard([beat(5)]);
+  for (let committed = 100; committed < 130; committed++) {
+    run(100, 5);
+    contact.heard([beat(committed)]);
+  }
+  assert.deepEqual(contact.ages(5), {
+    atMs: 3000,
+    leaderContactMs: 0,
+    dataAgeMs: 3000,
+    inheritedIndex: 0,
+  });
+  assert.equal(contact.ages(129).dataAgeMs, 0);
+});
+
+test('a node that is always a little behind has data that is a little old', () => {
+  const { contact, run } = follower();
+  for (let committed = 10; committed < 100; committed++) {
+    contact.heard([beat(committed)]);
+    const { dataAgeMs } = run(100, committed - 1);
+    if (committed > 12) assert.ok(dataAgeMs >= 200 && dataAgeMs <= 400, `${dataAgeMs}`);
+  }
+});
+
+test('what is read behind a pause of the process makes nothing fresh', () => {
+  const { clock, contact, run } = follower();
+  contact.heard([beat(5)]);
+  clock.nowMs += 60_000;
+  contact.heard([beat(5)]);
+  assert.equal(run(1200, 5).leaderContactMs, 61_200);
+  contact.heard([beat(5)]);
+  assert.equal(contact.ages(5).leaderContactMs, 0);
+});
+
+test('a leader is not sure of its office behind a pause, unless it is alone', () => {
+  for (const [voters, silentMs] of [
+    [[n1, n2, n3], 700],
+    [[n1], 0],
+  ] as const) {
+    const { clock, contact, run, lead } = follower([...voters]);
+    lead();
+    assert.equal(run(500, 5).leaderContactMs, 0);
+    clock.nowMs += 700;
+    assert.equal(contact.ages(5).leaderContactMs, silentMs);
+    assert.equal(run(1200, 5).leaderContactMs, 0);
+  }
+});
+
+test('a new leader names what it has inherited for three seconds, and tells its commit index', () => {
+  const { raft, contact, run, lead } = follower();
+  lead();
+  assert.equal(contact.ages(5).inheritedIndex, 8);
+  raft.lastIndex = logIndex(20);
+  assert.equal(run(2900, 5).inheritedIndex, 8);
+  assert.equal(run(100, 5).inheritedIndex, 0);
+  assert.deepEqual(contact.withCommit([beat(0)]), [beat(5)]);
+});
+
+test('a leader that is too old to tell its commit index is heard, and makes no data fresh', () => {
+  const { contact } = follower();
+  const { leaderCommitIndex: _, ...old } = beat(5);
+  contact.heard([old]);
+  const { leaderContactMs, dataAgeMs } = contact.ages(5);
+  assert.deepEqual([leaderContactMs, dataAgeMs], [0, Number.MAX_SAFE_INTEGER]);
+});
+
+test('a node is returning until it has once applied what a leader told of', () => {
+  const { contact, run } = follower();
+  const isReturningAt = (appliedIndex: number): boolean => {
+    run(100, appliedIndex);
+    return contact.isReturning;
+  };
+  assert.equal(isReturningAt(5), false, 'no leader has told anything');
+  contact.heard([beat(900)]);
+  assert.equal(isReturningAt(5), true);
+  contact.heard([beat(1000)]);
+  assert.deepEqual([isReturningAt(899), isReturningAt(900)], [true, false]);
+  contact.heard([beat(5000)]);
+  assert.equal(isReturningAt(900), false, 'to lag later is another matter');
+});

@@ -1,0 +1,56 @@
+// Reads wait while the database catches up after a start.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { visibleWaitMs } from '#limits.ts';
+import { logIndex } from '#raft/log-index.ts';
+import { CatchUp } from '#replication/catch-up.ts';
+import { ReadGate } from '#replication/read-gate.ts';
+
+test('when catching up is overdue only who asked for any data reads; a waiting read can be ended', (t) => {
+  t.mock.timers.enable({ apis: ['setInterval'] });
+  const gate = new ReadGate();
+  const seen: string[] = [];
+  const read = (requestId: string): void =>
+    gate.pass({ requestId, mayBeStale: requestId === 'none' }, (refusal) => {
+      seen.push(`${requestId} ${refusal?.code ?? 'reads'}`);
+    });
+  for (const id of ['none', 'weak', 'ended']) read(id);
+  assert.deepEqual([gate.cancel('other'), gate.cancel('ended')], [false, true]);
+  assert.deepEqual(seen.splice(0), ['ended killed']);
+  t.mock.timers.tick(visibleWaitMs);
+  read('later');
+  assert.deepEqual(seen.splice(0), ['none reads', 'weak not_ready', 'later not_ready']);
+  gate.update(false);
+  read('weak');
+  assert.deepEqual(seen, ['weak reads']);
+});
+
+test('a restarted leader whose disk fails refuses reads for good; one at an endless entry does not', (t) => {
+  t.mock.timers.enable({ apis: ['setInterval'] });
+  const feed = { appliedIndex: logIndex(7), overdueMs: 10 * visibleWaitMs };
+  let isWell = false;
+  const catchUp = new CatchUp({
+    feed,
+    lastIndex: () => 9,
+    leadsOrIsAlone: () => true,
+    writerIsWell: () => isWell,
+  });
+  const gate = new ReadGate();
+  const read = (): string => {
+    let seen = 'waits';
+    gate.update(catchUp.isBehind);
+    gate.pass({ requestId: 'r', mayBeStale: false }, (refusal) => {
+      seen = refusal?.code ?? 'reads';
+    });
+    return seen;
+  };
+  assert.equal(read(), 'waits');
+  t.mock.timers.tick(10 * visibleWaitMs);
+  assert.equal(read(), 'not_ready');
+  isWell = true;
+  assert.equal(read(), 'reads');
+  feed.overdueMs = 0;
+  assert.equal(read(), 'waits');
+  feed.appliedIndex = logIndex(9);
+  assert.equal(read(), 'reads');
+});

@@ -1,0 +1,90 @@
+// What a front knows of its node: how old that is counts.
+import assert from 'node:assert/strict';
+import { Duplex } from 'node:stream';
+import { type TestContext, test } from 'node:test';
+import { leaderSilentMs } from '#http/leader-silence.ts';
+import { Seam } from '#ipc/channel.ts';
+import type { ForwardedReply } from '#protocol/backend.ts';
+import type { ForwardKind } from '#protocol/forward.ts';
+import { FrontBackend } from '#server/api/node-client.ts';
+import { createLogger } from '#telemetry/logger.ts';
+import { ReaderPool } from '#workers/reader/reader-pool.ts';
+
+const push = {
+  atMs: 50,
+  role: 'follower',
+  voter: true,
+  term: 1,
+  leader: undefined,
+  commitIndex: 5,
+  appliedIndex: 5,
+  schemaIndex: 1,
+  leaderContactMs: 7,
+  dataAgeMs: 7,
+  inheritedIndex: 0,
+  ready: true,
+  quarantined: false,
+  catchingUp: false,
+  generation: 0,
+} as const;
+
+/** A front whose node answers nothing. */
+const unanswered = (context: TestContext, nowMs: () => number): FrontBackend => {
+  const stream = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
+  const seam = new Seam(stream, { frameBytesMax: 1024, onClose: () => undefined });
+  const readers = new ReaderPool({
+    residentBytes: () => 0,
+    folder: '/nowhere',
+    doubleQuotedStrings: false,
+    readersMax: 1,
+    now: nowMs,
+    log: createLogger('error', 'json', { node: 'n1', part: 'front' }),
+  });
+  context.after(() => {
+    readers.close();
+    stream.destroy();
+  });
+  return new FrontBackend(
+    { name: 'n1', dataFolder: '/nowhere', capturesChanges: false, electionMs: 600 },
+    seam,
+    readers,
+    nowMs,
+  );
+};
+
+test('a node that says nothing any more hears its leader ever longer ago', (context) => {
+  let now = 1000;
+  const backend = unanswered(context, () => now);
+  assert.ok(leaderSilentMs(backend) > 1e9, 'nothing was said yet');
+  backend.update(push, 50);
+  assert.equal(leaderSilentMs(backend), 7);
+  now += 5000;
+  assert.equal(leaderSilentMs(backend), 5007);
+  backend.update({ ...push, role: 'leader', leaderContactMs: 0 }, 50);
+  now += 600;
+  assert.equal(leaderSilentMs(backend), 0);
+  now += 1;
+  assert.equal(leaderSilentMs(backend), 601, 'another may lead by now');
+  backend.update({ ...push, role: 'leader', leaderContactMs: 0 }, 9050);
+  assert.equal(leaderSilentMs(backend), 9000, 'it has lain in the pipe');
+});
+
+test('a forwarded read whose time is over leaves no doubt of what was applied; a write does', async (context) => {
+  const backend = unanswered(context, () => performance.now());
+  // Deadlines keep no process alive.
+  const alive = setInterval(() => undefined, 1000);
+  context.after(() => clearInterval(alive));
+  const request = {
+    ...{ user: 'admin', requestId: 'r', clientAddress: '127.0.0.1', render: 0 },
+    ...{ transaction: false, texts: [], statements: [], idempotencyKey: '', transactionId: '' },
+    ...{ timeoutMs: 1, linearizableTimeoutMs: 0, dbTimeoutMs: 0 },
+  } as const;
+  const forward = (kind: ForwardKind): Promise<ForwardedReply> =>
+    new Promise((resolve) => backend.forward({ ...request, kind, level: 'weak' }, resolve));
+  const over = { kind: 'refused', code: 'timeout', message: 'the time for this request is over' };
+  assert.deepEqual(await forward('query'), { ...over, applied: 'no' });
+  const message = `${over.message}; whether it is applied is not known`;
+  for (const kind of ['execute', 'request'] as const) {
+    assert.deepEqual(await forward(kind), { ...over, message, applied: 'unknown' });
+  }
+});

@@ -1,0 +1,290 @@
+// Levels of a disk, and the reserve: real files, a disk whose size the test decides.
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync, statSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { type FileSystem, systemFiles } from '#io/file-system.ts';
+import { DiskGuard, type DiskGuardOptions, freeReserveForStart } from '#server/disk/disk-guard.ts';
+import { type DiskLevel, levelOf } from '#server/disk/disk-watch.ts';
+import { Quota } from '#server/disk/quota.ts';
+import { ReserveFile, reserveFileName } from '#server/disk/reserve-file.ts';
+import { Alarms } from '#telemetry/alarms.ts';
+import { createLogger } from '#telemetry/logger.ts';
+import { eventually } from '#test/e2e/cluster.ts';
+
+const mib = 1024 * 1024;
+const gib = 1024 * mib;
+
+test('a level begins at the smaller of a share and a number of bytes, and ends a little above it', () => {
+  const at = (freeBytes: number, totalBytes: number, before: DiskLevel = 'ample'): DiskLevel =>
+    levelOf({ freeBytes, totalBytes }, before);
+  // A large disk: 1 GiB and 256 MiB.
+  assert.equal(at(gib, 1000 * gib), 'ample');
+  assert.equal(at(gib - 1, 1000 * gib), 'low');
+  assert.equal(at(256 * mib, 1000 * gib), 'low');
+  assert.equal(at(256 * mib - 1, 1000 * gib), 'critical');
+  // A small one: a tenth and a fortieth.
+  assert.equal(at(0.1 * gib, gib), 'ample');
+  assert.equal(at(0.1 * gib - 1, gib), 'low');
+  assert.equal(at(0.025 * gib - 1, gib), 'critical');
+  assert.equal(at(0, 0), 'ample', 'a file system that says nothing of its size has no levels');
+  // On the way up.
+  assert.equal(at(1.04 * gib, 1000 * gib, 'low'), 'low');
+  assert.equal(at(1.06 * gib, 1000 * gib, 'low'), 'ample');
+  assert.equal(at(260 * mib, 1000 * gib, 'critical'), 'critical');
+  assert.equal(at(280 * mib, 1000 * gib, 'critical'), 'low');
+  assert.equal(at(2 * gib, 1000 * gib, 'critical'), 'ample');
+});
+
+/** Real files on a disk of 200 GiB with as much room as `space` says. */
+const diskOf = (space: { freeBytes: number }): FileSystem => ({
+  ...systemFiles,
+  space: () => ({ ...space, totalBytes: 200 * gib }),
+});
+
+const inFolder = async (body: (folder: string) => Promise<void> | void): Promise<void> => {
+  const folder = mkdtempSync(join(tmpdir(), 'stockade-disk-'));
+  try {
+    await body(folder);
+  } finally {
+    rmSync(folder, { recursive: true });
+  }
+};
+
+test('the reserve is made in pieces, resumed where it stopped, and given back once', () =>
+  inFolder((folder) => {
+    const files = diskOf({ freeBytes: 100 * gib });
+    const space = files.space(folder);
+    const first = new ReserveFile(files, folder);
+    assert.equal(first.fillPiece(space), true);
+    assert.equal(first.bytes, mib);
+    first.close();
+    const second = new ReserveFile(files, folder);
+    let pieces = 1;
+    while (second.fillPiece(space)) pieces += 1;
+    assert.equal(pieces, 63);
+    assert.equal(second.bytes, 64 * mib);
+    // Zeros that take no room would be no reserve.
+    assert.ok(statSync(join(folder, reserveFileName)).blocks * 512 >= 64 * mib);
+    assert.equal(second.fillPiece(space), false);
+    assert.equal(second.release(), true);
+    assert.equal(second.release(), false);
+    assert.equal(second.bytes, 0);
+  }));
+
+test('a start frees the reserve only when there is no room for one', () =>
+  inFolder((folder) => {
+    const space = { freeBytes: 100 * gib };
+    const files = diskOf(space);
+    const reserve = new ReserveFile(files, folder);
+    while (reserve.fillPiece(files.space(folder)));
+    assert.equal(freeReserveForStart(files, folder), false);
+    assert.equal(reserve.bytes, 64 * mib);
+    space.freeBytes = 64 * mib - 1;
+    assert.equal(freeReserveForStart(files, folder), true);
+    assert.equal(reserve.bytes, 0);
+    assert.equal(freeReserveForStart(files, folder), false);
+  }));
+
+/** A guard whose log is on the disk, unless the test says otherwise. */
+const guardOf = (
+  options: Partial<DiskGuardOptions> & Pick<DiskGuardOptions, 'files' | 'folder'>,
+): DiskGuard => {
+  const log = createLogger('silent', 'json', { node: 'n', part: 'node' });
+  return new DiskGuard({
+    log,
+    alarms: new Alarms(log, () => 0),
+    raftLog: { hold: () => undefined },
+    quota: new Quota({ bytesMax: 0, usedBytes: () => undefined, log }),
+    segmentBytes: 16 * mib,
+    reusableBytes: () => undefined,
+    waitsFor: () => undefined,
+    whenWritable: (done) => done(),
+    giveUpLeadership: () => undefined,
+    ...options,
+  });
+};
+
+test('a guard holds the log and gives up leadership while critical, frees the reserve at the end, and takes all back', () =>
+  inFolder(async (folder) => {
+    const space = { freeBytes: 100 * gib };
+    const held: boolean[] = [];
+    let handOvers = 0;
+    const guard = guardOf({
+      files: diskOf(space),
+      folder,
+      raftLog: { hold: (value) => held.push(value) },
+      giveUpLeadership: () => {
+        handOvers += 1;
+      },
+    });
+    guard.start();
+    try {
+      await eventually('the reserve is whole', () =>
+        Promise.resolve(guard.reserveBytes === 64 * mib),
+      );
+      space.freeBytes = gib - 1;
+      guard.look();
+      assert.equal(guard.state.level, 'low');
+      assert.deepEqual(held, [false, false]);
+      space.freeBytes = 200 * mib;
+      guard.look();
+      assert.equal(guard.state.level, 'critical');
+      assert.equal(held.at(-1), true);
+      assert.equal(handOvers, 1);
+      assert.equal(guard.reserveBytes, 64 * mib);
+      // Nobody took over: it is tried again, but not at every look.
+      for (let looks = 0; looks < 10; looks++) guard.look();
+      assert.equal(handOvers, 3);
+      space.freeBytes = 10 * mib;
+      guard.look();
+      assert.equal(guard.reserveBytes, 0);
+      space.freeBytes = 10 * gib;
+      guard.look();
+      assert.equal(guard.state.level, 'ample');
+      assert.equal(held.at(-1), false);
+      await eventually('the reserve is made anew', () =>
+        Promise.resolve(guard.reserveBytes === 64 * mib),
+      );
+    } finally {
+      guard.stop();
+    }
+  }));
+
+test('a log that does not get to the disk is an alarm and gives up leadership, until it does', () =>
+  inFolder((folder) => {
+    const log = createLogger('silent', 'json', { node: 'n', part: 'node' });
+    const alarms = new Alarms(log, () => 0);
+    let waitsFor: number | undefined = 1;
+    let handOvers = 0;
+    const guard = guardOf({
+      files: diskOf({ freeBytes: 100 * gib }),
+      folder,
+      alarms,
+      waitsFor: () => waitsFor,
+      giveUpLeadership: () => {
+        handOvers += 1;
+      },
+    });
+    const look = (times: number): void => {
+      for (let looks = 0; looks < times; looks++) guard.look();
+    };
+    for (; waitsFor < 20; waitsFor++) guard.look();
+    assert.equal(guard.isStalled, false, 'a slow disk gets on');
+    look(5);
+    assert.equal(guard.isStalled, false);
+    assert.equal(guard.closed(false), undefined);
+    look(1);
+    assert.equal(guard.isStalled, true);
+    assert.match(alarms.standing[0]?.message ?? '', /The disk does not answer/);
+    assert.equal(guard.closed(true)?.code, 'not_ready');
+    assert.equal(handOvers, 1);
+    look(10);
+    assert.equal(handOvers, 3, 'nobody took over: it is tried again, but not at every look');
+    waitsFor = undefined;
+    look(1);
+    assert.equal(guard.isStalled, false);
+    assert.deepEqual(alarms.standing, []);
+    assert.equal(guard.closed(false), undefined);
+    guard.stop();
+  }));
+
+test('a log that is refused room on a disk with room (a quota) gives up leadership at once', () =>
+  inFolder((folder) => {
+    let handOvers = 0;
+    const guard = guardOf({
+      files: diskOf({ freeBytes: 100 * gib }),
+      folder,
+      giveUpLeadership: () => {
+        handOvers += 1;
+      },
+    });
+    guard.logIsFull(true);
+    assert.equal(handOvers, 1);
+    assert.equal(guard.holdsUp, true);
+    assert.equal(guard.closed(true)?.code, 'disk_full');
+    for (let looks = 0; looks < 5; looks++) guard.look();
+    assert.equal(handOvers, 2);
+    guard.logIsFull(false);
+    assert.equal(guard.closed(false), undefined);
+    guard.stop();
+  }));
+
+test('a disk that cannot be looked at leaves the last level standing', () =>
+  inFolder((folder) => {
+    const space = { freeBytes: 500 * mib };
+    const disk = diskOf(space);
+    let fails = false;
+    const files: FileSystem = {
+      ...disk,
+      space: (path) => {
+        if (fails) throw Object.assign(new Error('EIO: i/o error, statfs'), { code: 'EIO' });
+        return disk.space(path);
+      },
+    };
+    const guard = guardOf({ files, folder });
+    fails = true;
+    guard.look();
+    assert.equal(guard.state.level, 'low');
+    guard.stop();
+  }));
+
+test('a frozen file system is an alarm and a hand-over, although no append waits', () =>
+  inFolder((folder) => {
+    const probes: (() => void)[] = [];
+    const done: string[] = [];
+    const guard = guardOf({
+      files: diskOf({ freeBytes: 100 * gib }),
+      folder,
+      whenWritable: (thaw) => probes.push(thaw),
+      alarms: { raise: (name) => done.push(name), clear: () => undefined },
+      giveUpLeadership: () => done.push('hand over'),
+    });
+    for (let looks = 0; looks < 7; looks++) guard.look();
+    assert.deepEqual([probes.length, guard.appends], [1, false]);
+    assert.deepEqual(done, ['log_stalled', 'hand over']);
+    probes[0]?.();
+    guard.look();
+    assert.equal(guard.appends, true);
+  }));
+
+test('a disk that is short of room is an alarm, and one that takes no appends makes not ready', () =>
+  inFolder((folder) => {
+    const space = { freeBytes: 100 * gib };
+    const alarms = new Alarms(createLogger('silent', 'json', { node: 'n', part: 'node' }), () => 0);
+    const guard = guardOf({ files: diskOf(space), folder, alarms });
+    const at = (freeBytes: number) => {
+      space.freeBytes = freeBytes;
+      guard.look();
+      return `${alarms.standing.map(({ name }) => name).join()} ${guard.appends}`;
+    };
+    const seen = [500 * mib, 100 * mib, 100 * gib].map(at);
+    guard.stop();
+    assert.deepEqual(seen, ['disk_full true', 'disk_full false', ' true']);
+  }));
+
+test('free pages count on a low disk only while the logs have real room above critical', () =>
+  inFolder(async (folder) => {
+    const space = { freeBytes: gib - mib };
+    let reusable = 0;
+    const guard = guardOf({
+      files: diskOf(space),
+      folder,
+      reusableBytes: () => Promise.resolve(reusable),
+    });
+    const takesWrites = async (): Promise<boolean> => {
+      guard.look();
+      await new Promise((resolve) => setImmediate(resolve));
+      return guard.closed(false) === undefined;
+    };
+    assert.equal(await takesWrites(), false);
+    reusable = 50 * gib;
+    assert.equal(await takesWrites(), true);
+    space.freeBytes = 300 * mib;
+    assert.equal(await takesWrites(), false);
+    assert.equal(guard.closed(true), undefined);
+    guard.votersAreFull(['n2', 'n3']);
+    assert.match(guard.closed(true)?.message ?? '', /n2, n3 are full/);
+    guard.stop();
+  }));

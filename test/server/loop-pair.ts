@@ -1,0 +1,123 @@
+// Two voters whose loops run in the process of the test, so that it can say what a peer or a front
+// would. Logs, writers, images and TLS between them are real; there are no fronts.
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { duplexPair } from 'node:stream';
+import type { TestContext } from 'node:test';
+import { bcryptCostMin } from '#auth/credentials.ts';
+import { prepareFolder } from '#cli/up/prepare.ts';
+import { openDiscovery } from '#cluster/discovery/open-discovery.ts';
+import { configFrom } from '#config/config.ts';
+import { readBootstrap, readIdentity } from '#data-directory/node-files.ts';
+import { openPeerMaterial } from '#data-directory/tls-material.ts';
+import { systemEffects } from '#io/effects.ts';
+import { Seam } from '#ipc/channel.ts';
+import { frameBytesMax } from '#limits.ts';
+import type { ProposeReply } from '#protocol/backend.ts';
+import { decodeProposal } from '#protocol/proposal-codec.ts';
+import { propose } from '#server/api/node-rpc.ts';
+import { openNodeLoop } from '#server/open-node-loop.ts';
+import { createLogger } from '#telemetry/logger.ts';
+import { commandEntry, temporaryFolder } from '#test/db/support.ts';
+import { eventually, freePortBase } from '#test/e2e/cluster.ts';
+import { OwnKnocks } from '#transport/own-knocks.ts';
+import { WriterKeeper } from '#workers/writer/writer-supervisor.ts';
+
+const { files } = systemEffects;
+
+const openLoop = async (path: string) => {
+  const file = { path, text: readFileSync(path, 'utf8') };
+  const config = configFrom({ flags: new Map(), environment: {}, file });
+  const { name, data: folder } = config.node;
+  let stoodMs: number | undefined;
+  const monotonicMs = (): number => stoodMs ?? systemEffects.clock.monotonicMs();
+  const effects = { ...systemEffects, clock: { ...systemEffects.clock, monotonicMs } };
+  const log = createLogger('fatal', 'json', { node: name, part: 'test' });
+  const identity = readIdentity(folder, name, files);
+  const material = openPeerMaterial(config.peer, identity, effects);
+  const start = { folder, cluster: identity.cluster, foreignKeys: config.db.foreignKeys };
+  const { keeper, writer } = await WriterKeeper.open({ ...start, changeBytes: 0 }, log);
+  const { loop } = await openNodeLoop({
+    ...{ config, effects, log, identity, keeper, database: writer.started },
+    material: () => material.current(),
+    bootstrap: readBootstrap(folder, files),
+    discovery: openDiscovery(config, files),
+    knocks: new OwnKnocks(),
+    restore: undefined,
+    onFatal: assert.fail,
+  });
+  const [near, far] = duplexPair();
+  const link = { frameBytesMax, onClose: () => undefined };
+  const front = new Seam(near, link);
+  loop.serveFront(new Seam(far, link));
+  const signal = (what: NodeJS.Signals): void => {
+    // Without a writer it is 0, which would be the whole process group.
+    if (keeper.pid !== 0) process.kill(keeper.pid, what);
+  };
+  return {
+    ...{ name: identity.name, loop, keeper },
+    /** Proposes a statement, as a front does. */
+    write: (text: string): Promise<ProposeReply> => {
+      const judged = { schemaIndex: loop.view().schemaIndex, changesSchema: false };
+      const { command } = decodeProposal(commandEntry(0, [text], judged).data);
+      return front.ask(propose, {
+        command,
+        render: 1,
+        user: 'u',
+        requestId: '',
+        long: false,
+        frees: false,
+        deadlineMs: 60_000,
+      });
+    },
+    /** Stops its writer before the next COMMIT, and its clock, so that it is never taken for stuck. */
+    halt: (): void => {
+      stoodMs = monotonicMs();
+      const writer = keeper.current ?? assert.fail();
+      const { commit } = writer;
+      const stopFirst: typeof commit = (done) => {
+        Object.assign(writer, { commit });
+        signal('SIGSTOP');
+        commit(done);
+      };
+      Object.assign(writer, { commit: stopFirst });
+    },
+    /** Ends a halt. */
+    resume: (): void => {
+      stoodMs = undefined;
+      signal('SIGCONT');
+    },
+  };
+};
+
+/** One of the two. */
+export type LoopNode = Awaited<ReturnType<typeof openLoop>>;
+
+/** Resolves when both serve; they end with the test. */
+export const openLoopPair = async (t: TestContext): Promise<readonly [LoopNode, LoopNode]> => {
+  let nodes: readonly LoopNode[] = [];
+  // Before their folder goes.
+  t.after(async () => {
+    for (const node of nodes) node.resume();
+    await Promise.all(nodes.map(({ loop }) => loop.stop()));
+    await Promise.all(nodes.map(({ keeper }) => keeper.stop(0)));
+  });
+  const root = join(temporaryFolder(t), 'cluster');
+  const layout = { root, count: 2, portBase: await freePortBase(2), hashCost: bcryptCostMin };
+  prepareFolder({ ...layout, ...systemEffects, progress: () => undefined });
+  const open = (name: string) => openLoop(join(root, name, 'node.yaml'));
+  const pair = await Promise.all([open('n1'), open('n2')]);
+  nodes = pair;
+  await Promise.all(pair.map(({ loop }) => loop.serving));
+  return pair;
+};
+
+/** Resolves when `heir` leads, `other` knows it, and it has applied its log. */
+export const makeLeader = (heir: LoopNode, other: LoopNode): Promise<true> =>
+  eventually(`${heir.name} leads`, async () => {
+    if (other.loop.view().role === 'leader') void other.loop.resign();
+    const { role, appliedIndex, inheritedIndex } = heir.loop.view();
+    const isKnown = other.loop.view().leader?.name === heir.name;
+    return role === 'leader' && appliedIndex >= inheritedIndex && isKnown;
+  });

@@ -1,0 +1,103 @@
+// When the leader asks for maintenance.
+import assert from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import type { MaintenanceKind } from '#protocol/maintenance-codec.ts';
+import { encodeOutcome } from '#protocol/outcome-codec.ts';
+import { againMs, maintainedBytesMax } from '#server/maintenance/bounds.ts';
+import { Maintenance } from '#server/maintenance/maintenance.ts';
+import type { Sample } from '#telemetry/exposition.ts';
+import { maintainedSamples } from '#workers/writer/maintained-samples.ts';
+
+const dayMs = 86_400_000;
+const noonMs = Date.UTC(2100, 0, 1, 12);
+
+const applied = (error = '') =>
+  encodeOutcome({ kind: 'results', json: Buffer.alloc(0), error, microseconds: 0 });
+
+/** A leader with one kind a day; what it proposes is counted. */
+const leader = (t: TestContext, kind: MaintenanceKind = 'vacuum') => {
+  const world = {
+    nowMs: noonMs,
+    lastMs: {} as Record<string, number>,
+    leads: true,
+    bytes: 1000,
+    error: '',
+    asked: 0,
+    hasRoom: true,
+    skipped: 0,
+    said: [] as unknown[],
+  };
+  const samples = (): Promise<readonly Sample[]> =>
+    Promise.resolve(maintainedSamples({ lastMs: world.lastMs, vacuumsSkipped: world.skipped }));
+  const say = (...parts: unknown[]): void => void world.said.push(parts.at(-1));
+  const maintenance = new Maintenance({
+    intervals: { vacuum: undefined, optimize: undefined, [kind]: dayMs },
+    log: { info: say, warn: say },
+    mayRun: () => world.leads,
+    samples,
+    databaseBytes: () => world.bytes,
+    propose: (_write, done) => {
+      world.asked += 1;
+      if (!world.hasRoom) world.skipped += 1;
+      done({ kind: 'outcome', index: 1, outcome: applied(world.error) });
+    },
+    wallMs: () => world.nowMs,
+    monotonicMs: () => world.nowMs,
+  });
+  t.after(() => maintenance.stop());
+  return { world, look: () => maintenance.look() };
+};
+
+test('it is asked for once, although the writer says its old numbers for a while', async (t) => {
+  const { world, look } = leader(t);
+  await look();
+  await look();
+  assert.equal(world.asked, 1);
+  world.nowMs += dayMs - 1;
+  await look();
+  assert.equal(world.asked, 1);
+  world.nowMs += 1;
+  await look();
+  assert.equal(world.asked, 2);
+});
+
+test('a new leader goes on where the last one was, and nobody else asks', async (t) => {
+  const { world, look } = leader(t);
+  world.lastMs = { vacuum: noonMs - dayMs + 1000 };
+  await look();
+  assert.equal(world.asked, 0);
+  world.nowMs += 1000;
+  world.leads = false;
+  await look();
+  assert.equal(world.asked, 0);
+  world.leads = true;
+  await look();
+  assert.equal(world.asked, 1);
+});
+
+test('nothing is asked for while the database is too large; a failure rests', async (t) => {
+  const { world, look } = leader(t);
+  world.bytes = maintainedBytesMax + 1;
+  await look();
+  assert.equal(world.asked, 0);
+  world.bytes = maintainedBytesMax;
+  world.error = 'no such thing';
+  await look();
+  await look();
+  assert.equal(world.asked, 1);
+  world.nowMs += againMs;
+  world.error = '';
+  await look();
+  await look();
+  assert.equal(world.asked, 2);
+});
+
+test('a VACUUM for which this disk had no room is not said to be done', async (t) => {
+  const { world, look } = leader(t);
+  for (const hasRoom of [false, true]) {
+    world.hasRoom = hasRoom;
+    await look();
+    world.nowMs += dayMs;
+  }
+  assert.match(world.said.join('\n'), /^maintenance was skipped here: .*\nmaintenance is done$/);
+});

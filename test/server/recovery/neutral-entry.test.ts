@@ -1,0 +1,27 @@
+// A client whose request an operator has neutralized heard no answer, and sends it again.
+import assert from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import { logIndex } from '#raft/log-index.ts';
+import { term } from '#raft/term.ts';
+import { neutralEntry } from '#server/recovery/neutral-entry.ts';
+import { commandEntry, execute, executed, temporaryFolder, writerIn } from '#test/db/support.ts';
+
+const request = [1, 2, 3].map((value) => `INSERT INTO u VALUES (${value})`);
+
+/** What the second try under the same key hears, and the rows behind it. */
+const retried = (t: TestContext) => {
+  const writer = writerIn(t, temporaryFolder(t));
+  execute(writer, ['CREATE TABLE u (b)']);
+  const options = { key: 'k', schemaIndex: 1 };
+  const { data } = commandEntry(2, request, options);
+  const neutral = neutralEntry({ index: logIndex(2), term: term(1), kind: 'command', data });
+  writer.apply([{ ...neutral, render: 0 }]);
+  const outcome = execute(writer, request, options);
+  return { outcome, rows: executed(writer, ['SELECT b FROM u'], { render: 17 }) };
+};
+
+test('a neutralized request has not used up its key', (t) => {
+  const { outcome, rows } = retried(t);
+  assert.equal(outcome.kind, 'results');
+  assert.match(rows, /"values":\[\[1\],\[2\],\[3\]\]/);
+});

@@ -1,0 +1,351 @@
+// A front's pool of readers, with real reader processes on a real database: deadlines kill, others
+// go on, a user never holds the last reader.
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { openWriter } from '#db/writer/open-writer.ts';
+import { systemEffects } from '#io/effects.ts';
+import { encodeCommand } from '#protocol/command-codec.ts';
+import { renderBits } from '#protocol/outcome.ts';
+import { createLogger } from '#telemetry/logger.ts';
+import { residentBytesOf } from '#telemetry/process-metrics.ts';
+import { type Job, type PooledReader, pooled, waitingMax } from '#workers/reader/reader-jobs.ts';
+import { ReaderPool } from '#workers/reader/reader-pool.ts';
+import type { ReaderRows } from '#workers/reader/reader-rpc.ts';
+import { endOf, ReaderScheduler } from '#workers/reader/reader-scheduler.ts';
+
+const endless =
+  'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
+const patienceMs = 600_000;
+
+/** How often any read was handed to a reader. */
+let sent = 0;
+
+const openPool = (t: TestContext, readersMax: number): ReaderPool => {
+  const folder = mkdtempSync(join(tmpdir(), 'stockade-pool-'));
+  openWriter({ dataFolder: folder, ...systemEffects }).close();
+  const pool = new ReaderPool({
+    folder,
+    readersMax,
+    now: () => performance.now(),
+    residentBytes: (pid) => residentBytesOf(pid, systemEffects.files),
+    log: createLogger('error', 'json', { node: 'test', part: 'front' }),
+  });
+  t.after(() => {
+    pool.close();
+    rmSync(folder, { recursive: true });
+  });
+  return pool;
+};
+
+const ask = (
+  pool: ReaderPool,
+  user: string,
+  sql: string,
+  deadlineMs = patienceMs,
+  requestId = 'r',
+  positional: readonly bigint[] = [],
+) =>
+  new Promise<ReaderRows | { readonly code: string }>((resolve) => {
+    const command = encodeCommand({
+      texts: [sql],
+      statements: [{ text: 0, positional, named: [] }],
+      transaction: false,
+      schemaIndex: 0,
+      changesSchema: false,
+      user,
+      requestId: 'r',
+    });
+    const render = renderBits.wanted | renderBits.rows;
+    const request = {
+      ...{ render, rowsMax: 1000, bytesMax: 1_000_000 },
+      get command() {
+        sent += 1;
+        return command;
+      },
+    };
+    pool.read({ user, requestId, texts: [sql] }, request, deadlineMs, resolve);
+  });
+
+const rowsOf = (reply: ReaderRows | { readonly code: string }): string =>
+  'json' in reply ? reply.json.toString() : reply.code;
+
+const one = '{"columns":["1"],"types":["integer"],"values":[[1]]}';
+
+test('an endless read is killed at its deadline, and its reader is replaced', async (t) => {
+  const pool = openPool(t, 1);
+  assert.equal(rowsOf(await ask(pool, 'ada', 'SELECT 1')), one);
+  assert.equal(rowsOf(await ask(pool, 'ada', endless, 300)), 'timeout');
+  assert.equal(pool.killed, 1);
+  assert.equal(rowsOf(await ask(pool, 'ada', 'SELECT 1')), one);
+});
+
+test('what was answered while this process stood still is in time', async (t) => {
+  const pool = openPool(t, 1);
+  const pauseMs = 300;
+  const answered = async (): Promise<boolean> => {
+    // The reader of the try before was killed if it was late: this one is ready.
+    await ask(pool, 'ada', 'SELECT 1');
+    const read = ask(pool, 'ada', 'SELECT 1', pauseMs / 2);
+    // It has left. Timers are due before anything is read.
+    await new Promise((resolve) => setImmediate(resolve));
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, pauseMs);
+    return rowsOf(await read) === one;
+  };
+  // A reader that others keep from its processor may need longer than the pause.
+  for (let tries = 1; !(await answered()); tries += 1) assert.ok(tries < 50);
+});
+
+test('of the reads that hold up the write-ahead log the oldest is ended, and none that has just begun', async (t) => {
+  const pool = openPool(t, 2);
+  await ask(pool, 'ada', 'SELECT 1');
+  assert.equal(pool.endOldest(0), false, 'nobody reads');
+  const ended: string[] = [];
+  const first = ask(pool, 'ada', endless).then((reply) => ended.push(`first ${rowsOf(reply)}`));
+  assert.equal(pool.endOldest(patienceMs), false);
+  // The second one needs a second reader, which starts because the first is held up. Whoever asks
+  // before both are held up may be answered.
+  const second = ask(pool, 'bea', endless).then((reply) => ended.push(`second ${rowsOf(reply)}`));
+  while (rowsOf(await ask(pool, 'eve', 'SELECT 1', 1000)) !== 'timeout');
+  while (!pool.endOldest(100)) await new Promise((resolve) => setTimeout(resolve, 20));
+  await first;
+  assert.deepEqual(ended, ['first timeout']);
+  // It may have begun only when the first one was gone.
+  while (ended.length < 2) {
+    pool.endOldest(100);
+    await new Promise((resolve) => setTimeout(resolve, 10));
+  }
+  await second;
+  assert.equal(rowsOf(await ask(pool, 'eve', 'SELECT 1')), one);
+});
+
+test('a read that is ended is ended at once, whether it runs or waits, and no other', async (t) => {
+  const pool = openPool(t, 1);
+  await ask(pool, 'ada', 'SELECT 1');
+  const running = ask(pool, 'ada', endless, patienceMs, 'endless');
+  // Under way to the same reader, behind the endless one.
+  const behind = ask(pool, 'bea', endless, patienceMs, 'behind');
+  const other = ask(pool, 'eve', 'SELECT 1', patienceMs, 'other');
+  assert.equal(pool.cancel('nobody'), false);
+  assert.equal(pool.cancel('behind'), true);
+  assert.equal(rowsOf(await behind), 'killed');
+  assert.equal(pool.killed, 0, 'the reader is at another one');
+  assert.equal(pool.cancel('endless'), true);
+  assert.equal(rowsOf(await running), 'killed');
+  assert.equal(pool.cancel('endless'), false, 'it is over');
+  assert.equal(rowsOf(await other), one);
+});
+
+test('what was ended before its turn does not hold up its reader when its turn comes', async (t) => {
+  const pool = openPool(t, 1);
+  await ask(pool, 'ada', 'SELECT 1');
+  const slow =
+    'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x+1 FROM c LIMIT 200000) SELECT 1 FROM c WHERE x = 1';
+  const first = ask(pool, 'ada', slow, patienceMs, 'first');
+  const behind = ask(pool, 'bea', endless, patienceMs, 'behind');
+  pool.cancel('behind');
+  assert.equal(rowsOf(await behind), 'killed');
+  assert.equal(rowsOf(await first), one);
+  // The reader is at what nobody wants: it is replaced.
+  assert.equal(rowsOf(await ask(pool, 'eve', 'SELECT 1')), one);
+});
+
+test('what waits behind a slow read is answered by another reader before the slow one ends', async (t) => {
+  const pool = openPool(t, 2);
+  await ask(pool, 'ada', 'SELECT 1');
+  let slowIsOver = false;
+  const slow = ask(pool, 'ada', endless, patienceMs, 'slow').then((reply) => {
+    slowIsOver = true;
+    return reply;
+  });
+  const others = await Promise.all(Array.from({ length: 20 }, () => ask(pool, 'bea', 'SELECT 1')));
+  assert.deepEqual(new Set(others.map(rowsOf)), new Set([one]));
+  assert.equal(slowIsOver, false);
+  assert.equal(pool.cancel('slow'), true);
+  assert.equal(rowsOf(await slow), 'killed');
+});
+
+test('the answer to a quick read does not wait for an endless one that came with it', async (t) => {
+  const pool = openPool(t, 1);
+  await ask(pool, 'ada', 'SELECT 1');
+  const together = [ask(pool, 'ada', 'SELECT 1'), ask(pool, 'eve', endless, 4000)];
+  assert.deepEqual((await Promise.all(together)).map(rowsOf), [one, 'timeout']);
+});
+
+test('a text that was quick and is endless now keeps back no answer of another user', async (t) => {
+  const pool = openPool(t, 1);
+  const counts =
+    'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LIMIT ?) SELECT max(x) FROM c';
+  await ask(pool, 'ada', 'SELECT 1');
+  for (let run = 0; run < 200; run++) await ask(pool, 'eve', counts, patienceMs, 'r', [1n]);
+  const honest = ask(pool, 'ada', 'SELECT 1', 20_000);
+  const hostile = ask(pool, 'eve', counts, patienceMs, 'hostile', [-1n]);
+  assert.equal(rowsOf(await honest), one);
+  pool.cancel('hostile');
+  assert.equal(rowsOf(await hostile), 'killed');
+});
+
+test('while slow reads are held, their user reads by key and has writes judged; held ones can be ended', async (t) => {
+  const pool = openPool(t, 1);
+  const slow =
+    'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x+1 FROM c LIMIT 1000000) SELECT 1 FROM c WHERE x = 1';
+  for (let known = 0; known < 3; known++) await ask(pool, 'eve', slow);
+  assert.equal(pool.hasSlow(), false);
+  pool.hold('slow-texts');
+  sent = 0;
+  const held = ask(pool, 'eve', slow);
+  assert.equal(rowsOf(await ask(pool, 'eve', 'SELECT 1')), one);
+  pool.hold('slow-users');
+  const ended = ask(pool, 'eve', 'SELECT 3', 1, 'ended');
+  const judged = await new Promise<object>((resolve) => {
+    pool.judge({ user: 'eve', requestId: 'r' }, { texts: ['SELECT 2'] }, patienceMs, resolve);
+  });
+  assert.ok('verdicts' in judged);
+  assert.equal(sent, 1);
+  assert.equal(pool.cancel('ended'), true);
+  assert.equal(rowsOf(await ended), 'killed');
+  pool.hold('none');
+  assert.equal(rowsOf(await held), one);
+});
+
+test('a read is not put behind that of another user while a reader is idle', async (t) => {
+  const pool = openPool(t, 2);
+  const slow =
+    'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x+1 FROM c LIMIT 1000000) SELECT 1 FROM c WHERE x = 1';
+  // Until both readers are ready it is handed out twice.
+  for (let tries = 0; ; tries++) {
+    assert.ok(tries < 200);
+    for (let run = 0; run < 40; run++) await ask(pool, 'eve', 'SELECT 1');
+    sent = 0;
+    await Promise.all([ask(pool, 'eve', slow), ask(pool, 'ada', 'SELECT 1')]);
+    if (sent === 2 && pool.pids().length === 2) return;
+  }
+});
+
+test('a flood of slow reads is done once each, or nearly so, by readers that stay', async (t) => {
+  const pool = openPool(t, 2);
+  const slow =
+    'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x+1 FROM c LIMIT 300000) SELECT 1 FROM c WHERE x = 1';
+  for (let known = 0; known < 3; known++) await ask(pool, 'eve', slow);
+  const [reader = 0] = pool.pids();
+  sent = 0;
+  const replies = await Promise.all(Array.from({ length: 40 }, () => ask(pool, 'eve', slow)));
+  assert.deepEqual(new Set(replies.map(rowsOf)), new Set([one]));
+  assert.equal(pool.killed, 0);
+  assert.ok(pool.pids().includes(reader));
+  // A reader does all that it is handed.
+  assert.ok(sent >= 40 && sent < 80, `40 reads were done ${sent} times`);
+});
+
+test('one user with many endless reads never holds the last reader', async (t) => {
+  const pool = openPool(t, 2);
+  await ask(pool, 'eve', 'SELECT 1');
+  let over = 0;
+  const greedy = Array.from({ length: 6 }, () =>
+    ask(pool, 'eve', endless, patienceMs, 'greedy').finally(() => {
+      over += 1;
+    }),
+  );
+  assert.equal(rowsOf(await ask(pool, 'bob', 'SELECT 1')), one);
+  assert.equal(over, 0);
+  assert.equal(pool.cancel('greedy'), true);
+  assert.deepEqual(new Set((await Promise.all(greedy)).map(rowsOf)), new Set(['killed']));
+});
+
+test('a read that was moved, and is begun where it stood, counts as held and is ended there', () => {
+  const job = { user: 'eve', over: false, since: 0, deadlineMs: 9000, runMs: 9000 } as Job;
+  const process = { seam: {} } as PooledReader['process'];
+  const idle = { ...pooled(process), ready: true };
+  const busy = { ...pooled(process), ready: true, flights: [{ job, moved: true }] };
+  const scheduler = new ReaderScheduler(new Set([busy, idle]), 2);
+  assert.equal(scheduler.readerFor('eve', 100), undefined);
+  assert.equal(scheduler.readerFor('bob', 100), idle);
+  const isEnded = (reader: PooledReader, now: number) => endOf(reader, job, now, () => 0)?.code;
+  const alone = { ...busy, flights: [{ job, moved: false }] };
+  assert.deepEqual(
+    [isEnded(busy, 250), isEnded(busy, 251), isEnded(alone, 251)],
+    [undefined, 'timeout', undefined],
+  );
+});
+
+for (const how of ['timeout', 'killed']) {
+  test(`READ-01 a user whose reads end as ${how} never leaves others without a running reader`, async (t) => {
+    const pool = openPool(t, 2);
+    await ask(pool, 'eve', 'SELECT 1');
+    const first = ask(pool, 'eve', endless, patienceMs, 'first');
+    // The second reader starts for this read.
+    await ask(pool, 'bob', 'SELECT 1');
+    const [, spare = 0] = pool.pids();
+    pool.cancel('first');
+    await first;
+    sent = 0;
+    const next = ask(pool, 'eve', endless, how === 'timeout' ? 1 : patienceMs, 'next');
+    assert.equal(sent, 0, 'it waits for the replacement of the reader that it destroyed');
+    if (how === 'killed') pool.cancel('next');
+    assert.equal(rowsOf(await next), how);
+    assert.ok(pool.pids().includes(spare));
+    while (pool.killed < 3) {
+      const attack = [1, 2, 3, 4].map(() => ask(pool, 'eve', endless, 50, 'attack'));
+      if (how === 'killed') pool.cancel('attack');
+      await Promise.all(attack);
+      sent = 0;
+      const honest = ask(pool, 'bob', 'SELECT 1');
+      assert.equal(sent, 1, 'a running reader takes it at once');
+      assert.equal(rowsOf(await honest), one);
+    }
+  });
+}
+
+test('READ-01 a user that keeps destroying readers waits, but only while others compete', () => {
+  const ready = () => ({ ...pooled({ seam: {} } as PooledReader['process']), ready: true });
+  const scheduler = new ReaderScheduler(new Set([ready(), ready()]), 2);
+  for (let kills = 0; kills < 10; kills++) scheduler.destroyed('eve', undefined, 0);
+  assert.ok(scheduler.readerFor('eve', 0), 'it is the only user');
+  for (const user of ['bob', 'eve']) scheduler.ran(user, 1, 0);
+  for (const user of ['bob', 'eve']) scheduler.destroyed(user, undefined, 0);
+  assert.ok(scheduler.readerFor('bob', 0), 'one timeout is tolerated');
+  assert.equal(scheduler.readerFor('eve', 3999), undefined);
+  assert.ok(scheduler.readerFor('eve', 4000));
+});
+
+test('SQLD-13 a read that takes more than a gigabyte is killed', async (t) => {
+  if (process.platform !== 'linux') return t.skip('/proc is of Linux');
+  const pool = openPool(t, 1);
+  const wide = Array.from({ length: 40 }, (_, at) => `hex(zeroblob(${50_000_000 + at}))`);
+  assert.equal(rowsOf(await ask(pool, 'eve', `SELECT ${wide.join()}`)), 'statement_too_expensive');
+  assert.equal(rowsOf(await ask(pool, 'bob', 'SELECT 1')), one);
+});
+
+test('users take turns, each in the order of its own requests', async (t) => {
+  const pool = openPool(t, 1);
+  const answered: string[] = [];
+  // No reader runs yet: all of these wait for it.
+  const asked = ['a1', 'a2', 'a3', 'b1', 'c1', 'c2'].map((name) =>
+    ask(pool, name.slice(0, 1), `SELECT '${name}'`).then(() => answered.push(name)),
+  );
+  pool.warm();
+  await Promise.all(asked);
+  assert.deepEqual(answered, ['a1', 'b1', 'c1', 'a2', 'c2', 'a3']);
+});
+
+test('one user with more reads than may wait takes no place from others', async (t) => {
+  const pool = openPool(t, 1);
+  // No reader runs yet: all of these wait for it.
+  const greedy = Array.from({ length: waitingMax + 1 }, () => ask(pool, 'eve', 'SELECT 1'));
+  assert.equal(rowsOf((await greedy.at(-1)) ?? { code: '' }), 'queue_full');
+  const other = ask(pool, 'bob', 'SELECT 1');
+  assert.equal(rowsOf((await greedy.at(-2)) ?? { code: '' }), 'queue_full');
+  assert.equal(rowsOf(await other), one);
+  const replies = (await Promise.all(greedy)).map(rowsOf);
+  assert.equal(replies.filter((reply) => reply === one).length, waitingMax - 1);
+});
+
+test('a pool that closes refuses what waits and what comes', async (t) => {
+  const pool = openPool(t, 1);
+  const waiting = ask(pool, 'ada', 'SELECT 1');
+  pool.close();
+  assert.equal(rowsOf(await waiting), 'shutting_down');
+  assert.equal(rowsOf(await ask(pool, 'ada', 'SELECT 1')), 'queue_full');
+});

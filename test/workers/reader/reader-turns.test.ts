@@ -1,0 +1,60 @@
+// What a reader does next, over a real socket whose other side does not read for a while.
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
+import { test } from 'node:test';
+import { bytesCodec, emptyCodec, type Method, Seam } from '#ipc/channel.ts';
+import { ReaderTurns } from '#workers/reader/reader-turns.ts';
+
+const large: Method<undefined, Uint8Array> = { kind: 1, request: emptyCodec, reply: bytesCodec };
+const quick: Method<undefined, undefined> = { kind: 2, request: emptyCodec, reply: emptyCodec };
+const long: Method<undefined, undefined> = { kind: 3, request: emptyCodec, reply: emptyCodec };
+
+/** More than the kernel holds for a connection. */
+const largeBytes = 32 * 1024 * 1024;
+
+test('what may take long begins when a large answer before it has left, and nothing passes it', async (t) => {
+  const server = createServer();
+  server.listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const socket = connect((server.address() as AddressInfo).port, '127.0.0.1');
+  const [other] = (await once(server, 'connection')) as [Socket];
+  t.after(() => {
+    socket.destroy();
+    other.destroy();
+    server.close();
+  });
+  const options = { frameBytesMax: 2 * largeBytes, onClose: () => undefined };
+  const front = new Seam(socket, options);
+  const reader: Seam = new Seam(other, { ...options, onBatchEnd: () => turns.begin() });
+  const done: string[] = [];
+  const turns = new ReaderTurns(reader, (work) => {
+    work();
+    done.push('end');
+  });
+  const serve = <Reply>(method: Method<undefined, Reply>, name: string, answer: Reply): void => {
+    reader.serve(method, (_request, reply) => {
+      const work = (): void => {
+        done.push(name);
+        reply(answer);
+      };
+      turns.take(() => name !== 'long', work);
+    });
+  };
+  serve(large, 'large', Buffer.alloc(largeBytes));
+  serve(quick, 'quick', undefined);
+  serve(long, 'long', undefined);
+  const answers = [
+    front.ask(large, undefined),
+    front.ask(quick, undefined),
+    front.ask(long, undefined),
+    front.ask(quick, undefined),
+  ];
+  socket.pause();
+  while (done.length < 2) await new Promise((resolve) => setImmediate(resolve));
+  for (let turn = 0; turn < 100; turn++) await new Promise((resolve) => setImmediate(resolve));
+  assert.deepEqual(done, ['large', 'quick', 'end']);
+  socket.resume();
+  await Promise.all(answers);
+  assert.deepEqual(done, ['large', 'quick', 'end', 'long', 'quick', 'end']);
+});

@@ -1,0 +1,144 @@
+// Much of the write-ahead log is written back by a thread, while the writer goes on.
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { renameSync, statSync } from 'node:fs';
+import { type TestContext, test } from 'node:test';
+import Database from 'better-sqlite3';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import type { WriteBackAside } from '#db/storage/write-ahead-log.ts';
+import type { WriterOptions } from '#db/writer/open-writer.ts';
+import {
+  capturing,
+  effects,
+  executed,
+  queried,
+  readerIn,
+  temporaryFolder,
+  writerIn,
+} from '#test/db/support.ts';
+import { writeBackAside } from '#workers/writer/background-checkpoint.ts';
+
+const mib = 2 ** 20;
+const large = `INSERT INTO t VALUES(zeroblob(${8 * mib}))`;
+
+/** A writer with the real thread, whose clock is always late enough for another try. */
+const opened = (t: TestContext, options: Partial<WriterOptions> = {}) => {
+  const folder = temporaryFolder(t);
+  const seen = { rounds: 0, settle: (): void => undefined };
+  const aside: WriterOptions['aside'] = (paths): WriteBackAside => {
+    const real = writeBackAside(paths);
+    seen.settle = () => real.settle();
+    const begin = (): void => {
+      seen.rounds += 1;
+      real.begin();
+    };
+    return { ...real, begin };
+  };
+  let nowMs = 0;
+  const clock = { ...effects.clock, monotonicMs: () => nowMs };
+  const writer = writerIn(t, folder, { aside, clock, ...options });
+  const maintain = (): boolean => {
+    nowMs += 50;
+    return writer.maintain();
+  };
+  executed(writer, ['CREATE TABLE t(a)']);
+  return { folder, paths: currentDatabaseFiles(folder, effects.files), writer, maintain, seen };
+};
+
+test('a large WAL is written back beside writes, and the writer does what is left', (t) => {
+  const { folder, paths, writer, maintain, seen } = opened(t);
+  executed(writer, [large]);
+  assert.equal(maintain(), false);
+  for (let row = 0; row < 50; row++) executed(writer, ['INSERT INTO t VALUES(1)']);
+  assert.equal(writer.durableIndex(), writer.state.appliedIndex);
+  seen.settle();
+  assert.ok(statSync(paths.database).size > 8 * mib);
+  maintain();
+  assert.ok(statSync(paths.writeAheadLog).size < mib);
+  assert.equal(seen.rounds, 1);
+  assert.match(queried(readerIn(t, folder), ['SELECT count(*) FROM t']), /\[\[51\]\]/);
+});
+
+test('a small WAL needs no thread, nor does one that is captured get one', (t) => {
+  const small = opened(t);
+  executed(small.writer, ['INSERT INTO t VALUES(zeroblob(1500000))']);
+  const captured = opened(t, { changes: capturing });
+  executed(captured.writer, [large]);
+  assert.deepEqual([small.maintain(), captured.maintain()], [true, true]);
+  assert.deepEqual([small.seen.rounds, captured.seen.rounds], [0, 0]);
+});
+
+test('writes that are quicker than the thread wait behind its third round', (t) => {
+  const { paths, writer, maintain, seen } = opened(t);
+  const reader = new Database(paths.database, { readonly: true });
+  t.after(() => reader.close());
+  const done = [1, 2, 3, 4].map(() => {
+    // As if the second came during the round: the reader keeps that from reaching the end.
+    executed(writer, [large]);
+    reader.exec('BEGIN; SELECT count(*) FROM t');
+    executed(writer, [large]);
+    const isOwn = maintain();
+    seen.settle();
+    reader.exec('ROLLBACK');
+    return isOwn;
+  });
+  assert.deepEqual(done, [false, false, false, true]);
+});
+
+test('what a reader has held up is not written back by the writer, however long that took', (t) => {
+  const { paths, writer, maintain, seen } = opened(t);
+  const reader = new Database(paths.database, { readonly: true });
+  t.after(() => reader.close());
+  reader.exec('BEGIN; SELECT count(*) FROM t');
+  executed(writer, [large]);
+  for (let round = 0; round < 10; round++) {
+    assert.equal(maintain(), false);
+    seen.settle();
+  }
+  assert.ok(statSync(paths.database).size < mib);
+  reader.exec('ROLLBACK');
+  assert.equal(maintain(), false);
+  seen.settle();
+  assert.ok(statSync(paths.database).size > 8 * mib);
+  assert.equal(maintain(), true);
+});
+
+test('a round that fails stops the writer', (t) => {
+  const { paths, writer, maintain, seen } = opened(t);
+  executed(writer, [large]);
+  renameSync(paths.database, `${paths.database}.away`);
+  maintain();
+  seen.settle();
+  renameSync(`${paths.database}.away`, paths.database);
+  assert.throws(() => writer.durableIndex(), { code: 'storage_failed', message: /written back/ });
+});
+
+test('rounds leave the writer its locks, and a writer that closes waits for one', (t) => {
+  const { paths, writer, maintain, seen } = opened(t);
+  executed(writer, [large]);
+  maintain();
+  seen.settle();
+  // Without the writer's lock this connection would be the last, and remove the log.
+  const visit = `const d = new (require('node:sqlite').DatabaseSync)(process.argv[1]);
+    d.exec('SELECT 1 FROM t'); d.close()`;
+  execFileSync(process.execPath, ['--no-warnings', '-e', visit, paths.database]);
+  assert.ok(statSync(paths.writeAheadLog).size > 0);
+  executed(writer, [large]);
+  maintain();
+  writer.close();
+  assert.equal(statSync(paths.writeAheadLog, { throwIfNoEntry: false }), undefined);
+  assert.ok(statSync(paths.database).size > 16 * mib);
+});
+
+test('behind a round the writer waits for quick reads, as it does without one', (t) => {
+  const { paths, writer, maintain, seen } = opened(t);
+  const reader = new Database(paths.database, { readonly: true });
+  t.after(() => reader.close());
+  executed(writer, [large]);
+  reader.exec('BEGIN; SELECT count(*) FROM t');
+  maintain();
+  seen.settle();
+  const exec = t.mock.method(Database.prototype, 'exec');
+  assert.equal(maintain(), true);
+  assert.equal(exec.mock.calls[0]?.arguments[0], 'PRAGMA busy_timeout = 5');
+});

@@ -1,0 +1,147 @@
+// When reads wait, and when one is ended, for the sake of the write-ahead log.
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { openWriter } from '#db/writer/open-writer.ts';
+import { systemEffects } from '#io/effects.ts';
+import { HeldReads } from '#workers/reader/held-reads.ts';
+import { jobOf } from '#workers/reader/reader-jobs.ts';
+import { hashContent } from '#workers/reader/reader-rpc.ts';
+import { WalWatch, walBytesIn } from '#workers/writer/wal-watch.ts';
+
+const mib = 2 ** 20;
+
+/** A watch, and what it has told its readers. */
+const watched = () => {
+  const state = { slow: true, oldestMs: 0, holding: 'none', ended: 0 };
+  let bytes: number | Error = 0;
+  let nowMs = 0;
+  const size = (): number => {
+    if (bytes instanceof Error) throw bytes;
+    return bytes;
+  };
+  const readers = {
+    hasSlow: () => state.slow,
+    oldestMs: () => state.oldestMs,
+    hold: (holding: string) => {
+      state.holding = holding;
+    },
+    endOldest: () => {
+      state.ended += 1;
+    },
+  };
+  const watch = new WalWatch(size, readers, () => nowMs);
+  /** Whether slow reads wait behind a look, so much later, at a log of this size. */
+  const look = (laterMs: number, seen: number | Error): boolean => {
+    nowMs += laterMs;
+    bytes = seen;
+    watch.look();
+    return state.holding !== 'none';
+  };
+  return { state, look };
+};
+
+test('a read is ended each half second in which there are more than 256 MiB, and in no other', () => {
+  const { state, look } = watched();
+  for (const [seen, expected] of [
+    [0, 0],
+    [256 * mib, 0],
+    [256 * mib + 1, 1],
+    [300 * mib, 2],
+    [new Error('the folder is being replaced'), 2],
+    [32 * mib, 2],
+  ] as const) {
+    look(450, seen);
+    look(50, seen);
+    assert.equal(state.ended, expected);
+  }
+});
+
+test('slow reads wait from 16 MiB on until the log has begun anew, again and again', () => {
+  const { look } = watched();
+  for (let round = 0; round < 3; round++) {
+    const held = [15, 16, 20, 4].map((size) => look(50, size * mib));
+    assert.deepEqual(held, [false, true, true, false]);
+  }
+});
+
+test('behind a gap that does not help others wait a second, then not for four', () => {
+  const { look } = watched();
+  assert.equal(look(50, 16 * mib), true);
+  assert.equal(look(999, 20 * mib), true);
+  assert.equal(look(1, 20 * mib), false);
+  assert.equal(look(3999, 100 * mib), false);
+  assert.equal(look(1, 100 * mib), true);
+});
+
+test('while a long read holds the log only long ones wait, and a gap follows when it is over', () => {
+  const { state, look } = watched();
+  const holdings = [
+    [15, 5000],
+    [16, 5000],
+    [40, 9000],
+    [40, 10],
+    [4, 10],
+    [257, 1000],
+    [4, 1000],
+  ].map(([size = 0, oldestMs = 0]) => {
+    state.oldestMs = oldestMs;
+    look(50, size * mib);
+    return state.holding;
+  });
+  const waiting = ['long-texts', 'long-texts', 'slow-texts'];
+  assert.deepEqual(holdings, ['none', ...waiting, 'none', 'slow-users', 'none']);
+});
+
+test('a long read waits as long as it takes itself, ten seconds at most, and a slow one not at all', () => {
+  for (const [ranMs, expectedMs] of [
+    [999, 0],
+    [6000, 6000],
+    [25_000, 10_000],
+  ] as const) {
+    const held = new HeldReads();
+    const asker = { user: 'ada', requestId: '', texts: ['report', 'lookup'] };
+    const call = { method: hashContent, request: undefined };
+    const job = jobOf(asker, { deadlineMs: 1, runMs: 1 }, 0, call, () => undefined);
+    held.ran(job, ranMs);
+    held.hold('long-texts', 0);
+    for (const other of [{ user: 'bob' }, { texts: ['lookup'] }]) {
+      assert.equal(held.keeps({ ...job, ...other }, 0, 0), false, 'only the very same waits');
+    }
+    if (held.keeps(job, 0, 0)) {
+      for (let now = 50; now < 60_000; now += 50) held.hold('long-texts', now);
+    }
+    assert.equal(held.keeps(job, 0, 60_000), false);
+    assert.deepEqual([job.heldMs, job.since], [expectedMs, expectedMs]);
+  }
+});
+
+test('from 128 MiB on reads wait by their users, not only by their texts', () => {
+  const holdings = [127, 128].map((size) => {
+    const { state, look } = watched();
+    look(50, size * mib);
+    return state.holding;
+  });
+  assert.deepEqual(holdings, ['slow-texts', 'slow-users']);
+});
+
+test('a large file to which nothing is written holds up reads once, and not for long', () => {
+  const { state, look } = watched();
+  assert.equal(look(50, 40 * mib), true);
+  state.slow = false;
+  assert.equal(look(250, 40 * mib), true);
+  assert.equal(look(50, 40 * mib), false);
+  state.slow = true;
+  assert.equal(look(60_000, 40 * mib), false);
+});
+
+test('the size is that of the current database, and 0 before there is a log', (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'stockade-wal-'));
+  t.after(() => rmSync(folder, { recursive: true }));
+  const writer = openWriter({ dataFolder: folder, ...systemEffects });
+  assert.ok(walBytesIn(folder, systemEffects.files) > 0);
+  writer.close();
+  assert.equal(walBytesIn(folder, systemEffects.files), 0);
+});

@@ -1,0 +1,131 @@
+// The writer is killed, and the power cut, while its thread writes back what a reader has held up.
+// The next writer ends with the content of one that nobody disturbed.
+//
+//   STOCKADE_WRITE_BACK_CRASHES=200    how many of each (4)
+import assert from 'node:assert/strict';
+import { rmSync, statSync } from 'node:fs';
+import { type TestContext, test } from 'node:test';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import type { WriterOptions } from '#db/writer/open-writer.ts';
+import type { CommittedEntry } from '#db/writer/writer.ts';
+import { createLogger } from '#telemetry/logger.ts';
+import { drawer, filesOf, folderWith, survivor } from '#test/db/storage/power-cut-files.ts';
+import { commandEntry, effects, temporaryFolder, writerIn } from '#test/db/support.ts';
+import { chainIn, lookInto } from '#test/db/writer/counted-log.ts';
+import { writeBackAside } from '#workers/writer/background-checkpoint.ts';
+import { WriterProcess } from '#workers/writer/writer-process.ts';
+
+const crashes = Number(process.env['STOCKADE_WRITE_BACK_CRASHES'] ?? 4);
+
+/** So many entries are more than the writer would write back by itself. */
+const backlog = 40;
+
+/** Each writes 100 KB anew, and counts how often that row was written. */
+const entryAt = (index: number): CommittedEntry => {
+  if (index === 1) return commandEntry(1, ['CREATE TABLE t(id INTEGER PRIMARY KEY, times, data)']);
+  const text = `INSERT INTO t VALUES(?, 1, randomblob(100000))
+    ON CONFLICT DO UPDATE SET times = times + 1, data = excluded.data`;
+  return commandEntry(index, [[text, BigInt(index % 50)]], { schemaIndex: 1 });
+};
+
+const entriesBehind = (index: number, count: number): CommittedEntry[] =>
+  Array.from({ length: count }, (_, at) => entryAt(index + 1 + at));
+
+const contentOf = (folder: string): unknown => {
+  const database = lookInto(folder);
+  assert.equal(database.pragma('integrity_check', { simple: true }), 'ok');
+  const content = [chainIn(database), database.prepare('SELECT * FROM t').raw().all()];
+  database.close();
+  return content;
+};
+
+/** The content behind an index, which never falls from one call to the next. */
+const undisturbed = (t: TestContext): ((index: number) => unknown) => {
+  const folder = temporaryFolder(t);
+  const writer = writerIn(t, folder);
+  return (index) => {
+    const { appliedIndex } = writer.state;
+    if (index > appliedIndex) writer.apply(entriesBehind(appliedIndex, index - appliedIndex));
+    writer.maintain();
+    return contentOf(folder);
+  };
+};
+
+/** Holds up every checkpoint until the result is called. */
+const readIn = (folder: string): (() => void) => {
+  const database = lookInto(folder);
+  database.exec('BEGIN; SELECT count(*) FROM sqlite_schema');
+  return () => database.close();
+};
+
+test('a writer that is killed in the middle of a round loses nothing and repeats nothing', async (t) => {
+  const [folder, expected] = [temporaryFolder(t), undisturbed(t)];
+  const start = { folder, cluster: 'c', foreignKeys: false, changeBytes: 0, generation: undefined };
+  const log = createLogger('fatal', 'json', { node: 'n', part: 'writer' });
+  let answered = 0;
+  for (let crash = 0; crash <= crashes; crash++) {
+    const writer = await WriterProcess.start(start, log, { onLost: () => undefined });
+    t.after(() => writer.kill());
+    const { appliedIndex } = writer.started;
+    assert.ok(appliedIndex >= answered);
+    if (crash > 0) assert.deepEqual(contentOf(folder), expected(appliedIndex));
+    if (crash === crashes) break;
+    // An empty log: all that follows is held up, and whatever reaches the file is the thread's.
+    await writer.reap();
+    const endRead = readIn(folder);
+    await new Promise((done) => writer.apply(entriesBehind(appliedIndex, backlog), done));
+    answered = appliedIndex + backlog;
+    const { database } = currentDatabaseFiles(folder, effects.files);
+    const changedNs = (): bigint => statSync(database, { bigint: true }).mtimeNs;
+    const before = changedNs();
+    for (const entry of entriesBehind(answered, 5)) writer.apply([entry], () => undefined);
+    await new Promise(setImmediate);
+    endRead();
+    while (changedNs() === before) process.hrtime();
+    await writer.kill();
+  }
+});
+
+test('a cut of power in the middle of a round, or behind it, loses nothing that was durable', (t) => {
+  const [folder, expected, draw] = [temporaryFolder(t), undisturbed(t), drawer(5)];
+  let settle = (): void => undefined;
+  const aside: WriterOptions['aside'] = (paths) => {
+    const real = writeBackAside(paths);
+    settle = () => real.settle();
+    return real;
+  };
+  let nowMs = 0;
+  const clock = { ...effects.clock, monotonicMs: () => (nowMs += 50) };
+  const writer = writerIn(t, folder, { aside, clock });
+  const write = (count: number): void => {
+    writer.apply(entriesBehind(writer.state.appliedIndex, count));
+  };
+  const assertStarts = (files: ReturnType<typeof filesOf>, durable: number): void => {
+    const left = folderWith(t, files);
+    const next = writerIn(t, left);
+    const [found, last] = [next.state.appliedIndex, writer.state.appliedIndex];
+    assert.ok(found >= durable, `${found} is left of ${durable}`);
+    if (last > found) next.apply(entriesBehind(found, last - found));
+    assert.deepEqual(contentOf(left), expected(last));
+    next.close();
+    rmSync(left, { recursive: true });
+  };
+  for (let crash = 0; crash < crashes; crash++) {
+    write(backlog);
+    // Every other round stops at a reader, where SQLite does not sync the database.
+    const endRead = crash % 2 === 0 ? readIn(folder) : undefined;
+    write(1 + draw(5));
+    const [durable, before] = [writer.durableIndex(), filesOf(folder)];
+    assert.equal(writer.maintain(), false, 'it is left to the thread');
+    settle();
+    const written = filesOf(folder).database;
+    assert.ok(!written.equals(before.database));
+    assertStarts({ ...before, database: survivor(before.database, written, draw) }, durable);
+    // Behind a round that has reached its end this begins the log anew, over what it had.
+    write(1 + draw(5));
+    const writeAheadLog = survivor(before.writeAheadLog, filesOf(folder).writeAheadLog, draw);
+    assertStarts({ database: written, writeAheadLog }, durable);
+    endRead?.();
+    writer.maintain();
+  }
+});

@@ -1,0 +1,73 @@
+// Readers are told of another database also when the writer that brought it died before it said so.
+import assert from 'node:assert/strict';
+import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { test } from 'node:test';
+import { tellsOfDamage } from '#db/sqlite/damage.ts';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import { systemFiles } from '#io/file-system.ts';
+import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
+import { encodeProposal } from '#protocol/proposal-codec.ts';
+import { createLogger } from '#telemetry/logger.ts';
+import { seedOf, temporaryFolder, writerIn } from '#test/db/support.ts';
+import { until } from '#test/transport/nodes.ts';
+import { WriterKeeper } from '#workers/writer/writer-supervisor.ts';
+
+test('a writer that starts on another generation counts as an adoption, and no other', async (t) => {
+  const start = { folder: temporaryFolder(t), cluster: 'c', foreignKeys: false, changeBytes: 0 };
+  const log = createLogger('fatal', 'json', { node: 'n', part: 'test' });
+  const { keeper, writer } = await WriterKeeper.open(start, log);
+  t.after(() => keeper.stop(0));
+  const seen: number[] = [];
+  keeper.attach({
+    onReady: () => seen.push(keeper.adoptions),
+    onLost: () => undefined,
+    onFatal: assert.fail,
+  });
+  const data = encodeProposal({ timeMs: 1, seed: seedOf(1), command: encodeMaintenance('vacuum') });
+  await new Promise((resolve) => {
+    writer.apply([{ index: 1, term: 1, kind: 'command', data, render: 0 }], resolve);
+  });
+  for (const writers of [2, 3]) {
+    process.kill(keeper.pid, 'SIGKILL');
+    await until('another writer runs', () => seen.length === writers);
+  }
+  assert.deepEqual(seen, [0, 1, 1]);
+});
+
+test('a writer that was killed on purpose is replaced without a pause, each time', async (t) => {
+  const start = { folder: temporaryFolder(t), cluster: 'c', foreignKeys: false, changeBytes: 0 };
+  const log = createLogger('fatal', 'json', { node: 'n', part: 'test' });
+  const { keeper } = await WriterKeeper.open(start, log);
+  // No pause ever ends.
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  await new Promise<void>((resolve) => {
+    keeper.attach({
+      onReady: (writer) => (keeper.restarts < 3 ? writer.abandon() : resolve()),
+      onLost: () => undefined,
+      onFatal: assert.fail,
+    });
+  });
+  t.mock.timers.reset();
+  await keeper.stop(0);
+});
+
+test('the damage that kept writers from starting is no trouble of the database that replaces it', async (t) => {
+  const folder = temporaryFolder(t);
+  writerIn(t, folder).close();
+  const { database } = currentDatabaseFiles(folder, systemFiles);
+  const start = { folder, cluster: 'c', foreignKeys: false, changeBytes: 0 };
+  const sound = join(folder, 'db', 'i1t1');
+  mkdirSync(sound, { mode: 0o700 });
+  cpSync(dirname(database), sound, { recursive: true });
+  const log = createLogger('silent', 'json', { node: 'n', part: 'test' });
+  const { keeper } = await WriterKeeper.open(start, log);
+  t.after(() => keeper.stop(0));
+  for (const path of [`${database}-wal`, database]) writeFileSync(path, 'no database'.repeat(999));
+  process.kill(keeper.pid, 'SIGKILL');
+  await until('no writer can start', () => keeper.trouble !== '');
+  assert.ok(tellsOfDamage(keeper.trouble), keeper.trouble);
+  keeper.retire();
+  await keeper.adopt('i1t1');
+  assert.equal(keeper.trouble, '');
+});

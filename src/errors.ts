@@ -19,7 +19,7 @@ export const errorMeanings = {
   // The cluster.
   no_leader: 'No node leads at the moment.',
   not_leader: 'This node does not lead (any longer).',
-  leadership_lost: 'The leader lost its office before the write was known to be committed.',
+  leadership_lost: 'The leader lost its leadership before the write was known to be committed.',
   unreachable: 'Another node cannot be reached.',
   stale_read: 'The data here is older than the request allows.',
   key_reused: 'The Idempotency-Key was used for another request.',
@@ -43,8 +43,8 @@ export const errorMeanings = {
   // Storage.
   disk_full: 'The disk has too little room left.',
   storage_failed: 'The disk or the database reported an error of this machine.',
-  data_folder_in_use: 'Another server holds this data folder.',
-  data_folder_foreign: 'The folder holds something that is not of this program or version.',
+  data_directory_in_use: 'Another server holds this data directory.',
+  data_directory_foreign: 'The directory holds something that is not of this program or version.',
   audit_damaged: 'The audit log is not as it was written: a line was changed or left out.',
   store_failed: 'The store of backups cannot be reached, or refuses.',
   backup_invalid: 'A backup is not what it should be; it was not used.',
@@ -53,7 +53,7 @@ export const errorMeanings = {
   config_invalid: 'A setting is unknown, missing or wrong.',
   certificate_invalid: 'A certificate or key cannot be used; the reason is given.',
   auth_file_invalid: 'The auth file is refused; the line and the reason are given.',
-  file_permissions: 'A file or folder has an owner or a mode that exposes it.',
+  file_permissions: 'A file or directory has an owner or a mode that exposes it.',
   address_in_use: 'Another program listens on this address.',
   recovery_refused: 'A recovery would not do what it is for; nothing was changed.',
   last_administrator: 'Nobody would be left who may administer; nothing was changed.',

@@ -12,7 +12,7 @@ export const frameBytesMax = 16 * mib;
 export const carriedBytesMax = 15 * mib;
 /** Outcomes of one batch together, short ones aside; beyond it they are told as lost. */
 export const batchOutcomesBytesMax = 32 * mib;
-/** Largest frame to and from writer, readers and fronts: it holds whole results. */
+/** Largest frame to and from writer, readers and API servers: it holds whole results. */
 export const resultFrameBytesMax = 96 * mib;
 
 /** Largest frame before the other side is known to be a node of this cluster: a hello is small. */
@@ -28,8 +28,8 @@ export const readerResidentBytesMax = 1024 * mib;
 export const writerFramesInFlightMax = 64;
 export const writerBytesInFlightMax = 8 * mib;
 
-/** Request bodies and results a front holds at once. */
-export const frontInFlightBytesMax = 32 * mib;
+/** Request bodies and results an API server holds at once. */
+export const apiServerInFlightBytesMax = 32 * mib;
 export const resultBytesInFlightMax = 32 * mib;
 
 /** Loaded SQL text within both limits is one write request; more runs on a copy of the database. */
@@ -39,7 +39,7 @@ export const loadRequestStatementsMax = 20_000;
 export const dumpStatementBytesMax = 500 * mib;
 /** Deadlines of a load grow with its size, at this rate: 4 s per MiB. */
 export const loadBytesPerMsMin = 256;
-/** One file of the web console, which a front keeps in memory; the largest has 10 KiB. */
+/** One file of the web console, which an API server keeps in memory; the largest has 10 KiB. */
 export const consoleFileBytesMax = 256 * 1024;
 
 /** One request body on /db/ routes (default; `http.limits.bodyBytes`). */
@@ -89,7 +89,9 @@ export const keptRowsMax = 1_000_000;
 /** About 200,000 requests of one statement. */
 export const keptBytesMax = 64 * mib;
 
-/** An interactive transaction that keeps no other write waiting may be idle, and open, this long. */
+/**
+ * An interactive transaction that keeps no other write waiting may be idle, and open, this long.
+ */
 export const transactionIdleMs = 30_000;
 export const transactionTotalMs = 120_000;
 /**
@@ -102,4 +104,4 @@ export const endedTransactionsMax = 100_000;
 export const visibleWaitMs = 5000;
 
 /** How long a new leader's weak reads wait until what it inherited is applied, milliseconds. */
-export const takingOfficeMs = 3000;
+export const takingLeadershipMs = 3000;

@@ -41,9 +41,9 @@ export const killingFiles = (real: FileSystem, killBefore: number): KillingFiles
       change(`create ${path}`);
       return counted(real.create(path, mode), path);
     },
-    createFolder: (path, mode) => {
+    createDirectory: (path, mode) => {
       change(`make ${path}`);
-      real.createFolder(path, mode);
+      real.createDirectory(path, mode);
     },
     rename: (from, to) => {
       change(`rename ${from} ${to}`);
@@ -53,13 +53,13 @@ export const killingFiles = (real: FileSystem, killBefore: number): KillingFiles
       change(`remove ${path}`);
       real.remove(path);
     },
-    removeFolder: (path) => {
+    removeDirectory: (path) => {
       change(`remove ${path}`);
-      real.removeFolder(path);
+      real.removeDirectory(path);
     },
-    syncFolder: (path) => {
+    syncDirectory: (path) => {
       change(`sync ${path}`);
-      real.syncFolder(path);
+      real.syncDirectory(path);
     },
   };
   return {

@@ -1,5 +1,5 @@
 // Who may import whom, as data: the layers of docs/architecture, one door per outside thing, and
-// the exceptions with their reasons. A layer is a folder of src, one of its common files, or
+// the exceptions with their reasons. A layer is a directory of src, one of its common files, or
 // certs-tool.
 
 /** Files of src that every layer may import. */
@@ -13,7 +13,7 @@ export const common: readonly string[] = [
   'table',
 ];
 
-/** Folders without effects: no clock, disk, network, randomness, process. */
+/** Directories without effects: no clock, disk, network, randomness, process. */
 export const pure: readonly string[] = ['identity', 'raft', 'protocol', 'sql'];
 
 /** From the lowest layer to the highest. A layer imports only those listed before it. */
@@ -66,14 +66,15 @@ export const forbidden: Readonly<Record<string, readonly string[]>> = {
 };
 
 /**
- * A module from outside and the only places (a folder or a file of src, or certs-tool) that see it.
+ * A module from outside and the only places (a directory or a file of src, or certs-tool) that see
+ * it.
  */
 export interface Door {
   readonly module: string;
   readonly only: readonly string[];
 }
 
-/** Everything with effects: all folders but the pure ones. */
+/** Everything with effects: all directories but the pure ones. */
 const effects = layers.filter((layer) => !pure.includes(layer)).map((layer) => `${layer}/`);
 
 /** Servers of HTTP, and clients of it. */
@@ -98,7 +99,7 @@ export const doors: readonly Door[] = [
   { module: 'ipaddr.js', only: ['auth/', 'certs-tool/'] },
   { module: 'js-yaml', only: ['io/yaml-text.ts'] },
   // The disk. certs-tool runs without a node and has one file of its own for it.
-  { module: 'node:fs', only: ['io/', 'certs-tool/'] },
+  { module: 'node:fs', only: ['io/', 'db/writer/marker.ts', 'certs-tool/'] },
   { module: 'node:fs/promises', only: ['io/'] },
   // The network. tls decides, the others carry; cli speaks HTTPS to a server like any client.
   { module: 'node:tls', only: ['tls/', 'transport/', 'cluster/', 'http/', 'cli/'] },

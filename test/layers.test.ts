@@ -9,7 +9,7 @@ const placeOf = (path: string): string => path.replace(/^src\//, '');
 const layerOf = (place: string): string =>
   layers.find((layer) => place.startsWith(`${layer}/`) || place === `${layer}.ts`) ?? '';
 
-const folderOf = (path: string): string => path.slice(0, path.lastIndexOf('/') + 1);
+const directoryOf = (path: string): string => path.slice(0, path.lastIndexOf('/') + 1);
 
 const isDoor = (place: string, only: readonly string[]): boolean =>
   only.some((door) => (door.endsWith('/') ? place.startsWith(door) : place === door));
@@ -20,8 +20,8 @@ const faultOfLayer = (place: string, module: string): string | undefined => {
   const to = layerOf(module.slice(1));
   if (!module.endsWith('.ts')) return 'an import names a .ts file';
   if (to === from) {
-    const sameFolder = folderOf(place) === folderOf(module.slice(1));
-    return sameFolder ? 'inside a folder import ./x.ts' : undefined;
+    const sameDirectory = directoryOf(place) === directoryOf(module.slice(1));
+    return sameDirectory ? 'inside a directory import ./x.ts' : undefined;
   }
   if (to === '') return 'it belongs to no layer';
   const isLower = layers.indexOf(to) < layers.indexOf(from);
@@ -49,8 +49,9 @@ const faultOf = (path: string, found: Import): string | undefined => {
     return /^\.\/[\w-]+\.js$/.test(module) ? undefined : 'a page imports its own files only';
   }
   if (kind === 'export') return 'nothing is exported from elsewhere (no barrels)';
+  if (/^(?:\.|#protocol)\/generated\/\w+_pb\.js$/.test(module)) return undefined;
   if (module === '?') return 'a dynamic import names its module';
-  if (module.startsWith('..')) return 'across folders import #layer/x.ts, never ../';
+  if (module.startsWith('..')) return 'across directories import #layer/x.ts, never ../';
   if (module.startsWith('./')) {
     return /^\.\/[\w-]+(?:\/[\w-]+)*\.ts$/.test(module) ? undefined : 'an import names a .ts file';
   }
@@ -91,7 +92,7 @@ test('every exception is in use and has a reason', () => {
   }
 });
 
-test('every folder of src is a layer of the table', () => {
+test('every directory of src is a layer of the table', () => {
   for (const { path } of sources) assert.ok(layerOf(placeOf(path)) !== '', path);
 });
 
@@ -217,7 +218,7 @@ const effects = new RegExp(
   ].join('|'),
 );
 
-test('pure folders use no clock, timer, randomness, network or process', () => {
+test('pure directories use no clock, timer, randomness, network or process', () => {
   for (const { path, text } of sources) {
     if (pure.includes(layerOf(placeOf(path)))) assert.doesNotMatch(codeOf(text), effects, path);
   }

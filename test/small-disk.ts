@@ -5,14 +5,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 
-/** Its folder, gone when the test ends; undefined where this user may not mount. */
+/** Its directory, gone when the test ends; undefined where this user may not mount. */
 export const mountSmallDisk = (t: TestContext, bytes: number): string | undefined => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-small-'));
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-small-'));
   const options = `size=${bytes},mode=0700`;
-  const { status } = spawnSync('/bin/mount', ['-t', 'tmpfs', '-o', options, 'none', folder]);
+  const { status } = spawnSync('/bin/mount', ['-t', 'tmpfs', '-o', options, 'none', directory]);
   t.after(() => {
-    if (status === 0) spawnSync('/bin/umount', ['-l', folder]);
-    rmSync(folder, { recursive: true, force: true });
+    if (status === 0) spawnSync('/bin/umount', ['-l', directory]);
+    rmSync(directory, { recursive: true, force: true });
   });
-  return status === 0 ? folder : undefined;
+  return status === 0 ? directory : undefined;
 };

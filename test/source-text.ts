@@ -3,7 +3,7 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join, relative } from 'node:path';
 
-/** The project's root folder. */
+/** The project's root directory. */
 export const root = join(import.meta.dirname, '..');
 
 /** A source file of the project. */
@@ -22,10 +22,10 @@ const filesBelow = (path: string): readonly string[] => {
 
 const notOurs = /^test\/(?:data|conformance\/data)\/|\/generated\/|\/node_modules\//;
 
-/** The sources below the named folders, without generated code and data, in order. */
-export const sourceFiles = (folders: readonly string[], from = root): readonly SourceFile[] =>
-  folders
-    .flatMap((folder) => filesBelow(join(from, folder)))
+/** The sources below the named directories, without generated code and data, in order. */
+export const sourceFiles = (directories: readonly string[], from = root): readonly SourceFile[] =>
+  directories
+    .flatMap((directory) => filesBelow(join(from, directory)))
     .map((path) => ({ path: relative(from, path).replaceAll('\\', '/'), full: path }))
     .filter(({ path }) => /\.(?:ts|mjs|js)$/.test(path) && !notOurs.test(path))
     .map(({ path, full }) => ({ path, text: readFileSync(full, 'utf8') }))

@@ -17,12 +17,12 @@ import { root } from './find-node.mjs';
 /** `main.ts`, `writer-main.ts`, `log-thread.ts`; not `start-thread.ts`. */
 const isProgram = (path) => /(^|\/)(?!start-)([a-z-]+-)?(main|thread)\.ts$/.test(path);
 
-const folders = ['src', 'certs-tool'];
+const directories = ['src', 'certs-tool'];
 
 /** Paths of all programs, from the project's root. */
-const programs = folders.flatMap((folder) =>
-  readdirSync(join(root, folder), { recursive: true })
-    .map((name) => join(folder, name))
+const programs = directories.flatMap((directory) =>
+  readdirSync(join(root, directory), { recursive: true })
+    .map((name) => join(directory, name))
     .filter(isProgram),
 );
 
@@ -40,7 +40,7 @@ const keepPlaces = (program) => ({
       const own = relative(dirname(join(root, program)), path).replace(/\.ts$/, '.js');
       const contents = readFileSync(path, 'utf8')
         .replaceAll('import.meta.url', `new URL(${JSON.stringify(own)}, programUrl)`)
-        .replaceAll('import.meta.dirname', 'programFolder')
+        .replaceAll('import.meta.dirname', 'programDirectory')
         .replaceAll(/\.ts(['`])/g, '.js$1');
       return { contents, loader: 'ts' };
     });
@@ -94,7 +94,7 @@ const loader = readFileSync(join(root, 'tools', 'load-program.cjs'), 'utf8');
 const opening = `(function (require, programFile) {
 'use strict';
 const programUrl = require('node:url').pathToFileURL(programFile);
-const programFolder = require('node:path').dirname(programFile);`;
+const programDirectory = require('node:path').dirname(programFile);`;
 
 const bundle = async (program, target) => {
   const path = join(target, program.replace(/\.ts$/, '.js'));
@@ -121,9 +121,10 @@ const bundle = async (program, target) => {
 export const bundlePrograms = async (target) => {
   await Promise.all(programs.map((program) => bundle(program, target)));
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
-  // Whatever folders lie around them: as scripts they spare each process Node's loader of modules.
+  // Whatever directories lie around them: as scripts they spare each process Node's loader of
+  // modules.
   const manifest = Buffer.from(`${JSON.stringify({ version, type: 'commonjs' })}\n`);
-  for (const name of folders)
+  for (const name of directories)
     write({ path: join(target, name, 'package.json'), contents: manifest });
   for (const name of readdirSync(join(root, pages))) {
     if (name === 'tsconfig.json') continue;

@@ -21,29 +21,29 @@ const { values } = parseArgs({
 });
 
 const root = join(import.meta.dirname, '..');
-const folders = ['src/raft/', 'src/log/'];
+const directories = ['src/raft/', 'src/log/'];
 const tests = ['test/raft', 'test/log', 'test/conformance/raft'];
 
 /** Runs a program of the project while V8 counts. */
-const runCounted = (folder: string, parameters: readonly string[]): void => {
+const runCounted = (directory: string, parameters: readonly string[]): void => {
   const result = spawnSync(process.execPath, parameters, {
     cwd: root,
-    env: { ...process.env, NODE_V8_COVERAGE: folder, STOCKADE_TEST_SOURCES: '1' },
+    env: { ...process.env, NODE_V8_COVERAGE: directory, STOCKADE_TEST_SOURCES: '1' },
     stdio: ['ignore', 'ignore', 'inherit'],
   });
   if (result.status !== 0) throw new Error(`${parameters.join(' ')} failed: nothing was counted`);
 };
 
 /** What V8 wrote about the files that are looked at, by path. */
-const textsFrom = (folder: string): ReadonlyMap<string, CoveredText> => {
+const textsFrom = (directory: string): ReadonlyMap<string, CoveredText> => {
   const texts = new Map<string, CoveredText>();
-  for (const name of readdirSync(folder)) {
-    const { result } = JSON.parse(readFileSync(join(folder, name), 'utf8')) as {
+  for (const name of readdirSync(directory)) {
+    const { result } = JSON.parse(readFileSync(join(directory, name), 'utf8')) as {
       readonly result: readonly ScriptCoverage[];
     };
     for (const script of result) {
-      const path = folders.flatMap((of) => script.url.split(`/${of}`)[1] ?? []).at(0);
-      const home = folders.find((of) => script.url.includes(`/${of}`));
+      const path = directories.flatMap((of) => script.url.split(`/${of}`)[1] ?? []).at(0);
+      const home = directories.find((of) => script.url.includes(`/${of}`));
       if (path === undefined || home === undefined) continue;
       const file = `${home}${path}`;
       const text = texts.get(file) ?? new CoveredText(readFileSync(join(root, file), 'utf8'));
@@ -63,11 +63,11 @@ const exceptions = (): ReadonlySet<string> => {
   );
 };
 
-const folder = mkdtempSync(join(tmpdir(), 'stockade-coverage-'));
+const directory = mkdtempSync(join(tmpdir(), 'stockade-coverage-'));
 try {
-  if (!values['no-tests']) runCounted(folder, ['tools/test.mjs', ...tests]);
-  runCounted(folder, ['test/sim/sim-main.ts', '--seeds', values.seeds]);
-  const texts = textsFrom(folder);
+  if (!values['no-tests']) runCounted(directory, ['tools/test.mjs', ...tests]);
+  runCounted(directory, ['test/sim/sim-main.ts', '--seeds', values.seeds]);
+  const texts = textsFrom(directory);
   const known = exceptions();
   const used = new Set<string>();
   let surprises = 0;
@@ -91,5 +91,5 @@ try {
   );
   process.exitCode = surprises === 0 ? 0 : 1;
 } finally {
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
 }

@@ -9,7 +9,7 @@ import { fileURLToPath } from 'node:url';
 /** The oldest major version of Node.js that runs Stockade's sources and better-sqlite3 13. */
 export const nodeMajorMin = 24;
 
-/** The project's root folder: the one that holds package.json. */
+/** The project's root directory: the one that holds package.json. */
 export const root = dirname(dirname(fileURLToPath(import.meta.url)));
 
 const majorOf = (version) => Number.parseInt(version.replace(/^v/, ''), 10);

@@ -3,7 +3,7 @@
 // file.
 //
 //   npm run generate                write src/protocol/generated
-//   node tools/generate.mjs FOLDER  write into that folder instead (the test compares)
+//   node tools/generate.mjs DIRECTORY  write into that directory instead (the test compares)
 import { spawnSync } from 'node:child_process';
 import { readdirSync, rmSync } from 'node:fs';
 import { delimiter, dirname, join, resolve } from 'node:path';
@@ -22,7 +22,7 @@ const template = {
 };
 
 const names = readdirSync(source).filter((name) => name.endsWith('.proto'));
-// What was made from a .proto that is gone must go too; a folder that was named is not ours to
+// What was made from a .proto that is gone must go too; a directory that was named is not ours to
 // empty.
 if (process.argv[2] === undefined) rmSync(output, { recursive: true, force: true });
 const result = spawnSync(bin('buf'), ['generate', source, '--template', JSON.stringify(template)], {

@@ -1,5 +1,5 @@
 // Guesses passwords at a server as fast as it is told to, while one user who is known goes on with
-// its work and another logs in anew: how slow the guesser gets, and whether the others notice.
+// its work and another logs in again: how slow the guesser gets, and whether the others notice.
 //
 //   node tools/guess.ts --url https://127.0.0.1:4001 --ca https-ca.crt --user admin \
 //     --password-file admin.password --rate 1000 --seconds 60
@@ -127,11 +127,11 @@ const guessing = setInterval(() => {
       });
   }
 }, 5);
-const newcomer = agentFrom('127.0.0.3', 1);
+const joiningNode = agentFrom('127.0.0.3', 1);
 const login = new Promise<Answered>((resolve, reject) => {
   setTimeout(() => {
-    // Written otherwise it is not the remembered header: it has to be proved anew.
-    ask(newcomer, '/whoami', user, password, 'BASIC').then(resolve, reject);
+    // Written otherwise it is not the remembered header: it has to be proved again.
+    ask(joiningNode, '/whoami', user, password, 'BASIC').then(resolve, reject);
   }, 1000);
 });
 const busy = await work(over);
@@ -139,7 +139,7 @@ clearInterval(guessing);
 const loggedIn = await login;
 while (open > 0) await new Promise((resolve) => setTimeout(resolve, 10));
 const after = await termNow();
-for (const agent of [guesser, worker, newcomer]) agent.destroy();
+for (const agent of [guesser, worker, joiningNode]) agent.destroy();
 
 const report = {
   seconds,
@@ -152,7 +152,7 @@ const report = {
   failed: statuses.get(0) ?? 0,
   known: { requests: busy.times.length, refused: busy.refused, ms: shown(busy.times) },
   knownWhenIdle: { requests: idle.times.length, ms: shown(idle.times) },
-  newcomer: { status: loggedIn.status, ms: Math.round(loggedIn.ms) },
+  joiningNode: { status: loggedIn.status, ms: Math.round(loggedIn.ms) },
   terms: [before, after],
 };
 process.stdout.write(`${JSON.stringify(report, null, 2)}\n`);

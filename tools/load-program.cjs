@@ -1,6 +1,6 @@
 // Runs the bundle that lies beside this file, with its compiled code from the last time; bundle.mjs
 // puts a copy in the place of each program. Node's own cache has only what is compiled before the
-// first line runs, and a start compiled each function that it calls anew; this one is made when a
+// first line runs, and a start compiled each function that it calls again; this one is made when a
 // start is over, and has them all.
 //
 // Whoever writes compiled code runs it in the next process, so it lies where src/io/code-cache.ts
@@ -19,8 +19,8 @@ const source = readFileSync(bundle);
 const sourceSum = crc32(source);
 // V8 refuses what another version or other options made; one user cannot read another's.
 const name = `${crc32(bundle).toString(16)}-${process.version}-${process.getuid?.() ?? 0}`;
-const folder = paths.join(__dirname, 'ROOT', 'build', 'code-cache');
-const path = paths.join(folder, name);
+const directory = paths.join(__dirname, 'ROOT', 'build', 'code-cache');
+const path = paths.join(directory, name);
 
 const read = () => {
   try {
@@ -37,12 +37,12 @@ const kept = read();
 const script = new Script(source.toString(), { filename: bundle, cachedData: kept?.code });
 const isTaken = kept !== undefined && !script.cachedDataRejected;
 
-/** Where the program's folder cannot be written there is no cache, which is no error. */
+/** Where the program's directory cannot be written there is no cache, which is no error. */
 const write = (isWhole) => {
   const unfinished = `${path}.${process.pid}.tmp`;
   let isBegun = false;
   try {
-    mkdirSync(folder, { recursive: true });
+    mkdirSync(directory, { recursive: true });
     writeFileSync(unfinished, '', { mode: 0o600 });
     isBegun = true;
     const code = script.createCachedData();

@@ -2,7 +2,7 @@
 // TypeScript inside node_modules and starts faster so, and nothing that only a developer needs.
 //
 //   npm run package                 writes build/stockadedb-VERSION.tgz
-//   npm run package -- --folder DIR writes the package's folder only
+//   npm run package -- --directory DIR writes the package's directory only
 import { spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -20,25 +20,25 @@ const manifestOf = ({ name, version, description, license, type, engines, bin, .
   };
 };
 
-const make = async (folder) => {
-  rmSync(folder, { recursive: true, force: true });
-  await bundlePrograms(folder);
-  mkdirSync(join(folder, 'tools'));
+const make = async (directory) => {
+  rmSync(directory, { recursive: true, force: true });
+  await bundlePrograms(directory);
+  mkdirSync(join(directory, 'tools'));
   for (const name of tools) {
     const text = readFileSync(join(root, 'tools', name), 'utf8').replaceAll(".ts'", ".js'");
-    writeFileSync(join(folder, 'tools', name), text, { mode: 0o755 });
+    writeFileSync(join(directory, 'tools', name), text, { mode: 0o755 });
   }
-  for (const name of copied) cpSync(join(root, name), join(folder, name), { recursive: true });
+  for (const name of copied) cpSync(join(root, name), join(directory, name), { recursive: true });
   const manifest = manifestOf(JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')));
-  writeFileSync(join(folder, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
+  writeFileSync(join(directory, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
 };
 
-const at = process.argv.indexOf('--folder');
+const at = process.argv.indexOf('--directory');
 const only = at < 0 ? undefined : process.argv[at + 1];
-const folder = only ?? join(root, 'build', 'package');
-await make(folder);
+const directory = only ?? join(root, 'build', 'package');
+await make(directory);
 if (only === undefined) {
-  const packed = spawnSync('npm', ['pack', folder, '--pack-destination', dirname(folder)], {
+  const packed = spawnSync('npm', ['pack', directory, '--pack-destination', dirname(directory)], {
     cwd: root,
     stdio: 'inherit',
   });

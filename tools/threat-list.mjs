@@ -23,7 +23,7 @@ export const threats = [
   t(
     'TLS-03',
     'an old version of TLS',
-    'TLS 1.3 only between nodes and for newcomers; 1.2 with forward secrecy at the API',
+    'TLS 1.3 only between nodes and for joining nodes; 1.2 with forward secrecy at the API',
   ),
   t(
     'TLS-04',
@@ -63,7 +63,7 @@ export const threats = [
   t(
     'TLS-19',
     'a self-signed certificate',
-    'no handshake; for a newcomer it proves a key and nothing else',
+    'no handshake; for a joining node it proves a key and nothing else',
   ),
   t('TLS-20', 'a leaf that issues', 'chains of CAs only'),
   t('TLS-21', 'a CA below a CA that may have none', 'path length 0'),
@@ -195,7 +195,7 @@ export const threats = [
   t('PERM-01', 'a key that others can read', 'no start, no signature; file and mode are named'),
   t('PERM-02', "a key that is another user's", 'no start'),
   t('PERM-03', 'a link in the place of a key', 'refused'),
-  t('PERM-04', 'a folder or an auth file that others can touch', 'no start'),
+  t('PERM-04', 'a directory or an auth file that others can touch', 'no start'),
   t('PERM-05', 'an open umask: keys', '0600 and 0700 whatever the umask'),
   t('PERM-06', 'an open umask: database files', 'the same'),
   t('PERM-07', 'an open umask: the Raft log', 'the same'),
@@ -209,11 +209,11 @@ export const threats = [
   t('FRM-07', 'a message cut anywhere', 'broken, never a crash'),
   t('FRM-08', 'messages heard a second time', 'terms and indexes decide; nothing changes'),
   t('FRM-09', 'numbers that overflow, logs that cannot be', 'refused'),
-  t('FRM-10', 'an image that is wrong, endless or a second one', 'refused; the old state stays'),
+  t('FRM-10', 'a snapshot that is wrong, endless or a second one', 'refused; the old state stays'),
   t(
     'FRM-11',
     'a forwarded request with a forged user',
     "the leader asks its own auth file; a node's word gives data statements only",
   ),
-  t('FRM-12', 'an image that unpacks to more than it said', 'refused at the announced size'),
+  t('FRM-12', 'a snapshot that unpacks to more than it said', 'refused at the announced size'),
 ];

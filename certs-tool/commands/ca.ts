@@ -136,7 +136,7 @@ const nextSteps = (
   kind: AuthorityKind,
   machine: Machine,
 ): string[] => {
-  const again = `\`stockade-certs rotate --kind ${kind} --folder DIR ...\``;
+  const again = `\`stockade-certs rotate --kind ${kind} --directory DIR ...\``;
   const list = crlPath(directory, kind);
   const shared = [
     trustPath(directory.path, kind),
@@ -194,7 +194,7 @@ const requireEvidence = (
   const missing = directories.find((path) => !machine.files.isDirectory(path));
   if (missing !== undefined) {
     throw new CodedError('config_invalid', `no such directory: ${missing}`, {
-      hint: "pass a holder's certificate directory with --folder",
+      hint: "pass a holder's certificate directory with --directory",
     });
   }
   const known = new Set(activeHolders(directory, kind, machine).map(({ holder }) => holder));
@@ -208,7 +208,7 @@ const requireEvidence = (
 };
 
 const evidenceFrom = (input: CommandInput): Evidence => ({
-  directories: input.texts('folder'),
+  directories: input.texts('directory'),
   confirmed: input.texts('confirm').map((text) => formatHolder(parseHolder(text))),
 });
 
@@ -253,7 +253,7 @@ const requireReadyHolders = (
   if (missing.length === 0 || input.flag('force')) return;
   throw new SafetyCheckError(
     missing.map(({ holder, why }) => `${holder} ${why}`).join('; '),
-    'update these holders, then pass --folder or --confirm for each; --force continues and locks them out',
+    'update these holders, then pass --directory or --confirm for each; --force continues and locks them out',
   );
 };
 
@@ -309,12 +309,12 @@ export const rotate: Command = {
   name: 'rotate',
   parameters: '--kind peer|client | --status',
   summary: 'replace a CA, one stage per call: trust both CAs, reissue, drop the old CA',
-  example: 'rotate --kind peer --folder certs/n1 --confirm node:n2',
+  example: 'rotate --kind peer --directory certs/n1 --confirm node:n2',
   failure: 'cannot rotate the CA',
   options: {
     kind: kindOption,
     status: { help: 'show the current stage without changing it' },
-    folder: {
+    directory: {
       multiple: true,
       value: 'DIR',
       help: "check this holder's directory for readiness (repeatable)",

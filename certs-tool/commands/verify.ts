@@ -140,7 +140,7 @@ const directoryFinding = (
   machine: Machine,
 ): Finding => {
   const mode = machine.files.stateOf(path)?.mode ?? 0;
-  const exposed: Problem = { code: 'folder_exposed', why: 'it is writable by other users' };
+  const exposed: Problem = { code: 'directory_exposed', why: 'it is writable by other users' };
   const keys = names
     .filter((name) => name.endsWith('.key'))
     .map((name) => join(path, name))

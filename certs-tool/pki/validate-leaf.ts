@@ -23,7 +23,7 @@ export type ProblemCode =
   | 'key_missing'
   | 'key_exposed'
   | 'key_mismatch'
-  | 'folder_exposed'
+  | 'directory_exposed'
   | 'authority_key_present'
   | 'unreadable';
 

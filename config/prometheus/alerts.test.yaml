@@ -69,7 +69,7 @@ tests:
           - exp_labels: { severity: page, instance: n3 }
             exp_annotations:
               summary: n3 is about to refuse writes
-              action: Make room on the disk of its data folder.
+              action: Make room on the disk of its data directory.
       - eval_time: 90s
         alertname: StockadeAlarm
         exp_alerts:
@@ -83,7 +83,7 @@ tests:
           - exp_labels: { severity: ticket, instance: n1, peer: n3 }
             exp_annotations:
               summary: n3 lacks more than 10,000 entries of the log
-              action: It catches up, or gets an image; its disk or network is slow. It does not count for safety.
+              action: It catches up, or gets a snapshot; its disk or network is slow. It does not count for safety.
       - eval_time: 12m
         alertname: StockadeFollowerLags
         exp_alerts: []
@@ -154,4 +154,4 @@ tests:
           - exp_labels: { severity: ticket, instance: n2 }
             exp_annotations:
               summary: The stream of changes of n2 has a hole
-              action: Whoever follows it there gets a `GAP` and reads the tables anew; docs/CDC.md has the reasons.
+              action: Whoever follows it there gets a `GAP` and reads the tables again; docs/CDC.md has the reasons.

@@ -42,7 +42,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} is about to refuse writes"
-          action: Make room on the disk of its data folder.
+          action: Make room on the disk of its data directory.
       - alert: StockadeCertificateEnds
         expr: stockade_certificate_left_seconds < 14 * 24 * 3600
         for: 1h
@@ -69,7 +69,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.peer }} lacks more than 10,000 entries of the log"
-          action: It catches up, or gets an image; its disk or network is slow. It does not count for safety.
+          action: It catches up, or gets a snapshot; its disk or network is slow. It does not count for safety.
       - alert: StockadeMemberNotConnected
         expr: stockade_peer_connected == 0
         for: 2m
@@ -92,12 +92,12 @@ groups:
           summary: The write-ahead log of {{ $labels.instance }} is not written back
           action: Reads that last for minutes hold it up; the node ends the oldest of them.
       - alert: StockadeHeldUp
-        expr: histogram_quantile(0.99, sum by (instance, process, le) (rate(stockade_process_loop_delay_seconds_bucket{process=~"node|front"}[5m]))) > 0.5
+        expr: histogram_quantile(0.99, sum by (instance, process, le) (rate(stockade_process_loop_delay_seconds_bucket{process=~"node|API server"}[5m]))) > 0.5
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "The process {{ $labels.process }} of {{ $labels.instance }} is held up for half a second"
-          action: It has too little CPU, or memory is swapped out. A node that is held up for longer loses its office.
+          action: It has too little CPU, or memory is swapped out. A node that is held up for longer loses its leadership.
       - alert: StockadeStrangers
         expr: sum by (instance) (rate(stockade_connections_refused_total{port="peer"}[10m])) > 1
         for: 10m
@@ -136,4 +136,4 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: The stream of changes of {{ $labels.instance }} has a hole
-          action: Whoever follows it there gets a `GAP` and reads the tables anew; docs/CDC.md has the reasons.
+          action: Whoever follows it there gets a `GAP` and reads the tables again; docs/CDC.md has the reasons.

@@ -4,7 +4,7 @@
 export interface AuditEvent {
   /**
    * `denied`: turned away. `login`: somebody was recognised. `administration`: about to be done;
-   * `administered`: it was. `users`: the auth file was read anew. `start`, `stop`: of the node.
+   * `administered`: it was. `users`: the auth file was read again. `start`, `stop`: of the node.
    * `lost`: events that could not be kept. `forwarded`: a node vouched for a user's write.
    */
   readonly event:

@@ -186,10 +186,10 @@ class ChainWriter {
 
   #create(): OpenFile {
     const { path, files } = this.#options;
-    if (files.status(dirname(path)) === undefined) files.createFolder(dirname(path));
+    if (files.status(dirname(path)) === undefined) files.createDirectory(dirname(path));
     if (this.#head.sequence === 0) this.#head = this.#newestOlder() ?? emptyHead;
     const file = files.create(path);
-    files.syncFolder(dirname(path));
+    files.syncDirectory(dirname(path));
     this.#bytes = 0;
     this.#first = this.#head.sequence + 1;
     return file;
@@ -262,14 +262,14 @@ export const firstOf = (path: string): number => Number(path.slice(-digits));
 
 /** Paths of the older files, oldest first. */
 export const olderFiles = (path: string, files: FileSystem): readonly string[] => {
-  const folder = dirname(path);
+  const directory = dirname(path);
   const prefix = `${basename(path)}.`;
   const isOlder = (name: string): boolean =>
     name.startsWith(prefix) && /^\d{15}$/.test(name.slice(prefix.length));
   return files
-    .list(folder)
+    .list(directory)
     .filter(isOlder)
-    .map((name) => join(folder, name));
+    .map((name) => join(directory, name));
 };
 
 /** Files that the writer set aside because another program changed them. */

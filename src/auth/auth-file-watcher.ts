@@ -7,12 +7,12 @@ import type { Logger } from '#telemetry/logger.ts';
 /** How often the file is looked at; a change counts when it was the same twice. */
 const lookMs = 1000;
 
-/** What the keeper works with. */
-export interface AuthFileKeeperOptions {
+/** What the supervisor works with. */
+export interface AuthFileSupervisorOptions {
   readonly path: string;
   /** Reads the file. @throws CodedError when it is not there or others can touch it */
   readonly read: () => string;
-  /** Gives the text to all fronts, or to none. */
+  /** Gives the text to all API servers, or to none. */
   readonly apply: (text: string) => Promise<UsersReply>;
   /** Told of every reload; for the audit. */
   readonly onReloaded: (why: string, reply: UsersReply, requestId: string | undefined) => void;
@@ -20,8 +20,8 @@ export interface AuthFileKeeperOptions {
 }
 
 /** Keeps the last good text and looks for a new one. */
-export class AuthFileKeeper {
-  readonly #options: AuthFileKeeperOptions;
+export class AuthFileWatcher {
+  readonly #options: AuthFileSupervisorOptions;
   #text: string;
   /** What was there at the last look, and what was last tried; errors by their message. */
   #seen: string;
@@ -30,14 +30,14 @@ export class AuthFileKeeper {
   #last: Promise<unknown> = Promise.resolve();
 
   /** @throws what `read` throws */
-  constructor(options: AuthFileKeeperOptions) {
+  constructor(options: AuthFileSupervisorOptions) {
     this.#options = options;
     this.#text = options.read();
     this.#seen = this.#text;
     this.#tried = this.#text;
   }
 
-  /** The text that the fronts have. */
+  /** The text that the API servers have. */
   get text(): string {
     return this.#text;
   }

@@ -30,15 +30,15 @@ let chunks: Taken | undefined;
 /** A copy under way is finished before this process ends, so that it can be removed. */
 let opening: Promise<void> | undefined;
 
-const seam = serveJob(async () => {
+const channel = serveJob(async () => {
   await opening;
   chunks?.close();
 });
 
 standBack();
 
-const sourceOf = ({ folder, prefix }: BackupOrder) => ({
-  dataFolder: folder,
+const sourceOf = ({ directory, prefix }: BackupOrder) => ({
+  dataDirectory: directory,
   prefix,
   ...systemEffects,
 });
@@ -87,7 +87,7 @@ const uncompressed = async (request: BackupOrder): Promise<Chunks> => {
   return { bytes: undefined, next: () => dump.next(), close: () => dump.close() };
 };
 
-seam.serve(beginBackup, (request, reply) => {
+channel.serve(beginBackup, (request, reply) => {
   opening = open(request).then(
     (opened) => {
       chunks = opened;
@@ -99,7 +99,7 @@ seam.serve(beginBackup, (request, reply) => {
   );
 });
 
-seam.serve(nextChunk, (_request, reply) => {
+channel.serve(nextChunk, (_request, reply) => {
   const taken = async (): Promise<Buffer | undefined> => chunks?.next();
   taken().then(
     (bytes) => reply(bytes === undefined ? { kind: 'end' } : { kind: 'bytes', bytes }),

@@ -2,12 +2,12 @@
 // the other, so that it is never ahead of whoever takes them.
 
 import { unreachable } from '#invariant.ts';
-import { emptyCodec, jsonCodec, type Method, type SeamCodec } from '#ipc/channel.ts';
+import { type ChannelCodec, emptyCodec, jsonCodec, type Method } from '#ipc/channel.ts';
 import type { JobFailure } from '#ipc/job.ts';
 
-/** Which backup of which folder. */
+/** Which backup of which directory. */
 export interface BackupRequest {
-  readonly folder: string;
+  readonly directory: string;
   /** A database file or SQL text. */
   readonly format: 'file' | 'sql';
   /** Of a file: without free pages. */
@@ -38,7 +38,7 @@ export type BackupChunk =
 /** First byte of an answer. */
 const [bytesFollow, endFollows, failureFollows] = [0, 1, 2];
 
-const chunkCodec: SeamCodec<BackupChunk> = {
+const chunkCodec: ChannelCodec<BackupChunk> = {
   encode: (chunk) => {
     switch (chunk.kind) {
       case 'bytes':

@@ -2,7 +2,7 @@
 // their own. Whatever goes wrong on the way is an error of the iteration, never a shorter backup.
 
 import { join } from 'node:path';
-import { backupsFolder } from '#db/storage/generations.ts';
+import { backupsDirectory } from '#db/storage/generations.ts';
 import { systemEffects } from '#io/effects.ts';
 import { type Job, startJob } from '#ipc/job.ts';
 import { type BackupRequest, beginBackup, nextChunk } from './backup-rpc.ts';
@@ -32,15 +32,15 @@ async function* chunksFrom(job: Job): AsyncIterableIterator<Buffer> {
 }
 
 /** A process that was killed has left a copy of the database. */
-const removeLeftovers = (dataFolder: string, prefix: string): void => {
+const removeLeftovers = (dataDirectory: string, prefix: string): void => {
   const { files } = systemEffects;
-  const folder = backupsFolder(dataFolder);
+  const directory = backupsDirectory(dataDirectory);
   try {
-    for (const name of files.list(folder)) {
-      if (name.startsWith(prefix)) files.remove(join(folder, name));
+    for (const name of files.list(directory)) {
+      if (name.startsWith(prefix)) files.remove(join(directory, name));
     }
   } catch {
-    // There is no such folder, or the disk fails: the next start empties it.
+    // There is no such directory, or the disk fails: the next start empties it.
   }
 };
 
@@ -52,7 +52,7 @@ const removeLeftovers = (dataFolder: string, prefix: string): void => {
 export const openBackup = async (request: BackupRequest): Promise<Backup> => {
   const job = startJob(new URL('./backup-main.ts', import.meta.url), 'stockade-backup');
   const prefix = `${job.pid}-`;
-  const ended = job.ended.then(() => removeLeftovers(request.folder, prefix));
+  const ended = job.ended.then(() => removeLeftovers(request.directory, prefix));
   try {
     const { bytes } = await job.call(beginBackup, { ...request, prefix });
     return { bytes, chunks: chunksFrom(job), release: job.release, ended };

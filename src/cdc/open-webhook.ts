@@ -1,25 +1,25 @@
 // From settings to the posting of captured changes.
 import type { NodeConfig } from '#config/config.ts';
-import type { WriterKeeper } from '#workers/writer/writer-supervisor.ts';
+import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { Webhook, type WebhookOptions } from './webhook.ts';
 
 /** What it is opened with. */
 export interface OpenWebhookOptions
-  extends Omit<WebhookOptions, 'folder' | 'webhook' | 'keep' | 'transport'> {
+  extends Omit<WebhookOptions, 'directory' | 'webhook' | 'keep' | 'transport'> {
   readonly config: NodeConfig;
-  readonly keeper: Pick<WriterKeeper, 'noteHighWater'>;
+  readonly supervisor: Pick<WriterSupervisor, 'noteHighWater'>;
   readonly transport: ReturnType<WebhookOptions['transport']>;
 }
 
 /** Undefined: changes are not captured here. */
 export const openWebhook = (options: OpenWebhookOptions): Webhook | undefined => {
-  const { config, keeper, transport, ...others } = options;
+  const { config, supervisor, transport, ...others } = options;
   if (config.cdc === undefined) return undefined;
   return new Webhook({
     ...others,
-    folder: config.node.data,
+    directory: config.node.data,
     webhook: config.cdc.webhook,
-    keep: (index) => keeper.noteHighWater(index),
+    keep: (index) => supervisor.noteHighWater(index),
     transport: () => transport,
   });
 };

@@ -3,7 +3,7 @@
 
 import { ChangeReader } from '#db/changes/read-changes.ts';
 import { systemEffects } from '#io/effects.ts';
-import { Seam } from '#ipc/channel.ts';
+import { Channel } from '#ipc/channel.ts';
 import { pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/exit.ts';
 import { frameBytesMax } from '#limits.ts';
@@ -13,14 +13,14 @@ import { WebhookClient } from './webhook-client.ts';
 
 const givenUp = new AbortController();
 
-const seam = new Seam(pipeToParent(), { frameBytesMax, onClose: () => exitNow(0) });
+const channel = new Channel(pipeToParent(), { frameBytesMax, onClose: () => exitNow(0) });
 
-seam.serve(startSender, ({ folder, node, webhook }, reply) => {
+channel.serve(startSender, ({ directory, node, webhook }, reply) => {
   try {
     const { files, clock } = systemEffects;
     const client = new WebhookClient(webhook, files, () => clock.wallMs());
     let reader: ChangeReader | undefined;
-    const opened = (): ChangeReader | undefined => (reader ??= ChangeReader.open(folder, files));
+    const opened = (): ChangeReader | undefined => (reader ??= ChangeReader.open(directory, files));
     const sender = new Sender({
       ...{ node, settings: webhook, signal: givenUp.signal },
       highWater: opened()?.highWater() ?? 0,
@@ -28,7 +28,7 @@ seam.serve(startSender, ({ folder, node, webhook }, reply) => {
       post: (body) => client.post(body),
       wait: (ms) => new Promise((resolve) => setTimeout(resolve, ms)),
       onState: (state) => {
-        seam.notify(senderState, state);
+        channel.notify(senderState, state);
       },
     });
     reply({ error: '' });

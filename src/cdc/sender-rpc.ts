@@ -1,12 +1,12 @@
 // What the node says to the process that posts captured changes. Keys stay in their files: it reads
 // them by itself.
 
-import { jsonCodec, type Method, type SeamEvent } from '#ipc/channel.ts';
+import { type ChannelEvent, jsonCodec, type Method } from '#ipc/channel.ts';
 import type { WebhookSettings } from './webhook-settings.ts';
 
 /** What a sender needs. */
 export interface SenderStart {
-  readonly folder: string;
+  readonly directory: string;
   /** Name of this node, as receivers are told. */
   readonly node: string;
   readonly webhook: WebhookSettings;
@@ -32,4 +32,4 @@ export const startSender: Method<SenderStart, { readonly error: string }> = {
 };
 
 /** How posting stands, after each change of it. */
-export const senderState: SeamEvent<SenderState> = { kind: 2, value: jsonCodec() };
+export const senderState: ChannelEvent<SenderState> = { kind: 2, value: jsonCodec() };

@@ -4,7 +4,7 @@
 import { fileURLToPath } from 'node:url';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { isNodeName, type NodeName } from '#identity/node-name.ts';
-import { Seam } from '#ipc/channel.ts';
+import { Channel } from '#ipc/channel.ts';
 import { spawnChild } from '#ipc/child.ts';
 import { letGo } from '#ipc/let-go.ts';
 import { frameBytesMax } from '#limits.ts';
@@ -18,7 +18,7 @@ import type { WebhookSettings } from './webhook-settings.ts';
 
 /** What it needs of the node. */
 export interface WebhookOptions {
-  readonly folder: string;
+  readonly directory: string;
   readonly self: NodeName;
   /** Undefined: marks are only kept, for the day on which something is posted from here. */
   readonly webhook: WebhookSettings | undefined;
@@ -149,7 +149,7 @@ export class Webhook {
   }
 
   #begin(): void {
-    const { folder, self, webhook, log } = this.#options;
+    const { directory, self, webhook, log } = this.#options;
     if (webhook === undefined) return;
     const child = spawnChild({
       file: fileURLToPath(new URL('./sender-main.ts', import.meta.url)),
@@ -158,7 +158,7 @@ export class Webhook {
       takesHandle: false,
       shellLimits: 'ulimit -c 0',
     });
-    const seam = new Seam(child.stream, {
+    const channel = new Channel(child.stream, {
       frameBytesMax,
       onClose: () => {
         if (this.#sender !== sender) return;
@@ -167,12 +167,12 @@ export class Webhook {
         this.#forget();
       },
     });
-    const sender = { release: letGo(child, seam, senderGraceMs) };
+    const sender = { release: letGo(child, channel, senderGraceMs) };
     this.#sender = sender;
-    seam.hear(senderState, (state) => {
+    channel.hear(senderState, (state) => {
       if (this.#sender === sender) this.#heard(state);
     });
-    seam.call(startSender, { folder, node: self, webhook }, (answer) => {
+    channel.call(startSender, { directory, node: self, webhook }, (answer) => {
       if (this.#sender !== sender || answer.kind === 'gone' || answer.reply.error === '') return;
       this.#options.alarms.raise('cdc_failed', `changes are not posted: ${answer.reply.error}`);
       this.#restartMs = this.#options.monotonicMs() + restartPauseMs;

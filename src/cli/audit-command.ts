@@ -3,7 +3,7 @@
 import { join, resolve } from 'node:path';
 import { auditFiles, changedFiles, firstOf } from '#audit/audit-writer.ts';
 import { type ChainHead, verifyAudit } from '#audit/chain.ts';
-import { nodeFolder } from '#cli/cluster/node-directory.ts';
+import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { dataOption } from './cluster/options.ts';
@@ -23,14 +23,14 @@ const pathOf = (input: CommandInput): string => {
   const [path, ...more] = input.words;
   if (more.length > 0) throw new CodedError('usage', 'name the one file that is written');
   if (path !== undefined) return resolve(path);
-  return join(nodeFolder(resolve(input.text('data'))).data, 'audit', 'audit.log');
+  return join(nodeDirectory(resolve(input.text('data'))).data, 'audit', 'audit.log');
 };
 
 const verify = async (input: CommandInput): Promise<number> => {
   const path = pathOf(input);
   if (systemFiles.status(path) === undefined) {
     throw new CodedError('usage', `there is no ${path}`, {
-      hint: 'Name the audit log, or the folder of the node with --data DIR.',
+      hint: 'Name the audit log, or the directory of the node with --data DIR.',
     });
   }
   const report = verifyAudit(

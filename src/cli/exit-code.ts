@@ -32,8 +32,8 @@ export const exitCodeOf = (code: ErrorCode): number => {
     case 'recovery_refused':
     case 'already_exists':
     case 'last_administrator':
-    case 'data_folder_foreign':
-    case 'data_folder_in_use':
+    case 'data_directory_foreign':
+    case 'data_directory_in_use':
       return exitCodes.guarded;
     case 'config_invalid':
     case 'certificate_invalid':

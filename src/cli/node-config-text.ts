@@ -1,4 +1,4 @@
-// The configuration file of a node whose folder a command made.
+// The configuration file of a node whose directory a command made.
 
 /** What differs from node to node; addresses as host:port. */
 export interface NodeConfigChoices {

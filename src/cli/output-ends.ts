@@ -12,7 +12,7 @@ export const hasNoReader = (): boolean => readerGone;
 export const surviveEndsOfOutput = (): void => {
   let failed = false;
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
-    // Node.js never closes this stream, so each write fails anew.
+    // Node.js never closes this stream, so each write fails again.
     if (error.code === 'EPIPE') readerGone = true;
     if (readerGone || failed) return;
     failed = true;

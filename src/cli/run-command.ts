@@ -16,7 +16,7 @@ const run = async (input: CommandInput): Promise<number> => {
   }
   // SQLite and others make files by the umask: what a node and its processes make is nobody else's.
   process.umask(onlyOwner);
-  // Unheard, it would end the node. What it asks to be read anew has not been read yet.
+  // Unheard, it would end the node. What it asks to be read again has not been read yet.
   process.on('SIGHUP', () => {});
   // Imported here so that other commands do not load the server.
   const { runNode } = await import('./run-node.ts');

@@ -8,20 +8,24 @@ import { removeAll } from '#io/remove-all.ts';
 
 const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
-const create = (folder: string): void => {
+const create = (directory: string): void => {
   try {
-    systemFiles.createFolder(folder);
+    systemFiles.createDirectory(directory);
   } catch (cause) {
-    throw new CodedError('storage_failed', `${folder} cannot be made: ${systemErrorCode(cause)}`, {
-      hint: 'Name a folder with room for the database in TMPDIR.',
-      cause,
-    });
+    throw new CodedError(
+      'storage_failed',
+      `${directory} cannot be made: ${systemErrorCode(cause)}`,
+      {
+        hint: 'Name a directory with room for the database in TMPDIR.',
+        cause,
+      },
+    );
   }
 };
 
 /**
- * Works with a path where nothing is yet, in a new folder of mode 0700. A signal removes the folder
- * and then acts as it would have.
+ * Works with a path where nothing is yet, in a new directory of mode 0700. A signal removes the
+ * directory and then acts as it would have.
  *
  * @throws CodedError `storage_failed`, and what `work` throws
  */
@@ -29,10 +33,10 @@ export const withTemporaryFile = async <Value>(
   work: (path: string) => Promise<Value>,
 ): Promise<Value> => {
   const name = `stockade-restore-${Buffer.from(cryptoRandom.bytes(8)).toString('hex')}`;
-  const folder = join(tmpdir(), name);
+  const directory = join(tmpdir(), name);
   const clear = (): void => {
     try {
-      removeAll(folder, systemFiles);
+      removeAll(directory, systemFiles);
     } finally {
       for (const signal of signals) process.removeListener(signal, interrupted);
     }
@@ -43,8 +47,8 @@ export const withTemporaryFile = async <Value>(
   };
   for (const signal of signals) process.on(signal, interrupted);
   try {
-    create(folder);
-    return await work(join(folder, 'backup.sqlite'));
+    create(directory);
+    return await work(join(directory, 'backup.sqlite'));
   } finally {
     clear();
   }

@@ -1,10 +1,11 @@
-// Folders that a command was making when it was killed. They may hold the keys of CAs, unsealed, so
-// the next run of the same command looks for them. It removes only what is surely such a folder of
-// a process that is gone; whatever else looks like one is named and left to the operator.
+// Directories that a command was making when it was killed. They may hold the keys of CAs,
+// unsealed, so the next run of the same command looks for them. It removes only what is surely such
+// a directory of a process that is gone; whatever else looks like one is named and left to the
+// operator.
 import { createHash } from 'node:crypto';
 import { hostname } from 'node:os';
 import { basename, dirname, join } from 'node:path';
-import { type FileSystem, privateFolderMode, systemErrorCode } from '#io/file-system.ts';
+import { type FileSystem, privateDirectoryMode, systemErrorCode } from '#io/file-system.ts';
 import { procText, statFieldsOf } from '#io/proc-text.ts';
 import type { Random } from '#io/random.ts';
 import { removeAll } from '#io/remove-all.ts';
@@ -31,7 +32,7 @@ const placeOf = (files: FileSystem): string => {
     .slice(0, 8);
 };
 
-/** A new name beside `root` for a folder that this process makes. */
+/** A new name beside `root` for a directory that this process makes. */
 export const unfinishedName = (
   root: string,
   { files, random }: { readonly files: FileSystem; readonly random: Random },
@@ -74,7 +75,7 @@ export const clearUnfinished = (root: string, files: FileSystem): void => {
   }
 };
 
-/** None where they cannot be read: such a parent may still take a folder. */
+/** None where they cannot be read: such a parent may still take a directory. */
 const namesIn = (parent: string, files: FileSystem): readonly string[] => {
   try {
     return files.list(parent);
@@ -83,20 +84,20 @@ const namesIn = (parent: string, files: FileSystem): readonly string[] => {
   }
 };
 
-/** A folder, no link, as this program makes them, of this very user. */
+/** A directory, no link, as this program makes them, of this very user. */
 const isOwn = (path: string, files: FileSystem): boolean => {
   const status = files.status(path);
   return (
-    status?.kind === 'folder' &&
-    status.mode === privateFolderMode &&
+    status?.kind === 'directory' &&
+    status.mode === privateDirectoryMode &&
     status.owner === process.geteuid?.()
   );
 };
 
-/** Nobody else can put a link in the place of a folder of ours while it is being removed. */
+/** Nobody else can put a link in the place of a directory of ours while it is being removed. */
 const isGuarded = (parent: string, files: FileSystem): boolean => {
   const status = files.status(parent);
-  if (status?.kind !== 'folder') return false;
+  if (status?.kind !== 'directory') return false;
   const safeOwner = status.owner === process.geteuid?.() || status.owner === superuser;
   return safeOwner && ((status.mode & othersWrite) === 0 || (status.mode & sticky) !== 0);
 };

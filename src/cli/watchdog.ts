@@ -1,6 +1,6 @@
 // Tells systemd's watchdog that the node's loop turns (sd_watchdog_enabled(3)). It is fed only for
 // turns of the loop that ticks, logs and votes: timers that still fire prove nothing, and systemd
-// ends and starts anew what is silent for too long.
+// ends and starts again what is silent for too long.
 
 /** What it needs of the process. */
 export interface WatchdogOptions {

@@ -1,6 +1,6 @@
-// A folder that is there as a whole or not at all: it is made beside its place and takes its name
-// when it is complete. What fails removes what it began; what a kill left behind, the next run of
-// the same command removes or names (unfinished-folders.ts), for it may hold keys.
+// A directory that is there as a whole or not at all: it is made beside its place and takes its
+// name when it is complete. What fails removes what it began; what a kill left behind, the next run
+// of the same command removes or names (unfinished-directories.ts), for it may hold keys.
 import { dirname } from 'node:path';
 import { CodedError } from '#errors.ts';
 import { type FileSystem, meansNoRoom, systemErrorCode } from '#io/file-system.ts';
@@ -15,7 +15,7 @@ export const publicMode = 0o644;
 export const authorityMode = 0o400;
 
 /** What the making needs. */
-export interface FolderEffects {
+export interface DirectoryEffects {
   readonly files: FileSystem;
   readonly random: Random;
 }
@@ -25,7 +25,7 @@ export type WriteText = (path: string, text: string, mode?: number) => void;
 
 /** A {@link WriteText} for these effects. */
 export const textWriter =
-  (effects: FolderEffects): WriteText =>
+  (effects: DirectoryEffects): WriteText =>
   (path, text, mode) => {
     const content = Buffer.from(text);
     writeNewFile({ path, content, ...(mode === undefined ? {} : { mode }) }, effects);
@@ -36,17 +36,17 @@ export const textWriter =
  *
  * @throws CodedError `file_permissions`, `disk_full`, `already_exists`, and what `fill` throws
  */
-export const makeWholeFolder = (
+export const makeWholeDirectory = (
   root: string,
-  { files, random }: FolderEffects,
+  { files, random }: DirectoryEffects,
   fill: (temporary: string) => void,
 ): void => {
   const temporary = unfinishedName(root, { files, random });
   try {
-    createFolders(dirname(root), files);
+    createDirectories(dirname(root), files);
     clearUnfinished(root, files);
     whileSignalsWait(() => {
-      files.createFolder(temporary);
+      files.createDirectory(temporary);
       try {
         fill(temporary);
         files.rename(temporary, root);
@@ -55,29 +55,29 @@ export const makeWholeFolder = (
         throw error;
       }
     });
-    files.syncFolder(dirname(root));
+    files.syncDirectory(dirname(root));
   } catch (error) {
     throw unwritable(root, error);
   }
 };
 
-const createFolders = (folder: string, files: FileSystem): void => {
-  if (files.status(folder) !== undefined) return;
-  createFolders(dirname(folder), files);
-  files.createFolder(folder);
+const createDirectories = (directory: string, files: FileSystem): void => {
+  if (files.status(directory) !== undefined) return;
+  createDirectories(dirname(directory), files);
+  files.createDirectory(directory);
 };
 
 const unwritable = (root: string, error: unknown): unknown => {
   const code = systemErrorCode(error);
   if (code === 'EACCES' || code === 'EPERM' || code === 'EROFS') {
     return new CodedError('file_permissions', `${root} cannot be written by this user`, {
-      hint: 'Choose a folder of yours with --data DIR.',
+      hint: 'Choose a directory of yours with --data DIR.',
       cause: error,
     });
   }
   if (code === 'ENOTEMPTY') {
     return new CodedError('already_exists', `${root} was filled by another run meanwhile`, {
-      hint: 'Look at what is there, or choose another folder with --data DIR.',
+      hint: 'Look at what is there, or choose another directory with --data DIR.',
       cause: error,
     });
   }

@@ -11,19 +11,19 @@ export const tokenTextBytesMax = 4 * kib;
 /** Addresses in one token. */
 export const tokenAddressesMax = 5;
 
-/** A newcomer's request: two signing requests of less than a kibibyte each. */
+/** A joining node's request: two signing requests of less than a kibibyte each. */
 export const joinRequestBytesMax = 16 * kib;
 /** A node's answer: certificates, the cluster's record, the auth file. */
 export const joinAnswerBytesMax = 4 * 1024 * kib;
 
-/** A newcomer that has not sent its request by then is no newcomer. */
+/** A joining node that has not sent its request by then is no joining node. */
 export const joinRequestTimeoutMs = 10_000;
 /** All of it: signing (a person may have to confirm), a quorum's commit, the answer. */
 export const joinTimeoutMs = 120_000;
-/** Handshake and first frame of the node, as the newcomer waits for them. */
+/** Handshake and first frame of the node, as the joining node waits for them. */
 export const joinFirstWordTimeoutMs = 10_000;
-/** A node that dials a newcomer back must get through within this time. */
+/** A node that dials a joining node back must get through within this time. */
 export const reachBackTimeoutMs = 5000;
 
-/** What a newcomer shows when it is dialled back. */
+/** What a joining node shows when it is dialled back. */
 export const probeBytes = 16;

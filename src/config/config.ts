@@ -57,7 +57,9 @@ export interface NodeConfig {
     readonly key: string;
     readonly ca: string;
   };
-  /** First contact of newcomers. `advertise` undefined: the peer's host and the listener's port. */
+  /**
+   * First contact of joining nodes. `advertise` undefined: the peer's host and the listener's port.
+   */
   readonly join: { readonly listen: Address; readonly advertise: Address | undefined };
   readonly auth: { readonly file: string; readonly replicate: boolean };
   readonly cluster: ClusterConfig;

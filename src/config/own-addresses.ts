@@ -7,11 +7,11 @@ import type { Address } from './config.ts';
 export interface OwnAddresses {
   readonly http: Address;
   readonly peer: Address;
-  /** Of newcomers; listened on while somebody is admitted. */
+  /** Of joining nodes; listened on while somebody is admitted. */
   readonly join: Address;
 }
 
-/** Where newcomers are listened for unless told otherwise: the next port, or any. */
+/** Where joining nodes are listened for unless told otherwise: the next port, or any. */
 export const portBehind = ({ host, port }: Address): Address => ({
   host,
   port: port === 0 || port === 65_535 ? 0 : port + 1,
@@ -51,7 +51,7 @@ export const requireApart = (own: OwnAddresses): void => {
       {
         hint:
           other === 'join'
-            ? 'Newcomers are listened for one port above peer.listen, unless join.listen says where. Choose ports that differ.'
+            ? 'Joining nodes are listened for one port above peer.listen, unless join.listen says where. Choose ports that differ.'
             : 'Give each a port of its own.',
       },
     );

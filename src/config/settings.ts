@@ -9,7 +9,9 @@ import {
 } from '#limits.ts';
 import { cdcSettings } from './cdc-config.ts';
 
-/** What a setting's text is read as. Paths are relative to the folder of the file they stand in. */
+/**
+ * What a setting's text is read as. Paths are relative to the directory of the file they stand in.
+ */
 export type SettingKind = 'text' | 'path' | 'address' | 'whole' | 'flag' | 'choice' | 'duration';
 
 /** One setting. `standard` undefined: it must be given. */
@@ -91,7 +93,7 @@ export const settings: readonly Setting[] = [
     standard: undefined,
     meaning: 'The name of this node; it is in its certificate and never changes.',
   },
-  path('node.data', 'The data folder (mode 0700).'),
+  path('node.data', 'The data directory (mode 0700).'),
   {
     key: 'node.log.level',
     kind: 'choice',
@@ -167,7 +169,7 @@ export const settings: readonly Setting[] = [
     kind: 'address',
     standard: '',
     meaning:
-      'Where newcomers are let in, while a grant is open; empty: the port behind peer.listen.',
+      'Where joining nodes are let in, while a grant is open; empty: the port behind peer.listen.',
   },
   {
     key: 'join.advertise',
@@ -228,7 +230,11 @@ export const settings: readonly Setting[] = [
     meaning:
       '`cluster`: users are replicated from the first `stockade user` change on; `file`: this node always follows its own auth file.',
   },
-  path('audit.file', 'The audit log (mode 0600); empty: audit/audit.log in the data folder.', ''),
+  path(
+    'audit.file',
+    'The audit log (mode 0600); empty: audit/audit.log in the data directory.',
+    '',
+  ),
   {
     key: 'audit.onFailure',
     kind: 'choice',
@@ -265,7 +271,7 @@ export const settings: readonly Setting[] = [
     500_000,
     0,
     100_000_000,
-    'Applied entries that stay in the Raft log: a node that missed no more needs no image.',
+    'Applied entries that stay in the Raft log: a node that missed no more needs no snapshot.',
   ),
   whole(
     'raft.trailingBytes',
@@ -286,7 +292,7 @@ export const settings: readonly Setting[] = [
     4,
     1,
     64,
-    'Most reader processes of a front; a user holds all but one at most.',
+    'Most reader processes of an API server; a user holds all but one at most.',
   ),
   whole(
     'db.statementDeadlineMs',
@@ -390,7 +396,7 @@ export const settings: readonly Setting[] = [
     choices: ['refuse', 'continue'],
     meaning: 'When that backup cannot be had: do not start, or begin empty.',
   },
-  whole('queue.depth', queueStandard.depth, 1, 1_000_000, 'Most queued writes of a front.'),
+  whole('queue.depth', queueStandard.depth, 1, 1_000_000, 'Most queued writes of an API server.'),
   whole('queue.batch', queueStandard.batch, 1, 10_000, 'Most queued writes done together.'),
   whole(
     'queue.timeoutMs',

@@ -5,11 +5,13 @@ export const lookEveryMs = 1000;
 
 /**
  * A difference counts when so many looks in a row saw the same: chains that differ stay different,
- * so waiting costs nothing, and a note that was overtaken by an image is gone by then.
+ * so waiting costs nothing, and a note that was overtaken by a snapshot is gone by then.
  */
 export const looksUntilBelieved = 3;
 
-/** Looks after which a leader that differs stops serving even if nobody took its office over. */
+/**
+ * Looks after which a leader that differs stops serving even if nobody took its leadership over.
+ */
 export const looksUntilLeaderStops = 10;
 
 /**
@@ -23,10 +25,12 @@ export const endMarksMax = 16;
 /** Marks in one note: the newest and three strides; a heartbeat's frame has at most 1 KiB. */
 export const noteMarksMax = 4;
 
-/** A node that differs is given another image at most this often: each costs a copy of the data. */
+/**
+ * A node that differs is given another snapshot at most this often: each costs a copy of the data.
+ */
 export const reimagePauseMs = 3_600_000;
-/** An image that was asked for and did not come is asked for again. */
-export const askImageEveryMs = 10_000;
+/** A snapshot that was asked for and did not come is asked for again. */
+export const askSnapshotEveryMs = 10_000;
 
 /**
  * An entry that is not applied by then is an alarm at the next look, so within five seconds; every

@@ -97,9 +97,9 @@ export const orderQuarantine: AgreementCall<
   readReply: readDone,
 };
 
-/** Follower to leader: send an image, whatever the log says. */
-export const askForImage: AgreementCall<Record<string, never>, Done> = {
-  method: peerCalls.askForImage,
+/** Follower to leader: send a snapshot, whatever the log says. */
+export const askForSnapshot: AgreementCall<Record<string, never>, Done> = {
+  method: peerCalls.askForSnapshot,
   readRequest: () => ({}),
   readReply: readDone,
 };

@@ -47,7 +47,7 @@ export class Comparison {
     this.#heard.set(name, known);
   }
 
-  /** This node leads anew, or no more: what was heard before may be of long ago. */
+  /** This node leads again, or no more: what was heard before may be of long ago. */
   forgetOthers(): void {
     this.#heard.clear();
   }

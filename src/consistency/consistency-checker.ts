@@ -1,7 +1,7 @@
 // Replicas that prove they agree: what each did is compared in the answers to heartbeats, what each
 // holds now and then and when somebody asks; who differs stops serving. Joins the parts of this
-// folder to the node. Decides nothing that needs a quorum to be safe: the worst it does is to serve
-// no reads, to hand leadership over, and to take the leader's data.
+// directory to the node. Decides nothing that needs a quorum to be safe: the worst it does is to
+// serve no reads, to hand leadership over, and to take the leader's data.
 
 import { Buffer } from 'node:buffer';
 import type { Members } from '#cluster/membership/members.ts';
@@ -24,8 +24,8 @@ import { answerMsMax, digestEntriesMax, hashMsMax, lookEveryMs } from './bounds.
 import {
   answerCall,
   askForDigests,
-  askForImage,
   askForReport,
+  askForSnapshot,
   askPeer,
   collectCheck,
   orderQuarantine,
@@ -44,7 +44,7 @@ import { digestsOf, Stall } from './stall.ts';
 /** What it needs of the node. */
 export interface AgreementOptions {
   readonly self: NodeName;
-  readonly folder: string;
+  readonly directory: string;
   /** Hours between content checks, 0: none but those that are asked for. */
   readonly checkHours: number;
   readonly consensus: Consensus;
@@ -55,8 +55,8 @@ export interface AgreementOptions {
   readonly trouble: () => string;
   readonly log: Logger;
   readonly effects: NodeEffects;
-  /** Sends an image of this node's data, whatever the log says. */
-  readonly sendImage: (to: NodeName) => void;
+  /** Sends a snapshot of this node's data, whatever the log says. */
+  readonly sendSnapshot: (to: NodeName) => void;
   /** Works off what the core has to say. */
   readonly drain: () => void;
   /** Whether the node is to be shown as ready may have changed. */
@@ -78,7 +78,7 @@ export const checkIsDue = (checkedMs: number, nowMs: number, hours: number): boo
   hours > 0 && nowMs - checkedMs >= hours * hourMs;
 
 /** See the head of this file. */
-export class Agreement {
+export class ConsistencyChecker {
   readonly alarms: Alarms;
   readonly quarantine: Quarantine;
   readonly history: LostHistory;
@@ -100,16 +100,16 @@ export class Agreement {
 
   constructor(options: AgreementOptions) {
     this.#options = options;
-    const { self, folder, consensus, transport, effects, drain, log, trouble } = options;
+    const { self, directory, consensus, transport, effects, drain, log, trouble } = options;
     const { raft } = consensus;
     const wallMs = (): number => effects.clock.wallMs();
     this.alarms = new Alarms(log, wallMs);
     const { alarms } = this;
-    this.quarantine = new Quarantine({ folder, ...effects, wallMs, alarms, log });
+    this.quarantine = new Quarantine({ directory, ...effects, wallMs, alarms, log });
     const { quarantine } = this;
     const members = (): readonly string[] => this.#names().all;
     this.history = new LostHistory({ self, raft, alarms, members, memory: quarantine });
-    this.#hasher = new ContentHasher(folder, effects.files);
+    this.#hasher = new ContentHasher(directory, effects.files);
     const comparison = this.#comparison;
     this.#policy = new Policy({ self, raft, transport, comparison, quarantine, alarms, drain });
     const feed = {
@@ -140,7 +140,7 @@ export class Agreement {
     return this.quarantine.mark !== undefined || this.#policy.differsItself;
   }
 
-  /** Why no proposal is taken; undefined: for all this folder knows, they are. */
+  /** Why no proposal is taken; undefined: for all this directory knows, they are. */
   get closed(): BackendRefusal | undefined {
     if (this.differs) {
       return refused('not_ready', 'the data of this node is not that of the others; try again');
@@ -162,7 +162,7 @@ export class Agreement {
     this.#comparison.own.forget();
     this.#comparison.own.add({ index, chain });
     this.quarantine.replaced();
-    // Its entry may have come with the image, or before the writer died: apply will not pause
+    // Its entry may have come with the snapshot, or before the writer died: apply will not pause
     // there.
     this.#hasher.close();
   }
@@ -232,9 +232,9 @@ export class Agreement {
         if (isFromLeader && isNews) this.#begin(reason, index);
         return done(isFromLeader);
       }) ||
-      answerCall(askForImage, method, payload, reply, () => {
+      answerCall(askForSnapshot, method, payload, reply, () => {
         const gives = leads && this.isFit;
-        if (gives) this.#options.sendImage(from);
+        if (gives) this.#options.sendSnapshot(from);
         return done(gives);
       }) ||
       answerCall(askForReport, method, payload, reply, async ({ check, waitMs }) => ({
@@ -317,7 +317,7 @@ export class Agreement {
       this.#content = undefined;
       if (leader !== undefined && isNodeName(leader) && !this.history.isHere) {
         if (this.quarantine.shouldAsk(effects.clock.monotonicMs(), this.outcomes.index)) {
-          void askPeer(this.#options.transport, leader, askForImage, {}, answerMsMax);
+          void askPeer(this.#options.transport, leader, askForSnapshot, {}, answerMsMax);
         }
       }
     }

@@ -27,10 +27,10 @@ export class ContentHasher {
   readonly #files: FileSystem;
   #check: Check | undefined;
 
-  /** Reads the database in this data folder. */
-  constructor(folder: string, files: FileSystem) {
+  /** Reads the database in this data directory. */
+  constructor(directory: string, files: FileSystem) {
     this.#files = files;
-    this.#start = { folder, doubleQuotedStrings: false };
+    this.#start = { directory, doubleQuotedStrings: false };
   }
 
   /** Gets ready for a check; true when the reader is there. An earlier check is given up. */
@@ -90,8 +90,8 @@ export class ContentHasher {
       clearTimeout(pause);
       resume();
     };
-    check.reader.seam.hear(snapshotOpen, goOn);
-    check.reader.seam.call(hashContent, undefined, (answer) => {
+    check.reader.channel.hear(snapshotOpen, goOn);
+    check.reader.channel.call(hashContent, undefined, (answer) => {
       goOn();
       clearTimeout(over);
       if (answer.kind === 'gone') check.finish(failed('the reader ended'));
@@ -108,10 +108,10 @@ export class ContentHasher {
     return this.#check.part;
   }
 
-  /** Its snapshot keeps the write-ahead log from beginning anew. */
+  /** Its snapshot keeps the write-ahead log from beginning again. */
   #holdsUpLog(): boolean {
     try {
-      const { databaseBytes, logBytes } = databaseSizes(this.#start.folder, this.#files);
+      const { databaseBytes, logBytes } = databaseSizes(this.#start.directory, this.#files);
       return logBytes > Math.max(hashedLogBytesMax, databaseBytes);
     } catch {
       // The database is being replaced, which ends the check.

@@ -1,7 +1,7 @@
-// A data folder that was put back from an older copy has forgotten what it had acknowledged. The
+// A data directory that was put back from an older copy has forgotten what it had acknowledged. The
 // core refuses to go on from there, whatever side it is on; here this becomes an alarm, and a node
 // that it befell serves no more. Nothing is repaired: the other history may be the one that clients
-// were promised, and only a person knows which folder was put back.
+// were promised, and only a person knows which directory was put back.
 
 import type { Alarm as CoreAlarm } from '#raft/alarm.ts';
 import type { Raft } from '#raft/raft.ts';
@@ -18,7 +18,7 @@ export interface LostHistoryOptions {
   readonly memory: { missingIndex: number };
 }
 
-const advice = 'see "A data folder was put back from a copy" in docs/DISASTERS.md';
+const advice = 'see "A data directory was put back from a copy" in docs/DISASTERS.md';
 const undecided = `this node serves no more until somebody has decided which history counts: ${advice}`;
 
 /** See the head of this file. */
@@ -53,7 +53,7 @@ export class LostHistory {
       this.#options.memory.missingIndex = this.#missing;
       alarms.raise(
         'history_lost',
-        `entry ${alarm.index} is committed here and is another one at ${alarm.node}, which leads: data folders were put back, here or there, or a recovery went on without these entries; ${undecided}`,
+        `entry ${alarm.index} is committed here and is another one at ${alarm.node}, which leads: data directories were put back, here or there, or a recovery went on without these entries; ${undecided}`,
       );
       return true;
     }

@@ -1,5 +1,5 @@
 // What follows when replicas differ. A follower that differs from a majority is told to stop
-// serving its data; a leader that does gives its office away first. Where nobody has a majority
+// serving its data; a leader that does gives its leadership away first. Where nobody has a majority
 // nobody stops, and people are told.
 
 import { heirOf } from '#cluster/membership/hand-over.ts';
@@ -87,7 +87,10 @@ export class Policy {
     const names = verdict.nodes.join(', ');
     const reason = `${whatOf[what]} up to entry ${index} is not what a majority has`;
     if (verdict.kind === 'followers-differ') {
-      alarms.raise(alarmOf[what], `${names}: ${reason}; it serves no reads until it has an image`);
+      alarms.raise(
+        alarmOf[what],
+        `${names}: ${reason}; it serves no reads until it has a snapshot`,
+      );
       for (const name of verdict.nodes) this.#orders.set(name, { reason, index });
     } else if (verdict.kind === 'leader-differs') {
       alarms.raise(alarmOf[what], `${self} leads, and ${reason}; it hands over to ${names}`);
@@ -105,7 +108,9 @@ export class Policy {
     const { raft, comparison } = this.#options;
     // Where all have the same damage, one after the other would stop serving.
     if ([needy, ...voters].some((name) => comparison.isQuarantined(name))) return;
-    const fit = raft.followers.filter(({ node, needsImage }) => node !== needy && !needsImage);
+    const fit = raft.followers.filter(
+      ({ node, needsSnapshot }) => node !== needy && !needsSnapshot,
+    );
     const heirs = voters.filter((name) => fit.some(({ node }) => node === name));
     if (this.#heirAmong(heirs) === undefined) return;
     this.#ownFault ??= { reason: 'its database is damaged', index, heirs, looks: 0 };

@@ -1,7 +1,7 @@
 // A node whose data is not that of the others: it serves no reads and takes no proposals, votes and
-// logs as always, and is given an image at most once an hour. That it is so survives a restart: the
-// mark lies with the database (db/quarantine-mark.ts), and goes when an image takes its place. A
-// disk that refuses what is written here ends nothing: the node knows it all the same.
+// logs as always, and is given a snapshot at most once an hour. That it is so survives a restart:
+// the mark lies with the database (db/quarantine-mark.ts), and goes when a snapshot takes its
+// place. A disk that refuses what is written here ends nothing: the node knows it all the same.
 import { join } from 'node:path';
 import {
   type QuarantineMark,
@@ -13,12 +13,12 @@ import type { Random } from '#io/random.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import { askImageEveryMs, reimagePauseMs } from './bounds.ts';
+import { askSnapshotEveryMs, reimagePauseMs } from './bounds.ts';
 import { JsonFields } from './json-fields.ts';
 
 /** What it works with. */
 export interface QuarantineOptions {
-  readonly folder: string;
+  readonly directory: string;
   readonly files: FileSystem;
   readonly random: Random;
   readonly wallMs: () => number;
@@ -32,9 +32,9 @@ const formatVersion = 1;
 
 /** What a node remembers of agreement, whatever its database; milliseconds since 1970, 0: never. */
 interface Remembered {
-  /** When it last took an image because it differed. */
+  /** When it last took a snapshot because it differed. */
   readonly imagedMs: number;
-  /** The last entry in that image. */
+  /** The last entry in that snapshot. */
   readonly imagedIndex: number;
   /** When the last content check ended that it knows of. */
   readonly checkedMs: number;
@@ -48,7 +48,7 @@ export class Quarantine {
   #mark: QuarantineMark | undefined;
   /** The mark is not on the disk yet. */
   #isOwed = false;
-  /** An image is about to take the place of the database. */
+  /** A snapshot is about to take the place of the database. */
   #isImaged = false;
   /** The last write was refused. */
   #isRefused = false;
@@ -58,7 +58,7 @@ export class Quarantine {
 
   constructor(options: QuarantineOptions) {
     this.#options = options;
-    this.#mark = readQuarantine(options.folder, options.files);
+    this.#mark = readQuarantine(options.directory, options.files);
     this.#remembered = rememberedIn(options);
     this.#tell();
   }
@@ -86,16 +86,18 @@ export class Quarantine {
   keep(): void {
     const mark = this.#mark;
     if (mark === undefined || !this.#isOwed) return;
-    this.#isOwed = !this.#write(() => writeQuarantine(this.#options.folder, mark, this.#options));
+    this.#isOwed = !this.#write(() =>
+      writeQuarantine(this.#options.directory, mark, this.#options),
+    );
   }
 
-  /** An image of the entries up to `imagedIndex` takes the place of the database that differs. */
-  imageTaken(imagedIndex: number): void {
+  /** A snapshot of the entries up to `imagedIndex` takes the place of the database that differs. */
+  snapshotTaken(imagedIndex: number): void {
     this.#isImaged = true;
     if (this.#mark !== undefined) this.#remember({ imagedIndex });
   }
 
-  /** Up to here an image has replaced what the log made: the log may be what was wrong. */
+  /** Up to here a snapshot has replaced what the log made: the log may be what was wrong. */
   get doubtedIndex(): number {
     return this.#mark === undefined ? this.#remembered.imagedIndex : 0;
   }
@@ -106,17 +108,17 @@ export class Quarantine {
     this.keep();
   }
 
-  /** Another generation may be in use. Only that of an image ends a quarantine. */
+  /** Another generation may be in use. Only that of a snapshot ends a quarantine. */
   replaced(): void {
     if (!this.#isImaged) {
       this.moved();
       return;
     }
     this.#isImaged = false;
-    const { folder, files, wallMs } = this.#options;
-    // Only now: an image that a crash has kept from being used does not count.
+    const { directory, files, wallMs } = this.#options;
+    // Only now: a snapshot that a crash has kept from being used does not count.
     if (this.#mark !== undefined) this.#remember({ imagedMs: wallMs() });
-    this.#mark = readQuarantine(folder, files);
+    this.#mark = readQuarantine(directory, files);
     this.#isOwed = false;
     this.#heldIndex = undefined;
     this.#tell();
@@ -136,21 +138,21 @@ export class Quarantine {
     this.#remember({ checkedMs: this.#options.wallMs() });
   }
 
-  /** Whether an image may be taken now; a clock that was set back does not forbid it for ever. */
-  get mayImage(): boolean {
+  /** Whether a snapshot may be taken now; a clock that was set back does not forbid it for ever. */
+  get maySnapshot(): boolean {
     if (this.#mark === undefined || this.#isImaged) return false;
     const sinceMs = this.#options.wallMs() - this.#remembered.imagedMs;
     return sinceMs < 0 || sinceMs >= reimagePauseMs;
   }
 
-  /** Behind this entry the log must stay: an image that was asked for goes on from there. */
+  /** Behind this entry the log must stay: a snapshot that was asked for goes on from there. */
   get heldIndex(): number | undefined {
     return this.#heldIndex;
   }
 
-  /** Whether to ask for an image now; true once every few seconds. */
+  /** Whether to ask for a snapshot now; true once every few seconds. */
   shouldAsk(nowMs: number, appliedIndex: number): boolean {
-    if (!this.mayImage || nowMs - this.#askedMs < askImageEveryMs) return false;
+    if (!this.maySnapshot || nowMs - this.#askedMs < askSnapshotEveryMs) return false;
     this.#askedMs = nowMs;
     this.#heldIndex ??= appliedIndex;
     return true;
@@ -162,7 +164,7 @@ export class Quarantine {
     else {
       alarms.raise(
         'quarantined',
-        `this node serves no reads: ${this.#mark.reason}; it gets an image of the leader's data, at most once an hour`,
+        `this node serves no reads: ${this.#mark.reason}; it gets a snapshot of the leader's data, at most once an hour`,
       );
     }
   }
@@ -172,7 +174,7 @@ export class Quarantine {
     const content = Buffer.from(
       `${JSON.stringify({ version: formatVersion, ...this.#remembered })}\n`,
     );
-    const path = join(this.#options.folder, fileName);
+    const path = join(this.#options.directory, fileName);
     this.#write(() => writeFileAtomically({ path, content }, this.#options));
   }
 
@@ -190,8 +192,8 @@ export class Quarantine {
 }
 
 /** Without the file, or with one that cannot be read: nothing was ever done. */
-const rememberedIn = ({ folder, files }: QuarantineOptions): Remembered => {
-  const path = join(folder, fileName);
+const rememberedIn = ({ directory, files }: QuarantineOptions): Remembered => {
+  const path = join(directory, fileName);
   const nothing = { imagedMs: 0, imagedIndex: 0, checkedMs: 0, missingIndex: 0 };
   if (files.status(path) === undefined) return nothing;
   const file = files.open(path, 'read');

@@ -1,7 +1,8 @@
 // Detects a committed entry that takes seconds longer than it should. The node raises an alarm and
-// is not ready, but goes on logging and voting. A leader refuses writes, and transfers leadership to
-// a node that has applied the entry. A follower asks for a snapshot, which ends its writer, if the
-// leader has applied the entry long ago, or has a different one (`stockade recover --neutralize`).
+// is not ready, but goes on logging and voting. A leader refuses writes, and transfers leadership
+// to a node that has applied the entry. A follower asks for a snapshot, which ends its writer, if
+// the leader has applied the entry long ago, or has a different one (`stockade recover
+// --neutralize`).
 import { damageAdvice, tellsOfDamage } from '#db/sqlite/damage.ts';
 import { isNodeName } from '#identity/node-name.ts';
 import type { DurableLog } from '#log/durable-log.ts';
@@ -36,7 +37,7 @@ const looksMin = 3;
 
 /**
  * Digests of entries that a log holds, as far as one read goes. Up to `doubtedIndex` they match
- * nobody's: who is stuck there may have the same wrong entry, and is better off with an image.
+ * nobody's: who is stuck there may have the same wrong entry, and is better off with a snapshot.
  */
 export const digestsOf = async (
   log: Pick<DurableLog, 'read'>,
@@ -98,7 +99,7 @@ export class Stall {
   #sentence({ from, through, suspects }: StuckEntries): string {
     const trouble = this.#options.trouble();
     if (tellsOfDamage(trouble)) {
-      return `the database of this node is damaged: ${trouble}; it votes and logs, and gets an image from a leader that is past this; ${damageAdvice}`;
+      return `the database of this node is damaged: ${trouble}; it votes and logs, and gets a snapshot from a leader that is past this; ${damageAdvice}`;
     }
     if (trouble !== '') {
       return `this machine cannot write its database: ${trouble}; this node votes and logs, and serves no more until it can, which it tries by itself: look at its disk, no entry is to blame`;

@@ -51,10 +51,10 @@ const originMs = Date.UTC(2026, 0, 1);
 const clockedTermsMax = ranksOfElected - 2 ** 26;
 
 /**
- * The earliest term in which a node campaigns that starts in `ownTerm` and meets no leader. Folders
- * that were put back from copies would else use the terms again that the cluster has used since,
- * and Raft takes entries of one index and term for the same. Only the clock is not put back. A
- * wrong one costs nothing but this protection.
+ * The earliest term in which a node campaigns that starts in `ownTerm` and meets no leader.
+ * Directories that were put back from copies would else use the terms again that the cluster has
+ * used since, and Raft takes entries of one index and term for the same. Only the clock is not put
+ * back. A wrong one costs nothing but this protection.
  */
 export const termFloorAt = (ownTerm: Term, wallMs: number): Term => {
   const seconds = Math.floor((wallMs - originMs) / 1000);

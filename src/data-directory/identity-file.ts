@@ -1,5 +1,5 @@
-// `<data>/identity.json`: whose folder this is. Written once, when the folder is made; read at
-// every start. And `<data>/bootstrap.json`: the first configuration of a new cluster, on its
+// `<data>/identity.json`: whose directory this is. Written once, when the directory is made; read
+// at every start. And `<data>/bootstrap.json`: the first configuration of a new cluster, on its
 // creator only.
 
 import { CodedError } from '#errors.ts';
@@ -14,12 +14,12 @@ import type { MemberRecord } from '#protocol/member.ts';
  */
 const formatVersion = 2;
 
-/** Names of the files in the data folder. */
+/** Names of the files in the data directory. */
 export const identityFileName = 'identity.json';
 export const bootstrapFileName = 'bootstrap.json';
 
-/** Whose folder it is. */
-export interface FolderIdentity {
+/** Whose directory it is. */
+export interface DirectoryIdentity {
   readonly name: NodeName;
   readonly cluster: ClusterId;
   readonly store: StoreId;
@@ -28,8 +28,8 @@ export interface FolderIdentity {
 }
 
 const foreign = (path: string, why: string): CodedError =>
-  new CodedError('data_folder_foreign', `${path} cannot be used: ${why}`, {
-    hint: 'Point node.data to the folder that `stockade init`, `join` or `up` made for this node.',
+  new CodedError('data_directory_foreign', `${path} cannot be used: ${why}`, {
+    hint: 'Point node.data to the directory that `stockade init`, `join` or `up` made for this node.',
   });
 
 const objectFrom = (path: string, text: string): Record<string, unknown> => {
@@ -43,7 +43,7 @@ const objectFrom = (path: string, text: string): Record<string, unknown> => {
   const fields: Record<string, unknown> = { ...value };
   if (fields['version'] !== formatVersion) {
     throw new CodedError(
-      'data_folder_foreign',
+      'data_directory_foreign',
       `${path} has format version ${String(fields['version'])}, but this build of Stockade supports only version ${formatVersion}`,
       {
         hint: 'Nothing was modified. Take a backup with the build that created this data directory, and restore it into a new cluster.',
@@ -60,11 +60,11 @@ const textOf = (path: string, fields: Record<string, unknown>, key: string): str
 };
 
 /** The text of identity.json. */
-export const identityText = (identity: FolderIdentity): string =>
+export const identityText = (identity: DirectoryIdentity): string =>
   `${JSON.stringify({ version: formatVersion, ...identity }, null, 2)}\n`;
 
-/** @throws CodedError `data_folder_foreign` with what is wrong with the file */
-export const identityFrom = (path: string, text: string): FolderIdentity => {
+/** @throws CodedError `data_directory_foreign` with what is wrong with the file */
+export const identityFrom = (path: string, text: string): DirectoryIdentity => {
   const fields = objectFrom(path, text);
   return {
     name: nodeNameFrom(textOf(path, fields, 'name')),
@@ -78,7 +78,7 @@ export const identityFrom = (path: string, text: string): FolderIdentity => {
 export const bootstrapText = (members: readonly MemberRecord[]): string =>
   `${JSON.stringify({ version: formatVersion, members }, null, 2)}\n`;
 
-/** @throws CodedError `data_folder_foreign` with what is wrong with the file */
+/** @throws CodedError `data_directory_foreign` with what is wrong with the file */
 export const bootstrapFrom = (path: string, text: string): readonly MemberRecord[] => {
   const { members } = objectFrom(path, text);
   if (!Array.isArray(members) || members.length === 0) throw foreign(path, 'it names no members');

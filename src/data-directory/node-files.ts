@@ -11,7 +11,7 @@ import {
   bootstrapFileName,
   bootstrapFrom,
   bootstrapText,
-  type FolderIdentity,
+  type DirectoryIdentity,
   identityFileName,
   identityFrom,
 } from './identity-file.ts';
@@ -62,27 +62,31 @@ export const readPublicText = (path: string, files: FileSystem): string =>
 export const readPrivateText = (path: string, files: FileSystem): string =>
   guarded(path, () => readPrivateFile(path, fileBytesMax, files).toString('utf8'));
 
-/** Whose data folder this is; refuses a folder that others can enter. */
-export const readFolderIdentity = (folder: string, files: FileSystem): FolderIdentity => {
-  const status = files.status(folder);
-  if (status?.kind !== 'folder') {
-    throw new CodedError('config_invalid', `the data folder ${folder} does not exist`, {
+/** Whose data directory this is; refuses a directory that others can enter. */
+export const readDirectoryIdentity = (directory: string, files: FileSystem): DirectoryIdentity => {
+  const status = files.status(directory);
+  if (status?.kind !== 'directory') {
+    throw new CodedError('config_invalid', `the data directory ${directory} does not exist`, {
       hint: 'It is made by `stockade init`, `stockade join` or `stockade up`.',
     });
   }
-  requirePrivate(folder, status);
-  const path = join(folder, identityFileName);
+  requirePrivate(directory, status);
+  const path = join(directory, identityFileName);
   return identityFrom(path, readPrivateText(path, files));
 };
 
 /** The same, for the node of this name only. */
-export const readIdentity = (folder: string, name: string, files: FileSystem): FolderIdentity => {
-  const identity = readFolderIdentity(folder, files);
+export const readIdentity = (
+  directory: string,
+  name: string,
+  files: FileSystem,
+): DirectoryIdentity => {
+  const identity = readDirectoryIdentity(directory, files);
   if (identity.name !== name) {
     throw new CodedError(
-      'data_folder_foreign',
-      `${folder} belongs to node ${identity.name}, but the configuration says ${name}`,
-      { hint: 'A node keeps its name for life; give every node a folder of its own.' },
+      'data_directory_foreign',
+      `${directory} belongs to node ${identity.name}, but the configuration says ${name}`,
+      { hint: 'A node keeps its name for life; give every node a directory of its own.' },
     );
   }
   return identity;
@@ -90,31 +94,31 @@ export const readIdentity = (folder: string, name: string, files: FileSystem): F
 
 /** The members of the cluster that this node is to create; undefined when it creates none. */
 export const readBootstrap = (
-  folder: string,
+  directory: string,
   files: FileSystem,
 ): readonly MemberRecord[] | undefined => {
-  const path = join(folder, bootstrapFileName);
+  const path = join(directory, bootstrapFileName);
   if (files.status(path) === undefined) return undefined;
   return bootstrapFrom(path, readPrivateText(path, files));
 };
 
 /** This node creates the cluster: from here on a restart goes on with it. */
 export const writeBootstrap = (
-  folder: string,
+  directory: string,
   members: readonly MemberRecord[],
   effects: { readonly files: FileSystem; readonly random: Random },
 ): void => {
   const content = Buffer.from(bootstrapText(members));
-  writeFileAtomically({ path: join(folder, bootstrapFileName), content }, effects);
+  writeFileAtomically({ path: join(directory, bootstrapFileName), content }, effects);
 };
 
 /**
  * The cluster is created: its first entry is in the log. With the file still there, a node that
  * lost its log would create the cluster a second time.
  */
-export const forgetBootstrap = (folder: string, files: FileSystem): void => {
-  const path = join(folder, bootstrapFileName);
+export const forgetBootstrap = (directory: string, files: FileSystem): void => {
+  const path = join(directory, bootstrapFileName);
   if (files.status(path) === undefined) return;
   files.remove(path);
-  files.syncFolder(folder);
+  files.syncDirectory(directory);
 };

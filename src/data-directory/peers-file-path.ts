@@ -2,5 +2,6 @@
 // without loading the engine that a recovery opens the database with.
 import { join } from 'node:path';
 
-/** In this data folder; see peers-file.ts. */
-export const peersFilePath = (dataFolder: string): string => join(dataFolder, 'raft', 'peers.json');
+/** In this data directory; see peers-file.ts. */
+export const peersFilePath = (dataDirectory: string): string =>
+  join(dataDirectory, 'raft', 'peers.json');

@@ -8,36 +8,36 @@ import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
-import { type FolderIdentity, identityFileName, identityText } from './identity-file.ts';
+import { type DirectoryIdentity, identityFileName, identityText } from './identity-file.ts';
 
-/** Whether there is any part of a log in this data folder. */
-export const hasSegments = (dataFolder: string, files: FileSystem): boolean => {
-  const folder = join(dataFolder, 'raft');
-  if (files.status(folder) === undefined) return false;
-  return files.list(folder).some((name) => name.endsWith('.log'));
+/** Whether there is any part of a log in this data directory. */
+export const hasSegments = (dataDirectory: string, files: FileSystem): boolean => {
+  const directory = join(dataDirectory, 'raft');
+  if (files.status(directory) === undefined) return false;
+  return files.list(directory).some((name) => name.endsWith('.log'));
 };
 
 /** @throws CodedError `log_damaged` when there was a log on this disk and it is gone */
 export const requireLog = (
-  dataFolder: string,
-  identity: FolderIdentity,
+  dataDirectory: string,
+  identity: DirectoryIdentity,
   files: FileSystem,
 ): void => {
-  if (!identity.hasLog || hasSegments(dataFolder, files)) return;
+  if (!identity.hasLog || hasSegments(dataDirectory, files)) return;
   throw new CodedError(
     'log_damaged',
-    `the Raft log of ${dataFolder} is gone: this node forgot its votes and what it acknowledged`,
+    `the Raft log of ${dataDirectory} is gone: this node forgot its votes and what it acknowledged`,
     { hint: rejoinAdvice },
   );
 };
 
 /** The log is there: from now on it must be. */
 export const rememberLog = (
-  dataFolder: string,
-  identity: FolderIdentity,
+  dataDirectory: string,
+  identity: DirectoryIdentity,
   effects: { readonly files: FileSystem; readonly random: Random },
 ): void => {
   if (identity.hasLog) return;
   const content = Buffer.from(identityText({ ...identity, hasLog: true }));
-  writeFileAtomically({ path: join(dataFolder, identityFileName), content }, effects);
+  writeFileAtomically({ path: join(dataDirectory, identityFileName), content }, effects);
 };

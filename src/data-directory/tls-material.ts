@@ -1,4 +1,4 @@
-// Certificates, keys and CAs as files: read and checked at the start, read anew when asked, the
+// Certificates, keys and CAs as files: read and checked at the start, read again when asked, the
 // last good ones kept when the new ones cannot be used.
 
 import type { NodeConfig } from '#config/config.ts';
@@ -6,7 +6,7 @@ import type { NodeEffects } from '#io/effects.ts';
 import { loadHttpsMaterial, loadPeerMaterial, type ReadFile } from '#tls/load-material.ts';
 import { type ReloadableMaterial, reloadableMaterial } from '#tls/reloadable-material.ts';
 import type { HttpsMaterial, PeerMaterial } from '#tls/tls-options.ts';
-import type { FolderIdentity } from './identity-file.ts';
+import type { DirectoryIdentity } from './identity-file.ts';
 import { readPrivateText, readPublicText } from './node-files.ts';
 
 /** Keys must be private, certificates may be read by anyone. */
@@ -18,7 +18,7 @@ const readFileOf =
 /** The peer port's material. @throws CodedError with the file and what is wrong with it */
 export const openPeerMaterial = (
   peer: NodeConfig['peer'],
-  identity: FolderIdentity,
+  identity: DirectoryIdentity,
   effects: NodeEffects,
 ): ReloadableMaterial<PeerMaterial> =>
   reloadableMaterial(() =>

@@ -28,9 +28,9 @@ import type { Sample } from '#telemetry/exposition.ts';
 import type { CertificateEnd } from '#tls/expiry-monitor.ts';
 import { startApp } from './app.ts';
 import { type ClientCertificateOptions, ClientCertificates } from './client-certificates.ts';
-import { FrontCounters } from './counters.ts';
+import { ApiServerCounters } from './counters.ts';
 
-export interface FrontOptions {
+export interface ApiServerOptions {
   readonly tls: ServerOptions;
   readonly auth: Auth;
   readonly backend: Backend;
@@ -78,7 +78,7 @@ export interface FrontOptions {
 
 type Sender = Pick<Denial, 'requestId' | 'address' | 'user'>;
 
-export interface Front {
+export interface ApiServer {
   readonly server: Server;
   /** Starts listening and returns the port. */
   listen(target: ListenTarget): Promise<number>;
@@ -102,7 +102,7 @@ export interface Front {
 }
 
 /** Creates an API server that is not listening yet. */
-export const createFront = async (options: FrontOptions): Promise<Front> => {
+export const createApiServer = async (options: ApiServerOptions): Promise<ApiServer> => {
   const { auth, backend, nowMs } = options;
   const running = new RunningRequests({
     nowMs,
@@ -161,11 +161,11 @@ export const createFront = async (options: FrontOptions): Promise<Front> => {
 };
 
 const createServices = async (
-  options: FrontOptions,
+  options: ApiServerOptions,
   running: RunningRequests,
 ): Promise<Services> => {
   const { backend, nowMs, onFault } = options;
-  const counters = new FrontCounters(nowMs);
+  const counters = new ApiServerCounters(nowMs);
   const connections = new ConnectionTable(
     {
       totalMax: options.connectionsMax ?? connectionsMax,

@@ -1,4 +1,4 @@
-// What a front counts of its requests. Labels are of closed sets (paths of routes, statuses,
+// What an API server counts of its requests. Labels are of closed sets (paths of routes, statuses,
 // codes), so that no client can make the list long.
 import type { RequestState } from '#http/plugins/context.ts';
 import type { Sample } from '#telemetry/exposition.ts';
@@ -18,7 +18,7 @@ interface RouteCounts {
 }
 
 /** Counts requests. */
-export class FrontCounters {
+export class ApiServerCounters {
   readonly #routes = new Map<string, RouteCounts>();
   readonly #refusals = new Map<string, number>();
   readonly #refusedConnections = new Map<RefusedFor, number>();

@@ -1,11 +1,11 @@
 // Errors as the API gives them: the only place that maps codes to HTTP statuses, and the JSON body
-// that every error answer of the front has.
+// that every error answer of the API server has.
 import { type Applied, CodedError, type ErrorCode } from '#errors.ts';
 import { unreachable } from '#invariant.ts';
 import { retryAfterSeconds } from './limits.ts';
 
 /** An error on its way to a client. */
-export interface CodedAnswer {
+export interface ErrorResponse {
   readonly status: number;
   readonly code: ErrorCode;
   readonly message: string;
@@ -78,8 +78,8 @@ export const statusOf = (code: ErrorCode): number => {
     case 'config_invalid':
     case 'certificate_invalid':
     case 'file_permissions':
-    case 'data_folder_in_use':
-    case 'data_folder_foreign':
+    case 'data_directory_in_use':
+    case 'data_directory_foreign':
     case 'store_failed':
     case 'backup_invalid':
     case 'log_damaged':
@@ -106,12 +106,12 @@ const retryable: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
 ]);
 
 /** An answer for a code and a sentence. */
-export const codedAnswer = (
+export const errorResponse = (
   code: ErrorCode,
   message: string,
   applied?: Applied,
   retryAfter?: number,
-): CodedAnswer => ({
+): ErrorResponse => ({
   status: statusOf(code),
   code,
   message,
@@ -122,23 +122,23 @@ export const codedAnswer = (
 /**
  * An answer for whatever was thrown; what is no CodedError is a fault of ours and is not described.
  */
-export const codedAnswerFrom = (error: unknown): CodedAnswer => {
+export const codedAnswerFrom = (error: unknown): ErrorResponse => {
   if (!(error instanceof CodedError)) {
-    return codedAnswer(
+    return errorResponse(
       'internal',
       'A fault of this server; its log has the details under the request id',
     );
   }
   const { hint, applied, retryAfterSeconds: seconds } = error.details;
   const message = hint === undefined ? error.message : `${error.message}. ${hint}`;
-  return codedAnswer(error.code, message, applied, seconds);
+  return errorResponse(error.code, message, applied, seconds);
 };
 
 /**
  * An answer that says what became of the data exactly when the request could have changed some;
  * what was turned away before anybody could say did not.
  */
-export const appliedSaid = (answer: CodedAnswer, changes: boolean): CodedAnswer => ({
+export const appliedSaid = (answer: ErrorResponse, changes: boolean): ErrorResponse => ({
   ...answer,
   applied: changes ? (answer.applied ?? 'no') : undefined,
 });
@@ -146,7 +146,7 @@ export const appliedSaid = (answer: CodedAnswer, changes: boolean): CodedAnswer 
 /**
  * The JSON body: what happened, the code, how to find it in the log, and what became of the data.
  */
-export const codedBody = (answer: CodedAnswer, requestId: string): Buffer => {
+export const codedBody = (answer: ErrorResponse, requestId: string): Buffer => {
   const { message: error, code, applied, sequence } = answer;
   const json = JSON.stringify({ error, code, requestId, applied });
   return Buffer.from(

@@ -5,7 +5,7 @@ export const queryKeysMax = 64;
 
 /**
  * A request that needs the leader waits so long for one, and is sent again so long as nothing was
- * done: an election takes about a second, a hand-over that fails and is begun anew two.
+ * done: an election takes about a second, a hand-over that fails and is begun again two.
  */
 export const leaderWaitMs = 3000;
 /** Not ready is who had no word of its leader for so many election time-outs, and so long. */
@@ -20,7 +20,7 @@ export const leaderWaitersMax = 1024;
 /** How often those that wait look again; the node pushes its view every 20 ms. */
 export const leaderLookMs = 20;
 
-/** Requests under way that a front shows: enough to find the ones that run long. */
+/** Requests under way that an API server shows: enough to find the ones that run long. */
 export const runningShownMax = 500;
 
 /** Verdicts kept: texts of real applications number hundreds. */
@@ -109,7 +109,9 @@ export const unreadBytesPerMs = 64 * 1024;
 export const unreadBurstBytes = 64 * 1024 * 1024;
 export const unreadRefillBytesPerMs = 2 * 1024;
 
-/** Streams of changes on a front, and of one user there: each polls a reader again and again. */
+/**
+ * Streams of changes on an API server, and of one user there: each polls a reader again and again.
+ */
 export const changeStreamsMax = 64;
 export const changeStreamsPerUserMax = 16;
 

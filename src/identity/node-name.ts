@@ -1,5 +1,5 @@
 // A node's name: what its certificate says, what configuration lists, what operators type. It never
-// changes for the life of the node's data folder.
+// changes for the life of the node's data directory.
 import { CodedError } from '#errors.ts';
 
 declare const brand: unique symbol;

@@ -1,5 +1,5 @@
 // What was opened before something else could not be is closed again: a start that fails must let
-// the process end, and others have the folder.
+// the process end, and others have the directory.
 
 /** Runs `work`; when it fails, `close` runs before the error goes on. */
 export const closingOnFailure = async <Result>(

@@ -8,7 +8,7 @@ import { pipeline } from 'node:stream/promises';
 
 const privateMode = 0o600;
 
-/** Syncs a file or folder without blocking this thread. Errors are the operating system's. */
+/** Syncs a file or directory without blocking this thread. Errors are the operating system's. */
 export const syncPath = async (path: string): Promise<void> => {
   const opened = await open(path, 'r');
   try {
@@ -19,11 +19,11 @@ export const syncPath = async (path: string): Promise<void> => {
 };
 
 /**
- * Calls back when the file system of a folder takes changes, and makes none: one that is frozen
+ * Calls back when the file system of a directory takes changes, and makes none: one that is frozen
  * lets even the removal of what is not there wait.
  */
-export const whenWritable = (folder: string, done: () => void): void =>
-  rmdir(join(folder, 'nothing of this name'), () => done());
+export const whenWritable = (directory: string, done: () => void): void =>
+  rmdir(join(directory, 'nothing of this name'), () => done());
 
 /**
  * Saves a stream under a name (mode 0600): beside it until it is whole and durable, so that the

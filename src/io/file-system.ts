@@ -1,5 +1,5 @@
-// Files and folders, as an argument, synchronous: who uses them has a thread or a process of their
-// own, or works before the server serves. Beside this folder nobody uses node:fs.
+// Files and directories, as an argument, synchronous: who uses them has a thread or a process of
+// their own, or works before the server serves. Beside this directory nobody uses node:fs.
 //
 // Nothing here follows a symbolic link in the last part of a path, and modes do not depend on the
 // umask. Errors are those of Node with their `code`; `systemErrorCode` reads it.
@@ -29,12 +29,12 @@ import { constants as systemConstants } from 'node:os';
 
 /** Mode of files that nobody else may read; the default everywhere. */
 export const privateFileMode = 0o600;
-/** Mode of folders that nobody else may enter; the default everywhere. */
-export const privateFolderMode = 0o700;
+/** Mode of directories that nobody else may enter; the default everywhere. */
+export const privateDirectoryMode = 0o700;
 
 /** What a path or an open file is. */
 export interface FileStatus {
-  readonly kind: 'file' | 'folder' | 'other';
+  readonly kind: 'file' | 'directory' | 'other';
   readonly bytes: number;
   /** The permission bits, 0 to 0o7777. */
   readonly mode: number;
@@ -71,28 +71,28 @@ export interface OpenFile {
   close(): void;
 }
 
-/** Files and folders of one machine. */
+/** Files and directories of one machine. */
 export interface FileSystem {
   /** Opens a file that exists. ELOOP for a symbolic link. */
   open(path: string, access: 'read' | 'write'): OpenFile;
   /** Makes a file that must not exist yet (EEXIST) and opens it for reading and writing. */
   create(path: string, mode?: number): OpenFile;
-  /** Makes a folder whose parent exists. EEXIST when there is anything of the name. */
-  createFolder(path: string, mode?: number): void;
+  /** Makes a directory whose parent exists. EEXIST when there is anything of the name. */
+  createDirectory(path: string, mode?: number): void;
   /** What the path is, symbolic links not followed; undefined when there is nothing. */
   status(path: string): FileStatus | undefined;
-  /** Names of all there is in a folder, sorted. */
-  list(folder: string): readonly string[];
-  /** Puts `from` into the place of `to`, replacing it; durable after `syncFolder` only. */
+  /** Names of all there is in a directory, sorted. */
+  list(directory: string): readonly string[];
+  /** Puts `from` into the place of `to`, replacing it; durable after `syncDirectory` only. */
   rename(from: string, to: string): void;
   /** Gives the file `from` the second name `to`; EEXIST when there is anything of the name. */
   link(from: string, to: string): void;
-  /** Removes a file; durable after `syncFolder` only. */
+  /** Removes a file; durable after `syncDirectory` only. */
   remove(path: string): void;
-  /** Removes a folder that is empty (ENOTEMPTY else); durable after `syncFolder` only. */
-  removeFolder(path: string): void;
-  /** What was created, renamed or removed in the folder is durable when this returns. */
-  syncFolder(folder: string): void;
+  /** Removes a directory that is empty (ENOTEMPTY else); durable after `syncDirectory` only. */
+  removeDirectory(path: string): void;
+  /** What was created, renamed or removed in the directory is durable when this returns. */
+  syncDirectory(directory: string): void;
   space(path: string): FileSystemSpace;
 }
 
@@ -122,13 +122,13 @@ export const systemErrorText = (error: Error): string => {
   return code === undefined ? error.message : error.message.replace(unnamed, code);
 };
 
-// Windows has neither; there the flags count for nothing and folders cannot be synced.
+// Windows has neither; there the flags count for nothing and directories cannot be synced.
 const noFollow = constants.O_NOFOLLOW ?? 0;
-const folderOnly = constants.O_DIRECTORY ?? 0;
-const foldersCanSync = process.platform !== 'win32';
+const directoryOnly = constants.O_DIRECTORY ?? 0;
+const directoriesCanSync = process.platform !== 'win32';
 
 const statusFrom = (stats: Stats): FileStatus => ({
-  kind: stats.isFile() ? 'file' : stats.isDirectory() ? 'folder' : 'other',
+  kind: stats.isFile() ? 'file' : stats.isDirectory() ? 'directory' : 'other',
   bytes: stats.size,
   mode: stats.mode & 0o7777,
   owner: stats.uid,
@@ -191,7 +191,7 @@ const openFileOf = (descriptor: number): OpenFile => ({
   close: () => closeSync(descriptor),
 });
 
-/** The files and folders of this machine. */
+/** The files and directories of this machine. */
 export const systemFiles: FileSystem = {
   open: (path, access) => {
     const flags = access === 'read' ? constants.O_RDONLY : constants.O_RDWR;
@@ -203,7 +203,7 @@ export const systemFiles: FileSystem = {
     fchmodSync(descriptor, mode);
     return openFileOf(descriptor);
   },
-  createFolder: (path, mode = privateFolderMode) => {
+  createDirectory: (path, mode = privateDirectoryMode) => {
     mkdirSync(path, { mode });
     chmodSync(path, mode);
   },
@@ -211,14 +211,14 @@ export const systemFiles: FileSystem = {
     const stats = lstatSync(path, { throwIfNoEntry: false });
     return stats === undefined ? undefined : statusFrom(stats);
   },
-  list: (folder) => readdirSync(folder).sort(),
+  list: (directory) => readdirSync(directory).sort(),
   rename: (from, to) => renameSync(from, to),
   link: (from, to) => linkSync(from, to),
   remove: (path) => unlinkSync(path),
-  removeFolder: (path) => rmdirSync(path),
-  syncFolder: (folder) => {
-    if (!foldersCanSync) return;
-    const descriptor = openSync(folder, constants.O_RDONLY | folderOnly);
+  removeDirectory: (path) => rmdirSync(path),
+  syncDirectory: (directory) => {
+    if (!directoriesCanSync) return;
+    const descriptor = openSync(directory, constants.O_RDONLY | directoryOnly);
     try {
       fsyncSync(descriptor);
     } finally {

@@ -1,5 +1,5 @@
 // V8's collector. It is asked for when it is needed, not on the command line: with other
-// options than Node.js was built with, a process compiles all of Node's own modules anew.
+// options than Node.js was built with, a process compiles all of Node's own modules again.
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 

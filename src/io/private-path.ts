@@ -6,7 +6,7 @@ const othersBits = 0o077;
 const root = 0;
 
 /**
- * Refuses a file or folder that belongs to somebody else or that group or others can touch:
+ * Refuses a file or directory that belongs to somebody else or that group or others can touch:
  * CodedError `file_permissions`, with the command that mends it. Windows has no such bits: no
  * check.
  *

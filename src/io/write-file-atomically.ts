@@ -1,6 +1,6 @@
 // A whole file at once: readers see the old content or the new one, and after a power cut one of
-// the two is there. The new content goes to a temporary file in the same folder (a rename does not
-// cross file systems) and takes the name when it is durable.
+// the two is there. The new content goes to a temporary file in the same directory (a rename does
+// not cross file systems) and takes the name when it is durable.
 import { basename, dirname, join } from 'node:path';
 import { CodedError } from '#errors.ts';
 import { type FileSystem, privateFileMode, systemErrorCode } from './file-system.ts';
@@ -34,7 +34,7 @@ export const writeFileAtomically = (write: AtomicWrite, effects: AtomicWriteEffe
     effects.files.remove(temporary);
     throw error;
   }
-  effects.files.syncFolder(dirname(write.path));
+  effects.files.syncDirectory(dirname(write.path));
 };
 
 /**
@@ -57,7 +57,7 @@ export const writeNewFile = (write: AtomicWrite, effects: AtomicWriteEffects): v
   } finally {
     files.remove(temporary);
   }
-  files.syncFolder(dirname(write.path));
+  files.syncDirectory(dirname(write.path));
 };
 
 /** The content in a durable file of its own beside `path`; gives the file's name. */

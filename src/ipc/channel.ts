@@ -1,31 +1,31 @@
-// A seam between two processes: a table of methods and events, from which caller and server derive
-// their types, over one Link. A method is answered once; an event is not answered.
+// An IPC channel between two processes: a table of methods and events, from which caller and server
+// derive their types, over one Link. A method is answered once; an event is not answered.
 import { deserialize, serialize } from 'node:v8';
 import { unreachable } from '#invariant.ts';
 import { Places } from '#places.ts';
 import { type ByteStream, type Frame, Link, type LinkOptions } from './link.ts';
 
 /**
- * How values of one type cross a seam. What `encode` gives is copied before anything else is
- * encoded. A part of `bytes` keeps all that arrived with it: `decode` copies what may stay for
+ * How values of one type cross an IPC channel. What `encode` gives is copied before anything else
+ * is encoded. A part of `bytes` keeps all that arrived with it: `decode` copies what may stay for
  * long.
  */
-export interface SeamCodec<T> {
+export interface ChannelCodec<T> {
   encode(value: T): Uint8Array;
   decode(bytes: Buffer): T;
 }
 
-/** A question and its answer. `kind` is unique in its seam, 1 to 126. */
+/** A question and its answer. `kind` is unique in its IPC channel, 1 to 126. */
 export interface Method<Request, Reply> {
   readonly kind: number;
-  readonly request: SeamCodec<Request>;
-  readonly reply: SeamCodec<Reply>;
+  readonly request: ChannelCodec<Request>;
+  readonly reply: ChannelCodec<Reply>;
 }
 
-/** Something said without an answer. `kind` is unique in its seam, 1 to 126. */
-export interface SeamEvent<Value> {
+/** Something said without an answer. `kind` is unique in its IPC channel, 1 to 126. */
+export interface ChannelEvent<Value> {
   readonly kind: number;
-  readonly value: SeamCodec<Value>;
+  readonly value: ChannelCodec<Value>;
 }
 
 /** How a call ended: an answer, or the other side is gone (it may have done the work). */
@@ -34,25 +34,25 @@ export type Answer<Reply> =
   | { readonly kind: 'gone' };
 
 /** Bytes as they are, copied, because a frame's payload lives only as long as its handler runs. */
-export const bytesCodec: SeamCodec<Uint8Array> = {
+export const bytesCodec: ChannelCodec<Uint8Array> = {
   encode: (value) => value,
   decode: (bytes) => Buffer.from(bytes),
 };
 
 /** Nothing but the fact of the call. */
-export const emptyCodec: SeamCodec<undefined> = {
+export const emptyCodec: ChannelCodec<undefined> = {
   encode: () => Buffer.alloc(0),
   decode: () => undefined,
 };
 
 /** JSON, for what is said rarely (start, status); never on the path of a request. */
-export const jsonCodec = <T>(): SeamCodec<T> => ({
+export const jsonCodec = <T>(): ChannelCodec<T> => ({
   encode: (value) => Buffer.from(JSON.stringify(value)),
   decode: (bytes) => JSON.parse(bytes.toString('utf8')) as T,
 });
 
 /** The structured clone format, for messages that mix bytes with other values. */
-export const cloneCodec = <T>(): SeamCodec<T> => ({
+export const cloneCodec = <T>(): ChannelCodec<T> => ({
   encode: serialize,
   decode: (bytes) => deserialize(Buffer.from(bytes)) as T,
 });
@@ -65,13 +65,13 @@ const callsApart = 2 ** 11;
 /** The bit of a frame's kind that marks a reply. */
 const replyBit = 0x80;
 
-/** Settings of one end of a seam. */
-export type SeamOptions = Omit<LinkOptions, 'onFrame'>;
+/** Settings of one end of an IPC channel. */
+export type ChannelOptions = Omit<LinkOptions, 'onFrame'>;
 
 type Handler = (payload: Buffer, request: number) => void;
 
-/** One end of a seam. */
-export class Seam {
+/** One end of an IPC channel. */
+export class Channel {
   readonly #link: Link;
   readonly #handlers = new Map<number, Handler>();
   readonly #pending = new Places<(payload: Buffer | undefined) => void>();
@@ -79,7 +79,7 @@ export class Seam {
   readonly #numbers: number[] = [];
   #calls = 0;
 
-  constructor(stream: ByteStream, options: SeamOptions) {
+  constructor(stream: ByteStream, options: ChannelOptions) {
     this.#link = new Link(stream, {
       ...options,
       onFrame: (frame) => this.#dispatch(frame),
@@ -126,7 +126,7 @@ export class Seam {
   }
 
   /** Hears an event. */
-  hear<Value>(event: SeamEvent<Value>, handler: (value: Value) => void): void {
+  hear<Value>(event: ChannelEvent<Value>, handler: (value: Value) => void): void {
     this.#handlers.set(event.kind, (payload) => handler(event.value.decode(payload)));
   }
 
@@ -169,7 +169,7 @@ export class Seam {
   }
 
   /** Says something without waiting for an answer. */
-  notify<Value>(event: SeamEvent<Value>, value: Value): void {
+  notify<Value>(event: ChannelEvent<Value>, value: Value): void {
     this.#link.send(event.kind, 0, event.value.encode(value));
   }
 
@@ -183,7 +183,7 @@ export class Seam {
     this.#link.whenTaken(done);
   }
 
-  /** Ends the seam at once. */
+  /** Ends the IPC channel at once. */
   close(): void {
     this.#link.close();
   }

@@ -2,7 +2,7 @@
 // cannot set its own limits, so another program does; what is started later inherits them.
 import { spawnSync } from 'node:child_process';
 
-/** Of util-linux; by its full path, so that no folder of a search path is asked. */
+/** Of util-linux; by its full path, so that no directory of a search path is asked. */
 const prlimit = '/usr/bin/prlimit';
 const timeoutMs = 5000;
 

@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { meansNoRoom, systemErrorCode } from '#io/file-system.ts';
 import { resultFrameBytesMax } from '#limits.ts';
-import { type Method, Seam } from './channel.ts';
+import { Channel, type Method } from './channel.ts';
 import { pipeToParent, spawnChild } from './child.ts';
 import { exitNow } from './exit.ts';
 import { letGo } from './let-go.ts';
@@ -45,7 +45,7 @@ const isFailure = (reply: object): reply is JobFailure =>
 /** The parent's handle on a job. */
 export interface Job {
   readonly pid: number;
-  readonly seam: Seam;
+  readonly channel: Channel;
   /** Resolves when the process has exited. */
   readonly ended: Promise<unknown>;
   /**
@@ -84,7 +84,7 @@ export const startJob = (
     environment,
   });
   let isReleased = false;
-  const seam = new Seam(child.stream, {
+  const channel = new Channel(child.stream, {
     frameBytesMax: resultFrameBytesMax,
     onClose: () => {
       if (isReleased) return;
@@ -92,14 +92,14 @@ export const startJob = (
       onLost?.();
     },
   });
-  const close = letGo(child, seam, cleanUpMs);
+  const close = letGo(child, channel, cleanUpMs);
   const release = (): void => {
     isReleased = true;
     close();
   };
   const call: Job['call'] = async (method, request, deadlineMs = timerMsMax) => {
     const timer = setTimeout(() => child.kill(), Math.min(deadlineMs, timerMsMax));
-    const reply = await seam
+    const reply = await channel
       .ask(method, request)
       .catch((cause: unknown) => {
         throw new CodedError('storage_failed', `the process ${title} ended`, {
@@ -111,12 +111,12 @@ export const startJob = (
     if (isFailure(reply)) throw errorOf(reply);
     return reply as Exclude<typeof reply, JobFailure>;
   };
-  return { pid: child.pid, seam, ended: child.ended, call, release };
+  return { pid: child.pid, channel, ended: child.ended, call, release };
 };
 
 /** In the job's process: opens the channel. When that closes, runs `cleanUp` and exits. */
-export const serveJob = (cleanUp: () => void | Promise<void>): Seam =>
-  new Seam(pipeToParent(), {
+export const serveJob = (cleanUp: () => void | Promise<void>): Channel =>
+  new Channel(pipeToParent(), {
     frameBytesMax: resultFrameBytesMax,
     onClose: () => void Promise.resolve(cleanUp()).then(() => exitNow(0)),
   });

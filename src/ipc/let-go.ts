@@ -1,13 +1,13 @@
 // How a node parts with a child that works on files of its own: the pipe is closed, the child
 // tidies up and ends, and one that does not is killed.
 
-import type { Seam } from './channel.ts';
+import type { Channel } from './channel.ts';
 import type { Child } from './child.ts';
 
 /** Lets the child go, once however often it is called; it is killed after `killAfterMs`. */
 export const letGo = (
   child: Pick<Child, 'kill' | 'ended'>,
-  seam: Pick<Seam, 'close'>,
+  channel: Pick<Channel, 'close'>,
   killAfterMs: number,
 ): (() => void) => {
   let released = false;
@@ -16,6 +16,6 @@ export const letGo = (
     released = true;
     const timer = setTimeout(() => child.kill(), killAfterMs);
     void child.ended.then(() => clearTimeout(timer));
-    seam.close();
+    channel.close();
   };
 };

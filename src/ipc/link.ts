@@ -2,7 +2,8 @@
 // per write. Everything sent in one turn of the event loop leaves as one buffer in one write.
 //
 // Frame: [length u32 LE, of what follows][kind u8][request u32 LE][payload]. `kind` names the
-// message in the seam's method table; `request` ties a reply to its call, 0 where none is due.
+// message in the IPC channel's method table; `request` ties a reply to its call, 0 where none is
+// due.
 import { InvariantError } from '#invariant.ts';
 
 /**

@@ -1,15 +1,16 @@
 // A child that lives and says nothing: stopped, or caught in a loop. Its pipe stays open, so only a
 // question finds it.
-import type { Method, Seam } from './channel.ts';
+import type { Channel, Method } from './channel.ts';
 
 const lookEveryMs = 1000;
 
 /**
- * Asks once a second while the seam is open, and calls `onSilent`, once, when a question has had no
- * answer for `looksMax` looks. Looks count, not time: when the machine stands still, both do.
+ * Asks once a second while the IPC channel is open, and calls `onSilent`, once, when a question has
+ * had no answer for `looksMax` looks. Looks count, not time: when the machine stands still, both
+ * do.
  */
 export const watchAnswers = (
-  seam: Seam,
+  channel: Channel,
   question: Method<undefined, undefined>,
   looksMax: number,
   onSilent: () => void,
@@ -17,11 +18,11 @@ export const watchAnswers = (
   let looks = 0;
   const timer = setInterval(() => {
     looks += 1;
-    if (seam.closed || looks > looksMax) clearInterval(timer);
-    if (seam.closed) return;
+    if (channel.closed || looks > looksMax) clearInterval(timer);
+    if (channel.closed) return;
     if (looks > looksMax) onSilent();
     else if (looks === 1) {
-      seam.call(question, undefined, () => {
+      channel.call(question, undefined, () => {
         looks = 0;
       });
     }

@@ -1,4 +1,4 @@
-// Errors across the thread's seam: every error leaves the thread as a coded one.
+// Errors across the thread's IPC channel: every error leaves the thread as a coded one.
 import { CodedError } from '#errors.ts';
 import { systemErrorText } from '#io/file-system.ts';
 import type { CarriedError } from './thread-message.ts';

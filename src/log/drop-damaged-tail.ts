@@ -13,28 +13,28 @@ import type { Segment } from './segment-list.ts';
 /**
  * Makes a damaged log readable; gives the damage, or undefined when there was none and nothing was
  * changed. Call it before the log is opened. Interrupted, it leaves the log damaged, as it was
- * until the last step. Errors are the operating system's, or `data_folder_foreign`.
+ * until the last step. Errors are the operating system's, or `data_directory_foreign`.
  */
-export const dropDamagedTail = (files: FileSystem, folder: string): CodedError | undefined => {
-  if (files.status(folder) === undefined) return undefined;
-  const readable = readablePartOf(files, folder);
+export const dropDamagedTail = (files: FileSystem, directory: string): CodedError | undefined => {
+  if (files.status(directory) === undefined) return undefined;
+  const readable = readablePartOf(files, directory);
   if (readable === undefined) return undefined;
   // Zeros first: whole frames behind the damage would otherwise count again once the next frame
   // happens to end where one of them begins.
   const { lastSegment } = readable;
-  if (lastSegment !== undefined) zeroFrom(files, folder, lastSegment, readable.end);
+  if (lastSegment !== undefined) zeroFrom(files, directory, lastSegment, readable.end);
   const last = lastSegment?.number ?? 0;
-  const dropped = segmentNumbersIn(files, folder).filter((number) => number > last);
+  const dropped = segmentNumbersIn(files, directory).filter((number) => number > last);
   for (const number of dropped.toReversed()) {
-    files.remove(join(folder, segmentNameOf(number)));
-    files.syncFolder(folder);
+    files.remove(join(directory, segmentNameOf(number)));
+    files.syncDirectory(directory);
   }
-  forgetNewest(files, folder);
+  forgetNewest(files, directory);
   return readable.damage;
 };
 
-const zeroFrom = (files: FileSystem, folder: string, segment: Segment, start: number): void => {
-  const file = files.open(join(folder, segmentNameOf(segment.number)), 'write');
+const zeroFrom = (files: FileSystem, directory: string, segment: Segment, start: number): void => {
+  const file = files.open(join(directory, segmentNameOf(segment.number)), 'write');
   try {
     for (let at = start; at < segment.bytes; at += zeroSliceBytes) {
       file.writeZeros(Math.min(zeroSliceBytes, segment.bytes - at), at);

@@ -8,8 +8,8 @@ import type { Term } from '#raft/term.ts';
 /** What a log held when it was opened. */
 export interface RecoveredLog {
   readonly hardState: HardState;
-  readonly trimmedIndex: LogIndex;
-  readonly trimmedTerm: Term;
+  readonly compactedIndex: LogIndex;
+  readonly compactedTerm: Term;
   /** Every term with the first index of it, ascending. */
   readonly terms: readonly { readonly from: LogIndex; readonly term: Term }[];
   readonly lastIndex: LogIndex;
@@ -21,7 +21,7 @@ export interface RecoveredLog {
 
 /** What one append makes durable, in this order. */
 export interface LogAppend {
-  /** An image was adopted: the log becomes empty behind this entry. */
+  /** A snapshot was adopted: the log becomes empty behind this entry. */
   readonly snapshot: { readonly index: LogIndex; readonly term: Term } | undefined;
   /** This entry and all behind it go; above the commit index. Nothing to do when there is none. */
   readonly truncateFrom: LogIndex | undefined;
@@ -32,7 +32,7 @@ export interface LogAppend {
 /** How a log is opened. */
 export interface DurableLogOptions {
   /** Made (0700) when it does not exist; its parent does. */
-  readonly folder: string;
+  readonly directory: string;
   /**
    * Size of a segment's file, some MiB; one that holds a larger batch is as large as it must be.
    */

@@ -35,8 +35,8 @@ export class LogState {
 
   /** The state that a recovered log has. */
   static of(recovered: RecoveredLog): LogState {
-    const { hardState, trimmedIndex, trimmedTerm, terms, lastIndex } = recovered;
-    const state = new LogState({ hardState, index: trimmedIndex, term: trimmedTerm });
+    const { hardState, compactedIndex, compactedTerm, terms, lastIndex } = recovered;
+    const state = new LogState({ hardState, index: compactedIndex, term: compactedTerm });
     for (const [at, range] of terms.entries()) {
       const end = terms[at + 1]?.from ?? indexAfter(lastIndex);
       state.terms.append(range.term, end - range.from);
@@ -100,9 +100,9 @@ export class LogState {
     if (from <= this.#hardState.commitIndex) {
       return `entry ${from} is removed, but entry ${this.#hardState.commitIndex} was committed`;
     }
-    const { trimmedIndex, lastIndex } = this.terms;
+    const { compactedIndex, lastIndex } = this.terms;
     if (from > lastIndex) return `entry ${from} is removed, but the last entry is ${lastIndex}`;
-    if (from > trimmedIndex) {
+    if (from > compactedIndex) {
       this.terms.truncate(from);
       return undefined;
     }

@@ -6,30 +6,30 @@ import { segmentNameOf } from './segment-file.ts';
 
 const markName = /^\d{20}\.newest$/;
 
-const marksIn = (files: FileSystem, folder: string): readonly string[] =>
-  files.list(folder).filter((name) => markName.test(name));
+const marksIn = (files: FileSystem, directory: string): readonly string[] =>
+  files.list(directory).filter((name) => markName.test(name));
 
 /** The log has had a segment of this number; 0: nothing is known. It may have had later ones. */
-export const markedNumber = (files: FileSystem, folder: string): number =>
-  Number.parseInt(marksIn(files, folder).at(-1) ?? '0', 10);
+export const markedNumber = (files: FileSystem, directory: string): number =>
+  Number.parseInt(marksIn(files, directory).at(-1) ?? '0', 10);
 
 /** Of a segment whose name is durable. Without room the mark stays behind, which is harmless. */
-export const markNewest = (files: FileSystem, folder: string, number: number): void => {
+export const markNewest = (files: FileSystem, directory: string, number: number): void => {
   const name = segmentNameOf(number).replace(/log$/, 'newest');
-  const before = marksIn(files, folder).at(-1);
+  const before = marksIn(files, directory).at(-1);
   if (before === name) return;
   try {
-    if (before === undefined) files.create(join(folder, name)).close();
-    else files.rename(join(folder, before), join(folder, name));
+    if (before === undefined) files.create(join(directory, name)).close();
+    else files.rename(join(directory, before), join(directory, name));
   } catch (error) {
     if (meansNoRoom(error)) return;
     throw error;
   }
-  files.syncFolder(folder);
+  files.syncDirectory(directory);
 };
 
 /** For a repair that gives segments up. */
-export const forgetNewest = (files: FileSystem, folder: string): void => {
-  for (const name of marksIn(files, folder)) files.remove(join(folder, name));
-  files.syncFolder(folder);
+export const forgetNewest = (files: FileSystem, directory: string): void => {
+  for (const name of marksIn(files, directory)) files.remove(join(directory, name));
+  files.syncDirectory(directory);
 };

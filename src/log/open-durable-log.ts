@@ -8,7 +8,7 @@ import type { FromLogThread } from './thread-message.ts';
 
 /**
  * Opens or creates the log of a directory, in a dedicated thread.
- * CodedError `log_damaged`, `data_folder_foreign`, `file_permissions`, `disk_full` or
+ * CodedError `log_damaged`, `data_directory_foreign`, `file_permissions`, `disk_full` or
  * `storage_failed`.
  */
 export const openDurableLog = (

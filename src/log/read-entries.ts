@@ -32,20 +32,20 @@ interface Wanted {
 /** Reads entries of one log; it sees what the log's state says at each call. */
 export class EntryReader {
   readonly #files: FileSystem;
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #segments: SegmentList;
   readonly #positions: PositionIndex;
   readonly #state: LogState;
 
   constructor(
     files: FileSystem,
-    folder: string,
+    directory: string,
     segments: SegmentList,
     positions: PositionIndex,
     state: LogState,
   ) {
     this.#files = files;
-    this.#folder = folder;
+    this.#directory = directory;
     this.#segments = segments;
     this.#positions = positions;
     this.#state = state;
@@ -53,8 +53,8 @@ export class EntryReader {
 
   /** Entries `from` to `through`, at least one, within `bytesMax`; empty outside the log. */
   read(from: LogIndex, through: LogIndex, bytesMax: number): Entry[] {
-    const { trimmedIndex, lastIndex } = this.#state.terms;
-    if (from <= trimmedIndex || from > lastIndex) return [];
+    const { compactedIndex, lastIndex } = this.#state.terms;
+    if (from <= compactedIndex || from > lastIndex) return [];
     const wanted: Wanted = { entries: [], next: from, through, bytesMax, bytes: 0, full: false };
     const start = this.#positions.find(from);
     let frame = start?.frame;
@@ -70,20 +70,20 @@ export class EntryReader {
       frame = this.#readSegment(segment, here, wanted);
       if (isDone(wanted)) return wanted.entries;
     }
-    throw damaged(this.#folder, `entry ${wanted.next} can no longer be read`);
+    throw damaged(this.#directory, `entry ${wanted.next} can no longer be read`);
   }
 
   /** The newest entries that fit `bytesMax`, without a gap to the last. */
   newest(bytesMax: number): Entry[] {
-    const { trimmedIndex, lastIndex } = this.#state.terms;
+    const { compactedIndex, lastIndex } = this.#state.terms;
     let entries: Entry[] = [];
     let bytes = 0;
     let end = lastIndex;
     // Backwards, a window at a time: entries are views into it and keep all of it in memory.
-    while (end > trimmedIndex && bytes < bytesMax) {
+    while (end > compactedIndex && bytes < bytesMax) {
       const start =
-        this.#positions.indexBefore(indexAfter(end), stepBytes) ?? indexAfter(trimmedIndex);
-      const from = start > trimmedIndex ? start : indexAfter(trimmedIndex);
+        this.#positions.indexBefore(indexAfter(end), stepBytes) ?? indexAfter(compactedIndex);
+      const from = start > compactedIndex ? start : indexAfter(compactedIndex);
       const chunk = this.read(from, end, Number.POSITIVE_INFINITY);
       entries = [...chunk, ...entries];
       bytes += entryBytesOf(chunk);
@@ -96,7 +96,7 @@ export class EntryReader {
 
   /** Reads on until enough is there or the segment ends; gives the number of the next frame. */
   #readSegment(segment: Segment, start: LogPosition, wanted: Wanted): number {
-    const path = join(this.#folder, segmentNameOf(segment.number));
+    const path = join(this.#directory, segmentNameOf(segment.number));
     return withOpenFile(this.#files, path, (file) => {
       const reader = new SegmentReader(file, segment);
       let { position, frame: number } = start;

@@ -22,7 +22,7 @@ import {
 import { type SegmentHeader, segmentHeaderBytes, segmentHeaderFrom } from './segment-header.ts';
 import { type Segment, SegmentList } from './segment-list.ts';
 
-/** What the segments of a folder hold. */
+/** What the segments of a directory hold. */
 export interface RecoveredSegments {
   readonly segments: SegmentList;
   readonly state: LogState;
@@ -40,22 +40,23 @@ export interface RecoveredSegments {
 export const damaged = (where: string, why: string): CodedError =>
   new CodedError('log_damaged', `The Raft log is damaged at ${where}: ${why}.`, {
     hint:
-      'Nothing was changed. While other nodes go on, remove this one there and let it join anew ' +
-      'with an empty folder: "A node under its old name" in docs/DISASTERS.md. Never put an older ' +
-      'copy of the folder in its place: the node would vote a second time in terms it has voted in. ' +
-      'Keep its authority folder, if it has one. ' +
-      'Where no other goes on, keep this folder: "A log or a database cannot be read" there.',
+      'Nothing was changed. While other nodes go on, remove this one there and let it join again ' +
+      'with an empty directory: "A node under its old name" in docs/DISASTERS.md. Never put an older ' +
+      'copy of the directory in its place: the node would vote a second time in terms it has voted in. ' +
+      'Keep its authority directory, if it has one. ' +
+      'Where no other goes on, keep this directory: "A log or a database cannot be read" there.',
   });
 
 /**
  * Reads all segments; undefined when there is none. CodedError `log_damaged` when something is
- * missing or broken that was acknowledged once, `data_folder_foreign` for another format version.
+ * missing or broken that was acknowledged once, `data_directory_foreign` for another format
+ * version.
  */
 export const recoverSegments = (
   files: FileSystem,
-  folder: string,
+  directory: string,
 ): RecoveredSegments | undefined => {
-  const { recovery, damage } = readAll(files, folder);
+  const { recovery, damage } = readAll(files, directory);
   if (damage !== undefined) throw damage;
   return recovery.result();
 };
@@ -70,24 +71,25 @@ export interface ReadablePart {
 }
 
 /** What can be read of a damaged log; undefined when it is not damaged. Other errors are thrown. */
-export const readablePartOf = (files: FileSystem, folder: string): ReadablePart | undefined => {
-  const { recovery, damage } = readAll(files, folder);
+export const readablePartOf = (files: FileSystem, directory: string): ReadablePart | undefined => {
+  const { recovery, damage } = readAll(files, directory);
   if (damage === undefined) return undefined;
   return { lastSegment: recovery.segments.last, end: recovery.end, damage };
 };
 
-const readAll = (files: FileSystem, folder: string) => {
-  const recovery = new Recovery(files, folder);
-  const numbers = segmentNumbersIn(files, folder);
+const readAll = (files: FileSystem, directory: string) => {
+  const recovery = new Recovery(files, directory);
+  const numbers = segmentNumbersIn(files, directory);
   let expected = numbers[0];
   try {
     for (const number of numbers) {
-      if (number !== expected) throw damaged(folder, `${segmentNameOf(expected ?? 0)} is missing`);
+      if (number !== expected)
+        throw damaged(directory, `${segmentNameOf(expected ?? 0)} is missing`);
       recovery.readSegment(number, number === numbers.at(-1));
       expected = number + 1;
     }
-    const newest = markedNumber(files, folder);
-    if (newest >= (expected ?? 1)) throw damaged(folder, `${segmentNameOf(newest)} is missing`);
+    const newest = markedNumber(files, directory);
+    if (newest >= (expected ?? 1)) throw damaged(directory, `${segmentNameOf(newest)} is missing`);
     return { recovery, damage: undefined };
   } catch (error) {
     if (!(error instanceof CodedError && error.code === 'log_damaged')) throw error;
@@ -95,10 +97,10 @@ const readAll = (files: FileSystem, folder: string) => {
   }
 };
 
-/** The numbers of the segments in the folder, ascending. */
-export const segmentNumbersIn = (files: FileSystem, folder: string): number[] => {
+/** The numbers of the segments in the directory, ascending. */
+export const segmentNumbersIn = (files: FileSystem, directory: string): number[] => {
   const numbers: number[] = [];
-  for (const name of files.list(folder)) {
+  for (const name of files.list(directory)) {
     const file = segmentFileFrom(name);
     if (file?.kind === 'segment') numbers.push(file.number);
   }
@@ -107,7 +109,7 @@ export const segmentNumbersIn = (files: FileSystem, folder: string): number[] =>
 
 class Recovery {
   readonly #files: FileSystem;
-  readonly #folder: string;
+  readonly #directory: string;
   /** Segments whose first page could be read. */
   readonly segments = new SegmentList();
   /** Behind the last frame that could be read. */
@@ -119,9 +121,9 @@ class Recovery {
   #nextFrame = 0;
   #lastFrame: number | undefined;
 
-  constructor(files: FileSystem, folder: string) {
+  constructor(files: FileSystem, directory: string) {
     this.#files = files;
-    this.#folder = folder;
+    this.#directory = directory;
   }
 
   result(): RecoveredSegments | undefined {
@@ -138,7 +140,7 @@ class Recovery {
   }
 
   readSegment(number: number, isLast: boolean): void {
-    const path = join(this.#folder, segmentNameOf(number));
+    const path = join(this.#directory, segmentNameOf(number));
     withOpenFile(this.#files, path, (file) => {
       const header = segmentHeaderFrom(firstPageOf(file), path);
       if (header === undefined || header.number !== number) {

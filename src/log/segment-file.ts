@@ -27,7 +27,7 @@ export const segmentNameOf = (number: number): string =>
 export const spareNameOf = (number: number): string =>
   `${String(number).padStart(digits, '0')}${spareSuffix}`;
 
-/** What a file in the log's folder is by its name; undefined for names that are not ours. */
+/** What a file in the log's directory is by its name; undefined for names that are not ours. */
 export const segmentFileFrom = (
   name: string,
 ): { readonly kind: 'segment' | 'spare'; readonly number: number } | undefined => {

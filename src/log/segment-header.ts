@@ -71,17 +71,17 @@ export const encodeSegmentHeader = (header: SegmentHeader): Buffer => {
 };
 
 /**
- * Reads a first page; undefined when it is damaged. CodedError `data_folder_foreign` when another
- * version of the format wrote it.
+ * Reads a first page; undefined when it is damaged. CodedError `data_directory_foreign` when
+ * another version of the format wrote it.
  */
 export const segmentHeaderFrom = (page: Buffer, path: string): SegmentHeader | undefined => {
   if (page.length < segmentHeaderBytes || !page.subarray(0, 8).equals(magic)) return undefined;
   const version = page.readUInt32LE(8);
   if (version !== formatVersion) {
     throw new CodedError(
-      'data_folder_foreign',
+      'data_directory_foreign',
       `${path} has version ${version} of the log format; this program knows version ${formatVersion}.`,
-      { hint: 'Start the version of Stockade that wrote this folder.' },
+      { hint: 'Start the version of Stockade that wrote this directory.' },
     );
   }
   const length = page.readUInt32LE(12);

@@ -62,31 +62,31 @@ export class SegmentedLog {
   #failed = false;
 
   /**
-   * Opens the log of a folder, or makes one. CodedError `log_damaged`, `data_folder_foreign`,
+   * Opens the log of a directory, or makes one. CodedError `log_damaged`, `data_directory_foreign`,
    * `file_permissions`, `disk_full`; else the operating system's errors.
    */
   constructor(options: DurableLogOptions, effects: SegmentedLogEffects) {
     this.#options = options;
     this.#effects = effects;
     const { files } = effects;
-    const { folder, segmentBytes } = options;
+    const { directory, segmentBytes } = options;
     invariant(segmentBytes > segmentHeaderBytes, 'a segment has room behind its first page');
-    ensureFolder(files, folder);
-    const found = recoverSegments(files, folder);
+    ensureDirectory(files, directory);
+    const found = recoverSegments(files, directory);
     this.#state = found?.state ?? new LogState(emptyBeginning);
     this.#segments = found?.segments ?? new SegmentList();
     this.#positions = found?.positions ?? new PositionIndex();
     this.#nextFrame = found?.nextFrame ?? 1;
-    this.#spares = new SpareSegments(files, folder, segmentBytes);
+    this.#spares = new SpareSegments(files, directory, segmentBytes);
     // Names that an earlier run gave may not be durable yet.
-    files.syncFolder(folder);
+    files.syncDirectory(directory);
     this.#active = found === undefined ? this.#begin(0) : this.#resume(found);
-    this.#reader = new EntryReader(files, folder, this.#segments, this.#positions, this.#state);
+    this.#reader = new EntryReader(files, directory, this.#segments, this.#positions, this.#state);
     const { terms, hardState } = this.#state;
     this.recovered = {
       hardState,
-      trimmedIndex: terms.trimmedIndex,
-      trimmedTerm: terms.trimmedTerm,
+      compactedIndex: terms.compactedIndex,
+      compactedTerm: terms.compactedTerm,
       terms: [...terms.ranges],
       lastIndex: terms.lastIndex,
       recentEntries: this.#reader.newest(options.recentBytesMax),
@@ -180,7 +180,7 @@ export class SegmentedLog {
     active.position += bytes;
     this.#nextFrame += 1;
     if (records.some((record) => record.kind === 'snapshot')) {
-      this.#trim(this.#state.terms.trimmedIndex);
+      this.#trim(this.#state.terms.compactedIndex);
     }
     return micros;
   }
@@ -194,7 +194,7 @@ export class SegmentedLog {
   /** A new segment with room for the frame. It has its name only when its first page is durable. */
   #begin(frameBytes: number): Active {
     const { files, random } = this.#effects;
-    const { folder, segmentBytes } = this.#options;
+    const { directory, segmentBytes } = this.#options;
     const number = (this.#segments.last?.number ?? 0) + 1;
     const needed = Math.max(segmentBytes, segmentHeaderBytes + frameBytes);
     const spare = refuseWhenFull(
@@ -221,9 +221,9 @@ export class SegmentedLog {
       this.#spares.discard(spare);
       throw error;
     }
-    files.rename(spare, join(folder, segmentNameOf(number)));
-    files.syncFolder(folder);
-    markNewest(files, folder, number);
+    files.rename(spare, join(directory, segmentNameOf(number)));
+    files.syncDirectory(directory);
+    markNewest(files, directory, number);
     this.#spares.forget(spare);
     const segment = { number, bytes: needed, salt, firstFrame: this.#nextFrame };
     this.#segments.add(segment, terms.lastIndex);
@@ -234,7 +234,7 @@ export class SegmentedLog {
   #resume(found: RecoveredSegments): Active {
     const segment = this.#segments.last;
     invariant(segment !== undefined, 'a log that was found has a segment');
-    const path = join(this.#options.folder, segmentNameOf(segment.number));
+    const path = join(this.#options.directory, segmentNameOf(segment.number));
     const file = this.#effects.files.open(path, 'write');
     if (found.lastFrame !== undefined) {
       // The last frame may be whole in the kernel's memory only: the run that wrote it may have
@@ -246,18 +246,18 @@ export class SegmentedLog {
       file.write([header, frame.payload], frame.position);
       file.syncData();
     }
-    markNewest(this.#effects.files, this.#options.folder, segment.number);
+    markNewest(this.#effects.files, this.#options.directory, segment.number);
     return { segment, crcSeed: crcSeedOf(segment.salt), file, position: found.end };
   }
 
   #trim(index: LogIndex): void {
     const { files } = this.#effects;
-    const { folder, segmentBytes } = this.#options;
+    const { directory, segmentBytes } = this.#options;
     const { terms } = this.#state;
     for (;;) {
       const oldest = this.#segments.oldestWithin(index);
       if (oldest === undefined) return;
-      const path = join(folder, segmentNameOf(oldest.segment.number));
+      const path = join(directory, segmentNameOf(oldest.segment.number));
       if (oldest.segment.bytes === segmentBytes && this.#spares.wanted) this.#spares.reuse(path);
       else {
         // An append would wait for all of them: 0.4 ms a MB.
@@ -265,23 +265,23 @@ export class SegmentedLog {
         files.remove(path);
       }
       // One by one: after a crash no segment may be missing between two that are there.
-      files.syncFolder(folder);
+      files.syncDirectory(directory);
       this.#segments.removeOldest();
       this.#positions.removeSegments(oldest.segment.number);
-      if (oldest.endIndex > terms.trimmedIndex) terms.trim(oldest.endIndex);
+      if (oldest.endIndex > terms.compactedIndex) terms.trim(oldest.endIndex);
     }
   }
 }
 
-const ensureFolder = (files: FileSystem, folder: string): void => {
-  const status = files.status(folder);
+const ensureDirectory = (files: FileSystem, directory: string): void => {
+  const status = files.status(directory);
   if (status === undefined) {
-    files.createFolder(folder);
-    files.syncFolder(dirname(folder));
+    files.createDirectory(directory);
+    files.syncDirectory(dirname(directory));
     return;
   }
-  if (status.kind !== 'folder') {
-    throw new CodedError('data_folder_foreign', `${folder} is not a folder.`);
+  if (status.kind !== 'directory') {
+    throw new CodedError('data_directory_foreign', `${directory} is not a directory.`);
   }
-  requirePrivate(folder, status);
+  requirePrivate(directory, status);
 };

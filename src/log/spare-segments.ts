@@ -16,19 +16,19 @@ interface Filling {
 /** The spares of one log. What they hold counts for nothing; only their size does. */
 export class SpareSegments {
   readonly #files: FileSystem;
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #segmentBytes: number;
   readonly #ready: string[] = [];
   #filling: Filling | undefined;
 
   /** Keeps the spares that an earlier run left whole and removes the others. */
-  constructor(files: FileSystem, folder: string, segmentBytes: number) {
+  constructor(files: FileSystem, directory: string, segmentBytes: number) {
     this.#files = files;
-    this.#folder = folder;
+    this.#directory = directory;
     this.#segmentBytes = segmentBytes;
-    for (const name of files.list(folder)) {
+    for (const name of files.list(directory)) {
       if (segmentFileFrom(name)?.kind !== 'spare') continue;
-      const path = join(folder, name);
+      const path = join(directory, name);
       const whole = files.status(path)?.bytes === segmentBytes;
       if (whole && this.#ready.length < sparesMax) this.#ready.push(path);
       else files.remove(path);
@@ -79,7 +79,7 @@ export class SpareSegments {
     this.#files.remove(path);
   }
 
-  /** Makes a spare of a segment of the usual size; the caller syncs the folder. */
+  /** Makes a spare of a segment of the usual size; the caller syncs the directory. */
   reuse(path: string): void {
     const spare = this.#freePath();
     this.#files.rename(path, spare);
@@ -130,7 +130,7 @@ export class SpareSegments {
   #freePath(): string {
     const used = [...this.#ready, this.#filling?.path];
     for (let slot = 1; ; slot++) {
-      const path = join(this.#folder, spareNameOf(slot));
+      const path = join(this.#directory, spareNameOf(slot));
       if (!used.includes(path) && this.#files.status(path) === undefined) return path;
     }
   }

@@ -11,17 +11,17 @@ export interface TermRange {
 
 /** The terms of a log that begins behind a trimmed entry. */
 export class TermRanges {
-  #trimmedIndex = indexZero;
-  #trimmedTerm = termZero;
+  #compactedIndex = indexZero;
+  #compactedTerm = termZero;
   #lastIndex = indexZero;
   #ranges: TermRange[] = [];
 
-  get trimmedIndex(): LogIndex {
-    return this.#trimmedIndex;
+  get compactedIndex(): LogIndex {
+    return this.#compactedIndex;
   }
 
-  get trimmedTerm(): Term {
-    return this.#trimmedTerm;
+  get compactedTerm(): Term {
+    return this.#compactedTerm;
   }
 
   get lastIndex(): LogIndex {
@@ -29,7 +29,7 @@ export class TermRanges {
   }
 
   get lastTerm(): Term {
-    return this.#ranges.at(-1)?.term ?? this.#trimmedTerm;
+    return this.#ranges.at(-1)?.term ?? this.#compactedTerm;
   }
 
   /** Ascending; empty when the log holds no entry. */
@@ -39,8 +39,8 @@ export class TermRanges {
 
   /** The term of an entry in the log or of the trimmed one; undefined outside. */
   termOf(index: LogIndex): Term | undefined {
-    if (index > this.#lastIndex || index < this.#trimmedIndex) return undefined;
-    if (index === this.#trimmedIndex) return this.#trimmedTerm;
+    if (index > this.#lastIndex || index < this.#compactedIndex) return undefined;
+    if (index === this.#compactedIndex) return this.#compactedTerm;
     return this.#ranges.findLast((range) => range.from <= index)?.term;
   }
 
@@ -64,15 +64,15 @@ export class TermRanges {
     const kept = this.#ranges.filter((range) => range.from > first);
     const firstTerm = this.termOf(first);
     this.#ranges = firstTerm === undefined ? [] : [{ from: first, term: firstTerm }, ...kept];
-    this.#trimmedIndex = index;
-    this.#trimmedTerm = term;
+    this.#compactedIndex = index;
+    this.#compactedTerm = term;
   }
 
   /** The log is empty behind this entry. */
   reset(index: LogIndex, term: Term): void {
     this.#ranges = [];
-    this.#trimmedIndex = index;
-    this.#trimmedTerm = term;
+    this.#compactedIndex = index;
+    this.#compactedTerm = term;
     this.#lastIndex = index;
   }
 }

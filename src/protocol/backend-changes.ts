@@ -1,4 +1,4 @@
-// What streams of changes need from the node behind the front.
+// What streams of changes need from the node behind the API server.
 import type { BackendRefusal } from './backend.ts';
 
 /** Which captured changes to read. */

@@ -1,5 +1,6 @@
-// What the front needs from the rest of the node, declared here and implemented by the composition
-// root. Calls on the path of a request take callbacks, not promises: they are answered in batches.
+// What the API server needs from the rest of the node, declared here and implemented by the
+// composition root. Calls on the path of a request take callbacks, not promises: they are answered
+// in batches.
 import type { AuthReload } from '#auth/auth-file.ts';
 import type { ErrorCode } from '#errors.ts';
 import type { SubmittedWrite } from '#replication/write-path.ts';
@@ -28,7 +29,7 @@ export interface NodeView {
   readonly leaderContactMs: number;
   /** So many milliseconds before this was said, nothing was committed that is not applied here. */
   readonly dataAgeMs: number;
-  /** What a leader that has just taken office applies before its weak reads; otherwise 0. */
+  /** What a leader that has just taken leadership applies before its weak reads; otherwise 0. */
   readonly inheritedIndex: number;
   /** The database is open and everything committed before the start is applied. */
   readonly ready: boolean;
@@ -153,9 +154,9 @@ export interface NodeNumbers {
   /** What the node and its writer count besides: consensus, log, database, disk, processes. */
   readonly samples: readonly Sample[];
   /** Processes that ended unasked and were replaced, by kind. */
-  readonly restarts: { readonly writer: number; readonly front: number };
-  /** What each running front counts. */
-  readonly fronts: readonly (readonly Sample[])[];
+  readonly restarts: { readonly writer: number; readonly apiServer: number };
+  /** What each running API server counts. */
+  readonly apiServers: readonly (readonly Sample[])[];
 }
 
 /** Whether an act of administration was done (or, a hand-over without waiting, begun). */
@@ -203,11 +204,13 @@ export interface LoadableFile {
   read(position: number, bytes: number): Promise<Uint8Array>;
 }
 
-/** One load, in a process of its own. Methods throw CodedError, and change nothing in the cluster. */
+/**
+ * One load, in a process of its own. Methods throw CodedError, and change nothing in the cluster.
+ */
 export interface LoadJob {
   /**
-   * Stores the input, which may be gzipped, and says how to load it: as one write `request`, or as a
-   * file that will `replace` the database or `extend` a copy of it.
+   * Stores the input, which may be gzipped, and says how to load it: as one write `request`, or as
+   * a file that will `replace` the database or `extend` a copy of it.
    */
   receive(
     chunks: AsyncIterable<Buffer>,
@@ -227,7 +230,7 @@ export interface LoadJob {
 /** Whether there was something new to make durable. */
 export type SnapshotReply = { readonly kind: 'done'; readonly made: boolean } | BackendRefusal;
 
-/** What came of reading the auth file anew. */
+/** What came of reading the auth file again. */
 export type UsersReply =
   | { readonly kind: 'reloaded'; readonly reload: AuthReload; readonly cutOff: number }
   | { readonly kind: 'kept'; readonly code: ErrorCode; readonly message: string };
@@ -235,7 +238,7 @@ export type UsersReply =
 /** How replicas compare: JSON, as docs/HTTP.md describes it; or why it is not known. */
 export type ReportReply = { readonly kind: 'report'; readonly report: string } | BackendRefusal;
 
-/** The node behind a front. `done` is called exactly once, never before the call returned. */
+/** The node behind an API server. `done` is called exactly once, never before the call returned. */
 export interface Backend {
   readonly view: NodeView;
   /** Milliseconds since the view was said: a node that says nothing makes all in it older. */
@@ -271,7 +274,7 @@ export interface Backend {
   removeMember(name: string): Promise<DoneReply>;
   /** Removes databases that this node has no use for any more, and writes back its WAL. */
   reap(): Promise<ReapReply>;
-  /** Reads the auth file anew, for all fronts of this node. */
+  /** Reads the auth file again, for all API servers of this node. */
   reloadUsers(requestId: string): Promise<UsersReply>;
   /**
    * Makes a backup of what this node's database holds now.
@@ -288,11 +291,11 @@ export interface Backend {
   openLoad(): Promise<LoadJob>;
   /** Makes what is applied here durable and trims the log; `trailing` 0: to the usual length. */
   snapshot(trailing: number): Promise<SnapshotReply>;
-  /** What all fronts of this node have under way. */
+  /** What all API servers of this node have under way. */
   queries(): Promise<readonly RunningQuery[]>;
-  /** Ends a request, whichever front of this node has it. */
+  /** Ends a request, whichever API server of this node has it. */
   kill(id: string): Promise<DoneReply>;
-  /** Ends what runs in this front's readers for a request; whether there was something. */
+  /** Ends what runs in this API server's readers for a request; whether there was something. */
   cancel(requestId: string): boolean;
   /** Has the leader end a query that was forwarded to it; nobody hears whether it did. */
   abandon(requestId: string): void;
@@ -300,7 +303,7 @@ export interface Backend {
   readonly readersKilled: number;
   /** Readers that run now. */
   readonly readers: number;
-  /** The numbers of the node and of all its fronts. */
+  /** The numbers of the node and of all its API servers. */
   numbers(): Promise<NodeNumbers>;
   /** The node's own part of `/status`: an object, keys in order. */
   status(): Promise<Record<string, unknown>>;

@@ -26,7 +26,9 @@ export interface Execution {
   readonly kept: KeptOutcome | undefined;
 }
 
-/** A statement that followers do not execute: a failed read, or one that rolled a transaction back. */
+/**
+ * A statement that followers do not execute: a failed read, or one that rolled a transaction back.
+ */
 export interface RecordedFailure {
   /** Its number among the SQL statements of the entry, from 0. */
   readonly statement: number;

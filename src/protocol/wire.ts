@@ -28,7 +28,7 @@ export const tagOf = (field: number, type: number): number => field * 8 + type;
 const pooled: Allocate = (bytes) => Buffer.allocUnsafe(bytes);
 
 /**
- * Writes fields into one growing buffer; `finish` gives the bytes and starts anew. Values that the
+ * Writes fields into one growing buffer; `finish` gives the bytes and starts again. Values that the
  * format cannot hold throw: the writer then holds half a message until `start`.
  */
 export class WireWriter {

@@ -27,11 +27,11 @@ export const followMembers = (state: RaftState, role: Leading): void => {
     state.history.since(state.commitIndex).flatMap(({ membership }) => membersOf(membership)),
   );
   members.delete(state.self);
-  invariant(state.role === role, 'only the leader in office has followers');
-  // A newcomer had no chance to be heard yet, and that must not cost the leader its quorum.
-  const isNewcomer = state.log.lastIndex >= role.barrierIndex;
+  invariant(state.role === role, 'only the leader in leadership has followers');
+  // A joining node had no chance to be heard yet, and that must not cost the leader its quorum.
+  const isJoiningNode = state.log.lastIndex >= role.barrierIndex;
   const next = indexAfter(state.log.lastIndex);
-  reconcileProgress(role.progress, [...members].sort(), next, isNewcomer);
+  reconcileProgress(role.progress, [...members].sort(), next, isJoiningNode);
   const { latest } = state.history;
   const { transfer } = role;
   // Changes are refused while it is under way, and to leave a joint configuration keeps its voters.

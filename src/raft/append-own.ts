@@ -16,7 +16,7 @@ export const appendOwn = (
 ): Entry => {
   invariant(state.role === role, 'only the leader appends to its log of itself');
   const entry: Entry = { index: indexAfter(state.log.lastIndex), term: state.term, kind, data };
-  invariant(entry.index >= role.barrierIndex, 'the first entry of an office is its barrier');
+  invariant(entry.index >= role.barrierIndex, 'the first entry of a leadership is its barrier');
   state.log.append([entry]);
   role.uncommittedBytes += entryBytes(entry);
   adoptConfigurations(state, [entry]);

@@ -26,7 +26,8 @@ export const messageProblem = (
         ? 'the log is of the term that is asked for'
         : undefined;
     case 'snapshot':
-      if (message.indexTerm > message.term) return 'the image is of a later term than its sender';
+      if (message.indexTerm > message.term)
+        return 'the snapshot is of a later term than its sender';
       return membershipProblem(message.membership);
     case 'append-reply':
     case 'vote-reply':

@@ -17,9 +17,9 @@ export const isContradiction = (
   const { log } = state;
   if (index > state.commitIndex) return false;
   // Of what is trimmed so much is known: terms never fall along a log.
-  const known = log.termAt(laterOf(index, log.trimmedIndex));
+  const known = log.termAt(laterOf(index, log.compactedIndex));
   invariant(known !== undefined, 'the log holds what is committed');
-  const fits = index < log.trimmedIndex ? term <= known : term === known;
+  const fits = index < log.compactedIndex ? term <= known : term === known;
   if (!fits) raise(state.outbox, { kind: 'committed-entry-contradicted', node: leader, index });
   return !fits;
 };

@@ -65,7 +65,7 @@ const describeProgress = (name: string, progress: Progress): string => {
   const parts = [`${name} ${progress.state} match=${progress.match} next=${progress.next}`];
   if (progress.probeSent) parts.push('waits');
   if (progress.isStalled) parts.push('stalled');
-  if (progress.state === 'snapshot') parts.push(`image=${progress.pendingSnapshot}`);
+  if (progress.state === 'snapshot') parts.push(`snapshot=${progress.pendingSnapshot}`);
   if (progress.inFlight.length > 0) parts.push(`in-flight=${progress.inFlight.length}`);
   return parts.join(' ');
 };
@@ -80,7 +80,7 @@ export const describeState = (state: RaftState): string => {
   return (
     `${state.self} ${role.kind} term=${state.term} voted=${state.votedFor ?? '-'} ` +
     `leader=${leaderOf(state) ?? '-'} commit=${state.commitIndex} applied=${state.appliedIndex} ` +
-    `durable=${state.persistence.durableIndex} log=${state.log.trimmedIndex}..${state.log.lastIndex} ` +
+    `durable=${state.persistence.durableIndex} log=${state.log.compactedIndex}..${state.log.lastIndex} ` +
     `${describeMembership(membershipOf(state))}${followers.join('')}`
   );
 };
@@ -107,7 +107,7 @@ export const describeReady = (ready: Ready): readonly string[] => {
       ({ context, index, refused }) => `read ${context} ${refused ? 'refused' : `at ${index}`}`,
     ),
     ...ready.loads.map(({ from, bytesMax }) => `load from ${from}, ${bytesMax} bytes`),
-    ...ready.snapshotRequests.map(({ message }) => `image for ${describeMessage(message)}`),
+    ...ready.snapshotRequests.map(({ message }) => `snapshot for ${describeMessage(message)}`),
     ...ready.alarms.map((alarm) => `alarm ${alarm.kind} ${alarm.node}`),
   ];
 };

@@ -89,11 +89,11 @@ const win = (state: RaftState, role: Campaigning): void => {
   }
   // Until the own vote is on disk this node could forget it and vote again (3.8).
   if (state.persistence.durable.term !== state.term) return;
-  const office = becomeLeader(state);
-  followMembers(state, office);
+  const leadership = becomeLeader(state);
+  followMembers(state, leadership);
   // Without an entry of the own term nothing could be committed or read (3.6.2, 6.4).
-  const barrier = appendOwn(state, office, 'barrier', new Uint8Array(0));
-  invariant(barrier.index === office.barrierIndex, 'an office begins with its barrier');
+  const barrier = appendOwn(state, leadership, 'barrier', new Uint8Array(0));
+  invariant(barrier.index === leadership.barrierIndex, 'a leadership begins with its barrier');
 };
 
 /** The own vote is on disk and counts from now on (3.8). */

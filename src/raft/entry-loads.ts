@@ -76,7 +76,7 @@ export const hasLoadRequests = (loads: EntryLoads): boolean =>
   [...loads.wanted.values()].includes('new');
 
 /**
- * Forgets requests that were never answered, so that whoever still needs the entries asks anew;
+ * Forgets requests that were never answered, so that whoever still needs the entries asks again;
  * called once an election time-out.
  */
 export const forgetLoadRequests = (loads: EntryLoads): void => loads.wanted.clear();

@@ -1,4 +1,4 @@
-// What an append, a heartbeat and an image have in common: their sender leads the present term.
+// What an append, a heartbeat and a snapshot have in common: their sender leads the present term.
 import { invariant } from '#invariant.ts';
 import type { Append, Heartbeat, Snapshot } from './message.ts';
 import { raise } from './outbox.ts';

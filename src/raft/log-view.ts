@@ -10,8 +10,8 @@ import { createTermRanges, type TermRange } from './term-ranges.ts';
 
 /** What a log view starts with. */
 export interface LogViewStart {
-  readonly trimmedIndex: LogIndex;
-  readonly trimmedTerm: Term;
+  readonly compactedIndex: LogIndex;
+  readonly compactedTerm: Term;
   readonly terms: readonly TermRange[];
   readonly lastIndex: LogIndex;
   readonly recentEntries: readonly Entry[];
@@ -19,12 +19,12 @@ export interface LogViewStart {
   readonly cachedBytesMax: number;
 }
 
-/** The view; `trimmedIndex` is the entry before the first one that the log still holds. */
+/** The view; `compactedIndex` is the entry before the first one that the log still holds. */
 export interface LogView {
-  readonly trimmedIndex: LogIndex;
+  readonly compactedIndex: LogIndex;
   readonly lastIndex: LogIndex;
   readonly lastTerm: Term;
-  /** The term of an entry from `trimmedIndex` to `lastIndex`; undefined outside. */
+  /** The term of an entry from `compactedIndex` to `lastIndex`; undefined outside. */
   termAt(index: LogIndex): Term | undefined;
   matches(index: LogIndex, term: Term): boolean;
   /** The last index up to `through` whose term is `term` or earlier; undefined: before the log. */
@@ -32,7 +32,7 @@ export interface LogView {
   /** Appends entries that follow `lastIndex`. */
   append(entries: readonly Entry[]): void;
   truncateFrom(index: LogIndex): void;
-  /** The log starts anew, empty, behind an adopted image. */
+  /** The log starts again, empty, behind an adopted snapshot. */
   restartBehind(index: LogIndex, term: Term): void;
   trimThrough(index: LogIndex): void;
   /** Drops the oldest entries from memory, none behind `through`, until the bounds are kept. */
@@ -94,14 +94,14 @@ const createWindow = () => {
 export const createLogView = (start: LogViewStart): LogView => {
   const terms = createTermRanges(start.terms);
   const window = createWindow();
-  let { trimmedIndex, trimmedTerm, lastIndex } = start;
-  invariant(trimmedIndex <= lastIndex, 'the log does not end before its beginning');
+  let { compactedIndex, compactedTerm, lastIndex } = start;
+  invariant(compactedIndex <= lastIndex, 'the log does not end before its beginning');
   invariant(
-    trimmedIndex === lastIndex || start.terms[0]?.from === indexAfter(trimmedIndex),
+    compactedIndex === lastIndex || start.terms[0]?.from === indexAfter(compactedIndex),
     'the terms of the log are known from its first entry on',
   );
   invariant(
-    trimmedIndex !== lastIndex || start.terms.length === 0,
+    compactedIndex !== lastIndex || start.terms.length === 0,
     'an empty log has no terms beside the trimmed one',
   );
   for (const [position, entry] of start.recentEntries.entries()) {
@@ -117,13 +117,13 @@ export const createLogView = (start: LogViewStart): LogView => {
   const firstInMemory = (): LogIndex => indexAfter(lastIndex, 1 - window.length);
 
   const termAt = (index: LogIndex): Term | undefined => {
-    if (index === trimmedIndex) return trimmedTerm;
-    return index > trimmedIndex && index <= lastIndex ? terms.at(index) : undefined;
+    if (index === compactedIndex) return compactedTerm;
+    return index > compactedIndex && index <= lastIndex ? terms.at(index) : undefined;
   };
 
   return {
-    get trimmedIndex() {
-      return trimmedIndex;
+    get compactedIndex() {
+      return compactedIndex;
     },
     get lastIndex() {
       return lastIndex;
@@ -138,9 +138,9 @@ export const createLogView = (start: LogViewStart): LogView => {
 
     lastAtMost(through, term) {
       const bounded = earlierOf(through, lastIndex);
-      const found = bounded > trimmedIndex ? terms.lastAtMost(bounded, term) : undefined;
-      if (found !== undefined && found > trimmedIndex) return found;
-      return bounded >= trimmedIndex && trimmedTerm <= term ? trimmedIndex : undefined;
+      const found = bounded > compactedIndex ? terms.lastAtMost(bounded, term) : undefined;
+      if (found !== undefined && found > compactedIndex) return found;
+      return bounded >= compactedIndex && compactedTerm <= term ? compactedIndex : undefined;
     },
 
     append(entries) {
@@ -155,7 +155,7 @@ export const createLogView = (start: LogViewStart): LogView => {
 
     truncateFrom(index) {
       invariant(
-        index > trimmedIndex && index <= lastIndex,
+        index > compactedIndex && index <= lastIndex,
         'only entries of the log are truncated',
       );
       for (let last = lastIndex; last >= index && window.length > 0; last = indexAfter(last, -1)) {
@@ -168,19 +168,19 @@ export const createLogView = (start: LogViewStart): LogView => {
     restartBehind(index, term) {
       window.clear();
       terms.clear();
-      trimmedIndex = index;
-      trimmedTerm = term;
+      compactedIndex = index;
+      compactedTerm = term;
       lastIndex = index;
     },
 
     trimThrough(index) {
-      if (index <= trimmedIndex) return;
+      if (index <= compactedIndex) return;
       const term = termAt(index);
       invariant(term !== undefined, 'a log is trimmed within its bounds');
       while (window.length > 0 && firstInMemory() <= index) window.shift();
       terms.dropThrough(index, lastIndex);
-      trimmedIndex = index;
-      trimmedTerm = term;
+      compactedIndex = index;
+      compactedTerm = term;
     },
 
     evict(through) {

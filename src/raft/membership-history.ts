@@ -4,7 +4,7 @@
 // being elected under a configuration older than one that is committed; this one does not.)
 //
 // The history keeps the configuration at the applied index and every later one: the first for
-// images, the committed one and those behind it for who may campaign and who is sent the log.
+// snapshots, the committed one and those behind it for who may campaign and who is sent the log.
 import { invariant } from '#invariant.ts';
 import type { LogIndex } from './log-index.ts';
 import type { Membership } from './membership.ts';
@@ -27,7 +27,7 @@ export interface MembershipHistory {
   truncateFrom(index: LogIndex): void;
   /** Configurations that were replaced by the time of `index` are not needed any more. */
   forgetBefore(index: LogIndex): void;
-  /** An image brought its own; nothing before it is known. */
+  /** A snapshot brought its own; nothing before it is known. */
   restart(configuration: Configuration): void;
 }
 

@@ -75,8 +75,8 @@ export interface HeartbeatReply extends Envelope {
 }
 
 /**
- * InstallSnapshot (dissertation 5): the receiver's log begins after `index`. The image itself goes
- * another way; the receiver's driver delivers this message once the image is on its disk.
+ * InstallSnapshot (dissertation 5): the receiver's log begins after `index`. The snapshot itself
+ * goes another way; the receiver's driver delivers this message once the snapshot is on its disk.
  */
 export interface Snapshot extends Envelope {
   readonly kind: 'snapshot';

@@ -95,7 +95,8 @@ export const createPersistence = (lastIndex: LogIndex, start: HardState): Persis
       snapshot = { index, term };
       truncateFrom = undefined;
       handedIndex = index;
-      // The old log stays on disk until the batch with the image is written: nothing of it counts.
+      // The old log stays on disk until the batch with the snapshot is written: nothing of it
+      // counts.
       lower(indexZero);
     },
 

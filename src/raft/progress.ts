@@ -3,7 +3,7 @@
 //
 //  probe      the point where the logs meet is not known: one message, then wait for its answer
 //  replicate  it is known: entries are sent ahead of the answers, within the in-flight window
-//  snapshot   the next entry is no longer in the log: nothing is sent until the image is over
+//  snapshot   the next entry is no longer in the log: nothing is sent until the snapshot is over
 import { invariant } from '#invariant.ts';
 import { earlierOf, indexAfter, indexZero, type LogIndex, laterOf } from './log-index.ts';
 import type { NodeId } from './node-id.ts';
@@ -33,7 +33,7 @@ export interface Progress {
    * The last entry that the probe on its way carries, or the one before `next` if it carries none.
    */
   probeEnd: LogIndex;
-  /** State `snapshot`: the image that was asked for reaches to here. */
+  /** State `snapshot`: the snapshot that was asked for reaches to here. */
   pendingSnapshot: LogIndex;
   inFlight: InFlight[];
   /**
@@ -121,9 +121,9 @@ export const becomeReplicate = (progress: Progress): void => {
   forgetInFlight(progress);
 };
 
-/** The follower waits for an image that reaches to `index`. */
+/** The follower waits for a snapshot that reaches to `index`. */
 export const becomeSnapshot = (progress: Progress, index: LogIndex): void => {
-  invariant(index >= progress.match, 'an image never falls behind what a follower has');
+  invariant(index >= progress.match, 'a snapshot never falls behind what a follower has');
   progress.state = 'snapshot';
   progress.pendingSnapshot = index;
   progress.probeSent = false;
@@ -142,7 +142,10 @@ export const isPaused = (progress: Progress, bounds: WindowBounds): boolean => {
 
 /** An append with entries up to `lastIndex` leaves for the follower. */
 export const entriesSent = (progress: Progress, lastIndex: LogIndex, bytes: number): void => {
-  invariant(progress.state !== 'snapshot', 'a follower that waits for an image is sent no entries');
+  invariant(
+    progress.state !== 'snapshot',
+    'a follower that waits for a snapshot is sent no entries',
+  );
   invariant(lastIndex >= progress.next, 'entries in flight ascend');
   if (progress.state === 'probe') return;
   progress.next = indexAfter(lastIndex);

@@ -10,8 +10,8 @@ import type { Proposed, Refusal } from './ready.ts';
 
 const refuse = (refusal: Refusal): Proposed => ({ kind: 'refused', refusal });
 
-/** The office, if it takes entries now (3.10: not while it is handed over). */
-const officeThatAppends = (state: RaftState): Leading | Refusal => {
+/** The leadership, if it takes entries now (3.10: not while it is handed over). */
+const leadershipThatAppends = (state: RaftState): Leading | Refusal => {
   const { role } = state;
   if (role.kind !== 'leader') return { kind: 'not-leader', leader: leaderOf(state) };
   if (role.transfer !== undefined) return { kind: 'transfer-in-progress' };
@@ -34,13 +34,13 @@ export const propose = (
   kind: 'command' | 'barrier',
   data: Uint8Array,
 ): Proposed => {
-  const role = officeThatAppends(state);
+  const role = leadershipThatAppends(state);
   return role.kind === 'leader' ? append(state, role, kind, data) : refuse(role);
 };
 
 /** Appends all commands or none; the result names the first. Only that one has to fit. */
 export const proposeAll = (state: RaftState, commands: readonly Uint8Array[]): Proposed => {
-  const role = officeThatAppends(state);
+  const role = leadershipThatAppends(state);
   if (role.kind !== 'leader') return refuse(role);
   const [first, ...rest] = commands;
   if (first === undefined) return refuse({ kind: 'invalid', reason: 'the batch is empty' });
@@ -59,7 +59,7 @@ export const proposeConfiguration = (
   changes: readonly MembershipChange[],
   context: Uint8Array,
 ): Proposed => {
-  const role = officeThatAppends(state);
+  const role = leadershipThatAppends(state);
   if (role.kind !== 'leader') return refuse(role);
   if (state.commitIndex < role.barrierIndex) {
     return refuse({ kind: 'no-entry-of-own-term-committed' });

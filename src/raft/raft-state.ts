@@ -32,14 +32,14 @@ export interface Campaigning {
   readonly votes: Map<NodeId, boolean>;
 }
 
-/** Hands its office to `to` (3.10). */
+/** Hands its leadership to `to` (3.10). */
 export interface Transfer {
   readonly to: NodeId;
   elapsedTicks: number;
   asked: boolean;
 }
 
-/** Leads. Everything here ends with the office. */
+/** Leads. Everything here ends with the leadership. */
 export interface Leading {
   readonly kind: 'leader';
   /** The first entry of the term: nothing is served before it is committed (3.6.2, 6.4). */
@@ -73,7 +73,7 @@ export interface RaftState {
   role: Following | Campaigning | Leading;
   /** Ticks since the leader was heard, the campaign began, or (leading) the quorum was checked. */
   electionElapsedTicks: number;
-  /** This round's time-out, drawn anew each time (3.4). */
+  /** This round's time-out, drawn again each time (3.4). */
   electionTimeoutTicks: number;
   /** The term in which the loss of acknowledged entries was last reported. */
   lostLogTerm: Term | undefined;
@@ -105,7 +105,7 @@ export const createRaftState = (options: RaftOptions, start: RaftStart): RaftSta
   checkOptions(options);
   const { hardState } = start;
   const log = createLogView({ ...start, cachedBytesMax: options.cachedBytesMax });
-  invariant(start.trimmedIndex <= start.appliedIndex, 'only applied entries are trimmed');
+  invariant(start.compactedIndex <= start.appliedIndex, 'only applied entries are trimmed');
   invariant(
     start.appliedIndex <= start.lastIndex,
     'the log holds what is applied, or begins there',
@@ -155,7 +155,7 @@ export const checkState = (state: RaftState): void => {
   const { log, persistence, role } = state;
   invariant(state.appliedIndex <= state.commitIndex, 'only committed entries are applied');
   invariant(state.commitIndex <= log.lastIndex, 'the log holds what is committed');
-  invariant(log.trimmedIndex <= state.appliedIndex, 'only applied entries are trimmed');
+  invariant(log.compactedIndex <= state.appliedIndex, 'only applied entries are trimmed');
   invariant(log.lastTerm <= state.term, 'no entry is from a later term than the present one');
   invariant(persistence.handedIndex <= log.lastIndex, 'the disk is handed entries of the log only');
   invariant(persistence.durable.term <= state.term, 'the disk knows no later term');
@@ -168,7 +168,7 @@ export const checkState = (state: RaftState): void => {
     invariant(role.votes.size > 0 || role.kind === 'candidate', 'a rehearsal has the own consent');
     return;
   }
-  invariant(role.barrierIndex <= log.lastIndex, 'an office begins with its barrier');
+  invariant(role.barrierIndex <= log.lastIndex, 'a leadership begins with its barrier');
   invariant(!role.progress.has(state.self), 'a leader does not follow itself');
   for (const progress of role.progress.values()) {
     invariant(progress.match <= log.lastIndex, 'nobody has more than the leader');

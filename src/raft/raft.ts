@@ -55,8 +55,8 @@ export interface RaftOptions {
 export interface RaftStart {
   readonly hardState: HardState;
   /** The log begins behind this entry (both 0: at the first). */
-  readonly trimmedIndex: LogIndex;
-  readonly trimmedTerm: Term;
+  readonly compactedIndex: LogIndex;
+  readonly compactedTerm: Term;
   /** Every term in the log with the first index of it, ascending. */
   readonly terms: readonly { readonly from: LogIndex; readonly term: Term }[];
   readonly lastIndex: LogIndex;
@@ -73,8 +73,8 @@ export interface Follower {
   readonly node: NodeId;
   /** Its log is known to match, durably, up to here; 0 while nothing is known. */
   readonly match: LogIndex;
-  /** It waits for an image. */
-  readonly needsImage: boolean;
+  /** It waits for a snapshot. */
+  readonly needsSnapshot: boolean;
   /** It was heard since the last check of the quorum, which comes once an election time-out. */
   readonly isActive: boolean;
   /** Its database stands still behind its log, as was reported last. */
@@ -127,7 +127,7 @@ export interface Raft {
    * Leadership is handed to nobody of whom that was the last word.
    */
   reportStalled(node: NodeId, isStalled: boolean): void;
-  /** The image that was asked for is delivered, or cannot be. */
+  /** The snapshot that was asked for is delivered, or cannot be. */
   reportSnapshot(node: NodeId, sent: boolean): void;
   /** Whether ready() has work. This ends the turn: what was proposed so far is sent together. */
   hasReady(): boolean;
@@ -151,7 +151,7 @@ const followersOf = ({ role }: RaftState): readonly Follower[] =>
     ? [...role.progress].map(([node, progress]) => ({
         node,
         match: progress.match,
-        needsImage: progress.state === 'snapshot',
+        needsSnapshot: progress.state === 'snapshot',
         isActive: progress.recentlyActive,
         isStalled: progress.isStalled,
       }))

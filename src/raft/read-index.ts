@@ -83,7 +83,7 @@ export const finishReadRounds = (state: RaftState, role: Leading): void => {
   }
 };
 
-/** The office is over: nothing that waits can be confirmed any more. */
+/** The leadership is over: nothing that waits can be confirmed any more. */
 export const refuseReads = (state: RaftState, role: Leading): void => {
   const contexts = [...role.reads.rounds.flatMap((round) => round.contexts), ...role.reads.waiting];
   for (const context of contexts) {

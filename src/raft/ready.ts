@@ -46,9 +46,10 @@ export interface LoadRequest {
 }
 
 /**
- * A follower that needs an image: its next entry is no longer in the log. The image that is sent
- * may hold more than `message` says; the message that travels with it then names what it holds. How
- * it ended is reported with `reportSnapshot` in any case: until then the follower is sent nothing.
+ * A follower that needs a snapshot: its next entry is no longer in the log. The snapshot that is
+ * sent may hold more than `message` says; the message that travels with it then names what it
+ * holds. How it ended is reported with `reportSnapshot` in any case: until then the follower is
+ * sent nothing.
  */
 export interface SnapshotRequest {
   readonly to: NodeId;
@@ -63,7 +64,7 @@ export interface Ready {
   readonly truncateFrom: LogIndex | undefined;
   readonly entries: readonly Entry[];
   readonly hardState: HardState | undefined;
-  /** An image was adopted: the log starts anew behind it, before anything else is persisted. */
+  /** A snapshot was adopted: the log starts again behind it, before anything else is persisted. */
   readonly snapshot: { readonly index: LogIndex; readonly term: Term } | undefined;
   /** Whether anything above needs the disk (then `durable(sequence)` is owed). */
   readonly mustSync: boolean;

@@ -37,11 +37,11 @@ const accepted = (
   // Only the answer to the probe itself: a late answer to something older would set off a burst of
   // appends each time, and their answers further bursts.
   const meets = progress.state === 'probe' && matchIndex >= progress.probeEnd;
-  const hasImage = progress.state === 'snapshot' && progress.match >= state.log.trimmedIndex;
-  if (meets || (isNews && hasImage)) becomeReplicate(progress);
+  const hasSnapshot = progress.state === 'snapshot' && progress.match >= state.log.compactedIndex;
+  if (meets || (isNews && hasSnapshot)) becomeReplicate(progress);
   if (!isNews) return;
   maybeCommit(state, role);
-  // Committing may have ended the office.
+  // Committing may have ended the leadership.
   if (state.role === role) maybeAskToCampaign(state, role);
 };
 

@@ -1,5 +1,5 @@
-// InstallSnapshot at the receiver (dissertation 5). The image is already on this node's disk,
-// beside the database in use; here it is decided whether the log starts anew behind it.
+// InstallSnapshot at the receiver (dissertation 5). The snapshot is already on this node's disk,
+// beside the database in use; here it is decided whether the log starts again behind it.
 import { invariant } from '#invariant.ts';
 import { isContradiction } from './contradiction.ts';
 import { followLeader } from './follow-leader.ts';
@@ -9,16 +9,16 @@ import { retractAcknowledgements } from './outbox.ts';
 import { type RaftState, send } from './raft-state.ts';
 
 /**
- * Adopts the image if it holds more than what is committed here. What it holds is committed, and
- * that does not expire: an image whose transfer outlived its sender's office is adopted all the
- * same.
+ * Adopts the snapshot if it holds more than what is committed here. What it holds is committed, and
+ * that does not expire: a snapshot whose transfer outlived its sender's leadership is adopted all
+ * the same.
  */
 export const receiveSnapshot = (state: RaftState, message: Snapshot): void => {
   invariant(message.term <= state.term, 'a later term was entered before');
   const isLate = message.term < state.term;
   if (isLate ? state.role.kind !== 'follower' : !followLeader(state, message)) return;
   if (!isLate && isContradiction(state, message.from, message.index, message.indexTerm)) return;
-  adoptImage(state, message);
+  adoptSnapshot(state, message);
   send(state, {
     kind: 'append-reply',
     from: state.self,
@@ -29,11 +29,11 @@ export const receiveSnapshot = (state: RaftState, message: Snapshot): void => {
   });
 };
 
-const adoptImage = (state: RaftState, message: Snapshot): void => {
+const adoptSnapshot = (state: RaftState, message: Snapshot): void => {
   const { index, indexTerm, membership } = message;
   if (index <= state.commitIndex) return;
   if (state.log.matches(index, indexTerm)) {
-    // The log holds the image's last entry, and so all before it: it need only be applied.
+    // The log holds the snapshot's last entry, and so all before it: it need only be applied.
     state.commitIndex = index;
     return;
   }

@@ -51,7 +51,7 @@ const sendWhatIsDue = (state: RaftState, role: Leading, node: NodeId, progress: 
 
 /** Whether the entry before the follower's next is not known any more. */
 const isTrimmed = (state: RaftState, progress: Progress): boolean =>
-  indexAfter(progress.next, -1) < state.log.trimmedIndex;
+  indexAfter(progress.next, -1) < state.log.compactedIndex;
 
 /** Entries from `next`, as many as one append holds; none when there are none or none in memory. */
 const entriesFor = (state: RaftState, role: Leading, next: LogIndex): readonly Entry[] => {
@@ -95,15 +95,15 @@ const sendAppend = (
 };
 
 /**
- * The follower's next entry is trimmed: it needs an image (5). One that was not heard lately would
- * not take it, so it is asked for when there is a sign of life.
+ * The follower's next entry is trimmed: it needs a snapshot (5). One that was not heard lately
+ * would not take it, so it is asked for when there is a sign of life.
  */
 const requestSnapshot = (state: RaftState, node: NodeId, progress: Progress): void => {
   if (!progress.recentlyActive) return;
   const index = state.appliedIndex;
   const indexTerm = state.log.termAt(index);
   invariant(indexTerm !== undefined, 'the term of the applied entry is known');
-  invariant(index >= progress.next - 1, 'an image holds what is trimmed');
+  invariant(index >= progress.next - 1, 'a snapshot holds what is trimmed');
   becomeSnapshot(progress, index);
   state.outbox.snapshotRequests.push({
     to: node,

@@ -22,7 +22,7 @@ export const reportDurable = (state: RaftState, sequence: number): void => {
 
 /** Entries up to `index` are applied; the configurations before are needed no longer. */
 export const reportApplied = (state: RaftState, index: LogIndex): void => {
-  // A database that is being replaced by an image may still report what it applied before.
+  // A database that is being replaced by a snapshot may still report what it applied before.
   if (index <= state.appliedIndex) return;
   invariant(index <= state.commitIndexTold, 'only what was handed out is applied');
   state.appliedIndex = index;
@@ -36,8 +36,8 @@ export const reportLoaded = (state: RaftState, entries: readonly Entry[]): void 
 
 /** The log on disk begins behind `index`. */
 export const reportTrimmed = (state: RaftState, index: LogIndex): void => {
-  // An image that was just adopted starts the log behind it, whatever the old one still holds.
-  if (index <= state.log.trimmedIndex) return;
+  // A snapshot that was just adopted starts the log behind it, whatever the old one still holds.
+  if (index <= state.log.compactedIndex) return;
   invariant(index <= state.appliedIndex, 'only applied entries are trimmed');
   invariant(index <= state.persistence.durableIndex, 'only durable entries are trimmed');
   state.log.trimThrough(index);
@@ -60,8 +60,8 @@ export const reportStalled = (state: RaftState, node: NodeId, isStalled: boolean
 };
 
 /**
- * The image for the node is delivered (then its answer tells what it adopted) or cannot be (then it
- * is asked for again at the next sign of life).
+ * The snapshot for the node is delivered (then its answer tells what it adopted) or cannot be (then
+ * it is asked for again at the next sign of life).
  */
 export const reportSnapshot = (state: RaftState, node: NodeId, sent: boolean): void => {
   if (state.role.kind !== 'leader') return;
@@ -69,6 +69,6 @@ export const reportSnapshot = (state: RaftState, node: NodeId, sent: boolean): v
   if (progress?.state !== 'snapshot') return;
   if (!sent) progress.pendingSnapshot = progress.match;
   becomeProbe(progress);
-  // The next message waits for the node's answer to the image, or for its answer to a heartbeat.
+  // The next message waits for the node's answer to the snapshot, or for its answer to a heartbeat.
   probeSent(progress, indexAfter(progress.next, -1));
 };

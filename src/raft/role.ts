@@ -9,7 +9,7 @@ import { drawElectionTimeout, type Leading, type RaftState } from './raft-state.
 import { createReads, refuseReads } from './read-index.ts';
 import { type Term, term as termOf } from './term.ts';
 
-/** Ends what the present role began and starts the clock of the next anew. */
+/** Ends what the present role began and starts the clock of the next again. */
 const leaveRole = (state: RaftState): void => {
   if (state.role.kind === 'leader') refuseReads(state, state.role);
   state.electionElapsedTicks = 0;
@@ -54,7 +54,7 @@ export const becomeCandidate = (state: RaftState): void => {
 /**
  * Leads in the term of the election that was won; the caller appends the barrier entry.
  *
- * @returns the office, with `barrierIndex` the next entry
+ * @returns the leadership, with `barrierIndex` the next entry
  */
 export const becomeLeader = (state: RaftState): Leading => {
   invariant(state.role.kind === 'candidate', 'only a candidate becomes leader');

@@ -43,7 +43,7 @@ const bringsTerm = (message: Message): boolean => {
   return true;
 };
 
-/** What still counts when its term is over: an image holds committed entries only. */
+/** What still counts when its term is over: a snapshot holds committed entries only. */
 const isHeardLate = (message: Message): boolean => message.kind === 'snapshot';
 
 /**

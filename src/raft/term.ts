@@ -1,4 +1,4 @@
-// A term of office (dissertation 3.3): terms number the elections. 0 is "before the first
+// A term of leadership (dissertation 3.3): terms number the elections. 0 is "before the first
 // election".
 import { invariant } from '#invariant.ts';
 

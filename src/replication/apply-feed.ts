@@ -101,7 +101,7 @@ export class ApplyFeed {
     return this.#appliedIndex;
   }
 
-  /** The last applied entry that is durable in the log: an image may have brought more. */
+  /** The last applied entry that is durable in the log: a snapshot may have brought more. */
   get settledIndex(): number {
     return Math.min(this.#appliedIndex, this.#commitIndex);
   }
@@ -165,7 +165,9 @@ export class ApplyFeed {
     this.pump();
   }
 
-  /** The next entries were executed here: the writer only has to commit them. `committed` follows. */
+  /**
+   * The next entries were executed here: the writer only has to commit them. `committed` follows.
+   */
   commitExecuted(entries: readonly Entry[]): void {
     invariant(entries[0]?.index === this.#sentIndex + 1, 'a batch is executed on the applied log');
     this.#executed = entries;

@@ -3,7 +3,7 @@
 import { join } from 'node:path';
 import type { NodeConfig } from '#config/config.ts';
 import { termFloorAt } from '#data-directory/epoch.ts';
-import type { FolderIdentity } from '#data-directory/identity-file.ts';
+import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { rememberLog, requireLog } from '#data-directory/store-memory.ts';
 import { withSettings } from '#db/storage/cluster-settings.ts';
 import type { Clock } from '#io/clock.ts';
@@ -56,7 +56,7 @@ export interface Consensus {
 /** What consensus is opened with. */
 export interface ConsensusOptions {
   readonly config: NodeConfig;
-  readonly identity: FolderIdentity;
+  readonly identity: DirectoryIdentity;
   /** The database that belongs to the log which was found. */
   readonly database: (log: RecoveredLog) => Promise<OpenWriter>;
   /** The members of a new cluster, on its creator's first start. */
@@ -78,7 +78,7 @@ export const openConsensus = async (options: ConsensusOptions): Promise<Consensu
   requireLog(config.node.data, identity, files);
   const log = await openDurableLog(
     {
-      folder: join(config.node.data, 'raft'),
+      directory: join(config.node.data, 'raft'),
       segmentBytes: config.raft.segmentBytes,
       recentBytesMax,
     },
@@ -148,7 +148,7 @@ const openCore = async (
   return { log, raft, tickMs, records, database };
 };
 
-/** Whether others can have gone on from what this folder holds, had it been a copy. */
+/** Whether others can have gone on from what this directory holds, had it been a copy. */
 const mayBeBehind = ({ membership, configurationEntries }: RaftStart): boolean =>
   membersOf(membership).length > 1 || configurationEntries.length > 0;
 
@@ -180,8 +180,8 @@ const bootstrapped = (
   return {
     ...start,
     hardState: { term: entry.term, votedFor: undefined, commitIndex: indexZero },
-    trimmedIndex: indexZero,
-    trimmedTerm: termZero,
+    compactedIndex: indexZero,
+    compactedTerm: termZero,
     terms: [{ from: entry.index, term: entry.term }],
     lastIndex: entry.index,
     recentEntries: [entry],

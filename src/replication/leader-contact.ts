@@ -1,7 +1,7 @@
 // How old the data of this node may be, by its own monotonic clock alone: when a leader was last
 // heard, and when one last told of a commit index that is applied here by now. Consensus does not
 // rest on any of it; `freshness` and reads at level `weak` do.
-import { takingOfficeMs } from '#limits.ts';
+import { takingLeadershipMs } from '#limits.ts';
 import type { Message } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
 
@@ -39,7 +39,7 @@ export class LeaderContact {
   /** Held while newer ones come, so that a node which is always a little behind reaches one. */
   #awaited: Mark = this.#newest;
   #reachedMs = never;
-  #office: Mark & { readonly term: number } = { term: 0, index: 0, atMs: never };
+  #leadership: Mark & { readonly term: number } = { term: 0, index: 0, atMs: never };
 
   constructor(options: LeaderContactOptions) {
     this.#options = options;
@@ -69,8 +69,8 @@ export class LeaderContact {
     const { raft } = this.#options;
     const { role, term } = raft.softState;
     const nowMs = role === 'leader' ? this.#mark(raft.commitIndex) : this.#look();
-    if (role === 'leader' && term !== this.#office.term) {
-      this.#office = { term, index: raft.lastIndex, atMs: nowMs };
+    if (role === 'leader' && term !== this.#leadership.term) {
+      this.#leadership = { term, index: raft.lastIndex, atMs: nowMs };
     }
     if (appliedIndex >= this.#awaited.index) {
       this.#reachedMs = this.#awaited.atMs;
@@ -80,12 +80,12 @@ export class LeaderContact {
       this.#reachedMs = this.#newest.atMs;
       this.#awaited = this.#newest;
     }
-    const isNew = role === 'leader' && nowMs - this.#office.atMs < takingOfficeMs;
+    const isNew = role === 'leader' && nowMs - this.#leadership.atMs < takingLeadershipMs;
     return {
       atMs: nowMs,
       leaderContactMs: Math.min(nowMs - this.#heardMs, Number.MAX_SAFE_INTEGER),
       dataAgeMs: Math.min(nowMs - this.#reachedMs, Number.MAX_SAFE_INTEGER),
-      inheritedIndex: isNew ? this.#office.index : 0,
+      inheritedIndex: isNew ? this.#leadership.index : 0,
     };
   }
 

@@ -1,7 +1,7 @@
 // Keeps the Raft log bounded: forgets entries that the database holds durably, less a trailing
 // window for nodes that were away for a short time. It never trims beyond what would survive a
-// power cut, and what a live follower or a running image still needs stays, within a bound of its
-// own.
+// power cut, and what a live follower or a running snapshot still needs stays, within a bound of
+// its own.
 import type { DurableLog } from '#log/durable-log.ts';
 import type { Entry } from '#raft/entry.ts';
 import { type LogIndex, logIndex } from '#raft/log-index.ts';
@@ -15,7 +15,7 @@ const neededBytesFactor = 4;
 
 /**
  * Of a small database less stays, or a start would check more log than there is data. Whoever has
- * missed a quarter as many bytes as an image has is served by that as soon.
+ * missed a quarter as many bytes as a snapshot has is served by that as soon.
  */
 const databaseShare = 1 / 4;
 
@@ -40,13 +40,13 @@ export interface LogTrimmerOptions {
   readonly trailingBytes: number;
   /** The log lets go of whole segments only. */
   readonly segmentBytes: number;
-  /** What an image would have to carry. When it throws, the size does not count this time. */
+  /** What a snapshot would have to carry. When it throws, the size does not count this time. */
   readonly databaseBytes: () => number;
   /** The cluster has no other member. */
   readonly isAlone: () => boolean;
   /** The highest applied index that survives a power cut; rejects when there is no writer now. */
   readonly durableIndex: () => Promise<number>;
-  /** Entries behind this one are needed by an image under way; undefined when there is none. */
+  /** Entries behind this one are needed by a snapshot under way; undefined when there is none. */
   readonly heldIndex: () => number | undefined;
   /** Entries up to this one may not be the cluster's; 0: all are. */
   readonly doubtedIndex: () => number;
@@ -59,13 +59,13 @@ interface Note {
 }
 
 /** Trims the log of one node; told of every applied batch. */
-export class LogTrimmer {
+export class LogCompactor {
   readonly #options: LogTrimmerOptions;
   /** Ascending; the first one is where counting began or the log was trimmed. */
   #notes: Note[];
   #appliedIndex: number;
   #appliedBytes = 0;
-  #trimmedIndex: number;
+  #compactedIndex: number;
   #sinceEntries = 0;
   #sinceBytes = 0;
   #asking = false;
@@ -73,16 +73,16 @@ export class LogTrimmer {
   #commands = 0;
 
   /** Entries up to `appliedIndex` are applied; those before the start are not counted in bytes. */
-  constructor(options: LogTrimmerOptions, trimmedIndex: LogIndex, appliedIndex: LogIndex) {
+  constructor(options: LogTrimmerOptions, compactedIndex: LogIndex, appliedIndex: LogIndex) {
     this.#options = options;
-    this.#trimmedIndex = trimmedIndex;
+    this.#compactedIndex = compactedIndex;
     this.#appliedIndex = appliedIndex;
     this.#notes = [{ index: appliedIndex, bytes: 0 }];
   }
 
   /** Up to here entries are forgotten, as far as this start knows. */
-  get trimmedIndex(): number {
-    return this.#trimmedIndex;
+  get compactedIndex(): number {
+    return this.#compactedIndex;
   }
 
   /** These entries were applied. */
@@ -107,20 +107,20 @@ export class LogTrimmer {
   }
 
   /**
-   * The core gives doubted entries to nobody: who lacks them gets an image. The disk keeps them
+   * The core gives doubted entries to nobody: who lacks them gets a snapshot. The disk keeps them
    * until the next trim. Entries up to `appliedIndex` are in the database, and durable in the log.
    */
   forgetDoubted(appliedIndex: number): void {
     const index = logIndex(this.#options.doubtedIndex());
-    if (index <= this.#trimmedIndex || index > appliedIndex) return;
-    this.#trimmedIndex = index;
+    if (index <= this.#compactedIndex || index > appliedIndex) return;
+    this.#compactedIndex = index;
     this.#options.raft.applied(index);
     this.#options.raft.trimmed(index);
   }
 
-  /** The log begins anew behind `index`: an image was adopted. */
+  /** The log begins again behind `index`: a snapshot was adopted. */
   restarted(index: LogIndex): void {
-    this.#trimmedIndex = index;
+    this.#compactedIndex = index;
     this.#appliedIndex = index;
     this.#notes = [{ index, bytes: this.#appliedBytes }];
   }
@@ -149,8 +149,8 @@ export class LogTrimmer {
 
   #trimTo(durable: number, trailingEntries: number): void {
     const index = Math.min(durable, this.#mayGo(trailingEntries));
-    if (index <= this.#trimmedIndex) return;
-    this.#trimmedIndex = index;
+    if (index <= this.#compactedIndex) return;
+    this.#compactedIndex = index;
     this.#notes = this.#notes.filter((note) => note.index >= index);
     // The core first: it must not ask for what is about to go.
     this.#options.raft.trimmed(logIndex(index));
@@ -165,8 +165,8 @@ export class LogTrimmer {
       this.#beforeNewest(this.#windowBytes()),
     );
     let needed = heldIndex() ?? Number.POSITIVE_INFINITY;
-    for (const { match, isActive, needsImage } of raft.followers) {
-      if (isActive && !needsImage && match < needed) needed = match;
+    for (const { match, isActive, needsSnapshot } of raft.followers) {
+      if (isActive && !needsSnapshot && match < needed) needed = match;
     }
     return Math.max(
       Math.min(outside, needed),

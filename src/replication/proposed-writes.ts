@@ -1,5 +1,6 @@
 // Requests whose entries are in the log. Each is answered by what is applied at its index: with its
-// outcome if that entry has its term, and with `applied: no` if it has another (Raft's log matching).
+// outcome if that entry has its term, and with `applied: no` if it has another (Raft's log
+// matching).
 import {
   type Respond,
   refused,

@@ -20,7 +20,7 @@ export interface DriverEvents {
   /** Entries on their way to this node's disk, before they are durable. */
   readonly onAppend: (entries: readonly Entry[]) => void;
   readonly onSnapshotRequest: (request: SnapshotRequest) => void;
-  /** The core has adopted an image; the record in the log is about to be written. */
+  /** The core has adopted a snapshot; the record in the log is about to be written. */
   readonly onSnapshot: (snapshot: { readonly index: LogIndex; readonly term: Term }) => void;
   /** That record is durable. */
   readonly onSnapshotDurable: () => void;
@@ -48,7 +48,7 @@ export class ConsensusDriver {
   #stopped = false;
   #commitIndex: LogIndex;
   #softState: SoftState;
-  /** The batch with the record of an adopted image, while it is not durable. */
+  /** The batch with the record of an adopted snapshot, while it is not durable. */
   #snapshotSequence: number | undefined;
 
   constructor(

@@ -1,8 +1,8 @@
 // Brings log and database together at a start: which state the consensus core begins with, what the
-// log must be told first, and when a folder is refused because the two cannot belong together.
+// log must be told first, and when a directory is refused because the two cannot belong together.
 
 import { rejoinAdvice } from '#db/sqlite/damage.ts';
-import { imageGeneration } from '#db/storage/generations.ts';
+import { snapshotGeneration } from '#db/storage/generations.ts';
 import { CodedError } from '#errors.ts';
 import type { LogAppend, RecoveredLog } from '#log/durable-log.ts';
 import { membershipFrom } from '#protocol/membership-codec.ts';
@@ -20,8 +20,8 @@ export interface StartPlan {
 
 /** The term of an entry of the recovered log; undefined when the log does not hold it. */
 const termAt = (log: RecoveredLog, index: number): Term | undefined => {
-  if (index === log.trimmedIndex) return log.trimmedTerm;
-  if (index < log.trimmedIndex || index > log.lastIndex) return undefined;
+  if (index === log.compactedIndex) return log.compactedTerm;
+  if (index < log.compactedIndex || index > log.lastIndex) return undefined;
   return log.terms.findLast(({ from }) => from <= index)?.term;
 };
 
@@ -35,10 +35,10 @@ export const startPlanOf = (
 ): StartPlan => {
   const appliedIndex = logIndex(database.appliedIndex);
   const membership = membershipFrom(database.membership);
-  if (log.trimmedIndex > appliedIndex) {
+  if (log.compactedIndex > appliedIndex) {
     throw new CodedError(
       'log_damaged',
-      `the log begins behind entry ${log.trimmedIndex}, but the database ends at ${appliedIndex}`,
+      `the log begins behind entry ${log.compactedIndex}, but the database ends at ${appliedIndex}`,
       { hint: rejoinAdvice },
     );
   }
@@ -52,8 +52,8 @@ export const startPlanOf = (
           // What is applied was committed, even if the hint on disk lags behind.
           commitIndex: logIndex(Math.max(log.hardState.commitIndex, appliedIndex)),
         },
-        trimmedIndex: log.trimmedIndex,
-        trimmedTerm: log.trimmedTerm,
+        compactedIndex: log.compactedIndex,
+        compactedTerm: log.compactedTerm,
         terms: log.terms,
         lastIndex: log.lastIndex,
         recentEntries: log.recentEntries,
@@ -63,8 +63,8 @@ export const startPlanOf = (
       },
     };
   }
-  // The database is ahead of the log, or the log holds another history there (an adopted image):
-  // the log starts anew behind what is applied, votes are kept.
+  // The database is ahead of the log, or the log holds another history there (an adopted snapshot):
+  // the log starts again behind what is applied, votes are kept.
   const appliedTerm = term(database.appliedTerm);
   const hardState = { ...log.hardState, commitIndex: appliedIndex };
   return {
@@ -76,8 +76,8 @@ export const startPlanOf = (
     },
     start: {
       hardState,
-      trimmedIndex: appliedIndex,
-      trimmedTerm: appliedTerm,
+      compactedIndex: appliedIndex,
+      compactedTerm: appliedTerm,
       terms: [],
       lastIndex: appliedIndex,
       recentEntries: [],
@@ -89,8 +89,8 @@ export const startPlanOf = (
 };
 
 /**
- * Only what is durable in the log is applied. So a database that is ahead of it, and is no image as
- * it came, proves that the log has lost its end; the only voter has promised nobody anything.
+ * Only what is durable in the log is applied. So a database that is ahead of it, and is no snapshot
+ * as it came, proves that the log has lost its end; the only voter has promised nobody anything.
  *
  * @throws CodedError `log_damaged`
  */
@@ -99,8 +99,8 @@ export const requireLogOfDatabase = (
   database: Pick<OpenWriter, 'appliedIndex' | 'appliedTerm' | 'membership' | 'generation'>,
 ): void => {
   const { appliedIndex, appliedTerm, membership, generation } = database;
-  const isImage = generation === imageGeneration(appliedIndex, appliedTerm);
-  if (appliedIndex <= log.lastIndex || isImage || membership.voters.length < 2) return;
+  const isSnapshot = generation === snapshotGeneration(appliedIndex, appliedTerm);
+  if (appliedIndex <= log.lastIndex || isSnapshot || membership.voters.length < 2) return;
   throw new CodedError(
     'log_damaged',
     `the log ends at entry ${log.lastIndex}, but the database has ${appliedIndex}: this node has forgotten what it acknowledged`,

@@ -85,7 +85,9 @@ export interface SequencerOptions {
   readonly fingerprint: (request: WriteRequest) => string;
   /** `db.writeMemoryBytes`. */
   readonly residentBytesMax: number;
-  /** `db.transactionBlockMs`: how long a holder's pauses may keep other writes waiting, in total. */
+  /**
+   * `db.transactionBlockMs`: how long a holder's pauses may keep other writes waiting, in total.
+   */
   readonly blockMsMax: number;
 }
 
@@ -208,8 +210,9 @@ export class Sequencer {
   }
 
   /**
-   * Queues the start of an interactive transaction. Once `respond` gets an outcome, the caller holds
-   * the writer until it calls `commitHeld` or `onLost` is called. It sends one step at a time.
+   * Queues the start of an interactive transaction. Once `respond` gets an outcome, the caller
+   * holds the writer until it calls `commitHeld` or `onLost` is called. It sends one step at a
+   * time.
    */
   hold(request: WriteRequest, respond: Respond, onLost: (reason: WriteRefusal) => void): void {
     this.#enqueue({ request, respond, onLost, queuedMs: this.#now() });
@@ -243,7 +246,9 @@ export class Sequencer {
     this.#endHold(state, reason);
   }
 
-  /** Refuses a request that is not in the log yet, killing it if it runs. False if there is none. */
+  /**
+   * Refuses a request that is not in the log yet, killing it if it runs. False if there is none.
+   */
   cancel(requestId: string, reason: WriteRefusal): boolean {
     const matches = ({ request }: QueuedWrite): boolean => request.requestId === requestId;
     const queued = this.#queue.remove(matches);

@@ -85,8 +85,8 @@ export class WritePath {
   }
 
   /**
-   * A leader that cannot write its database proposes nothing, so it would never fall behind its log.
-   * This appends an empty entry: if that is not applied, the stall check transfers leadership.
+   * A leader that cannot write its database proposes nothing, so it would never fall behind its
+   * log. This appends an empty entry: if that is not applied, the stall check transfers leadership.
    */
   probeDatabase(): void {
     // Not while the sequencer is between its check of the log and its proposal.

@@ -20,9 +20,9 @@ const isKeyOf = (text: string, authorities: readonly X509Certificate[]): boolean
 };
 
 /** What this user cannot read, the server cannot lose. */
-const namesIn = (folder: string, files: FileSystem): readonly string[] => {
+const namesIn = (directory: string, files: FileSystem): readonly string[] => {
   try {
-    return files.list(folder);
+    return files.list(directory);
   } catch (error) {
     if (systemErrorCode(error) !== undefined) return [];
     throw error;
@@ -39,7 +39,7 @@ const textIn = (path: string, files: FileSystem): string => {
 };
 
 /**
- * Looks into the folders of this node's certificates.
+ * Looks into the directories of this node's certificates.
  *
  * @throws CodedError `file_permissions` with the key's path
  */
@@ -51,10 +51,12 @@ export const refuseAuthorityKeys = (
   const authorities = trusted
     .flatMap((path) => certificateBlocksIn(readPublicText(path, files)))
     .map((block) => new X509Certificate(block));
-  const folders = new Set([peer.certificate, peer.ca, http.certificate, ...trusted].map(dirname));
-  for (const folder of folders) {
-    for (const name of namesIn(folder, files).filter((file) => file.endsWith('.key'))) {
-      const path = join(folder, name);
+  const directories = new Set(
+    [peer.certificate, peer.ca, http.certificate, ...trusted].map(dirname),
+  );
+  for (const directory of directories) {
+    for (const name of namesIn(directory, files).filter((file) => file.endsWith('.key'))) {
+      const path = join(directory, name);
       if (files.status(path)?.kind !== 'file') continue;
       if (!isKeyOf(textIn(path, files), authorities)) continue;
       throw new CodedError('file_permissions', `${path} is the key of a CA`, {

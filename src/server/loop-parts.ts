@@ -4,8 +4,8 @@
 import { openScheduledBackups } from '#backup/scheduled/open-scheduled-backups.ts';
 import { openWebhook } from '#cdc/open-webhook.ts';
 import { PeerVitals } from '#cluster/peers/peer-vitals.ts';
-import { Agreement } from '#consistency/consistency-checker.ts';
-import type { TakenImage } from '#db/snapshot/take-snapshot.ts';
+import { ConsistencyChecker } from '#consistency/consistency-checker.ts';
+import type { TakenSnapshot } from '#db/snapshot/take-snapshot.ts';
 import { databaseSizes } from '#db/storage/database-files.ts';
 import type { AppliedBatch } from '#db/writer/writer.ts';
 import { machineMs } from '#io/clock.ts';
@@ -17,7 +17,7 @@ import type { SoftState } from '#raft/ready.ts';
 import { ApplyFeed } from '#replication/apply-feed.ts';
 import { CatchUp } from '#replication/catch-up.ts';
 import { LeaderContact } from '#replication/leader-contact.ts';
-import { LogTrimmer } from '#replication/log-compactor.ts';
+import { LogCompactor } from '#replication/log-compactor.ts';
 import { ConsensusDriver } from '#replication/raft-driver.ts';
 import { RaftNumbers } from '#replication/raft-metrics.ts';
 import { newestTimeMs } from '#replication/raft-start.ts';
@@ -26,7 +26,7 @@ import { WritePath } from '#replication/write-path.ts';
 import { DiskGuard } from '#server/disk/disk-guard.ts';
 import { Quota } from '#server/disk/quota.ts';
 import { Maintenance } from '#server/maintenance/maintenance.ts';
-import { Images } from '#snapshot/snapshots.ts';
+import { Snapshots } from '#snapshot/snapshots.ts';
 import { Transactions } from '#transactions/transactions.ts';
 import { OwnWork } from './background-tasks.ts';
 import type { NodeLoopOptions, Opened } from './node-loop-options.ts';
@@ -40,9 +40,9 @@ export interface LoopParts extends Opened {
   readonly writes: WritePath;
   readonly rounds: ReadRounds;
   readonly transactions: Transactions;
-  readonly trimmer: LogTrimmer;
-  readonly images: Images;
-  readonly agreement: Agreement;
+  readonly trimmer: LogCompactor;
+  readonly snapshots: Snapshots;
+  readonly agreement: ConsistencyChecker;
   readonly disk: DiskGuard;
   readonly vitals: PeerVitals;
   readonly own: OwnWork;
@@ -59,8 +59,8 @@ export interface LoopHooks {
   applied(batch: AppliedBatch, entries: readonly Entry[]): void;
   /** These entries entered the log. */
   appended(entries: readonly Entry[]): void;
-  /** An image took the place of the database. */
-  restarted(image: TakenImage): void;
+  /** A snapshot took the place of the database. */
+  restarted(snapshot: TakenSnapshot): void;
   /** Role, term or leader changed. */
   roleChanged(state: SoftState): void;
   /** Whether the node is ready, or fit to serve, may have changed. */
@@ -80,7 +80,7 @@ export const joinParts = (
   hooks: LoopHooks,
 ): LoopParts => {
   const { raft, log, database } = opened.consensus;
-  const { config, effects, keeper, onFatal } = options;
+  const { config, effects, supervisor, onFatal } = options;
   const { members, transport } = opened;
   const monotonicMs = (): number => effects.clock.monotonicMs();
   const numbers = new RaftNumbers(monotonicMs);
@@ -94,36 +94,36 @@ export const joinParts = (
     onPaused: (index, resume) => agreement.paused(index, resume),
     onFailed: onFatal,
   });
-  const agreement: Agreement = new Agreement({
+  const agreement: ConsistencyChecker = new ConsistencyChecker({
     ...options,
     ...opened,
     self: options.identity.name,
-    folder: config.node.data,
+    directory: config.node.data,
     checkHours: config.consistency.checkHours,
     feed: () => feed,
-    trouble: () => keeper.trouble || (disk.isStalled ? 'its disk does not answer' : ''),
-    sendImage: (to) => images.send(to),
+    trouble: () => supervisor.trouble || (disk.isStalled ? 'its disk does not answer' : ''),
+    sendSnapshot: (to) => snapshots.send(to),
     drain: () => driver.drain(),
     changed: () => hooks.fitnessChanged(),
   });
-  const images = new Images({
+  const snapshots = new Snapshots({
     ...options,
     ...opened,
-    folder: config.node.data,
+    directory: config.node.data,
     driver: () => driver,
-    onRestart: (image) => {
-      agreement.quarantine.imageTaken(image.index);
-      hooks.restarted(image);
+    onRestart: (snapshot) => {
+      agreement.quarantine.snapshotTaken(snapshot.index);
+      hooks.restarted(snapshot);
     },
     isQuarantined: () => agreement.differs,
     isKept: () => agreement.history.isHere,
     alarms: agreement.alarms,
     onDamaged: (needy) => agreement.damaged(needy),
     repairs: {
-      isWanted: () => agreement.quarantine.mayImage,
-      trimmedIndex: () => trimmer.trimmedIndex,
+      isWanted: () => agreement.quarantine.maySnapshot,
+      compactedIndex: () => trimmer.compactedIndex,
       onTaken: (index) => {
-        agreement.quarantine.imageTaken(index);
+        agreement.quarantine.snapshotTaken(index);
         writes.sequencer.outcomesUnknown(index);
       },
     },
@@ -135,7 +135,7 @@ export const joinParts = (
     nowMs: machineMs,
     electionMs: config.raft.electionMs,
   });
-  const peers: Pick<Agreement, 'send'> = {
+  const peers: Pick<ConsistencyChecker, 'send'> = {
     send: (messages) => agreement.send(contact.withCommit(messages)),
   };
   const driver: ConsensusDriver = new ConsensusDriver(raft, log, peers, {
@@ -157,7 +157,7 @@ export const joinParts = (
       numbers.appended(entries);
       hooks.appended(entries);
     },
-    ...images.events,
+    ...snapshots.events,
     onLoaded: () => feed.pump(),
     onFailed: onFatal,
   });
@@ -165,7 +165,7 @@ export const joinParts = (
     raft,
     driver,
     feed,
-    supervisor: keeper,
+    supervisor: supervisor,
     settings: config.db,
     clock: effects.clock,
     random: effects.random,
@@ -174,33 +174,33 @@ export const joinParts = (
   writes.writer.observeTime(newestTimeMs(log.recovered, database.timeMs));
   const transactions = new Transactions(writes, effects.random);
   const databaseBytes = (): number => databaseSizes(config.node.data, effects.files).databaseBytes;
-  const trimmer = new LogTrimmer(
+  const trimmer = new LogCompactor(
     {
       raft,
       log,
       ...config.raft,
       databaseBytes,
       isAlone: () => leads() && raft.followers.length === 0,
-      durableIndex: () => keeper.durableIndex(),
-      heldIndex: () => lowest(images.heldIndex, agreement.quarantine.heldIndex),
+      durableIndex: () => supervisor.durableIndex(),
+      heldIndex: () => lowest(snapshots.heldIndex, agreement.quarantine.heldIndex),
       doubtedIndex: () => agreement.quarantine.doubtedIndex,
     },
-    log.recovered.trimmedIndex,
+    log.recovered.compactedIndex,
     logIndex(database.appliedIndex),
   );
   const disk = new DiskGuard({
     files: effects.files,
-    folder: config.node.data,
+    directory: config.node.data,
     log: options.log,
     alarms: agreement.alarms,
     raftLog: log,
     quota: new Quota({
       bytesMax: config.db.quotaBytes,
-      usedBytes: () => keeper.current?.usedBytes(),
+      usedBytes: () => supervisor.current?.usedBytes(),
       log: options.log,
     }),
     segmentBytes: config.raft.segmentBytes,
-    reusableBytes: () => keeper.current?.reusableBytes(),
+    reusableBytes: () => supervisor.current?.reusableBytes(),
     waitsFor: () => driver.waitsFor,
     whenWritable: (done) => whenWritable(config.node.data, done),
     giveUpLeadership: () => {
@@ -223,7 +223,8 @@ export const joinParts = (
     feed,
     lastIndex: () => raft.lastIndex,
     leadsOrIsAlone: () => leads() || raft.membership.voters.join() === options.identity.name,
-    writerIsWell: () => keeper.current !== undefined && keeper.trouble === '' && !disk.isStalled,
+    writerIsWell: () =>
+      supervisor.current !== undefined && supervisor.trouble === '' && !disk.isStalled,
   });
   const own: OwnWork = new OwnWork({
     restore,
@@ -233,15 +234,15 @@ export const joinParts = (
       mayRun: () =>
         leads() &&
         hooks.closed(disk.reusableBytes > 0) === undefined &&
-        images.heldIndex === undefined,
-      samples: () => keeper.samples(),
+        snapshots.heldIndex === undefined,
+      samples: () => supervisor.samples(),
       databaseBytes: () => databaseBytes() - disk.reusableBytes,
       propose: (proposal, done) => writes.submit(proposal, done),
       wallMs: () => effects.clock.wallMs(),
       monotonicMs,
     }),
     webhook: openWebhook({
-      ...{ config, keeper, monotonicMs, log: options.log, alarms: agreement.alarms },
+      ...{ config, supervisor, monotonicMs, log: options.log, alarms: agreement.alarms },
       self: options.identity.name,
       mayRun: () => leads() && agreement.isFit && !own.isRestoring,
       leader: () => raft.softState.leader,
@@ -272,7 +273,7 @@ export const joinParts = (
     disk,
     driver,
     feed,
-    images,
+    snapshots,
     numbers,
     own,
     rounds,
@@ -300,7 +301,7 @@ export const stopParts = async (parts: LoopParts): Promise<void> => {
   parts.own.stop();
   parts.writes.stop();
   parts.driver.stop();
-  parts.images.stop();
+  parts.snapshots.stop();
   parts.agreement.stop();
   parts.feed.detach();
   await parts.transport.close();

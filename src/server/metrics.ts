@@ -15,7 +15,7 @@ import type { LoopParts } from './loop-parts.ts';
 export interface NumberSources {
   readonly parts: LoopParts;
   readonly self: string;
-  readonly dataFolder: string;
+  readonly dataDirectory: string;
   readonly files: FileSystem;
   /** When the node began, milliseconds since 1970. */
   readonly startedMs: number;
@@ -24,7 +24,7 @@ export interface NumberSources {
   /** Undefined until the audit log is open. */
   readonly audit: AuditState | undefined;
   readonly writer: { readonly restarts: number; samples(): Promise<readonly Sample[]> };
-  readonly fronts:
+  readonly apiServers:
     | { readonly restarts: number; samples(): Promise<readonly (readonly Sample[])[]> }
     | undefined;
 }
@@ -48,34 +48,37 @@ export class PeerRefusals {
   }
 }
 
-/** All numbers now; a front that ends meanwhile is left out. */
+/** All numbers now; an API server that ends meanwhile is left out. */
 export const nodeNumbersOf = async (sources: NumberSources): Promise<NodeNumbers> => {
-  const { parts, writer, fronts } = sources;
-  const [ofWriter, ofFronts] = await Promise.all([writer.samples(), fronts?.samples() ?? []]);
+  const { parts, writer, apiServers } = sources;
+  const [ofWriter, ofApiServers] = await Promise.all([
+    writer.samples(),
+    apiServers?.samples() ?? [],
+  ]);
   return {
     proposalsInFlight: parts.writes.sequencer.size,
     alarms: parts.agreement.alarms.standing.map(({ name }) => name),
     samples: [...ownSamples(sources), ...ofWriter],
-    restarts: { writer: writer.restarts, front: fronts?.restarts ?? 0 },
-    fronts: ofFronts,
+    restarts: { writer: writer.restarts, apiServer: apiServers?.restarts ?? 0 },
+    apiServers: ofApiServers,
   };
 };
 
 const plain = (name: string, value: number): Sample => ({ name, labels: {}, value });
 
 const ownSamples = (sources: NumberSources): readonly Sample[] => {
-  const { parts, files, dataFolder, startedMs } = sources;
+  const { parts, files, dataDirectory, startedMs } = sources;
   const { raft } = parts.consensus;
   return [
     plain('stockade_raft_voters', votingNames(raft.membership).size),
-    plain('stockade_log_entries', Math.max(0, raft.lastIndex - parts.trimmer.trimmedIndex)),
+    plain('stockade_log_entries', Math.max(0, raft.lastIndex - parts.trimmer.compactedIndex)),
     ...parts.numbers.samples(),
     ...memberSamples(sources),
     ...killSamples(parts),
     plain('stockade_digest_mismatches_total', parts.agreement.mismatches),
     ...transactionSamples(parts),
     ...sources.refusals.samples(),
-    ...diskSamples(dataFolder, parts.disk.state, files),
+    ...diskSamples(dataDirectory, parts.disk.state, files),
     ...parts.own.samples(),
     ...auditSamples(sources.audit),
     ...sources.process.samples(),

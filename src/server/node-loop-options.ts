@@ -10,7 +10,7 @@ import type { Engines } from '#cluster/peers/engines.ts';
 import type { PeerGate } from '#cluster/peers/peer-gate.ts';
 import type { RemovalWord } from '#cluster/peers/removal-notice.ts';
 import type { NodeConfig } from '#config/config.ts';
-import type { FolderIdentity } from '#data-directory/identity-file.ts';
+import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 import type { Consensus } from '#replication/consensus.ts';
@@ -19,17 +19,17 @@ import type { PeerMaterial } from '#tls/tls-options.ts';
 import type { OwnKnocks } from '#transport/own-knocks.ts';
 import type { Transport } from '#transport/transport.ts';
 import type { OpenWriter } from '#workers/writer/writer-process.ts';
-import type { WriterKeeper } from '#workers/writer/writer-supervisor.ts';
+import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 
 /** What the loop is opened with. */
 export interface NodeLoopOptions {
   readonly config: NodeConfig;
   readonly effects: NodeEffects;
   readonly log: Logger;
-  readonly identity: FolderIdentity;
+  readonly identity: DirectoryIdentity;
   readonly material: () => PeerMaterial;
   readonly bootstrap: readonly MemberRecord[] | undefined;
-  readonly keeper: WriterKeeper;
+  readonly supervisor: WriterSupervisor;
   /** What the first writer found in the database. */
   readonly database: OpenWriter;
   /** Where other nodes may be. */

@@ -1,5 +1,5 @@
-// The loop of one node: consensus, its peers, the way to the writer and what fronts ask, joined.
-// Every event ends in `drain`, so that all that one turn brought leaves in one batch.
+// The loop of one node: consensus, its peers, the way to the writer and what API servers ask,
+// joined. Every event ends in `drain`, so that all that one turn brought leaves in one batch.
 
 import type { AuditLog } from '#audit/audit-log.ts';
 import { type HandOver, handOver } from '#cluster/membership/hand-over.ts';
@@ -8,11 +8,11 @@ import { ForwardedWrites } from '#cluster/peers/forwarded-writes.ts';
 import { answerPeer, type PeerCallsContext, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { askEveryMs } from '#cluster/peers/peer-vitals.ts';
 import { addressText } from '#config/config.ts';
-import type { TakenImage } from '#db/snapshot/take-snapshot.ts';
+import type { TakenSnapshot } from '#db/snapshot/take-snapshot.ts';
 import { tellsOfDamage } from '#db/sqlite/damage.ts';
 import type { AppliedBatch } from '#db/writer/writer.ts';
 import type { NodeName } from '#identity/node-name.ts';
-import type { Seam } from '#ipc/channel.ts';
+import type { Channel } from '#ipc/channel.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { decodeProposal } from '#protocol/proposal-codec.ts';
 import { refused } from '#protocol/write-request.ts';
@@ -21,18 +21,18 @@ import { logIndex } from '#raft/log-index.ts';
 import type { Message } from '#raft/message.ts';
 import { type NodeId, nodeId } from '#raft/node-id.ts';
 import type { SoftState } from '#raft/ready.ts';
-import type { Fronts } from '#server/api/api-servers.ts';
+import type { ApiServers } from '#server/api/api-servers.ts';
 import type { StepDownRequest } from '#server/api/cluster-rpc.ts';
 import type { ViewPush } from '#server/api/node-rpc.ts';
-import { serveFront } from '#server/api/node-service.ts';
+import { serveApiServer } from '#server/api/node-service.ts';
 import { Permits } from '#server/api/permits.ts';
 import { viewOf } from '#server/api/view.ts';
 import { ProcessNumbers } from '#telemetry/process-metrics.ts';
 import { linkFields } from '#transport/link-fields.ts';
 import type {
-  ImageAnnouncement,
-  IncomingImage,
+  IncomingSnapshot,
   RefusedFor,
+  SnapshotAnnouncement,
   TransportOptions,
 } from '#transport/transport.ts';
 import { version } from '#version.ts';
@@ -41,7 +41,10 @@ import { nodeNumbersOf, PeerRefusals } from './metrics.ts';
 import type { NodeLoopOptions, Opened } from './node-loop-options.ts';
 import { statusOf } from './status.ts';
 
-/** Fronts hear how the node stands, and links are judged anew (certificates expire), this often. */
+/**
+ * API servers hear how the node stands, and links are judged again (certificates expire), this
+ * often.
+ */
 const viewEveryMs = 20;
 const sweepEveryMs = 60_000;
 
@@ -55,7 +58,7 @@ export class NodeLoop {
   /** What the database must hold before this node calls itself ready. */
   readonly #readyIndex: number;
   readonly #timers: NodeJS.Timeout[] = [];
-  #fronts: Fronts | undefined;
+  #apiServers: ApiServers | undefined;
   #users: { readonly digest: string } | undefined;
   #forwarded: ForwardedWrites | undefined;
   #audit: Pick<AuditLog, 'state'> | undefined;
@@ -85,9 +88,9 @@ export class NodeLoop {
       closed: (frees) => this.#closed(frees),
       applied: (batch, entries) => this.#applied(batch, entries),
       appended: (entries) => this.#appended(entries),
-      restarted: (image) => this.#restarted(image),
+      restarted: (snapshot) => this.#restarted(snapshot),
       roleChanged: (state) => this.#roleChanged(state),
-      fitnessChanged: () => this.#fronts?.push(this.view()),
+      fitnessChanged: () => this.#apiServers?.push(this.view()),
       setPeersLater: () => this.setPeersLater(),
       restored: () => this.#maybeReady(),
       giveUpLeadership: () => void handOver(this.#handOver()),
@@ -112,7 +115,7 @@ export class NodeLoop {
       ready: this.#ready && agreement.isFit && disk.appends && !removal.removed && !own.isRestoring,
       quarantined: agreement.quarantine.mark !== undefined || agreement.history.isHere,
       catchingUp: this.#parts.catchUp.isBehind,
-      generation: this.#options.keeper.adoptions,
+      generation: this.#options.supervisor.adoptions,
     });
   }
 
@@ -137,28 +140,28 @@ export class NodeLoop {
     this.#parts.driver.drain();
   }
 
-  /** From now on fronts are told how the node stands. */
-  attachFronts(fronts: Fronts, audit: AuditLog): void {
-    [this.#fronts, this.#audit] = [fronts, audit];
+  /** From now on API servers are told how the node stands. */
+  attachApiServers(apiServers: ApiServers, audit: AuditLog): void {
+    [this.#apiServers, this.#audit] = [apiServers, audit];
     const { replicaWrites } = this.#options.config.cluster;
     this.#forwarded = new ForwardedWrites(this.#parts.members, audit, replicaWrites);
     audit.alarmBy(this.#parts.agreement.alarms);
-    fronts.push(this.view());
-    this.#timers.push(setInterval(() => fronts.push(this.view()), viewEveryMs));
+    apiServers.push(this.view());
+    this.#timers.push(setInterval(() => apiServers.push(this.view()), viewEveryMs));
   }
 
-  /** Answers what a front asks. */
-  serveFront(seam: Seam): void {
-    serveFront(seam, {
+  /** Answers what an API server asks. */
+  serveApiServer(channel: Channel): void {
+    serveApiServer(channel, {
       ...this.#parts,
-      keeper: this.#options.keeper,
+      supervisor: this.#options.supervisor,
       calls: this.#callsContext(),
       permits: this.#permits,
       closed: (frees) => this.#closed(frees),
       handOver: () => this.#handOver(),
       queries: () => ({
         sequencer: this.#parts.writes.sequencer,
-        fronts: this.#fronts,
+        apiServers: this.#apiServers,
         leader: this.view().leader?.apiUrl ?? '',
       }),
       electionMs: this.#options.config.raft.electionMs,
@@ -166,13 +169,13 @@ export class NodeLoop {
         nodeNumbersOf({
           parts: this.#parts,
           self: this.#options.identity.name,
-          dataFolder: this.#options.config.node.data,
+          dataDirectory: this.#options.config.node.data,
           files: this.#options.effects.files,
           startedMs: this.#startedMs,
           process: this.#processNumbers,
           refusals: this.#refusals,
-          writer: this.#options.keeper,
-          fronts: this.#fronts,
+          writer: this.#options.supervisor,
+          apiServers: this.#apiServers,
           audit: this.#audit?.state,
         }),
       status: () => this.#status(),
@@ -186,7 +189,7 @@ export class NodeLoop {
   }
 
   #status(): Record<string, unknown> {
-    const { config, identity, keeper, effects } = this.#options;
+    const { config, identity, supervisor, effects } = this.#options;
     return statusOf({
       ...this.#parts,
       config,
@@ -201,8 +204,8 @@ export class NodeLoop {
       outcomes: this.#parts.agreement.outcomes,
       alarms: this.#parts.agreement.alarms.standing,
       ...this.#parts.own.status,
-      writer: { pid: keeper.pid, restarts: keeper.restarts },
-      fronts: { pids: this.#fronts?.pids ?? [], restarts: this.#fronts?.restarts ?? 0 },
+      writer: { pid: supervisor.pid, restarts: supervisor.restarts },
+      apiServers: { pids: this.#apiServers?.pids ?? [], restarts: this.#apiServers?.restarts ?? 0 },
       audit: this.#audit?.state,
       syncMicroseconds: this.#syncMicroseconds,
       disk: { ...this.#parts.disk.state, reserveBytes: this.#parts.disk.reserveBytes },
@@ -238,7 +241,7 @@ export class NodeLoop {
   start(): void {
     const { consensus, feed, writes, driver, removal } = this.#parts;
     const leads = (): boolean => consensus.raft.softState.role === 'leader';
-    this.#options.keeper.attach({
+    this.#options.supervisor.attach({
       onReady: (writer) => {
         this.#schemaIndex = writer.started.schemaIndex;
         const appliedIndex = logIndex(writer.started.appliedIndex);
@@ -247,7 +250,7 @@ export class NodeLoop {
         this.#parts.trimmer.forgetDoubted(feed.settledIndex);
         writes.writer.observeTime(writer.started.timeMs);
         this.#maybeReady();
-        this.#fronts?.push(this.view());
+        this.#apiServers?.push(this.view());
         writes.sequencer.writerReady({ index: appliedIndex, term: writer.started.appliedTerm });
       },
       onLost: ({ killed, failure }) => {
@@ -312,8 +315,8 @@ export class NodeLoop {
     if (newest) this.#parts.writes.writer.observeTime(decodeProposal(newest.data).timeMs);
   }
 
-  /** An image takes the place of the database; no entry behind it has been appended yet. */
-  #restarted({ index, clusterRecord }: TakenImage): void {
+  /** A snapshot takes the place of the database; no entry behind it has been appended yet. */
+  #restarted({ index, clusterRecord }: TakenSnapshot): void {
     this.#parts.trimmer.restarted(logIndex(index));
     this.#parts.writes.sequencer.outcomesUnknown(index);
     this.#parts.membership.restarted(logIndex(index), Buffer.from(clusterRecord, 'base64'));
@@ -323,14 +326,14 @@ export class NodeLoop {
   #applied(batch: AppliedBatch, entries: readonly Entry[]): void {
     if (batch.replaced) {
       this.#options.log.info({ index: batch.appliedIndex }, 'a loaded database is in use');
-      this.#options.keeper.loaded();
+      this.#options.supervisor.loaded();
     }
     this.#schemaIndex = batch.schemaIndex;
     this.#parts.consensus.raft.applied(logIndex(batch.appliedIndex));
     this.#parts.trimmer.applied(entries);
     this.#maybeReady();
-    // Fronts learn the new state before the outcomes: who reads next sees its own write.
-    this.#fronts?.push(this.view());
+    // API servers learn the new state before the outcomes: who reads next sees its own write.
+    this.#apiServers?.push(this.view());
     this.#parts.writes.sequencer.applied(entries, batch.outcomes);
     this.#parts.driver.drain();
   }
@@ -340,7 +343,10 @@ export class NodeLoop {
     // An empty database belongs to nobody yet: the first entry says who the members are.
     if (own.isRestoring || catchUp.isBehind) return;
     if (this.#ready || feed.appliedIndex < Math.max(1, this.#readyIndex)) return;
-    if (consensus.raft.softState.leader === undefined || this.#options.keeper.current === undefined)
+    if (
+      consensus.raft.softState.leader === undefined ||
+      this.#options.supervisor.current === undefined
+    )
       return;
     this.#ready = true;
     this.#onServing();
@@ -350,10 +356,10 @@ export class NodeLoop {
     this.#options.log.info({ role, term, leader }, 'role');
     if (role !== 'leader') {
       deposed(this.#parts);
-      this.#options.keeper.dropSpare();
+      this.#options.supervisor.dropSpare();
     }
     this.#maybeReady();
-    this.#fronts?.push(this.view());
+    this.#apiServers?.push(this.view());
   }
 
   /** The disk has no room for the log, or has room again; reads go on in between. */
@@ -381,9 +387,9 @@ export class NodeLoop {
     });
   }
 
-  /** A peer offers an image. */
-  onImage(from: NodeName, image: ImageAnnouncement, incoming: IncomingImage): void {
-    this.#parts.images.offered(from, image, incoming);
+  /** A peer offers a snapshot. */
+  onSnapshot(from: NodeName, snapshot: SnapshotAnnouncement, incoming: IncomingSnapshot): void {
+    this.#parts.snapshots.offered(from, snapshot, incoming);
   }
 
   /** A peer asks something. */
@@ -398,7 +404,7 @@ export class NodeLoop {
     const refusal =
       method === peerCalls.forward ? this.#forwarded?.check(from, payload) : undefined;
     if (refusal !== undefined) reply(refusal);
-    else answerPeer(this.#callsContext(), this.#fronts, method, payload, reply);
+    else answerPeer(this.#callsContext(), this.#apiServers, method, payload, reply);
   }
 
   #closed(frees: boolean): BackendRefusal | undefined {

@@ -13,7 +13,7 @@ import {
   restrictAnonymous,
   usersDigest,
 } from '#auth/auth-file.ts';
-import { AuthFileKeeper, keptFor } from '#auth/auth-file-watcher.ts';
+import { AuthFileWatcher, keptFor } from '#auth/auth-file-watcher.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
@@ -21,7 +21,7 @@ import { CodedError } from '#errors.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
-import type { Seam } from '#ipc/channel.ts';
+import type { Channel } from '#ipc/channel.ts';
 import type { UsersReply } from '#protocol/backend.ts';
 import {
   adminGetUsers,
@@ -31,7 +31,7 @@ import {
   type UsersChanged,
 } from '#server/admin/admin-rpc.ts';
 import type { Audited } from '#server/admin/audited.ts';
-import type { Fronts } from '#server/api/api-servers.ts';
+import type { ApiServers } from '#server/api/api-servers.ts';
 import { recordAudit, reloadAuthFile } from '#server/api/users-rpc.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { OpenedNodeLoop } from './open-node-loop.ts';
@@ -57,10 +57,10 @@ export interface NodeUsersOptions {
 
 export class NodeUsers {
   readonly #options: NodeUsersOptions;
-  readonly #file: AuthFileKeeper;
+  readonly #file: AuthFileWatcher;
   /** Holds the digest that the auth file had after the last attempt to update it. */
   readonly #markerPath: string;
-  #fronts: Fronts | undefined;
+  #apiServers: ApiServers | undefined;
   /** The committed users. Undefined while this node follows its file. */
   #replicated: string | undefined;
   #digest: string;
@@ -72,7 +72,7 @@ export class NodeUsers {
     const { config, effects, log, cluster } = options;
     this.#options = options;
     this.#markerPath = join(config.node.data, replicatedUsersMarker);
-    this.#file = new AuthFileKeeper({
+    this.#file = new AuthFileWatcher({
       path: config.auth.file,
       read: () => readPrivateText(config.auth.file, effects.files),
       apply: (text) => this.#applyFile(text),
@@ -99,8 +99,8 @@ export class NodeUsers {
   }
 
   /** Starts following changes. Call it before the API servers learn that the node is ready. */
-  attach(fronts: Fronts): void {
-    this.#fronts = fronts;
+  attach(apiServers: ApiServers): void {
+    this.#apiServers = apiServers;
     this.#file.watch();
     this.#timer = setInterval(() => void this.#compare(), compareEveryMs).unref();
     if (!this.#options.config.auth.replicate) return;
@@ -112,20 +112,20 @@ export class NodeUsers {
     void this.#applyCommitted();
   }
 
-  serveFront(seam: Seam): void {
-    seam.serve(reloadAuthFile, ({ requestId }, reply) => {
+  serveApiServer(channel: Channel): void {
+    channel.serve(reloadAuthFile, ({ requestId }, reply) => {
       void this.#file.reload('API', requestId).then(reply);
     });
-    seam.serve(recordAudit, (event, reply) => {
+    channel.serve(recordAudit, (event, reply) => {
       this.#options.audit.record([event], (durable) => reply({ durable }));
     });
   }
 
-  serveAdmin(seam: Seam, audited: Audited): void {
-    seam.serve(adminGetUsers, (_request, reply) => {
+  serveAdmin(channel: Channel, audited: Audited): void {
+    channel.serve(adminGetUsers, (_request, reply) => {
       void this.#textToEdit().then((value) => reply({ kind: 'done', value }));
     });
-    seam.serve(adminSetUsers, (change, reply) => {
+    channel.serve(adminSetUsers, (change, reply) => {
       audited('change users', reply, () => this.#replace(change));
     });
   }
@@ -233,7 +233,7 @@ export class NodeUsers {
   }
 
   async #send(text: string): Promise<UsersReply> {
-    const reply = await this.#fronts?.replaceUsers(text).catch(keptFor);
+    const reply = await this.#apiServers?.replaceUsers(text).catch(keptFor);
     return reply ?? { kind: 'kept', code: 'not_ready', message: 'the node is starting' };
   }
 

@@ -27,14 +27,14 @@ export interface OpenedNodeLoop {
 
 /** @throws CodedError with what is wrong and what to do */
 export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNodeLoop> => {
-  const { config, effects, identity, bootstrap, database, keeper, onFatal, log } = options;
+  const { config, effects, identity, bootstrap, database, supervisor, onFatal, log } = options;
   let loop: NodeLoop | undefined;
   // Computed while the log is opened; a writer that is replaced meanwhile may not answer.
-  const early = keeper.engine().catch(() => undefined);
+  const early = supervisor.engine().catch(() => undefined);
   const consensus = await openConsensus({
     config,
     identity,
-    database: (log) => recoverAdoption(log, database, keeper, config.node.data, effects.files),
+    database: (log) => recoverAdoption(log, database, supervisor, config.node.data, effects.files),
     bootstrap,
     ...effects,
     onDurable: (sequence) => loop?.onDurable(sequence),
@@ -48,8 +48,8 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
   return closingOnFailure(
     () => consensus.log.close(),
     async () => {
-      // Nobody makes or receives an image yet.
-      await keeper.removeLeftovers(true);
+      // Nobody makes or receives a snapshot yet.
+      await supervisor.removeLeftovers(true);
       const members = new Members(
         identity.name,
         consensus.records,
@@ -63,7 +63,7 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
         monotonicMs: () => effects.clock.monotonicMs(),
         onTold: () => loop?.setPeersLater(),
       });
-      const engines = new Engines((await early) ?? (await keeper.engine()));
+      const engines = new Engines((await early) ?? (await supervisor.engine()));
       const throttled = new ThrottledLog(log, () => effects.clock.monotonicMs());
       const gate = new PeerGate({
         self: identity.name,
@@ -101,7 +101,7 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
           if (loop === undefined) reply('declined');
           else loop.onCall(from, method, payload, reply);
         },
-        onImage: (from, image, incoming) => loop?.onImage(from, image, incoming),
+        onSnapshot: (from, snapshot, incoming) => loop?.onSnapshot(from, snapshot, incoming),
         onLink: (name, up, reason) => {
           if (up) gate.onConnected(name);
           if (members.record(name) !== undefined) loop?.onLink(name, up, reason);

@@ -2,7 +2,7 @@
 // start. Must run before anything is served.
 
 import type { NodeConfig } from '#config/config.ts';
-import type { FolderIdentity } from '#data-directory/identity-file.ts';
+import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -28,7 +28,7 @@ export const requirePosture = async (
     readonly effects: NodeEffects;
     readonly log: Logger;
   },
-  { cluster, name }: FolderIdentity,
+  { cluster, name }: DirectoryIdentity,
   material: PeerMaterial,
   port: number,
   knocks: OwnKnocks,

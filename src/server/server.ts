@@ -11,7 +11,7 @@ import type { Discovery } from '#cluster/discovery/discovery.ts';
 import { openDiscovery } from '#cluster/discovery/open-discovery.ts';
 import { watchPeerCertificates } from '#cluster/peers/peer-certificates.ts';
 import { addressText, type NodeConfig } from '#config/config.ts';
-import type { FolderIdentity } from '#data-directory/identity-file.ts';
+import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import {
   forgetBootstrap,
   readBootstrap,
@@ -25,9 +25,9 @@ import { closingOnFailure } from '#io/closing-on-failure.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 import { openAdmin } from '#server/admin/open-admin.ts';
-import { Fronts } from '#server/api/api-servers.ts';
+import { ApiServers } from '#server/api/api-servers.ts';
 import { bindAddress, type ListeningHandle } from '#server/api/listening-handle.ts';
-import { type FrontStart, pushCertificates, pushDenied } from '#server/api/node-rpc.ts';
+import { type ApiServerStart, pushCertificates, pushDenied } from '#server/api/node-rpc.ts';
 import { freeReserveForStart } from '#server/disk/disk-guard.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { endsOfPeer } from '#tls/certificate-ends.ts';
@@ -36,7 +36,7 @@ import type { PeerMaterial } from '#tls/tls-options.ts';
 import { OwnKnocks } from '#transport/own-knocks.ts';
 import { version } from '#version.ts';
 import type { OpenWriter } from '#workers/writer/writer-process.ts';
-import { WriterKeeper } from '#workers/writer/writer-supervisor.ts';
+import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { refuseAuthorityKeys } from './authority-keys.ts';
 import { NodeUsers } from './node-users.ts';
 import { type OpenedNodeLoop, openNodeLoop } from './open-node-loop.ts';
@@ -51,7 +51,7 @@ export interface RunningNode {
   readonly serving: Promise<void>;
   /** How often the loop went round so far; it stands still when the loop hangs. */
   readonly turns: number;
-  /** Reads certificates and users anew; what changed goes to the log. */
+  /** Reads certificates and users again; what changed goes to the log. */
   reload(): Promise<void>;
   /** Finishes running requests, hands leadership over, closes everything. */
   stop(): Promise<void>;
@@ -87,11 +87,11 @@ export const startNode = async (options: NodeOptions): Promise<RunningNode> => {
   refuseAuthorityKeys(config, effects.files);
   // Who cannot serve for want of users must not be elected first.
   const users = readPrivateText(config.auth.file, effects.files);
-  authFileFrom(users, frontStartOf(config, identity.cluster));
+  authFileFrom(users, apiServerStartOf(config, identity.cluster));
   takeNodeLock(config.node.data, effects.files);
-  const { keeper, writer } = await WriterKeeper.open(
+  const { supervisor, writer } = await WriterSupervisor.open(
     {
-      folder: config.node.data,
+      directory: config.node.data,
       cluster: identity.cluster,
       foreignKeys: config.db.foreignKeys,
       changeBytes: config.cdc?.keptBytes ?? 0,
@@ -99,12 +99,13 @@ export const startNode = async (options: NodeOptions): Promise<RunningNode> => {
     log,
   );
   return closingOnFailure(
-    () => keeper.stop(writerStopMs),
+    () => supervisor.stop(writerStopMs),
     () => {
       const discovery = openDiscovery(config, effects.files);
       return closingOnFailure(
         () => forgotten(discovery, log),
-        () => startOn(options, { identity, material, keeper, database: writer.started, discovery }),
+        () =>
+          startOn(options, { identity, material, supervisor, database: writer.started, discovery }),
       );
     },
   );
@@ -118,9 +119,9 @@ const forgotten = (discovery: Discovery, log: Logger): Promise<void> =>
 
 /** What is open when the database is. */
 interface Opened {
-  readonly identity: FolderIdentity;
+  readonly identity: DirectoryIdentity;
   readonly material: ReloadableMaterial<PeerMaterial>;
-  readonly keeper: WriterKeeper;
+  readonly supervisor: WriterSupervisor;
   readonly database: OpenWriter;
   readonly discovery: Discovery;
 }
@@ -139,7 +140,7 @@ const bootstrapOf = async (
 
 const startOn = async (options: NodeOptions, opened: Opened): Promise<RunningNode> => {
   const { config, effects, log } = options;
-  const { identity, material, keeper, database, discovery } = opened;
+  const { identity, material, supervisor, database, discovery } = opened;
   if (effects.files.status(peersFilePath(config.node.data)) !== undefined) {
     const { takePeersFile } = await import('#server/recovery/peers-file.ts');
     await takePeersFile(config.node.data, identity, database, effects, log);
@@ -148,7 +149,7 @@ const startOn = async (options: NodeOptions, opened: Opened): Promise<RunningNod
   const bootstrap = await bootstrapOf(options, opened);
   const knocks = new OwnKnocks();
   const restore = await prepareRestore({
-    ...{ effects, log, folder: config.node.data, restore: config.restore },
+    ...{ effects, log, directory: config.node.data, restore: config.restore },
     creates: bootstrap !== undefined && isEmpty,
     schemaIndex: database.schemaIndex,
   });
@@ -160,7 +161,7 @@ const startOn = async (options: NodeOptions, opened: Opened): Promise<RunningNod
     material: () => material.current(),
     bootstrap,
     restore,
-    keeper,
+    supervisor,
     database,
     discovery,
     knocks,
@@ -172,16 +173,16 @@ const startOn = async (options: NodeOptions, opened: Opened): Promise<RunningNod
     () => peers.loop.stop(),
     async () => {
       const { peerPort } = peers.loop;
-      // The fronts get ready meanwhile, and listen when nobody got in.
+      // The API servers get ready meanwhile, and listen when nobody got in.
       const proved = requirePosture(options, identity, material.current(), peerPort, knocks);
       // Told there; here only in case that they fail first.
       proved.catch(() => undefined);
-      return startFronts(options, opened, peers, proved);
+      return startApiServers(options, opened, peers, proved);
     },
   );
 };
 
-const startFronts = async (
+const startApiServers = async (
   options: NodeOptions,
   opened: Opened,
   peers: OpenedNodeLoop,
@@ -204,7 +205,7 @@ const startOnHandle = (
   return closingOnFailure(
     () => audit.close({ event: 'stop' }),
     () => {
-      const rules = frontStartOf(options.config, opened.identity.cluster);
+      const rules = apiServerStartOf(options.config, opened.identity.cluster);
       const users = new NodeUsers({ ...options, rules, audit, cluster: peers });
       return closingOnFailure(
         async () => users.close(),
@@ -214,7 +215,7 @@ const startOnHandle = (
   );
 };
 
-/** What the fronts and the doors of this machine need besides. */
+/** What the API servers and the doors of this machine need besides. */
 interface Doors {
   readonly handle: ListeningHandle;
   readonly mayListen: Promise<void>;
@@ -224,34 +225,34 @@ interface Doors {
 
 const startWithUsers = async (
   options: NodeOptions,
-  { identity, material, keeper, discovery }: Opened,
+  { identity, material, supervisor, discovery }: Opened,
   peers: OpenedNodeLoop,
   { handle, mayListen, audit, users }: Doors,
 ): Promise<RunningNode> => {
   const { config, log } = options;
   const { loop, members } = peers;
-  const fronts = await Fronts.start({
-    start: frontStartOf(config, identity.cluster),
+  const apiServers = await ApiServers.start({
+    start: apiServerStartOf(config, identity.cluster),
     handle: mayListen.then(() => handle),
     log,
     view: () => loop.view(),
     authText: () => users.text,
     denied: () => members.committed.denied,
     certificates: () => endsOfPeer(material.current()),
-    onSeam: (seam) => {
-      loop.serveFront(seam);
-      users.serveFront(seam);
+    onChannel: (channel) => {
+      loop.serveApiServer(channel);
+      users.serveApiServer(channel);
     },
     onBatchEnd: () => loop.drain(),
   });
-  // Its thread would have kept the fronts from getting ready.
+  // Its thread would have kept the API servers from getting ready.
   audit.begin();
-  users.attach(fronts);
+  users.attach(apiServers);
   loop.attachUsers(users);
-  loop.attachFronts(fronts, audit);
+  loop.attachApiServers(apiServers, audit);
   members.watchDenied((denied) => {
     log.info({ audit: 'deny-list', denied: denied.length }, 'whom the cluster shuts out');
-    fronts.tell(pushDenied, denied);
+    apiServers.tell(pushDenied, denied);
   });
   const certificates = watchPeerCertificates({
     material,
@@ -259,14 +260,14 @@ const startWithUsers = async (
     wallMs: () => options.effects.clock.wallMs(),
     keyPinOnRecord: () => members.record(identity.name)?.keyPin,
     onReloaded: (ends) => {
-      fronts.tell(pushCertificates, ends);
+      apiServers.tell(pushCertificates, ends);
       loop.setPeersLater();
     },
   });
   const admin = await closingOnFailure(
     async () => {
       certificates.stop();
-      await fronts.stop(0);
+      await apiServers.stop(0);
     },
     () =>
       openAdmin({ ...options, identity, material: () => material.current() }, peers, audit, users),
@@ -278,7 +279,7 @@ const startWithUsers = async (
     },
     reload: async () => {
       log.info({ peer: certificates.reload().kind }, 'peer certificate');
-      for (const report of await fronts.reload()) log.info({ report }, 'reloaded');
+      for (const report of await apiServers.reload()) log.info({ report }, 'reloaded');
       await users.reload('SIGHUP');
     },
     stop: async () => {
@@ -288,15 +289,15 @@ const startWithUsers = async (
       // First of all, while all of it still answers: what the others sent to this node as their
       // leader would be cut off without a word of what became of it.
       await loop.resign();
-      // The fronts take nothing new, but what they have taken (queued writes too) is still done.
-      // The port closes with the last of them: this process's hold on it would let clients connect
-      // to nobody.
+      // The API servers take nothing new, but what they have taken (queued writes too) is still
+      // done. The port closes with the last of them: this process's hold on it would let clients
+      // connect to nobody.
       handle.close();
-      await fronts.stop(config.node.drainMs);
+      await apiServers.stop(config.node.drainMs);
       if (config.cluster.leaveOnStop) await leave(peers, log);
       await forgotten(discovery, log);
       await loop.stop();
-      await keeper.stop(writerStopMs);
+      await supervisor.stop(writerStopMs);
       await audit.close({ event: 'stop' });
     },
   };
@@ -326,11 +327,14 @@ const leave = async ({ membership }: OpenedNodeLoop, log: Logger): Promise<void>
   }
 };
 
-const frontStartOf = (config: NodeConfig, cluster: string): Omit<FrontStart, 'authText'> => ({
+const apiServerStartOf = (
+  config: NodeConfig,
+  cluster: string,
+): Omit<ApiServerStart, 'authText'> => ({
   name: config.node.name,
   version,
   cluster,
-  dataFolder: config.node.data,
+  dataDirectory: config.node.data,
   capturesChanges: config.cdc !== undefined,
   electionMs: config.raft.electionMs,
   advertise: addressText(config.http.advertise),

@@ -20,7 +20,7 @@ export interface StatusSources {
   readonly config: NodeConfig;
   readonly raft: Raft;
   readonly members: Members;
-  readonly trimmer: { readonly trimmedIndex: number };
+  readonly trimmer: { readonly compactedIndex: number };
   readonly engines: Engines;
   readonly view: ViewPush;
   readonly cluster: string;
@@ -37,7 +37,7 @@ export interface StatusSources {
   /** Of scheduled backups; undefined: there are none. */
   readonly backups: Readonly<Record<string, unknown>> | undefined;
   readonly writer: { readonly pid: number; readonly restarts: number };
-  readonly fronts: { readonly pids: readonly number[]; readonly restarts: number };
+  readonly apiServers: { readonly pids: readonly number[]; readonly restarts: number };
   readonly audit: AuditState | undefined;
   readonly syncMicroseconds: number;
   readonly disk: DiskState & { readonly reserveBytes: number };
@@ -104,7 +104,7 @@ export const statusOf = (sources: StatusSources): Record<string, unknown> => {
         applied_index: view.appliedIndex,
         fsm_pending: Math.max(0, view.commitIndex - view.appliedIndex),
         last_log_index: raft.lastIndex,
-        last_snapshot_index: sources.trimmer.trimmedIndex,
+        last_snapshot_index: sources.trimmer.compactedIndex,
         num_peers: Math.max(0, voting.size - 1),
         last_sync_us: sources.syncMicroseconds,
       },
@@ -129,7 +129,7 @@ export const statusOf = (sources: StatusSources): Record<string, unknown> => {
     })),
     ...(sources.cdc === undefined ? {} : { cdc: sources.cdc }),
     ...(sources.backups === undefined ? {} : { backups: sources.backups }),
-    processes: { node: process.pid, writer: sources.writer, fronts: sources.fronts },
+    processes: { node: process.pid, writer: sources.writer, apiServers: sources.apiServers },
     disk: {
       level: sources.disk.level,
       free_bytes: sources.disk.freeBytes,

@@ -1,17 +1,17 @@
-// The main program of the process that takes one image in: bytes from a peer are written, unpacked
-// and opened here and nowhere else. It ends when the node lets go of it, or is gone; what is not a
-// generation by then is removed.
+// The main program of the process that takes one snapshot in: bytes from a peer are written,
+// unpacked and opened here and nowhere else. It ends when the node lets go of it, or is gone; what
+// is not a generation by then is removed.
 
-import { ImageIntake } from '#db/snapshot/take-snapshot.ts';
+import { SnapshotIntake } from '#db/snapshot/take-snapshot.ts';
 import { systemEffects } from '#io/effects.ts';
 import { standBack } from '#io/stand-back.ts';
 import { serveJob } from '#ipc/job.ts';
 import { reasonOf } from './reason-of.ts';
 import { discardIntake, finishIntake, startIntake, takeBytes } from './snapshot-rpc.ts';
 
-let intake: ImageIntake | undefined;
+let intake: SnapshotIntake | undefined;
 
-const seam = serveJob(() => intake?.clear());
+const channel = serveJob(() => intake?.clear());
 
 standBack();
 
@@ -25,20 +25,20 @@ const tried = (step: () => void): { readonly reason: string } => {
   }
 };
 
-seam.serve(startIntake, ({ folder, cluster, offer }, reply) => {
+channel.serve(startIntake, ({ directory, cluster, offer }, reply) => {
   const { files } = systemEffects;
   reply(
     tried(() => {
-      intake = ImageIntake.open({ dataFolder: folder, offer, cluster, files });
+      intake = SnapshotIntake.open({ dataDirectory: directory, offer, cluster, files });
     }),
   );
 });
 
-seam.serve(takeBytes, (bytes, reply) => {
+channel.serve(takeBytes, (bytes, reply) => {
   reply(tried(() => intake?.write(bytes)));
 });
 
-seam.serve(finishIntake, (_request, reply) => {
+channel.serve(finishIntake, (_request, reply) => {
   if (intake === undefined) return;
   intake.finish().then(
     (taken) => reply({ kind: 'taken', ...taken }),
@@ -46,7 +46,7 @@ seam.serve(finishIntake, (_request, reply) => {
   );
 });
 
-seam.serve(discardIntake, (_request, reply) => {
+channel.serve(discardIntake, (_request, reply) => {
   intake?.discard();
   reply(undefined);
 });

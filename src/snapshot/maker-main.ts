@@ -1,42 +1,42 @@
-// The main program of the process that makes one image and hands out its bytes. It ends when the
+// The main program of the process that makes one snapshot and hands out its bytes. It ends when the
 // node lets go of it, or is gone, and leaves nothing on the disk.
 
-import { type MadeImage, makeImage } from '#db/snapshot/make-snapshot.ts';
-import { clearFolder, imagesFolder } from '#db/storage/generations.ts';
+import { type MadeSnapshot, makeSnapshot } from '#db/snapshot/make-snapshot.ts';
+import { clearDirectory, snapshotsDirectory } from '#db/storage/generations.ts';
 import { systemEffects } from '#io/effects.ts';
 import { standBack } from '#io/stand-back.ts';
 import { serveJob } from '#ipc/job.ts';
 import { reasonOf } from './reason-of.ts';
-import { makeImageOf, readImage } from './snapshot-rpc.ts';
+import { makeSnapshotOf, readSnapshot } from './snapshot-rpc.ts';
 
-let folder: string | undefined;
-let image: MadeImage | undefined;
+let directory: string | undefined;
+let snapshot: MadeSnapshot | undefined;
 
-const seam = serveJob(() => {
-  image?.close();
-  if (folder !== undefined) clearFolder(imagesFolder(folder), systemEffects.files);
+const channel = serveJob(() => {
+  snapshot?.close();
+  if (directory !== undefined) clearDirectory(snapshotsDirectory(directory), systemEffects.files);
 });
 
 standBack();
 
-seam.serve(makeImageOf, (request, reply) => {
-  folder = request.folder;
+channel.serve(makeSnapshotOf, (request, reply) => {
+  directory = request.directory;
   const { files, clock } = systemEffects;
-  makeImage({
-    dataFolder: folder,
+  makeSnapshot({
+    dataDirectory: directory,
     checks: request.checks,
     files,
     nowMs: () => clock.monotonicMs(),
   }).then(
     (made) => {
-      image = made;
+      snapshot = made;
       reply({ kind: 'made', offer: made.offer, readMs: made.readMs });
     },
     (error: unknown) => reply({ kind: 'failed', reason: reasonOf(error) }),
   );
 });
 
-seam.serve(readImage, ({ position, bytes }, reply) => {
+channel.serve(readSnapshot, ({ position, bytes }, reply) => {
   const piece = Buffer.allocUnsafe(bytes);
-  reply(piece.subarray(0, image?.read(piece, position) ?? 0));
+  reply(piece.subarray(0, snapshot?.read(piece, position) ?? 0));
 });

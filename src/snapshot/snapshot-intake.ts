@@ -1,48 +1,48 @@
-// One image on its way into this node: its bytes go from the connection to the process that writes
-// and checks them, never faster than that writes.
+// One snapshot on its way into this node: its bytes go from the connection to the process that
+// writes and checks them, never faster than that writes.
 
-import type { ImageOffer } from '#db/snapshot/snapshot-offer.ts';
+import type { SnapshotOffer } from '#db/snapshot/snapshot-offer.ts';
 import { type Job, startJob } from '#ipc/job.ts';
-import type { ImageTaker, IncomingImage } from '#transport/transport.ts';
+import type { IncomingSnapshot, SnapshotTaker } from '#transport/transport.ts';
 import { intakeStartMs } from './bounds.ts';
 import {
   discardIntake,
   finishIntake,
-  type ImageFinished,
+  type SnapshotFinished,
   startIntake,
   takeBytes,
 } from './snapshot-rpc.ts';
 
-const gone = 'the process that checks the image ended';
-const notStarted = 'the process that checks the image did not start in time';
+const gone = 'the process that checks the snapshot ended';
+const notStarted = 'the process that checks the snapshot did not start in time';
 
 /** What an intake is opened with. */
-export interface ImageIntakeOptions {
-  readonly folder: string;
+export interface SnapshotIntakeOptions {
+  readonly directory: string;
   readonly cluster: string;
-  readonly offer: ImageOffer;
-  readonly incoming: IncomingImage;
-  /** The image is whole and checked, or it is over. Called once. */
-  readonly onFinished: (finished: ImageFinished) => void;
+  readonly offer: SnapshotOffer;
+  readonly incoming: IncomingSnapshot;
+  /** The snapshot is whole and checked, or it is over. Called once. */
+  readonly onFinished: (finished: SnapshotFinished) => void;
 }
 
 /** See the head of this file. */
-export class ImageIntakeProcess implements ImageTaker {
+export class SnapshotIntakeProcess implements SnapshotTaker {
   readonly ended: Promise<unknown>;
-  readonly #options: ImageIntakeOptions;
+  readonly #options: SnapshotIntakeOptions;
   readonly #process: Job;
   #written = 0;
   #finished = false;
 
-  constructor(options: ImageIntakeOptions) {
+  constructor(options: SnapshotIntakeOptions) {
     this.#options = options;
     this.#process = startJob(new URL('./intake-main.ts', import.meta.url), 'stockade-intake', {
       onLost: () => this.#fail(gone),
     });
     this.ended = this.#process.ended;
-    const { folder, cluster, offer, incoming } = options;
+    const { directory, cluster, offer, incoming } = options;
     const late = setTimeout(() => this.#fail(notStarted), intakeStartMs).unref();
-    this.#process.seam.call(startIntake, { folder, cluster, offer }, (answer) => {
+    this.#process.channel.call(startIntake, { directory, cluster, offer }, (answer) => {
       clearTimeout(late);
       if (answer.kind === 'gone') return;
       if (answer.reply.reason === '') incoming.accept(this);
@@ -51,7 +51,7 @@ export class ImageIntakeProcess implements ImageTaker {
   }
 
   onChunk(bytes: Buffer): void {
-    this.#process.seam.call(takeBytes, bytes, (answer) => {
+    this.#process.channel.call(takeBytes, bytes, (answer) => {
       if (answer.kind === 'gone' || this.#finished) return;
       if (answer.reply.reason !== '') {
         this.#fail(answer.reply.reason);
@@ -69,7 +69,7 @@ export class ImageIntakeProcess implements ImageTaker {
 
   /** The generation is not wanted: removes it, then ends the process. */
   discard(): void {
-    this.#process.seam.call(discardIntake, undefined, () => this.#process.release());
+    this.#process.channel.call(discardIntake, undefined, () => this.#process.release());
   }
 
   /** Ends the process; what is a generation by now stays. */
@@ -78,7 +78,7 @@ export class ImageIntakeProcess implements ImageTaker {
   }
 
   #check(): void {
-    this.#process.seam.call(finishIntake, undefined, (answer) => {
+    this.#process.channel.call(finishIntake, undefined, (answer) => {
       if (answer.kind === 'reply') this.#finish(answer.reply);
     });
   }
@@ -87,7 +87,7 @@ export class ImageIntakeProcess implements ImageTaker {
     this.#finish({ kind: 'failed', reason });
   }
 
-  #finish(finished: ImageFinished): void {
+  #finish(finished: SnapshotFinished): void {
     if (this.#finished) return;
     this.#finished = true;
     this.#options.onFinished(finished);

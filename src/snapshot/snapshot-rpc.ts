@@ -1,37 +1,37 @@
-// What the node says to the processes that make an image and take one in.
-import type { ImageOffer } from '#db/snapshot/snapshot-offer.ts';
-import type { TakenImage } from '#db/snapshot/take-snapshot.ts';
-import { bytesCodec, emptyCodec, jsonCodec, type Method, type SeamCodec } from '#ipc/channel.ts';
+// What the node says to the processes that make a snapshot and take one in.
+import type { SnapshotOffer } from '#db/snapshot/snapshot-offer.ts';
+import type { TakenSnapshot } from '#db/snapshot/take-snapshot.ts';
+import { bytesCodec, type ChannelCodec, emptyCodec, jsonCodec, type Method } from '#ipc/channel.ts';
 
 /** What did not work, with a reason for the log and the peer. */
-export interface ImageFailed {
+export interface SnapshotFailed {
   readonly kind: 'failed';
   readonly reason: string;
 }
 
-/** A made image, readable as long as its process lives. */
-export type ImageMade =
-  | { readonly kind: 'made'; readonly offer: ImageOffer; readonly readMs: number }
-  | ImageFailed;
+/** A made snapshot, readable as long as its process lives. */
+export type SnapshotMade =
+  | { readonly kind: 'made'; readonly offer: SnapshotOffer; readonly readMs: number }
+  | SnapshotFailed;
 
-/** A piece of an image. */
-export interface ImagePiece {
+/** A piece of a snapshot. */
+export interface SnapshotPiece {
   readonly position: number;
   readonly bytes: number;
 }
 
-/** What a process needs to take an image in. */
-export interface ImageIntakeStart {
-  readonly folder: string;
+/** What a process needs to take a snapshot in. */
+export interface SnapshotIntakeStart {
+  readonly directory: string;
   readonly cluster: string;
-  readonly offer: ImageOffer;
+  readonly offer: SnapshotOffer;
 }
 
-/** What came of a whole image. */
-export type ImageFinished = ({ readonly kind: 'taken' } & TakenImage) | ImageFailed;
+/** What came of a whole snapshot. */
+export type SnapshotFinished = ({ readonly kind: 'taken' } & TakenSnapshot) | SnapshotFailed;
 
 /** A place in a file and how many bytes from there. */
-export const pieceCodec: SeamCodec<ImagePiece> = {
+export const pieceCodec: ChannelCodec<SnapshotPiece> = {
   encode: ({ position, bytes }) => {
     const out = Buffer.alloc(16);
     out.writeDoubleLE(position, 0);
@@ -41,28 +41,28 @@ export const pieceCodec: SeamCodec<ImagePiece> = {
   decode: (bytes) => ({ position: bytes.readDoubleLE(0), bytes: bytes.readDoubleLE(8) }),
 };
 
-/** Of which data folder; `checks`: the pages of the copy are checked first. */
-export interface ImageOrder {
-  readonly folder: string;
+/** Of which data directory; `checks`: the pages of the copy are checked first. */
+export interface SnapshotOrder {
+  readonly directory: string;
   readonly checks: boolean;
 }
 
-/** Makes an image of the data folder's current state; the only request of its kind. */
-export const makeImageOf: Method<ImageOrder, ImageMade> = {
+/** Makes a snapshot of the data directory's current state; the only request of its kind. */
+export const makeSnapshotOf: Method<SnapshotOrder, SnapshotMade> = {
   kind: 1,
   request: jsonCodec(),
   reply: jsonCodec(),
 };
 
-/** A piece of the made image; shorter than asked for at its end. */
-export const readImage: Method<ImagePiece, Uint8Array> = {
+/** A piece of the made snapshot; shorter than asked for at its end. */
+export const readSnapshot: Method<SnapshotPiece, Uint8Array> = {
   kind: 2,
   request: pieceCodec,
   reply: bytesCodec,
 };
 
-/** Prepares for an image; an empty `reason`: its bytes may come. */
-export const startIntake: Method<ImageIntakeStart, { readonly reason: string }> = {
+/** Prepares for a snapshot; an empty `reason`: its bytes may come. */
+export const startIntake: Method<SnapshotIntakeStart, { readonly reason: string }> = {
   kind: 3,
   request: jsonCodec(),
   reply: jsonCodec(),
@@ -76,7 +76,7 @@ export const takeBytes: Method<Uint8Array, { readonly reason: string }> = {
 };
 
 /** All bytes are there: checks them and makes a generation of them that is not in use yet. */
-export const finishIntake: Method<undefined, ImageFinished> = {
+export const finishIntake: Method<undefined, SnapshotFinished> = {
   kind: 5,
   request: emptyCodec,
   reply: jsonCodec(),

@@ -1,66 +1,66 @@
-// Images on the leader: followers whose next entry is no longer in the log get one, at most two at
-// once, those that ask meanwhile share it. Tells the core how each ended; one that failed is tried
-// again after a pause, because the core would ask again at once.
+// Snapshots on the leader: followers whose next entry is no longer in the log get one, at most two
+// at once, those that ask meanwhile share it. Tells the core how each ended; one that failed is
+// tried again after a pause, because the core would ask again at once.
 
-import { imageFormatVersion } from '#db/snapshot/snapshot-offer.ts';
+import { snapshotFormatVersion } from '#db/snapshot/snapshot-offer.ts';
 import { tellsOfDamage } from '#db/sqlite/damage.ts';
 import type { NodeName } from '#identity/node-name.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import type { ImageEnd, Transport } from '#transport/transport.ts';
+import type { SnapshotEnd, Transport } from '#transport/transport.ts';
 import {
   alarmFromPauseMs,
   alarmLastsMs,
-  imagesOutMax,
   retryFirstMs,
   retryMaxMs,
+  snapshotsOutMax,
 } from './bounds.ts';
-import { ImageMaker } from './snapshot-maker.ts';
+import { SnapshotMaker } from './snapshot-maker.ts';
 
 /** What sending needs of the node. */
-export interface ImageSenderOptions {
-  readonly folder: string;
+export interface SnapshotSenderOptions {
+  readonly directory: string;
   readonly log: Logger;
-  readonly transport: Pick<Transport, 'sendImage'>;
+  readonly transport: Pick<Transport, 'sendSnapshot'>;
   /** The present term, while this node leads. */
   readonly ledTerm: () => number | undefined;
   /** The data here is known to be wrong: whoever took it would count it as right. */
   readonly isQuarantined: () => boolean;
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
-  /** The database here is damaged, as was found in making an image for that node. */
+  /** The database here is damaged, as was found in making a snapshot for that node. */
   readonly onDamaged: (needy: NodeName) => void;
-  /** The image for the node was taken, or cannot be sent. */
+  /** The snapshot for the node was taken, or cannot be sent. */
   readonly onEnd: (to: NodeName, sent: boolean) => void;
 }
 
 interface Transfer {
-  readonly maker: ImageMaker;
+  readonly maker: SnapshotMaker;
   giveUp: () => void;
 }
 
 const quarantined = 'the data of this node is quarantined';
 
 /** See the head of this file. */
-export class ImageSender {
-  readonly #options: ImageSenderOptions;
-  /** Followers without an image yet, and the applied index when they asked, first come first. */
+export class SnapshotSender {
+  readonly #options: SnapshotSenderOptions;
+  /** Followers without a snapshot yet, and the applied index when they asked, first come first. */
   readonly #waiting = new Map<NodeName, number>();
   readonly #running = new Map<NodeName, Transfer>();
   readonly #retries = new Map<NodeName, { pauseMs: number; timer: NodeJS.Timeout | undefined }>();
-  #maker: ImageMaker | undefined;
+  #maker: SnapshotMaker | undefined;
   #askedIndex = 0;
   /** When the last maker's process is gone. */
   #idle: Promise<unknown> = Promise.resolve();
   #stopped = false;
   #alarm: { readonly to: NodeName; readonly timer: NodeJS.Timeout } | undefined;
 
-  constructor(options: ImageSenderOptions) {
+  constructor(options: SnapshotSenderOptions) {
     this.#options = options;
   }
 
   /**
-   * Behind this entry the log must stay: who takes an image goes on from there. The image may hold
-   * more, but the core looks behind what it asked for.
+   * Behind this entry the log must stay: who takes a snapshot goes on from there. The snapshot may
+   * hold more, but the core looks behind what it asked for.
    */
   get heldIndex(): number | undefined {
     const held = [...this.#waiting.values()];
@@ -68,7 +68,7 @@ export class ImageSender {
     return held.length === 0 ? undefined : Math.min(...held);
   }
 
-  /** The core asks for an image; `appliedIndex` is what the database holds at least. */
+  /** The core asks for a snapshot; `appliedIndex` is what the database holds at least. */
   request(to: NodeName, appliedIndex: number): void {
     if (this.#stopped || this.#running.has(to) || this.#waiting.has(to)) return;
     if (this.#retries.get(to)?.timer !== undefined) return;
@@ -76,7 +76,7 @@ export class ImageSender {
       this.#retryLater(to, quarantined);
       return;
     }
-    this.#options.log.info({ to }, 'a follower needs an image');
+    this.#options.log.info({ to }, 'a follower needs a snapshot');
     this.#waiting.set(to, appliedIndex);
     this.#next();
   }
@@ -92,7 +92,7 @@ export class ImageSender {
 
   #next(): void {
     for (const [to, appliedIndex] of this.#waiting) {
-      if (this.#running.size >= imagesOutMax) return;
+      if (this.#running.size >= snapshotsOutMax) return;
       this.#waiting.delete(to);
       const transfer = {
         maker: this.#makerFor(appliedIndex, this.#retries.has(to)),
@@ -103,12 +103,12 @@ export class ImageSender {
     }
   }
 
-  /** The image that is under way, or a new one; behind one that failed, of checked pages. */
-  #makerFor(appliedIndex: number, checks: boolean): ImageMaker {
+  /** The snapshot that is under way, or a new one; behind one that failed, of checked pages. */
+  #makerFor(appliedIndex: number, checks: boolean): SnapshotMaker {
     if (this.#maker === undefined) {
       this.#askedIndex = appliedIndex;
-      this.#maker = new ImageMaker(
-        { folder: this.#options.folder, checks },
+      this.#maker = new SnapshotMaker(
+        { directory: this.#options.directory, checks },
         this.#idle,
         this.#options.log,
       );
@@ -128,8 +128,8 @@ export class ImageSender {
     else if (senderTerm === undefined) fail('this node leads no more');
     else if (this.#options.isQuarantined()) fail(quarantined);
     else {
-      transfer.giveUp = this.#options.transport.sendImage(to, {
-        announcement: { ...made.offer, formatVersion: imageFormatVersion, senderTerm },
+      transfer.giveUp = this.#options.transport.sendSnapshot(to, {
+        announcement: { ...made.offer, formatVersion: snapshotFormatVersion, senderTerm },
         read: (position, bytes) =>
           this.#options.isQuarantined()
             ? Promise.reject(new Error(quarantined))
@@ -139,7 +139,7 @@ export class ImageSender {
     }
   }
 
-  #ended(to: NodeName, { maker }: Transfer, end: ImageEnd): void {
+  #ended(to: NodeName, { maker }: Transfer, end: SnapshotEnd): void {
     this.#running.delete(to);
     if ([...this.#running.values()].every((other) => other.maker !== maker)) {
       maker.release();
@@ -149,7 +149,7 @@ export class ImageSender {
     if (end.kind === 'taken') {
       this.#retries.delete(to);
       if (this.#alarm?.to === to) this.#callOff();
-      this.#options.log.info({ to }, 'a follower has taken the image');
+      this.#options.log.info({ to }, 'a follower has taken the snapshot');
       this.#options.onEnd(to, true);
     } else {
       this.#retryLater(to, end.reason);
@@ -159,7 +159,7 @@ export class ImageSender {
 
   #retryLater(to: NodeName, reason: string): void {
     const pauseMs = Math.min((this.#retries.get(to)?.pauseMs ?? 0) * 2 || retryFirstMs, retryMaxMs);
-    this.#options.log.warn({ to, reason, pauseMs }, 'an image was not taken; it is tried again');
+    this.#options.log.warn({ to, reason, pauseMs }, 'a snapshot was not taken; it is tried again');
     const timer = setTimeout(() => {
       this.#retries.set(to, { pauseMs, timer: undefined });
       this.#options.onEnd(to, false);
@@ -167,8 +167,8 @@ export class ImageSender {
     }, pauseMs);
     this.#retries.set(to, { pauseMs, timer });
     if (pauseMs < alarmFromPauseMs) return;
-    const advice = 'see "A follower gets no image" in docs/DISASTERS.md';
-    this.#options.alarms.raise('image_failed', `${to} cannot catch up: ${reason}; ${advice}`);
+    const advice = 'see "A follower gets no snapshot" in docs/DISASTERS.md';
+    this.#options.alarms.raise('snapshot_failed', `${to} cannot catch up: ${reason}; ${advice}`);
     clearTimeout(this.#alarm?.timer);
     this.#alarm = { to, timer: setTimeout(() => this.#callOff(), alarmLastsMs).unref() };
   }
@@ -176,6 +176,6 @@ export class ImageSender {
   #callOff(): void {
     clearTimeout(this.#alarm?.timer);
     this.#alarm = undefined;
-    this.#options.alarms.clear('image_failed');
+    this.#options.alarms.clear('snapshot_failed');
   }
 }

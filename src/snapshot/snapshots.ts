@@ -1,9 +1,9 @@
-// Images as the node's loop sees them: those it sends while it leads and those it takes while it
+// Snapshots as the node's loop sees them: those it sends while it leads and those it takes while it
 // follows, joined to the core.
 
 import type { PeerGate } from '#cluster/peers/peer-gate.ts';
-import type { FolderIdentity } from '#data-directory/identity-file.ts';
-import type { TakenImage } from '#db/snapshot/take-snapshot.ts';
+import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
+import type { TakenSnapshot } from '#db/snapshot/take-snapshot.ts';
 import { isNodeName, type NodeName } from '#identity/node-name.ts';
 import { invariant } from '#invariant.ts';
 import { nodeId } from '#raft/node-id.ts';
@@ -12,24 +12,24 @@ import type { Consensus } from '#replication/consensus.ts';
 import type { ConsensusDriver, DriverEvents } from '#replication/raft-driver.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import type { ImageAnnouncement, IncomingImage, Transport } from '#transport/transport.ts';
-import type { WriterKeeper } from '#workers/writer/writer-supervisor.ts';
-import { ImageReceiver, type ImageRepairs } from './snapshot-receiver.ts';
-import { ImageSender } from './snapshot-sender.ts';
+import type { IncomingSnapshot, SnapshotAnnouncement, Transport } from '#transport/transport.ts';
+import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
+import { SnapshotReceiver, type SnapshotRepairs } from './snapshot-receiver.ts';
+import { SnapshotSender } from './snapshot-sender.ts';
 
-/** What images need of the node. */
-export interface ImagesOptions {
-  readonly folder: string;
-  readonly identity: FolderIdentity;
+/** What snapshots need of the node. */
+export interface SnapshotsOptions {
+  readonly directory: string;
+  readonly identity: DirectoryIdentity;
   readonly log: Logger;
   readonly consensus: Consensus;
   readonly transport: Transport;
-  readonly keeper: WriterKeeper;
+  readonly supervisor: WriterSupervisor;
   readonly gate: PeerGate;
   readonly driver: () => ConsensusDriver;
-  /** The log starts anew behind this image, and soon the database with it. */
-  readonly onRestart: (image: TakenImage) => void;
-  readonly repairs: ImageRepairs;
+  /** The log starts again behind this snapshot, and soon the database with it. */
+  readonly onRestart: (snapshot: TakenSnapshot) => void;
+  readonly repairs: SnapshotRepairs;
   readonly isQuarantined: () => boolean;
   readonly isKept: () => boolean;
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
@@ -37,20 +37,20 @@ export interface ImagesOptions {
   readonly onFailed: (error: Error) => void;
 }
 
-type ImageEvents = Pick<DriverEvents, 'onSnapshotRequest' | 'onSnapshot' | 'onSnapshotDurable'>;
+type SnapshotEvents = Pick<DriverEvents, 'onSnapshotRequest' | 'onSnapshot' | 'onSnapshotDurable'>;
 
 /** See the head of this file. */
-export class Images {
-  /** What the driver tells about images. */
-  readonly events: ImageEvents;
-  readonly #sender: ImageSender;
-  readonly #receiver: ImageReceiver;
+export class Snapshots {
+  /** What the driver tells about snapshots. */
+  readonly events: SnapshotEvents;
+  readonly #sender: SnapshotSender;
+  readonly #receiver: SnapshotReceiver;
   readonly #raft: Raft;
 
-  constructor(options: ImagesOptions) {
+  constructor(options: SnapshotsOptions) {
     const { consensus, identity, driver, gate, ...rest } = options;
     const { raft } = consensus;
-    const sender = new ImageSender({
+    const sender = new SnapshotSender({
       ...rest,
       ledTerm: () => (raft.softState.role === 'leader' ? raft.softState.term : undefined),
       onEnd: (to, sent) => {
@@ -58,7 +58,7 @@ export class Images {
         driver().drain();
       },
     });
-    const receiver = new ImageReceiver({
+    const receiver = new SnapshotReceiver({
       ...rest,
       raft,
       cluster: identity.cluster,
@@ -81,17 +81,17 @@ export class Images {
     };
   }
 
-  /** Behind this entry the log must stay; undefined: no image is under way. */
+  /** Behind this entry the log must stay; undefined: no snapshot is under way. */
   get heldIndex(): number | undefined {
     return this.#sender.heldIndex;
   }
 
-  /** A peer offers an image. */
-  offered(from: NodeName, image: ImageAnnouncement, incoming: IncomingImage): void {
-    this.#receiver.offered(from, image, incoming);
+  /** A peer offers a snapshot. */
+  offered(from: NodeName, snapshot: SnapshotAnnouncement, incoming: IncomingSnapshot): void {
+    this.#receiver.offered(from, snapshot, incoming);
   }
 
-  /** Sends a node an image of the data here, whether or not its log needs one. */
+  /** Sends a node a snapshot of the data here, whether or not its log needs one. */
   send(to: NodeName): void {
     this.#sender.request(to, this.#raft.commitIndex);
   }

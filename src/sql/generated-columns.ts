@@ -59,7 +59,7 @@ export const refuseBuiltins = (
   if (name === undefined) return undefined;
   return {
     reason: `the rows would be checked with a ${name}() that may differ between nodes`,
-    hint: 'make the table anew with this constraint, and copy its rows',
+    hint: 'make the table again with this constraint, and copy its rows',
   };
 };
 

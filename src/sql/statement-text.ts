@@ -131,7 +131,9 @@ const pieceOf = (text: string, tokens: readonly Token[], until: number): Piece =
   };
 };
 
-/** Begins the part of a text that stands for an error; no text of a user may hold this character. */
+/**
+ * Begins the part of a text that stands for an error; no text of a user may hold this character.
+ */
 const errorMark = '\0';
 
 /** A text that does nothing but fail with `message`, on every replica. */

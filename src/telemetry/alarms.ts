@@ -7,7 +7,7 @@ export const alarmNames = [
   'apply_stalled',
   'log_stalled',
   'disk_full',
-  'image_failed',
+  'snapshot_failed',
   'quarantined',
   'outcomes_differ',
   'content_differs',

@@ -52,7 +52,7 @@ export const exposition = (
     .join('');
 };
 
-/** Adds up what several fronts counted under the same name and labels. */
+/** Adds up what several API servers counted under the same name and labels. */
 export const summed = (parts: readonly (readonly Sample[])[]): readonly Sample[] => {
   const sums = new Map<string, Sample>();
   for (const sample of parts.flat()) {

@@ -6,8 +6,8 @@ const gauge = (help: string): Family => ({ type: 'gauge', help });
 const histogram = (help: string): Family => ({ type: 'histogram', help });
 
 /**
- * Every family, in the order of the answer. What several fronts count is their sum; what a process
- * counts begins anew with it.
+ * Every family, in the order of the answer. What several API servers count is their sum; what a
+ * process counts begins again with it.
  */
 export const families: Readonly<Record<string, Family>> = {
   stockade_build_info: gauge('The version that runs; always 1.'),
@@ -86,8 +86,8 @@ export const families: Readonly<Record<string, Family>> = {
   stockade_audit_failing: gauge('1 while the audit log cannot be written.'),
   stockade_audit_lines_total: counter('Lines of the audit log, over all its files.'),
   stockade_audit_lost_total: counter('Events that the audit log could not keep, since the start.'),
-  stockade_disk_free_bytes: gauge('What may still be written to the disk of the data folder.'),
-  stockade_disk_total_bytes: gauge('Size of the disk of the data folder.'),
+  stockade_disk_free_bytes: gauge('What may still be written to the disk of the data directory.'),
+  stockade_disk_total_bytes: gauge('Size of the disk of the data directory.'),
 
   stockade_certificate_left_seconds: gauge(
     'Until the first certificate of a file ends; negative behind its end.',

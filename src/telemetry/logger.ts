@@ -8,7 +8,7 @@ export type Logger = PinoLogger;
 /** What every line says of its origin. */
 export interface LogOrigin {
   readonly node: string;
-  /** `node`, `front`, `writer` or `reader`. */
+  /** `node`, `apiServer`, `writer` or `reader`. */
   readonly part: string;
 }
 

@@ -9,7 +9,7 @@ import type { NodeName } from '#identity/node-name.ts';
 import { certificateBlocksIn, certificateIdentityOf, isIssuedBy, purpose } from './certificate.ts';
 import type { HttpsMaterial, PeerMaterial } from './tls-options.ts';
 
-/** Who this node is, by its configuration and its data folder. */
+/** Who this node is, by its configuration and its data directory. */
 export interface ExpectedNode {
   readonly cluster: ClusterId;
   readonly name: NodeName;
@@ -40,7 +40,7 @@ const certificatesIn = (pem: string, what: string, max: number): readonly X509Ce
     try {
       return new X509Certificate(block);
     } catch (cause) {
-      throw invalid(`${what} cannot be read`, 'Copy the file anew from where it was made.', cause);
+      throw invalid(`${what} cannot be read`, 'Copy the file again from where it was made.', cause);
     }
   });
 };
@@ -110,7 +110,7 @@ const checkedChain = (
   nowMs: number,
 ): readonly [X509Certificate, ...X509Certificate[]] => {
   const [leaf, ...rest] = certificatesIn(pem, what, chainLengthMax);
-  if (leaf === undefined) throw invalid(`${what} is empty`, 'Copy the file anew.');
+  if (leaf === undefined) throw invalid(`${what} is empty`, 'Copy the file again.');
   if (!leaf.checkPrivateKey(keyIn(keyPem, what))) {
     throw invalid(
       `the key does not belong to ${what}`,

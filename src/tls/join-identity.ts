@@ -1,5 +1,5 @@
-// Who is at the other end of a first contact (admission.md): the newcomer looks for a node of the
-// cluster in its token, the node looks for a key that the handshake proved.
+// Who is at the other end of a first contact (admission.md): the joining node looks for a node of
+// the cluster in its token, the node looks for a key that the handshake proved.
 import type { TLSSocket } from 'node:tls';
 import type { ClusterId } from '#identity/cluster-id.ts';
 import type { NodeName } from '#identity/node-name.ts';
@@ -26,7 +26,7 @@ export type Applicant =
 const isJoin = (socket: TLSSocket): boolean =>
   socket.alpnProtocol === joinAlpn && !socket.isSessionReused();
 
-/** The node that answers a newcomer, or why it is none. For the second connection only. */
+/** The node that answers a joining node, or why it is none. For the second connection only. */
 export const identifyJoinServer = (socket: TLSSocket, cluster: ClusterId): JoinServer | Refused => {
   if (!socket.authorized) return refusedFor('not_authorized');
   if (!isJoin(socket)) return refusedFor('wrong_protocol');
@@ -40,7 +40,7 @@ export const identifyJoinServer = (socket: TLSSocket, cluster: ClusterId): JoinS
     : refusedFor('other_kind');
 };
 
-/** What a newcomer's handshake proved: possession of a key. Its certificate signs itself. */
+/** What a joining node's handshake proved: possession of a key. Its certificate signs itself. */
 export const identifyApplicant = (socket: TLSSocket): Applicant | Refused => {
   if (!isJoin(socket)) return refusedFor('wrong_protocol');
   const certificate = socket.getPeerX509Certificate();

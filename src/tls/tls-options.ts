@@ -75,12 +75,14 @@ const peer = {
   ALPNProtocols: [peerAlpn],
 } as const;
 
-/** First contact: as strict as the peer port but for the certificate, which the newcomer lacks. */
+/**
+ * First contact: as strict as the peer port but for the certificate, which the joining node lacks.
+ */
 const join = { ...peer, ALPNProtocols: [joinAlpn] } as const;
 
 /**
- * For `tls.createServer` of the join listener. The newcomer's certificate signs itself: it proves
- * the key in the handshake and nothing else, so nobody is refused for it here and nobody is
+ * For `tls.createServer` of the join listener. The joining node's certificate signs itself: it
+ * proves the key in the handshake and nothing else, so nobody is refused for it here and nobody is
  * believed for it either (join-identity.ts).
  */
 export const joinServerOptions = (material: PeerMaterial): TlsOptions => ({
@@ -90,8 +92,8 @@ export const joinServerOptions = (material: PeerMaterial): TlsOptions => ({
 });
 
 /**
- * For the newcomer's first connection, which sends nothing and believes nothing but what the pin
- * in its token confirms: there is no authority yet that could be checked.
+ * For the joining node's first connection, which sends nothing and believes nothing but what the
+ * pin in its token confirms: there is no authority yet that could be checked.
  */
 export const joinFetchOptions = (): ConnectionOptions => ({
   ...join,
@@ -100,8 +102,8 @@ export const joinFetchOptions = (): ConnectionOptions => ({
 });
 
 /**
- * For the newcomer's second connection: `ca` is the pinned authority and no other. Whoever dials
- * must ask `identifyJoinServer` in 'secureConnect', before the first byte is sent.
+ * For the joining node's second connection: `ca` is the pinned authority and no other. Whoever
+ * dials must ask `identifyJoinServer` in 'secureConnect', before the first byte is sent.
  */
 export const joinDialOptions = (material: PeerMaterial): ConnectionOptions => ({
   ...peerDialOptions(material),

@@ -1,4 +1,4 @@
-// The transport's bounds, each with its reason. What several folders share is in #limits.ts.
+// The transport's bounds, each with its reason. What several directories share is in #limits.ts.
 
 const kib = 1024;
 const mib = 1024 * kib;
@@ -60,25 +60,25 @@ export const resolveTimeoutMs = 3000;
  */
 export const expiryGraceMs = 24 * 3600 * 1000;
 
-/** Bytes of an image in one frame: a fraction of a second on any link worth the name. */
-export const imageChunkBytes = 256 * kib;
-/** Largest frame on the connection of an image: a chunk, or an offer. */
-export const imageFrameBytesMax = imageChunkBytes + 1 * kib;
+/** Bytes of a snapshot in one frame: a fraction of a second on any link worth the name. */
+export const snapshotChunkBytes = 256 * kib;
+/** Largest frame on the connection of a snapshot: a chunk, or an offer. */
+export const snapshotFrameBytesMax = snapshotChunkBytes + 1 * kib;
 /**
- * Bytes of an image that are on their way or not yet on the receiver's disk: what one transfer
+ * Bytes of a snapshot that are on their way or not yet on the receiver's disk: what one transfer
  * costs in memory at either end. It keeps a link of 1 Gbit/s and 8 ms busy.
  */
-export const imageWindowBytes = 1 * mib;
-/** On the connection of an image the offer is the first thing sent. */
-export const imageOfferTimeoutMs = 5000;
+export const snapshotWindowBytes = 1 * mib;
+/** On the connection of a snapshot the offer is the first thing sent. */
+export const snapshotOfferTimeoutMs = 5000;
 /**
- * An image, from its offer to its end, may take a minute and as long as its database takes at this
- * rate; a slower transfer would be behind the trimmed log again when it ends.
+ * A snapshot, from its offer to its end, may take a minute and as long as its database takes at
+ * this rate; a slower transfer would be behind the trimmed log again when it ends.
  */
-export const imageExtraMs = 60_000;
-export const imageBytesPerSecondMin = 1 * mib;
+export const snapshotExtraMs = 60_000;
+export const snapshotBytesPerSecondMin = 1 * mib;
 /** And so long to be checked: SQLite computes generated columns then, which may take any time. */
-export const imageCheckMs = 30 * 60_000;
+export const snapshotCheckMs = 30 * 60_000;
 
 /** How long `close` waits for the other sides to take what was sent. */
 export const closeGraceMs = 1000;

@@ -3,10 +3,10 @@
 import type { Message } from '#raft/message.ts';
 
 /**
- * What a connection is for: a large frame must never delay a heartbeat, nor an image anything else.
- * A connection for an image carries one and then ends.
+ * What a connection is for: a large frame must never delay a heartbeat, nor a snapshot anything
+ * else. A connection for a snapshot carries one and then ends.
  */
-export type ConnectionKind = 'heartbeat' | 'bulk' | 'image';
+export type ConnectionKind = 'heartbeat' | 'bulk' | 'snapshot';
 
 /** Frames of the connection itself. */
 export const frameKind = {
@@ -15,9 +15,9 @@ export const frameKind = {
   alive: 3,
   call: 4,
   reply: 5,
-  imageOffer: 6,
-  imageChunk: 7,
-  imageProgress: 8,
+  snapshotOffer: 6,
+  snapshotChunk: 7,
+  snapshotProgress: 8,
 } as const;
 
 /** Frames that are Raft messages. */
@@ -36,12 +36,12 @@ export type FrameName = keyof typeof frameKind | keyof typeof messageFrameKind;
 
 /**
  * Which connection a Raft message travels on. A snapshot message never travels by itself: the
- * receiver makes it from an image that it has checked. One that comes without is refused.
+ * receiver makes it from a snapshot that it has checked. One that comes without is refused.
  */
 export const connectionOf: Readonly<Record<Message['kind'], ConnectionKind>> = {
   append: 'bulk',
   'append-reply': 'bulk',
-  snapshot: 'image',
+  snapshot: 'snapshot',
   'vote-request': 'heartbeat',
   'vote-reply': 'heartbeat',
   heartbeat: 'heartbeat',

@@ -37,7 +37,7 @@ export interface Hello {
 const idBytes = 16;
 
 /** In the order of ConnectionKind in peer.proto, which counts from 1. */
-const connectionKinds: readonly ConnectionKind[] = ['heartbeat', 'bulk', 'image'];
+const connectionKinds: readonly ConnectionKind[] = ['heartbeat', 'bulk', 'snapshot'];
 
 export const encodeHello = (hello: Hello): Buffer =>
   encodeProto(HelloSchema, {

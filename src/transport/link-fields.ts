@@ -10,7 +10,7 @@ const hints = [
   {
     // A restarted node never hears it: its former process is gone.
     of: /another run of this node took its place/,
-    hint: "Another process runs with this node's name, key and disk: a copy of its folder. Stop the copy: together they can lose what was acknowledged.",
+    hint: "Another process runs with this node's name, key and disk: a copy of its directory. Stop the copy: together they can lose what was acknowledged.",
   },
 ] as const;
 

@@ -1,7 +1,7 @@
-// Raft messages to bytes and back, as src/protocol/peer.proto documents them. Decoding takes nothing
-// on trust: what leaves here satisfies everything the consensus core may assume about a message's
-// form, so that no invariant of it can be broken from outside. An entry's data stays a view of the
-// frame.
+// Raft messages to bytes and back, as src/protocol/peer.proto documents them. Decoding takes
+// nothing on trust: what leaves here satisfies everything the consensus core may assume about a
+// message's form, so that no invariant of it can be broken from outside. An entry's data stays a
+// view of the frame.
 
 import { unreachable } from '#invariant.ts';
 import { WireReader, WireWriter, wireType } from '#protocol/wire.ts';
@@ -154,8 +154,8 @@ const envelopeOf = (fields: WireFields): Envelope => ({
   term: term(fields.varint(3)),
 });
 
-/** The envelope of a message that only a node in office or in an election sends. */
-const envelopeInOffice = (fields: WireFields): Envelope => {
+/** The envelope of a message that only a node in leadership or in an election sends. */
+const envelopeInLeadership = (fields: WireFields): Envelope => {
   const envelope = envelopeOf(fields);
   if (envelope.term === 0) throw broken('term 0 has no leader and no election');
   return envelope;
@@ -193,7 +193,7 @@ const decodeEntry = (bytes: Buffer, index: number): Entry => {
 
 const decodeAppend = (payload: Buffer): Append => {
   const fields = new WireFields(payload, appendTypes, appendEntriesMax);
-  const envelope = envelopeInOffice(fields);
+  const envelope = envelopeInLeadership(fields);
   const prevIndex = indexOf(fields, 4);
   const prevTerm = termOf(fields, 5);
   requirePlace(prevIndex, prevTerm, envelope.term);
@@ -236,7 +236,7 @@ const decodeAppendReply = (payload: Buffer): AppendReply => {
 
 const decodeVoteRequest = (payload: Buffer): Message => {
   const fields = new WireFields(payload, voteRequestTypes, 1);
-  const envelope = envelopeInOffice(fields);
+  const envelope = envelopeInLeadership(fields);
   const lastIndex = indexOf(fields, 6);
   const lastTerm = termOf(fields, 7);
   requirePlace(lastIndex, lastTerm, envelope.term);
@@ -273,10 +273,10 @@ const decodeMembership = (bytes: Buffer): Membership => {
 
 const decodeSnapshot = (payload: Buffer): Snapshot => {
   const fields = new WireFields(payload, snapshotTypes, 1);
-  const envelope = envelopeInOffice(fields);
+  const envelope = envelopeInLeadership(fields);
   const index = indexOf(fields, 4);
   const indexTerm = termOf(fields, 5);
-  if (index === 0) throw broken('an image of nothing');
+  if (index === 0) throw broken('a snapshot of nothing');
   requirePlace(index, indexTerm, envelope.term);
   const membership = decodeMembership(fields.bytes(6));
   return { kind: 'snapshot', ...envelope, index, indexTerm, membership };
@@ -287,7 +287,7 @@ const decodeHeartbeat = (payload: Buffer): Message => {
   const leaderCommitIndex = indexOf(fields, 6);
   return {
     kind: 'heartbeat',
-    ...envelopeInOffice(fields),
+    ...envelopeInLeadership(fields),
     commitIndex: indexOf(fields, 4),
     readContext: fields.varint(5),
     ...(leaderCommitIndex === 0 ? {} : { leaderCommitIndex }),
@@ -327,7 +327,7 @@ const decodeByKind = (frameKind: number, payload: Buffer): Message => {
     case messageFrameKind['timeout-now']:
       return {
         kind: 'timeout-now',
-        ...envelopeInOffice(new WireFields(payload, timeoutNowTypes, 1)),
+        ...envelopeInLeadership(new WireFields(payload, timeoutNowTypes, 1)),
       };
     default:
       throw broken(`frame kind ${frameKind}`);

@@ -20,9 +20,9 @@ import type { CallDone } from './outstanding-calls.ts';
 import { type ConnectionOwner, PeerConnection } from './peer-connection.ts';
 import { PeerLinks } from './peer-links.ts';
 import { openPeerListener, type PeerListener } from './peer-listener.ts';
-import { ImageReceiving } from './snapshot-receiving.ts';
-import { ImageSending } from './snapshot-sending.ts';
-import type { OutgoingImage, Transport, TransportOptions } from './transport.ts';
+import { SnapshotReceiving } from './snapshot-receiving.ts';
+import { SnapshotSending } from './snapshot-sending.ts';
+import type { OutgoingSnapshot, Transport, TransportOptions } from './transport.ts';
 
 /**
  * Opens the peer port and returns the transport; nobody is dialled before `setPeers`.
@@ -72,9 +72,9 @@ class OpenTransport implements Transport {
   /** What `onLink` last said about a peer, and for which reasons while it was down. */
   readonly #told = new Map<NodeName, { readonly up: boolean; readonly reasons: Set<string> }>();
   readonly #upkeep: NodeJS.Timeout;
-  /** Images on their way out, by what dials for each. */
+  /** Snapshots on their way out, by what dials for each. */
   readonly #outgoing = new Set<Dialler>();
-  /** Connections on which a peer offers or sends an image. */
+  /** Connections on which a peer offers or sends a snapshot. */
   readonly #incoming = new Map<NodeName, PeerConnection>();
   /** Runs only while calls wait. */
   #callDeadlines: NodeJS.Timeout | undefined;
@@ -178,9 +178,9 @@ class OpenTransport implements Transport {
     );
   }
 
-  sendImage(to: NodeName, image: OutgoingImage): () => void {
+  sendSnapshot(to: NodeName, snapshot: OutgoingSnapshot): () => void {
     const address = this.#dialled.get(to)?.address;
-    const sending = new ImageSending(image, this.#options.monotonicMs());
+    const sending = new SnapshotSending(snapshot, this.#options.monotonicMs());
     if (address === undefined || this.#closed) {
       setImmediate(() => sending.fail('there is no address to dial'));
       return () => undefined;
@@ -192,7 +192,7 @@ class OpenTransport implements Transport {
     };
     const dialler = new Dialler({
       name: to,
-      kind: 'image',
+      kind: 'snapshot',
       address,
       owner: { ...this.#owner, onReady },
       once: true,
@@ -200,8 +200,8 @@ class OpenTransport implements Transport {
     });
     this.#outgoing.add(dialler);
     return () => {
-      dialler.stop('the image was given up');
-      end('the image was given up');
+      dialler.stop('the snapshot was given up');
+      end('the snapshot was given up');
     };
   }
 
@@ -259,8 +259,8 @@ class OpenTransport implements Transport {
       return;
     }
     const { name } = connection.proved;
-    if (connection.kind === 'image') {
-      this.#takeImage(connection, name);
+    if (connection.kind === 'snapshot') {
+      this.#takeSnapshot(connection, name);
       return;
     }
     let links = this.#links.get(name);
@@ -272,13 +272,13 @@ class OpenTransport implements Transport {
     this.#tell(name, connected);
   }
 
-  #takeImage(connection: PeerConnection, name: NodeName): void {
+  #takeSnapshot(connection: PeerConnection, name: NodeName): void {
     if (this.#incoming.has(name)) {
-      connection.decline('another image of this node is under way');
+      connection.decline('another snapshot of this node is under way');
       return;
     }
     this.#incoming.set(name, connection);
-    new ImageReceiving(connection, this.#options);
+    new SnapshotReceiving(connection, this.#options);
   }
 
   #onClosed(connection: PeerConnection, reason: string): void {

@@ -16,9 +16,9 @@ import {
   heartbeatFrameBytesMax,
   heartbeatUnsentBytesMax,
   helloTimeoutMs,
-  imageFrameBytesMax,
   outstandingCallsMax,
   silenceMaxMs,
+  snapshotFrameBytesMax,
 } from './bounds.ts';
 import { decodeCall, decodeReply, encodeCall, encodeReply } from './call-codec.ts';
 import {
@@ -39,7 +39,7 @@ import {
 } from './hello-codec.ts';
 import { decodeMessage, encodeMessage } from './message-codec.ts';
 import { type CallDone, OutstandingCalls } from './outstanding-calls.ts';
-import type { ImageFrames } from './snapshot-frames.ts';
+import type { SnapshotFrames } from './snapshot-frames.ts';
 import type { CallAnswer, PeerIdentity, TransportOptions } from './transport.ts';
 
 /** What a connection tells its owner. */
@@ -61,7 +61,7 @@ const empty = Buffer.alloc(0);
 
 /** Frames that the policy decides by kind alone. The others are decoded first. */
 const plainFrames = new Map<number, FrameName>(
-  (['alive', 'reply', 'imageChunk', 'imageProgress'] as const).map((name) => [
+  (['alive', 'reply', 'snapshotChunk', 'snapshotProgress'] as const).map((name) => [
     frameKind[name],
     name,
   ]),
@@ -70,7 +70,7 @@ const plainFrames = new Map<number, FrameName>(
 const frameBytesMaxOf: Readonly<Record<ConnectionKind, number>> = {
   heartbeat: heartbeatFrameBytesMax,
   bulk: frameBytesMax,
-  image: imageFrameBytesMax,
+  snapshot: snapshotFrameBytesMax,
 };
 
 /** See the head of this file. */
@@ -90,8 +90,8 @@ export class PeerConnection {
   #arrived: Message[] = [];
   /** The authorities by which the peer was last found trusted. */
   #trustedBy = '';
-  /** On the connection of an image: what its frames go to. */
-  #image: ImageFrames | undefined;
+  /** On the connection of a snapshot: what its frames go to. */
+  #snapshot: SnapshotFrames | undefined;
   #repliesOwed = 0;
   #swept = false;
 
@@ -170,15 +170,18 @@ export class PeerConnection {
     return undefined;
   }
 
-  /** On a connection for an image: its frames go there from now on. */
-  carryImage(image: ImageFrames): void {
-    invariant(this.kind === 'image' && this.#image === undefined, 'a connection carries one image');
-    this.#image = image;
+  /** On a connection for a snapshot: its frames go there from now on. */
+  carrySnapshot(snapshot: SnapshotFrames): void {
+    invariant(
+      this.kind === 'snapshot' && this.#snapshot === undefined,
+      'a connection carries one snapshot',
+    );
+    this.#snapshot = snapshot;
   }
 
-  /** Queues a frame about an image; whoever sends them keeps to the receiver's window. */
-  sendImageFrame(kind: number, payload: Uint8Array): void {
-    invariant(payload.length + kindBytes <= this.#cap(), 'a frame of an image fits');
+  /** Queues a frame about a snapshot; whoever sends them keeps to the receiver's window. */
+  sendSnapshotFrame(kind: number, payload: Uint8Array): void {
+    invariant(payload.length + kindBytes <= this.#cap(), 'a frame of a snapshot fits');
     this.#link.send(kind, payload);
   }
 
@@ -224,7 +227,7 @@ export class PeerConnection {
       this.#violation('a frame that is not completed in time');
       return;
     }
-    const overdue = this.#image?.overdue(nowMs);
+    const overdue = this.#snapshot?.overdue(nowMs);
     if (overdue !== undefined) this.refuse(overdue);
     if (nowMs - link.sentMs >= aliveAfterMs) link.send(frameKind.alive, empty);
   }
@@ -258,7 +261,7 @@ export class PeerConnection {
     // A peer that does not read could hold the socket for ever.
     setTimeout(() => this.#socket.destroy(), closeGraceMs).unref();
     this.calls.failAll(reason, this.#link.flushes);
-    this.#image?.onClosed(reason);
+    this.#snapshot?.onClosed(reason);
     this.#owner.onClosed(this, reason);
   }
 
@@ -332,11 +335,11 @@ export class PeerConnection {
   #onReadyFrame(kind: number, payload: Buffer, peer: PeerIdentity): void {
     const name = plainFrames.get(kind);
     if (name !== undefined && !this.#owner.options.policy.allowsFrame(peer, name)) {
-      if (this.#image !== undefined) this.decline('this peer may not transfer a snapshot');
+      if (this.#snapshot !== undefined) this.decline('this peer may not transfer a snapshot');
       return;
     }
-    if (this.#image !== undefined && kind !== frameKind.alive) {
-      const why = this.#image.onFrame(kind, payload);
+    if (this.#snapshot !== undefined && kind !== frameKind.alive) {
+      const why = this.#snapshot.onFrame(kind, payload);
       if (why !== undefined) this.#violation(why);
       return;
     }

@@ -9,8 +9,8 @@ export class RedialWait {
 
   /**
    * A connection ended that had been ready for so long (milliseconds). `cut`: this node's own sweep
-   * ended it. There is one sweep a change, and what it cut is judged anew in the next handshake, so
-   * that a peer cannot make one happen.
+   * ended it. There is one sweep a change, and what it cut is judged again in the next handshake,
+   * so that a peer cannot make one happen.
    */
   ended(readyForMs: number, cut: boolean): void {
     if (cut || readyForMs >= redialMaxMs) this.#failures = 0;

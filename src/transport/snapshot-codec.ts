@@ -1,13 +1,13 @@
-// Frames of a connection that carries one image: what it is, and how far it has come. The bytes of
-// the image are frames of their own, without an envelope.
-import { ImageOfferSchema, ImageProgressSchema } from '#protocol/generated/peer_pb.js';
+// Frames of a connection that carries one snapshot: what it is, and how far it has come. The bytes
+// of the snapshot are frames of their own, without an envelope.
+import { SnapshotOfferSchema, SnapshotProgressSchema } from '#protocol/generated/peer_pb.js';
 import { bufferOf, decodeProto, encodeProto } from '#protocol/protobuf.ts';
-import type { ImageAnnouncement } from './transport.ts';
+import type { SnapshotAnnouncement } from './transport.ts';
 import { broken, type Decoded, decoded } from './wire-fields.ts';
 
 /** How far the receiver has come. */
-export interface ImageProgress {
-  /** Bytes that are on its disk; the first of these frames, with 0, accepts the image. */
+export interface SnapshotProgress {
+  /** Bytes that are on its disk; the first of these frames, with 0, accepts the snapshot. */
   readonly received: number;
   /** All of it is there, checked, and will be used. */
   readonly taken: boolean;
@@ -15,23 +15,23 @@ export interface ImageProgress {
 
 const digestBytes = 32;
 
-export const encodeImageOffer = (image: ImageAnnouncement): Buffer =>
-  encodeProto(ImageOfferSchema, {
-    formatVersion: image.formatVersion,
-    senderTerm: BigInt(image.senderTerm),
-    index: BigInt(image.index),
-    term: BigInt(image.term),
-    bytes: BigInt(image.bytes),
-    rawBytes: BigInt(image.rawBytes),
-    digest: Buffer.from(image.digest, 'hex'),
+export const encodeSnapshotOffer = (snapshot: SnapshotAnnouncement): Buffer =>
+  encodeProto(SnapshotOfferSchema, {
+    formatVersion: snapshot.formatVersion,
+    senderTerm: BigInt(snapshot.senderTerm),
+    index: BigInt(snapshot.index),
+    term: BigInt(snapshot.term),
+    bytes: BigInt(snapshot.bytes),
+    rawBytes: BigInt(snapshot.rawBytes),
+    digest: Buffer.from(snapshot.digest, 'hex'),
   });
 
-export const decodeImageOffer = (payload: Buffer): Decoded<ImageAnnouncement> =>
+export const decodeSnapshotOffer = (payload: Buffer): Decoded<SnapshotAnnouncement> =>
   decoded(() => {
-    const offer = decodeProto(ImageOfferSchema, payload);
+    const offer = decodeProto(SnapshotOfferSchema, payload);
     const digest = bufferOf(offer.digest);
     if (digest.length !== digestBytes) throw broken(`a digest of ${digest.length} bytes`);
-    const image: ImageAnnouncement = {
+    const snapshot: SnapshotAnnouncement = {
       formatVersion: offer.formatVersion,
       senderTerm: Number(offer.senderTerm),
       index: Number(offer.index),
@@ -40,17 +40,17 @@ export const decodeImageOffer = (payload: Buffer): Decoded<ImageAnnouncement> =>
       rawBytes: Number(offer.rawBytes),
       digest: digest.toString('hex'),
     };
-    const { index, term, bytes, rawBytes, senderTerm } = image;
-    if ([index, term, bytes, rawBytes].includes(0)) throw broken('an image of nothing');
-    if (term > senderTerm) throw broken('an image of a later term than its sender');
-    return image;
+    const { index, term, bytes, rawBytes, senderTerm } = snapshot;
+    if ([index, term, bytes, rawBytes].includes(0)) throw broken('a snapshot of nothing');
+    if (term > senderTerm) throw broken('a snapshot of a later term than its sender');
+    return snapshot;
   });
 
-export const encodeImageProgress = ({ received, taken }: ImageProgress): Buffer =>
-  encodeProto(ImageProgressSchema, { received: BigInt(received), taken });
+export const encodeSnapshotProgress = ({ received, taken }: SnapshotProgress): Buffer =>
+  encodeProto(SnapshotProgressSchema, { received: BigInt(received), taken });
 
-export const decodeImageProgress = (payload: Buffer): Decoded<ImageProgress> =>
+export const decodeSnapshotProgress = (payload: Buffer): Decoded<SnapshotProgress> =>
   decoded(() => {
-    const { received, taken } = decodeProto(ImageProgressSchema, payload);
+    const { received, taken } = decodeProto(SnapshotProgressSchema, payload);
     return { received: Number(received), taken };
   });

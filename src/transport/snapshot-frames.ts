@@ -1,9 +1,9 @@
-// What the two ends of an image's connection have in common.
-import { imageBytesPerSecondMin, imageCheckMs, imageExtraMs } from './bounds.ts';
-import type { ImageAnnouncement } from './transport.ts';
+// What the two ends of a snapshot's connection have in common.
+import { snapshotBytesPerSecondMin, snapshotCheckMs, snapshotExtraMs } from './bounds.ts';
+import type { SnapshotAnnouncement } from './transport.ts';
 
 /** Where the frames of such a connection go. */
-export interface ImageFrames {
+export interface SnapshotFrames {
   /** Returns why the frame breaks the protocol, else undefined. */
   onFrame(kind: number, payload: Buffer): string | undefined;
   /** Returns why the connection has had its time, else undefined; asked again and again. */
@@ -12,11 +12,11 @@ export interface ImageFrames {
   onClosed(reason: string): void;
 }
 
-/** How long an image may take from its offer on, milliseconds; longer once it has arrived. */
-export const imageDeadlineMs = (
-  { bytes, rawBytes }: Pick<ImageAnnouncement, 'bytes' | 'rawBytes'>,
+/** How long a snapshot may take from its offer on, milliseconds; longer once it has arrived. */
+export const snapshotDeadlineMs = (
+  { bytes, rawBytes }: Pick<SnapshotAnnouncement, 'bytes' | 'rawBytes'>,
   receivedBytes: number,
 ): number =>
-  imageExtraMs +
-  (rawBytes / imageBytesPerSecondMin) * 1000 +
-  (receivedBytes >= bytes ? imageCheckMs : 0);
+  snapshotExtraMs +
+  (rawBytes / snapshotBytesPerSecondMin) * 1000 +
+  (receivedBytes >= bytes ? snapshotCheckMs : 0);

@@ -1,53 +1,53 @@
-// The receiving end of one image: takes the offer, hands the bytes on and says how far it has come.
-// The sender never is ahead by more than a window, so a slow disk costs no memory. What the bytes
-// mean is not looked at here.
-import { imageChunkBytes, imageOfferTimeoutMs, imageWindowBytes } from './bounds.ts';
+// The receiving end of one snapshot: takes the offer, hands the bytes on and says how far it has
+// come. The sender never is ahead by more than a window, so a slow disk costs no memory. What the
+// bytes mean is not looked at here.
+import { snapshotChunkBytes, snapshotOfferTimeoutMs, snapshotWindowBytes } from './bounds.ts';
 import { frameKind } from './frame-kind.ts';
 import type { PeerConnection } from './peer-connection.ts';
-import { decodeImageOffer, encodeImageProgress } from './snapshot-codec.ts';
-import { type ImageFrames, imageDeadlineMs } from './snapshot-frames.ts';
+import { decodeSnapshotOffer, encodeSnapshotProgress } from './snapshot-codec.ts';
+import { type SnapshotFrames, snapshotDeadlineMs } from './snapshot-frames.ts';
 import type {
-  ImageAnnouncement,
-  ImageTaker,
-  IncomingImage,
+  IncomingSnapshot,
+  SnapshotAnnouncement,
+  SnapshotTaker,
   TransportOptions,
 } from './transport.ts';
 
 /** See the head of this file. */
-export class ImageReceiving implements ImageFrames, IncomingImage {
+export class SnapshotReceiving implements SnapshotFrames, IncomingSnapshot {
   readonly #connection: PeerConnection;
-  readonly #options: Pick<TransportOptions, 'onImage' | 'policy' | 'monotonicMs'>;
+  readonly #options: Pick<TransportOptions, 'onSnapshot' | 'policy' | 'monotonicMs'>;
   #sinceMs: number;
-  #image: ImageAnnouncement | undefined;
-  #taker: ImageTaker | undefined;
+  #snapshot: SnapshotAnnouncement | undefined;
+  #taker: SnapshotTaker | undefined;
   #arrived = 0;
   #acknowledged = 0;
-  /** Whoever takes the image may be ready only when the connection has ended. */
+  /** Whoever takes the snapshot may be ready only when the connection has ended. */
   #closedFor: string | undefined;
 
   constructor(
     connection: PeerConnection,
-    options: Pick<TransportOptions, 'onImage' | 'policy' | 'monotonicMs'>,
+    options: Pick<TransportOptions, 'onSnapshot' | 'policy' | 'monotonicMs'>,
   ) {
     this.#connection = connection;
     this.#options = options;
     this.#sinceMs = options.monotonicMs();
-    connection.carryImage(this);
+    connection.carrySnapshot(this);
   }
 
   onFrame(kind: number, payload: Buffer): string | undefined {
-    if (kind === frameKind.imageOffer) return this.#onOffer(payload);
-    if (kind === frameKind.imageChunk) return this.#onChunk(payload);
-    return `frame kind ${kind} on the connection of an image`;
+    if (kind === frameKind.snapshotOffer) return this.#onOffer(payload);
+    if (kind === frameKind.snapshotChunk) return this.#onChunk(payload);
+    return `frame kind ${kind} on the connection of a snapshot`;
   }
 
   overdue(nowMs: number): string | undefined {
     const waited = nowMs - this.#sinceMs;
-    if (this.#image === undefined) {
-      return waited >= imageOfferTimeoutMs ? 'no offer of an image in time' : undefined;
+    if (this.#snapshot === undefined) {
+      return waited >= snapshotOfferTimeoutMs ? 'no offer of a snapshot in time' : undefined;
     }
-    return waited >= imageDeadlineMs(this.#image, this.#arrived)
-      ? 'the image takes too long'
+    return waited >= snapshotDeadlineMs(this.#snapshot, this.#arrived)
+      ? 'the snapshot takes too long'
       : undefined;
   }
 
@@ -56,7 +56,7 @@ export class ImageReceiving implements ImageFrames, IncomingImage {
     this.#taker?.onClosed(reason);
   }
 
-  accept(taker: ImageTaker): void {
+  accept(taker: SnapshotTaker): void {
     this.#taker = taker;
     if (this.#closedFor === undefined) this.#tell(false);
     else taker.onClosed(this.#closedFor);
@@ -68,9 +68,9 @@ export class ImageReceiving implements ImageFrames, IncomingImage {
   }
 
   taken(): void {
-    this.#acknowledged = this.#image?.bytes ?? 0;
+    this.#acknowledged = this.#snapshot?.bytes ?? 0;
     this.#tell(true);
-    this.#connection.close('the image was taken');
+    this.#connection.close('the snapshot was taken');
   }
 
   refuse(reason: string): void {
@@ -78,34 +78,35 @@ export class ImageReceiving implements ImageFrames, IncomingImage {
   }
 
   #onOffer(payload: Buffer): string | undefined {
-    if (this.#image !== undefined) return 'a second image on one connection';
-    const offer = decodeImageOffer(payload);
+    if (this.#snapshot !== undefined) return 'a second snapshot on one connection';
+    const offer = decodeSnapshotOffer(payload);
     if (offer.kind === 'broken') return offer.why;
     const { proved } = this.#connection;
-    if (!this.#options.policy.allowsMessage(proved, 'imageOffer', offer.value.senderTerm)) {
+    if (!this.#options.policy.allowsMessage(proved, 'snapshotOffer', offer.value.senderTerm)) {
       this.refuse('this peer may not transfer a snapshot');
       return undefined;
     }
-    this.#image = offer.value;
+    this.#snapshot = offer.value;
     this.#sinceMs = this.#options.monotonicMs();
-    this.#options.onImage(proved.name, offer.value, this);
+    this.#options.onSnapshot(proved.name, offer.value, this);
     return undefined;
   }
 
   #onChunk(payload: Buffer): string | undefined {
-    if (this.#image === undefined || this.#taker === undefined) return 'bytes of no image';
-    if (payload.length === 0 || payload.length > imageChunkBytes) {
-      return `${payload.length} bytes of an image at once`;
+    if (this.#snapshot === undefined || this.#taker === undefined) return 'bytes of no snapshot';
+    if (payload.length === 0 || payload.length > snapshotChunkBytes) {
+      return `${payload.length} bytes of a snapshot at once`;
     }
     this.#arrived += payload.length;
-    if (this.#arrived > this.#image.bytes) return 'an image longer than announced';
-    if (this.#arrived - this.#acknowledged > imageWindowBytes) return 'more than the window holds';
+    if (this.#arrived > this.#snapshot.bytes) return 'a snapshot longer than announced';
+    if (this.#arrived - this.#acknowledged > snapshotWindowBytes)
+      return 'more than the window holds';
     this.#taker.onChunk(payload);
     return undefined;
   }
 
   #tell(taken: boolean): void {
-    const progress = encodeImageProgress({ received: this.#acknowledged, taken });
-    this.#connection.sendImageFrame(frameKind.imageProgress, progress);
+    const progress = encodeSnapshotProgress({ received: this.#acknowledged, taken });
+    this.#connection.sendSnapshotFrame(frameKind.snapshotProgress, progress);
   }
 }

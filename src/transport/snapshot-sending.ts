@@ -1,15 +1,15 @@
-// The sending end of one image: offers it, and sends as much as the receiver's window takes. One
-// chunk at a time is read, so memory stays small whatever the image's size.
-import { imageChunkBytes, imageWindowBytes } from './bounds.ts';
+// The sending end of one snapshot: offers it, and sends as much as the receiver's window takes. One
+// chunk at a time is read, so memory stays small whatever the snapshot's size.
+import { snapshotChunkBytes, snapshotWindowBytes } from './bounds.ts';
 import { frameKind } from './frame-kind.ts';
 import type { PeerConnection } from './peer-connection.ts';
-import { decodeImageProgress, encodeImageOffer } from './snapshot-codec.ts';
-import { type ImageFrames, imageDeadlineMs } from './snapshot-frames.ts';
-import type { ImageEnd, OutgoingImage } from './transport.ts';
+import { decodeSnapshotProgress, encodeSnapshotOffer } from './snapshot-codec.ts';
+import { type SnapshotFrames, snapshotDeadlineMs } from './snapshot-frames.ts';
+import type { OutgoingSnapshot, SnapshotEnd } from './transport.ts';
 
 /** See the head of this file. */
-export class ImageSending implements ImageFrames {
-  readonly #image: OutgoingImage;
+export class SnapshotSending implements SnapshotFrames {
+  readonly #snapshot: OutgoingSnapshot;
   readonly #sinceMs: number;
   #connection: PeerConnection | undefined;
   #accepted = false;
@@ -18,27 +18,27 @@ export class ImageSending implements ImageFrames {
   #pumping = false;
   #ended = false;
 
-  constructor(image: OutgoingImage, nowMs: number) {
-    this.#image = image;
+  constructor(snapshot: OutgoingSnapshot, nowMs: number) {
+    this.#snapshot = snapshot;
     this.#sinceMs = nowMs;
   }
 
   /** The connection is ready. */
   start(connection: PeerConnection): void {
     this.#connection = connection;
-    connection.carryImage(this);
-    const offer = encodeImageOffer(this.#image.announcement);
-    connection.sendImageFrame(frameKind.imageOffer, offer);
+    connection.carrySnapshot(this);
+    const offer = encodeSnapshotOffer(this.#snapshot.announcement);
+    connection.sendSnapshotFrame(frameKind.snapshotOffer, offer);
   }
 
   onFrame(kind: number, payload: Buffer): string | undefined {
-    if (kind !== frameKind.imageProgress) return `frame kind ${kind} in answer to an image`;
-    const progress = decodeImageProgress(payload);
+    if (kind !== frameKind.snapshotProgress) return `frame kind ${kind} in answer to a snapshot`;
+    const progress = decodeSnapshotProgress(payload);
     if (progress.kind === 'broken') return progress.why;
     const { received, taken } = progress.value;
     if (taken) {
       this.#end({ kind: 'taken' });
-      this.#connection?.close('the image was taken');
+      this.#connection?.close('the snapshot was taken');
       return undefined;
     }
     if (received > this.#sent || received < this.#received) return 'progress out of order';
@@ -49,8 +49,9 @@ export class ImageSending implements ImageFrames {
   }
 
   overdue(nowMs: number): string | undefined {
-    const late = nowMs - this.#sinceMs >= imageDeadlineMs(this.#image.announcement, this.#received);
-    return late ? 'the image takes too long' : undefined;
+    const late =
+      nowMs - this.#sinceMs >= snapshotDeadlineMs(this.#snapshot.announcement, this.#received);
+    return late ? 'the snapshot takes too long' : undefined;
   }
 
   onClosed(reason: string): void {
@@ -65,25 +66,25 @@ export class ImageSending implements ImageFrames {
   async #pump(): Promise<void> {
     if (this.#pumping || !this.#accepted) return;
     this.#pumping = true;
-    const { bytes } = this.#image.announcement;
+    const { bytes } = this.#snapshot.announcement;
     while (!this.#ended && this.#sent < bytes) {
-      const wanted = Math.min(imageChunkBytes, bytes - this.#sent);
-      if (this.#sent + wanted - this.#received > imageWindowBytes) break;
-      const chunk = await this.#image.read(this.#sent, wanted).catch(() => undefined);
+      const wanted = Math.min(snapshotChunkBytes, bytes - this.#sent);
+      if (this.#sent + wanted - this.#received > snapshotWindowBytes) break;
+      const chunk = await this.#snapshot.read(this.#sent, wanted).catch(() => undefined);
       if (this.#ended) return;
       if (chunk?.length !== wanted) {
-        this.#connection?.close('the image can no longer be read');
+        this.#connection?.close('the snapshot can no longer be read');
         return;
       }
       this.#sent += wanted;
-      this.#connection?.sendImageFrame(frameKind.imageChunk, chunk);
+      this.#connection?.sendSnapshotFrame(frameKind.snapshotChunk, chunk);
     }
     this.#pumping = false;
   }
 
-  #end(end: ImageEnd): void {
+  #end(end: SnapshotEnd): void {
     if (this.#ended) return;
     this.#ended = true;
-    this.#image.onEnd(end);
+    this.#snapshot.onEnd(end);
   }
 }

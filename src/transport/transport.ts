@@ -46,7 +46,7 @@ export interface PeerPolicy {
   allowsFrame(peer: PeerKey, frame: FrameName): boolean;
   allowsCall(peer: PeerKey, method: number): boolean;
   /** For the frames that carry the sender's term. */
-  allowsMessage(peer: PeerKey, frame: Message['kind'] | 'imageOffer', term: number): boolean;
+  allowsMessage(peer: PeerKey, frame: Message['kind'] | 'snapshotOffer', term: number): boolean;
   /** The connections of other peers count as unauthenticated, and may be evicted. */
   isMember(peer: PeerKey): boolean;
   /** A member's store id, which is the secret for the priority lane of its peer port. */
@@ -55,46 +55,46 @@ export interface PeerPolicy {
   onDialRefused(peer: PeerKey, reason: string): void;
 }
 
-/** What is said of an image before its bytes. */
-export interface ImageAnnouncement {
+/** What is said of a snapshot before its bytes. */
+export interface SnapshotAnnouncement {
   readonly formatVersion: number;
-  /** The sender's term when it offered the image. */
+  /** The sender's term when it offered the snapshot. */
   readonly senderTerm: number;
-  /** The last entry that the image holds. */
+  /** The last entry that the snapshot holds. */
   readonly index: number;
   readonly term: number;
-  /** Bytes of the image as it travels, and of the database in it. */
+  /** Bytes of the snapshot as it travels, and of the database in it. */
   readonly bytes: number;
   readonly rawBytes: number;
-  /** SHA-256 of the image as it travels, hexadecimal. */
+  /** SHA-256 of the snapshot as it travels, hexadecimal. */
   readonly digest: string;
 }
 
-/** How sending an image ended. */
-export type ImageEnd =
+/** How sending a snapshot ended. */
+export type SnapshotEnd =
   | { readonly kind: 'taken' }
   | { readonly kind: 'failed'; readonly reason: string };
 
-/** An image to send. */
-export interface OutgoingImage {
-  readonly announcement: ImageAnnouncement;
+/** A snapshot to send. */
+export interface OutgoingSnapshot {
+  readonly announcement: SnapshotAnnouncement;
   /** Exactly these bytes of it, in a buffer that is not written to again. */
   readonly read: (position: number, bytes: number) => Promise<Uint8Array>;
-  /** Called once, never before `sendImage` returned. */
-  readonly onEnd: (end: ImageEnd) => void;
+  /** Called once, never before `sendSnapshot` returned. */
+  readonly onEnd: (end: SnapshotEnd) => void;
 }
 
-/** Where the bytes of an accepted image go. */
-export interface ImageTaker {
+/** Where the bytes of an accepted snapshot go. */
+export interface SnapshotTaker {
   /** `bytes` are the taker's to keep; never more than announced in all. */
   onChunk(bytes: Buffer): void;
   /** The connection is gone; called once, also after `taken` and `refuse`. */
   onClosed(reason: string): void;
 }
 
-/** An image that a peer offers: accept it, or refuse it now or later. */
-export interface IncomingImage {
-  accept(taker: ImageTaker): void;
+/** A snapshot that a peer offers: accept it, or refuse it now or later. */
+export interface IncomingSnapshot {
+  accept(taker: SnapshotTaker): void;
   /** This many more bytes are on the disk; the sender sends on. */
   acknowledge(bytes: number): void;
   /** All of it is here and will be used. Ends the connection. */
@@ -115,7 +115,7 @@ export interface TransportOptions {
   readonly listenHost: string;
   readonly listenPort: number;
   /**
-   * Certificates and keys of this node's peer port. Asked anew for every connection; the same
+   * Certificates and keys of this node's peer port. Asked again for every connection; the same
    * object means that nothing changed.
    */
   readonly material: () => PeerMaterial;
@@ -141,9 +141,13 @@ export interface TransportOptions {
     reply: (answer: CallAnswer) => void,
   ) => void;
   /**
-   * A peer offers an image, on a connection of its own; at most one at a time from each peer.
+   * A peer offers a snapshot, on a connection of its own; at most one at a time from each peer.
    */
-  readonly onImage: (from: NodeName, image: ImageAnnouncement, incoming: IncomingImage) => void;
+  readonly onSnapshot: (
+    from: NodeName,
+    snapshot: SnapshotAnnouncement,
+    incoming: IncomingSnapshot,
+  ) => void;
   /**
    * A peer can be sent to (heartbeats and bulk), or no longer; also, once per reason, why dialling
    * a peer fails.
@@ -187,10 +191,10 @@ export interface Transport {
     done: (reply: CallReply) => void,
   ): void;
   /**
-   * Sends an image on a connection of its own, dialled for it, within a deadline that follows from
-   * its size. The function that comes back gives it up.
+   * Sends a snapshot on a connection of its own, dialled for it, within a deadline that follows
+   * from its size. The function that comes back gives it up.
    */
-  sendImage(to: NodeName, image: OutgoingImage): () => void;
+  sendSnapshot(to: NodeName, snapshot: OutgoingSnapshot): () => void;
   isUp(name: NodeName): boolean;
   /** The certificates that a node showed on the connections that it has now; none: it has none. */
   shownBy(name: NodeName): readonly CertificateMarks[];

@@ -13,9 +13,9 @@ import { Alarms } from '#telemetry/alarms.ts';
 import { createLogger } from '#telemetry/logger.ts';
 
 const opened = (context: TestContext) => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-audit-log-'));
-  context.after(() => rmSync(folder, { recursive: true, force: true }));
-  const path = join(folder, 'audit.log');
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-audit-log-'));
+  context.after(() => rmSync(directory, { recursive: true, force: true }));
+  const path = join(directory, 'audit.log');
   const log = createLogger('silent', 'json', { node: 'n1', part: 'node' });
   const prepared = (): AuditLog =>
     new AuditLog({ path, node: 'n1', fileBytes: 1_000_000, filesMax: 3 }, log);
@@ -69,7 +69,8 @@ test('a node that stops before its audit log began still leaves its lines', asyn
 
 test('AUD-04 while the file cannot be written nobody is told that it was; later nothing is missing', async (context) => {
   const { path, open, lines } = opened(context);
-  // A folder stands where the file must be: like a full or a broken disk, it refuses every write.
+  // A directory stands where the file must be: like a full or a broken disk, it refuses every
+  // write.
   mkdirSync(path);
   const audit = open();
   assert.equal(await recorded(audit, 'first'), false);

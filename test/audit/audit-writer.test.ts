@@ -30,9 +30,9 @@ import { systemFiles } from '#io/file-system.ts';
 const event = (user: string): AuditEvent => ({ event: 'login', user, action: 'GET /status' });
 
 const opened = (context: TestContext, fileBytes = 1_000_000, filesMax = 3) => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-audit-'));
-  context.after(() => rmSync(folder, { recursive: true, force: true }));
-  const path = join(folder, 'audit', 'audit.log');
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-audit-'));
+  context.after(() => rmSync(directory, { recursive: true, force: true }));
+  const path = join(directory, 'audit', 'audit.log');
   const options = { path, node: 'n1', fileBytes, filesMax, files: systemFiles, clock: systemClock };
   const open = (): AuditWriter => {
     const writer = new AuditWriter(options);

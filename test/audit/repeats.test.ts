@@ -28,7 +28,7 @@ test('the first is written at once, the others are counted until ten seconds are
   repeats.flush();
   assert.deepEqual(written[1], { event: 'denied', user: 'x', repeated: 999 });
   repeats.add('x', { event: 'denied', user: 'x' });
-  assert.equal(written.length, 3, 'a new one begins anew');
+  assert.equal(written.length, 3, 'a new one begins again');
 });
 
 test('different ones are bounded: with too many the oldest is written before its time', () => {

@@ -4,7 +4,7 @@ import { chmodSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { AuthFileKeeper, keptFor } from '#auth/auth-file-watcher.ts';
+import { AuthFileWatcher, keptFor } from '#auth/auth-file-watcher.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
@@ -18,13 +18,13 @@ const taken: UsersReply = {
 };
 
 const opened = (context: TestContext) => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-keeper-'));
-  const path = join(folder, 'auth.json');
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-supervisor-'));
+  const path = join(directory, 'auth.json');
   const write = (text: string): void => writeFileSync(path, text, { mode: 0o600 });
   write('first');
-  /** Texts that the fronts were given; those that say `bad` they refuse. */
+  /** Texts that the API servers were given; those that say `bad` they refuse. */
   const applied: string[] = [];
-  const keeper = new AuthFileKeeper({
+  const supervisor = new AuthFileWatcher({
     path,
     read: () => readPrivateText(path, systemFiles),
     apply: (text) => {
@@ -36,10 +36,10 @@ const opened = (context: TestContext) => {
     log: createLogger('silent', 'json', { node: 'n1', part: 'node' }),
   });
   context.after(() => {
-    keeper.close();
-    rmSync(folder, { recursive: true, force: true });
+    supervisor.close();
+    rmSync(directory, { recursive: true, force: true });
   });
-  return { path, write, applied, keeper };
+  return { path, write, applied, supervisor };
 };
 
 const until = async (condition: () => boolean): Promise<void> => {
@@ -47,47 +47,47 @@ const until = async (condition: () => boolean): Promise<void> => {
 };
 
 test('a file that changes is taken without being asked, also when it is replaced by a rename', async (context) => {
-  const { path, write, applied, keeper } = opened(context);
-  keeper.watch();
+  const { path, write, applied, supervisor } = opened(context);
+  supervisor.watch();
   write('second');
-  await until(() => keeper.text === 'second');
+  await until(() => supervisor.text === 'second');
   writeFileSync(`${path}.new`, 'third', { mode: 0o600 });
   renameSync(`${path}.new`, path);
-  await until(() => keeper.text === 'third');
+  await until(() => supervisor.text === 'third');
   assert.deepEqual(applied, ['second', 'third']);
 });
 
 test('AUTH-10 a bad file is tried once, and the text of the last good one stays', async (context) => {
-  const { write, applied, keeper } = opened(context);
-  keeper.watch();
+  const { write, applied, supervisor } = opened(context);
+  supervisor.watch();
   write('bad');
   await until(() => applied.length === 1);
   write('good again');
-  await until(() => keeper.text === 'good again');
+  await until(() => supervisor.text === 'good again');
   assert.deepEqual(applied, ['bad', 'good again'], 'the bad one was not tried at every look');
 });
 
 test('PERM-04 a file that others may read, or that is gone, is not taken', async (context) => {
-  const { path, write, applied, keeper } = opened(context);
+  const { path, write, applied, supervisor } = opened(context);
   write('second');
   chmodSync(path, 0o644);
-  const open = await keeper.reload('test');
+  const open = await supervisor.reload('test');
   assert.ok(open.kind === 'kept' && open.code === 'file_permissions', JSON.stringify(open));
   rmSync(path);
-  const gone = await keeper.reload('test');
+  const gone = await supervisor.reload('test');
   assert.ok(gone.kind === 'kept' && gone.code === 'config_invalid', JSON.stringify(gone));
-  assert.equal(keeper.text, 'first');
+  assert.equal(supervisor.text, 'first');
   assert.deepEqual(applied, []);
 });
 
 test('reloads run one after the other, each with the text of its own time', async (context) => {
-  const { write, applied, keeper } = opened(context);
+  const { write, applied, supervisor } = opened(context);
   write('second');
-  const replies = await Promise.all([keeper.reload('a'), keeper.reload('b')]);
+  const replies = await Promise.all([supervisor.reload('a'), supervisor.reload('b')]);
   assert.deepEqual(
     replies.map(({ kind }) => kind),
     ['reloaded', 'reloaded'],
   );
   assert.deepEqual(applied, ['second', 'second']);
-  assert.equal(keeper.text, 'second');
+  assert.equal(supervisor.text, 'second');
 });

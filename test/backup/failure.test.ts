@@ -4,10 +4,10 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { failureOf } from '#ipc/job.ts';
-import { temporaryFolder } from '#test/db/support.ts';
+import { temporaryDirectory } from '#test/db/support.ts';
 
 test('a copy that SQLite has no room for is a full disk, as a file of our own is', (t) => {
-  const database = new Database(join(temporaryFolder(t), 'full.sqlite'));
+  const database = new Database(join(temporaryDirectory(t), 'full.sqlite'));
   t.after(() => database.close());
   database.exec('CREATE TABLE t(a); PRAGMA max_page_count = 2');
   const fill = (): unknown => database.exec('INSERT INTO t VALUES(zeroblob(100000))');

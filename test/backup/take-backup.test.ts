@@ -29,21 +29,21 @@ import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { S3Server } from '#test/backup/store/s3-server.ts';
 import { writerWithEverything } from '#test/db/backup/support.ts';
-import { effects, executed, temporaryFolder } from '#test/db/support.ts';
+import { effects, executed, temporaryDirectory } from '#test/db/support.ts';
 
 const cluster = '0123456789abcdef0123456789abcdef';
 const dayMs = 24 * 3_600_000;
 const wholeSecond = (ms: number): number => Math.floor(ms / 1000) * 1000;
 
-const taskOf = (folder: string, more: Partial<BackupTask> = {}): BackupTask => ({
-  ...{ folder, cluster, node: 'n1', version: '0' },
+const taskOf = (directory: string, more: Partial<BackupTask> = {}): BackupTask => ({
+  ...{ directory, cluster, node: 'n1', version: '0' },
   ...{ compress: true, vacuum: false, readBack: true, intervalMs: 1 },
   keep: { count: 0, ageMs: undefined },
   ...more,
 });
 
 interface Taken {
-  readonly folder: string;
+  readonly directory: string;
   readonly writer: ReturnType<typeof writerWithEverything>;
   readonly take: (
     store: BackupStore,
@@ -55,15 +55,15 @@ interface Taken {
 }
 
 const database = (t: TestContext): Taken => {
-  const folder = temporaryFolder(t);
-  const writer = writerWithEverything(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerWithEverything(t, directory);
   let nowMs = effects.clock.wallMs();
   const clock = { ...effects.clock, wallMs: () => nowMs };
   return {
-    folder,
+    directory,
     writer,
     take: (store, more = {}, tell = () => undefined) =>
-      takeBackup(taskOf(folder, more), store, { ...effects, clock }, tell),
+      takeBackup(taskOf(directory, more), store, { ...effects, clock }, tell),
     pass: (ms) => {
       nowMs += ms;
     },
@@ -76,8 +76,8 @@ const stored = (end: BackupEnd): Extract<BackupEnd, { kind: 'stored' }> => {
 };
 
 /** Of what users stored; replicas compare the statistics of ANALYZE as well. */
-const contentHashOf = (folder: string): string => {
-  const { database } = currentDatabaseFiles(folder, systemFiles);
+const contentHashOf = (directory: string): string => {
+  const { database } = currentDatabaseFiles(directory, systemFiles);
   const engine = openEngine(database, { readonly: true, busyTimeoutMs: 0 });
   try {
     return hashContent(engine, false).digest;
@@ -94,21 +94,21 @@ const refusal = (code: string, pattern: RegExp) => (error: unknown) => {
 };
 
 test('a backup holds the state that its description names; an unchanged state is not stored again', async (t) => {
-  const { folder, writer, take, pass } = database(t);
-  const place = temporaryFolder(t);
+  const { directory, writer, take, pass } = database(t);
+  const place = temporaryDirectory(t);
   const store = openDirectoryStore(place, systemFiles);
   const phases: string[] = [];
   const first = stored(await take(store, {}, ({ phase }) => phases.push(phase)));
   assert.deepEqual([...new Set(phases)], ['looking', 'copying', 'sending', 'verifying', 'tidying']);
-  assert.equal(first.content, contentHashOf(folder));
-  assert.deepEqual(readdirSync(join(folder, 'backups')), []);
+  assert.equal(first.content, contentHashOf(directory));
+  assert.deepEqual(readdirSync(join(directory, 'backups')), []);
   assert.deepEqual(parseBackupName(first.name), {
     takenMs: first.lastMs,
     cluster: cluster.slice(0, 8),
     index: writer.state.appliedIndex,
     compressed: true,
   });
-  const path = join(temporaryFolder(t), 'x.sqlite');
+  const path = join(temporaryDirectory(t), 'x.sqlite');
   const fetched = await fetchBackup(store, undefined, path, systemFiles);
   assert.equal(fetched.name, first.name);
   assert.equal(fetched.digest, first.content);
@@ -128,7 +128,7 @@ test('a backup holds the state that its description names; an unchanged state is
   executed(writer, ['CREATE TABLE more(a)', 'INSERT INTO more VALUES(1)']);
   const second = stored(await take(store, { vacuum: true, compress: false, readBack: false }));
   assert.notEqual(second.content, first.content);
-  assert.equal(second.content, contentHashOf(folder));
+  assert.equal(second.content, contentHashOf(directory));
   assert.match(second.name, /\.sqlite$/);
   assert.equal((await readManifest(store, second.name)).content, second.content);
   await assert.rejects(
@@ -144,7 +144,7 @@ test('a backup holds the state that its description names; an unchanged state is
 
 test('only so many and so young backups stay, never none, and nothing of another cluster goes', async (t) => {
   const { writer, take, pass } = database(t);
-  const place = temporaryFolder(t);
+  const place = temporaryDirectory(t);
   const store = openDirectoryStore(place, systemFiles);
   const foreign = 'stockade-20200101T000000Z-ffffffff-7.sqlite.gz';
   const unfinished = `stockade-20200101T000000Z-${cluster.slice(0, 8)}-7.sqlite.gz`;
@@ -184,7 +184,7 @@ test('only so many and so young backups stay, never none, and nothing of another
 
 test('a backup that the store damages is never described, and goes away', async (t) => {
   const { take } = database(t);
-  const place = temporaryFolder(t);
+  const place = temporaryDirectory(t);
   const plain = openDirectoryStore(place, systemFiles);
   const damaging: BackupStore = {
     ...plain,
@@ -200,13 +200,13 @@ test('a backup that the store damages is never described, and goes away', async 
 });
 
 test('what is fetched is refused: damaged, cut off, too long, another content, no database', async (t) => {
-  const { take, folder } = database(t);
-  const place = temporaryFolder(t);
+  const { take, directory } = database(t);
+  const place = temporaryDirectory(t);
   const store = openDirectoryStore(place, systemFiles);
   const { name } = stored(await take(store));
   const manifest = await readManifest(store, name);
   const good = readFileSync(join(place, name));
-  const path = join(folder, 'fetched.sqlite');
+  const path = join(directory, 'fetched.sqlite');
   const fetched = (bytes: Buffer, more: object | undefined) => {
     const chunks = async function* () {
       for (let at = 0; at < bytes.length; at += 1000) yield bytes.subarray(at, at + 1000);
@@ -234,20 +234,20 @@ test('what is fetched is refused: damaged, cut off, too long, another content, n
 });
 
 test('to a store that speaks S3: signed, verified, and a failure leaves nothing behind', async (t) => {
-  const { take, writer, folder, pass } = database(t);
+  const { take, writer, directory, pass } = database(t);
   const server = await S3Server.start(t);
-  writeFileSync(join(folder, 'ca.pem'), server.ca);
+  writeFileSync(join(directory, 'ca.pem'), server.ca);
   writeFileSync(
-    join(folder, 'store.json'),
+    join(directory, 'store.json'),
     JSON.stringify(server.settings({ ca: 'ca.pem', prefix: 'a/b' })),
     { mode: 0o600 },
   );
-  const settings = readStoreSettings(join(folder, 'store.json'), systemFiles);
+  const settings = readStoreSettings(join(directory, 'store.json'), systemFiles);
   const store = await openStore(settings, systemFiles, new AbortController().signal);
   t.after(() => store.close());
   const { name, content } = stored(await take(store));
   assert.deepEqual([...server.objects.keys()].sort(), [`a/b/${name}`, `a/b/${name}.json`]);
-  assert.equal(content, contentHashOf(folder));
+  assert.equal(content, contentHashOf(directory));
   executed(writer, ['CREATE TABLE other(a)']);
   pass(2000);
   server.fault = ({ method, url }) =>
@@ -263,7 +263,7 @@ test('to a store that speaks S3: signed, verified, and a failure leaves nothing 
 
 test('a description that is not one is refused', async (t) => {
   const { take } = database(t);
-  const place = temporaryFolder(t);
+  const place = temporaryDirectory(t);
   const store = openDirectoryStore(place, systemFiles);
   const { name } = stored(await take(store));
   const path = join(place, manifestNameOf(name));

@@ -12,7 +12,7 @@ import { type WebhookSettings, webhookFrom, webhookSettings } from '#cdc/webhook
 import { ChangeReader } from '#db/changes/read-changes.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { capturing, executed, temporaryFolder, writerIn } from '#test/db/support.ts';
+import { capturing, executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { eventually } from '#test/e2e/cluster.ts';
 import { openSink, type Sink } from './sink.ts';
 
@@ -35,9 +35,9 @@ const run = (
   sink: Sink,
   more: Readonly<Record<string, string>> = {},
 ): Running => {
-  const folder = temporaryFolder(context);
-  const writer = writerIn(context, folder, { changes: capturing });
-  const ca = join(folder, 'ca.pem');
+  const directory = temporaryDirectory(context);
+  const writer = writerIn(context, directory, { changes: capturing });
+  const ca = join(directory, 'ca.pem');
   writeFileSync(ca, sink.ca);
   const settings = settingsFrom({
     'cdc.endpoint': sink.url,
@@ -50,7 +50,7 @@ const run = (
   });
   assert.ok(settings);
   const client = new WebhookClient(settings, systemFiles, wallMs);
-  const reader = ChangeReader.open(folder, systemFiles);
+  const reader = ChangeReader.open(directory, systemFiles);
   const states: SenderState[] = [];
   const over = new AbortController();
   const sender = new Sender({
@@ -84,7 +84,7 @@ const indexes = (sink: Sink): readonly number[] =>
 
 test('a request has the form of rqlite, and its signature and token are right', async (t) => {
   const sink = await openSink(t);
-  const secrets = temporaryFolder(t);
+  const secrets = temporaryDirectory(t);
   const key = 'k'.repeat(32);
   writeFileSync(join(secrets, 'key'), `${key}\n`, { mode: 0o600 });
   writeFileSync(join(secrets, 'token'), 'a-token\n', { mode: 0o600 });
@@ -200,14 +200,14 @@ test('settings that would send rows or keys in the clear, or contradict each oth
   assert.match(refused({ ...good, 'cdc.tableFilter': '(' }), /regular expression/);
   assert.match(refused({ ...good, 'cdc.tls.key': '/k' }), /go together/);
   assert.match(refused({ ...good, 'cdc.transmitMinBackoffMs': '40000' }), /above/);
-  const folder = temporaryFolder(t);
-  writeFileSync(join(folder, 'open'), 'k'.repeat(40), { mode: 0o644 });
-  writeFileSync(join(folder, 'short'), 'short', { mode: 0o600 });
+  const directory = temporaryDirectory(t);
+  writeFileSync(join(directory, 'open'), 'k'.repeat(40), { mode: 0o644 });
+  writeFileSync(join(directory, 'short'), 'short', { mode: 0o600 });
   for (const [name, code] of [
     ['open', 'file_permissions'],
     ['short', 'config_invalid'],
   ] as const) {
-    const settings = settingsFrom({ ...good, 'cdc.signatureKeyFile': join(folder, name) });
+    const settings = settingsFrom({ ...good, 'cdc.signatureKeyFile': join(directory, name) });
     assert.ok(settings);
     assert.throws(
       () => new WebhookClient(settings, systemFiles, wallMs),

@@ -50,8 +50,11 @@ test('an address that stands for all of a machine is not advertised: nobody coul
 test('a node is not made with one port for two of its listeners: a token would be spent on it', () => {
   const same = { code: 'config_invalid', message: /http\.listen and peer\.listen are both/ };
   assert.throws(() => placesOf('127.0.0.1', 4001, 4001), same);
-  const newcomers = { code: 'config_invalid', message: /http\.listen and join\.listen are both/ };
-  assert.throws(() => placesOf('n1.lan', 4002, 4001), newcomers);
+  const joiningNodes = {
+    code: 'config_invalid',
+    message: /http\.listen and join\.listen are both/,
+  };
+  assert.throws(() => placesOf('n1.lan', 4002, 4001), joiningNodes);
   placesOf('n1.lan', 4003, 4001);
 });
 

@@ -41,8 +41,8 @@ const listening = async (
   t: TestContext,
   busySeconds = 0,
 ): Promise<{ readonly path: string; readonly heard: () => string }> => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-notify-'));
-  const path = join(folder, 'notify');
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-notify-'));
+  const path = join(directory, 'notify');
   const child = spawn(python, ['-c', listener, path, String(busySeconds)], {
     stdio: ['ignore', 'pipe', 'ignore'],
   });
@@ -52,7 +52,7 @@ const listening = async (
   });
   t.after(() => {
     child.kill();
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   });
   await eventually('the socket is there', () => Promise.resolve(heard.includes('listening')));
   return { path, heard: () => heard };
@@ -110,7 +110,7 @@ test('systemd hears READY=1 when the node serves, WATCHDOG=1 while it does, STOP
   const { path, heard } = await listening(t);
   const nodes = await MeetingNodes.prepare(1);
   t.after(() => nodes.remove());
-  const config = join(nodes.folderOf(0), 'node.yaml');
+  const config = join(nodes.directoryOf(0), 'node.yaml');
   const words = ['run', '--config', config, '--cluster.bootstrapExpect', '1', ...nodes.join([0])];
   const environment = { NOTIFY_SOCKET: path, WATCHDOG_USEC: '600000' };
   const run = new Running(words, { environment });

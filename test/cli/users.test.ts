@@ -64,11 +64,11 @@ const run = async (words: readonly string[]): Promise<Ended> => {
 };
 
 const opened = (context: TestContext, users: readonly object[] = [root]) => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-users-'));
-  context.after(() => rmSync(folder, { recursive: true, force: true }));
-  const file = join(folder, 'auth.json');
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-users-'));
+  context.after(() => rmSync(directory, { recursive: true, force: true }));
+  const file = join(directory, 'auth.json');
   writeFileSync(file, JSON.stringify(users), { mode: 0o600 });
-  const secret = join(folder, 'secret');
+  const secret = join(directory, 'secret');
   /** `secret` stands in the file that `--password-file SECRET` names. */
   const user = (words: string, password = ''): Promise<Ended> => {
     writeFileSync(secret, password, { mode: 0o600 });
@@ -79,7 +79,7 @@ const opened = (context: TestContext, users: readonly object[] = [root]) => {
   const userOf = (name: string): RawUser =>
     (JSON.parse(text()) as RawUser[]).find(({ username }) => username === name) ??
     assert.fail(`no ${name} in ${text()}`);
-  return { folder, file, user, text, userOf };
+  return { directory, file, user, text, userOf };
 };
 
 /** A process of its own, for what only that shows. */
@@ -109,7 +109,7 @@ test('a user is added with a hash of the password from standard input, in a file
 });
 
 test('where the auth file is lost the first administrator makes a new one, and nobody else', async (context) => {
-  const { folder, file, text } = opened(context);
+  const { directory, file, text } = opened(context);
   rmSync(file);
   const refused = await run([
     'user',
@@ -123,7 +123,7 @@ test('where the auth file is lost the first administrator makes a new one, and n
   ]);
   assert.equal(refused.code, 2);
   assert.match(refused.stderr, /^there is no .*stockade user add admin --perms all$/);
-  const elsewhere = join(folder, 'nowhere', 'auth.json');
+  const elsewhere = join(directory, 'nowhere', 'auth.json');
   const adding = ['user', 'add', 'admin', '--perms', 'all', '--generate', '--file'];
   assert.equal((await run([...adding, elsewhere])).code, 2);
   const made = await run([...adding, file]);
@@ -134,9 +134,9 @@ test('where the auth file is lost the first administrator makes a new one, and n
 
 test('a new password of the administrator is said to be missing where commands look for it', async (context) => {
   const admin = { ...root, username: 'admin' };
-  const { folder, user } = opened(context, [admin]);
+  const { directory, user } = opened(context, [admin]);
   assert.doesNotMatch((await user('passwd admin --generate')).stderr, /old one/);
-  writeFileSync(join(folder, 'admin.password'), good, { mode: 0o600 });
+  writeFileSync(join(directory, 'admin.password'), good, { mode: 0o600 });
   const changed = await user('passwd admin --generate');
   assert.match(changed.stderr, /admin\.password still has the old one/);
 });
@@ -188,8 +188,8 @@ test('a generated password is printed once and opens the account', async (contex
 });
 
 test('a password file that others can read is refused', async (context) => {
-  const { folder, user } = opened(context);
-  const path = join(folder, 'pass');
+  const { directory, user } = opened(context);
+  const path = join(directory, 'pass');
   writeFileSync(path, good);
   chmodSync(path, 0o644);
   const { code, stderr } = await user(`add app --password-file ${path}`);
@@ -286,8 +286,8 @@ test('a token is shown once, kept as a digest, listed by its id and revoked alon
 });
 
 test("rqlite's auth file is taken over with its passwords hashed, and a server takes the result", async (context) => {
-  const { folder, user, text, userOf } = opened(context);
-  const source = join(folder, 'rqlite.json');
+  const { directory, user, text, userOf } = opened(context);
+  const source = join(directory, 'rqlite.json');
   const rqlite = (users: readonly object[]): void =>
     writeFileSync(source, JSON.stringify(users), { mode: 0o600 });
   const bob = { username: 'bob', password: 'secret1', perms: ['all'] };
@@ -320,9 +320,9 @@ test("rqlite's auth file is taken over with its passwords hashed, and a server t
 });
 
 test("an import makes the file where there is none, if rqlite's has an administrator", async (context) => {
-  const { folder, file, user, userOf } = opened(context);
+  const { directory, file, user, userOf } = opened(context);
   rmSync(file);
-  const source = join(folder, 'rqlite.json');
+  const source = join(directory, 'rqlite.json');
   const mary = { username: 'mary', password: 'a much longer secret', perms: ['query'] };
   writeFileSync(source, JSON.stringify([mary]), { mode: 0o600 });
   assert.equal((await user(`import ${source}`)).code, 5);

@@ -1,5 +1,5 @@
-// A folder that is made as a whole: what fails or is killed leaves no keys behind, and what others
-// are making, or only looks like a leftover, stays.
+// A directory that is made as a whole: what fails or is killed leaves no keys behind, and what
+// others are making, or only looks like a leftover, stays.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -17,7 +17,7 @@ import {
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { makeWholeFolder, textWriter } from '#cli/whole-directory.ts';
+import { makeWholeDirectory, textWriter } from '#cli/whole-directory.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 
@@ -29,27 +29,29 @@ const parentFor = (t: TestContext): string => {
   return parent;
 };
 
-/** Makes the folder as a command does. */
+/** Makes the directory as a command does. */
 const make = (root: string): void =>
-  makeWholeFolder(root, effects, (folder) => textWriter(effects)(join(folder, 'ca.key'), 'secret'));
+  makeWholeDirectory(root, effects, (directory) =>
+    textWriter(effects)(join(directory, 'ca.key'), 'secret'),
+  );
 
 const moduleUrl = (path: string): string =>
   JSON.stringify(new URL(`../../src/${path}`, import.meta.url).href);
 
 /**
- * A process that has written a key into the folder it makes, and is held there. As commands do, it
- * has waited for something before.
+ * A process that has written a key into the directory it makes, and is held there. As commands do,
+ * it has waited for something before.
  */
 const makerInside = async (t: TestContext, root: string) => {
   const text = `
     import { readFile } from 'node:fs/promises';
-    import { makeWholeFolder, textWriter } from ${moduleUrl('cli/whole-folder.ts')};
+    import { makeWholeDirectory, textWriter } from ${moduleUrl('cli/whole-directory.ts')};
     import { systemFiles } from ${moduleUrl('io/file-system.ts')};
     import { cryptoRandom } from ${moduleUrl('io/random.ts')};
     const effects = { files: systemFiles, random: cryptoRandom };
     await readFile(new URL(${moduleUrl('io/random.ts')}));
-    makeWholeFolder(${JSON.stringify(root)}, effects, (folder) => {
-      textWriter(effects)(folder + '/ca.key', 'secret');
+    makeWholeDirectory(${JSON.stringify(root)}, effects, (directory) => {
+      textWriter(effects)(directory + '/ca.key', 'secret');
       process.stdout.write('inside');
       const cell = new Int32Array(new SharedArrayBuffer(4));
       while (systemFiles.status(${JSON.stringify(`${root}.go`)}) === undefined) {
@@ -72,25 +74,25 @@ const makerInside = async (t: TestContext, root: string) => {
 const leftIn = (parent: string): readonly string[] =>
   readdirSync(parent).filter((name) => name.endsWith('.tmp'));
 
-test('what fails while a folder is made removes what it had begun, and says why it failed', (t) => {
+test('what fails while a directory is made removes what it had begun, and says why it failed', (t) => {
   const parent = parentFor(t);
   const root = join(parent, 'n1');
   const failing = (): void =>
-    makeWholeFolder(root, effects, (folder) => {
-      mkdirSync(join(folder, 'authority'));
-      writeFileSync(join(folder, 'authority', 'ca.key'), 'secret');
+    makeWholeDirectory(root, effects, (directory) => {
+      mkdirSync(join(directory, 'authority'));
+      writeFileSync(join(directory, 'authority', 'ca.key'), 'secret');
       throw new Error('the passphrase is too short');
     });
   assert.throws(failing, /the passphrase is too short/);
   assert.deepEqual(readdirSync(parent), []);
 });
 
-test('of two runs that make the same folder the second is refused, and the first one keeps its folder', (t) => {
+test('of two runs that make the same directory the second is refused, and the first one keeps its directory', (t) => {
   const parent = parentFor(t);
   const root = join(parent, 'n1');
   const second = (): void =>
-    makeWholeFolder(root, effects, (folder) => {
-      writeFileSync(join(folder, 'ca.key'), 'of the second');
+    makeWholeDirectory(root, effects, (directory) => {
+      writeFileSync(join(directory, 'ca.key'), 'of the second');
       make(root);
     });
   assert.throws(second, { code: 'already_exists' });
@@ -98,7 +100,7 @@ test('of two runs that make the same folder the second is refused, and the first
   assert.equal(readFileSync(join(root, 'ca.key'), 'utf8'), 'secret');
 });
 
-test('what a run that was killed left behind, the next run for the same folder removes', async (t) => {
+test('what a run that was killed left behind, the next run for the same directory removes', async (t) => {
   const parent = parentFor(t);
   const root = join(parent, 'n1');
   const { kill } = await makerInside(t, root);
@@ -111,7 +113,7 @@ test('what a run that was killed left behind, the next run for the same folder r
   assert.deepEqual(readdirSync(parent), ['n', 'n1', 'n10']);
 });
 
-test('what a living run is making stays, though another makes the same folder', async (t) => {
+test('what a living run is making stays, though another makes the same directory', async (t) => {
   const parent = parentFor(t);
   const root = join(parent, 'n1');
   await makerInside(t, root);
@@ -121,7 +123,7 @@ test('what a living run is making stays, though another makes the same folder', 
   assert.ok(existsSync(join(parent, making, 'ca.key')));
 });
 
-test('Ctrl-C while a folder is made acts when it is there as a whole', async (t) => {
+test('Ctrl-C while a directory is made acts when it is there as a whole', async (t) => {
   const parent = parentFor(t);
   const root = join(parent, 'n1');
   const { child, ended } = await makerInside(t, root);

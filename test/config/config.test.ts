@@ -58,7 +58,7 @@ test('a port is of one listener only, with the host that stands for all as with 
   );
   assert.match(refused([['peer.listen', '0.0.0.0:4001']]), /^http\.listen and peer\.listen/);
   assert.match(refused([['peer.listen', 'localhost:4001']]), /^http\.listen and peer\.listen/);
-  // Newcomers are listened for on the port behind the peer port.
+  // Joining nodes are listened for on the port behind the peer port.
   assert.match(refused([['peer.listen', '127.0.0.1:4000']]), /^http\.listen and join\.listen/);
   const join = (at: string): string => refused([['join.listen', at]]);
   assert.match(join('127.0.0.1:4001'), /^http\.listen and join\.listen/);

@@ -101,9 +101,9 @@ const addUsers = async (cluster: Cluster, users: readonly RecordedUser[]): Promi
 };
 
 const formedServer = (cluster: FormedCluster, nodes: number): RecordedServer => {
-  const folder = cluster.data(0);
-  const password = readFileSync(join(folder, 'admin.password'), 'utf8').trim();
-  const ca = readFileSync(join(folder, 'certs', 'client-ca.crt'));
+  const directory = cluster.data(0);
+  const password = readFileSync(join(directory, 'admin.password'), 'utf8').trim();
+  const ca = readFileSync(join(directory, 'certs', 'client-ca.crt'));
   const agent = new Agent({ ca, keepAlive: true });
   const ask: Ask = (at, path, options) => {
     const user = { name: 'admin', password };

@@ -1,5 +1,5 @@
-// Answers that a real rqlite gave, request by request, against this front over real SQLite. Bodies
-// are compared as text: order of keys, digits, escapes. What differs must be in
+// Answers that a real rqlite gave, request by request, against this API server over real SQLite.
+// Bodies are compared as text: order of keys, digits, escapes. What differs must be in
 // expected-differences.json with its reason; what is there must differ.
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
@@ -8,8 +8,8 @@ import { type TestContext, test } from 'node:test';
 import { hashPassword } from '#auth/hash-password.ts';
 import {
   type Answer,
-  openTestFront,
-  type TestFront,
+  openTestApiServer,
+  type TestApiServer,
   testPassword,
 } from '#test/http/test-api-server.ts';
 import type { LocalBackend } from '../http/local-backend.ts';
@@ -82,10 +82,10 @@ function memoized<Result>(make: (text: string) => Result): (text: string) => Res
   };
 }
 
-const folder = join(import.meta.dirname, 'rqlite-api');
+const directory = join(import.meta.dirname, 'rqlite-api');
 const read = (path: string): unknown => JSON.parse(readFileSync(path, 'utf8'));
-const scenarios = readdirSync(folder)
-  .flatMap((area) => readdirSync(join(folder, area)).map((file) => join(folder, area, file)))
+const scenarios = readdirSync(directory)
+  .flatMap((area) => readdirSync(join(directory, area)).map((file) => join(directory, area, file)))
   .map((path) => read(path) as Scenario);
 const meant = read(join(import.meta.dirname, 'expected-differences.json')) as readonly Meant[];
 const used = new Set<Meant>();
@@ -124,14 +124,17 @@ const withoutHashes = {
   authFile: JSON.stringify([{ username: 'admin', password: testPassword, perms: ['all'] }]),
 };
 
-const openFront = (context: TestContext, { configuration }: Scenario): Promise<TestFront> => {
+const openApiServer = (
+  context: TestContext,
+  { configuration }: Scenario,
+): Promise<TestApiServer> => {
   const { flags = [], authFile } = configurations[configuration] ?? {};
   const origin = flags[flags.indexOf('-http-allow-origin') + 1];
-  return openTestFront(context, {
+  return openTestApiServer(context, {
     foreignKeys: flags.includes('-fk'),
     anonymousPermissions: ['query', 'status', 'all'],
     ...(authFile === undefined ? withoutHashes : { authFile: authFileOf(authFile) }),
-    front:
+    apiServer:
       flags.includes('-http-allow-origin') && origin !== undefined
         ? { allowOrigins: [origin] }
         : {},
@@ -180,13 +183,13 @@ const credentials = (
 const pathOf = ({ path }: Step['request']): string =>
   path.replace(/(?<=\?queue&wait&timeout=)\d+m?s/, '60s');
 
-const send = (front: TestFront, scenario: Scenario, step: Step): Promise<Answer> => {
+const send = (apiServer: TestApiServer, scenario: Scenario, step: Step): Promise<Answer> => {
   const { request } = step;
   const { text, base64 } = request.body ?? {};
   const body = base64 === undefined ? text : Buffer.from(base64, 'base64');
   const sent = { ...credentials(scenario, step), headers: request.headers ?? {} };
   const path = pathOf(request);
-  return front.send(request.method, path, body === undefined ? sent : { ...sent, body });
+  return apiServer.send(request.method, path, body === undefined ? sent : { ...sent, body });
 };
 
 const headerOf = (answer: Answer, name: string): string | null => {
@@ -215,7 +218,7 @@ const differencesOf = (step: Step, answer: Answer): readonly Difference[] => {
 
 /** Sends a step, and again while it may still become what was recorded. */
 const differencesIn = async (
-  front: TestFront,
+  apiServer: TestApiServer,
   scenario: Scenario,
   step: Step,
 ): Promise<readonly Difference[]> => {
@@ -223,7 +226,7 @@ const differencesIn = async (
   for (;;) {
     // The last time it is asked when the time is over: a pause of this process is no answer.
     const isLast = performance.now() >= until;
-    const found = differencesOf(step, await send(front, scenario, step));
+    const found = differencesOf(step, await send(apiServer, scenario, step));
     if (!found.some(({ what }) => what === 'body') || isLast) return found;
   }
 };
@@ -251,12 +254,12 @@ const fits = (
 
 for (const scenario of scenarios) {
   test(`${scenario.name}: ${scenario.title}`, async (context) => {
-    const front = await openFront(context, scenario);
-    actAsSingleNode(front.backend);
+    const apiServer = await openApiServer(context, scenario);
+    actAsSingleNode(apiServer.backend);
     const unmeant: object[] = [];
     for (const [at, step] of scenario.steps.entries()) {
       const request = `${step.request.method} ${step.request.path}`;
-      for (const difference of await differencesIn(front, scenario, step)) {
+      for (const difference of await differencesIn(apiServer, scenario, step)) {
         const rule = meant.find((entry) => fits(entry, scenario.name, at + 1, request, difference));
         if (rule === undefined) unmeant.push({ step: at + 1, ...difference });
         else used.add(rule);

@@ -65,9 +65,9 @@ interface Meant {
   readonly reason: string;
 }
 
-const folder = join(import.meta.dirname, 'rqlite-cluster');
+const directory = join(import.meta.dirname, 'rqlite-cluster');
 const read = (path: string): unknown => JSON.parse(readFileSync(path, 'utf8'));
-const scenarios = readdirSync(folder).map((file) => read(join(folder, file)) as Scenario);
+const scenarios = readdirSync(directory).map((file) => read(join(directory, file)) as Scenario);
 const meant = read(
   join(import.meta.dirname, 'expected-cluster-differences.json'),
 ) as readonly Meant[];

@@ -29,11 +29,11 @@ interface LimboCase {
   readonly expected_result: 'SUCCESS' | 'FAILURE';
 }
 
-const folder = join(import.meta.dirname, 'x509-limbo');
+const directory = join(import.meta.dirname, 'x509-limbo');
 const { testcases } = JSON.parse(
-  gunzipSync(readFileSync(join(folder, 'limbo.json.gz'))).toString(),
+  gunzipSync(readFileSync(join(directory, 'limbo.json.gz'))).toString(),
 ) as { testcases: readonly LimboCase[] };
-const expected = JSON.parse(readFileSync(join(folder, 'expected.json'), 'utf8')) as {
+const expected = JSON.parse(readFileSync(join(directory, 'expected.json'), 'utf8')) as {
   readonly refusedForNameOnly: Readonly<Record<string, string>>;
 };
 const cases = testcases.filter((one) => typeof one.peer_certificate_key === 'string');

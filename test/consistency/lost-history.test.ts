@@ -1,4 +1,4 @@
-// A data folder that was put back from an older copy: who says so, and until when.
+// A data directory that was put back from an older copy: who says so, and until when.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { LostHistory, type LostHistoryOptions } from '#consistency/lost-history.ts';
@@ -28,7 +28,7 @@ const lostBy = (name: string) => ({
   lastIndex: logIndex(4),
 });
 
-test('a node whose folder forgot what it acknowledged serves no more until it has it again', () => {
+test('a node whose directory forgot what it acknowledged serves no more until it has it again', () => {
   const { history, raft, told } = nodeWith('follower', 4);
   assert.equal(history.heard(lostBy('n1')), true);
   history.look();

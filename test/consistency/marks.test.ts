@@ -21,7 +21,7 @@ test('two nodes are compared at the last index that both know', () => {
     index: 512,
   });
   assert.deepEqual(leader.compare(marksOf([256, 1], [512, 7])), { kind: 'different', index: 512 });
-  // What was different once and is the same later was an image in between.
+  // What was different once and is the same later was a snapshot in between.
   assert.deepEqual(leader.compare(marksOf([256, 9], [600, 4])), { kind: 'same', index: 600 });
   assert.deepEqual(leader.compare(marksOf([255, 1], [601, 4])), { kind: 'unknown' });
   assert.deepEqual(leader.compare(new OutcomeMarks()), { kind: 'unknown' });

@@ -1,4 +1,4 @@
-// What a leader does whose data is not right, and to whom it gives its office.
+// What a leader does whose data is not right, and to whom it gives its leadership.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { looksUntilLeaderStops } from '#consistency/bounds.ts';
@@ -13,7 +13,7 @@ const leader = ({ stalled = '', quarantined = '', down = '', behind = '' } = {})
     node: nodeId(name),
     match: logIndex(at + 1),
     isStalled: name === stalled,
-    needsImage: name === behind,
+    needsSnapshot: name === behind,
   }));
   const options = {
     self: 'n1',
@@ -37,7 +37,7 @@ const heirOf = (heirs: readonly string[], how = {}): string | undefined => {
   return done[0];
 };
 
-test('the office goes to the longest log of those who may have it', () => {
+test('the leadership goes to the longest log of those who may have it', () => {
   assert.equal(heirOf(['n2', 'n3', 'n4']), 'n4');
   assert.equal(heirOf(['n1', 'n2', 'n3']), 'n3');
   assert.equal(heirOf(['n1']), undefined);

@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { askImageEveryMs, reimagePauseMs } from '#consistency/bounds.ts';
+import { askSnapshotEveryMs, reimagePauseMs } from '#consistency/bounds.ts';
 import { checkIsDue } from '#consistency/consistency-checker.ts';
 import { Quarantine } from '#consistency/quarantine.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
@@ -19,16 +19,16 @@ process.umask(0o077);
 const effects = { files: systemFiles, random: cryptoRandom };
 
 const open = (t: TestContext) => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-quarantine-'));
-  t.after(() => rmSync(folder, { recursive: true }));
-  openWriter({ dataFolder: folder, ...effects, clock: systemClock }).close();
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-quarantine-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  openWriter({ dataDirectory: directory, ...effects, clock: systemClock }).close();
   let nowMs = 1_800_000_000_000;
   const log = createLogger('silent', 'json', { node: 'n1', part: 'test' });
   const alarms = new Alarms(log, () => nowMs);
   const start = (files = systemFiles) =>
-    new Quarantine({ folder, ...effects, files, wallMs: () => nowMs, alarms, log });
+    new Quarantine({ directory, ...effects, files, wallMs: () => nowMs, alarms, log });
   return {
-    folder,
+    directory,
     alarms,
     start,
     pass: (ms: number) => {
@@ -38,9 +38,9 @@ const open = (t: TestContext) => {
 };
 
 test('a quarantine survives a restart, and ends with the generation that it is about', (t) => {
-  const { folder, alarms, start } = open(t);
+  const { directory, alarms, start } = open(t);
   const quarantine = start();
-  assert.equal(quarantine.mayImage, false);
+  assert.equal(quarantine.maySnapshot, false);
   quarantine.begin('its content differs', 7);
   quarantine.begin('a second reason', 8);
   assert.deepEqual(
@@ -50,17 +50,17 @@ test('a quarantine survives a restart, and ends with the generation that it is a
   const again = start();
   assert.deepEqual(again.mark, quarantine.mark);
   assert.equal(again.mark?.index, 7);
-  // Another generation is in use, as after an image.
-  mkdirSync(join(folder, 'db', 'i9t1'));
-  writeFileSync(join(folder, 'db', 'i9t1', 'state.sqlite'), '');
-  writeFileSync(join(folder, 'db', 'CURRENT'), 'i9t1\n');
-  again.imageTaken(9);
-  assert.equal(again.doubtedIndex, 0, 'the image is not in use yet');
+  // Another generation is in use, as after a snapshot.
+  mkdirSync(join(directory, 'db', 'i9t1'));
+  writeFileSync(join(directory, 'db', 'i9t1', 'state.sqlite'), '');
+  writeFileSync(join(directory, 'db', 'CURRENT'), 'i9t1\n');
+  again.snapshotTaken(9);
+  assert.equal(again.doubtedIndex, 0, 'the snapshot is not in use yet');
   again.replaced();
   assert.deepEqual([again.doubtedIndex, start().doubtedIndex], [9, 9]);
   assert.equal(again.mark, undefined);
   assert.deepEqual(alarms.standing, []);
-  assert.ok(existsSync(join(folder, 'db', '00000001', 'quarantine.json')));
+  assert.ok(existsSync(join(directory, 'db', '00000001', 'quarantine.json')));
 });
 
 test('on a disk without room a quarantine holds, and is written down when there is room', (t) => {
@@ -86,31 +86,31 @@ test('on a disk without room a quarantine holds, and is written down when there 
 });
 
 test('a mark that cannot be read is a mark', (t) => {
-  const { folder, start } = open(t);
-  writeFileSync(join(folder, 'db', '00000001', 'quarantine.json'), 'half a senten');
+  const { directory, start } = open(t);
+  writeFileSync(join(directory, 'db', '00000001', 'quarantine.json'), 'half a senten');
   assert.equal(start().mark?.reason, 'its mark cannot be read');
 });
 
-test('an image is asked for every few seconds, and taken once an hour, also after a restart', (t) => {
+test('a snapshot is asked for every few seconds, and taken once an hour, also after a restart', (t) => {
   const { start, pass } = open(t);
   const quarantine = start();
   quarantine.begin('its content differs', 7);
   assert.equal(quarantine.shouldAsk(0, 50), true);
-  assert.equal(quarantine.shouldAsk(askImageEveryMs - 1, 60), false);
-  assert.equal(quarantine.shouldAsk(askImageEveryMs, 60), true);
+  assert.equal(quarantine.shouldAsk(askSnapshotEveryMs - 1, 60), false);
+  assert.equal(quarantine.shouldAsk(askSnapshotEveryMs, 60), true);
   assert.equal(quarantine.heldIndex, 50, 'the log stays from the first time on');
-  quarantine.imageTaken(60);
-  assert.deepEqual([quarantine.mayImage, start().mayImage], [false, true], 'not in use yet');
+  quarantine.snapshotTaken(60);
+  assert.deepEqual([quarantine.maySnapshot, start().maySnapshot], [false, true], 'not in use yet');
   // The mark stays, as if the new data differed again.
   quarantine.replaced();
-  assert.equal(quarantine.mayImage, false);
+  assert.equal(quarantine.maySnapshot, false);
   pass(reimagePauseMs - 1);
-  assert.equal(start().mayImage, false);
+  assert.equal(start().maySnapshot, false);
   pass(1);
-  assert.equal(start().mayImage, true);
+  assert.equal(start().maySnapshot, true);
   // A clock that was set back by years does not forbid it for years.
   pass(-10 * reimagePauseMs);
-  assert.equal(start().mayImage, true);
+  assert.equal(start().maySnapshot, true);
 });
 
 test('the check of all content is due after its hours, and never with 0', () => {

@@ -1,4 +1,4 @@
-// What a quarantined node says and obeys once an image has mended it, on whole loops.
+// What a quarantined node says and obeys once a snapshot has mended it, on whole loops.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type AgreementCall, askForDigests, askPeer, orderQuarantine } from '#consistency/calls.ts';
@@ -35,14 +35,18 @@ const appliedBy = ({ loop }: LoopNode): number => loop.view().appliedIndex;
 const repaired = async (follower: LoopNode, leader: LoopNode): Promise<void> => {
   const { generation } = follower.loop.view();
   assert.equal(await obeys(follower, leader, appliedBy(follower)), true);
-  await until('an image is in use', () => !follower.loop.view().quarantined);
-  assert.equal(follower.loop.view().generation, generation + 1, 'fronts forget their verdicts');
+  await until('a snapshot is in use', () => !follower.loop.view().quarantined);
+  assert.equal(
+    follower.loop.view().generation,
+    generation + 1,
+    'API servers forget their verdicts',
+  );
 };
 
-test('behind the image that mends a node nothing counts that came of its wrong data', async (t) => {
+test('behind the snapshot that mends a node nothing counts that came of its wrong data', async (t) => {
   const [first, second] = await openLoopPair(t);
   await makeLeader(first, second);
-  // The first one takes a write and never applies it; the image brings it.
+  // The first one takes a write and never applies it; the snapshot brings it.
   first.halt();
   const waiting = first.write('CREATE TABLE t (a)');
   await until('the other one has applied it', () => second.loop.view().schemaIndex > 0);
@@ -59,17 +63,17 @@ test('behind the image that mends a node nothing counts that came of its wrong d
     },
   );
 
-  await t.test('a late order about entries that the image holds is not obeyed', async () => {
+  await t.test('a late order about entries that the snapshot holds is not obeyed', async () => {
     for (const index of [1, imagedIndex]) assert.equal(await obeys(first, second, index), false);
   });
 
   await t.test(
-    'once it leads, its digests match nobody’s up to the image, and only so far',
+    'once it leads, its digests match nobody’s up to the snapshot, and only so far',
     async () => {
       const range = { from: imagedIndex, through: imagedIndex + 1 };
       await second.write('INSERT INTO t VALUES (1)');
-      const [inImage, behind] = (await ask(first, second, askForDigests, range))?.entries ?? [];
-      assert.deepEqual([inImage?.digest.length, behind?.digest.length], [64, 64]);
+      const [inSnapshot, behind] = (await ask(first, second, askForDigests, range))?.entries ?? [];
+      assert.deepEqual([inSnapshot?.digest.length, behind?.digest.length], [64, 64]);
       await makeLeader(first, second);
       const answer = await ask(second, first, askForDigests, range);
       assert.deepEqual(answer?.entries, [{ index: imagedIndex, digest: '' }, behind]);
@@ -77,7 +81,7 @@ test('behind the image that mends a node nothing counts that came of its wrong d
   );
 
   await t.test(
-    'an order about what the wrong data had beyond the image is late too; a newer one is obeyed',
+    'an order about what the wrong data had beyond the snapshot is late too; a newer one is obeyed',
     async () => {
       await makeLeader(first, second);
       first.halt();
@@ -86,7 +90,7 @@ test('behind the image that mends a node nothing counts that came of its wrong d
       await until('the follower is ahead', () => second.loop.view().schemaIndex > schemaIndex);
       const wrongIndex = appliedBy(second);
       await repaired(second, first);
-      assert.ok(appliedBy(first) < wrongIndex, 'the image is older than what it replaced');
+      assert.ok(appliedBy(first) < wrongIndex, 'the snapshot is older than what it replaced');
       first.resume();
       await written;
       assert.equal(await obeys(second, first, wrongIndex), false);

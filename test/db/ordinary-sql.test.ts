@@ -1,13 +1,14 @@
-// SQL that needs special handling, through the authorizer and the writer, compared with plain SQLite.
+// SQL that needs special handling, through the authorizer and the writer, compared with plain
+// SQLite.
 import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
-import { executed, queried, readerIn, temporaryFolder, verdict, writerIn } from './support.ts';
+import { executed, queried, readerIn, temporaryDirectory, verdict, writerIn } from './support.ts';
 
 const opened = (t: TestContext) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
-  const reader = readerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
+  const reader = readerIn(t, directory);
   const authorized = (text: string): string => {
     const found = verdict(reader, text);
     return found.kind === 'refused'

@@ -1,4 +1,4 @@
-// What the tests of the database share: folders, entries, and results as values.
+// What the tests of the database share: directories, entries, and results as values.
 
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
@@ -37,22 +37,22 @@ export const capturing = {
   },
 };
 
-/** A folder that is removed when the test ends. */
-export const temporaryFolder = (context: Ending): string => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-db-'));
+/** A directory that is removed when the test ends. */
+export const temporaryDirectory = (context: Ending): string => {
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-db-'));
   context.after(() => {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   });
-  return folder;
+  return directory;
 };
 
 /** A writer that is closed when the test ends. */
 export const writerIn = (
   context: Ending,
-  dataFolder: string,
+  dataDirectory: string,
   options: Partial<WriterOptions> = {},
 ): Writer => {
-  const writer = openWriter({ dataFolder, ...effects, ...options });
+  const writer = openWriter({ dataDirectory, ...effects, ...options });
   let closed = false;
   const close = (): void => {
     if (!closed) writer.close();
@@ -81,7 +81,7 @@ export interface CommandOptions {
   readonly render?: number;
   readonly timeMs?: number;
   readonly user?: string;
-  /** As a front says it that has judged them. */
+  /** As an API server says it that has judged them. */
   readonly changesSchema?: boolean;
   readonly foreignKeys?: boolean;
   /** A key under which this may be sent again; the digest is of the statements. */
@@ -210,8 +210,8 @@ export const executed = (
 ): string => resultsText(execute(writer, statements, options));
 
 /** A reader that is closed when the test ends. */
-export const readerIn = (context: Ending, dataFolder: string): Reader => {
-  const reader = openReader({ dataFolder, ...effects });
+export const readerIn = (context: Ending, dataDirectory: string): Reader => {
+  const reader = openReader({ dataDirectory, ...effects });
   context.after(() => {
     reader.close();
   });

@@ -1,5 +1,5 @@
 // Attacks on admission, on real processes: each is refused in one sentence, nothing is committed by
-// it, and the honest newcomer still gets in afterwards.
+// it, and the honest joining node still gets in afterwards.
 import assert from 'node:assert/strict';
 import { createPrivateKey, createPublicKey } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -51,7 +51,7 @@ const membersAt = async (at: number): Promise<readonly string[]> =>
   (await cluster.status(at)).store.nodes.map(({ id }) => id);
 
 /** The term and the leader: what no stranger may change. */
-const office = ({ store }: FormedStatus) => [store.raft.term, store.leader.node_id];
+const leadership = ({ store }: FormedStatus) => [store.raft.term, store.leader.node_id];
 
 /**
  * Runs what must not disturb the cluster, and compares who leads in which term before and after. A
@@ -60,9 +60,9 @@ const office = ({ store }: FormedStatus) => [store.raft.term, store.leader.node_
  */
 const undisturbedBy = async (attempts: () => Promise<void>): Promise<void> => {
   for (let tries = 1; ; tries++) {
-    const before = office(await cluster.status(0));
+    const before = leadership(await cluster.status(0));
     await attempts();
-    const after = office(await cluster.status(0));
+    const after = leadership(await cluster.status(0));
     if (tries < 10 && JSON.stringify(after) !== JSON.stringify(before)) continue;
     assert.deepEqual(after, before);
     return;
@@ -71,10 +71,10 @@ const undisturbedBy = async (attempts: () => Promise<void>): Promise<void> => {
 
 let tries = 0;
 
-/** Tries to join with a folder and ports of its own, and gives how that ended. */
+/** Tries to join with a directory and ports of its own, and gives how that ended. */
 const tryToJoin = async (line: string, more: readonly string[] = []) => {
   tries += 1;
-  const run = cluster.join(4, line, more, join(cluster.folder, `try${tries}`));
+  const run = cluster.join(4, line, more, join(cluster.directory, `try${tries}`));
   const code = await run.ended();
   return { code, stderr: run.stderr };
 };
@@ -164,7 +164,7 @@ test('ID-05 a token whose name is changed does not let that name in', async () =
   assert.match(stderr, /the token is for n2, not for n9/);
 });
 
-test('a newcomer that nobody can reach back at its advertised address is told so and is no member', async () => {
+test('a joining node that nobody can reach back at its advertised address is told so and is no member', async () => {
   const { code, stderr } = await tryToJoin(tokenLine, ['--advertise', 'no-such-host.invalid']);
   assert.equal(code, 4);
   assert.match(
@@ -215,7 +215,7 @@ test('hostile signing requests are refused by the signer, with nothing committed
   assert.deepEqual(await membersAt(0), ['n1']);
 });
 
-test('after all that the honest newcomer gets in with the same token', async () => {
+test('after all that the honest joining node gets in with the same token', async () => {
   const run = cluster.join(1, tokenLine);
   await run.says(/^n2 is a member/m);
   assert.deepEqual(await membersAt(0), ['n1', 'n2']);
@@ -321,7 +321,7 @@ test('AMNESIA a member that comes back with another disk is refused, leader and 
   await undisturbedBy(async () => {
     const amnesiac = cluster.start(['run', '--config', join(cluster.data(2), 'node.yaml')]);
     await amnesiac.says(
-      /n3 has another disk than the cluster has on record; remove it and join anew/,
+      /n3 has another disk than the cluster has on record; remove it and join again/,
     );
     await amnesiac.stop();
   });
@@ -374,7 +374,7 @@ test('ID-04 a valid certificate of a name that never joined leads nobody, depose
     policy: allowEverything,
     onMessages: (_from, messages) => answered.push(...messages),
     onCall: () => undefined,
-    onImage: () => undefined,
+    onSnapshot: () => undefined,
     onLink: () => undefined,
     onRefused: () => undefined,
     monotonicMs: () => performance.now(),
@@ -419,7 +419,7 @@ test('ID-04 a valid certificate of a name that never joined leads nobody, depose
   assert.deepEqual(await membersAt(0), ['n1', 'n2', 'n3']);
 });
 
-test('a newcomer whose answer was lost asks again and is answered, with the same key only; removed, it is not', async (t) => {
+test('a joining node whose answer was lost asks again and is answered, with the same key only; removed, it is not', async (t) => {
   const { tokens, run } = await cluster.admit(0, ['n5']);
   const fifth = tokenFrom(tokens[0] ?? '');
   const port = cluster.portBase + 59;

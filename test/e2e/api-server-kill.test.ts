@@ -1,4 +1,5 @@
-// The leader's front is killed: what followers forward is answered, and not left to its deadline.
+// The leader's API server is killed: what followers forward is answered, and not left to its
+// deadline.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Cluster, eventually } from './cluster.ts';
@@ -13,17 +14,17 @@ test('a forwarded write is told that its answer was lost, or that nothing was do
   const insert = () =>
     cluster.ask(follower, '/db/execute?timeout=150s', { body: '["INSERT INTO t VALUES (1)"]' });
   const family = familyOf(cluster.file.nodes[at]?.pid ?? -1);
-  const fronts = family.filter((pid) => titleIs(pid, 'stockade-front'));
-  for (const pid of fronts) process.kill(pid, 'SIGSTOP');
+  const apiServers = family.filter((pid) => titleIs(pid, 'stockade-api-server'));
+  for (const pid of apiServers) process.kill(pid, 'SIGSTOP');
   const caught = insert();
   await eventually('it is forwarded', async () =>
     (await cluster.ask(follower, '/queries')).text.includes('forwarded'),
   );
   // Calls keep their order: when this one is answered, the leader has passed the write on.
   await cluster.ask(follower, '/nodes?timeout=60s');
-  for (const pid of fronts) process.kill(pid, 'SIGKILL');
+  for (const pid of apiServers) process.kill(pid, 'SIGKILL');
   assert.match((await caught).text, /reply was lost.*"applied":"unknown"/);
-  await eventually('a new front takes a write', async () => {
+  await eventually('a new API server takes a write', async () => {
     const { status, text } = await insert();
     assert.doesNotMatch(text, /in time/);
     return status === 200;

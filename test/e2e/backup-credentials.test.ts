@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { credentialEnvironment } from '#backup/store/open-store.ts';
 import { S3Server } from '#test/backup/store/s3-server.ts';
-import { temporaryFolder } from '../db/support.ts';
+import { temporaryDirectory } from '../db/support.ts';
 import { stockadeProgram } from '../programs.ts';
 import { Cluster, eventually } from './cluster.ts';
 import { ended } from './run-node.ts';
@@ -36,7 +36,7 @@ test('a node uploads a backup with role credentials from a container endpoint', 
   t.after(() => provider.close());
   const { port } = provider.address() as AddressInfo;
 
-  const directory = temporaryFolder(t);
+  const directory = temporaryDirectory(t);
   const storeFile = join(directory, 'store.json');
   writeFileSync(join(directory, 'ca.pem'), s3.ca);
   writeFileSync(storeFile, JSON.stringify(keyless), { mode: 0o600 });

@@ -53,8 +53,8 @@ test('backups: taken by the leader when something changed; a new cluster begins 
   const [first, second] = [await FormedCluster.prepare(), await FormedCluster.prepare()];
   for (const cluster of [first, second]) t.after(() => cluster.remove());
   const server = await S3Server.start(t);
-  const storeFile = join(first.folder, 'store.json');
-  writeFileSync(join(first.folder, 'ca.pem'), server.ca);
+  const storeFile = join(first.directory, 'store.json');
+  writeFileSync(join(first.directory, 'ca.pem'), server.ca);
   writeFileSync(storeFile, JSON.stringify(server.settings({ ca: 'ca.pem', prefix: 'prod' })));
   const refusing = () => ({ status: 403, code: 'AccessDenied' });
   let content = '';
@@ -165,7 +165,7 @@ test('backups: taken by the leader when something changed; a new cluster begins 
     'a compressed file is restored as it is; a damaged one changes nothing',
     async () => {
       const [name = ''] = [...server.objects.keys()].filter((key) => key.endsWith('.gz')).sort();
-      const file = join(second.folder, 'old.sqlite.gz');
+      const file = join(second.directory, 'old.sqlite.gz');
       writeFileSync(file, server.objects.get(name) ?? '');
       const words = (path: string) =>
         pageWords('restore-file', { FILE: path, NODE: second.data(0) });
@@ -187,7 +187,7 @@ test('backups: taken by the leader when something changed; a new cluster begins 
   await t.test(
     "rqlite's backup and users are taken over: a file in WAL mode, SQL, an auth file",
     async () => {
-      const place = (name: string): string => join(second.folder, name);
+      const place = (name: string): string => join(second.directory, name);
       const database = new Database(place('rqlite.db'));
       database.pragma('journal_mode = WAL');
       database.exec(

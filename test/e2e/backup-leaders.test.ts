@@ -27,22 +27,22 @@ interface Description {
 const three = [0, 1, 2] as const;
 
 /** What is in the store, oldest first; a backup without a description is none. */
-const stored = (folder: string): readonly Description[] => {
-  const names = readdirSync(folder).sort();
+const stored = (directory: string): readonly Description[] => {
+  const names = readdirSync(directory).sort();
   const described = names.filter((name) => name.endsWith('.json'));
   const bodies = names.filter((name) => name.endsWith('.gz')).length;
   assert.ok(bodies <= described.length + 1, `one is under way at most: ${names.join(' ')}`);
   return described.map(
-    (name) => JSON.parse(readFileSync(join(folder, name), 'utf8')) as Description,
+    (name) => JSON.parse(readFileSync(join(directory, name), 'utf8')) as Description,
   );
 };
 
 test('backups over three leaders: each by who leads, none twice, none of what did not change', async (t) => {
   const nodes = await MeetingNodes.prepare(3);
   t.after(() => nodes.remove());
-  const store = join(nodes.folder, '..', 'store');
+  const store = join(nodes.directory, '..', 'store');
   mkdirSync(store);
-  const storeFile = join(nodes.folder, '..', 'store.json');
+  const storeFile = join(nodes.directory, '..', 'store.json');
   writeFileSync(storeFile, JSON.stringify({ type: 'directory', path: store }));
   const more = [
     ...['--backup.auto.store', storeFile, '--backup.auto.interval', '1s'],

@@ -104,12 +104,12 @@ after(async () => {
   await cluster.remove();
 });
 
-const filesUnder = (folder: string): readonly string[] =>
-  readdirSync(folder, { recursive: true, withFileTypes: true })
+const filesUnder = (directory: string): readonly string[] =>
+  readdirSync(directory, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile())
     .map((entry) => join(entry.parentPath, entry.name));
 
-test('TLS-01 what nodes and newcomers say to each other shows no row, no token and no password to who listens', async () => {
+test('TLS-01 what nodes and joining nodes say to each other shows no row, no token and no password to who listens', async () => {
   await cluster.execute(0, 'CREATE TABLE t (a)');
   // One node forwards to the other, whoever leads; both replicate.
   for (const at of [0, 1]) {
@@ -182,7 +182,7 @@ test('LEAK-06 no process shows a secret or a row in its arguments or environment
     processes: { node: number };
   };
   const family = familyOf(status.processes.node);
-  assert.ok(family.length >= 3, `node, writer and front at least: ${family.length}`);
+  assert.ok(family.length >= 3, `node, writer and API server at least: ${family.length}`);
   for (const pid of family) {
     for (const name of ['cmdline', 'environ']) {
       const content = saidOf(pid, name);
@@ -200,7 +200,7 @@ test('LEAK-06 PERM-07 no process of a node can leave a core file, or makes files
     processes: { node: number };
   };
   const family = familyOf(processes.node);
-  assert.ok(family.length >= 3, `node, writer and front at least: ${family.length}`);
+  assert.ok(family.length >= 3, `node, writer and API server at least: ${family.length}`);
   for (const pid of family) {
     const limits = saidOf(pid, 'limits');
     if (limits !== '') assert.match(limits, /^Max core file size +0 +0 /m, `process ${pid}`);
@@ -209,7 +209,7 @@ test('LEAK-06 PERM-07 no process of a node can leave a core file, or makes files
   }
 });
 
-test('PERM-05 PERM-06 PERM-07 PERM-08 under an open umask every file of a node is 0600 and every folder 0700, certificates aside', () => {
+test('PERM-05 PERM-06 PERM-07 PERM-08 under an open umask every file of a node is 0600 and every directory 0700, certificates aside', () => {
   for (const at of [0, 1]) {
     const entries = readdirSync(cluster.data(at), { recursive: true, withFileTypes: true });
     for (const entry of entries) {

@@ -1,5 +1,5 @@
 // A node joins without a network between it and whoever admits it, and without a token: a request
-// goes one way as a file, certificates the other. Real processes, each with a folder of its own.
+// goes one way as a file, certificates the other. Real processes, each with a directory of its own.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import {
@@ -50,7 +50,7 @@ const admit = (file: string, out: string, ...more: readonly string[]): Promise<E
 const joinWith = (at: number, file: string) =>
   cluster.start(['join', '--certificate', file, '--data', cluster.data(at)]);
 
-const carried = (name: string): string => join(cluster.folder, name);
+const carried = (name: string): string => join(cluster.directory, name);
 
 const wordsIn = ({ stderr }: Ended): string =>
   /words of [^:]+: ((?:\w{5} ?){6})/.exec(stderr)?.[1]?.trim() ?? '';
@@ -95,7 +95,7 @@ test('certificates that were signed where no node and no network is do as well',
     ]);
   }
   const out = carried('n3.admission');
-  const nowhere = ['--certificates', signed, '--authority', carried('no-such-folder')];
+  const nowhere = ['--certificates', signed, '--authority', carried('no-such-directory')];
   const admitted = await admit(request(2, 'n3'), out, ...nowhere);
   assert.equal(admitted.code, 0, admitted.stderr);
   await joinWith(2, out).says(/^n3 is a member/m);
@@ -231,13 +231,13 @@ test('while a CA is being rotated nobody is admitted, by token or by file, where
   );
 });
 
-test('admit with the folder of no node says that there is none', async () => {
+test('admit with the directory of no node says that there is none', async () => {
   const nowhere = carried('nowhere');
   for (const what of [['n5'], ['--request', request(3, 'n4')]]) {
     refused(
       await stockade(['admit', ...what, '--data', nowhere]),
       78,
-      /there is no folder .*nowhere/,
+      /there is no directory .*nowhere/,
     );
   }
 });

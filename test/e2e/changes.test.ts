@@ -6,11 +6,11 @@ import { request } from 'node:https';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { openSink, type Sink, type SinkMessage } from '#test/cdc/sink.ts';
-import { temporaryFolder } from '../db/support.ts';
+import { temporaryDirectory } from '../db/support.ts';
 import { Cluster, eventually } from './cluster.ts';
 
 const capturingCluster = async (t: TestContext, sink: Sink): Promise<Cluster> => {
-  const ca = join(temporaryFolder(t), 'sink-ca.pem');
+  const ca = join(temporaryDirectory(t), 'sink-ca.pem');
   writeFileSync(ca, sink.ca);
   const own = [
     'cdc:',

@@ -18,11 +18,11 @@ import { type Ended, eventually, freePortBase } from './cluster.ts';
 import { Running } from './running.ts';
 
 let root = '';
-let folder = '';
+let directory = '';
 let port = 0;
 
-const config = (): string => join(folder, 'node.yaml');
-const at = (...path: readonly string[]): string => join(folder, ...path);
+const config = (): string => join(directory, 'node.yaml');
+const at = (...path: readonly string[]): string => join(directory, ...path);
 /** Runs `stockade` in an environment without anything of this one. */
 const stockade = async (
   words: readonly string[],
@@ -42,10 +42,10 @@ const refusal = async (): Promise<string> => {
 
 before(async () => {
   root = mkdtempSync(join(tmpdir(), 'stockade-check-'));
-  folder = join(root, 'n1');
+  directory = join(root, 'n1');
   port = await freePortBase(1);
   const ports = ['--http-port', String(port), '--peer-port', String(port + 1)];
-  const words = ['init', '--name', 'n1', '--advertise', '127.0.0.1', ...ports, '--data', folder];
+  const words = ['init', '--name', 'n1', '--advertise', '127.0.0.1', ...ports, '--data', directory];
   const made = await stockade(words);
   assert.equal(made.code, 0, made.stderr);
 });
@@ -57,7 +57,7 @@ test('a node that may start: every line is ok, the posture is strict, the exit c
   assert.doesNotMatch(stdout, /WRONG|SOON|LOOSENED/);
   for (const line of [
     /^ok +settings /m,
-    /^ok +data folder +node n1 of cluster [0-9a-f]{32}$/m,
+    /^ok +data directory +node n1 of cluster [0-9a-f]{32}$/m,
     /^ok +peer certificate +chain, dates, name, purposes and key belong together/m,
     /^ok +certificate end +certificate peer ends in \d+(\.\d)? days$/m,
     /^ok +CA keys +none beside the certificates of this node$/m,
@@ -69,9 +69,9 @@ test('a node that may start: every line is ok, the posture is strict, the exit c
   }
 });
 
-test('recover leaves the folder of a node that has never run as it is', async () => {
+test('recover leaves the directory of a node that has never run as it is', async () => {
   const before = readdirSync(at('data'));
-  const { stderr } = await stockade(['recover', folder]);
+  const { stderr } = await stockade(['recover', directory]);
   assert.match(stderr, /has never run/);
   assert.deepEqual(readdirSync(at('data')), before);
 });
@@ -93,7 +93,7 @@ test('PERM-01 a key that others can read is wrong, with the command that mends i
   }
 });
 
-test('PERM-04 an auth file or a data folder that others can read is wrong, and run refuses it too', async () => {
+test('PERM-04 an auth file or a data directory that others can read is wrong, and run refuses it too', async () => {
   for (const [path, mode, right] of [
     ['auth.json', 0o644, 0o600],
     ['data', 0o755, 0o700],
@@ -168,7 +168,7 @@ test("CFG-02 a setting that does not exist is wrong usage of the file, and anoth
   assert.equal(other.code, 78);
   assert.match(
     other.stdout,
-    /^WRONG +data folder +.* belongs to node n1, but the configuration says n2$/m,
+    /^WRONG +data directory +.* belongs to node n1, but the configuration says n2$/m,
   );
   writeFileSync(config(), text);
   assert.equal((await check()).code, 0);

@@ -57,7 +57,7 @@ test('15,607 rows in 11 tables: counts and ten joins are equal on all nodes and 
   const cluster = await Cluster.startSteady();
   t.after(() => cluster.remove());
   // All of it in one request would take a busy machine longer to judge than a reader may.
-  const words = ['--cluster', join(cluster.folder, 'cluster.json'), '--bulk', '5'];
+  const words = ['--cluster', join(cluster.directory, 'cluster.json'), '--bulk', '5'];
   const { stdout } = await promisify(execFile)(process.execPath, [loader, script, ...words], {
     timeout: patienceMs,
   });

@@ -82,7 +82,7 @@ test('USR-02 differing auth files raise an alarm, and user apply makes one of th
 });
 
 test('AUTH-10 an invalid file is refused with its line, and the users stay', async () => {
-  const path = join(cluster.folder, 'invalid.json');
+  const path = join(cluster.directory, 'invalid.json');
   writeFileSync(path, '[\n\n{"username": "x", "password": null, "perms": ["al"]}]');
   assert.match((await run(1, 'user', 'apply', path)).stderr, /line 3: unknown permission/);
   assert.equal(await read(1, basic('app')), 200);
@@ -132,7 +132,7 @@ test('USR-03 no backup or query reveals current or former password hashes', asyn
 test('USR-01 users survive a load, and reach a node through a snapshot', async () => {
   await nodes[2]?.stop();
   await user(0, 'remove', 'u0');
-  const file = join(cluster.folder, 'backup.db');
+  const file = join(cluster.directory, 'backup.db');
   for (const words of [
     ['backup', file],
     ['restore', file, '--force'],
@@ -152,7 +152,7 @@ test('USR-01 users survive a load, and reach a node through a snapshot', async (
   await ready(2);
   assert.equal(await read(2, basic('u0')), 401);
   assert.equal(await read(2, basic('app')), 200);
-  await nodes[2]?.says(/(image|snapshot) is in use/);
+  await nodes[2]?.says(/(snapshot|snapshot) is in use/);
 });
 
 test('USR-04 without a quorum, auth.source=file gives access, and recovery keeps the replicated users', async () => {

@@ -8,7 +8,7 @@ import { createServer, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { bcryptCostMin } from '#auth/credentials.ts';
-import { prepareFolder } from '#cli/up/prepare.ts';
+import { prepareDirectory } from '#cli/up/prepare.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { stockadeProgram } from '../programs.ts';
@@ -46,7 +46,7 @@ export interface Ended {
   readonly stderr: string;
 }
 
-/** Runs `stockade` to its end, in the folder `cwd`. */
+/** Runs `stockade` to its end, in the directory `cwd`. */
 export const stockade = (words: readonly string[], cwd = process.cwd()): Promise<Ended> =>
   new Promise((resolve) => {
     const child = spawn(process.execPath, [stockadeProgram, ...words], {
@@ -103,10 +103,10 @@ export const freePortBase = async (nodes: number): Promise<number> => {
 };
 
 /**
- * Removes the folder of nodes. A process of theirs may still be making files there, be it that the
- * node was killed or that it ends with the test: then it is removed anew.
+ * Removes the directory of nodes. A process of theirs may still be making files there, be it that
+ * the node was killed or that it ends with the test: then it is removed again.
  */
-export const removeFolder = (path: string): void =>
+export const removeDirectory = (path: string): void =>
   rmSync(path, { recursive: true, force: true, maxRetries: 50, retryDelay: 20 });
 
 /** Waits until `condition` gives something; fails after `patienceMs`. */
@@ -165,25 +165,27 @@ export const whenReady = <Told extends Pick<Answer, 'status' | 'text'>>(
 export const steadyElectionMs = 4000;
 
 /** Who leads, and since which election. */
-export interface Office {
+export interface Leadership {
   readonly at: number;
   readonly term: number;
 }
 
-const newFolder = (parent = mkdtempSync(join(tmpdir(), 'stockade-e2e-'))): string =>
+const newDirectory = (parent = mkdtempSync(join(tmpdir(), 'stockade-e2e-'))): string =>
   join(parent, 'cluster');
 
-/** As `stockade up` does, with the cheapest hash: every front of every test compares with it. */
+/**
+ * As `stockade up` does, with the cheapest hash: every API server of every test compares with it.
+ */
 const prepare = async (root: string, count: number): Promise<number> => {
   const portBase = await freePortBase(count);
   const effects = { files: systemFiles, random: cryptoRandom, progress: () => undefined };
-  prepareFolder({ root, count, portBase, hashCost: bcryptCostMin, ...effects });
+  prepareDirectory({ root, count, portBase, hashCost: bcryptCostMin, ...effects });
   return portBase;
 };
 
 /** A running cluster. */
 export class Cluster {
-  readonly folder: string;
+  readonly directory: string;
   readonly stdout: string;
   readonly portBase: number;
   readonly nodeCount: number;
@@ -193,13 +195,13 @@ export class Cluster {
   readonly password: string;
 
   private constructor(
-    folder: string,
+    directory: string,
     portBase: number,
     nodeCount: number,
     up: ChildProcess,
     stdout: string,
   ) {
-    this.folder = folder;
+    this.directory = directory;
     this.portBase = portBase;
     this.nodeCount = nodeCount;
     this.#up = up;
@@ -215,24 +217,24 @@ export class Cluster {
     options: readonly string[] = [],
     parent?: string,
   ): Promise<Cluster> {
-    const folder = newFolder(parent);
-    return Cluster.resume(folder, await prepare(folder, nodes), nodes, options);
+    const directory = newDirectory(parent);
+    return Cluster.resume(directory, await prepare(directory, nodes), nodes, options);
   }
 
-  /** The same as a newcomer does it: `stockade up` makes the folder itself. */
+  /** The same as a joining node does it: `stockade up` makes the directory itself. */
   static async startFromNothing(nodes: number): Promise<Cluster> {
     const portBase = await freePortBase(nodes);
     const options = ['--nodes', String(nodes), '--port-base', String(portBase)];
-    return Cluster.resume(newFolder(), portBase, nodes, options);
+    return Cluster.resume(newDirectory(), portBase, nodes, options);
   }
 
   /** Three nodes with more settings, in YAML, for each. */
   static async startWith(settings: string, options: readonly string[] = []): Promise<Cluster> {
-    const [folder, count] = [newFolder(), 3];
-    const portBase = await prepare(folder, count);
+    const [directory, count] = [newDirectory(), 3];
+    const portBase = await prepare(directory, count);
     for (const name of ['n1', 'n2', 'n3'])
-      appendFileSync(join(folder, name, 'node.yaml'), settings);
-    return Cluster.resume(folder, portBase, count, options);
+      appendFileSync(join(directory, name, 'node.yaml'), settings);
+    return Cluster.resume(directory, portBase, count, options);
   }
 
   /** Three nodes whose leader stays: see `steadyElectionMs`. */
@@ -240,14 +242,14 @@ export class Cluster {
     return Cluster.startWith(`raft:\n  electionMs: ${steadyElectionMs}\n`, options);
   }
 
-  /** Starts `stockade up` on a folder. */
+  /** Starts `stockade up` on a directory. */
   static async resume(
-    folder: string,
+    directory: string,
     portBase: number,
     nodes: number,
     options: readonly string[] = [],
   ): Promise<Cluster> {
-    const up = spawn(process.execPath, [stockadeProgram, 'up', '--data', folder, ...options], {
+    const up = spawn(process.execPath, [stockadeProgram, 'up', '--data', directory, ...options], {
       stdio: ['ignore', 'pipe', 'pipe'],
     });
     let stdout = '';
@@ -266,12 +268,12 @@ export class Cluster {
       up.kill('SIGKILL');
       throw error;
     });
-    return new Cluster(folder, portBase, nodes, up, stdout);
+    return new Cluster(directory, portBase, nodes, up, stdout);
   }
 
   /** cluster.json as it is now. */
   get file(): ClusterFile {
-    return JSON.parse(readFileSync(join(this.folder, 'cluster.json'), 'utf8')) as ClusterFile;
+    return JSON.parse(readFileSync(join(this.directory, 'cluster.json'), 'utf8')) as ClusterFile;
   }
 
   /** One request to node `at` (from 0), as the administrator unless said otherwise. */
@@ -300,7 +302,7 @@ export class Cluster {
   }
 
   /** Who leads, as node `ask` sees it; undefined when nobody does. */
-  async office(ask = 0): Promise<Office | undefined> {
+  async leadership(ask = 0): Promise<Leadership | undefined> {
     const answer = await this.ask(ask, '/status', { timeoutMs: 5000 }).catch(() => undefined);
     const { store } = (answer?.json ?? {}) as {
       readonly store?: {
@@ -316,14 +318,14 @@ export class Cluster {
 
   /** Number (from 0) of the node that leads, as node `ask` sees it; undefined when none does. */
   async leader(ask = 0): Promise<number | undefined> {
-    return (await this.office(ask))?.at;
+    return (await this.leadership(ask))?.at;
   }
 
   /** Waits until somebody leads, as node `ask` sees it, and was elected after the term `since`. */
-  leading(ask = 0, since = 0): Promise<Office> {
+  leading(ask = 0, since = 0): Promise<Leadership> {
     return eventually('somebody leads', async () => {
-      const office = await this.office(ask);
-      return office !== undefined && office.term > since ? office : undefined;
+      const leadership = await this.leadership(ask);
+      return leadership !== undefined && leadership.term > since ? leadership : undefined;
     });
   }
 
@@ -337,9 +339,9 @@ export class Cluster {
     return ended;
   }
 
-  /** Stops everything and removes the folder. */
+  /** Stops everything and removes the directory. */
   async remove(): Promise<void> {
     await this.stop();
-    removeFolder(join(this.folder, '..'));
+    removeDirectory(join(this.directory, '..'));
   }
 }

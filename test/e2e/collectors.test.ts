@@ -61,7 +61,7 @@ test('a node that was used has a number for every family, but for what has not h
   // Who asked whether the nodes serve gave up a connection to a slow one now and then.
   const before = handshakes((await cluster.ask(leader, '/metrics')).text);
   for (const { url } of cluster.file.nodes) await refusedAt(Number(new URL(url).port));
-  const text = await eventually('writer and front have told their numbers', async () => {
+  const text = await eventually('writer and API server have told their numbers', async () => {
     const { text: said } = await cluster.ask(leader, '/metrics');
     const isTold = numberOf(said, 'stockade_writer_batch_duration_seconds_count') > 0;
     // A machine that stood still may have raised an alarm, which passes.
@@ -89,7 +89,7 @@ test('a node that was used has a number for every family, but for what has not h
   assert.deepEqual(samplesOf(text, refused), [
     `${refused}{port="api",reason="handshake"} ${before + 1}`,
   ]);
-  for (const kind of ['node', 'writer', 'front', 'reader']) {
+  for (const kind of ['node', 'writer', 'apiServer', 'reader']) {
     assert.ok(
       numberOf(text, `stockade_process_resident_memory_bytes{process="${kind}"}`) > 1e7,
       kind,
@@ -142,9 +142,9 @@ const tokenOf = async (user: string): Promise<string> => {
 };
 
 /** A user with `metrics` alone, named by a password, a token or a certificate. */
-const makeUsers = async (folder: string): Promise<void> => {
+const makeUsers = async (directory: string): Promise<void> => {
   const where = ['--file', cluster.file.auth];
-  const password = join(folder, 'password');
+  const password = join(directory, 'password');
   writeFileSync(password, 'fifteen bytes at the least', { mode: 0o600 });
   const perms = ['--perms', 'metrics'];
   for (const words of [
@@ -155,7 +155,7 @@ const makeUsers = async (folder: string): Promise<void> => {
     const { code, stderr } = await stockade(words);
     assert.equal(code, 0, stderr);
   }
-  writeFileSync(join(folder, 'token'), await tokenOf('by-token'), { mode: 0o600 });
+  writeFileSync(join(directory, 'token'), await tokenOf('by-token'), { mode: 0o600 });
   const authority = {
     certificate: readFileSync(cluster.file.ca, 'utf8'),
     key: readFileSync(join(cluster.file.authority, 'client-ca.key'), 'utf8'),
@@ -163,20 +163,20 @@ const makeUsers = async (folder: string): Promise<void> => {
   const { json } = await cluster.ask(0, '/status');
   const id = clusterIdFrom((json as { store: { cluster_id: string } }).store.cluster_id);
   const issued = issueUser({ authority, cluster: id, name: userNameFrom('by-certificate') });
-  writeFileSync(join(folder, 'by-certificate.crt'), issued.certificate);
-  writeFileSync(join(folder, 'by-certificate.key'), issued.key, { mode: 0o600 });
+  writeFileSync(join(directory, 'by-certificate.crt'), issued.certificate);
+  writeFileSync(join(directory, 'by-certificate.key'), issued.key, { mode: 0o600 });
 };
 
 /** The configuration of config/prometheus for this cluster, and the same for the other ways in. */
-const configurationText = (folder: string, influxPort: number): string => {
+const configurationText = (directory: string, influxPort: number): string => {
   const { scrape_configs: jobs } = parseYaml(readFileSync(configured, 'utf8')) as {
     readonly scrape_configs: readonly Record<string, unknown>[];
   };
   const { basic_auth: basic, ...job } = jobs[0] ?? assert.fail('no job is configured');
   const tls = { ca_file: cluster.file.ca };
   const certificate = {
-    cert_file: join(folder, 'by-certificate.crt'),
-    key_file: join(folder, 'by-certificate.key'),
+    cert_file: join(directory, 'by-certificate.crt'),
+    key_file: join(directory, 'by-certificate.key'),
   };
   const targets = cluster.file.nodes.map(({ url }) => new URL(url).host);
   const common = { ...job, tls_config: tls, static_configs: [{ targets }] };
@@ -187,12 +187,12 @@ const configurationText = (folder: string, influxPort: number): string => {
     scrape_configs: [
       {
         ...common,
-        basic_auth: { ...(basic as object), password_file: join(folder, 'password') },
+        basic_auth: { ...(basic as object), password_file: join(directory, 'password') },
       },
       {
         ...common,
         job_name: 'by-token',
-        authorization: { type: 'Bearer', credentials_file: join(folder, 'token') },
+        authorization: { type: 'Bearer', credentials_file: join(directory, 'token') },
       },
       { ...common, job_name: 'by-certificate', tls_config: { ...tls, ...certificate } },
       { ...common, job_name: 'by-nobody' },
@@ -201,12 +201,12 @@ const configurationText = (folder: string, influxPort: number): string => {
 };
 
 /** The configuration of config/telegraf for this cluster. */
-const telegrafText = (folder: string, influxPort: number): string => {
+const telegrafText = (directory: string, influxPort: number): string => {
   const urls = cluster.file.nodes.map(({ url }) => `"${new URL('/metrics', url).href}"`);
   const changes: readonly (readonly [RegExp, string])[] = [
     [/^ {2}urls = \[\n[\s\S]*?\n {2}\]$/m, `  urls = [${urls.join(', ')}]`],
     [/^ {2}tls_ca = .*$/m, `  tls_ca = "${cluster.file.ca}"`],
-    [/^ {2}bearer_token = .*$/m, `  bearer_token = "${join(folder, 'token')}"`],
+    [/^ {2}bearer_token = .*$/m, `  bearer_token = "${join(directory, 'token')}"`],
     [/127\.0\.0\.1:8086/, `127.0.0.1:${influxPort}`],
   ];
   let text = readFileSync(configuredTelegraf, 'utf8');
@@ -217,14 +217,14 @@ const telegrafText = (folder: string, influxPort: number): string => {
   return text;
 };
 
-const influxText = (folder: string, port: number): string => `
+const influxText = (directory: string, port: number): string => `
 reporting-disabled = true
 bind-address = "127.0.0.1:${port + 1}"
 [meta]
-  dir = "${folder}/meta"
+  dir = "${directory}/meta"
 [data]
-  dir = "${folder}/data"
-  wal-dir = "${folder}/wal"
+  dir = "${directory}/data"
+  wal-dir = "${directory}/wal"
 [http]
   bind-address = "127.0.0.1:${port}"
   log-enabled = false
@@ -232,9 +232,9 @@ bind-address = "127.0.0.1:${port + 1}"
   store-enabled = false
 `;
 
-const startInflux = async (t: TestContext, folder: string, port: number): Promise<void> => {
-  const file = join(folder, 'influxdb.conf');
-  writeFileSync(file, influxText(join(folder, 'influx'), port));
+const startInflux = async (t: TestContext, directory: string, port: number): Promise<void> => {
+  const file = join(directory, 'influxdb.conf');
+  writeFileSync(file, influxText(join(directory, 'influx'), port));
   started(t, influxd, ['-config', file]);
   await eventually('InfluxDB has a database', async () => {
     const query = encodeURIComponent('CREATE DATABASE stockade');
@@ -246,20 +246,20 @@ const startInflux = async (t: TestContext, folder: string, port: number): Promis
 
 test('Prometheus reads every node by password, token and certificate, nobody is let in without, and InfluxDB gets it all', async (t) => {
   if (!existsSync(prometheus)) return t.skip('prometheus (Debian: prometheus) is not here');
-  const folder = join(cluster.folder, '..', 'collectors');
-  mkdirSync(folder, { mode: 0o700 });
-  await makeUsers(folder);
+  const directory = join(cluster.directory, '..', 'collectors');
+  mkdirSync(directory, { mode: 0o700 });
+  await makeUsers(directory);
   const port = await freePortBase(1);
   const influxPort = port + 10;
   const hasInflux = existsSync(influxd);
-  if (hasInflux) await startInflux(t, folder, influxPort);
-  const file = join(folder, 'prometheus.yaml');
-  writeFileSync(file, configurationText(folder, influxPort));
+  if (hasInflux) await startInflux(t, directory, influxPort);
+  const file = join(directory, 'prometheus.yaml');
+  writeFileSync(file, configurationText(directory, influxPort));
   const checked = spawnSync(promtool, ['check', 'config', file], { encoding: 'utf8' });
   assert.equal(checked.status, 0, checked.stdout + checked.stderr);
   started(t, prometheus, [
     `--config.file=${file}`,
-    `--storage.tsdb.path=${join(folder, 'prometheus')}`,
+    `--storage.tsdb.path=${join(directory, 'prometheus')}`,
     `--web.listen-address=127.0.0.1:${port}`,
   ]);
   const query = async (expression: string): Promise<readonly Record<string, unknown>[]> => {
@@ -300,21 +300,21 @@ test('Telegraf takes the numbers of every node to InfluxDB, as a user with a tok
   if (!existsSync(telegraf) || !existsSync(influxd)) {
     return t.skip('Telegraf (STOCKADE_TELEGRAF) or InfluxDB is not here');
   }
-  const folder = join(cluster.folder, '..', 'telegraf');
-  mkdirSync(folder, { mode: 0o700 });
+  const directory = join(cluster.directory, '..', 'telegraf');
+  mkdirSync(directory, { mode: 0o700 });
   const made = await stockade([
     ...['user', 'add', 'telegraf', '--perms', 'metrics', '--no-password'],
     ...['--file', cluster.file.auth],
   ]);
   assert.equal(made.code, 0, made.stderr);
-  writeFileSync(join(folder, 'token'), await tokenOf('telegraf'), { mode: 0o600 });
+  writeFileSync(join(directory, 'token'), await tokenOf('telegraf'), { mode: 0o600 });
   const influxPort = (await freePortBase(1)) + 10;
-  await startInflux(t, folder, influxPort);
-  const file = join(folder, 'telegraf.conf');
-  writeFileSync(file, telegrafText(folder, influxPort));
+  await startInflux(t, directory, influxPort);
+  const file = join(directory, 'telegraf.conf');
+  writeFileSync(file, telegrafText(directory, influxPort));
   await eventually('InfluxDB has the term of each node', async () => {
     const ran = spawnSync(telegraf, ['--config', file, '--once'], { encoding: 'utf8' });
-    // The nodes read their users anew now and then.
+    // The nodes read their users again now and then.
     if (ran.status !== 0) return undefined;
     const sql = encodeURIComponent(
       'SELECT * FROM prometheus WHERE stockade_raft_term > 0 GROUP BY url',

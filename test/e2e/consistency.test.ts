@@ -22,9 +22,9 @@ const outcomesOf = async (cluster: Cluster, at: number): Promise<Outcomes> => {
   return status.store.outcome_chain;
 };
 
-const contentOf = (folder: string): ContentHash => {
+const contentOf = (directory: string): ContentHash => {
   const effects = { files: systemFiles, random: cryptoRandom, clock: systemClock };
-  const reader = openReader({ dataFolder: folder, ...effects });
+  const reader = openReader({ dataDirectory: directory, ...effects });
   try {
     return reader.contentHash();
   } finally {

@@ -1,5 +1,5 @@
-// A page of one replica that has rotted: reads and backups there say so, and the node gets an image
-// when a content check meets the page, or a write does.
+// A page of one replica that has rotted: reads and backups there say so, and the node gets a
+// snapshot when a content check meets the page, or a write does.
 import assert from 'node:assert/strict';
 import { closeSync, openSync, writeSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
@@ -41,7 +41,7 @@ test('a replica with a damaged page', async (t) => {
     return at;
   };
 
-  await t.test('gives no backup, and an image follows a content check', async () => {
+  await t.test('gives no backup, and a snapshot follows a content check', async () => {
     const at = await damaged((leader + 1) % 3);
     const backup = await cluster.ask(at, '/db/backup?noleader');
     assert.match(backup.text, /damaged.*"storage_failed"/);
@@ -52,7 +52,7 @@ test('a replica with a damaged page', async (t) => {
     await reads(at, /\[\[1\]\]/);
   });
 
-  await t.test('gets an image when a write meets it', async () => {
+  await t.test('gets a snapshot when a write meets it', async () => {
     const at = await damaged((leader + 2) % 3);
     const body = JSON.stringify(['INSERT INTO t VALUES (2)']);
     await whenLed(() => cluster.ask(leader, '/db/execute', { body }));
@@ -60,7 +60,7 @@ test('a replica with a damaged page', async (t) => {
   });
 });
 
-test('a leader whose damage keeps a follower from its image gives way, and both are mended', async (t) => {
+test('a leader whose damage keeps a follower from its snapshot gives way, and both are mended', async (t) => {
   const cluster = await Cluster.startSteady(['--no-restart']);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)']);
@@ -81,7 +81,7 @@ test('a leader whose damage keeps a follower from its image gives way, and both 
     (await cluster.ask(at, query).catch(() => undefined))?.text.includes('[[1,0]]') === true;
   await eventually('the follower has all', () => isWhole((leader + 1) % 3));
   assert.notEqual((await cluster.leading()).at, leader);
-  await eventually('the old leader has an image', () => isWhole(leader));
+  await eventually('the old leader has a snapshot', () => isWhole(leader));
 });
 
 test('a leader whose own execution meets a damaged page gives way, and is repaired', async (t) => {

@@ -74,7 +74,7 @@ const denyWhenReady = (from: number, name: string): Promise<number> =>
   });
 
 /**
- * Evicts, and anew while it takes longer than was promised: a machine that stands still makes it
+ * Evicts, and again while it takes longer than was promised: a machine that stands still makes it
  * late now and then, a fault each time.
  */
 const evictedInTime = (t: TestContext, evict: () => Promise<number>): Promise<boolean> =>
@@ -141,7 +141,7 @@ const thiefOfThird = async (heard: string[]): Promise<Transport> => {
     policy: allowEverything,
     onMessages: () => undefined,
     onCall: () => undefined,
-    onImage: (_from, _image, incoming) => incoming.refuse('not wanted'),
+    onSnapshot: (_from, _snapshot, incoming) => incoming.refuse('not wanted'),
     onLink: (name, up, reason) => heard.push(`${name} ${up ? 'up' : 'down'}: ${reason}`),
     onRefused: () => undefined,
     monotonicMs: () => performance.now(),
@@ -204,7 +204,7 @@ test('REV-01 REV-02 a thief with a node key is cut off everywhere within a secon
       return Date.now() - startMs;
     });
     // It comes back and back, and is told why not.
-    await eventually('it is refused anew', () =>
+    await eventually('it is refused again', () =>
       Promise.resolve(
         others.every((name) =>
           heard.some((line) =>

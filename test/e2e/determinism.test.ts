@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import type { CommittedEntry } from '#db/writer/writer.ts';
-import { Seam } from '#ipc/channel.ts';
+import { Channel } from '#ipc/channel.ts';
 import { spawnChild } from '#ipc/child.ts';
 import { frameBytesMax } from '#limits.ts';
 import { contentIn } from '#test/db/invariance/database-content.ts';
@@ -206,7 +206,7 @@ const program = fileURLToPath(new URL('../../src/workers/writer/writer-main.ts',
 
 /** Applies the log in writer processes of one environment. */
 const applyIn = async (
-  folder: string,
+  directory: string,
   entries: readonly CommittedEntry[],
   { environment, batch, restartEvery }: Course,
 ): Promise<string> => {
@@ -220,9 +220,9 @@ const applyIn = async (
       shellLimits: 'ulimit -c 0',
       environment,
     });
-    const seam = new Seam(child.stream, { frameBytesMax, onClose: () => undefined });
-    const started = await seam.ask(startWriter, {
-      folder,
+    const channel = new Channel(child.stream, { frameBytesMax, onClose: () => undefined });
+    const started = await channel.ask(startWriter, {
+      directory,
       cluster: 'c',
       foreignKeys: false,
       changeBytes: 0,
@@ -232,15 +232,15 @@ const applyIn = async (
     assert.equal(started.kind, 'open', JSON.stringify(started));
     const isKilled = starts % 2 === 1;
     for (let count = 0; count < restartEvery && from < entries.length; count += 1) {
-      const applied = await seam.ask(applyEntries, entries.slice(from, from + batch));
+      const applied = await channel.ask(applyEntries, entries.slice(from, from + batch));
       from = applied.appliedIndex;
       chain = Buffer.from(applied.outcomeChain).toString('hex');
     }
     if (isKilled) child.kill();
-    else await seam.ask(stopWriter, undefined);
+    else await channel.ask(stopWriter, undefined);
     await child.ended;
   }
-  return `${chain}\n${contentIn(folder)}`;
+  return `${chain}\n${contentIn(directory)}`;
 };
 
 /** What SQLite's own functions give in a process of this environment. */

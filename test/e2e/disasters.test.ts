@@ -47,12 +47,12 @@ test('DISASTERS: a quorum that is lost for good, and peers.json as rqlite has it
   };
   const rows = () => cluster.query(0, 'SELECT a FROM t', 'linearizable');
 
-  await t.test('looking changes nothing and says what each folder holds', async () => {
+  await t.test('looking changes nothing and says what each directory holds', async () => {
     const looked = await stockade(pageWords('look', { SURVIVOR: n1.data }));
     assert.equal(looked.code, 0, looked.stderr);
     assert.match(looked.stdout, /^node +epoch +last entry .*\nn1 +0 +\d+ .* n1,n2,n3\n$/);
-    const [recover, folder, voters, name] = pageWords('epoch', { SURVIVOR: n1.data });
-    const dry = await stockade([recover ?? '', folder ?? '', voters ?? '', name ?? '']);
+    const [recover, directory, voters, name] = pageWords('epoch', { SURVIVOR: n1.data });
+    const dry = await stockade([recover ?? '', directory ?? '', voters ?? '', name ?? '']);
     assert.equal(dry.code, 0, dry.stderr);
     assert.match(dry.stdout, /never heard again: n2, n3[\s\S]*add --apply/);
     const stranger = await stockade(['recover', n1.data, '--voters', 'n1,n9', '--apply']);

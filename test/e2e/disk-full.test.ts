@@ -19,9 +19,9 @@ import { ended, startNode } from './run-node.ts';
 const mib = 1024 * 1024;
 
 /** Leaves so many bytes free, with a file that is not ours. */
-const leave = (folder: string, freeBytes: number): void => {
-  const ballast = join(folder, 'ballast');
-  const { bavail, bsize } = statfsSync(folder);
+const leave = (directory: string, freeBytes: number): void => {
+  const ballast = join(directory, 'ballast');
+  const { bavail, bsize } = statfsSync(directory);
   const more = bavail * bsize - freeBytes;
   appendFileSync(ballast, Buffer.alloc(Math.max(0, more)));
   if (more < 0) truncateSync(ballast, Math.max(0, statSync(ballast).size + more));

@@ -98,7 +98,8 @@ test('a small write of one client costs one fdatasync and less than 16 KiB', asy
   // A checkpoint follows every mebibyte of the WAL.
   const checkpointsMax = Math.floor((2.5 * (warmUpWrites + 2 * writes)) / 200);
   const synced = [...said.matchAll(/sync\(\d+<([^>]*)>/g)].map(([, path = '']) => path);
-  const syncsIn = (folder: string): number => synced.filter((path) => path.includes(folder)).length;
+  const syncsIn = (directory: string): number =>
+    synced.filter((path) => path.includes(directory)).length;
   assert.equal(syncsIn('/data/raft/'), writes);
   assert.ok(syncsIn('/data/db/') <= 3 * checkpointsMax, `${syncsIn('/data/db/')} of the database`);
   // The audit log counts logins in a line every ten seconds.

@@ -10,7 +10,7 @@ const write = JSON.stringify([['INSERT INTO t (a, b) VALUES ("text", ?)', 1]]);
 test('double-quoted strings are accepted by default; what was written stays when they are turned off', async (t) => {
   const cluster = await Cluster.start(1);
   t.after(() => cluster.remove());
-  const { folder, portBase } = cluster;
+  const { directory, portBase } = cluster;
   const config = cluster.file.nodes[0]?.config ?? '';
   await cluster.execute(0, ['CREATE TABLE t (a, b)']);
   await cluster.execute(0, [['INSERT INTO t (a, b) VALUES ("text", ?)', 1]]);
@@ -21,7 +21,7 @@ test('double-quoted strings are accepted by default; what was written stays when
   await cluster.stop();
 
   appendFileSync(config, '\ncompat:\n  doubleQuotedStrings: false\n');
-  const strict = await Cluster.resume(folder, portBase, 1);
+  const strict = await Cluster.resume(directory, portBase, 1);
   t.after(() => strict.stop());
   assert.match((await strict.ask(0, '/db/execute', { body: write })).text, /no such column/);
   assert.deepEqual(await strict.query(0, "SELECT a FROM t WHERE a = 'text'"), [['text']]);

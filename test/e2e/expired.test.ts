@@ -31,11 +31,11 @@ after(() => cluster.remove());
 
 /** Certificates of everybody that end at a moment; names, keys, authorities are the true ones. */
 const shorten = (notAfter: Date): void => {
-  const authorityFolder = join(cluster.data(0), 'authority');
+  const authorityDirectory = join(cluster.data(0), 'authority');
   const read = (...path: readonly string[]): string => readFileSync(join(...path), 'utf8');
   const authority = (kind: string): Changes['authority'] => ({
-    certificate: read(authorityFolder, `${kind}-ca.crt`),
-    key: read(authorityFolder, `${kind}-ca.g1.key`),
+    certificate: read(authorityDirectory, `${kind}-ca.crt`),
+    key: read(authorityDirectory, `${kind}-ca.g1.key`),
   });
   for (const at of three) {
     const certs = join(cluster.data(at), 'certs');
@@ -118,10 +118,10 @@ const shortened = async (pids: readonly number[]): Promise<Date> => {
   });
 };
 
-/** Every file of a data folder, as one hash. */
-const contentOf = (folder: string): string => {
+/** Every file of a data directory, as one hash. */
+const contentOf = (directory: string): string => {
   const hash = createHash('sha256');
-  const names = readdirSync(folder, { recursive: true, withFileTypes: true })
+  const names = readdirSync(directory, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile())
     .map((entry) => join(entry.parentPath, entry.name))
     .sort();

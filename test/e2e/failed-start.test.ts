@@ -1,5 +1,5 @@
 // A node that cannot open the last of its doors closes the others: its process ends, says why, and
-// leaves no front behind on the port.
+// leaves no API server behind on the port.
 import assert from 'node:assert/strict';
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';

@@ -1,5 +1,5 @@
-// `stockade up` as a newcomer meets it: the printed commands work as pasted, a second run resumes,
-// what cannot work is said in one sentence with what to do.
+// `stockade up` as a joining node meets it: the printed commands work as pasted, a second run
+// resumes, what cannot work is said in one sentence with what to do.
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -15,7 +15,7 @@ import {
   eventually,
   freePortBase,
   patienceMs,
-  removeFolder,
+  removeDirectory,
   stockade,
   whenLed,
 } from './cluster.ts';
@@ -61,20 +61,20 @@ test('three nodes come up, the printed commands work as pasted, a second run has
     await cluster.execute(0, [['INSERT INTO greeting (text) VALUES (?)', 'hello']]);
   }
 
-  const { folder, portBase } = cluster;
+  const { directory, portBase } = cluster;
   assert.equal(await cluster.stop(), 0);
-  assert.equal(existsSync(join(folder, 'cluster.json')), false);
-  const again = await Cluster.resume(folder, portBase, 3);
+  assert.equal(existsSync(join(directory, 'cluster.json')), false);
+  const again = await Cluster.resume(directory, portBase, 3);
   t.after(() => again.stop());
   assert.deepEqual(await again.query(1, 'SELECT text FROM greeting', 'linearizable'), [['hello']]);
 });
 
 test('`npm start` does the same from the sources, and stops as it is told to', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-npm-start-'));
-  t.after(() => removeFolder(folder));
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-npm-start-'));
+  t.after(() => removeDirectory(directory));
   const root = join(import.meta.dirname, '..', '..');
   const base = await freePortBase(1);
-  const options = ['--nodes', '1', '--port-base', String(base), '--data', join(folder, 'c')];
+  const options = ['--nodes', '1', '--port-base', String(base), '--data', join(directory, 'c')];
   const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as {
     readonly scripts: { readonly start: string };
   };
@@ -103,7 +103,7 @@ test('one node works alone, secrets are for the owner only', async (t) => {
   assert.deepEqual(await cluster.query(0, 'SELECT a FROM t', 'strong'), [[1]]);
   const { file } = cluster;
   const mode = (path: string): string => (statSync(path).mode & 0o777).toString(8);
-  assert.equal(mode(cluster.folder), '700');
+  assert.equal(mode(cluster.directory), '700');
   assert.equal(mode(file.admin.passwordFile), '600');
   assert.equal(mode(file.admin.key), '600');
   assert.equal(mode(file.auth), '600');
@@ -116,13 +116,13 @@ test('one node works alone, secrets are for the owner only', async (t) => {
 test('a further node is admitted to a cluster of `stockade up` by the same commands', async (t) => {
   const cluster = await Cluster.startFromNothing(1);
   t.after(() => cluster.remove());
-  const admitting = new Running(['admit', 'n2', '--data', cluster.folder]);
+  const admitting = new Running(['admit', 'n2', '--data', cluster.directory]);
   t.after(() => admitting.stop());
   const [, token = ''] = await admitting.says(/^stockade join (STK1-n2-\S+)$/m);
   const port = await freePortBase(1);
   const joining = new Running(
     [
-      ...['join', '-', '--data', join(cluster.folder, '..', 'further')],
+      ...['join', '-', '--data', join(cluster.directory, '..', 'further')],
       ...['--http-port', String(port), '--peer-port', String(port + 1)],
     ],
     { input: `${token}\n` },
@@ -137,17 +137,17 @@ test('a further node is admitted to a cluster of `stockade up` by the same comma
   assert.match(status.stdout, /node:n1 +g1\n +node:n2 +g1/, 'it knows whom it has certified');
 });
 
-test('a folder that is not ours is left alone', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-foreign-'));
-  t.after(() => rmSync(folder, { recursive: true }));
-  writeFileSync(join(folder, 'thesis.txt'), 'three years of work');
-  const ended = await stockade(['up', '--data', folder]);
+test('a directory that is not ours is left alone', async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-foreign-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  writeFileSync(join(directory, 'thesis.txt'), 'three years of work');
+  const ended = await stockade(['up', '--data', directory]);
   assert.equal(ended.code, 5);
   assert.match(
     ended.stderr,
     /is left alone: it holds files that are not of stockade up\n {2}Choose/,
   );
-  assert.equal(readFileSync(join(folder, 'thesis.txt'), 'utf8'), 'three years of work');
+  assert.equal(readFileSync(join(directory, 'thesis.txt'), 'utf8'), 'three years of work');
 });
 
 test('a port in use is named before anything is made', async (t) => {
@@ -168,12 +168,15 @@ test('a port in use is named before anything is made', async (t) => {
   assert.equal(existsSync(data), false);
 });
 
-test('a folder that cannot be written is one sentence', async () => {
+test('a directory that cannot be written is one sentence', async () => {
   // Whoever has the usual ports would be told of first.
   const ports = ['--port-base', String(await freePortBase(3))];
   const ended = await stockade(['up', '--data', '/sys/stockade', ...ports]);
   assert.equal(ended.code, 78);
-  assert.match(ended.stderr, /\/sys\/stockade cannot be written by this user\n {2}Choose a folder/);
+  assert.match(
+    ended.stderr,
+    /\/sys\/stockade cannot be written by this user\n {2}Choose a directory/,
+  );
 });
 
 test('wrong words are answered with the nearest right ones', async () => {

@@ -4,7 +4,7 @@ import { hash } from 'node:crypto';
 import { cpSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { temporaryFolder } from '../db/support.ts';
+import { temporaryDirectory } from '../db/support.ts';
 import { Cluster, stockade } from './cluster.ts';
 import { Running } from './running.ts';
 
@@ -41,7 +41,7 @@ for (const version of [1, 3]) {
 }
 
 test('recover reads the current version, given a node directory or its data directory', async (t) => {
-  const root = temporaryFolder(t);
+  const root = temporaryDirectory(t);
   cpSync(node.data, join(root, 'data'), {
     recursive: true,
     filter: (path) => !path.endsWith('.sock'),

@@ -1,11 +1,11 @@
-// A cluster that is formed as an operator forms one: `init --admit` in one folder, `join` in
-// others, each a process of its own on ports of its own. Node i (from 0) has its folder `n<i+1>`,
-// HTTPS on base + 10 i, peers on the next port, newcomers on the one behind.
+// A cluster that is formed as an operator forms one: `init --admit` in one directory, `join` in
+// others, each a process of its own on ports of its own. Node i (from 0) has its directory
+// `n<i+1>`, HTTPS on base + 10 i, peers on the next port, joining nodes on the one behind.
 import { mkdtempSync, readFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { eventually, freePortBase, removeFolder, whenReady } from './cluster.ts';
+import { eventually, freePortBase, removeDirectory, whenReady } from './cluster.ts';
 import { Running } from './running.ts';
 
 /** An HTTP answer. */
@@ -26,19 +26,19 @@ export interface FormedStatus {
 
 /** See the head of this file. */
 export class FormedCluster {
-  readonly folder: string;
+  readonly directory: string;
   readonly portBase: number;
   readonly #running: Running[] = [];
 
-  private constructor(folder: string, portBase: number) {
-    this.folder = folder;
+  private constructor(directory: string, portBase: number) {
+    this.directory = directory;
     this.portBase = portBase;
   }
 
-  /** A folder and ports; nothing runs yet. */
+  /** A directory and ports; nothing runs yet. */
   static async prepare(): Promise<FormedCluster> {
-    const folder = mkdtempSync(join(tmpdir(), 'stockade-join-'));
-    return new FormedCluster(folder, await freePortBase(6));
+    const directory = mkdtempSync(join(tmpdir(), 'stockade-join-'));
+    return new FormedCluster(directory, await freePortBase(6));
   }
 
   /** The first node with a signer for `names`, which serves; its join lines in order. */
@@ -48,15 +48,15 @@ export class FormedCluster {
     return tokensOf(run, names.length);
   }
 
-  /** The options of node `at`: folder and ports. */
+  /** The options of node `at`: directory and ports. */
   options(at: number, data = this.data(at)): readonly string[] {
     const port = this.portBase + 10 * at;
     return [...['--data', data], ...['--http-port', String(port), '--peer-port', String(port + 1)]];
   }
 
-  /** The folder of node `at`. */
+  /** The directory of node `at`. */
   data(at: number): string {
-    return join(this.folder, `n${at + 1}`);
+    return join(this.directory, `n${at + 1}`);
   }
 
   /** Starts a command that goes on running, to be stopped with the cluster. */
@@ -156,15 +156,15 @@ export class FormedCluster {
     });
   }
 
-  /** Stops everything; the folders stay. */
+  /** Stops everything; the directories stay. */
   async stopAll(): Promise<void> {
     await Promise.all(this.#running.map((run) => run.stop()));
   }
 
-  /** Stops everything and removes the folder. */
+  /** Stops everything and removes the directory. */
   async remove(): Promise<void> {
     await this.stopAll();
-    removeFolder(this.folder);
+    removeDirectory(this.directory);
   }
 }
 

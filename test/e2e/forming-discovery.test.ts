@@ -24,7 +24,7 @@ const prepared = async (context: TestContext): Promise<MeetingNodes> => {
 
 /** Flags of a way to discover, with its settings in a file that only the owner may read. */
 const discovery = (nodes: MeetingNodes, mode: string, name: string, config: object): string[] => {
-  const file = join(nodes.folder, 'discovery.json');
+  const file = join(nodes.directory, 'discovery.json');
   writeFileSync(file, JSON.stringify(config), { mode: 0o600 });
   const flags = ['--cluster.discovery.mode', mode, '--cluster.discovery.name', name];
   return [...flags, '--cluster.discovery.config', file];
@@ -72,7 +72,7 @@ test('three processes find each other by a name with three addresses in dnsmasq 
 }, async (context) => {
   if (!existsSync(dnsmasq)) return context.skip('dnsmasq (Debian: dnsmasq-base) is not here');
   const nodes = await prepared(context);
-  const hosts = join(nodes.folder, 'hosts');
+  const hosts = join(nodes.directory, 'hosts');
   const hostOf = (at: number): string => `127.0.0.${at + 2}`;
   writeFileSync(hosts, three.map((at) => `${hostOf(at)} nodes.stockade.test\n`).join(''));
   const [dnsPort, port] = [await freePortBase(1), await freePortBase(1)];

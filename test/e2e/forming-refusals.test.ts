@@ -48,11 +48,11 @@ test('nodes that expect different numbers form nothing', async (context) => {
 test('a copy of a node is found out, wherever it runs', async (context) => {
   const nodes = await prepared(context, 2);
   const base = await freePortBase(1);
-  cpSync(nodes.folderOf(1), join(nodes.folder, 'copy'), { recursive: true });
-  chmodSync(join(nodes.folder, 'copy', 'data'), 0o700);
+  cpSync(nodes.directoryOf(1), join(nodes.directory, 'copy'), { recursive: true });
+  chmodSync(join(nodes.directory, 'copy', 'data'), 0o700);
   const peers = [nodes.peer(0), nodes.peer(1), `127.0.0.1:${base + 1}`];
   const join3 = ['--cluster.join', peers.join(',')];
-  const copy = nodes.runConfig(join(nodes.folder, 'copy', 'node.yaml'), [
+  const copy = nodes.runConfig(join(nodes.directory, 'copy', 'node.yaml'), [
     ...['--cluster.bootstrapExpect', '3', ...join3],
     ...['--http.listen', `127.0.0.1:${base}`, '--peer.listen', `127.0.0.1:${base + 1}`],
   ]);
@@ -79,7 +79,7 @@ test('an impostor at the address of a node is not taken for it; without him the 
   for (const run of [first, second, third]) await run.says(/"msg":"serving"/);
 });
 
-test('a node with the data of an earlier cluster is no founder, and keeps the others from founding', async (context) => {
+test('a node with the data of an earlier cluster is no initial member, and keeps the others from founding', async (context) => {
   const nodes = await prepared(context, 3);
   const stale = nodes.run(2, 1, nodes.join([2]));
   await stale.says(/"msg":"serving"/);
@@ -87,7 +87,7 @@ test('a node with the data of an earlier cluster is no founder, and keeps the ot
   const runs = [0, 1].map((at) => nodes.run(at, 3, all));
   assert.match(
     await refusalAmong(runs),
-    /n3 at \S+ is a member of a cluster already, and not with this node: n[12] is not on its record\n.*stop n3 and empty its folder/,
+    /n3 at \S+ is a member of a cluster already, and not with this node: n[12] is not on its record\n.*stop n3 and empty its directory/,
   );
   assertNoCluster(nodes, [0, 1]);
 });

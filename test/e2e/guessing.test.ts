@@ -15,12 +15,12 @@ interface Report {
   readonly toldToWait: number;
   readonly failed: number;
   readonly known: { readonly requests: number; readonly refused: number };
-  readonly newcomer: { readonly status: number };
+  readonly joiningNode: { readonly status: number };
   readonly terms: readonly [number, number];
 }
 
 test('BF-01 DOS-10 DOS-11 a thousand wrong passwords a second: no election, right users go on, the guesser waits', async (t) => {
-  // The load must not cost the leader its office; a machine that stands still for a moment may.
+  // The load must not cost the leader its leadership; a machine that stands still for a moment may.
   const cluster = await Cluster.startSteady();
   t.after(() => cluster.remove());
   const { ca, admin, nodes } = cluster.file;
@@ -41,10 +41,10 @@ test('BF-01 DOS-10 DOS-11 a thousand wrong passwords a second: no election, righ
   const report = JSON.parse(output) as Report;
   const [before, after] = report.terms;
   assert.ok(before > 0);
-  assert.equal(after, before, 'nobody was elected anew');
+  assert.equal(after, before, 'nobody was elected again');
   assert.equal(report.known.refused, 0, 'who was known was served');
   assert.ok(report.known.requests > 0);
-  assert.equal(report.newcomer.status, 200, 'who came anew from elsewhere was let in');
+  assert.equal(report.joiningNode.status, 200, 'who came again from elsewhere was let in');
   assert.ok(report.guesses > 100, `${report.guesses} guesses are no load`);
   // Five are free; then one every four seconds, until the waiting guesses have timed out.
   assert.ok(report.compared <= 40, `${report.compared} guesses were compared`);

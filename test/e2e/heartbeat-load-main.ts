@@ -1,14 +1,14 @@
 // The load of heartbeats-main.ts, in a process of its own: writes, bulk writes, reads that take
 // long and sign-ins that have to be hashed, at every node of a cluster, until it is told to end.
 //
-//   node heartbeat-load-main.ts FOLDER PORT-BASE NODES
+//   node heartbeat-load-main.ts DIRECTORY PORT-BASE NODES
 import { readFileSync } from 'node:fs';
 import { Agent, request } from 'node:https';
 import { join } from 'node:path';
 
-const [folder = '', portBase = '0', nodes = '0'] = process.argv.slice(2);
-const ca = readFileSync(join(folder, 'https-ca.crt'), 'utf8');
-const password = readFileSync(join(folder, 'admin.password'), 'utf8').trim();
+const [directory = '', portBase = '0', nodes = '0'] = process.argv.slice(2);
+const ca = readFileSync(join(directory, 'https-ca.crt'), 'utf8');
+const password = readFileSync(join(directory, 'admin.password'), 'utf8').trim();
 const agent = new Agent({ ca, keepAlive: true, maxSockets: 256 });
 const counts = { writes: 0, bulks: 0, reads: 0, signIns: 0, failures: 0 };
 

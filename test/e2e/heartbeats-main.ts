@@ -1,6 +1,6 @@
 // Measures the rhythm of heartbeats between real nodes, at rest and while every other thread and
-// process of every node has more to do than it can: fronts with TLS and hashing, readers with long
-// queries, writers and logs with bulks. Prints a table for docs/PERFORMANCE.md.
+// process of every node has more to do than it can: API servers with TLS and hashing, readers with
+// long queries, writers and logs with bulks. Prints a table for docs/PERFORMANCE.md.
 //
 //   node test/e2e/heartbeats-main.ts [--seconds N]
 //
@@ -106,7 +106,7 @@ try {
     '| intervals between heartbeats | count | p50 | p99 | max |\n|---|---|---|---|---|\n',
   );
   await report(running, 'at rest', () => pause((seconds * 1000) / 2));
-  const words = ['--disable-warning=ExperimentalWarning', load, cluster.folder];
+  const words = ['--disable-warning=ExperimentalWarning', load, cluster.directory];
   const child = spawn(process.execPath, [...words, String(cluster.portBase), String(nodes)], {
     stdio: ['ignore', 'pipe', 'inherit'],
   });

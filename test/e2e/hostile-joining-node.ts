@@ -1,4 +1,4 @@
-// A newcomer that says whatever a test wants: an attacker with a token, or with the ear of one.
+// A joining node that says whatever a test wants: an attacker with a token, or with the ear of one.
 
 import { X509Certificate } from 'node:crypto';
 import { connect, type TLSSocket } from 'node:tls';
@@ -42,7 +42,9 @@ export const hostileKey = ({ cluster, name }: JoinToken): HostileKey => {
   return { key, certificate, keyPin: keyPinOf(new X509Certificate(certificate)) };
 };
 
-/** What an honest newcomer with this key would claim, at a peer address that shows its probe. */
+/**
+ * What an honest joining node with this key would claim, at a peer address that shows its probe.
+ */
 export const claimOf = (token: JoinToken, key: string, peerAddress: string): JoinClaim => {
   const { cluster, name } = token;
   const hosts = ['127.0.0.1'];
@@ -66,7 +68,7 @@ export interface HostileConnection {
   send(request: JoinRequest): Promise<string>;
 }
 
-/** Connects as a newcomer with this key. */
+/** Connects as a joining node with this key. */
 export const hostileConnection = (
   token: JoinToken,
   { key, certificate }: HostileKey,

@@ -148,8 +148,8 @@ test('PEER-06 idle connections and malformed requests on the admin socket keep n
 });
 
 test('PEER-02 a certificate that was never admitted cannot stop a node', async () => {
-  const folder = openAuthority(join(cluster.data(0), 'authority'));
-  const authority = signingAuthority(folder, 'peer', 1, noPassphrase, authorityMachine);
+  const directory = openAuthority(join(cluster.data(0), 'authority'));
+  const authority = signingAuthority(directory, 'peer', 1, noPassphrase, authorityMachine);
   const issued = issueNode({
     authority,
     cluster: token.cluster,

@@ -1,6 +1,6 @@
 // The join listener is flooded while a grant is open: by connections that say nothing, by bytes
 // that are no TLS, by handshakes that lead to nonsense, from many addresses. Nobody campaigns,
-// writes go on, and the honest newcomer gets in with its token afterwards.
+// writes go on, and the honest joining node gets in with its token afterwards.
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { connect, type Socket } from 'node:net';
@@ -95,7 +95,7 @@ const flooded = async (): Promise<{ readonly writes: number; readonly silence: n
   return { writes, silence };
 };
 
-test('a flood of the join listener makes nobody campaign and stops no write, and the honest newcomer gets in behind it', async (t) => {
+test('a flood of the join listener makes nobody campaign and stops no write, and the honest joining node gets in behind it', async (t) => {
   // A starved machine elects by itself now and then; what the flood does, it does each time.
   let disturbed = Number.NaN;
   for (let tries = 1; tries <= 8 && disturbed !== 0; tries++) {
@@ -109,7 +109,7 @@ test('a flood of the join listener makes nobody campaign and stops no write, and
   }
   assert.equal(disturbed, 0);
   // The listener may yet have to see that the others are gone; then the same command does it.
-  await eventually('the newcomer is let in', () =>
+  await eventually('the joining node is let in', () =>
     cluster
       .join(2, last)
       .says(/^n3 is a member/m)

@@ -8,8 +8,8 @@ import { percentile } from '../../tools/bench/figures.ts';
 import type { Cluster } from './cluster.ts';
 
 /** A database file with so many rows of some 75 bytes. */
-export const makeDatabase = (folder: string, rows: number): string => {
-  const file = join(folder, 'large.sqlite');
+export const makeDatabase = (directory: string, rows: number): string => {
+  const file = join(directory, 'large.sqlite');
   const database = new DatabaseSync(file);
   database.exec(`CREATE TABLE big(id INTEGER PRIMARY KEY, a INTEGER, text TEXT);
     INSERT INTO big(a, text) WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c LIMIT ${rows})

@@ -9,7 +9,7 @@ import { fileURLToPath } from 'node:url';
 import Database from 'better-sqlite3';
 import { hashContent } from '#db/reader/content-hash.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
-import { temporaryFolder } from '../db/support.ts';
+import { temporaryDirectory } from '../db/support.ts';
 import { Cluster, eventually, whenLed } from './cluster.ts';
 import { endedPid, startNode } from './run-node.ts';
 
@@ -17,7 +17,7 @@ const script = fileURLToPath(new URL('../data/chinook/Chinook_Sqlite.sql', impor
 
 /** The Chinook database as a file, with one more table of this many rows of a kibibyte. */
 const chinookFile = (t: TestContext, rows: number): Buffer => {
-  const path = join(temporaryFolder(t), 'chinook.sqlite');
+  const path = join(temporaryDirectory(t), 'chinook.sqlite');
   const database = new Database(path);
   database.exec(readFileSync(script, 'utf8'));
   database.exec(`CREATE TABLE ballast(id INTEGER PRIMARY KEY, b BLOB);
@@ -78,7 +78,7 @@ const backupOf = async (cluster: Cluster, at: number, query = ''): Promise<Buffe
 
 /** A digest of all that a database file holds. */
 const digestOf = (t: TestContext, bytes: Buffer): string => {
-  const path = join(temporaryFolder(t), 'backup.sqlite');
+  const path = join(temporaryDirectory(t), 'backup.sqlite');
   writeFileSync(path, bytes);
   const engine = openEngine(path, { readonly: true, busyTimeoutMs: 0 });
   try {
@@ -104,7 +104,7 @@ const count = async (cluster: Cluster, at: number, table: string): Promise<unkno
   )?.[0]?.[0];
 
 test('Chinook goes in as a file at a follower while others write, and every backup holds the same', async (t) => {
-  // Of writes that a leader had under way when it lost its office nobody could say what became.
+  // Of writes that a leader had under way when it lost its leadership nobody could say what became.
   const { cluster, leader } = await ready(t, Cluster.startSteady());
   const [follower, other] = [(leader + 1) % 3, (leader + 2) % 3];
   await cluster.execute(leader, ['CREATE TABLE old(x)', 'INSERT INTO old VALUES (1)']);
@@ -241,7 +241,7 @@ test('a dump loads where foreign keys are enforced, and they are behind it', asy
   assert.deepEqual(await cluster.query(2, 'SELECT a FROM child'), [[1]]);
   const orphan = await cluster.ask(0, '/db/execute', { body: '["INSERT INTO child VALUES (2)"]' });
   assert.match(orphan.text, /FOREIGN KEY constraint failed/);
-  // As migrations make a table anew, without BEGIN: its DROP must not cascade.
+  // As migrations make a table again, without BEGIN: its DROP must not cascade.
   await cluster.execute(0, [
     'DROP TABLE child; CREATE TABLE child(a REFERENCES parent ON DELETE CASCADE)',
     'INSERT INTO child VALUES (1)',

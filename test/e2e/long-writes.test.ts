@@ -51,11 +51,11 @@ const executing = async (): Promise<string | undefined> => {
 
 test('an ordinary user deletes a subtree, aggregates, and indexes and drops a million rows', async () => {
   for (const text of [
-    'CREATE TABLE folder(id INTEGER PRIMARY KEY, parent INTEGER)',
-    'INSERT INTO folder VALUES (1, NULL), (2, 1), (3, 2), (4, 2), (5, NULL)',
+    'CREATE TABLE directory(id INTEGER PRIMARY KEY, parent INTEGER)',
+    'INSERT INTO directory VALUES (1, NULL), (2, 1), (3, 2), (4, 2), (5, NULL)',
     `WITH RECURSIVE below(id) AS (
-      SELECT 1 UNION SELECT folder.id FROM folder JOIN below ON folder.parent = below.id)
-      DELETE FROM folder WHERE id IN below`,
+      SELECT 1 UNION SELECT directory.id FROM directory JOIN below ON directory.parent = below.id)
+      DELETE FROM directory WHERE id IN below`,
     "INSERT OR ROLLBACK INTO b VALUES ('x'), ('y'), ('x')",
     'INSERT INTO a SELECT group_concat(DISTINCT g) FROM b',
     'CREATE TABLE reading(id INTEGER PRIMARY KEY, at INTEGER)',
@@ -66,12 +66,12 @@ test('an ordinary user deletes a subtree, aggregates, and indexes and drops a mi
   ]) {
     assert.doesNotMatch((await sendPatiently('app', text)).text, /"error"/, text);
   }
-  assert.deepEqual(await cluster.query(0, 'SELECT id FROM folder'), [[5]]);
+  assert.deepEqual(await cluster.query(0, 'SELECT id FROM directory'), [[5]]);
   assert.deepEqual(await cluster.query(0, 'SELECT v FROM a'), [['x,y'], [1000]]);
 });
 
 test('PILL-01 an endless write is stopped at its limit, without an election, while reads go on', async () => {
-  const office = await cluster.leading();
+  const leadership = await cluster.leading();
   const stopped = sendPatiently('endless', endless);
   await eventually('reads are answered while it executes', async () => {
     const id = await executing();
@@ -82,7 +82,7 @@ test('PILL-01 an endless write is stopped at its limit, without an election, whi
   });
   assertStopped(await stopped, /5000 ms \(db\.writeTimeoutMs\)/);
   assert.match((await send('endless', 'INSERT INTO b VALUES (1)')).text, /"rows_affected":1/);
-  assert.deepEqual(await cluster.leading(), office);
+  assert.deepEqual(await cluster.leading(), leadership);
 });
 
 test('a write that takes too much memory is stopped', async () => {
@@ -142,7 +142,7 @@ test('a follower whose writer does not finish an entry is repaired with a snapsh
 
 test('after all that, every node restarts cleanly and replicas are equal', async () => {
   assert.equal(await cluster.stop(), 0);
-  cluster = await Cluster.resume(cluster.folder, cluster.portBase, 3);
+  cluster = await Cluster.resume(cluster.directory, cluster.portBase, 3);
   await cluster.execute(0, ['INSERT INTO a VALUES (0)']);
   assert.deepEqual(await cluster.query(0, 'SELECT v FROM a'), [['x,y'], [1000], [0]]);
   await assertReplicasAgree(cluster);

@@ -15,8 +15,8 @@ process.umask(0o077);
 const compactBytes = 200_000;
 
 /** Behind which entry the database in use was made by a VACUUM; 0: none made it. */
-const vacuumedAt = (folder: string): number => {
-  const { database } = currentDatabaseFiles(join(folder, 'data'), systemFiles);
+const vacuumedAt = (directory: string): number => {
+  const { database } = currentDatabaseFiles(join(directory, 'data'), systemFiles);
   return Number(/v(\d+)t\d+/.exec(basename(dirname(database)))?.[1] ?? 0);
 };
 

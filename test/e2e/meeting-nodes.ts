@@ -1,4 +1,4 @@
-// Nodes with certificates and empty disks that are to form a cluster by meeting: folders as
+// Nodes with certificates and empty disks that are to form a cluster by meeting: directories as
 // `stockade up` makes them, without its creator. Node i (from 0) has HTTPS on base + 10 i, peers on
 // the next port.
 import { randomBytes } from 'node:crypto';
@@ -6,10 +6,10 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { request } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { prepareFolder } from '#cli/up/prepare.ts';
+import { prepareDirectory } from '#cli/up/prepare.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
-import { freePortBase, removeFolder, whenLed } from './cluster.ts';
+import { freePortBase, removeDirectory, whenLed } from './cluster.ts';
 import { Running } from './running.ts';
 
 interface MeetingAnswer {
@@ -19,35 +19,35 @@ interface MeetingAnswer {
 
 /** See the head of this file. */
 export class MeetingNodes {
-  readonly folder: string;
+  readonly directory: string;
   readonly portBase: number;
   readonly #running: Running[] = [];
 
-  private constructor(folder: string, portBase: number) {
-    this.folder = folder;
+  private constructor(directory: string, portBase: number) {
+    this.directory = directory;
     this.portBase = portBase;
   }
 
-  /** Folders of `count` nodes with certificates of one authority. */
+  /** Directories of `count` nodes with certificates of one authority. */
   static async prepare(count: number): Promise<MeetingNodes> {
-    const folder = join(mkdtempSync(join(tmpdir(), 'stockade-meet-')), 'nodes');
+    const directory = join(mkdtempSync(join(tmpdir(), 'stockade-meet-')), 'nodes');
     const portBase = await freePortBase(count);
-    prepareFolder({
-      ...{ root: folder, count, portBase, files: systemFiles, random: cryptoRandom },
+    prepareDirectory({
+      ...{ root: directory, count, portBase, files: systemFiles, random: cryptoRandom },
       progress: () => undefined,
     });
-    const nodes = new MeetingNodes(folder, portBase);
+    const nodes = new MeetingNodes(directory, portBase);
     rmSync(join(nodes.data(0), 'bootstrap.json'));
     return nodes;
   }
 
-  /** The folder of node `at`. */
-  folderOf(at: number): string {
-    return join(this.folder, `n${at + 1}`);
+  /** The directory of node `at`. */
+  directoryOf(at: number): string {
+    return join(this.directory, `n${at + 1}`);
   }
 
   data(at: number): string {
-    return join(this.folderOf(at), 'data');
+    return join(this.directoryOf(at), 'data');
   }
 
   peer(at: number): string {
@@ -72,7 +72,7 @@ export class MeetingNodes {
 
   /** Runs node `at` as one of `expect`. */
   run(at: number, expect: number, more: readonly string[]): Running {
-    const config = join(this.folderOf(at), 'node.yaml');
+    const config = join(this.directoryOf(at), 'node.yaml');
     return this.runConfig(config, ['--cluster.bootstrapExpect', String(expect), ...more]);
   }
 
@@ -90,12 +90,12 @@ export class MeetingNodes {
   }
 
   #askOnce(port: number, path: string, body?: string): Promise<MeetingAnswer> {
-    const password = readFileSync(join(this.folder, 'admin.password'), 'utf8').trim();
+    const password = readFileSync(join(this.directory, 'admin.password'), 'utf8').trim();
     return new Promise((resolve, reject) => {
       const asked = request(
         {
           ...{ host: '127.0.0.1', port, path, agent: false, timeout: 90_000 },
-          ca: readFileSync(join(this.folderOf(0), 'certs', 'client-ca.crt')),
+          ca: readFileSync(join(this.directoryOf(0), 'certs', 'client-ca.crt')),
           auth: `admin:${password}`,
           method: body === undefined ? 'GET' : 'POST',
           headers: body === undefined ? {} : { 'content-type': 'application/json' },
@@ -121,9 +121,9 @@ export class MeetingNodes {
     await Promise.all(this.#running.splice(0).map((run) => run.stop()));
   }
 
-  /** Ends all and removes the folders. */
+  /** Ends all and removes the directories. */
   async remove(): Promise<void> {
     await this.stop();
-    removeFolder(join(this.folder, '..'));
+    removeDirectory(join(this.directory, '..'));
   }
 }

@@ -1,5 +1,5 @@
-// One node and its data folder: who else may open it, what it may hold, and what readers make of a
-// schema that changes under them.
+// One node and its data directory: who else may open it, what it may hold, and what readers make of
+// a schema that changes under them.
 import assert from 'node:assert/strict';
 import { appendFileSync } from 'node:fs';
 import { test } from 'node:test';
@@ -8,12 +8,12 @@ import { childOf } from './family.ts';
 import { endedPid } from './run-node.ts';
 import { Running } from './running.ts';
 
-test('one node and its folder', async (t) => {
+test('one node and its directory', async (t) => {
   const made = await Cluster.start(1);
   const { nodes } = made.file;
   await made.stop();
   appendFileSync(nodes[0]?.config ?? '', 'db:\n  quotaBytes: 2000000\n');
-  const cluster = await Cluster.resume(made.folder, made.portBase, 1);
+  const cluster = await Cluster.resume(made.directory, made.portBase, 1);
   t.after(() => cluster.remove());
   const node = cluster.file.nodes[0] ?? assert.fail();
   const write = (...statements: readonly unknown[]) =>

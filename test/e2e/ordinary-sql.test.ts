@@ -72,7 +72,7 @@ before(async () => {
 after(() => cluster.remove());
 
 test('a file with FTS4 and with double-quoted strings in its schema loads and works', async () => {
-  const path = join(cluster.folder, 'old.sqlite');
+  const path = join(cluster.directory, 'old.sqlite');
   const file = new DatabaseSync(path, { enableDoubleQuotedStringLiterals: true });
   file.exec(`CREATE VIRTUAL TABLE note_search USING fts4(body);
     INSERT INTO note_search VALUES('red kite');
@@ -185,15 +185,15 @@ test('an index may use date()', async () => {
 
 test('a recursive CTE deletes a subtree', async () => {
   await execute([
-    'CREATE TABLE folder(id INTEGER PRIMARY KEY, parent INTEGER)',
-    'INSERT INTO folder VALUES(1, NULL), (2, 1), (3, 2), (4, 2), (5, NULL)',
+    'CREATE TABLE directory(id INTEGER PRIMARY KEY, parent INTEGER)',
+    'INSERT INTO directory VALUES(1, NULL), (2, 1), (3, 2), (4, 2), (5, NULL)',
   ]);
   await execute([
     `WITH RECURSIVE below(id) AS (
-      SELECT 1 UNION SELECT folder.id FROM folder JOIN below ON folder.parent = below.id)
-    DELETE FROM folder WHERE id IN below`,
+      SELECT 1 UNION SELECT directory.id FROM directory JOIN below ON directory.parent = below.id)
+    DELETE FROM directory WHERE id IN below`,
   ]);
-  assert.deepEqual(await column('SELECT id FROM folder'), [5]);
+  assert.deepEqual(await column('SELECT id FROM directory'), [5]);
 });
 
 test('100,000 rows are indexed, and VACUUM returns their space after a DELETE', async () => {

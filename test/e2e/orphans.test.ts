@@ -17,7 +17,7 @@ const runs = (pid: number): boolean => {
   }
 };
 
-for (const killed of ['node', 'front']) {
+for (const killed of ['node', 'apiServer']) {
   test(`a reader that is busy for ever ends with its ${killed}`, {
     skip: process.platform !== 'linux',
   }, async (t) => {
@@ -30,7 +30,9 @@ for (const killed of ['node', 'front']) {
       /"state":"reading"/.test((await cluster.ask(0, '/queries')).text),
     );
     const victims =
-      killed === 'node' ? [node] : familyOf(node).filter((pid) => titleIs(pid, 'stockade-front'));
+      killed === 'node'
+        ? [node]
+        : familyOf(node).filter((pid) => titleIs(pid, 'stockade-api-server'));
     const family = victims.flatMap(familyOf);
     assert.ok(family.some((pid) => titleIs(pid, 'stockade-reader')));
     for (const pid of victims) process.kill(pid, 'SIGKILL');

@@ -6,13 +6,13 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, symlinkSync } from '
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { eventually, freePortBase, removeFolder } from './cluster.ts';
+import { eventually, freePortBase, removeDirectory } from './cluster.ts';
 
 const root = join(import.meta.dirname, '..', '..');
 
-/** An application's folder with the package, and its dependencies as npm lays them out. */
-const installed = (folder: string): string => {
-  const modules = join(folder, 'node_modules');
+/** An application's directory with the package, and its dependencies as npm lays them out. */
+const installed = (directory: string): string => {
+  const modules = join(directory, 'node_modules');
   mkdirSync(modules, { recursive: true });
   for (const name of readdirSync(join(root, 'node_modules'))) {
     if (!name.startsWith('.')) symlinkSync(join(root, 'node_modules', name), join(modules, name));
@@ -20,7 +20,7 @@ const installed = (folder: string): string => {
   const target = join(modules, 'stockadedb');
   const made = spawnSync(
     process.execPath,
-    [join(root, 'tools', 'package.mjs'), '--folder', target],
+    [join(root, 'tools', 'package.mjs'), '--directory', target],
     {
       encoding: 'utf8',
     },
@@ -30,9 +30,9 @@ const installed = (folder: string): string => {
 };
 
 test('the npm package runs a cluster from node_modules, with its own command', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-package-'));
-  t.after(() => removeFolder(folder));
-  const target = installed(folder);
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-package-'));
+  t.after(() => removeDirectory(directory));
+  const target = installed(directory);
   const manifest = JSON.parse(readFileSync(join(target, 'package.json'), 'utf8')) as {
     readonly scripts?: unknown;
     readonly devDependencies?: unknown;
@@ -53,11 +53,11 @@ test('the npm package runs a cluster from node_modules, with its own command', a
     '--nodes',
     '1',
     '--data',
-    join(folder, 'data'),
+    join(directory, 'data'),
     '--port-base',
     `${portBase}`,
   ];
-  const up = spawn(process.execPath, [command('stockade'), ...words], { cwd: folder });
+  const up = spawn(process.execPath, [command('stockade'), ...words], { cwd: directory });
   const ended = new Promise<number | null>((resolve) => up.once('exit', resolve));
   t.after(() => up.kill('SIGKILL'));
   let said = '';
@@ -81,7 +81,7 @@ test('the npm package runs a cluster from node_modules, with its own command', a
       command('stockade'),
       'shell',
       '--server',
-      join(folder, 'data'),
+      join(directory, 'data'),
       '--mode',
       'csv',
       ...statements,

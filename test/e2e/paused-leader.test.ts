@@ -1,5 +1,5 @@
 // A leader that stands still for a while (SIGSTOP, as a machine that swaps or is migrated) and
-// wakes up: it acknowledges nothing in its old office and answers no linearizable read from its
+// wakes up: it acknowledges nothing in its old leadership and answers no linearizable read from its
 // past.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -18,7 +18,7 @@ test('a paused leader wakes up deposed: no stale read, no false acknowledgement,
     const other = (at + 1) % 3;
     process.kill(pid, 'SIGSTOP');
     try {
-      // Its front still takes requests: they reach the node when it wakes up.
+      // Its API server still takes requests: they reach the node when it wakes up.
       const read = cluster.ask(at, '/db/query?level=linearizable&q=SELECT%20max(id)%20FROM%20log');
       const body = JSON.stringify([['INSERT INTO log VALUES (?)', `to-the-old-leader-${round}`]]);
       const write = cluster.ask(at, '/db/execute', { body });

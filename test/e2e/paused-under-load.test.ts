@@ -1,5 +1,5 @@
 // A leader that stands still for five seconds (SIGSTOP) while clients write and read on every node,
-// its own front among them: what they saw is the history of one copy.
+// its own API server among them: what they saw is the history of one copy.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -32,7 +32,7 @@ test('a leader that stands still for five seconds under load: one history, nothi
   t.after(() => cluster.remove());
   const load = await RecordedLoad.start(cluster, 6);
   t.after(() => load.stop());
-  // The node's process alone, while its front takes requests for it; then all its processes.
+  // The node's process alone, while its API server takes requests for it; then all its processes.
   for (const whole of [false, true]) {
     await load.goesOn('all nodes run', 20);
     const { at, term } = await cluster.leading();

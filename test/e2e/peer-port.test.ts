@@ -66,7 +66,7 @@ const assertRefused = async (answer: Promise<{ bytes: Buffer; error: string }>):
 };
 
 const member = (): ConnectionOptions => {
-  const certs = join(cluster.folder, 'n2', 'certs');
+  const certs = join(cluster.directory, 'n2', 'certs');
   return {
     cert: readFileSync(join(certs, 'peer.crt')),
     key: readFileSync(join(certs, 'peer.key')),

@@ -17,8 +17,10 @@ export const endless =
  * Ends every log with the same entry, after what the longest of them holds; gives its index. The
  * logs are of nodes that agreed and were stopped one after the other.
  */
-export const poisonLogs = async (folders: readonly string[], text: string): Promise<number> => {
-  const nodes = await Promise.all(folders.map((folder) => openStoppedNode(folder, systemEffects)));
+export const poisonLogs = async (directories: readonly string[], text: string): Promise<number> => {
+  const nodes = await Promise.all(
+    directories.map((directory) => openStoppedNode(directory, systemEffects)),
+  );
   try {
     const longest = nodes.reduce((a, b) => (b.lastIndex > a.lastIndex ? b : a));
     const command = encodeCommand({

@@ -50,7 +50,7 @@ const poison: readonly (readonly [row: string, ...statements: readonly string[]]
   ['a recursion behind a trigger', 'INSERT INTO trap VALUES (1)'],
   ['a trigger that inserts forty, each of which does so again', 'INSERT INTO fan0 VALUES (1)'],
   ...expensiveWrites.map(({ name, statements }) => [name, ...statements] as const),
-  ['a full-text index made anew', "INSERT INTO words (words) VALUES ('rebuild')"],
+  ['a full-text index made again', "INSERT INTO words (words) VALUES ('rebuild')"],
   [
     'a hundred million rows beside a write',
     'SELECT a.n FROM numbers a, numbers b, numbers c WHERE c.n < 100',

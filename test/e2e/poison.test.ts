@@ -97,8 +97,8 @@ test('PILL-01 a committed write that never ends: alarm, votes go on, and neutral
   });
 
   const [first, second, third] = nodes.map(({ data }) => data);
-  const folders = [first ?? '', second ?? ''];
-  /** The line that the command prints for folders on machines of their own. */
+  const directories = [first ?? '', second ?? ''];
+  /** The line that the command prints for directories on machines of their own. */
   let printed: readonly string[] = [];
 
   await t.test('the command refuses what it must, and a dry run changes nothing', async () => {
@@ -109,11 +109,11 @@ test('PILL-01 a committed write that never ends: alarm, votes go on, and neutral
     }
     await Promise.all([0, 1, 2].map((at) => stop(at, 'SIGTERM')));
     // The writer of the one that was killed is stuck; it ends because its node is gone.
-    await eventually('the folders are free', async () => {
+    await eventually('the directories are free', async () => {
       const list = await stockade(['recover', ...nodes.map(({ data }) => data)]);
       return list.code === 0;
     });
-    const wrong = await stockade(['recover', ...folders, '--neutralize', String(index + 999)]);
+    const wrong = await stockade(['recover', ...directories, '--neutralize', String(index + 999)]);
     assert.equal(wrong.code, 5);
     assert.match(wrong.stderr, /is not in the log/);
     const one = await stockade(['recover', first ?? '', '--neutralize', String(index), '--apply']);
@@ -135,8 +135,8 @@ test('PILL-01 a committed write that never ends: alarm, votes go on, and neutral
     assert.match(lie.stderr, /has another hash/);
   });
 
-  await t.test('neutralized on a majority all come back, the third with an image', async () => {
-    // One as on a machine of its own, the other as with all folders at hand.
+  await t.test('neutralized on a majority all come back, the third with a snapshot', async () => {
+    // One as on a machine of its own, the other as with all directories at hand.
     const alone = await stockade(printed);
     assert.equal(alone.code, 0, alone.stderr + alone.stdout);
     assert.match(alone.stdout, /is neutral in/);

@@ -3,7 +3,7 @@
 import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { prepareFolder } from '#cli/up/prepare.ts';
+import { prepareDirectory } from '#cli/up/prepare.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { Cluster, eventually, freePortBase } from './cluster.ts';
@@ -18,17 +18,17 @@ export interface ProxiedCluster {
 
 /** Starts the cluster; resolves when every node is connected to every other. */
 export const startProxiedCluster = async (count: number): Promise<ProxiedCluster> => {
-  const folder = join(mkdtempSync(join(tmpdir(), 'stockade-proxied-')), 'cluster');
+  const directory = join(mkdtempSync(join(tmpdir(), 'stockade-proxied-')), 'cluster');
   const portBase = await freePortBase(count);
   const nodes = Array.from({ length: count }, (_, at) => at);
   const peerPort = (at: number): number => portBase + 10 * at + 1;
   const effects = { files: systemFiles, random: cryptoRandom, progress: () => undefined };
-  prepareFolder({ root: folder, count, portBase, ...effects });
+  prepareDirectory({ root: directory, count, portBase, ...effects });
 
-  const configs = nodes.map((at) => join(folder, `n${at + 1}`, 'node.yaml'));
+  const configs = nodes.map((at) => join(directory, `n${at + 1}`, 'node.yaml'));
   const proxy = await PeerProxy.listen(nodes.map(peerPort), () => configs.map(pidWith));
 
-  const bootstrap = join(folder, 'n1', 'data', 'bootstrap.json');
+  const bootstrap = join(directory, 'n1', 'data', 'bootstrap.json');
   let members = readFileSync(bootstrap, 'utf8');
   for (const at of nodes) {
     const address = `127.0.0.1:${proxy.portOf(at)}`;
@@ -40,7 +40,7 @@ export const startProxiedCluster = async (count: number): Promise<ProxiedCluster
   }
   writeFileSync(bootstrap, members);
 
-  const cluster = await Cluster.resume(folder, portBase, count);
+  const cluster = await Cluster.resume(directory, portBase, count);
   const pairs = nodes.flatMap((from) =>
     nodes.filter((to) => to !== from).map((to) => `${from}>${to}`),
   );

@@ -1,4 +1,4 @@
-// A data folder that is put back from an older copy while the cluster goes on: the node and its
+// A data directory that is put back from an older copy while the cluster goes on: the node and its
 // leader say so, in the commands that somebody types first.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -7,19 +7,19 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { termFloorAt } from '#data-directory/epoch.ts';
 import { term } from '#raft/term.ts';
-import { eventually, removeFolder, stockade } from './cluster.ts';
+import { eventually, removeDirectory, stockade } from './cluster.ts';
 import { FormedCluster } from './formed-cluster.ts';
 
-test('a node whose folder was put back is not ready, and both it and its leader say why', async (t) => {
+test('a node whose directory was put back is not ready, and both it and its leader say why', async (t) => {
   const cluster = await FormedCluster.prepare();
   t.after(() => cluster.remove());
   const [second = '', third = ''] = await cluster.init(['n2', 'n3']);
   const joining = [cluster.join(1, second), cluster.join(2, third)] as const;
   for (const run of joining) await run.says(/^n\d is a member/m);
-  const folder = cluster.data(2);
-  const config = join(folder, 'node.yaml');
+  const directory = cluster.data(2);
+  const config = join(directory, 'node.yaml');
   await joining[1].stop();
-  execFileSync('cp', ['-a', folder, `${folder}.copy`]);
+  execFileSync('cp', ['-a', directory, `${directory}.copy`]);
 
   const run = cluster.start(['run', '--config', config]);
   await run.says(/"msg":"serving"/);
@@ -27,17 +27,17 @@ test('a node whose folder was put back is not ready, and both it and its leader 
   assert.match(await cluster.query(2, 'SELECT count(*) FROM t'), /\[\[1\]\]/);
   const before = (await cluster.status(0)).store;
   await run.stop();
-  rmSync(folder, { recursive: true });
-  execFileSync('cp', ['-a', `${folder}.copy`, folder]);
+  rmSync(directory, { recursive: true });
+  execFileSync('cp', ['-a', `${directory}.copy`, directory]);
   cluster.start(['run', '--config', config]);
 
   const said = await eventually('the node says what it lost', async () => {
-    const { stdout } = await stockade(['status', '--data', folder]);
+    const { stdout } = await stockade(['status', '--data', directory]);
     return stdout.includes('ALARM') && stdout;
   });
   assert.match(said, /^node +n3: follower, votes, not ready$/m);
   assert.match(said, /^ALARM +history_lost: this node acknowledged entries up to \d+ and has/m);
-  const ready = await stockade(['ready', '--data', folder]);
+  const ready = await stockade(['ready', '--data', directory]);
   assert.equal(ready.code, 4);
   assert.match(ready.stderr, /history_lost: .*docs\/DISASTERS\.md$/m);
   const leader = Number(before.leader.node_id.slice(1)) - 1;
@@ -65,19 +65,19 @@ test('a node that alone has what the others forgot is not overwritten by their l
   const forgetful = [1, 2].map((at) => cluster.data(at));
   // Both histories begin with an election behind the same term.
   await cluster.stopAll();
-  for (const folder of forgetful) execFileSync('cp', ['-a', folder, `${folder}.copy`]);
+  for (const directory of forgetful) execFileSync('cp', ['-a', directory, `${directory}.copy`]);
   await serving(0, 1, 2);
   await cluster.execute(0, "INSERT INTO t VALUES ('promised'), ('as well')");
   await holds(0, 'promised');
   const used = term((await cluster.status(0)).store.raft.term);
   await cluster.stopAll();
-  // Hand-overs at the stop are quicker than the clock; nobody puts folders back as quickly.
+  // Hand-overs at the stop are quicker than the clock; nobody puts directories back as quickly.
   await eventually('the clock is beyond the terms that were used', () =>
     Promise.resolve(termFloorAt(used, Date.now()) > used + 4),
   );
-  for (const folder of forgetful) {
-    removeFolder(folder);
-    renameSync(`${folder}.copy`, folder);
+  for (const directory of forgetful) {
+    removeDirectory(directory);
+    renameSync(`${directory}.copy`, directory);
   }
   await serving(1, 2);
   for (let row = 0; row < 9; row++) await cluster.execute(1, `INSERT INTO t VALUES (${row})`);
@@ -86,7 +86,7 @@ test('a node that alone has what the others forgot is not overwritten by their l
 
   const alarmsAt = async (at: number): Promise<string> =>
     (await stockade(['status', '--data', cluster.data(at)])).stdout;
-  // Each look from then on orders the quarantine, which led to an image.
+  // Each look from then on orders the quarantine, which led to a snapshot.
   await eventually('the leader has found that it differs', async () =>
     (await Promise.all([1, 2].map(alarmsAt))).join().includes('outcomes_differ'),
   );

@@ -97,7 +97,7 @@ test('CONSISTENCY: a replica that was changed behind its back is found, quaranti
   });
 
   await t.test(
-    'other data: a content check names node and table, an image repairs it',
+    'other data: a content check names node and table, a snapshot repairs it',
     async () => {
       await restart("UPDATE t SET a = 'edited' WHERE id = 2");
       await ready();
@@ -109,7 +109,7 @@ test('CONSISTENCY: a replica that was changed behind its back is found, quaranti
       assert.equal(node?.agrees, false);
       assert.deepEqual(node?.differing_tables, ['t']);
       await cluster.execute(leader, ["INSERT INTO t (a) VALUES ('three')"]);
-      // It serves no reads until the image is there, which may take no longer than a look at it.
+      // It serves no reads until the snapshot is there, which may take no longer than a look at it.
       await eventually('it has the data of the leader', async () =>
         /\["one"\],\["two"\],\["three"\]/.test((await read()).text),
       );
@@ -120,7 +120,7 @@ test('CONSISTENCY: a replica that was changed behind its back is found, quaranti
   );
 
   await t.test(
-    'another history: heartbeats find it; a second image waits for its hour',
+    'another history: heartbeats find it; a second snapshot waits for its hour',
     async () => {
       await restart('UPDATE _stockade_meta SET chain = zeroblob(32)');
       await eventually('it is quarantined', async () =>

@@ -90,7 +90,7 @@ test('status and nodes are tables for people, ready is an exit code', async () =
     'the replica is ready',
     async () => (await asked(2, ['ready'])).stdout === 'r1 serves\n',
   );
-  const away = await stockade(['ready', '--data', join(cluster.folder, 'nothing')]);
+  const away = await stockade(['ready', '--data', join(cluster.directory, 'nothing')]);
   assert.equal(away.code, 4);
 });
 

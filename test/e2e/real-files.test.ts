@@ -1,5 +1,6 @@
 // Files and dumps as other programs write them load unedited on three nodes. The replicas are equal
-// afterwards, after a restart, and on a node that joins later. The tests share one cluster, in order.
+// afterwards, after a restart, and on a node that joins later. The tests share one cluster, in
+// order.
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -32,7 +33,7 @@ before(async () => {
 });
 after(() => cluster.remove());
 
-const scratch = (name: string): string => join(cluster.folder, '..', name);
+const scratch = (name: string): string => join(cluster.directory, '..', name);
 
 const send = (body: string | Buffer, query = '') => {
   const headers = {
@@ -242,7 +243,7 @@ test('truncated, corrupt and failing input changes nothing', async () => {
 
 test('a dump and a gzipped backup of all this restore to the same content', async () => {
   const run = async (...words: string[]): Promise<void> => {
-    const { code, stderr } = await stockade([...words, '--server', cluster.folder]);
+    const { code, stderr } = await stockade([...words, '--server', cluster.directory]);
     assert.equal(code, 0, stderr);
   };
   const dumped = async () => (await cluster.ask(follower, '/db/backup?fmt=sql')).text;
@@ -260,8 +261,8 @@ test('a dump and a gzipped backup of all this restore to the same content', asyn
 test('the content is the same after a restart, and on a node that joins later', async (t) => {
   const hash = await commonHash();
   await cluster.stop();
-  cluster = await Cluster.resume(cluster.folder, cluster.portBase, 3);
-  const admitting = new Running(['admit', 'n4', '--data', cluster.folder]);
+  cluster = await Cluster.resume(cluster.directory, cluster.portBase, 3);
+  const admitting = new Running(['admit', 'n4', '--data', cluster.directory]);
   t.after(() => admitting.stop());
   const [, token = ''] = await admitting.says(/^stockade join (STK1-n4-\S+)$/m);
   const port = await freePortBase(1);

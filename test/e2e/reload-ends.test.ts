@@ -1,12 +1,12 @@
-// SIGHUP at a bad moment: a front that ends while it reads its files anew, or a node that stops or
-// starts.
+// SIGHUP at a bad moment: an API server that ends while it reads its files again, or a node that
+// stops or starts.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Cluster, eventually } from './cluster.ts';
 import { childOf } from './family.ts';
 import { Running } from './running.ts';
 
-test('a node outlives a front that ends in the midst of a reload, and a reload while it stops or starts', async (t) => {
+test('a node outlives an API server that ends in the midst of a reload, and a reload while it stops or starts', async (t) => {
   const cluster = await Cluster.start(1);
   t.after(() => cluster.remove());
   const [node] = cluster.file.nodes;
@@ -15,15 +15,15 @@ test('a node outlives a front that ends in the midst of a reload, and a reload w
   const running = new Running(['run', '--config', node.config]);
   t.after(() => running.kill('SIGKILL'));
   await running.says(/serving/);
-  const front = childOf(running.pid, 'stockade-front');
-  assert.ok(front !== undefined);
-  process.kill(front, 'SIGSTOP');
+  const apiServer = childOf(running.pid, 'stockade-api-server');
+  assert.ok(apiServer !== undefined);
+  process.kill(apiServer, 'SIGSTOP');
   running.kill('SIGHUP');
-  // From here on it waits for the answer of its front.
+  // From here on it waits for the answer of its API server.
   await running.says(/peer certificate/);
-  process.kill(front, 'SIGKILL');
-  await running.says(/this front has ended/);
-  await eventually('another front answers', async () => {
+  process.kill(apiServer, 'SIGKILL');
+  await running.says(/this API server has ended/);
+  await eventually('another API server answers', async () => {
     const answer = await cluster.ask(0, '/readyz').catch(() => undefined);
     return answer?.status === 200;
   });
@@ -31,7 +31,7 @@ test('a node outlives a front that ends in the midst of a reload, and a reload w
   running.kill('SIGHUP');
   assert.equal(await running.ended(), 0, running.stdout);
 
-  // It leads a while before it listens to clients, and reads its files anew when it does.
+  // It leads a while before it listens to clients, and reads its files again when it does.
   const starting = new Running(['run', '--config', node.config]);
   t.after(() => starting.kill('SIGKILL'));
   await starting.says(/"role":"leader"/);

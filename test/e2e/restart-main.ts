@@ -42,7 +42,7 @@ const print = (text: string): void => {
 const codeCacheOf = (program: string): string =>
   absolute(dirname(program), '..', '..', 'build', 'code-cache');
 
-const folder = mkdtempSync(join(tmpdir(), 'stockade-restart-'));
+const directory = mkdtempSync(join(tmpdir(), 'stockade-restart-'));
 
 /** Some 10 MiB of writes, the last of which are still in SQLite's write-ahead log. */
 const fillLog = async (cluster: Cluster): Promise<void> => {
@@ -172,10 +172,10 @@ const listens = (port: number): Promise<boolean> =>
     socket.on('error', () => resolve(false));
   });
 
-const cluster = await Cluster.start(1, ['--no-restart'], folder);
+const cluster = await Cluster.start(1, ['--no-restart'], directory);
 let pid = cluster.file.nodes[0]?.pid ?? 0;
 try {
-  const file = makeDatabase(folder, rows);
+  const file = makeDatabase(directory, rows);
   print(`${rows} rows, ${(statSync(file).size / 1e6).toFixed(0)} MB`);
   await load(cluster, 0, file);
   const config = cluster.file.nodes[0]?.config ?? '';
@@ -210,5 +210,5 @@ try {
 } finally {
   process.kill(pid, 'SIGKILL');
   await cluster.stop().catch(() => undefined);
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
 }

@@ -55,9 +55,9 @@ class Writer {
     this.#standstill = standstill;
     this.#client = client;
     this.#at = client % 3;
-    const ca = readFileSync(join(nodes.folderOf(0), 'certs', 'client-ca.crt'));
+    const ca = readFileSync(join(nodes.directoryOf(0), 'certs', 'client-ca.crt'));
     this.#agent = new Agent({ ca, keepAlive: true });
-    const password = readFileSync(join(nodes.folder, 'admin.password'), 'utf8').trim();
+    const password = readFileSync(join(nodes.directory, 'admin.password'), 'utf8').trim();
     this.#auth = `admin:${password}`;
   }
 

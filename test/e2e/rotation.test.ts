@@ -44,10 +44,11 @@ const peers: Replaced = { kind: 'peer', leaf: 'peer' };
 const clients: Replaced = { kind: 'client', leaf: 'https' };
 
 const rotate = (kind: string): Promise<void> => {
-  const folders = three.flatMap((at) => ['--folder', certs(at)]);
-  // The administrator's certificate is of the clients' CA, and its folder holds no CA to look at.
+  const directories = three.flatMap((at) => ['--directory', certs(at)]);
+  // The administrator's certificate is of the clients' CA, and its directory holds no CA to look
+  // at.
   const confirmed = kind === 'client' ? ['--confirm', 'user:admin'] : [];
-  return tool('rotate', '--kind', kind, ...folders, ...confirmed);
+  return tool('rotate', '--kind', kind, ...directories, ...confirmed);
 };
 
 /** How often node `at` has taken up new files. */
@@ -84,7 +85,7 @@ const replaceAuthority = async (what: Replaced, calm: () => Promise<unknown>): P
   for (const at of three) await next(at, () => copyFile(from, certs(at, trust)));
 };
 
-/** What clients wait before they try again: links that were cut are dialled anew within 2 s. */
+/** What clients wait before they try again: links that were cut are dialled again within 2 s. */
 const retryMs = 5000;
 
 /** Writes through one node; each write may be tried a second time, when somebody leads. */

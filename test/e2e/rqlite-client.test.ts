@@ -101,8 +101,8 @@ test('rqlite-js at a follower', async (t) => {
   t.after(() => cluster.remove());
   const agent = new Agent({ ca: readFileSync(cluster.file.ca), keepAlive: true });
   t.after(() => agent.destroy());
-  const office = await cluster.leading();
-  const follower = (office.at + 1) % cluster.nodeCount;
+  const leadership = await cluster.leading();
+  const follower = (leadership.at + 1) % cluster.nodeCount;
   const client = new DataApiClient(cluster.file.nodes[follower]?.url ?? '', {
     authentication: { username: 'admin', password: cluster.password },
     httpsAgent: agent,
@@ -114,7 +114,11 @@ test('rqlite-js at a follower', async (t) => {
   await t.test('gets back every byte of a BLOB', () => blobs(client));
   await t.test('gets back every digit of 64-bit integers', () => integers(client));
   await t.test('follows a 301 to the leader, with body and password', () => redirects(client));
-  assert.deepEqual(await cluster.office(follower), office, 'it was a follower all the time');
+  assert.deepEqual(
+    await cluster.leadership(follower),
+    leadership,
+    'it was a follower all the time',
+  );
 });
 
 test('rqlite-js without the right password gets an error, not data', async (t) => {

@@ -1,4 +1,4 @@
-// A cluster whose CA keys are under a passphrase and that enforces foreign keys: newcomers are
+// A cluster whose CA keys are under a passphrase and that enforces foreign keys: joining nodes are
 // signed for with the passphrase, and learn the setting from their admission.
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -13,12 +13,12 @@ let passphraseFile = '';
 
 before(async () => {
   cluster = await FormedCluster.prepare();
-  passphraseFile = join(cluster.folder, 'passphrase');
+  passphraseFile = join(cluster.directory, 'passphrase');
   writeFileSync(passphraseFile, `${passphrase}\n`, { mode: 0o600 });
 });
 after(() => cluster.remove());
 
-test('init seals the CA keys, signs a join with the passphrase, and the newcomer sets foreign keys by itself', async () => {
+test('init seals the CA keys, signs a join with the passphrase, and the joining node sets foreign keys by itself', async () => {
   const more = ['--passphrase-file', passphraseFile, '--foreign-keys'];
   const [token = ''] = await cluster.init(['n2'], more);
   for (const kind of ['peer', 'client']) {
@@ -44,13 +44,13 @@ test('admit without the passphrase, or with a wrong one, is refused before a tok
   assert.equal(none.code, 78);
   assert.equal(none.stdout, '');
   assert.match(none.stderr, /the CA key is under a passphrase\n {2}Give it with --passphrase-file/);
-  const wrong = join(cluster.folder, 'wrong');
+  const wrong = join(cluster.directory, 'wrong');
   writeFileSync(wrong, 'a wrong passphrase, long enough\n', { mode: 0o600 });
   const refused = await stockade([...words, '--passphrase-file', wrong]);
   assert.equal(refused.code, 78);
   assert.equal(refused.stdout, '');
   assert.match(refused.stderr, /the passphrase is wrong/);
-  const open = join(cluster.folder, 'open');
+  const open = join(cluster.directory, 'open');
   writeFileSync(open, `${passphrase}\n`, { mode: 0o644 });
   const exposed = await stockade([...words, '--passphrase-file', open]);
   assert.equal(exposed.code, 78);

@@ -12,10 +12,10 @@ import { stockadeProgram } from '../programs.ts';
 import { Cluster, eventually, stockade } from './cluster.ts';
 
 let cluster: Cluster;
-let folder: string;
+let directory: string;
 
 before(async () => {
-  folder = mkdtempSync(join(tmpdir(), 'stockade-shell-'));
+  directory = mkdtempSync(join(tmpdir(), 'stockade-shell-'));
   cluster = await Cluster.start(1);
   await cluster.execute(0, [
     'CREATE TABLE greeting(id INTEGER PRIMARY KEY, text TEXT)',
@@ -24,7 +24,7 @@ before(async () => {
 });
 after(async () => {
   await cluster.remove();
-  rmSync(folder, { recursive: true });
+  rmSync(directory, { recursive: true });
 });
 
 const shell = (words: readonly string[], input: string | Buffer = '') =>
@@ -33,7 +33,7 @@ const shell = (words: readonly string[], input: string | Buffer = '') =>
       stockadeProgram,
       'shell',
       '--server',
-      cluster.folder,
+      cluster.directory,
       ...words,
     ]);
     let stdout = '';
@@ -50,7 +50,7 @@ const shell = (words: readonly string[], input: string | Buffer = '') =>
   });
 
 test('nothing is run behind a BEGIN or a PRAGMA foreign_keys=OFF that was refused', async () => {
-  const script = join(folder, 'held.sql');
+  const script = join(directory, 'held.sql');
   for (const first of [
     '-- undo\nbegin;\n',
     'SELECT 1; SAVEPOINT s; ',
@@ -90,19 +90,28 @@ test('a script keeps every character of its strings, and ends at what is no UTF-
   const kept = await shell(['--mode', 'csv'], "SELECT hex('a\rb\u2028\r\n') h;\r\n.timer off\r\n");
   assert.deepEqual([kept.code, kept.stdout.split(/\s+/)[1]], [0, '610D62E280A80D0A']);
   const latin = Buffer.from("INSERT INTO greeting(text) VALUES ('M\xfcller');", 'latin1');
-  writeFileSync(join(folder, 'latin.sql'), latin);
-  for (const { stderr } of [await shell([], latin), await shell([`.read ${folder}/latin.sql`])]) {
+  writeFileSync(join(directory, 'latin.sql'), latin);
+  for (const { stderr } of [
+    await shell([], latin),
+    await shell([`.read ${directory}/latin.sql`]),
+  ]) {
     assert.match(stderr, /line 1 is no UTF-8/);
   }
   assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM greeting'), [[2]]);
 });
 
 test('a database file whose write-ahead log lies beside it is not restored without that', async (t) => {
-  const file = join(folder, 'running.db');
+  const file = join(directory, 'running.db');
   const database = new DatabaseSync(file);
   t.after(() => database.close());
   database.exec('PRAGMA journal_mode = WAL; CREATE TABLE t(a); INSERT INTO t VALUES (1)');
-  const { code, stderr } = await stockade(['restore', file, '--force', '--server', cluster.folder]);
+  const { code, stderr } = await stockade([
+    'restore',
+    file,
+    '--force',
+    '--server',
+    cluster.directory,
+  ]);
   assert.notEqual(code, 0);
   assert.match(stderr, /running\.db-wal.*VACUUM INTO/s);
   assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM greeting'), [[2]]);
@@ -116,7 +125,7 @@ test('queries lists a read that runs, without its values; kill ends it for its c
     const answer = await cluster.ask(0, '/db/query', { body: JSON.stringify([endless]) });
     return answer.status === 409 && answer;
   });
-  const words = ['--server', cluster.folder];
+  const words = ['--server', cluster.directory];
   let [line, id] = ['', ''];
   await eventually('it is found and killed', async () => {
     const { stdout } = await stockade(['queries', ...words]);
@@ -165,7 +174,7 @@ test('a pipe may hold statements over several lines, triggers and commands', asy
 });
 
 test('who may only read, or only write, has a shell all the same', async () => {
-  const passwordFile = join(folder, 'password');
+  const passwordFile = join(directory, 'password');
   const password = 'seven words that nobody else would say';
   writeFileSync(passwordFile, `${password}\n`, { mode: 0o600 });
   const runAs = async (name: string, permission: string, statement: string) => {
@@ -215,12 +224,12 @@ test('mistakes are one sentence with what to do, and tell themselves apart by th
   ]);
   assert.equal(untrusted.code, 78);
   assert.match(untrusted.stderr, /is not to be trusted.*\n.*--ca FILE; nothing was sent/);
-  const wrong = join(folder, 'wrong');
+  const wrong = join(directory, 'wrong');
   writeFileSync(wrong, 'not the password\n', { mode: 0o600 });
   const refused = await stockade([
     'shell',
     '--server',
-    cluster.folder,
+    cluster.directory,
     '--password-file',
     wrong,
     'SELECT 1',
@@ -243,8 +252,8 @@ test('mistakes are one sentence with what to do, and tell themselves apart by th
 });
 
 test('a backup is a database that opens, private, and in place only when it is whole', async () => {
-  const file = join(folder, 'backup.sqlite');
-  const saved = await stockade(['backup', file, '--server', cluster.folder]);
+  const file = join(directory, 'backup.sqlite');
+  const saved = await stockade(['backup', file, '--server', cluster.directory]);
   assert.equal(saved.code, 0, saved.stderr);
   assert.equal(statSync(file).mode & 0o777, 0o600);
   const hash = /it opens and is sound: \d+ rows, content hash ([0-9a-f]{64})\n/.exec(saved.stderr);
@@ -257,7 +266,7 @@ test('a backup is a database that opens, private, and in place only when it is w
   });
   assert.equal(hash?.[1], digest);
   const small = `${file}.gz`;
-  const compressed = await stockade(['backup', small, '--gzip', '--server', cluster.folder]);
+  const compressed = await stockade(['backup', small, '--gzip', '--server', cluster.directory]);
   assert.match(compressed.stderr, new RegExp(`content hash ${hash?.[1]}\n`));
   const restored = await shell([], `.restore ${small}\n`);
   assert.equal(restored.code, 0, restored.stderr);
@@ -269,20 +278,27 @@ test('a backup is a database that opens, private, and in place only when it is w
   database.close();
   const nowhere = await stockade([
     'backup',
-    join(folder, 'no', 'such'),
+    join(directory, 'no', 'such'),
     '--server',
-    cluster.folder,
+    cluster.directory,
   ]);
   assert.equal(nowhere.code, 1);
   assert.match(nowhere.stderr, /ENOENT/);
-  const dumped = await stockade(['dump', '-', '--tables', 'greeting', '--server', cluster.folder]);
+  const dumped = await stockade([
+    'dump',
+    '-',
+    '--tables',
+    'greeting',
+    '--server',
+    cluster.directory,
+  ]);
   assert.equal(dumped.code, 0, dumped.stderr);
   assert.match(dumped.stdout, /^CREATE TABLE greeting/m);
-  const text = join(folder, 'dump.sql.gz');
+  const text = join(directory, 'dump.sql.gz');
   writeFileSync(text, gzipSync(dumped.stdout));
   const unpacked = await shell([], `.restore ${text}\n`);
   assert.match(unpacked.stderr, /not loaded in whole: table greeting already exists/);
-  const careful = await stockade(['restore', file, '--server', cluster.folder]);
+  const careful = await stockade(['restore', file, '--server', cluster.directory]);
   assert.equal(careful.code, 5);
   assert.match(careful.stderr, /stockade backup before-restore\.sqlite\), then give --force/);
   const nobody = await stockade([
@@ -301,14 +317,14 @@ test('a backup is a database that opens, private, and in place only when it is w
 });
 
 test('a text that is loaded in whole is told from one that is not, by restore and by .restore alike', async () => {
-  const good = join(folder, 'good.sql');
-  const bad = join(folder, 'bad.sql');
-  const empty = join(folder, 'empty.sqlite');
+  const good = join(directory, 'good.sql');
+  const bad = join(directory, 'bad.sql');
+  const empty = join(directory, 'empty.sqlite');
   writeFileSync(empty, '');
   writeFileSync(good, `CREATE TABLE IF NOT EXISTS fine("error"); SELECT 1 AS "error";`);
   writeFileSync(bad, "INSERT INTO fine VALUES ('x'); INSERT INTO nowhere VALUES (1);");
   const ways: ((file: string) => ReturnType<typeof stockade>)[] = [
-    (file) => stockade(['restore', file, '--force', '--server', cluster.folder]),
+    (file) => stockade(['restore', file, '--force', '--server', cluster.directory]),
     (file) => shell([], `.restore ${file}\n`),
   ];
   for (const way of ways) {
@@ -327,11 +343,11 @@ const scriptProgram = '/usr/bin/script';
 
 test('at a terminal: prompt, completion, continued lines, Ctrl-C, history, Ctrl-D', async (t) => {
   if (!existsSync(scriptProgram)) return t.skip('script (util-linux) makes the terminal');
-  const command = [process.execPath, stockadeProgram, 'shell', '--server', cluster.folder].join(
+  const command = [process.execPath, stockadeProgram, 'shell', '--server', cluster.directory].join(
     ' ',
   );
-  const home = join(folder, 'home');
-  const env = { ...process.env, HOME: folder, TERM: 'xterm' };
+  const home = join(directory, 'home');
+  const env = { ...process.env, HOME: directory, TERM: 'xterm' };
   const terminal = spawn(scriptProgram, ['-qfec', command, '/dev/null'], { env });
   t.after(() => terminal.kill('SIGKILL'));
   let said = '';
@@ -363,7 +379,7 @@ test('at a terminal: prompt, completion, continued lines, Ctrl-C, history, Ctrl-
   terminal.stdin.write("SELECT 1;\nINSERT INTO greeting(text) VALUES('typed');\n\x04");
   assert.equal(await ended, 0);
   assert.match(said, /1 row changed/);
-  const history = join(folder, '.stockade_history');
+  const history = join(directory, '.stockade_history');
   assert.equal(statSync(history).mode & 0o777, 0o600);
   assert.match(readFileSync(history, 'utf8'), /VALUES\('typed'\);\n$/);
   assert.ok(!existsSync(home));
@@ -373,13 +389,13 @@ test('at a terminal: prompt, completion, continued lines, Ctrl-C, history, Ctrl-
 test('a dump with a row that is too long for a text replaces the database, by restore only and only whole', async () => {
   const row = `INSERT INTO big VALUES(9007199254740993,X'${'AB'.repeat(600_000)}');`;
   const start = `BEGIN;\nCREATE TABLE big(id INTEGER PRIMARY KEY, b);\n${row}\n`;
-  const [cut, whole] = [join(folder, 'cut.sql'), join(folder, 'large.sql.gz')];
+  const [cut, whole] = [join(directory, 'cut.sql'), join(directory, 'large.sql.gz')];
   writeFileSync(cut, start);
   writeFileSync(whole, gzipSync(`${start}COMMIT;\n`));
   const asText = await cluster.ask(0, '/db/load', { body: `${start}COMMIT;` });
   assert.equal(asText.status, 400);
   assert.match(asText.text, /stockade restore FILE --force/);
-  const to = ['--force', '--server', cluster.folder];
+  const to = ['--force', '--server', cluster.directory];
   const refused = await stockade(['import', '--database', cut, ...to]);
   assert.equal(refused.code, 1);
   assert.match(refused.stderr, /line \d of the SQL text: .*truncated/);

@@ -1,6 +1,6 @@
-// Measures how long one client's writes wait while a leader makes an image of a large database and
-// sends it, and the follower checks and adopts it: three nodes, on the processors and the disk of
-// one machine. Prints lines for docs/PERFORMANCE.md.
+// Measures how long one client's writes wait while a leader makes a snapshot of a large database
+// and sends it, and the follower checks and adopts it: three nodes, on the processors and the disk
+// of one machine. Prints lines for docs/PERFORMANCE.md.
 //
 //   node tools/run.mjs test/e2e/snapshot-pause-main.ts [--rows N] [--rounds N]
 import assert from 'node:assert/strict';
@@ -19,7 +19,7 @@ const { values } = parseArgs({
   },
 });
 
-/** Without an image, for comparison; and as long before, until what came before is over. */
+/** Without a snapshot, for comparison; and as long before, until what came before is over. */
 const quietMs = 8000;
 
 /** Behind the adoption the old database is removed, and its room given back. */
@@ -37,13 +37,13 @@ try {
   const away = cluster.file.nodes[follower];
   assert.ok(away !== undefined);
   await endedPid(away.pid, 'SIGKILL');
-  const file = makeDatabase(join(cluster.folder, '..'), Number(values.rows));
+  const file = makeDatabase(join(cluster.directory, '..'), Number(values.rows));
   print(`${values.rows} rows, ${(statSync(file).size / 1e6).toFixed(0)} MB`);
   await load(cluster, leader, file);
   const generation = (): string => readFileSync(join(away.data, 'db', 'CURRENT'), 'utf8');
   for (let round = 0; round < Number(values.rounds); round += 1) {
     await writesUntil(cluster, leader, pause(quietMs));
-    print(`without an image: ${await writesUntil(cluster, leader, pause(quietMs))}`);
+    print(`without a snapshot: ${await writesUntil(cluster, leader, pause(quietMs))}`);
     const trimmed = await cluster.ask(leader, '/snapshot?trailing_logs=1', { method: 'POST' });
     assert.equal(trimmed.status, 200, trimmed.text);
     const [before, sinceMs] = [generation(), performance.now()];
@@ -56,8 +56,8 @@ try {
     const adopted = eventually('it is adopted', () => Promise.resolve(generation() !== before));
     const tidied = adopted.then(() => pause(tidyingMs));
     const writes = await writesUntil(cluster, leader, tidied);
-    assert.match(generation(), /^i/, 'it came by an image');
-    print(`with an image (${((performance.now() - sinceMs) / 1000).toFixed(1)} s): ${writes}`);
+    assert.match(generation(), /^i/, 'it came by a snapshot');
+    print(`with a snapshot (${((performance.now() - sinceMs) / 1000).toFixed(1)} s): ${writes}`);
     await ended(node, 'SIGTERM');
   }
 } finally {

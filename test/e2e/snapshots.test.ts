@@ -1,5 +1,5 @@
-// A real cluster whose logs are short: a node that was away gets an image, whatever moment of it is
-// cut short, and a disk that forgot what it promised gets none.
+// A real cluster whose logs are short: a node that was away gets a snapshot, whatever moment of it
+// is cut short, and a disk that forgot what it promised gets none.
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { cpSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
@@ -8,7 +8,7 @@ import { type TestContext, test } from 'node:test';
 import { Cluster, eventually } from './cluster.ts';
 import { ended, startNode } from './run-node.ts';
 
-// A data folder that is copied is nobody else's either.
+// A data directory that is copied is nobody else's either.
 process.umask(0o077);
 
 const mib = 1024 * 1024;
@@ -36,18 +36,18 @@ const startCluster = async (t: TestContext): Promise<Cluster> => {
 };
 
 /** The node goes on meanwhile: a file that was listed may be gone. */
-const bytesIn = (folder: string): number =>
-  readdirSync(folder).reduce(
-    (sum, name) => sum + (statSync(join(folder, name), { throwIfNoEntry: false })?.size ?? 0),
+const bytesIn = (directory: string): number =>
+  readdirSync(directory).reduce(
+    (sum, name) => sum + (statSync(join(directory, name), { throwIfNoEntry: false })?.size ?? 0),
     0,
   );
 
 const killed = (child: ChildProcess): Promise<void> => ended(child, 'SIGKILL');
 
-/** What is in a folder; nothing when there is none (any more). */
-const list = (folder: string): readonly string[] => {
+/** What is in a directory; nothing when there is none (any more). */
+const list = (directory: string): readonly string[] => {
   try {
-    return readdirSync(folder);
+    return readdirSync(directory);
   } catch {
     return [];
   }
@@ -56,13 +56,13 @@ const list = (folder: string): readonly string[] => {
 const currentOf = (data: string): string =>
   readFileSync(join(data, 'db', 'CURRENT'), 'utf8').trim();
 
-/** Whether only what is in use lies in the data folder. */
+/** Whether only what is in use lies in the data directory. */
 const isClean = (data: string): boolean =>
-  list(join(data, 'images')).length === 0 &&
+  list(join(data, 'snapshots')).length === 0 &&
   list(join(data, 'incoming')).length === 0 &&
   list(join(data, 'db')).length === 2;
 
-test('a node that missed what the log has let go of catches up through an image', async (t) => {
+test('a node that missed what the log has let go of catches up through a snapshot', async (t) => {
   const cluster = await startCluster(t);
   const { nodes } = cluster.file;
   await cluster.execute(0, [
@@ -119,13 +119,13 @@ test('a node that missed what the log has let go of catches up through an image'
         return bytes <= 8 * mib;
       });
     }
-    t.diagnostic(`largest log folder: ${(bytesMax / mib).toFixed(1)} MiB`);
+    t.diagnostic(`largest log directory: ${(bytesMax / mib).toFixed(1)} MiB`);
   });
 
-  await t.test('it gets an image under a running load, and has the same content', async () => {
+  await t.test('it gets a snapshot under a running load, and has the same content', async () => {
     const since = performance.now();
     running = startNode(t, node.config);
-    await eventually('an image is in use', async () => {
+    await eventually('a snapshot is in use', async () => {
       await cluster.execute(leader, ["INSERT INTO marks VALUES ('meanwhile')"]);
       return currentOf(node.data).startsWith('i');
     });
@@ -143,7 +143,7 @@ test('a node that missed what the log has let go of catches up through an image'
     }
   });
 
-  await t.test('a short absence needs no image', async () => {
+  await t.test('a short absence needs no snapshot', async () => {
     const generation = currentOf(node.data);
     if (running !== undefined) await killed(running);
     await cluster.execute(leader, ["INSERT INTO marks VALUES ('short')"]);
@@ -155,8 +155,8 @@ test('a node that missed what the log has let go of catches up through an image'
   const isReceived = (): boolean => list(join(node.data, 'incoming')).length > 0;
 
   /**
-   * Starts the node, which then needs an image, and gives it when a moment has come. Only the
-   * receiving is over by itself: unseen, it is waited for anew, so often and not so long, for each
+   * Starts the node, which then needs a snapshot, and gives it when a moment has come. Only the
+   * receiving is over by itself: unseen, it is waited for again, so often and not so long, for each
    * time takes a busy machine half a minute.
    */
   const startUntil = async (moment: string, hasCome: (before: string) => boolean) => {
@@ -194,8 +194,8 @@ test('a node that missed what the log has let go of catches up through an image'
     });
   }
 
-  await t.test('a leader that halts in the middle of an image: the node catches up', async () => {
-    await startUntil('an image is under way', isReceived);
+  await t.test('a leader that halts in the middle of a snapshot: the node catches up', async () => {
+    await startUntil('a snapshot is under way', isReceived);
     // Long enough for the connection to be given up and, with the third node, for an election.
     const { at } = await cluster.leading(leader);
     const { pid } = cluster.file.nodes[at] ?? { pid: 0 };
@@ -213,7 +213,7 @@ test('a node that missed what the log has let go of catches up through an image'
   await t.test('a node whose disk forgot does not start, and is sent nothing', async () => {
     // Not killed: its children would still be closing files while they are copied.
     if (running !== undefined) await ended(running, 'SIGTERM');
-    const [data, kept] = [node.data, join(cluster.folder, 'kept')];
+    const [data, kept] = [node.data, join(cluster.directory, 'kept')];
     cpSync(data, kept, { recursive: true });
     const refusedBy = async (gone: readonly string[]): Promise<string> => {
       for (const name of gone) rmSync(join(data, name), { recursive: true });

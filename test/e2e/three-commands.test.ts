@@ -1,5 +1,5 @@
-// A secure cluster of three by three commands and two pastes: separate processes, separate folders,
-// no key and no certificate copied by anybody.
+// A secure cluster of three by three commands and two pastes: separate processes, separate
+// directories, no key and no certificate copied by anybody.
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -22,11 +22,11 @@ before(async () => {
 });
 after(() => cluster.remove());
 
-/** The files of a node that runs: a folder may go while this looks. */
-const filesUnder = (folder: string): readonly string[] => {
+/** The files of a node that runs: a directory may go while this looks. */
+const filesUnder = (directory: string): readonly string[] => {
   try {
-    return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
-      const path = join(folder, entry.name);
+    return readdirSync(directory, { withFileTypes: true }).flatMap((entry) => {
+      const path = join(directory, entry.name);
       if (entry.isDirectory()) return filesUnder(path);
       return entry.isFile() ? [path] : [];
     });
@@ -61,7 +61,7 @@ test('init --admit and two joins: three voters, data of one readable on the othe
   for (const at of [1, 2]) assert.match(await cluster.query(at, 'SELECT a FROM t'), /"of n1"/);
 });
 
-test('every key is in one folder only, secrets are 0600, a joined node holds no CA key', () => {
+test('every key is in one directory only, secrets are 0600, a joined node holds no CA key', () => {
   const contents = [0, 1, 2].map((at) => filesUnder(cluster.data(at)));
   const keys = contents.flat().filter((path) => path.endsWith('.key'));
   assert.equal(new Set(keys.map((path) => readFileSync(path, 'utf8'))).size, keys.length);
@@ -99,7 +99,7 @@ test('one of three dies and the cluster goes on; it comes back with `run` and ha
   await again.stop();
 });
 
-test('a node whose disk is lost is removed, and its name joins again with an empty folder', async () => {
+test('a node whose disk is lost is removed, and its name joins again with an empty directory', async () => {
   const removed = await stockade(['remove', 'n3', '--data', cluster.data(0)]);
   assert.equal(removed.code, 0, removed.stderr);
   const { run, tokens: lines } = await cluster.admit(0, ['n3']);
@@ -110,7 +110,7 @@ test('a node whose disk is lost is removed, and its name joins again with an emp
   assert.match(await cluster.query(2, 'SELECT count(*) FROM t'), /\[\[2\]\]/);
 });
 
-test('a used line that is typed again in the folder of a member says how to start it, and nothing of removing', async () => {
+test('a used line that is typed again in the directory of a member says how to start it, and nothing of removing', async () => {
   const again = cluster.join(1, tokens[0] ?? '');
   assert.equal(await again.ended(), 5);
   assert.match(again.stderr, /a node is prepared in .* already\n {2}Start it with: stockade run/);
@@ -118,13 +118,13 @@ test('a used line that is typed again in the folder of a member says how to star
   assert.equal(admitted.code, 5);
   assert.match(
     admitted.stderr,
-    /n2 is a member already\n {2}If its folder is still there, start it: stockade run .*\. Only if its disk is lost/,
+    /n2 is a member already\n {2}If its directory is still there, start it: stockade run .*\. Only if its disk is lost/,
   );
 });
 
 test('a port that is taken is named before anybody is asked', async () => {
   const { run, tokens: lines } = await cluster.admit(0, ['n4']);
-  const taken = cluster.join(1, lines[0] ?? '', [], join(cluster.folder, 'n4'));
+  const taken = cluster.join(1, lines[0] ?? '', [], join(cluster.directory, 'n4'));
   assert.equal(await taken.ended(), 78);
   assert.match(
     taken.stderr,
@@ -134,15 +134,15 @@ test('a port that is taken is named before anybody is asked', async () => {
 });
 
 test('the join listener is closed when the last grant is used', async () => {
-  const refused = await eventually('nobody listens for newcomers any more', async () => {
+  const refused = await eventually('nobody listens for joining nodes any more', async () => {
     const late = cluster.join(3, tokens[0] ?? '');
     await late.ended();
-    return late.stderr.includes('no node takes newcomers') ? late : undefined;
+    return late.stderr.includes('no node takes joining nodes') ? late : undefined;
   });
   assert.equal(refused.code, 4);
 });
 
-test('a second init in a folder is refused with the way on, and changes nothing', async () => {
+test('a second init in a directory is refused with the way on, and changes nothing', async () => {
   const config = join(cluster.data(0), 'node.yaml');
   const before = readFileSync(config, 'utf8');
   const again = await stockade([
@@ -153,7 +153,7 @@ test('a second init in a folder is refused with the way on, and changes nothing'
   assert.equal(
     again.stderr,
     `stockade: a node is prepared in ${dirname(config)} already\n` +
-      `  Start it with: stockade run --config ${config}; for another node choose another folder with --data DIR.\n`,
+      `  Start it with: stockade run --config ${config}; for another node choose another directory with --data DIR.\n`,
   );
   assert.equal(readFileSync(config, 'utf8'), before);
 });

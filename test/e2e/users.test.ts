@@ -1,5 +1,5 @@
-// The users of a running node: the auth file is followed, a bad one changes nothing, and a front
-// that ends meanwhile starts with the last good one.
+// The users of a running node: the auth file is followed, a bad one changes nothing, and an API
+// server that ends meanwhile starts with the last good one.
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -23,10 +23,10 @@ const statusOf = (name: string): Promise<number> =>
     () => 0,
   );
 
-/** Process ids of the fronts, as /status shows them. */
-const fronts = async (): Promise<readonly number[]> => {
+/** Process ids of the API servers, as /status shows them. */
+const apiServers = async (): Promise<readonly number[]> => {
   const { json } = await cluster.ask(0, '/status');
-  return (json as { processes: { fronts: { pids: number[] } } }).processes.fronts.pids;
+  return (json as { processes: { apiServers: { pids: number[] } } }).processes.apiServers.pids;
 };
 
 test('a user that is added to the file can log in, one that is removed cannot', async () => {
@@ -38,18 +38,18 @@ test('a user that is added to the file can log in, one that is removed cannot', 
   await eventually('eve is gone', async () => (await statusOf('eve')) === 401);
 });
 
-test('AUTH-10 a file that is broken changes nothing, not even for a front that starts anew', async () => {
+test('AUTH-10 a file that is broken changes nothing, not even for an API server that starts again', async () => {
   const first = readFileSync(cluster.file.auth, 'utf8');
   writeFileSync(cluster.file.auth, first.slice(0, -10));
   const reply = await cluster.ask(0, '/auth/reload', { method: 'POST' });
   assert.equal(reply.status, 422, reply.text);
-  const [front = assert.fail()] = await fronts();
-  process.kill(front, 'SIGKILL');
-  const other = await eventually('another front answers', async () => {
-    const pids = await fronts().catch(() => []);
-    return pids.find((pid) => pid !== front);
+  const [apiServer = assert.fail()] = await apiServers();
+  process.kill(apiServer, 'SIGKILL');
+  const other = await eventually('another API server answers', async () => {
+    const pids = await apiServers().catch(() => []);
+    return pids.find((pid) => pid !== apiServer);
   });
-  assert.notEqual(other, front);
+  assert.notEqual(other, apiServer);
   writeFileSync(cluster.file.auth, first);
   const good = await cluster.ask(0, '/auth/reload', { method: 'POST' });
   assert.equal(good.status, 200, good.text);
@@ -72,7 +72,7 @@ test('AUD-01 AUD-06 what was done is in the audit log of the node, and it verifi
   assert.ok(events.some(({ action }) => action === 'POST /auth/reload'));
   const whole = await stockade(['audit', 'verify', path]);
   assert.equal(whole.code, 0, whole.stderr);
-  const copy = join(cluster.folder, 'copy.log');
+  const copy = join(cluster.directory, 'copy.log');
   writeFileSync(copy, text.replace('"event":"users"', '"event":"login"'));
   const changed = await stockade(['audit', 'verify', copy]);
   assert.equal(changed.code, 1);

@@ -51,7 +51,7 @@ test('two voters are lost one after the other, a read replica is promoted in bet
   rmSync(cluster.data(1), { recursive: true });
   const comes = cluster.start(pageWords('admit-again', { NAME: 'n2', NODE: cluster.data(0) }));
   const [, TOKEN = ''] = await comes.says(/^stockade join (STK1-\S+)/m);
-  const joining = pageWords('join-again', { TOKEN, FOLDER: cluster.data(1), HOST: '127.0.0.1' });
+  const joining = pageWords('join-again', { TOKEN, DIRECTORY: cluster.data(1), HOST: '127.0.0.1' });
   const joined = cluster.start([...joining, ...cluster.options(1).slice(2)]);
   await joined.says(/^n2 is a member/m);
   assert.equal(await comes.ended(), 0);

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import type { ClusterNode } from '#protocol/backend.ts';
-import { jsonOf, openTestFront } from './test-api-server.ts';
+import { jsonOf, openTestApiServer } from './test-api-server.ts';
 
 const user = 'admin';
 
@@ -22,7 +22,7 @@ const node = (name: string, more: Partial<ClusterNode> = {}): ClusterNode => ({
 });
 
 test('/nodes is a map by name, or a list with ver=2', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   backend.cluster = [
     node('n2', { reachable: false, version: '', seconds: 0, error: 'connection refused' }),
     node('n1', { leader: true }),
@@ -38,15 +38,15 @@ test('/nodes is a map by name, or a list with ver=2', async (context) => {
 });
 
 test('/leader without a leader is 503', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   backend.cluster = [node('n1')];
   const answer = await send('GET', '/leader', { user });
   assert.equal(answer.status, 503);
   assert.equal((jsonOf(answer) as { code: string }).code, 'no_leader');
 });
 
-test('/status holds the node’s part and the front’s own behind `store`', async (context) => {
-  const { send, backend, port } = await openTestFront(context);
+test('/status holds the node’s part and the API server’s own behind `store`', async (context) => {
+  const { send, backend, port } = await openTestApiServer(context);
   backend.statusPart = { os: {}, store: { raft: { state: 'Leader' }, b: 1, a: [1] }, build: {} };
   const whole = jsonOf(await send('GET', '/status', { user })) as Record<string, unknown>;
   assert.deepEqual(Object.keys(whole), ['os', 'store', 'http', 'build']);
@@ -64,7 +64,7 @@ test('/status holds the node’s part and the front’s own behind `store`', asy
 });
 
 test('/readyz has rqlite’s lines for those who may know, and one word for strangers', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   const ready = async (query = ''): Promise<readonly [number, string, string]> => {
     const known = await send('GET', `/readyz${query}`, { user: 'only-ready' });
     const stranger = await send('GET', `/readyz${query}`);
@@ -105,13 +105,13 @@ test('/readyz has rqlite’s lines for those who may know, and one word for stra
 });
 
 test('/whoami tells a user its name and permissions', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   const answer = await send('GET', '/whoami', { user: 'reader-writer' });
   assert.equal(answer.text, '{"user":"reader-writer","permissions":["execute","query"]}');
 });
 
 test('answers of data and of ordinary routes carry the same headers', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   const names = async (path: string): Promise<readonly string[]> => {
     const answer = await send('GET', path, { user });
     return answer.rawHeaders.filter((_value, at) => at % 2 === 0).map((name) => name.toLowerCase());
@@ -125,7 +125,7 @@ test('answers of data and of ordinary routes carry the same headers', async (con
 });
 
 test('every answer carries the security headers and an id of its own', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   const ids = new Set<string>();
   for (const [method, path] of [
     ['GET', '/db/query?q=SELECT+1'],
@@ -150,8 +150,8 @@ test('every answer carries the security headers and an id of its own', async (co
   assert.equal(ids.size, 6);
 });
 
-test('POST /leader hands the office to the named node, or to any, and may wait for it', async (context) => {
-  const { send, backend } = await openTestFront(context);
+test('POST /leader hands the leadership to the named node, or to any, and may wait for it', async (context) => {
+  const { send, backend } = await openTestApiServer(context);
   for (const [query, body, to, waitMs] of [
     ['', undefined, '', 0],
     ['?wait', '{"id":"n2"}', 'n2', 30_000],
@@ -171,7 +171,7 @@ test('POST /leader hands the office to the named node, or to any, and may wait f
 });
 
 test('POST /leader with a body that is no wish for a node is 400 and hands nothing over', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   for (const body of [
     '{bad',
     '{"id":5}',
@@ -188,7 +188,7 @@ test('POST /leader with a body that is no wish for a node is 400 and hands nothi
 });
 
 test('POST /leader says why there is no other leader; a node that does not lead names who does', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   backend.refusal = {
     kind: 'refused',
     code: 'unreachable',
@@ -211,7 +211,7 @@ test('POST /leader says why there is no other leader; a node that does not lead 
 });
 
 test('CORS-07 a page of another site can ask who leads but not change it', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   const headers = { Origin: 'https://evil.example' };
   assert.equal((await send('POST', '/leader', { user, headers })).status, 403);
   assert.notEqual((await send('GET', '/leader', { user, headers })).status, 403);
@@ -225,7 +225,7 @@ interface LockFile {
 }
 
 test('/licenses names every package that a server holds, as the lock file has them', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   const lock = JSON.parse(
     readFileSync(new URL('../../package-lock.json', import.meta.url), 'utf8'),
   ) as LockFile;
@@ -244,13 +244,13 @@ test('/licenses names every package that a server holds, as the lock file has th
 
 test('/status names the origins that are allowed, when there are any', async (context) => {
   const origins = ['https://a.example', 'https://b.example:8443'];
-  const { send } = await openTestFront(context, { front: { allowOrigins: origins } });
+  const { send } = await openTestApiServer(context, { apiServer: { allowOrigins: origins } });
   const answer = await send('GET', '/status?key=http.allow_origin', { user });
   assert.equal(answer.text, '"https://a.example,https://b.example:8443"');
 });
 
 test('/consistency: GET tells what is known, POST checks first and is for administrators', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   const known = await send('GET', '/consistency', { user: 'only-status' });
   assert.equal(known.text, '{"leader":"n1"}');
   assert.match(String(known.headers['content-type']), /^application\/json/);
@@ -268,7 +268,7 @@ test('/consistency: GET tells what is known, POST checks first and is for admini
 });
 
 test('DELETE /remove removes the named member, with an empty answer as rqlite gives it', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   const answer = await send('DELETE', '/remove', { user, body: '{"id":"n3"}' });
   assert.deepEqual([answer.status, answer.text], [200, '']);
   assert.equal(answer.headers['x-rqlite-served-by'], '127.0.0.1:4001');
@@ -276,7 +276,7 @@ test('DELETE /remove removes the named member, with an empty answer as rqlite gi
 });
 
 test('DELETE /remove reads what curl sends when it is told no content type', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   const headers = { 'content-type': 'application/x-www-form-urlencoded' };
   const body = '{"id":"n3"}';
   assert.equal((await send('DELETE', '/remove', { user, body, headers })).status, 200);
@@ -286,7 +286,7 @@ test('DELETE /remove reads what curl sends when it is told no content type', asy
 });
 
 test('DELETE /remove with a body that names no node is 400 and removes nothing', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   const bodies = ['', '{}', '{"id":null}', '{"id":""}', '{"id":5}', '{"id":"a","x":1}', '["a"]'];
   for (const body of bodies) {
     const answer = await send('DELETE', '/remove', { user, body });
@@ -297,7 +297,7 @@ test('DELETE /remove with a body that names no node is 400 and removes nothing',
 });
 
 test('DELETE /remove says what the cluster refused; with redirect a follower names the leader', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   const body = '{"id":"n3"}';
   backend.refusal = {
     kind: 'refused',
@@ -323,7 +323,7 @@ test('DELETE /remove says what the cluster refused; with redirect a follower nam
 });
 
 test('POST /reap writes back the WAL once and says so, and a second one finds nothing', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   await send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
   const first = await send('POST', '/reap', { user });
   assert.equal(first.text, '{"snapshots_reaped":0,"wals_checkpointed":1}\n');
@@ -332,7 +332,7 @@ test('POST /reap writes back the WAL once and says so, and a second one finds no
 });
 
 test('CORS-07 a page of another site removes no member', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   const headers = { Origin: 'https://evil.example' };
   const sent = { user, headers, body: '{"id":"n3"}' };
   assert.equal((await send('DELETE', '/remove', sent)).status, 403);

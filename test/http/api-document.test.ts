@@ -1,5 +1,5 @@
 // The API document and the server say the same: every documented answer is produced here, and every
-// answer that any test of the front gets is documented (test-front.ts asks).
+// answer that any test of the API server gets is documented (test-api-server.ts asks).
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
@@ -14,9 +14,9 @@ import { codeOf, undocumented } from './documented.ts';
 import {
   type Answer,
   jsonOf,
-  openTestFront,
+  openTestApiServer,
   type Sent,
-  type TestFront,
+  type TestApiServer,
 } from './test-api-server.ts';
 
 interface Operation {
@@ -62,7 +62,7 @@ const rightFor = (
 };
 
 /** Lets the backend refuse everything with a code. */
-const refuse = ({ backend }: TestFront, code: ErrorCode): void => {
+const refuse = ({ backend }: TestApiServer, code: ErrorCode): void => {
   backend.refusal = { kind: 'refused', code, message: 'as the test wants it', applied: 'no' };
   backend.backup = () => Promise.reject(new CodedError(code, 'as the test wants it'));
   const { refusal } = backend;
@@ -77,8 +77,8 @@ const refuse = ({ backend }: TestFront, code: ErrorCode): void => {
   if (code === 'not_leader') backend.cluster = [node, { ...node, name: 'n2', leader: false }];
 };
 
-const opened = async (context: TestContext, front = {}): Promise<TestFront> => {
-  const open = await openTestFront(context, { front });
+const opened = async (context: TestContext, apiServer = {}): Promise<TestApiServer> => {
+  const open = await openTestApiServer(context, { apiServer });
   open.backend.cluster = [node];
   open.backend.kill = () => Promise.resolve({ kind: 'done' });
   // A stream that begins, and ends at its next look.
@@ -97,23 +97,23 @@ type Ask = (route: RouteInfo, method: string) => Promise<Answer>;
 
 /** Requests that the gate answers with its codes, each at any route. */
 const gateRequests = (
-  front: TestFront,
-  full: TestFront,
-  throttled: TestFront,
+  apiServer: TestApiServer,
+  full: TestApiServer,
+  throttled: TestApiServer,
 ): Readonly<Record<string, Ask>> => ({
-  bad_request: (route, method) => front.send(method, `${route.path}?timeout=x`, { user }),
+  bad_request: (route, method) => apiServer.send(method, `${route.path}?timeout=x`, { user }),
   // Where nobody needs credentials, wrong ones are still wrong.
   unauthenticated: (route, method) =>
-    front.send(method, route.path, route.anonymous ? { user, password: 'no' } : {}),
-  permission_denied: (route, method) => front.send(method, route.path, { user: 'nothing' }),
+    apiServer.send(method, route.path, route.anonymous ? { user, password: 'no' } : {}),
+  permission_denied: (route, method) => apiServer.send(method, route.path, { user: 'nothing' }),
   too_many_attempts: (route, method) =>
     throttled.send(method, route.path, { user: 'only-ui', password: 'no' }),
   body_too_large: (route, method) =>
-    front.send(method, route.path, { user, body: Buffer.alloc(2000, ' ') }),
+    apiServer.send(method, route.path, { user, body: Buffer.alloc(2000, ' ') }),
   queue_full: (route, method) =>
     full.send(method, route.path, { user, headers: { 'Content-Length': '41943040' } }),
   unsupported_media_type: (route, method) =>
-    front.send(method, route.path, {
+    apiServer.send(method, route.path, {
       user,
       body: '[]',
       headers: { 'Content-Encoding': 'br' },
@@ -124,7 +124,7 @@ const gateRequests = (
 const someId = `a-${'0'.repeat(32)}`;
 
 /** A path as it is asked: of a transaction that is open, of a file that is there. */
-const pathFor = async ({ send }: TestFront, { path }: RouteInfo): Promise<string> => {
+const pathFor = async ({ send }: TestApiServer, { path }: RouteInfo): Promise<string> => {
   if (path.startsWith('/console/:')) return '/console/main.js';
   if (!path.startsWith('/db/transaction/')) return path;
   const open = jsonOf(await send('POST', '/db/transaction', { user }));
@@ -134,14 +134,14 @@ const pathFor = async ({ send }: TestFront, { path }: RouteInfo): Promise<string
 const operations = routes.flatMap((route) => route.methods.map((method) => ({ route, method })));
 
 test('every error that the gate is documented to answer, it answers at every route', async (context) => {
-  const front = await opened(context, { bodyBytesMax: 1000 });
+  const apiServer = await opened(context, { bodyBytesMax: 1000 });
   const full = await opened(context, { bodyBytesMax: 64 * 1024 * 1024 });
   // Its clock stands still: who has to wait waits for ever.
-  const throttled = await openTestFront(context, { authNowMs: () => 0 });
+  const throttled = await openTestApiServer(context, { authNowMs: () => 0 });
   for (let attempt = 0; attempt < 8; attempt++) {
     await throttled.send('GET', '/whoami', { user: 'only-ui', password: `no ${attempt}` });
   }
-  const requests = gateRequests(front, full, throttled);
+  const requests = gateRequests(apiServer, full, throttled);
   for (const { route, method } of operations) {
     for (const code of pluginErrors(route)) {
       // A fault of our own cannot be had by asking; own-faults.test.ts makes them, and
@@ -174,7 +174,7 @@ test('every error that a route is documented to answer, it answers', async (cont
 });
 
 test('every success and redirect that is documented is answered, and no other', async (context) => {
-  const front = await opened(context);
+  const apiServer = await opened(context);
   const follower = await opened(context);
   follower.backend.assumed = { role: 'follower', leader };
   const down = await opened(context);
@@ -183,17 +183,17 @@ test('every success and redirect that is documented is answered, and no other', 
     const { query, sent } = rightFor(route, method);
     const { responses, parameters } = route;
     const produced = new Set<number>();
-    const ask = async (from: TestFront, path: string, headers = {}): Promise<void> => {
+    const ask = async (from: TestApiServer, path: string, headers = {}): Promise<void> => {
       produced.add((await from.send(method, path, { ...sent, headers })).status);
     };
-    const path = await pathFor(front, route);
-    await ask(front, `${path}${query}`);
+    const path = await pathFor(apiServer, route);
+    await ask(apiServer, `${path}${query}`);
     if (responses[301] === 'none') await ask(follower, `${path}${query}&redirect`);
-    if (responses[204] !== undefined) await ask(front, route.path);
-    if (responses[304] !== undefined) await ask(front, path, { 'If-None-Match': '*' });
+    if (responses[204] !== undefined) await ask(apiServer, route.path);
+    if (responses[304] !== undefined) await ask(apiServer, path, { 'If-None-Match': '*' });
     if (responses[503] !== undefined) await ask(down, route.path);
     if (parameters.some((name) => name === 'queue')) {
-      await ask(front, `${route.path}?queue&wait&timeout=1ms`);
+      await ask(apiServer, `${route.path}?queue&wait&timeout=1ms`);
     }
     const documented = new Set(Object.keys(responses).map(Number));
     assert.deepEqual(produced, documented, `${method} ${route.path}`);
@@ -201,7 +201,7 @@ test('every success and redirect that is documented is answered, and no other', 
 });
 
 const documentOf = async (context: TestContext): Promise<Readonly<Record<string, unknown>>> => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   const answer = await send('GET', '/openapi.json', { user: 'nothing' });
   assert.equal(answer.status, 200);
   return jsonOf(answer) as Readonly<Record<string, unknown>>;
@@ -248,7 +248,7 @@ test('an answer with a key, a type or a media type that the document does not kn
 });
 
 test('a method that no server of ours knows is 405 like any other', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   const answer = await send('QUERY', '/db/query', { user });
   assert.equal(answer.status, 405);
   assert.equal(answer.headers.allow, 'GET, POST');

@@ -1,6 +1,6 @@
-// What a request costs in the front: CPU time of the server process per small write, compared with
-// a bare fastify HTTPS echo in the same run. Variants take turns in short slices, because two of
-// them compare only within one run.
+// What a request costs in the API server: CPU time of the server process per small write, compared
+// with a bare fastify HTTPS echo in the same run. Variants take turns in short slices, because two
+// of them compare only within one run.
 //
 //   node test/http/api-server-cost-main.ts [SECONDS a slice] [SLICES] [CONNECTIONS]
 import { fork } from 'node:child_process';
@@ -11,14 +11,14 @@ import { connect, type TLSSocket } from 'node:tls';
 import fastify from 'fastify';
 import { hashPassword } from '#auth/hash-password.ts';
 import { openAuth } from '#auth/open-auth.ts';
-import { createFront } from '#http/api-server.ts';
+import { createApiServer } from '#http/api-server.ts';
 import { queueStandard } from '#http/queue/write-queue.ts';
 import { resultBytesMax, rowsMax } from '#limits.ts';
 import { encodeOutcome } from '#protocol/outcome-codec.ts';
 import { LocalBackend } from './local-backend.ts';
 import { readConsoleFile, testCertificate } from './test-api-server.ts';
 
-const variants = ['echo', 'front', 'front-and-sqlite'] as const;
+const variants = ['echo', 'apiServer', 'api-server-and-sqlite'] as const;
 type Variant = (typeof variants)[number];
 
 const body = '[["INSERT INTO t(v) VALUES(?)","a value of some length"]]';
@@ -27,7 +27,7 @@ const request = Buffer.from(
   `POST /db/execute HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: application/json\r\nAuthorization: ${authorization}\r\nContent-Length: ${body.length}\r\n\r\n${body}`,
 );
 
-/** A backend whose writes cost nothing, so that what is left is the front. */
+/** A backend whose writes cost nothing, so that what is left is the API server. */
 class InstantBackend extends LocalBackend {
   readonly #outcome = encodeOutcome({
     kind: 'results',
@@ -58,8 +58,8 @@ const serve = async (variant: Variant): Promise<void> => {
     await app.listen({ host: '127.0.0.1', port: 0 });
     port = (app.server.address() as { port: number }).port;
   } else {
-    const folder = mkdtempSync(join(tmpdir(), 'stockade-cost-'));
-    process.on('exit', () => rmSync(folder, { recursive: true, force: true }));
+    const directory = mkdtempSync(join(tmpdir(), 'stockade-cost-'));
+    process.on('exit', () => rmSync(directory, { recursive: true, force: true }));
     const users = [{ username: 'admin', password: hashPassword('a password', 10), perms: ['all'] }];
     const auth = openAuth({
       readText: () => JSON.stringify(users),
@@ -69,12 +69,12 @@ const serve = async (variant: Variant): Promise<void> => {
       nowMs: () => performance.now(),
       processKey: 'key',
     });
-    const local = new LocalBackend(folder);
+    const local = new LocalBackend(directory);
     const table = Buffer.from('["CREATE TABLE t(id INTEGER PRIMARY KEY, v TEXT)"]');
-    const front = await createFront({
+    const apiServer = await createApiServer({
       tls,
       auth,
-      backend: variant === 'front' ? new InstantBackend(`${folder}/2`) : local,
+      backend: variant === 'apiServer' ? new InstantBackend(`${directory}/2`) : local,
       version: '10.0.0',
       readConsoleFile,
       advertisedAddress: '127.0.0.1:4001',
@@ -90,7 +90,7 @@ const serve = async (variant: Variant): Promise<void> => {
       onDenied: () => {},
       onFault: () => {},
     });
-    port = await front.listen({ kind: 'address', host: '127.0.0.1', port: 0 });
+    port = await apiServer.listen({ kind: 'address', host: '127.0.0.1', port: 0 });
     await roundTrip(port, table);
   }
   process.send?.({ port });

@@ -10,9 +10,15 @@ import { gunzipSync } from 'node:zlib';
 import Database from 'better-sqlite3';
 import { CodedError } from '#errors.ts';
 import type { ByteSource } from '#protocol/backend.ts';
-import { temporaryFolder } from '../db/support.ts';
+import { temporaryDirectory } from '../db/support.ts';
 import { eventually } from '../e2e/cluster.ts';
-import { basic, jsonOf, openTestFront, type TestFront, testPassword } from './test-api-server.ts';
+import {
+  basic,
+  jsonOf,
+  openTestApiServer,
+  type TestApiServer,
+  testPassword,
+} from './test-api-server.ts';
 
 interface Fetched {
   readonly status: number;
@@ -22,18 +28,18 @@ interface Fetched {
   readonly cut: boolean;
 }
 
-const optionsOf = (front: TestFront, path: string): RequestOptions => ({
+const optionsOf = (apiServer: TestApiServer, path: string): RequestOptions => ({
   host: '127.0.0.1',
   servername: 'localhost',
-  port: front.port,
-  ca: front.certificate.ca,
+  port: apiServer.port,
+  ca: apiServer.certificate.ca,
   path,
   headers: { Authorization: basic('only-backup', testPassword) },
 });
 
-const fetched = (front: TestFront, path: string): Promise<Fetched> =>
+const fetched = (apiServer: TestApiServer, path: string): Promise<Fetched> =>
   new Promise((resolve, reject) => {
-    const outgoing = httpsRequest(optionsOf(front, path), (incoming) => {
+    const outgoing = httpsRequest(optionsOf(apiServer, path), (incoming) => {
       const chunks: Buffer[] = [];
       const { statusCode: status = 0, headers } = incoming;
       incoming.on('data', (chunk: Buffer) => chunks.push(chunk));
@@ -48,15 +54,15 @@ const fetched = (front: TestFront, path: string): Promise<Fetched> =>
   });
 
 const opened = (context: TestContext, bytes: Buffer): Database.Database => {
-  const path = join(temporaryFolder(context), 'backup.sqlite');
+  const path = join(temporaryDirectory(context), 'backup.sqlite');
   writeFileSync(path, bytes);
   const database = new Database(path, { readonly: true });
   context.after(() => database.close());
   return database;
 };
 
-const filled = async (context: TestContext): Promise<TestFront> => {
-  const front = await openTestFront(context);
+const filled = async (context: TestContext): Promise<TestApiServer> => {
+  const apiServer = await openTestApiServer(context);
   const body = JSON.stringify([
     'CREATE TABLE t(id INTEGER PRIMARY KEY, a TEXT)',
     'CREATE TABLE u(b)',
@@ -64,20 +70,20 @@ const filled = async (context: TestContext): Promise<TestFront> => {
     'CREATE TABLE gone AS SELECT zeroblob(300000) AS z',
     'DROP TABLE gone',
   ]);
-  const written = await front.send('POST', '/db/execute', { user: 'admin', body });
+  const written = await apiServer.send('POST', '/db/execute', { user: 'admin', body });
   assert.equal(written.status, 200);
-  return front;
+  return apiServer;
 };
 
 test('a backup opens in plain SQLite, is sound, and holds nothing of this program', async (context) => {
-  const front = await filled(context);
+  const apiServer = await filled(context);
   for (const path of [
     '/db/backup',
     '/db/backup?fmt=delete',
     '/db/backup?vacuum',
     '/db/backup?fmt=x',
   ]) {
-    const { status, type, bytes } = await fetched(front, path);
+    const { status, type, bytes } = await fetched(apiServer, path);
     assert.equal(status, 200, path);
     assert.equal(type, 'application/octet-stream');
     const database = opened(context, bytes);
@@ -87,20 +93,20 @@ test('a backup opens in plain SQLite, is sound, and holds nothing of this progra
     assert.deepEqual(database.prepare('SELECT a FROM t').pluck().all(), ['one', "it's"], path);
     assert.equal(bytes.includes('_stockade_'), false, path);
   }
-  const plain = await fetched(front, '/db/backup');
-  const compact = await fetched(front, '/db/backup?vacuum');
+  const plain = await fetched(apiServer, '/db/backup');
+  const compact = await fetched(apiServer, '/db/backup?vacuum');
   assert.ok(compact.bytes.length < plain.bytes.length / 2);
 });
 
 test('compressed, as SQL and for some tables: each as it was asked for', async (context) => {
-  const front = await filled(context);
-  const packed = await fetched(front, '/db/backup?compress');
+  const apiServer = await filled(context);
+  const packed = await fetched(apiServer, '/db/backup?compress');
   assert.equal(packed.type, 'application/octet-stream');
   assert.equal(
     opened(context, gunzipSync(packed.bytes)).pragma('integrity_check', { simple: true }),
     'ok',
   );
-  const sql = await fetched(front, '/db/backup?fmt=SQL&tables=%20T%20,,nope&compress');
+  const sql = await fetched(apiServer, '/db/backup?fmt=SQL&tables=%20T%20,,nope&compress');
   assert.equal(sql.type, 'application/sql');
   assert.equal(
     gunzipSync(sql.bytes).toString(),
@@ -109,47 +115,47 @@ test('compressed, as SQL and for some tables: each as it was asked for', async (
 });
 
 test('a follower redirects when asked to, or catches up with the leader first; noleader asks nobody', async (context) => {
-  const front = await filled(context);
-  front.backend.assumed = {
+  const apiServer = await filled(context);
+  apiServer.backend.assumed = {
     role: 'follower',
     leader: { name: 'n2', apiUrl: 'https://127.0.0.1:4011', peerAddress: '127.0.0.1:4012' },
   };
-  const away = await front.send('GET', '/db/backup?fmt=sql&redirect', { user: 'only-backup' });
+  const away = await apiServer.send('GET', '/db/backup?fmt=sql&redirect', { user: 'only-backup' });
   assert.equal(away.status, 301);
   assert.equal(away.headers.location, 'https://127.0.0.1:4011/db/backup?fmt=sql&redirect');
-  const before = front.backend.calls.readIndex;
-  assert.equal((await fetched(front, '/db/backup?fmt=sql')).status, 200);
-  assert.equal(front.backend.calls.readIndex, before + 1);
-  assert.equal((await fetched(front, '/db/backup?fmt=sql&noleader')).status, 200);
-  assert.equal(front.backend.calls.readIndex, before + 1);
+  const before = apiServer.backend.calls.readIndex;
+  assert.equal((await fetched(apiServer, '/db/backup?fmt=sql')).status, 200);
+  assert.equal(apiServer.backend.calls.readIndex, before + 1);
+  assert.equal((await fetched(apiServer, '/db/backup?fmt=sql&noleader')).status, 200);
+  assert.equal(apiServer.backend.calls.readIndex, before + 1);
 
-  front.backend.assumed = { role: 'follower', leader: undefined };
-  const lost = await front.send('GET', '/db/backup?timeout=10ms', { user: 'only-backup' });
+  apiServer.backend.assumed = { role: 'follower', leader: undefined };
+  const lost = await apiServer.send('GET', '/db/backup?timeout=10ms', { user: 'only-backup' });
   assert.equal(lost.status, 503);
   assert.match(lost.text, /leader not found/);
-  assert.equal((await fetched(front, '/db/backup?noleader&fmt=sql')).status, 200);
+  assert.equal((await fetched(apiServer, '/db/backup?noleader&fmt=sql')).status, 200);
 });
 
 test('a backup of a node that cannot reach its leader, or not in time, is none', async (context) => {
-  const front = await filled(context);
-  front.backend.readIndex = (_kind, _ms, done) =>
+  const apiServer = await filled(context);
+  apiServer.backend.readIndex = (_kind, _ms, done) =>
     done({ kind: 'refused', code: 'unreachable', message: 'it is away', applied: 'no' });
-  const away = await front.send('GET', '/db/backup', { user: 'only-backup' });
+  const away = await apiServer.send('GET', '/db/backup', { user: 'only-backup' });
   assert.equal(away.status, 503);
-  front.backend.readIndex = (_kind, _ms, done) => done({ kind: 'index', index: 1e9 });
-  const late = await front.send('GET', '/db/backup', { user: 'only-backup' });
+  apiServer.backend.readIndex = (_kind, _ms, done) => done({ kind: 'index', index: 1e9 });
+  const late = await apiServer.send('GET', '/db/backup', { user: 'only-backup' });
   assert.equal(late.status, 504);
 });
 
 test('vacuum goes with a file only, and a full house is a 429', async (context) => {
-  const front = await filled(context);
+  const apiServer = await filled(context);
   for (const path of ['/db/backup?fmt=sql&vacuum', '/db/backup?fmt=delete&vacuum']) {
-    const answer = await front.send('GET', path, { user: 'only-backup' });
+    const answer = await apiServer.send('GET', path, { user: 'only-backup' });
     assert.equal(answer.status, 400);
     assert.equal((jsonOf(answer) as { error: string }).error, 'invalid backup format');
   }
-  front.backend.backup = () => Promise.reject(new CodedError('queue_full', 'enough'));
-  const full = await front.send('GET', '/db/backup', { user: 'only-backup' });
+  apiServer.backend.backup = () => Promise.reject(new CodedError('queue_full', 'enough'));
+  const full = await apiServer.send('GET', '/db/backup', { user: 'only-backup' });
   assert.equal(full.status, 429);
   assert.equal(full.headers['retry-after'], '1');
   assert.equal((jsonOf(full) as { code: string }).code, 'queue_full');
@@ -172,10 +178,10 @@ const endless = (): { readonly source: ByteSource; made: number; released: boole
 };
 
 test('DOS-30 a client that takes nothing gets no more than a few chunks, and gone it costs nothing', async (context) => {
-  const front = await openTestFront(context);
+  const apiServer = await openTestApiServer(context);
   const state = endless();
-  front.backend.backup = () => Promise.resolve(state.source);
-  const outgoing = httpsRequest(optionsOf(front, '/db/backup'));
+  apiServer.backend.backup = () => Promise.resolve(state.source);
+  const outgoing = httpsRequest(optionsOf(apiServer, '/db/backup'));
   outgoing.on('error', () => undefined);
   outgoing.end();
   const incoming = await new Promise<{ readonly destroy: () => void }>((resolve) => {
@@ -201,7 +207,7 @@ test('DOS-30 a client that takes nothing gets no more than a few chunks, and gon
 });
 
 test('a backup that breaks on the way ends in a broken connection, never in a shorter file', async (context) => {
-  const front = await openTestFront(context);
+  const apiServer = await openTestApiServer(context);
   for (const bytes of [undefined, 3 * 1024 * 1024]) {
     let released = false;
     async function* chunks(): AsyncGenerator<Buffer> {
@@ -209,28 +215,28 @@ test('a backup that breaks on the way ends in a broken connection, never in a sh
       await new Promise(setImmediate);
       throw new CodedError('storage_failed', 'the process that makes the backup ended');
     }
-    front.backend.backup = async () => ({
+    apiServer.backend.backup = async () => ({
       bytes,
       chunks: chunks(),
       release: () => {
         released = true;
       },
     });
-    const { status, cut } = await fetched(front, '/db/backup');
+    const { status, cut } = await fetched(apiServer, '/db/backup');
     assert.equal(status, 200);
     assert.equal(cut, true);
     await eventually('it is released', async () => released);
   }
-  assert.equal(front.faults.length, 2);
+  assert.equal(apiServer.faults.length, 2);
 });
 
 test('a client that goes away leaves no file behind', async (context) => {
-  const front = await filled(context);
+  const apiServer = await filled(context);
   const body = JSON.stringify([
     'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c WHERE x < 400) INSERT INTO u SELECT zeroblob(50000) FROM c',
   ]);
-  await front.send('POST', '/db/execute', { user: 'reader-writer', body });
-  const outgoing = httpsRequest(optionsOf(front, '/db/backup?fmt=sql'));
+  await apiServer.send('POST', '/db/execute', { user: 'reader-writer', body });
+  const outgoing = httpsRequest(optionsOf(apiServer, '/db/backup?fmt=sql'));
   outgoing.on('error', () => undefined);
   outgoing.end();
   await new Promise((resolve) => {
@@ -241,12 +247,12 @@ test('a client that goes away leaves no file behind', async (context) => {
   });
   outgoing.destroy();
   await eventually('nothing is left', async () => {
-    return readdirSync(join(front.backend.folder, 'backups')).length === 0;
+    return readdirSync(join(apiServer.backend.directory, 'backups')).length === 0;
   });
 });
 
 test('a dump of some tables keeps their counters, and leaves those of others where it is loaded', async (context) => {
-  const [from, to] = [await openTestFront(context), await openTestFront(context)];
+  const [from, to] = [await openTestApiServer(context), await openTestApiServer(context)];
   const counted = (name: string, id: number): string =>
     JSON.stringify([
       `CREATE TABLE ${name}(id INTEGER PRIMARY KEY AUTOINCREMENT)`,
@@ -269,7 +275,7 @@ test('a dump of some tables keeps their counters, and leaves those of others whe
 });
 
 test('over HTTP/1.0, which marks no end, only a backup of known length is sent', async (context) => {
-  const { port, certificate } = await openTestFront(context);
+  const { port, certificate } = await openTestApiServer(context);
   const statusOf = async (query: string): Promise<string> => {
     const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
     const proof = basic('only-backup', testPassword);
@@ -283,7 +289,7 @@ test('over HTTP/1.0, which marks no end, only a backup of known length is sent',
 });
 
 test('a load under an Idempotency-Key is refused: it would be done again', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   const sent = { user: 'admin', body: 'CREATE TABLE t(a);', headers: { 'Idempotency-Key': 'k' } };
   const { status, text } = await send('POST', '/db/load', sent);
   assert.deepEqual([status, backend.calls.propose], [400, 0]);

@@ -9,8 +9,8 @@ import { cryptoRandom } from '#io/random.ts';
 import { eventually } from '../e2e/cluster.ts';
 import {
   basic,
-  openTestFront,
-  type TestFront,
+  openTestApiServer,
+  type TestApiServer,
   testPassword,
   testUsers,
 } from './test-api-server.ts';
@@ -25,7 +25,7 @@ interface Stream {
 
 const open = (
   context: TestContext,
-  front: TestFront,
+  apiServer: TestApiServer,
   path: string,
   { user = 'only-changes', headers = {} }: { user?: string; headers?: Record<string, string> } = {},
 ): Stream => {
@@ -36,8 +36,8 @@ const open = (
     {
       host: '127.0.0.1',
       servername: 'localhost',
-      port: front.port,
-      ca: front.certificate.ca,
+      port: apiServer.port,
+      ca: apiServer.certificate.ca,
       path,
       headers: { Authorization: basic(user, testPassword), ...headers },
     },
@@ -69,23 +69,27 @@ const until = (condition: () => boolean): Promise<unknown> =>
 const events = (stream: Stream): readonly string[] =>
   [...stream.text().matchAll(/^data: (.*)$/gm)].map(([, data]) => data ?? '');
 
-const write = async (front: TestFront, ...statements: readonly string[]): Promise<void> => {
-  const answer = await front.send('POST', '/db/execute', {
+const write = async (apiServer: TestApiServer, ...statements: readonly string[]): Promise<void> => {
+  const answer = await apiServer.send('POST', '/db/execute', {
     user: 'admin',
     body: JSON.stringify(statements),
   });
   assert.equal(answer.status, 200, answer.text);
 };
 
-const capturing = (context: TestContext, authFile?: string): Promise<TestFront> =>
-  openTestFront(context, { captures: true, ...(authFile === undefined ? {} : { authFile }) });
+const capturing = (context: TestContext, authFile?: string): Promise<TestApiServer> =>
+  openTestApiServer(context, { captures: true, ...(authFile === undefined ? {} : { authFile }) });
 
 test('a stream tells of what was written before and after it began, and goes on where its client was', async (t) => {
-  const front = await capturing(t);
-  await write(front, 'CREATE TABLE t(id INTEGER PRIMARY KEY, a)', 'INSERT INTO t VALUES (1, 2)');
-  const stream = open(t, front, '/db/changes?from=1');
+  const apiServer = await capturing(t);
+  await write(
+    apiServer,
+    'CREATE TABLE t(id INTEGER PRIMARY KEY, a)',
+    'INSERT INTO t VALUES (1, 2)',
+  );
+  const stream = open(t, apiServer, '/db/changes?from=1');
   await until(() => events(stream).length === 1);
-  await write(front, 'UPDATE t SET a = 3');
+  await write(apiServer, 'UPDATE t SET a = 3');
   await until(() => events(stream).length === 2);
   const [first, second] = events(stream).map((text) => JSON.parse(text) as { index: number });
   assert.deepEqual(
@@ -106,12 +110,12 @@ test('a stream tells of what was written before and after it began, and goes on 
     },
   );
   const seen = { 'Last-Event-ID': String(first?.index) };
-  const again = open(t, front, '/db/changes?from=1', { headers: seen });
+  const again = open(t, apiServer, '/db/changes?from=1', { headers: seen });
   await until(() => events(again).length === 1);
   assert.deepEqual(events(again), events(stream).slice(1));
-  const fresh = open(t, front, '/db/changes');
+  const fresh = open(t, apiServer, '/db/changes');
   await until(() => fresh.text().startsWith(': changes behind entry'));
-  await write(front, 'DELETE FROM t');
+  await write(apiServer, 'DELETE FROM t');
   await until(() => events(fresh).length === 1);
   assert.match(events(fresh)[0] ?? '', /"op":"DELETE"/);
 });
@@ -124,14 +128,14 @@ test('AZ-01 a stream holds only the tables that are asked for and that its user 
     perms: ['changes'],
     tables,
   };
-  const front = await capturing(t, JSON.stringify([...testUsers, user]));
-  await write(front, 'CREATE TABLE open(a)', 'CREATE TABLE other(a)', 'CREATE TABLE secret(a)');
-  const narrow = open(t, front, '/db/changes?from=1', { user: 'narrow' });
-  const asked = open(t, front, '/db/changes?from=1&tables=OTHER,%20secret', { user: 'narrow' });
-  const all = open(t, front, '/db/changes?from=1');
-  await write(front, 'INSERT INTO secret VALUES (1)', 'INSERT INTO open VALUES (2)');
-  await write(front, 'INSERT INTO secret VALUES (3)');
-  await write(front, 'INSERT INTO other VALUES (4)');
+  const apiServer = await capturing(t, JSON.stringify([...testUsers, user]));
+  await write(apiServer, 'CREATE TABLE open(a)', 'CREATE TABLE other(a)', 'CREATE TABLE secret(a)');
+  const narrow = open(t, apiServer, '/db/changes?from=1', { user: 'narrow' });
+  const asked = open(t, apiServer, '/db/changes?from=1&tables=OTHER,%20secret', { user: 'narrow' });
+  const all = open(t, apiServer, '/db/changes?from=1');
+  await write(apiServer, 'INSERT INTO secret VALUES (1)', 'INSERT INTO open VALUES (2)');
+  await write(apiServer, 'INSERT INTO secret VALUES (3)');
+  await write(apiServer, 'INSERT INTO other VALUES (4)');
   await until(() => all.text().includes('"a":4'));
   await until(() => narrow.text().includes('"a":4') && asked.text().includes('"a":4'));
   assert.deepEqual(
@@ -147,45 +151,45 @@ test('AZ-01 a stream holds only the tables that are asked for and that its user 
 });
 
 test('where nothing is captured, and from an index that is gone, a stream is refused with its code', async (t) => {
-  const off = await openTestFront(t);
+  const off = await openTestApiServer(t);
   const refused = await off.send('GET', '/db/changes', { user: 'only-changes' });
   assert.equal(refused.status, 404);
   assert.match(refused.text, /"code":"changes_off"/);
-  const front = await capturing(t);
+  const apiServer = await capturing(t);
   for (const seen of ['x', '-1', '1e3', '9'.repeat(16)]) {
     const headers = { 'Last-Event-ID': seen };
-    const answer = await front.send('GET', '/db/changes', { user: 'only-changes', headers });
+    const answer = await apiServer.send('GET', '/db/changes', { user: 'only-changes', headers });
     assert.equal(answer.status, 400, seen);
   }
 });
 
-test('ID-02 a stream ends when its user is removed, and all end with the front', async (t) => {
-  const front = await capturing(t);
-  const one = open(t, front, '/db/changes');
-  const other = open(t, front, '/db/changes', { user: 'admin' });
+test('ID-02 a stream ends when its user is removed, and all end with the API server', async (t) => {
+  const apiServer = await capturing(t);
+  const one = open(t, apiServer, '/db/changes');
+  const other = open(t, apiServer, '/db/changes', { user: 'admin' });
   await until(() => one.status() === 200 && other.status() === 200);
-  front.writeAuthFile(
+  apiServer.writeAuthFile(
     JSON.stringify(testUsers.filter(({ username }) => username !== 'only-changes')),
   );
-  front.front.cutOff(front.auth.reload());
+  apiServer.apiServer.cutOff(apiServer.auth.reload());
   await until(() => one.ended());
   assert.ok(!other.ended());
-  await front.front.close(60_000);
+  await apiServer.apiServer.close(60_000);
   await until(() => other.ended());
   assert.match(other.text(), /event: error\ndata: .*"code":"shutting_down"/);
 });
 
 test('DOS-08 one user opens so many streams of changes and no more, and what is closed makes room', async (t) => {
-  const front = await capturing(t);
-  const streams = Array.from({ length: 16 }, () => open(t, front, '/db/changes'));
+  const apiServer = await capturing(t);
+  const streams = Array.from({ length: 16 }, () => open(t, apiServer, '/db/changes'));
   await until(() => streams.every((stream) => stream.status() === 200));
-  const refused = await front.send('GET', '/db/changes', { user: 'only-changes' });
+  const refused = await apiServer.send('GET', '/db/changes', { user: 'only-changes' });
   assert.equal(refused.status, 429);
-  const other = open(t, front, '/db/changes', { user: 'admin' });
+  const other = open(t, apiServer, '/db/changes', { user: 'admin' });
   await until(() => other.status() === 200);
   for (const stream of streams) stream.close();
   await eventually('a place for another stream', async () => {
-    const again = open(t, front, '/db/changes');
+    const again = open(t, apiServer, '/db/changes');
     await until(() => again.status() !== 0);
     if (again.status() === 200) return true;
     again.close();
@@ -200,20 +204,22 @@ for (const end of ['its rights are taken away', 'its token expires']) {
     const fileOf = (...perms: readonly string[]): string =>
       JSON.stringify([...testUsers, { username: 'eve', password: null, perms, tokens }]);
     let wallMs = 0;
-    const front = await openTestFront(t, {
+    const apiServer = await openTestApiServer(t, {
       captures: true,
       authFile: fileOf('changes'),
       authWallMs: () => wallMs,
     });
-    await write(front, 'CREATE TABLE t(a)');
-    const stream = open(t, front, '/db/changes', { headers: { Authorization: `Bearer ${token}` } });
+    await write(apiServer, 'CREATE TABLE t(a)');
+    const stream = open(t, apiServer, '/db/changes', {
+      headers: { Authorization: `Bearer ${token}` },
+    });
     await until(() => stream.text().startsWith(': changes behind entry'));
     if (end === 'its token expires') wallMs = Date.UTC(2100, 0);
     else {
-      front.writeAuthFile(fileOf('ready'));
-      front.front.cutOff(front.auth.reload());
+      apiServer.writeAuthFile(fileOf('ready'));
+      apiServer.apiServer.cutOff(apiServer.auth.reload());
     }
-    await write(front, 'INSERT INTO t VALUES (1)');
+    await write(apiServer, 'INSERT INTO t VALUES (1)');
     await until(() => events(stream).length > 0);
     assert.match(events(stream)[0] ?? '', /"code":"unauthenticated"/);
     await until(stream.ended);
@@ -222,19 +228,19 @@ for (const end of ['its rights are taken away', 'its token expires']) {
 
 test('a stream of a quiet table beside busy ones says that it lives, and ends with its client', async (t) => {
   let laterMs = 0;
-  const front = await openTestFront(t, {
+  const apiServer = await openTestApiServer(t, {
     captures: true,
-    front: { nowMs: () => performance.now() + laterMs },
+    apiServer: { nowMs: () => performance.now() + laterMs },
   });
   // As if other tables were written all the time.
-  front.backend.whenApplied = (_index, _deadlineMs, done) => void setTimeout(done, 5, true);
-  const stream = open(t, front, '/db/changes?tables=quiet');
+  apiServer.backend.whenApplied = (_index, _deadlineMs, done) => void setTimeout(done, 5, true);
+  const stream = open(t, apiServer, '/db/changes?tables=quiet');
   await until(() => stream.status() === 200 && stream.text() !== '');
   laterMs += 15_000;
   await until(() => stream.text().includes(': nothing new'));
-  front.backend.changes = () => undefined;
+  apiServer.backend.changes = () => undefined;
   stream.close();
   const streams = () =>
-    front.front.samples().find(({ name }) => name === 'stockade_change_streams');
+    apiServer.apiServer.samples().find(({ name }) => name === 'stockade_change_streams');
   await until(() => streams()?.value === 0);
 });

@@ -6,8 +6,8 @@ import { createAuthority, issueUser } from '#certs-tool/pki/authority.ts';
 import { userNameFrom } from '#identity/user-name.ts';
 import { identifyUser } from '#tls/user-identity.ts';
 import {
-  openTestFront,
-  type TestFront,
+  openTestApiServer,
+  type TestApiServer,
   testAuthority,
   testCertificate,
   testCluster,
@@ -31,10 +31,10 @@ const opened = (
   context: TestContext,
   wallMs = () => Date.now(),
   denied = (): boolean => false,
-): Promise<TestFront> => {
+): Promise<TestApiServer> => {
   const { cert, key, ca } = testCertificate();
-  return openTestFront(context, {
-    front: {
+  return openTestApiServer(context, {
+    apiServer: {
       tls: { cert, key, ca, minVersion: 'TLSv1.3', requestCert: true, rejectUnauthorized: false },
       certificates: { identify: (socket) => identifyUser(socket, testCluster), wallMs, denied },
     },
@@ -86,14 +86,14 @@ test('REV-01 a certificate that ends while its connection is open names nobody f
   assert.equal((await send('GET', '/whoami', { identity })).status, 401);
 });
 
-test('where the front is not told to read certificates they say nothing', async (context) => {
-  const { send } = await openTestFront(context);
+test('where the API server is not told to read certificates they say nothing', async (context) => {
+  const { send } = await openTestApiServer(context);
   assert.equal((await send('GET', '/whoami', { identity: identityOf('admin') })).status, 401);
 });
 
 test('REV-01 REV-02 a denied certificate names nobody, also beside a password, and its open connection is cut', async (context) => {
   let denied = false;
-  const { front, port, certificate } = await opened(context, undefined, () => denied);
+  const { apiServer, port, certificate } = await opened(context, undefined, () => denied);
   const identity = identityOf('admin');
   const agent = new Agent({ ca: certificate.ca, ...identity, keepAlive: true });
   context.after(() => agent.destroy());
@@ -106,17 +106,17 @@ test('REV-01 REV-02 a denied certificate names nobody, also beside a password, a
       asked.on('error', reject);
     });
   assert.equal(await ask(), 200);
-  front.sweepCertificates();
+  apiServer.sweepCertificates();
   assert.equal(await ask(), 200, 'a sweep without a reason cuts nothing');
   const [idle] = Object.values(agent.freeSockets).flat();
   assert.ok(idle !== undefined);
   denied = true;
   const cut = new Promise((resolve) => idle.once('close', resolve));
-  front.sweepCertificates();
+  apiServer.sweepCertificates();
   await cut;
   assert.equal(await ask(), 401);
   // The connection that was cut and the request that was refused.
-  const refused = front
+  const refused = apiServer
     .samples()
     .filter(({ name }) => name === 'stockade_connections_refused_total');
   assert.deepEqual(

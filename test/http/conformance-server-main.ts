@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { hashPassword } from '#auth/hash-password.ts';
 import { openAuth } from '#auth/open-auth.ts';
-import { createFront } from '#http/api-server.ts';
+import { createApiServer } from '#http/api-server.ts';
 import { queueStandard } from '#http/queue/write-queue.ts';
 import { resultBytesMax, rowsMax } from '#limits.ts';
 import { LocalBackend } from './local-backend.ts';
@@ -37,7 +37,7 @@ const users = (configuration.authFile ?? [own]).map((user) => ({
   password: user.username === '*' ? '' : hashPassword(user.password, 10),
 }));
 
-const folder = mkdtempSync(join(tmpdir(), 'stockade-conformance-'));
+const directory = mkdtempSync(join(tmpdir(), 'stockade-conformance-'));
 const auth = openAuth({
   readText: () => JSON.stringify(users),
   plaintextPasswords: false,
@@ -46,23 +46,24 @@ const auth = openAuth({
   nowMs: () => performance.now(),
   processKey: randomBytes(32).toString('hex'),
 });
-const backend = new LocalBackend(folder, {
+const backend = new LocalBackend(directory, {
   foreignKeys: configuration.flags?.includes('-fk') === true,
 });
 const { cert, key, ca } = testCertificate();
 
-// The port is known only after listening, and the front wants to know what it is called before.
+// The port is known only after listening, and the API server wants to know what it is called
+// before.
 const started = await startOn(await freePort());
 
 /** A port that was free a moment ago. */
 async function freePort(): Promise<number> {
   const probe = await startOn(0);
-  await probe.front.close(0);
+  await probe.apiServer.close(0);
   return probe.port;
 }
 
 async function startOn(wanted: number) {
-  const front = await createFront({
+  const apiServer = await createApiServer({
     tls: { cert, key, minVersion: 'TLSv1.3' },
     auth,
     backend,
@@ -85,8 +86,8 @@ async function startOn(wanted: number) {
       );
     },
   });
-  const port = await front.listen({ kind: 'address', host: '127.0.0.1', port: wanted });
-  return { front, port };
+  const port = await apiServer.listen({ kind: 'address', host: '127.0.0.1', port: wanted });
+  return { apiServer, port };
 }
 
 const apiUrl = `https://127.0.0.1:${started.port}`;
@@ -129,10 +130,10 @@ const user =
 process.stdout.write(`${JSON.stringify({ bases: [apiUrl], ca, user })}\n`);
 
 const end = async (): Promise<void> => {
-  await started.front.close(0);
+  await started.apiServer.close(0);
   await auth.close();
   backend.close();
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
   process.exit(0);
 };
 process.stdin.on('end', () => void end());

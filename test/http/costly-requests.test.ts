@@ -1,12 +1,12 @@
-// Single requests that held up a front, or its queue, or told others too much.
+// Single requests that held up an API server, or its queue, or told others too much.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { codedAnswer } from '#http/error-response.ts';
+import { errorResponse } from '#http/error-response.ts';
 import { prettyJson } from '#http/go-json.ts';
 import { firstStandIn, withStandIns } from '#http/json-scan.ts';
 import { queueStandard, WriteQueue } from '#http/queue/write-queue.ts';
-import { openTestFront } from './test-api-server.ts';
+import { openTestApiServer } from './test-api-server.ts';
 
 test('pretty is the layout of JSON.stringify, and a large result stays compact', async (t) => {
   fc.assert(
@@ -15,7 +15,7 @@ test('pretty is the layout of JSON.stringify, and a large result stays compact',
       (value) => prettyJson(JSON.stringify(value)) === JSON.stringify(value, undefined, 4),
     ),
   );
-  const { send } = await openTestFront(t);
+  const { send } = await openTestApiServer(t);
   const answer = await send('GET', '/db/query?pretty&q=SELECT+hex(zeroblob(5000000))', {
     user: 'admin',
   });
@@ -56,7 +56,7 @@ test('a full queue of writes that are refused at once is worked off', async () =
     ...queueStandard,
     ...{ depth, batch: depth, firstSequence: 1n, nowMs: () => 0, onFailure: () => undefined },
     run: (_request, done) =>
-      done({ kind: 'error', answer: codedAnswer('permission_denied', 'no', 'no') }),
+      done({ kind: 'error', answer: errorResponse('permission_denied', 'no', 'no') }),
   });
   const who = { user: 'eve', requestId: '', clientAddress: '', tables: undefined };
   const write = { ...who, texts: [], statements: [], whole: true, bytes: 1 };
@@ -70,7 +70,7 @@ test('a full queue of writes that are refused at once is worked off', async () =
 });
 
 test('only administrators are shown why a queued statement failed', async (t) => {
-  const { send } = await openTestFront(t);
+  const { send } = await openTestApiServer(t);
   await send('POST', '/db/execute?queue&wait', { user: 'admin', body: `["VALUES (1 'secret')"]` });
   const shown = async (user: string) =>
     (await send('GET', '/status?key=http.queue', { user })).text;
@@ -79,7 +79,7 @@ test('only administrators are shown why a queued statement failed', async (t) =>
 });
 
 test('a load of which a part stays is not said to have done nothing', async (t) => {
-  const { send } = await openTestFront(t);
+  const { send } = await openTestApiServer(t);
   const body = "BEGIN; CREATE TABLE k(a); COMMIT; ATTACH 'x' AS y";
   const answer = await send('POST', '/db/load', {
     user: 'admin',
@@ -90,7 +90,7 @@ test('a load of which a part stays is not said to have done nothing', async (t) 
 });
 
 test('a stranger gets no long path into the logs', async (t) => {
-  const { send, denials, audited } = await openTestFront(t);
+  const { send, denials, audited } = await openTestApiServer(t);
   await send('DELETE', `/queries/a#${'a'.repeat(5000)}`);
   assert.equal(denials.length, 1);
   assert.ok(JSON.stringify([denials, audited]).length < 1000);

@@ -1,13 +1,13 @@
 // The three routes for data over real HTTPS, real SQLite behind them.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { frontInFlightBytesMax } from '#limits.ts';
-import { openTestFront } from './test-api-server.ts';
+import { apiServerInFlightBytesMax } from '#limits.ts';
+import { openTestApiServer } from './test-api-server.ts';
 
 const json = { 'Content-Type': 'application/json' };
 
 test('a write and a read come back with the keys of rqlite in their order', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   const user = 'admin';
   const made = await send('POST', '/db/execute', {
     user,
@@ -33,7 +33,7 @@ test('a write and a read come back with the keys of rqlite in their order', asyn
 });
 
 test('requests without valid credentials reach neither database nor route', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   for (const sent of [{}, { user: 'admin', password: 'wrong' }, { user: 'nobody' }]) {
     const answer = await send('POST', '/db/execute', { ...sent, body: '["CREATE TABLE t(a)"]' });
     assert.equal(answer.status, 401);
@@ -51,7 +51,7 @@ test('requests without valid credentials reach neither database nor route', asyn
 });
 
 test('/db/sql shows statements as they stand, runs none, and names what can never run', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   const sql = async (body: string, query = ''): Promise<string> =>
     (await send('POST', `/db/sql${query}`, { user: 'only-query', body })).text;
   assert.equal(
@@ -71,7 +71,7 @@ test('/db/sql shows statements as they stand, runs none, and names what can neve
 });
 
 test('GET /db/sql takes its statement from q, and without one is 400', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   const answer = await send('GET', '/db/sql?q=SELECT+1', { user: 'admin' });
   assert.equal(answer.text, '{"results":[{"original":"SELECT 1","rewritten":"SELECT 1"}]}');
   assert.equal(answer.headers['x-rqlite-served-by'], undefined);
@@ -81,7 +81,7 @@ test('GET /db/sql takes its statement from q, and without one is 400', async (co
 });
 
 test('a db_timeout that is over before anything can begin is told at once, and nothing is done', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   const user = 'admin';
   for (const path of ['/db/execute', '/db/query', '/db/request']) {
     const sent = { user, body: '["CREATE TABLE t(a)"]' };
@@ -96,7 +96,7 @@ test('a db_timeout that is over before anything can begin is told at once, and n
 });
 
 test('linearizable_timeout bounds the waiting for the database, not that for who leads', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   const asked: number[] = [];
   const readIndex = backend.readIndex;
   backend.readIndex = (kind, deadlineMs, done) => {
@@ -112,9 +112,9 @@ test('linearizable_timeout bounds the waiting for the database, not that for who
 });
 
 test('bodies in chunks take no more room than they have, once they are there', async (context) => {
-  const { send, backend, front } = await openTestFront(context, {
+  const { send, backend, apiServer } = await openTestApiServer(context, {
     // Whoever waits for a leader waits until there is one.
-    front: { bodyBytesMax: frontInFlightBytesMax / 4, nowMs: () => 0 },
+    apiServer: { bodyBytesMax: apiServerInFlightBytesMax / 4, nowMs: () => 0 },
   });
   const sent = {
     user: 'admin',
@@ -132,7 +132,7 @@ test('bodies in chunks take no more room than they have, once they are there', a
         return status;
       }),
     );
-    while (front.queries().length + answered < answers.length) {
+    while (apiServer.queries().length + answered < answers.length) {
       await new Promise((resolve) => setImmediate(resolve));
     }
   }

@@ -3,10 +3,16 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { connect } from 'node:tls';
-import { frontInFlightBytesMax, headerBytesMax } from '#limits.ts';
+import { apiServerInFlightBytesMax, headerBytesMax } from '#limits.ts';
 import { eventually, patienceMs } from '../e2e/cluster.ts';
 import { metricOf } from './raw-client.ts';
-import { basic, jsonOf, openTestFront, type TestFront, testPassword } from './test-api-server.ts';
+import {
+  basic,
+  jsonOf,
+  openTestApiServer,
+  type TestApiServer,
+  testPassword,
+} from './test-api-server.ts';
 
 const credentials = `Authorization: ${basic('admin', testPassword)}\r\n`;
 
@@ -17,12 +23,12 @@ const inFlight = 'stockade_http_requests_in_flight';
  * for so long.
  */
 const exchange = (
-  front: TestFront,
+  apiServer: TestApiServer,
   bytes: string | Buffer,
   silentMs = patienceMs,
 ): Promise<string> =>
   new Promise((resolve, reject) => {
-    const { port, certificate } = front;
+    const { port, certificate } = apiServer;
     const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca }, () => {
       socket.write(bytes);
     });
@@ -46,19 +52,22 @@ const exchange = (
 
 const statusOf = (text: string): number => Number(/^HTTP\/1\.1 (\d+)/.exec(text)?.[1] ?? 0);
 
-/** Opens a front whose administrator is known to it already. */
-const opened = async (context: TestContext): Promise<TestFront> => {
-  const front = await openTestFront(context);
-  await front.send('GET', '/whoami', { user: 'admin' });
-  return front;
+/** Opens an API server whose administrator is known to it already. */
+const opened = async (context: TestContext): Promise<TestApiServer> => {
+  const apiServer = await openTestApiServer(context);
+  await apiServer.send('GET', '/whoami', { user: 'admin' });
+  return apiServer;
 };
 
-const stillServes = async (front: TestFront): Promise<void> => {
-  assert.equal((await front.send('GET', '/db/query?q=SELECT+1', { user: 'admin' })).status, 200);
+const stillServes = async (apiServer: TestApiServer): Promise<void> => {
+  assert.equal(
+    (await apiServer.send('GET', '/db/query?q=SELECT+1', { user: 'admin' })).status,
+    200,
+  );
 };
 
 test('SMUG-01..15 messages with two readings are refused and their connection is closed', async (context) => {
-  const front = await opened(context);
+  const apiServer = await opened(context);
   const post = `POST /db/query HTTP/1.1\r\nHost: a\r\n${credentials}`;
   const get = `GET /db/query?q=SELECT+1 HTTP/1.1\r\nHost: a\r\n${credentials}`;
   for (const bytes of [
@@ -78,20 +87,20 @@ test('SMUG-01..15 messages with two readings are refused and their connection is
     `${post}Transfer-Encoding: chunked\r\n\r\n2\n[]\n0\n\n`,
     `${post}Transfer-Encoding: chunked\r\n\r\nffffffffffffffffff\r\n[]\r\n0\r\n\r\n`,
   ]) {
-    const text = await exchange(front, bytes);
+    const text = await exchange(apiServer, bytes);
     assert.equal(statusOf(text), 400, JSON.stringify(bytes.slice(-60)));
     assert.match(text, /connection: close/i);
   }
-  await stillServes(front);
+  await stillServes(apiServer);
 });
 
 test('DOS-08 a connection that sends thousands of requests at once is cut, and others are served between', async (context) => {
-  const front = await opened(context);
+  const apiServer = await opened(context);
   const one = `GET /whoami HTTP/1.1\r\nHost: a\r\n${credentials}\r\n`;
   /** Status lines until the connection ends, or there are `enough`. */
   const answered = (bytes: string, enough: number): Promise<number> =>
     new Promise((resolve) => {
-      const { port, certificate } = front;
+      const { port, certificate } = apiServer;
       const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
       let text = '';
       const count = (): number => text.match(/HTTP\/1\.1 200/g)?.length ?? 0;
@@ -106,15 +115,15 @@ test('DOS-08 a connection that sends thousands of requests at once is cut, and o
   assert.equal(await answered(one.repeat(3), 3), 3, 'a few are answered, in one connection');
   const many = await answered(one.repeat(10_000), 10_000);
   assert.ok(many < 10_000, `${many} of 10,000 were answered`);
-  const garbage = await exchange(front, `${one}${'\0garbage\r\n'.repeat(1000)}`);
+  const garbage = await exchange(apiServer, `${one}${'\0garbage\r\n'.repeat(1000)}`);
   assert.ok((garbage.match(/HTTP\/1\.1 200/g)?.length ?? 0) <= 1);
-  await stillServes(front);
-  assert.deepEqual(front.faults, []);
+  await stillServes(apiServer);
+  assert.deepEqual(apiServer.faults, []);
 });
 
 test('DOS-07 a client that closes its side and waits is answered, and its connection ends', async (context) => {
-  const front = await opened(context);
-  const { port, certificate } = front;
+  const apiServer = await opened(context);
+  const { port, certificate } = apiServer;
   const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
   socket.on('error', () => socket.destroy());
   let text = '';
@@ -124,15 +133,15 @@ test('DOS-07 a client that closes its side and waits is answered, and its connec
   socket.end('POST /db/query HTTP/1.1\r\nHost: a\r\nContent-Length: 100\r\n\r\n[');
   await new Promise<void>((resolve) => socket.once('close', () => resolve()));
   assert.ok([0, 400, 401].includes(statusOf(text)), text);
-  await stillServes(front);
-  assert.deepEqual(front.faults, []);
+  await stillServes(apiServer);
+  assert.deepEqual(apiServer.faults, []);
 });
 
 test('SMUG-16 two Host headers are refused, equal or not', async (context) => {
-  const front = await opened(context);
+  const apiServer = await opened(context);
   for (const second of ['a', 'b']) {
     const text = await exchange(
-      front,
+      apiServer,
       `GET /whoami HTTP/1.1\r\nHost: a\r\nhOST: ${second}\r\n${credentials}\r\n`,
     );
     assert.equal(statusOf(text), 400, second);
@@ -141,9 +150,9 @@ test('SMUG-16 two Host headers are refused, equal or not', async (context) => {
 });
 
 test('AUTH-03 two Authorization headers are refused', async (context) => {
-  const front = await opened(context);
+  const apiServer = await opened(context);
   const text = await exchange(
-    front,
+    apiServer,
     `GET /whoami HTTP/1.1\r\nHost: a\r\n${credentials}${credentials}\r\n`,
   );
   assert.equal(statusOf(text), 400);
@@ -151,15 +160,18 @@ test('AUTH-03 two Authorization headers are refused', async (context) => {
 });
 
 test('SMUG-17 a request target that names a host is refused', async (context) => {
-  const front = await opened(context);
+  const apiServer = await opened(context);
   for (const target of ['http://evil/whoami', 'https://127.0.0.1/whoami', '*']) {
-    const text = await exchange(front, `GET ${target} HTTP/1.1\r\nHost: a\r\n${credentials}\r\n`);
+    const text = await exchange(
+      apiServer,
+      `GET ${target} HTTP/1.1\r\nHost: a\r\n${credentials}\r\n`,
+    );
     assert.ok([400, 404].includes(statusOf(text)), `${target}: ${text.slice(0, 60)}`);
   }
 });
 
 test('SMUG-18 nothing is served over HTTP/1.1 without a Host, over HTTP/2 bytes, by CONNECT, TRACE or upgrade', async (context) => {
-  const front = await opened(context);
+  const apiServer = await opened(context);
   for (const bytes of [
     `GET /whoami HTTP/1.1\r\n${credentials}\r\n`,
     'GET /whoami\r\n\r\n',
@@ -167,23 +179,23 @@ test('SMUG-18 nothing is served over HTTP/1.1 without a Host, over HTTP/2 bytes,
     `CONNECT a:443 HTTP/1.1\r\nHost: a\r\n${credentials}\r\n`,
     `TRACE /whoami HTTP/1.1\r\nHost: a\r\n${credentials}\r\n`,
   ]) {
-    const text = await exchange(front, bytes);
+    const text = await exchange(apiServer, bytes);
     assert.ok([0, 400, 404, 405].includes(statusOf(text)), `${bytes.slice(0, 20)}: ${text}`);
   }
   const upgrade = await exchange(
-    front,
+    apiServer,
     `GET /whoami HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n${credentials}\r\n`,
   );
   assert.notEqual(statusOf(upgrade), 101);
-  await stillServes(front);
+  await stillServes(apiServer);
 });
 
 test('HOST-01..04 only names of the list are answered to; forwarded headers say nothing', async (context) => {
-  const front = await openTestFront(context, {
-    front: { hosts: (host) => host === 'db.example.com' },
+  const apiServer = await openTestApiServer(context, {
+    apiServer: { hosts: (host) => host === 'db.example.com' },
   });
   const asked = async (host: string, more: Record<string, string> = {}): Promise<number> =>
-    (await front.send('GET', '/whoami', { user: 'admin', headers: { Host: host, ...more } }))
+    (await apiServer.send('GET', '/whoami', { user: 'admin', headers: { Host: host, ...more } }))
       .status;
   assert.equal(await asked('127.0.0.1:4001'), 200);
   assert.equal(await asked('DB.example.com'), 200);
@@ -191,18 +203,22 @@ test('HOST-01..04 only names of the list are answered to; forwarded headers say 
   assert.equal(await asked('127.0.0.1.evil.example.com'), 400);
   assert.equal(await asked('10.0.0.1'), 400);
   assert.equal(await asked('evil', { 'X-Forwarded-Host': 'db.example.com' }), 400);
-  assert.equal(front.denials.length, 0);
+  assert.equal(apiServer.denials.length, 0);
 });
 
 test('CORS-01..04 other sites’ pages get no permission and change nothing', async (context) => {
-  const front = await opened(context);
-  const preflight = await front.send('OPTIONS', '/db/execute', {
+  const apiServer = await opened(context);
+  const preflight = await apiServer.send('OPTIONS', '/db/execute', {
     headers: { Origin: 'https://evil.example', 'Access-Control-Request-Method': 'POST' },
   });
   assert.equal(preflight.status, 405);
   assert.equal(preflight.headers['access-control-allow-origin'], undefined);
   const write = (headers: Record<string, string>): Promise<{ status: number }> =>
-    front.send('POST', '/db/execute', { user: 'admin', headers, body: '["CREATE TABLE t(a)"]' });
+    apiServer.send('POST', '/db/execute', {
+      user: 'admin',
+      headers,
+      body: '["CREATE TABLE t(a)"]',
+    });
   for (const headers of [
     { Origin: 'https://evil.example' },
     { Origin: 'null' },
@@ -215,17 +231,17 @@ test('CORS-01..04 other sites’ pages get no permission and change nothing', as
   ]) {
     assert.equal((await write(headers)).status, 403, JSON.stringify(headers));
   }
-  assert.equal(front.backend.calls.propose, 0);
-  const own = { Origin: `https://127.0.0.1:${front.port}`, 'Sec-Fetch-Site': 'same-origin' };
+  assert.equal(apiServer.backend.calls.propose, 0);
+  const own = { Origin: `https://127.0.0.1:${apiServer.port}`, 'Sec-Fetch-Site': 'same-origin' };
   assert.equal((await write(own)).status, 200);
 });
 
 test('BIG-01 a body beyond the limit is refused, announced, in chunks, or with a lying length', async (context) => {
-  const front = await openTestFront(context, { front: { bodyBytesMax: 1000 } });
-  await front.send('GET', '/whoami', { user: 'admin' });
+  const apiServer = await openTestApiServer(context, { apiServer: { bodyBytesMax: 1000 } });
+  await apiServer.send('GET', '/whoami', { user: 'admin' });
   const at = (bytes: number): string => `["SELECT '${'x'.repeat(bytes - 13)}'"]`;
   const send = (body: string): Promise<{ status: number; text: string }> =>
-    front.send('POST', '/db/query', { user: 'admin', body });
+    apiServer.send('POST', '/db/query', { user: 'admin', body });
   assert.equal((await send(at(1000))).status, 200);
   const over = await send(at(1001));
   assert.equal(over.status, 413);
@@ -233,59 +249,59 @@ test('BIG-01 a body beyond the limit is refused, announced, in chunks, or with a
   const head = `POST /db/query HTTP/1.1\r\nHost: a\r\n${credentials}`;
   const chunk = `200\r\n${'x'.repeat(512)}\r\n`;
   const chunked = await exchange(
-    front,
+    apiServer,
     `${head}Transfer-Encoding: chunked\r\n\r\n${chunk.repeat(3)}`,
   );
   assert.equal(statusOf(chunked), 413);
   assert.match(chunked, /connection: close/i);
-  const short = await exchange(front, `${head}Content-Length: 2\r\n\r\n${at(900)}`);
+  const short = await exchange(apiServer, `${head}Content-Length: 2\r\n\r\n${at(900)}`);
   assert.equal(statusOf(short), 400);
-  await stillServes(front);
+  await stillServes(apiServer);
 });
 
 test('bodies that one user announces and never sends take no place from others', async (context) => {
-  const front = await openTestFront(context, {
-    front: { bodyBytesMax: frontInFlightBytesMax / 4 },
+  const apiServer = await openTestApiServer(context, {
+    apiServer: { bodyBytesMax: apiServerInFlightBytesMax / 4 },
   });
   const write = { user: 'reader-writer', body: '["SELECT 1"]' };
-  assert.equal((await front.send('POST', '/db/query', write)).status, 200);
-  await front.send('GET', '/whoami', { user: 'admin' });
+  assert.equal((await apiServer.send('POST', '/db/query', write)).status, 200);
+  await apiServer.send('GET', '/whoami', { user: 'admin' });
   const inWork = (): number =>
-    front.front.samples().find(({ name }) => name === inFlight)?.value ?? 0;
+    apiServer.apiServer.samples().find(({ name }) => name === inFlight)?.value ?? 0;
   const head = `POST /db/query HTTP/1.1\r\nHost: a\r\n${credentials}`;
-  const { port, certificate } = front;
+  const { port, certificate } = apiServer;
   const answers: string[] = [];
   for (let count = 1; count <= 4; count++) {
     const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
     context.after(() => socket.destroy());
     socket.on('data', (chunk: Buffer) => answers.push(chunk.toString()));
-    socket.write(`${head}Content-Length: ${frontInFlightBytesMax / 4}\r\n\r\n[`);
+    socket.write(`${head}Content-Length: ${apiServerInFlightBytesMax / 4}\r\n\r\n[`);
     while (inWork() < count && answers.length === 0) {
       await new Promise((resolve) => setImmediate(resolve));
     }
   }
   while (answers.length === 0) await new Promise((resolve) => setImmediate(resolve));
   assert.match(answers.join(''), /^HTTP\/1\.1 429 /);
-  assert.equal((await front.send('POST', '/db/query', write)).status, 200);
+  assert.equal((await apiServer.send('POST', '/db/query', write)).status, 200);
 });
 
 test('a body in thousands of chunks of a byte is refused before it is there, a short one is read', async (context) => {
-  const front = await opened(context);
+  const apiServer = await opened(context);
   const head = `POST /db/query HTTP/1.1\r\nHost: a\r\n${credentials}Transfer-Encoding: chunked\r\n\r\n`;
   const inBytes = (text: string): string =>
     `${text.replaceAll(/./g, (one) => `1\r\n${one}\r\n`)}0\r\n\r\n`;
-  const short = await exchange(front, `${head}${inBytes('["SELECT 7"]'.padEnd(900))}`);
+  const short = await exchange(apiServer, `${head}${inBytes('["SELECT 7"]'.padEnd(900))}`);
   assert.match(short, /"values":\[\[7\]\]/);
-  const refused = await exchange(front, `${head}${inBytes('['.repeat(20_000))}`);
+  const refused = await exchange(apiServer, `${head}${inBytes('['.repeat(20_000))}`);
   assert.match(refused, /^HTTP\/1\.1 400 .*The body comes in chunks of a few bytes/s);
-  await stillServes(front);
-  assert.deepEqual(front.faults, []);
+  await stillServes(apiServer);
+  assert.deepEqual(apiServer.faults, []);
 });
 
 test('BIG-04 bodies in another encoding are refused', async (context) => {
-  const front = await opened(context);
+  const apiServer = await opened(context);
   const send = (headers: Record<string, string>): Promise<{ status: number }> =>
-    front.send('POST', '/db/query', { user: 'admin', headers, body: '["SELECT 1 AS é"]' });
+    apiServer.send('POST', '/db/query', { user: 'admin', headers, body: '["SELECT 1 AS é"]' });
   for (const headers of [
     { 'Content-Type': 'application/json; charset=utf-16' },
     { 'Content-Type': 'text/plain; charset=iso-8859-1' },
@@ -304,9 +320,9 @@ test('BIG-04 bodies in another encoding are refused', async (context) => {
 });
 
 test('BIG-05..10 headers, paths and queries beyond their limits are refused', async (context) => {
-  const front = await opened(context);
+  const apiServer = await opened(context);
   const get = (target: string, headers = ''): Promise<string> =>
-    exchange(front, `GET ${target} HTTP/1.1\r\nHost: a\r\n${credentials}${headers}\r\n`);
+    exchange(apiServer, `GET ${target} HTTP/1.1\r\nHost: a\r\n${credentials}${headers}\r\n`);
   assert.equal(statusOf(await get('/whoami', `X: ${'x'.repeat(headerBytesMax)}\r\n`)), 431);
   const many = Array.from({ length: 3000 }, (_none, at) => `X${at}: 1\r\n`).join('');
   assert.ok([400, 431].includes(statusOf(await get('/whoami', many))));
@@ -316,33 +332,33 @@ test('BIG-05..10 headers, paths and queries beyond their limits are refused', as
   assert.equal(statusOf(await get(`/db/query?${keys}`)), 400);
   assert.equal(statusOf(await get('/db/query?q=%zz')), 400);
   assert.equal(statusOf(await get('/%zz')), 400);
-  await stillServes(front);
+  await stillServes(apiServer);
 });
 
 test('PP-04 columns with the names of JavaScript’s own properties are data', async (context) => {
-  const front = await opened(context);
+  const apiServer = await opened(context);
   const q = encodeURIComponent('SELECT 1 AS "__proto__", 2 AS "constructor", 3 AS "toString"');
-  const answer = await front.send('GET', `/db/query?associative&q=${q}`, { user: 'admin' });
+  const answer = await apiServer.send('GET', `/db/query?associative&q=${q}`, { user: 'admin' });
   const keys = '"__proto__":1,"constructor":2,"toString":3';
   assert.match(answer.text, new RegExp(`"rows":\\[\\{${keys}\\}\\]`));
 });
 
 test('PP-05 a user of such a name has no permission that nobody gave', async (context) => {
-  const front = await opened(context);
+  const apiServer = await opened(context);
   for (const user of ['constructor', '__proto__', 'toString']) {
-    assert.equal((await front.send('GET', '/whoami', { user })).status, 401, user);
+    assert.equal((await apiServer.send('GET', '/whoami', { user })).status, 401, user);
   }
 });
 
 test('LEAK-01..05 strangers learn neither program nor version nor anything of the inside', async (context) => {
-  const front = await opened(context);
+  const apiServer = await opened(context);
   for (const [method, path] of [
     ['GET', '/whoami'],
     ['GET', '/nowhere'],
     ['PUT', '/db/query'],
     ['GET', '/readyz'],
   ] as const) {
-    const { headers, text } = await front.send(method, path);
+    const { headers, text } = await apiServer.send(method, path);
     for (const name of ['x-rqlite-version', 'server', 'x-powered-by', 'etag']) {
       assert.equal(headers[name], undefined, `${method} ${path} ${name}`);
     }
@@ -351,67 +367,74 @@ test('LEAK-01..05 strangers learn neither program nor version nor anything of th
 });
 
 test('a client that hangs up in the middle of a body costs nothing but its connection', async (context) => {
-  const front = await opened(context);
+  const apiServer = await opened(context);
   await exchange(
-    front,
+    apiServer,
     `POST /db/query HTTP/1.1\r\nHost: a\r\nConnection: close\r\n${credentials}Content-Length: 100\r\n\r\n["SEL`,
     1000,
   );
-  await stillServes(front);
-  assert.deepEqual(front.faults, []);
+  await stillServes(apiServer);
+  assert.deepEqual(apiServer.faults, []);
 });
 
 test('a client that hangs up while its password is looked at leaves nothing behind', async (context) => {
   // The body that it announces takes all the room that there is.
-  const front = await openTestFront(context, { front: { bodyBytesMax: frontInFlightBytesMax } });
-  const { port, certificate } = front;
+  const apiServer = await openTestApiServer(context, {
+    apiServer: { bodyBytesMax: apiServerInFlightBytesMax },
+  });
+  const { port, certificate } = apiServer;
   const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
   socket.on('error', () => socket.destroy());
   socket.write(
-    `POST /db/query HTTP/1.1\r\nHost: a\r\n${credentials}Content-Length: ${frontInFlightBytesMax}\r\n\r\n`,
+    `POST /db/query HTTP/1.1\r\nHost: a\r\n${credentials}Content-Length: ${apiServerInFlightBytesMax}\r\n\r\n`,
   );
-  while (!front.front.samples().some(({ name, value }) => name === inFlight && value === 1)) {
+  while (
+    !apiServer.apiServer.samples().some(({ name, value }) => name === inFlight && value === 1)
+  ) {
     await new Promise((resolve) => setImmediate(resolve));
   }
   socket.destroy();
-  while (!front.audited.some(({ event }) => event === 'login')) {
+  while (!apiServer.audited.some(({ event }) => event === 'login')) {
     await new Promise((resolve) => setImmediate(resolve));
   }
   await eventually(
     'the request ends',
-    async () => metricOf(front, 'http_requests_in_flight') === 0,
+    async () => metricOf(apiServer, 'http_requests_in_flight') === 0,
   );
   const write = { user: 'reader-writer', body: '["SELECT 1"]' };
-  assert.equal((await front.send('POST', '/db/query', write)).status, 200);
+  assert.equal((await apiServer.send('POST', '/db/query', write)).status, 200);
 });
 
 test('a fault of our own is a 500 that says nothing, and is reported', async (context) => {
-  const front = await opened(context);
-  front.backend.status = () => Promise.reject(new Error('secret detail'));
-  const answer = await front.send('GET', '/status', { user: 'admin' });
+  const apiServer = await opened(context);
+  apiServer.backend.status = () => Promise.reject(new Error('secret detail'));
+  const answer = await apiServer.send('GET', '/status', { user: 'admin' });
   assert.equal(answer.status, 500);
   assert.equal((jsonOf(answer) as { code: string }).code, 'internal');
   assert.doesNotMatch(answer.text, /secret/);
-  assert.match(String(front.faults[0]), /secret detail/);
-  await front.send('POST', '/db/execute', { user: 'admin', body: '["SELECT 1"]' });
-  front.backend.propose = () => {
+  assert.match(String(apiServer.faults[0]), /secret detail/);
+  await apiServer.send('POST', '/db/execute', { user: 'admin', body: '["SELECT 1"]' });
+  apiServer.backend.propose = () => {
     throw new Error('another secret detail');
   };
-  const write = await front.send('POST', '/db/execute', { user: 'admin', body: '["SELECT 1"]' });
+  const write = await apiServer.send('POST', '/db/execute', {
+    user: 'admin',
+    body: '["SELECT 1"]',
+  });
   assert.equal(write.status, 500);
   assert.equal((jsonOf(write) as { applied: string }).applied, 'unknown');
-  assert.equal(front.faults.length, 2);
+  assert.equal(apiServer.faults.length, 2);
 });
 
 test('what never comes to a route is answered with a code and a request id, too', async (context) => {
-  const front = await opened(context);
+  const apiServer = await opened(context);
   for (const [bytes, status] of [
     ['garbage\r\n\r\n', 400],
     ['GET /readyz HTTP/1.1\r\n\r\n', 400],
     ['GET /readyz HTTP/1.1\r\nHost: a\r\nExpect: more\r\n\r\n', 417],
     [`GET /readyz HTTP/1.1\r\nHost: a\r\nX: ${'x'.repeat(headerBytesMax)}\r\n\r\n`, 431],
   ] as const) {
-    const text = await exchange(front, bytes);
+    const text = await exchange(apiServer, bytes);
     assert.equal(statusOf(text), status);
     assert.match(text, /X-Request-Id: (\S+)\r\n.*"code":"bad_request".*"requestId":"\1"/is);
   }

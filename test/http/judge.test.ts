@@ -1,4 +1,4 @@
-// Judging: what is remembered, what is asked anew, and what may go into the log.
+// Judging: what is remembered, what is asked again, and what may go into the log.
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -6,14 +6,14 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { Judge, type Judged, type Judgement } from '#http/service/authorize.ts';
 import { LocalBackend } from './local-backend.ts';
-import { openTestFront, proposedTo } from './test-api-server.ts';
+import { openTestApiServer, proposedTo } from './test-api-server.ts';
 
 const openBackend = (context: TestContext): LocalBackend => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-judge-'));
-  const backend = new LocalBackend(folder);
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-judge-'));
+  const backend = new LocalBackend(directory);
   context.after(() => {
     backend.close();
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   });
   return backend;
 };
@@ -43,7 +43,7 @@ test('a text that cannot be prepared goes into the log as its stand-in only', as
 });
 
 test('a text that cannot be prepared now is not run when it can be at apply', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   const commands = proposedTo(backend);
   const body = '["INSERT INTO later VALUES(1)"]';
   const answer = await send('POST', '/db/execute', { user: 'admin', body });
@@ -91,7 +91,7 @@ test('verdicts behind a change of the schema are not remembered for requests wit
 });
 
 test('a value behind names is bound at its place', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   const write = async (body: string): Promise<string> =>
     (await send('POST', '/db/execute', { user: 'admin', body })).text;
   await write('["CREATE TABLE t(a, b, c, d)"]');
@@ -107,7 +107,7 @@ test('a value behind names is bound at its place', async (context) => {
 });
 
 test('a queued change of the schema that fails takes no later write with it', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   const write = (query: string, text: string) =>
     send('POST', `/db/execute${query}`, { user: 'admin', body: JSON.stringify([text]) });
   await write('', 'CREATE TABLE twice(a); INSERT INTO twice VALUES (1), (1)');
@@ -117,7 +117,7 @@ test('a queued change of the schema that fails takes no later write with it', as
 });
 
 test('odd parameters are errors, not the end of a writer', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   for (const [body, answer] of [
     ['[["SELECT :a, @a", 1, 2]]', /different values/],
     ['["PRAGMA table_info(?32766)"]', /leave too many out/],

@@ -1,15 +1,15 @@
-// A front that stops: who is about to ask on an open connection is answered, and told to go.
+// An API server that stops: who is about to ask on an open connection is answered, and told to go.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { idleConnectionMs } from '#http/limits.ts';
-import { openTestFront } from './test-api-server.ts';
+import { openTestApiServer } from './test-api-server.ts';
 
-test('a request on a connection that was idle when the front began to stop is answered, as the last one', async (context) => {
-  const { front, send } = await openTestFront(context);
+test('a request on a connection that was idle when the API server began to stop is answered, as the last one', async (context) => {
+  const { apiServer, send } = await openTestApiServer(context);
   const user = 'admin';
   const before = await send('GET', '/db/query?q=SELECT+1', { user });
   assert.equal(before.headers.connection, 'keep-alive');
-  const closed = front.close(60_000);
+  const closed = apiServer.close(60_000);
   const last = await send('GET', '/db/query?q=SELECT+1', { user });
   assert.deepEqual([last.status, last.headers.connection], [200, 'close']);
   await closed;
@@ -17,10 +17,10 @@ test('a request on a connection that was idle when the front began to stop is an
 });
 
 test('a request that lies unread because the process was held up is answered, not cut off', async (context) => {
-  const { front, send } = await openTestFront(context);
+  const { apiServer, send } = await openTestApiServer(context);
   const user = 'admin';
   await send('GET', '/db/query?q=SELECT+1', { user });
-  const closed = front.close(60_000);
+  const closed = apiServer.close(60_000);
   const last = send('GET', '/db/query?q=SELECT+1', { user });
   // It has left with this; nothing is read meanwhile, for longer than idle connections have.
   await new Promise<void>((resolve) => process.nextTick(resolve));
@@ -29,9 +29,9 @@ test('a request that lies unread because the process was held up is answered, no
   await closed;
 });
 
-test('a front whose connections are idle stops long before its grace is over', async (context) => {
-  const { front, send } = await openTestFront(context);
+test('an API server whose connections are idle stops long before its grace is over', async (context) => {
+  const { apiServer, send } = await openTestApiServer(context);
   await send('GET', '/readyz');
   // The grace is longer than any test may take.
-  await front.close(1_000_000);
+  await apiServer.close(1_000_000);
 });

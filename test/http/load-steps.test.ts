@@ -1,15 +1,15 @@
 // The last step of a load that comes in pieces: when it is refused, and when its answer is lost.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { codedAnswer } from '#http/error-response.ts';
+import { errorResponse } from '#http/error-response.ts';
 import { type DataReply, resultsReply } from '#http/service/data-request.ts';
 import { LoadReplication } from '#http/service/load.ts';
 import { decodeLoadStep, isLoadStep } from '#protocol/load-step-codec.ts';
-import { openTestFront } from './test-api-server.ts';
+import { openTestApiServer } from './test-api-server.ts';
 
 test('a text whose last step is refused leaves nothing that keeps the next load out', async (t) => {
-  const front = await openTestFront(t);
-  const { backend } = front;
+  const apiServer = await openTestApiServer(t);
+  const { backend } = apiServer;
   const propose = backend.propose.bind(backend);
   let refusals = 1;
   t.mock.method(backend, 'propose', (...[proposal, done]: Parameters<typeof propose>) => {
@@ -19,7 +19,7 @@ test('a text whose last step is refused leaves nothing that keeps the next load 
     } else propose(proposal, done);
   });
   const body = `BEGIN; CREATE TABLE t(a); INSERT INTO t VALUES('${'x'.repeat(5_000_000)}'); COMMIT`;
-  const load = () => front.send('POST', '/db/load', { user: 'admin', body });
+  const load = () => apiServer.send('POST', '/db/load', { user: 'admin', body });
   assert.match((await load()).text, /not now/);
   const again = await load();
   assert.equal(again.status, 200, again.text);
@@ -28,7 +28,7 @@ test('a text whose last step is refused leaves nothing that keeps the next load 
 test('a file whose last answer was lost, and that replicas have forgotten, may be loaded', async () => {
   const replies: DataReply[] = [
     resultsReply(Buffer.alloc(0), 1),
-    { kind: 'error', answer: codedAnswer('leadership_lost', 'lost', 'unknown') },
+    { kind: 'error', answer: errorResponse('leadership_lost', 'lost', 'unknown') },
     resultsReply(Buffer.alloc(0), 9, 'another load took its place; load it again'),
     resultsReply(Buffer.alloc(0), 10),
   ];
@@ -45,7 +45,7 @@ test('a file whose last answer was lost, and that replicas have forgotten, may b
 });
 
 test('a text whose result was lost is not called applied: a statement may have ended it', async (t) => {
-  const { send, backend } = await openTestFront(t);
+  const { send, backend } = await openTestApiServer(t);
   const lost = { code: 'result_lost', message: 'it was applied', applied: 'yes' } as const;
   backend.refuseProposals = { kind: 'refused', ...lost };
   const { text } = await send('POST', '/db/load', { user: 'admin', body: 'CREATE TABLE t(a);' });

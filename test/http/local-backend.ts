@@ -34,7 +34,7 @@ export type LocalView = Partial<NodeView>;
 
 /** See above. */
 export class LocalBackend implements Backend {
-  readonly folder: string;
+  readonly directory: string;
   readonly #captures: boolean;
   #changes: ChangeReader | undefined;
   readonly #writer: Writer;
@@ -55,15 +55,15 @@ export class LocalBackend implements Backend {
   readsTimeOut = false;
   /** The schema that reads say they were done in, by the true one. */
   readsInSchema: ((schemaIndex: number) => number) | undefined;
-  /** The leader's side of forwarding: another front's `serveForwarded`. */
-  leaderFront: ((bytes: Buffer, done: (reply: Uint8Array) => void) => void) | undefined;
+  /** The leader's side of forwarding: another API server's `serveForwarded`. */
+  leaderApiServer: ((bytes: Buffer, done: (reply: Uint8Array) => void) => void) | undefined;
   cluster: readonly ClusterNode[] = [];
   statusPart: Record<string, unknown> = {};
-  /** What the fronts of this node count. */
-  frontSamples: () => readonly (readonly Sample[])[] = () => [];
+  /** What the API servers of this node count. */
+  apiServerSamples: () => readonly (readonly Sample[])[] = () => [];
   readersKilled = 0;
   readers = 1;
-  /** What reading the auth file anew does. */
+  /** What reading the auth file again does. */
   onReloadUsers: () => UsersReply = () => ({ kind: 'kept', code: 'not_ready', message: 'not set' });
   /** Wishes for another leader. */
   readonly stepDowns: { readonly to: string; readonly waitMs: number }[] = [];
@@ -81,16 +81,16 @@ export class LocalBackend implements Backend {
   readonly #local: ReturnType<typeof openLocalWrites>;
 
   constructor(
-    dataFolder: string,
+    dataDirectory: string,
     options: { readonly foreignKeys?: boolean; readonly captures?: boolean } = {},
   ) {
-    this.folder = dataFolder;
+    this.directory = dataDirectory;
     const effects = { files: systemFiles, random: cryptoRandom, clock: systemClock };
     const { captures = false, ...others } = options;
     this.#captures = captures;
     const changes = captures ? { changes: capturing } : {};
-    this.#writer = openWriter({ dataFolder, ...effects, ...others, ...changes });
-    this.#reader = openReader({ dataFolder, ...effects });
+    this.#writer = openWriter({ dataDirectory, ...effects, ...others, ...changes });
+    this.#reader = openReader({ dataDirectory, ...effects });
     this.#applied = this.#writer.state;
     this.#local = openLocalWrites(this.#writer, (batch) => this.#onApplied(batch));
     this.#transactions = new Transactions(this.#local.writes, cryptoRandom);
@@ -155,7 +155,7 @@ export class LocalBackend implements Backend {
   };
 
   changes: Backend['changes'] = ({ after, bytesMax }, done) => {
-    if (this.#captures) this.#changes ??= ChangeReader.open(this.folder, systemFiles);
+    if (this.#captures) this.#changes ??= ChangeReader.open(this.directory, systemFiles);
     const found = this.#changes?.read({ after, bytesMax });
     const off = { kind: 'refused', code: 'changes_off', message: 'off', applied: 'no' } as const;
     setImmediate(() => done(found === undefined ? off : { kind: 'changes', ...found }));
@@ -205,7 +205,7 @@ export class LocalBackend implements Backend {
   forward: Backend['forward'] = (request, done) => {
     this.calls.forward += 1;
     if (this.#refuse(done)) return;
-    this.leaderFront?.(encodeForwardRequest(request), (reply) => {
+    this.leaderApiServer?.(encodeForwardRequest(request), (reply) => {
       done({ kind: 'reply', ...decodeForwardReply(reply) });
     });
   };
@@ -228,9 +228,9 @@ export class LocalBackend implements Backend {
   reap: Backend['reap'] = () =>
     Promise.resolve(this.refusal ?? { kind: 'reaped', ...this.#writer.reap() });
 
-  backup: Backend['backup'] = (request) => openBackup({ folder: this.folder, ...request });
+  backup: Backend['backup'] = (request) => openBackup({ directory: this.directory, ...request });
 
-  openLoad: Backend['openLoad'] = () => openLoad(this.folder);
+  openLoad: Backend['openLoad'] = () => openLoad(this.directory);
 
   snapshot: Backend['snapshot'] = () => {
     const made = this.#applied.appliedIndex > this.#snapshotIndex;
@@ -242,14 +242,16 @@ export class LocalBackend implements Backend {
     Promise.resolve({
       proposalsInFlight: 3,
       alarms: ['apply_stalled'],
-      restarts: { writer: 1, front: 2 },
+      restarts: { writer: 1, apiServer: 2 },
       samples: [{ name: 'stockade_backup_running', labels: {}, value: 1 }],
-      fronts: this.frontSamples(),
+      apiServers: this.apiServerSamples(),
     });
 
   nodes: Backend['nodes'] = () => Promise.resolve(this.cluster);
 
-  /** What this node's fronts have under way, and what becomes of the wish to end some of it. */
+  /**
+   * What this node's API servers have under way, and what becomes of the wish to end some of it.
+   */
   running: () => readonly RunningQuery[] = () => [];
   end: (id: string) => KillVerdict = () => 'unknown';
   queries: Backend['queries'] = () => Promise.resolve(this.running());
@@ -293,7 +295,7 @@ export class LocalBackend implements Backend {
     if (applied.replaced) {
       this.#reader.close();
       this.#reader = openReader({
-        dataFolder: this.folder,
+        dataDirectory: this.directory,
         files: systemFiles,
         random: cryptoRandom,
         clock: systemClock,

@@ -7,7 +7,12 @@ import type { RouteInfo } from '#http/openapi/route-schema.ts';
 import { isBodyless } from '#http/plugins/bodies.ts';
 import { routes } from '#test/http/route-list.ts';
 import { codeOf } from './documented.ts';
-import { type Answer, openTestFront, type Sent, type TestFront } from './test-api-server.ts';
+import {
+  type Answer,
+  openTestApiServer,
+  type Sent,
+  type TestApiServer,
+} from './test-api-server.ts';
 
 const user = 'admin';
 const json = { 'Content-Type': 'application/json' };
@@ -26,11 +31,11 @@ const bodies: readonly (string | Buffer)[] = [
 
 const operations = routes.flatMap((route) => route.methods.map((method) => ({ route, method })));
 
-const opened = async (context: Parameters<typeof openTestFront>[0]): Promise<TestFront> => {
-  const front = await openTestFront(context);
+const opened = async (context: Parameters<typeof openTestApiServer>[0]): Promise<TestApiServer> => {
+  const apiServer = await openTestApiServer(context);
   const gone = { kind: 'refused', code: 'changes_off', message: 'off', applied: 'no' } as const;
-  front.backend.changes = (_request, done) => setImmediate(() => done(gone));
-  return front;
+  apiServer.backend.changes = (_request, done) => setImmediate(() => done(gone));
+  return apiServer;
 };
 
 const sane = (method: string, what: string, { status, text }: Answer): void => {
@@ -49,7 +54,7 @@ const bodyFor = (route: RouteInfo, method: string): Sent =>
     : { user, headers: json, body: '["SELECT 1"]' };
 
 test('no value of a parameter or in a path brings a route to a fault of its own', async (context) => {
-  const front = await opened(context);
+  const apiServer = await opened(context);
   for (const { route, method } of operations) {
     const names: readonly ParameterName[] = route.parameters;
     const telling = names.filter((name) => parameterList[name].form !== 'flag');
@@ -57,24 +62,24 @@ test('no value of a parameter or in a path brings a route to a fault of its own'
       const all = names.map((name) => `${name}=${value}`).join('&');
       for (const query of [all, ...telling.map((name) => `${name}=${value}`)]) {
         const path = `${route.path.replace(':id', 'x')}?${query}&timeout=20ms`;
-        sane(method, path, await front.send(method, path, bodyFor(route, method)));
+        sane(method, path, await apiServer.send(method, path, bodyFor(route, method)));
       }
       if (!route.path.includes(':id')) continue;
       const path = route.path.replace(':id', value);
-      sane(method, path, await front.send(method, path, bodyFor(route, method)));
+      sane(method, path, await apiServer.send(method, path, bodyFor(route, method)));
     }
   }
 });
 
 test('no body brings a route to a fault of its own', async (context) => {
-  const front = await opened(context);
+  const apiServer = await opened(context);
   for (const { route, method } of operations) {
     if (isBodyless(method)) continue;
     for (const body of bodies) {
       for (const headers of [{}, json, { 'Content-Type': 'text/plain' }]) {
         const path = `${route.path.replace(':id', 'x')}?timeout=20ms`;
         const what = `${path} ${String(body).slice(0, 40)}`;
-        sane(method, what, await front.send(method, path, { user, headers, body }));
+        sane(method, what, await apiServer.send(method, path, { user, headers, body }));
       }
     }
   }

@@ -1,4 +1,4 @@
-// /metrics: the text format by its rules, and the numbers of a front that was used.
+// /metrics: the text format by its rules, and the numbers of an API server that was used.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { exposition, summed } from '#telemetry/exposition.ts';
 import { families } from '#telemetry/families.ts';
 import { Histogram } from '#telemetry/histogram.ts';
-import { openTestFront } from './test-api-server.ts';
+import { openTestApiServer } from './test-api-server.ts';
 
 test('families are named with help and type, labels and help are escaped', () => {
   const text = exposition(
@@ -23,7 +23,7 @@ test('families are named with help and type, labels and help are escaped', () =>
   );
 });
 
-test('what several fronts counted is added up by name and labels', () => {
+test('what several API servers counted is added up by name and labels', () => {
   const one = { name: 'n', labels: { route: '/a', status: '200' }, value: 1 };
   const same = { name: 'n', labels: { status: '200', route: '/a' }, value: 2 };
   const other = { name: 'n', labels: { route: '/b', status: '200' }, value: 5 };
@@ -54,9 +54,9 @@ test('names follow the conventions: a prefix, base units, counters end in _total
   }
 });
 
-test('a front counts requests by route and status, refusals by code, and what is in flight', async (context) => {
-  const { send, backend, front } = await openTestFront(context);
-  backend.frontSamples = () => [front.samples(), front.samples()];
+test('an API server counts requests by route and status, refusals by code, and what is in flight', async (context) => {
+  const { send, backend, apiServer } = await openTestApiServer(context);
+  backend.apiServerSamples = () => [apiServer.samples(), apiServer.samples()];
   backend.readersKilled = 4;
   backend.assumed = { role: 'follower', commitIndex: 12, appliedIndex: 9, leaderContactMs: 250 };
   const user = 'admin';
@@ -86,7 +86,7 @@ test('a front counts requests by route and status, refusals by code, and what is
     'stockade_raft_lag_entries 3',
     'stockade_raft_leader_contact_seconds 0.25',
     'stockade_raft_proposals_in_flight 3',
-    'stockade_process_restarts_total{process="front"} 2',
+    'stockade_process_restarts_total{process="apiServer"} 2',
     'stockade_process_restarts_total{process="writer"} 1',
   ]) {
     assert.ok(answer.text.includes(`\n${line}\n`), `${line} in\n${answer.text}`);
@@ -95,8 +95,10 @@ test('a front counts requests by route and status, refusals by code, and what is
 });
 
 test('connections that do not speak TLS and evicted connections are counted separately', async (context) => {
-  const plain = await openTestFront(context);
-  const full = await openTestFront(context, { front: { connectionsUnauthenticatedMax: 1 } });
+  const plain = await openTestApiServer(context);
+  const full = await openTestApiServer(context, {
+    apiServer: { connectionsUnauthenticatedMax: 1 },
+  });
   const closed = (port: number, text: string): Promise<unknown> =>
     new Promise((resolve) => {
       const socket = connect(port, '127.0.0.1', () => socket.write(text));
@@ -104,8 +106,8 @@ test('connections that do not speak TLS and evicted connections are counted sepa
       socket.on('data', () => undefined);
       socket.on('close', resolve);
     });
-  const refused = ({ front }: typeof plain): readonly string[] =>
-    front
+  const refused = ({ apiServer }: typeof plain): readonly string[] =>
+    apiServer
       .samples()
       .filter(({ name }) => name === 'stockade_connections_refused_total')
       .map(({ labels, value }) => `${labels['port']} ${labels['reason']} ${value}`);

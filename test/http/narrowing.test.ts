@@ -7,8 +7,8 @@ import { cryptoRandom } from '#io/random.ts';
 import {
   type Answer,
   jsonOf,
-  openTestFront,
-  type TestFront,
+  openTestApiServer,
+  type TestApiServer,
   testUsers,
 } from './test-api-server.ts';
 
@@ -28,13 +28,13 @@ const codeOf = ({ text }: Answer): unknown => (JSON.parse(text) as { code?: unkn
 const pair = async (
   context: TestContext,
   users: readonly object[],
-): Promise<{ readonly follower: TestFront; readonly leading: TestFront }> => {
+): Promise<{ readonly follower: TestApiServer; readonly leading: TestApiServer }> => {
   const authFile = JSON.stringify([...testUsers, ...users]);
-  const follower = await openTestFront(context, { authFile });
-  const leading = await openTestFront(context, { authFile });
+  const follower = await openTestApiServer(context, { authFile });
+  const leading = await openTestApiServer(context, { authFile });
   const leader = { name: 'n2', apiUrl: 'https://127.0.0.1:4003', peerAddress: '127.0.0.1:4004' };
   follower.backend.assumed = { role: 'follower', leader };
-  follower.backend.leaderFront = (bytes, done) => leading.front.serveForwarded(bytes, done);
+  follower.backend.leaderApiServer = (bytes, done) => leading.apiServer.serveForwarded(bytes, done);
   return { follower, leading };
 };
 
@@ -43,7 +43,7 @@ test('AZ-04 a token opens what both it and its user hold, and nothing that only 
   const whole = withToken('whole', ['all'], ['status', 'all']);
   const part = withToken('part', ['all'], ['status']);
   const users = [...testUsers, narrow.user, whole.user, part.user];
-  const { send } = await openTestFront(context, { authFile: JSON.stringify(users) });
+  const { send } = await openTestApiServer(context, { authFile: JSON.stringify(users) });
   const { headers } = narrow;
   assert.equal((await send('GET', '/db/query?q=SELECT+1', { headers })).status, 200);
   const body = '["CREATE TABLE t(a)"]';

@@ -1,12 +1,12 @@
 // Pages of allowed origins, and rqlite's status codes by setting.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { openTestFront } from './test-api-server.ts';
+import { openTestApiServer } from './test-api-server.ts';
 
 const page = 'https://app.example.com';
 
 test('CORS-05 pages of an allowed origin may ask and write, exactly that origin and without cookies', async (context) => {
-  const { send } = await openTestFront(context, { front: { allowOrigins: [page] } });
+  const { send } = await openTestApiServer(context, { apiServer: { allowOrigins: [page] } });
   const preflight = await send('OPTIONS', '/db/execute', { headers: { Origin: page } });
   assert.equal(preflight.status, 204);
   assert.equal(preflight.headers['access-control-allow-origin'], page);
@@ -29,7 +29,7 @@ test('CORS-05 pages of an allowed origin may ask and write, exactly that origin 
 });
 
 test('CORS-06 an origin that only resembles an allowed one gets nothing', async (context) => {
-  const { send } = await openTestFront(context, { front: { allowOrigins: [page] } });
+  const { send } = await openTestApiServer(context, { apiServer: { allowOrigins: [page] } });
   for (const origin of [
     `${page}.evil.example`,
     'http://app.example.com',
@@ -53,8 +53,8 @@ test('CORS-06 an origin that only resembles an allowed one gets nothing', async 
 
 test('with rqlite’s status codes everything that is turned away for who sent it is 401', async (context) => {
   // The clock stands still: who has to wait still has to when the next request comes.
-  const { send } = await openTestFront(context, {
-    front: { alwaysUnauthorized: true },
+  const { send } = await openTestApiServer(context, {
+    apiServer: { alwaysUnauthorized: true },
     authNowMs: () => 0,
   });
   const denied = await send('GET', '/status', { user: 'only-query' });

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { caught } from '#http/service/guarded.ts';
 import { InvariantError } from '#invariant.ts';
 import type { LocalBackend } from './local-backend.ts';
-import { jsonOf, openTestFront } from './test-api-server.ts';
+import { jsonOf, openTestApiServer } from './test-api-server.ts';
 
 const user = 'admin';
 const leader = { name: 'n2', apiUrl: 'https://127.0.0.1:4003', peerAddress: '127.0.0.1:4004' };
@@ -24,8 +24,8 @@ const breakMethod = (backend: LocalBackend, method: Method): (() => void) => {
   return () => Object.assign(backend, { [method]: whole });
 };
 
-test('a callback that throws is a 500 for its own request, is logged, and the front goes on', async (context) => {
-  const { send, backend, faults } = await openTestFront(context);
+test('a callback that throws is a 500 for its own request, is logged, and the API server goes on', async (context) => {
+  const { send, backend, faults } = await openTestApiServer(context);
   const read = '/db/query?q=SELECT+1';
   for (const [method, path, body, applied] of [
     ['read', read, undefined, undefined],
@@ -51,7 +51,7 @@ test('a callback that throws is a 500 for its own request, is logged, and the fr
 });
 
 test('an exception during authentication is a 500 for that request only', async (context) => {
-  const { send, auth, faults } = await openTestFront(context);
+  const { send, auth, faults } = await openTestApiServer(context);
   const path = '/db/query?q=SELECT+1';
   const fall = (): never => {
     throw new Error('a fault of ours');

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { type Permission, permissionNames } from '#auth/principal.ts';
 import type { RouteInfo } from '#http/openapi/route-schema.ts';
 import { methodsByPath, routes } from '#test/http/route-list.ts';
-import { jsonOf, openTestFront, type Sent, testUsers } from './test-api-server.ts';
+import { jsonOf, openTestApiServer, type Sent, testUsers } from './test-api-server.ts';
 
 /** What each route needs, written down once more: the table of the routes must agree with it. */
 const needed: Readonly<Record<string, readonly Permission[]>> = {
@@ -62,7 +62,7 @@ test('every route is in the list of permissions, and the other way round', () =>
 });
 
 test('AZ-01 every route opens to exactly the permissions it names', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   backend.cluster = [
     {
       name: 'n1',
@@ -99,7 +99,7 @@ test('AZ-01 every route opens to exactly the permissions it names', async (conte
 });
 
 test('AZ-01 a wrong password opens no route, not even one that nobody needs credentials for', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   for (const route of routes) {
     for (const method of route.methods) {
       const answer = await send(method, route.path, {
@@ -113,13 +113,13 @@ test('AZ-01 a wrong password opens no route, not even one that nobody needs cred
 });
 
 test('both permissions together open /db/request', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   const sent = { user: 'reader-writer', body: '["SELECT 1"]' };
   assert.equal((await send('POST', '/db/request', sent)).status, 200);
 });
 
 test('AZ-02 paths that only look like a route are no route, and methods it has not are refused', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   for (const path of [
     '//db/query?q=SELECT+1',
     '/DB/query?q=SELECT+1',
@@ -152,7 +152,7 @@ test('AZ-02 paths that only look like a route are no route, and methods it has n
 });
 
 test('AZ-03 who may only query neither copies, loads nor administers, and each attempt is told and audited', async (context) => {
-  const { send, audited, denials, backend } = await openTestFront(context);
+  const { send, audited, denials, backend } = await openTestApiServer(context);
   const attempts = [
     ['GET', '/db/backup'],
     ['POST', '/db/load'],
@@ -181,7 +181,7 @@ test('AZ-03 who may only query neither copies, loads nor administers, and each a
 });
 
 test('AZ-04 what a reload takes away is gone at the next request of an open connection', async (context) => {
-  const { send, auth, writeAuthFile } = await openTestFront(context);
+  const { send, auth, writeAuthFile } = await openTestApiServer(context);
   const sent = { user: 'reader-writer', body: '["SELECT 1"]' };
   assert.equal((await send('POST', '/db/request', sent)).status, 200);
   writeAuthFile(
@@ -204,7 +204,7 @@ test('AZ-04 what a reload takes away is gone at the next request of an open conn
 
 test('AZ-06 anonymous requests get what the user * was given, and no more', async (context) => {
   const users = [...testUsers, { username: '*', perms: ['query'] }];
-  const { send } = await openTestFront(context, {
+  const { send } = await openTestApiServer(context, {
     authFile: JSON.stringify(users),
     anonymousPermissions: ['query'],
   });
@@ -216,7 +216,7 @@ test('AZ-06 anonymous requests get what the user * was given, and no more', asyn
 });
 
 test('AUD-01 whoever is turned away is reported with name, address, route and reason', async (context) => {
-  const { send, denials } = await openTestFront(context);
+  const { send, denials } = await openTestApiServer(context);
   await send('POST', '/db/execute', { user: 'only-query', body: '["SELECT 1"]' });
   await send('GET', '/status?key=x', { user: 'nobody' });
   await send('GET', '/status');
@@ -232,7 +232,10 @@ test('AUD-01 whoever is turned away is reported with name, address, route and re
 
 test('BF-01 a guesser is told to wait, and for how long', async (context) => {
   // The clock stands still: the second is not over, however long the next guess takes.
-  const { send } = await openTestFront(context, { authNowMs: () => 0, plaintextPasswords: false });
+  const { send } = await openTestApiServer(context, {
+    authNowMs: () => 0,
+    plaintextPasswords: false,
+  });
   for (let count = 0; count < 5; count++) {
     await send('GET', '/whoami', { user: 'admin', password: `wrong ${count}` });
   }
@@ -242,7 +245,7 @@ test('BF-01 a guesser is told to wait, and for how long', async (context) => {
 });
 
 test('BF-06 unknown users and wrong passwords are answered alike', async (context) => {
-  const { send } = await openTestFront(context, { plaintextPasswords: false });
+  const { send } = await openTestApiServer(context, { plaintextPasswords: false });
   const answers = [
     await send('GET', '/whoami', { user: 'admin', password: 'wrong' }),
     await send('GET', '/whoami', { user: 'nobody', password: 'wrong' }),

@@ -5,7 +5,7 @@ import { type TestContext, test } from 'node:test';
 import type { SlowRequest } from '#http/service/running-requests.ts';
 import { shownText } from '#http/service/shown-text.ts';
 import type { ReadReply } from '#protocol/backend.ts';
-import { jsonOf, openTestFront, type TestFront } from './test-api-server.ts';
+import { jsonOf, openTestApiServer, type TestApiServer } from './test-api-server.ts';
 
 const user = 'admin';
 
@@ -17,16 +17,16 @@ interface Listed {
   readonly statements: number;
 }
 
-const listed = async ({ send }: TestFront): Promise<readonly Listed[]> => {
+const listed = async ({ send }: TestApiServer): Promise<readonly Listed[]> => {
   const answer = await send('GET', '/queries', { user: 'only-status' });
   assert.equal(answer.status, 200, answer.text);
   return (jsonOf(answer) as { readonly queries: readonly Listed[] }).queries;
 };
 
 /** The one request that is under way, once it has come so far. */
-const listedAs = async (front: TestFront, state: string): Promise<Listed> => {
+const listedAs = async (apiServer: TestApiServer, state: string): Promise<Listed> => {
   for (;;) {
-    const [one] = await listed(front);
+    const [one] = await listed(apiServer);
     if (one?.state === state) return one;
     await new Promise((resolve) => setTimeout(resolve, 5));
   }
@@ -34,16 +34,16 @@ const listedAs = async (front: TestFront, state: string): Promise<Listed> => {
 
 const codeOf = (text: string): string => (JSON.parse(text) as { readonly code: string }).code;
 
-/** A front whose reads are answered when the test says so. */
-const heldFront = async (
+/** An API server whose reads are answered when the test says so. */
+const heldApiServer = async (
   context: TestContext,
-): Promise<{ readonly front: TestFront; readonly answerReads: () => void }> => {
-  const front = await openTestFront(context);
+): Promise<{ readonly apiServer: TestApiServer; readonly answerReads: () => void }> => {
+  const apiServer = await openTestApiServer(context);
   const held: ((reply: ReadReply) => void)[] = [];
-  front.backend.read = (_request, done) => held.push(done);
+  apiServer.backend.read = (_request, done) => held.push(done);
   const rows = { kind: 'rows', json: Buffer.from('{}'), error: '', schemaIndex: 0 } as const;
   return {
-    front,
+    apiServer,
     answerReads: () => {
       for (const done of held.splice(0)) done({ ...rows, microseconds: 1 });
     },
@@ -51,59 +51,59 @@ const heldFront = async (
 };
 
 test('a read that runs is listed by the id of its request, and ended for its client by a coded error', async (context) => {
-  const { front, answerReads } = await heldFront(context);
-  const read = front.send('POST', '/db/query', {
+  const { apiServer, answerReads } = await heldApiServer(context);
+  const read = apiServer.send('POST', '/db/query', {
     user: 'only-query',
     body: '[["SELECT ? + 12345, \'secret\'",1],"SELECT 2"]',
   });
-  const one = await listedAs(front, 'reading');
+  const one = await listedAs(apiServer, 'reading');
   const { user: whose, text, statements } = one;
   assert.deepEqual([whose, text, statements], ['only-query', 'SELECT ? + ?, ?', 2]);
-  const ended = await front.send('DELETE', `/queries/${one.id}`, { user: 'only-kill' });
+  const ended = await apiServer.send('DELETE', `/queries/${one.id}`, { user: 'only-kill' });
   assert.equal(ended.status, 200, ended.text);
   const answer = await read;
   assert.equal(answer.status, 409);
   assert.equal(codeOf(answer.text), 'killed');
   assert.equal(answer.headers['x-request-id'], one.id);
-  assert.deepEqual(front.backend.cancelled, [one.id], 'the readers were told');
+  assert.deepEqual(apiServer.backend.cancelled, [one.id], 'the readers were told');
   answerReads();
-  assert.deepEqual(await listed(front), []);
-  const again = await front.send('DELETE', `/queries/${one.id}`, { user: 'only-kill' });
+  assert.deepEqual(await listed(apiServer), []);
+  const again = await apiServer.send('DELETE', `/queries/${one.id}`, { user: 'only-kill' });
   assert.equal(codeOf(again.text), 'not_found');
 });
 
 test('a write that is ended while it is judged never reaches the log', async (context) => {
-  const front = await openTestFront(context);
+  const apiServer = await openTestApiServer(context);
   let judged: (() => void) | undefined;
-  const { judge } = front.backend;
-  front.backend.judge = (request, done) => {
+  const { judge } = apiServer.backend;
+  apiServer.backend.judge = (request, done) => {
     judged = () => judge(request, done);
   };
-  const write = front.send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
-  const { id } = await listedAs(front, 'judging');
-  assert.equal((await front.send('DELETE', `/queries/${id}`, { user })).status, 200);
+  const write = apiServer.send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
+  const { id } = await listedAs(apiServer, 'judging');
+  assert.equal((await apiServer.send('DELETE', `/queries/${id}`, { user })).status, 200);
   const answer = await write;
   assert.equal(answer.status, 409);
   assert.match(answer.text, /"code":"killed".*"applied":"no"/);
-  front.backend.judge = judge;
+  apiServer.backend.judge = judge;
   judged?.();
-  const tables = await front.send('GET', '/db/query?q=SELECT+count(*)+FROM+sqlite_schema', {
+  const tables = await apiServer.send('GET', '/db/query?q=SELECT+count(*)+FROM+sqlite_schema', {
     user,
   });
   assert.match(tables.text, /\[\[0\]\]/);
-  assert.equal(front.backend.calls.propose, 0);
+  assert.equal(apiServer.backend.calls.propose, 0);
 });
 
-test('a write that the node has cannot be ended by the front, and says so', async (context) => {
-  const front = await openTestFront(context);
+test('a write that the node has cannot be ended by the API server, and says so', async (context) => {
+  const apiServer = await openTestApiServer(context);
   let proposed: (() => void) | undefined;
-  const { propose } = front.backend;
-  front.backend.propose = (proposal, done) => {
+  const { propose } = apiServer.backend;
+  apiServer.backend.propose = (proposal, done) => {
     proposed = () => propose(proposal, done);
   };
-  const write = front.send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
-  const { id } = await listedAs(front, 'proposed');
-  const refused = await front.send('DELETE', `/queries/${id}`, { user });
+  const write = apiServer.send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
+  const { id } = await listedAs(apiServer, 'proposed');
+  const refused = await apiServer.send('DELETE', `/queries/${id}`, { user });
   assert.equal(refused.status, 409);
   assert.match(refused.text, /"code":"not_killable".*"applied":"no"/);
   proposed?.();
@@ -111,11 +111,11 @@ test('a write that the node has cannot be ended by the front, and says so', asyn
 });
 
 test('a request that the leader runs is listed at both nodes under one id, and ended at the leader', async (context) => {
-  const follower = await openTestFront(context);
-  const leading = await openTestFront(context);
+  const follower = await openTestApiServer(context);
+  const leading = await openTestApiServer(context);
   const leader = { name: 'n2', apiUrl: 'https://127.0.0.1:4003', peerAddress: '127.0.0.1:4004' };
   follower.backend.assumed = { role: 'follower', leader };
-  follower.backend.leaderFront = (bytes, done) => leading.front.serveForwarded(bytes, done);
+  follower.backend.leaderApiServer = (bytes, done) => leading.apiServer.serveForwarded(bytes, done);
   leading.backend.read = () => {};
   const read = follower.send('GET', '/db/query?q=SELECT+1', { user });
   const here = await listedAs(follower, 'forwarded');
@@ -130,10 +130,10 @@ test('a request that the leader runs is listed at both nodes under one id, and e
 });
 
 test('AUD-01 the end of a request is in the audit log before it is done, with its id and who did it', async (context) => {
-  const front = await openTestFront(context);
-  await front.send('DELETE', '/queries/one-7', { user: 'only-kill' });
-  await front.send('DELETE', '/queries/one-7', { user: 'only-status' });
-  const lines = front.audited
+  const apiServer = await openTestApiServer(context);
+  await apiServer.send('DELETE', '/queries/one-7', { user: 'only-kill' });
+  await apiServer.send('DELETE', '/queries/one-7', { user: 'only-status' });
+  const lines = apiServer.audited
     .filter(({ event }) => event !== 'login')
     .map(({ event, user: who, action, code = '' }) => `${event} ${who} ${action} ${code}`.trim());
   assert.deepEqual(lines, [
@@ -144,7 +144,7 @@ test('AUD-01 the end of a request is in the audit log before it is done, with it
 });
 
 test('other methods of a path with an id are 405 and name the right one; a longer path is 404', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   const get = await send('GET', '/queries/x', { user });
   assert.equal(get.status, 405);
   assert.equal(get.headers.allow, 'DELETE');
@@ -156,17 +156,17 @@ test('other methods of a path with an id are 405 and name the right one; a longe
 test('LEAK-01 a request that takes long is told with its text, without values; a quick one is not', async (context) => {
   const slow: SlowRequest[] = [];
   let now = 0;
-  const front = await openTestFront(context, {
-    front: { nowMs: () => now, slowMs: 1000, onSlow: (one) => slow.push(one) },
+  const apiServer = await openTestApiServer(context, {
+    apiServer: { nowMs: () => now, slowMs: 1000, onSlow: (one) => slow.push(one) },
   });
-  const { read } = front.backend;
-  await front.send('POST', '/db/query', { user, body: '[["SELECT ?","swordfish"]]' });
+  const { read } = apiServer.backend;
+  await apiServer.send('POST', '/db/query', { user, body: '[["SELECT ?","swordfish"]]' });
   assert.equal(slow.length, 0);
-  front.backend.read = (request, done) => {
+  apiServer.backend.read = (request, done) => {
     now += 1000;
     read(request, done);
   };
-  await front.send('POST', '/db/query', {
+  await apiServer.send('POST', '/db/query', {
     user,
     body: '[["SELECT \'swordfish\', ?, x\'00ff\'","swordfish"]]',
   });
@@ -175,7 +175,7 @@ test('LEAK-01 a request that takes long is told with its text, without values; a
   assert.equal(slow[0]?.ms, 1000);
   assert.equal(slow[0]?.user, user);
   assert.doesNotMatch(JSON.stringify(slow), /swordfish/);
-  const samples = front.front.samples().filter(({ name }) => name.includes('slow'));
+  const samples = apiServer.apiServer.samples().filter(({ name }) => name.includes('slow'));
   assert.deepEqual(
     samples.map(({ value }) => value),
     [1],

@@ -4,40 +4,40 @@ import { type TestContext, test } from 'node:test';
 import { type QueueFailure, type QueueSettings, queueStandard } from '#http/queue/write-queue.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { eventually } from '../e2e/cluster.ts';
-import { jsonOf, openTestFront, type TestFront, testUsers } from './test-api-server.ts';
+import { jsonOf, openTestApiServer, type TestApiServer, testUsers } from './test-api-server.ts';
 
 const user = 'admin';
 const first = 1_700_000_000_000_000_001n;
 
-interface QueueFront extends TestFront {
+interface QueueApiServer extends TestApiServer {
   readonly failed: readonly QueueFailure[];
   /** Queues statements; the answer's text. */
   readonly queue: (body: string, query?: string) => Promise<string>;
   readonly rows: () => Promise<string>;
 }
 
-/** A front with a table `t(v)` and other settings of the queue. */
-const queueFront = async (
+/** An API server with a table `t(v)` and other settings of the queue. */
+const queueApiServer = async (
   context: TestContext,
   settings: Partial<QueueSettings> = {},
   nowMs = (): number => performance.now(),
-): Promise<QueueFront> => {
+): Promise<QueueApiServer> => {
   const failed: QueueFailure[] = [];
-  const front = await openTestFront(context, {
-    front: {
+  const apiServer = await openTestApiServer(context, {
+    apiServer: {
       nowMs,
       queue: { ...queueStandard, ...settings },
       onQueueFailure: (failure) => failed.push(failure),
     },
   });
-  await front.send('POST', '/db/execute', { user, body: '["CREATE TABLE t(v UNIQUE)"]' });
+  await apiServer.send('POST', '/db/execute', { user, body: '["CREATE TABLE t(v UNIQUE)"]' });
   return {
-    ...front,
+    ...apiServer,
     failed,
     queue: async (body, query = '') =>
-      (await front.send('POST', `/db/execute?queue${query}`, { user, body })).text,
+      (await apiServer.send('POST', `/db/execute?queue${query}`, { user, body })).text,
     rows: async () =>
-      (await front.send('GET', '/db/query?q=SELECT+group_concat(v)+FROM+t', { user })).text,
+      (await apiServer.send('GET', '/db/query?q=SELECT+group_concat(v)+FROM+t', { user })).text,
   };
 };
 
@@ -52,7 +52,10 @@ const refusal = (code: BackendRefusal['code']): BackendRefusal => ({
 });
 
 test('a queued write is answered with its number, in digits, before it is done', async (context) => {
-  const { queue, rows, backend, send } = await queueFront(context, { timeoutMs: 60_000, batch: 3 });
+  const { queue, rows, backend, send } = await queueApiServer(context, {
+    timeoutMs: 60_000,
+    batch: 3,
+  });
   assert.equal(
     await queue('["INSERT INTO t VALUES(1)"]'),
     `{"results":[],"sequence_number":${first}}`,
@@ -71,14 +74,14 @@ test('a queued write is answered with its number, in digits, before it is done',
 });
 
 test('a batch is written when its time is over, however small it is', async (context) => {
-  const { queue, rows } = await queueFront(context, { timeoutMs: 10 });
+  const { queue, rows } = await queueApiServer(context, { timeoutMs: 10 });
   const answer = await queue('["INSERT INTO t VALUES(1)"]', '&wait&timings');
   assert.match(answer, /^\{"results":\[\],"time":[\d.e-]+,"sequence_number":\d{19}\}$/);
   assert.equal(await rows(), values('1'));
 });
 
 test('bodies that cannot be read are 400 and not swallowed; none at all only marks with wait', async (context) => {
-  const { send, rows, queue } = await queueFront(context);
+  const { send, rows, queue } = await queueApiServer(context);
   for (const body of ['bad', '[]', '', '[1]', '{"a":1}', '["SELECT 1"] x']) {
     const answer = await send('POST', '/db/execute?queue', { user, body });
     assert.equal(answer.status, 400, body);
@@ -90,7 +93,7 @@ test('bodies that cannot be read are 400 and not swallowed; none at all only mar
 });
 
 test('a text/plain body is queued and not dropped', async (context) => {
-  const { send, rows } = await queueFront(context);
+  const { send, rows } = await queueApiServer(context);
   await send('POST', '/db/execute?queue&wait', {
     user,
     headers: { 'Content-Type': 'text/plain' },
@@ -102,8 +105,8 @@ test('a text/plain body is queued and not dropped', async (context) => {
 test('a full queue is 429 with Retry-After after a bounded wait, and nothing of it is written', async (context) => {
   let stoppedMs: number | undefined;
   const nowMs = (): number => stoppedMs ?? performance.now();
-  const front = await queueFront(context, { depth: 2, batch: 1 }, nowMs);
-  const { send, queue, backend, rows } = front;
+  const apiServer = await queueApiServer(context, { depth: 2, batch: 1 }, nowMs);
+  const { send, queue, backend, rows } = apiServer;
   backend.refusal = refusal('not_ready');
   await queue('["INSERT INTO t VALUES(1)"]');
   await queue('["INSERT INTO t VALUES(2)"]');
@@ -124,7 +127,7 @@ test('a full queue is 429 with Retry-After after a bounded wait, and nothing of 
 });
 
 test('a wait that is over is 408 with rqlite’s words, and the write stays in the queue', async (context) => {
-  const { send, backend, queue, rows } = await queueFront(context);
+  const { send, backend, queue, rows } = await queueApiServer(context);
   backend.refusal = refusal('not_ready');
   const answer = await send('POST', '/db/execute?queue&wait&timeout=20ms', {
     user,
@@ -140,7 +143,10 @@ test('a wait that is over is 408 with rqlite’s words, and the write stays in t
 });
 
 test('a refused statement fails its own write only, is in the status, and the queue goes on', async (context) => {
-  const { send, queue, failed, rows } = await queueFront(context, { batch: 3, timeoutMs: 60_000 });
+  const { send, queue, failed, rows } = await queueApiServer(context, {
+    batch: 3,
+    timeoutMs: 60_000,
+  });
   await queue('["INSERT INTO t VALUES(1)"]');
   await queue('["ATTACH \'x\' AS y"]');
   await queue('["INSERT INTO t VALUES(2)"]', '&wait');
@@ -159,7 +165,7 @@ test('a refused statement fails its own write only, is in the status, and the qu
 });
 
 test('who waits for a write that is refused gets the refusal', async (context) => {
-  const { send } = await queueFront(context);
+  const { send } = await queueApiServer(context);
   const answer = await send('POST', '/db/execute?queue&wait', {
     user,
     body: '["ATTACH \'x\' AS y"]',
@@ -169,7 +175,7 @@ test('who waits for a write that is refused gets the refusal', async (context) =
 });
 
 test('an error of a statement is told to its own write, and other writes of the batch are done', async (context) => {
-  const { queue, failed, rows } = await queueFront(context, { batch: 3, timeoutMs: 60_000 });
+  const { queue, failed, rows } = await queueApiServer(context, { batch: 3, timeoutMs: 60_000 });
   await queue('["INSERT INTO t VALUES(1)"]');
   const bad = queue('["INSERT INTO t VALUES(1)","INSERT INTO t VALUES(2)"]', '&wait');
   const good = queue('["INSERT INTO t VALUES(3)"]', '&wait');
@@ -187,7 +193,7 @@ test('an error of a statement is told to its own write, and other writes of the 
 
 test('with queue.transaction a write is done as a whole or not at all, others are not lost', async (context) => {
   const settings = { batch: 3, timeoutMs: 60_000, transaction: true };
-  const { queue, failed, rows } = await queueFront(context, settings);
+  const { queue, failed, rows } = await queueApiServer(context, settings);
   await queue('["INSERT INTO t VALUES(1)"]');
   const bad = queue('["INSERT INTO t VALUES(2)","INSERT INTO t VALUES(1)"]', '&wait');
   const good = queue('["INSERT INTO t VALUES(3)"]', '&wait');
@@ -198,7 +204,7 @@ test('with queue.transaction a write is done as a whole or not at all, others ar
 });
 
 test('a write with transaction is done as a whole or not at all, whatever goes before and after', async (context) => {
-  const { queue, rows, failed } = await queueFront(context, { timeoutMs: 60_000, batch: 4 });
+  const { queue, rows, failed } = await queueApiServer(context, { timeoutMs: 60_000, batch: 4 });
   await queue('["INSERT INTO t VALUES(1)"]');
   await queue('["INSERT INTO t VALUES(2)","INSERT INTO t VALUES(1)"]', '&transaction');
   await queue('["INSERT INTO t VALUES(3); INSERT INTO t VALUES(1)"]', '&transaction');
@@ -217,7 +223,7 @@ test('a write with transaction is done as a whole or not at all, whatever goes b
 const lost: BackendRefusal = { ...refusal('leadership_lost'), applied: 'unknown' };
 
 test('a batch whose leader was lost is sent again, and applied once', async (context) => {
-  const { queue, backend, failed, rows } = await queueFront(context);
+  const { queue, backend, failed, rows } = await queueApiServer(context);
   backend.lostOutcomes.push(lost, lost);
   assert.doesNotMatch(await queue('["INSERT INTO t SELECT count(*) FROM t"]', '&wait'), /error/);
   assert.deepEqual([await rows(), backend.lostOutcomes, failed], [values('0'), [], []]);
@@ -231,7 +237,7 @@ test('a batch whose leader was lost is sent again, and applied once', async (con
 });
 
 test('a batch that may have been applied is neither taken apart nor said to be not applied', async (context) => {
-  const { queue, backend, failed, rows } = await queueFront(context, {
+  const { queue, backend, failed, rows } = await queueApiServer(context, {
     timeoutMs: 60_000,
     batch: 2,
   });
@@ -246,7 +252,7 @@ test('a batch that may have been applied is neither taken apart nor said to be n
 });
 
 test('a refused write takes no other with it when their leader was lost before it had them', async (context) => {
-  const { queue, backend, failed, rows } = await queueFront(context, {
+  const { queue, backend, failed, rows } = await queueApiServer(context, {
     timeoutMs: 60_000,
     batch: 2,
   });
@@ -266,7 +272,7 @@ test('a refused write takes no other with it when their leader was lost before i
 
 test('a batch waits for a leader however long, and is not sent for ever in doubt', async (context) => {
   let laterMs = 0;
-  const { queue, backend, failed, rows } = await queueFront(
+  const { queue, backend, failed, rows } = await queueApiServer(
     context,
     {},
     () => performance.now() + laterMs,
@@ -294,7 +300,7 @@ test('a batch waits for a leader however long, and is not sent for ever in doubt
 });
 
 test('a queued write without a leader is 503, with noleader it is taken', async (context) => {
-  const { send, backend, queue, rows } = await queueFront(context);
+  const { send, backend, queue, rows } = await queueApiServer(context);
   backend.assumed = { role: 'follower', leader: undefined };
   const body = '["INSERT INTO t VALUES(1)"]';
   const answer = await send('POST', '/db/execute?queue&timeout=10ms', { user, body });
@@ -307,16 +313,16 @@ test('a queued write without a leader is 503, with noleader it is taken', async 
 });
 
 test('AZ-05 a follower’s batches hold one user each, and the leader decides what each may do', async (context) => {
-  const follower = await openTestFront(context, {
-    front: { queue: { ...queueStandard, timeoutMs: 60_000, batch: 3 } },
+  const follower = await openTestApiServer(context, {
+    apiServer: { queue: { ...queueStandard, timeoutMs: 60_000, batch: 3 } },
   });
   const weaker = testUsers.map((entry) =>
     entry.username === 'reader-writer' ? { ...entry, perms: ['query'] } : entry,
   );
-  const leading = await openTestFront(context, { authFile: JSON.stringify(weaker) });
+  const leading = await openTestApiServer(context, { authFile: JSON.stringify(weaker) });
   const leader = { name: 'n2', apiUrl: 'https://127.0.0.1:4003', peerAddress: '127.0.0.1:4004' };
   follower.backend.assumed = { role: 'follower', leader };
-  follower.backend.leaderFront = (bytes, done) => leading.front.serveForwarded(bytes, done);
+  follower.backend.leaderApiServer = (bytes, done) => leading.apiServer.serveForwarded(bytes, done);
   await leading.send('POST', '/db/execute', { user, body: '["CREATE TABLE t(v)"]' });
   const queue = async (name: string, value: number, query = ''): Promise<number> => {
     const body = `["INSERT INTO t VALUES(${value})"]`;
@@ -332,21 +338,21 @@ test('AZ-05 a follower’s batches hold one user each, and the leader decides wh
   assert.match(rows.text, /"values":\[\[1\],\[3\]\]/);
 });
 
-test('what is queued is written when the front closes, and nothing new is taken', async (context) => {
-  const { front, queue, backend } = await queueFront(context, { timeoutMs: 60_000 });
+test('what is queued is written when the API server closes, and nothing new is taken', async (context) => {
+  const { apiServer, queue, backend } = await queueApiServer(context, { timeoutMs: 60_000 });
   await queue('["INSERT INTO t VALUES(1)"]');
   await queue('["INSERT INTO t VALUES(2)"]');
   const before = backend.view.appliedIndex;
-  await front.close(60_000);
+  await apiServer.close(60_000);
   assert.equal(backend.view.appliedIndex, before + 1);
 });
 
 test('a queue that cannot be emptied before the grace is over says what was lost', async (context) => {
-  const { front, queue, backend, failed } = await queueFront(context, { batch: 1 });
+  const { apiServer, queue, backend, failed } = await queueApiServer(context, { batch: 1 });
   backend.refusal = refusal('not_ready');
   await queue('["INSERT INTO t VALUES(1)"]');
   await queue('["INSERT INTO t VALUES(2)"]');
-  await front.close(20);
+  await apiServer.close(20);
   assert.deepEqual(
     failed.map(({ sequence, code }) => [sequence, code]),
     [
@@ -357,13 +363,13 @@ test('a queue that cannot be emptied before the grace is over says what was lost
 });
 
 test('a write that is refused behind the grace, having been tried before, is said to be lost too', async (context) => {
-  const { front, queue, backend, failed } = await queueFront(context, { batch: 1 });
+  const { apiServer, queue, backend, failed } = await queueApiServer(context, { batch: 1 });
   const tried: (() => void)[] = [];
   backend.judge = (_request, done) => tried.push(() => done(refusal('not_ready')));
   await queue('["INSERT INTO t VALUES(1)"]');
   await queue('["INSERT INTO t VALUES(2)"]');
   await eventually('the first is tried', async () => tried.length > 0);
-  const closed = front.close(20);
+  const closed = apiServer.close(20);
   await eventually('the grace is over', async () => failed.length > 0);
   tried[0]?.();
   await eventually('the first is given up', async () => failed.length > 1);
@@ -378,13 +384,13 @@ test('a write that is refused behind the grace, having been tried before, is sai
 });
 
 test('a text that failed halfway is not said to have done nothing', async (context) => {
-  const { queue, failed, rows } = await queueFront(context, { batch: 1 });
+  const { queue, failed, rows } = await queueApiServer(context, { batch: 1 });
   await queue('["INSERT INTO t VALUES(1); INSERT INTO t VALUES(1)"]', '&wait');
   assert.deepEqual([await rows(), failed[0]?.applied], [values('1'), 'unknown']);
 });
 
 test('a transaction whose rows cannot be shown is not done again', async (context) => {
-  const { queue, rows } = await queueFront(context, {
+  const { queue, rows } = await queueApiServer(context, {
     batch: 2,
     timeoutMs: 60_000,
     transaction: true,

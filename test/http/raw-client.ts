@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { connect as connectTcp, type Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 import { type ConnectionOptions, connect } from 'node:tls';
-import { basic, type TestFront, testPassword } from './test-api-server.ts';
+import { basic, type TestApiServer, testPassword } from './test-api-server.ts';
 
 /** An Authorization header line. */
 export const credentialsOf = (user: string): string =>
@@ -42,7 +42,7 @@ export class RawClient {
   }
 }
 
-export const openTcp = async (t: TestContext, { port }: TestFront): Promise<RawClient> => {
+export const openTcp = async (t: TestContext, { port }: TestApiServer): Promise<RawClient> => {
   const client = new RawClient(t, connectTcp(port, '127.0.0.1'));
   await once(client.socket, 'connect');
   return client;
@@ -51,7 +51,7 @@ export const openTcp = async (t: TestContext, { port }: TestFront): Promise<RawC
 /** Resolves after the handshake, or when the server closes the connection. */
 export const openTls = async (
   t: TestContext,
-  { port, certificate }: TestFront,
+  { port, certificate }: TestApiServer,
   options: ConnectionOptions = {},
 ): Promise<RawClient> => {
   const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca, ...options });
@@ -64,8 +64,8 @@ export const openTls = async (
 };
 
 /** The sum of the samples of a metric, optionally only those with a given `reason` label. */
-export const metricOf = ({ front }: TestFront, metric: string, reason?: string): number =>
-  front
+export const metricOf = ({ apiServer }: TestApiServer, metric: string, reason?: string): number =>
+  apiServer
     .samples()
     .filter(({ name, labels }) => name === `stockade_${metric}` && labels['reason'] === reason)
     .reduce((sum, { value }) => sum + value, 0);

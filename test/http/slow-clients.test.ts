@@ -5,14 +5,20 @@ import { test } from 'node:test';
 import { connect, type TLSSocket } from 'node:tls';
 import { UnsentResponses } from '#http/plugins/responses.ts';
 import { headersTimeoutMs } from '#limits.ts';
-import { basic, jsonOf, openTestFront, type TestFront, testPassword } from './test-api-server.ts';
+import {
+  basic,
+  jsonOf,
+  openTestApiServer,
+  type TestApiServer,
+  testPassword,
+} from './test-api-server.ts';
 
 const mib = 1024 * 1024;
 const big = (bytes: number): string => `/db/query?q=SELECT+hex(zeroblob(${bytes / 2}))`;
 
 /** Asks and never reads the answer. */
-const askAndLeave = async (front: TestFront, path: string): Promise<TLSSocket> => {
-  const { port, certificate } = front;
+const askAndLeave = async (apiServer: TestApiServer, path: string): Promise<TLSSocket> => {
+  const { port, certificate } = apiServer;
   const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
   socket.pause();
   await once(socket, 'secureConnect');
@@ -23,34 +29,37 @@ const askAndLeave = async (front: TestFront, path: string): Promise<TLSSocket> =
 };
 
 test('DOS-09 results that nobody takes are bounded; small answers go on', async (context) => {
-  const front = await openTestFront(context);
-  await front.send('GET', '/whoami', { user: 'admin' });
-  const reads = (): number => front.backend.calls.read;
+  const apiServer = await openTestApiServer(context);
+  await apiServer.send('GET', '/whoami', { user: 'admin' });
+  const reads = (): number => apiServer.backend.calls.read;
   const sockets: TLSSocket[] = [];
   for (let count = 0; count < 3; count++) {
     const before = reads();
-    sockets.push(await askAndLeave(front, big(10 * mib)));
+    sockets.push(await askAndLeave(apiServer, big(10 * mib)));
     while (reads() === before) await new Promise((resolve) => setImmediate(resolve));
   }
-  const answer = await front.send('GET', big(10 * mib), { user: 'admin' });
+  const answer = await apiServer.send('GET', big(10 * mib), { user: 'admin' });
   assert.equal(answer.status, 422);
   assert.equal((jsonOf(answer) as { code: string }).code, 'result_too_large');
-  assert.equal((await front.send('GET', '/db/query?q=SELECT+1', { user: 'admin' })).status, 200);
+  assert.equal(
+    (await apiServer.send('GET', '/db/query?q=SELECT+1', { user: 'admin' })).status,
+    200,
+  );
   for (const socket of sockets) socket.destroy();
 });
 
 test('DOS-09 results that one user does not take leave room for those of others', async (context) => {
-  const front = await openTestFront(context);
-  await front.send('GET', '/whoami', { user: 'admin' });
+  const apiServer = await openTestApiServer(context);
+  await apiServer.send('GET', '/whoami', { user: 'admin' });
   const sockets: TLSSocket[] = [];
   for (let count = 0; count < 3; count++) {
-    const before = front.backend.calls.read;
-    sockets.push(await askAndLeave(front, big(10 * mib)));
-    while (front.backend.calls.read === before) {
+    const before = apiServer.backend.calls.read;
+    sockets.push(await askAndLeave(apiServer, big(10 * mib)));
+    while (apiServer.backend.calls.read === before) {
       await new Promise((resolve) => setImmediate(resolve));
     }
   }
-  const answer = await front.send('GET', big(3 * mib), { user: 'reader-writer' });
+  const answer = await apiServer.send('GET', big(3 * mib), { user: 'reader-writer' });
   assert.equal(answer.status, 200);
   for (const socket of sockets) socket.destroy();
 });
@@ -84,8 +93,8 @@ test('DOS-09 a client slower than any honest link is cut off, a quick one is not
 });
 
 test('DOS-03 headers that come byte by byte are cut off when their time is over, whoever sends them', async (context) => {
-  const { certificate, port, front } = await openTestFront(context);
-  const { server } = front;
+  const { certificate, port, apiServer } = await openTestApiServer(context);
+  const { server } = apiServer;
   // The server's own limit is what is shown, in a time that a test can wait.
   assert.equal(server.headersTimeout, headersTimeoutMs);
   server.headersTimeout = 500;

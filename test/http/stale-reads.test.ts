@@ -1,7 +1,7 @@
 // How old what is read may be: `freshness`, and weak reads around a change of the leader.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { openTestFront } from './test-api-server.ts';
+import { openTestApiServer } from './test-api-server.ts';
 
 const leader = { name: 'n2', apiUrl: 'https://127.0.0.1:4003', peerAddress: '127.0.0.1:4004' };
 const user = 'admin';
@@ -9,7 +9,7 @@ const one = '/db/query?q=SELECT+1';
 const oneResult = '{"results":[{"columns":["1"],"types":["integer"],"values":[[1]]}]}';
 
 test('data older than freshness allows is refused at level none, except at the leader', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   backend.assumed = { role: 'follower', leader, leaderContactMs: 15 };
   const stale = '{"results":[],"error":"stale read"}';
   const asked = async (query: string): Promise<string> =>
@@ -31,7 +31,7 @@ test('data older than freshness allows is refused at level none, except at the l
 });
 
 test('a weak read asks a majority once its leader has stood still for an election', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   assert.equal((await send('GET', one, { user })).text, oneResult);
   assert.equal(backend.calls.readIndex, 0);
   backend.unheardMs = 601;
@@ -40,7 +40,7 @@ test('a weak read asks a majority once its leader has stood still for an electio
 });
 
 test('a weak read of a new leader waits for what it has inherited, and reads when that is overdue', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   backend.assumed = { inheritedIndex: 9 };
   const waited = new Promise<readonly [number, (applied: boolean) => void]>((resolve) => {
     backend.whenApplied = (index, _deadlineMs, done) => resolve([index, done]);
@@ -54,8 +54,8 @@ test('a weak read of a new leader waits for what it has inherited, and reads whe
 
 test('a read that its leader leaves without an answer for seconds is sent to the next', async (context) => {
   let laterMs = 0;
-  const { send, backend } = await openTestFront(context, {
-    front: { nowMs: () => performance.now() / 10 + laterMs },
+  const { send, backend } = await openTestApiServer(context, {
+    apiServer: { nowMs: () => performance.now() / 10 + laterMs },
   });
   backend.assumed = { role: 'follower', leader };
   backend.forward = (_request, done) => {

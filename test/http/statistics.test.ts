@@ -1,10 +1,10 @@
 // ANALYZE through the API, and the lifetime of cached authorizations.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { openTestFront } from './test-api-server.ts';
+import { openTestApiServer } from './test-api-server.ts';
 
 const opened = async (context: TestContext) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   const sent = async (path: string, ...statements: readonly unknown[]): Promise<string> =>
     (await send('POST', path, { user: 'admin', body: JSON.stringify(statements) })).text;
   await sent('/db/execute', 'CREATE TABLE t (id INTEGER PRIMARY KEY, x)', 'CREATE TABLE o (a)');

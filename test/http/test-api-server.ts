@@ -1,4 +1,5 @@
-// A whole front for tests: real TLS on loopback, a real auth file, and the local backend behind it.
+// A whole API server for tests: real TLS on loopback, a real auth file, and the local backend
+// behind it.
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
@@ -12,7 +13,7 @@ import { hashPassword } from '#auth/hash-password.ts';
 import { type Auth, openAuth } from '#auth/open-auth.ts';
 import { type Permission, permissionNames } from '#auth/principal.ts';
 import { createAuthority, issueHttps } from '#certs-tool/pki/authority.ts';
-import { createFront, type Front, type FrontOptions } from '#http/api-server.ts';
+import { type ApiServer, type ApiServerOptions, createApiServer } from '#http/api-server.ts';
 import type { Denial } from '#http/plugins/auth.ts';
 import { queueStandard } from '#http/queue/write-queue.ts';
 import { clusterIdFrom } from '#identity/cluster-id.ts';
@@ -80,9 +81,9 @@ export interface Sent {
 export const basic = (user: string, password: string): string =>
   `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
 
-/** A front with its parts. */
-export interface TestFront {
-  readonly front: Front;
+/** An API server with its parts. */
+export interface TestApiServer {
+  readonly apiServer: ApiServer;
   readonly auth: Auth;
   readonly backend: LocalBackend;
   readonly port: number;
@@ -97,8 +98,8 @@ export interface TestFront {
 }
 
 /** What a test wants to be otherwise. */
-export interface TestFrontOptions {
-  readonly front?: Partial<FrontOptions>;
+export interface TestApiServerOptions {
+  readonly apiServer?: Partial<ApiServerOptions>;
   readonly authFile?: string;
   readonly foreignKeys?: boolean;
   readonly captures?: boolean;
@@ -112,12 +113,12 @@ export interface TestFrontOptions {
   readonly authWallMs?: () => number;
 }
 
-/** Opens a front that is closed when the test ends. */
-export const openTestFront = async (
+/** Opens an API server that is closed when the test ends. */
+export const openTestApiServer = async (
   context: TestContext,
-  options: TestFrontOptions = {},
-): Promise<TestFront> => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-http-'));
+  options: TestApiServerOptions = {},
+): Promise<TestApiServer> => {
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-http-'));
   let authFile = options.authFile ?? JSON.stringify(testUsers);
   const { plaintextPasswords = true } = options;
   const auth = openAuth({
@@ -128,7 +129,7 @@ export const openTestFront = async (
     nowMs: options.authNowMs ?? (() => performance.now()),
     processKey: 'key of a test process',
   });
-  const backend = new LocalBackend(folder, {
+  const backend = new LocalBackend(directory, {
     foreignKeys: options.foreignKeys ?? false,
     captures: options.captures ?? false,
   });
@@ -136,7 +137,7 @@ export const openTestFront = async (
   const denials: Denial[] = [];
   const audited: AuditEvent[] = [];
   const faults: unknown[] = [];
-  const front = await createFront({
+  const apiServer = await createApiServer({
     tls: { cert: certificate.cert, key: certificate.key, minVersion: 'TLSv1.3' },
     auth,
     backend,
@@ -160,23 +161,23 @@ export const openTestFront = async (
     },
     onDenied: (denial) => denials.push(denial),
     onFault: (_requestId, error) => faults.push(error),
-    ...options.front,
+    ...options.apiServer,
   });
-  backend.running = () => front.queries();
-  backend.end = (id) => front.kill(id);
+  backend.running = () => apiServer.queries();
+  backend.end = (id) => apiServer.kill(id);
   backend.onReloadUsers = () => {
     const reload = auth.reload();
-    return { kind: 'reloaded', reload, cutOff: front.cutOff(reload) };
+    return { kind: 'reloaded', reload, cutOff: apiServer.cutOff(reload) };
   };
-  const port = await front.listen({ kind: 'address', host: '127.0.0.1', port: 0 });
+  const port = await apiServer.listen({ kind: 'address', host: '127.0.0.1', port: 0 });
   const agent = new Agent({ keepAlive: true, ca: certificate.ca });
   const agents = new Map<object, Agent>();
   context.after(async () => {
     for (const each of [agent, ...agents.values()]) each.destroy();
-    await front.close(100);
+    await apiServer.close(100);
     await auth.close();
     backend.close();
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   });
   const agentFor = (identity: Sent['identity']): Agent => {
     if (identity === undefined) return agent;
@@ -186,7 +187,7 @@ export const openTestFront = async (
     return own;
   };
   return {
-    front,
+    apiServer,
     auth,
     backend,
     port,
@@ -202,7 +203,8 @@ export const openTestFront = async (
       const answer = await send(own, port, method, path, sent);
       const type = answer.headers['content-type'] ?? '';
       const fault = undocumented(method, path, { ...answer, type });
-      if (fault !== undefined && options.front?.alwaysUnauthorized !== true) throw new Error(fault);
+      if (fault !== undefined && options.apiServer?.alwaysUnauthorized !== true)
+        throw new Error(fault);
       return answer;
     },
   };
@@ -245,7 +247,7 @@ const send = (
 /** The JSON of an answer. */
 export const jsonOf = (answer: Answer): unknown => JSON.parse(answer.text);
 
-/** What a front proposes from now on, as the log would have it. */
+/** What an API server proposes from now on, as the log would have it. */
 export const proposedTo = (backend: LocalBackend): Command[] => {
   const commands: Command[] = [];
   const { propose } = backend;

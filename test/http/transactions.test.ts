@@ -5,16 +5,16 @@ import { type TestContext, test } from 'node:test';
 import { hashPassword } from '#auth/hash-password.ts';
 import {
   type Answer,
-  openTestFront,
+  openTestApiServer,
   type Sent,
-  type TestFront,
+  type TestApiServer,
   testPassword,
 } from './test-api-server.ts';
 
 const user = 'admin';
 const json = { 'Content-Type': 'application/json' };
 
-interface Steps extends TestFront {
+interface Steps extends TestApiServer {
   readonly open: (as?: string) => Promise<string>;
   readonly run: (id: string, body: unknown, query?: string, as?: string) => Promise<Answer>;
   readonly commit: (id: string, sent?: Sent) => Promise<Answer>;
@@ -22,10 +22,10 @@ interface Steps extends TestFront {
   readonly rows: (text: string) => Promise<string>;
 }
 
-const stepsOf = (front: TestFront): Steps => {
-  const { send } = front;
+const stepsOf = (apiServer: TestApiServer): Steps => {
+  const { send } = apiServer;
   return {
-    ...front,
+    ...apiServer,
     open: async (as = user) => {
       const answer = await send('POST', '/db/transaction', { user: as });
       assert.equal(answer.status, 200, answer.text);
@@ -48,7 +48,7 @@ const stepsOf = (front: TestFront): Steps => {
 };
 
 const openWithTable = async (context: TestContext): Promise<Steps> => {
-  const steps = stepsOf(await openTestFront(context));
+  const steps = stepsOf(await openTestApiServer(context));
   await steps.execute('CREATE TABLE t(id INTEGER PRIMARY KEY, v UNIQUE)');
   await steps.execute("INSERT INTO t(v) VALUES('first')");
   return steps;
@@ -168,8 +168,8 @@ test('whoever did not open it has no transaction of that id, and can neither use
     { username: 'ada', password, perms: ['all'] },
     { username: 'eve', password, perms: ['all'] },
   ]);
-  const front = stepsOf(await openTestFront(context, { authFile }));
-  const { send, open, run, commit } = front;
+  const apiServer = stepsOf(await openTestApiServer(context, { authFile }));
+  const { send, open, run, commit } = apiServer;
   await send('POST', '/db/execute', { user: 'ada', body: '["CREATE TABLE t(v)"]', headers: json });
   const id = await open('ada');
   await run(id, ['INSERT INTO t VALUES(1)'], '', 'ada');
@@ -209,7 +209,7 @@ test('AZ-01 the table rules of a user hold in a transaction as in every request'
     { username: user, password, perms: ['all'] },
     { username: 'clerk', password, perms, tables: { read: ['t', 'log'], write: ['log'] } },
   ]);
-  const { open, run, execute } = stepsOf(await openTestFront(context, { authFile }));
+  const { open, run, execute } = stepsOf(await openTestApiServer(context, { authFile }));
   await execute('CREATE TABLE t(v)', 'CREATE TABLE log(v)', 'CREATE TABLE secret(v)');
   const id = await open('clerk');
   const asClerk = (text: string): Promise<Answer> => run(id, [text], '', 'clerk');
@@ -280,7 +280,7 @@ test('a view from an earlier step does not lead to the internal tables', async (
 });
 
 test('a deferred constraint that fails at COMMIT is said, and nothing is applied', async (context) => {
-  const steps = stepsOf(await openTestFront(context, { foreignKeys: true }));
+  const steps = stepsOf(await openTestApiServer(context, { foreignKeys: true }));
   const { open, run, commit, execute, rows } = steps;
   await execute(
     'CREATE TABLE p(id INTEGER PRIMARY KEY)',
@@ -313,9 +313,9 @@ test('results come in every form that a request knows', async (context) => {
 
 test('through a follower every step goes to the leader, and its refusals come back', async (context) => {
   const leader = await openWithTable(context);
-  const follower = stepsOf(await openTestFront(context));
+  const follower = stepsOf(await openTestApiServer(context));
   follower.backend.assumed = { role: 'follower' };
-  follower.backend.leaderFront = (bytes, done) => leader.front.serveForwarded(bytes, done);
+  follower.backend.leaderApiServer = (bytes, done) => leader.apiServer.serveForwarded(bytes, done);
   const { open, run, commit, backend } = follower;
   const id = await open();
   assert.match((await run(id, ['INSERT INTO t(v) VALUES(1) RETURNING v'])).text, /\[\[1\]\]/);

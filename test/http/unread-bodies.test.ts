@@ -12,15 +12,15 @@ import {
 } from '#http/limits.ts';
 import { BodyDiscarder } from '#http/plugins/bodies.ts';
 import { eventually } from '../e2e/cluster.ts';
-import { basic, openTestFront, testPassword } from './test-api-server.ts';
+import { basic, openTestApiServer, testPassword } from './test-api-server.ts';
 
 /** A client that announced a body beyond the bound, and has its answer before it sent any of it. */
 const refused = async (
   t: TestContext,
   bytes: number,
 ): Promise<{ readonly socket: TLSSocket; readonly sinceMs: number }> => {
-  const front = await openTestFront(t, { front: { bodyBytesMax: 1024 * 1024 } });
-  const socket = connect({ host: '127.0.0.1', port: front.port, ca: front.certificate.ca });
+  const apiServer = await openTestApiServer(t, { apiServer: { bodyBytesMax: 1024 * 1024 } });
+  const socket = connect({ host: '127.0.0.1', port: apiServer.port, ca: apiServer.certificate.ca });
   t.after(() => socket.destroy());
   let said = '';
   socket.on('data', (chunk: Buffer) => {

@@ -3,11 +3,11 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { connect } from 'node:tls';
-import { basic, openTestFront, testPassword } from './test-api-server.ts';
+import { basic, openTestApiServer, testPassword } from './test-api-server.ts';
 
 test('DOS-09 the API document is refused to who holds all the room that one may, and not to others', async (t) => {
   // The clock stands still: nobody is cut off for being slow.
-  const { port, certificate, send } = await openTestFront(t, { front: { nowMs: () => 0 } });
+  const { port, certificate, send } = await openTestApiServer(t, { apiServer: { nowMs: () => 0 } });
   const user = 'only-query';
   const head = `Host: a\r\nAuthorization: ${basic(user, testPassword)}\r\n\r\n`;
   // Two of them are seven eighths of the room, less half of the document.

@@ -1,9 +1,9 @@
 // Where a request is served: here, at the leader, or nowhere; at each level of consistency.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import type { FrontOptions } from '#http/api-server.ts';
+import type { ApiServerOptions } from '#http/api-server.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
-import { jsonOf, openTestFront, type TestFront, testUsers } from './test-api-server.ts';
+import { jsonOf, openTestApiServer, type TestApiServer, testUsers } from './test-api-server.ts';
 
 const leader = { name: 'n2', apiUrl: 'https://127.0.0.1:4003', peerAddress: '127.0.0.1:4004' };
 const user = 'admin';
@@ -13,19 +13,19 @@ const oneResult = '{"results":[{"columns":["1"],"types":["integer"],"values":[[1
 /** It goes slowly, so that a request looks for a leader for half a minute. */
 const slowClock = { nowMs: (): number => performance.now() / 10 };
 
-/** A follower, and the front of its leader, which has users of its own. */
+/** A follower, and the API server of its leader, which has users of its own. */
 const pair = async (
   context: TestContext,
   leaderUsers: readonly object[] = testUsers,
-  front: Partial<FrontOptions> = {},
-): Promise<{ readonly follower: TestFront; readonly leading: TestFront }> => {
-  const follower = await openTestFront(context, { front });
-  const leading = await openTestFront(context, {
+  apiServer: Partial<ApiServerOptions> = {},
+): Promise<{ readonly follower: TestApiServer; readonly leading: TestApiServer }> => {
+  const follower = await openTestApiServer(context, { apiServer });
+  const leading = await openTestApiServer(context, {
     authFile: JSON.stringify(leaderUsers),
-    front: { peerAddress: leader.peerAddress },
+    apiServer: { peerAddress: leader.peerAddress },
   });
   follower.backend.assumed = { role: 'follower', leader, leaderContactMs: 15 };
-  follower.backend.leaderFront = (bytes, done) => leading.front.serveForwarded(bytes, done);
+  follower.backend.leaderApiServer = (bytes, done) => leading.apiServer.serveForwarded(bytes, done);
   return { follower, leading };
 };
 
@@ -53,19 +53,22 @@ test('a write whose LIMIT nothing orders is done and warned of, at the leader an
     user,
     body: '["CREATE TABLE t(a)","INSERT INTO t VALUES(1)"]',
   });
-  for (const front of [leading, follower]) {
+  for (const apiServer of [leading, follower]) {
     for (const path of ['/db/execute', '/db/request']) {
-      const warned = await front.send('POST', path, { user, body: JSON.stringify([unordered]) });
+      const warned = await apiServer.send('POST', path, {
+        user,
+        body: JSON.stringify([unordered]),
+      });
       assert.equal(warned.status, 200, warned.text);
       assert.match(warned.text, /"rows_affected":1/);
       assert.match(String(warned.headers['x-stockade-warning']), /^limit_unordered: /);
     }
-    const ordered = await front.send('POST', '/db/execute', {
+    const ordered = await apiServer.send('POST', '/db/execute', {
       user,
       body: '["INSERT INTO t SELECT a FROM t ORDER BY rowid LIMIT 1"]',
     });
     assert.equal(ordered.headers['x-stockade-warning'], undefined);
-    const read = await front.send('GET', '/db/query?q=SELECT+a+FROM+t+LIMIT+1', { user });
+    const read = await apiServer.send('GET', '/db/query?q=SELECT+a+FROM+t+LIMIT+1', { user });
     assert.equal(read.headers['x-stockade-warning'], undefined);
   }
 });
@@ -114,7 +117,7 @@ test('bytes that are no forwarded request are answered with an error, not with a
   const { leading } = await pair(context);
   for (const bytes of [Buffer.alloc(0), Buffer.from('nonsense'), Buffer.alloc(100, 0xff)]) {
     const reply = await new Promise<Uint8Array>((resolve) => {
-      leading.front.serveForwarded(bytes, resolve);
+      leading.apiServer.serveForwarded(bytes, resolve);
     });
     assert.match(Buffer.from(reply).toString('latin1'), /"code":"bad_request"/);
   }
@@ -133,7 +136,7 @@ test('with redirect a follower names the leader’s URL and does nothing', async
 });
 
 test('level none reads here without a leader; weak, linearizable and strong say there is none', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   backend.assumed = { role: 'follower', leader: undefined };
   assert.equal((await send('GET', `${one}&level=none`, { user })).text, oneResult);
   for (const level of ['weak', 'linearizable', 'strong']) {
@@ -146,7 +149,7 @@ test('level none reads here without a leader; weak, linearizable and strong say 
 });
 
 test('a request that finds no leader waits for the next one', async (context) => {
-  const { send, backend } = await openTestFront(context, { front: slowClock });
+  const { send, backend } = await openTestApiServer(context, { apiServer: slowClock });
   backend.assumed = { role: 'follower', leader: undefined };
   const answer = send('GET', one, { user });
   await send('GET', '/readyz');
@@ -203,7 +206,7 @@ test('a write of which it is not known whether it was applied is never sent agai
 });
 
 test('linearizable confirms the leader first; strong has an entry of its own', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   await send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
   const linearizable = await send('GET', `${one}&level=linearizable&raft_index`, { user });
   assert.equal(linearizable.text, oneResult);
@@ -226,7 +229,7 @@ test('auto is weak at a voter and none at a read replica, on both endpoints', as
 });
 
 test('a request of reads alone makes no entry; with one write it is an entry at any level', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   await send('POST', '/db/request?level=none', { user, body: '["SELECT 1","SELECT 2"]' });
   assert.deepEqual([backend.calls.propose, backend.calls.read], [0, 1]);
   await send('POST', '/db/request?level=none', { user, body: '["SELECT 1","CREATE TABLE t(a)"]' });
@@ -234,7 +237,7 @@ test('a request of reads alone makes no entry; with one write it is an entry at 
 });
 
 test('a read that outlives its deadline is rqlite’s error at each of its statements', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   backend.readsTimeOut = true;
   const sent = { user, body: '["SELECT 1","SELECT 2"]' };
   assert.equal(
@@ -244,7 +247,7 @@ test('a read that outlives its deadline is rqlite’s error at each of its state
 });
 
 test('a statement that the guard refuses refuses the whole request, and nothing is done', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   const answer = await send('POST', '/db/execute', {
     user,
     body: '["CREATE TABLE t(a)","ATTACH \'x\' AS y"]',
@@ -257,7 +260,7 @@ test('a statement that the guard refuses refuses the whole request, and nothing 
 });
 
 test('a statement that cannot be prepared is an error at its place; the others run', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   const body = '["CREATE TABLE t(a)","INSERT INTO nope VALUES(1)","INSERT INTO t VALUES(1)"]';
   const answer = await send('POST', '/db/execute', { user, body });
   assert.equal(
@@ -266,8 +269,8 @@ test('a statement that cannot be prepared is an error at its place; the others r
   );
 });
 
-test('known texts are judged once, and anew when the schema has changed', async (context) => {
-  const { send, backend } = await openTestFront(context);
+test('known texts are judged once, and again when the schema has changed', async (context) => {
+  const { send, backend } = await openTestApiServer(context);
   await send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
   const insert = { user, body: '[["INSERT INTO t VALUES(?)",1]]' };
   const before = backend.calls.judge;
@@ -279,11 +282,11 @@ test('known texts are judged once, and anew when the schema has changed', async 
 });
 
 test('a schema that changes between verdict and apply is judged again, and the write is done', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   await send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
   const insert = { user, body: '[["INSERT INTO t VALUES(?)",1]]' };
   await send('POST', '/db/execute', insert);
-  // Another front's DDL: this one still holds verdicts for the schema before.
+  // Another API server's DDL: this one still holds verdicts for the schema before.
   backend.assumed = { schemaIndex: 1 };
   await send('POST', '/db/execute', { user, body: '["CREATE TABLE u(a)"]' });
   const answer = await send('POST', '/db/execute', insert);
@@ -291,7 +294,7 @@ test('a schema that changes between verdict and apply is judged again, and the w
 });
 
 test('a schema that never stops changing ends in 409 with nothing applied', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   await send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
   backend.schemaMovesOn = true;
   const before = backend.calls.propose;
@@ -306,7 +309,7 @@ test('a schema that never stops changing ends in 409 with nothing applied', asyn
 });
 
 test('what the node refuses comes back with its code and with what became of the data', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   const cases: readonly (readonly [BackendRefusal['code'], BackendRefusal['applied'], number])[] = [
     ['queue_full', 'no', 429],
     ['leadership_lost', 'unknown', 503],

@@ -6,32 +6,32 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { meansNoRoom, systemErrorCode, systemErrorText, systemFiles } from '#io/file-system.ts';
 
-const temporaryFolder = (context: TestContext): string => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-io-'));
-  context.after(() => rmSync(folder, { recursive: true, force: true }));
-  return folder;
+const temporaryDirectory = (context: TestContext): string => {
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-io-'));
+  context.after(() => rmSync(directory, { recursive: true, force: true }));
+  return directory;
 };
 
 const hasCode = (code: string) => (error: unknown) => systemErrorCode(error) === code;
 
-test('PERM-05 files are 0600 and folders 0700 whatever the umask, other modes as asked', (context) => {
-  const folder = temporaryFolder(context);
+test('PERM-05 files are 0600 and directories 0700 whatever the umask, other modes as asked', (context) => {
+  const directory = temporaryDirectory(context);
   const before = process.umask();
   context.after(() => process.umask(before));
   for (const umask of [0o000, 0o077, 0o777]) {
     process.umask(umask);
-    const path = (name: string): string => join(folder, `${umask}-${name}`);
+    const path = (name: string): string => join(directory, `${umask}-${name}`);
     systemFiles.create(path('file')).close();
     systemFiles.create(path('public'), 0o644).close();
-    systemFiles.createFolder(path('folder'));
+    systemFiles.createDirectory(path('directory'));
     assert.equal(systemFiles.status(path('file'))?.mode, 0o600);
     assert.equal(systemFiles.status(path('public'))?.mode, 0o644);
-    assert.equal(systemFiles.status(path('folder'))?.mode, 0o700);
+    assert.equal(systemFiles.status(path('directory'))?.mode, 0o700);
   }
 });
 
 test('what is written in parts is read back at its place, and reading stops at the end', (context) => {
-  const file = systemFiles.create(join(temporaryFolder(context), 'file'));
+  const file = systemFiles.create(join(temporaryDirectory(context), 'file'));
   const parts = Array.from({ length: 40 }, (_, at) => Buffer.alloc(at % 3 === 0 ? 0 : at, at));
   file.write(parts, 5);
   file.syncData();
@@ -45,33 +45,33 @@ test('what is written in parts is read back at its place, and reading stops at t
 });
 
 test('a file is created only where nothing is, and a symbolic link is something', (context) => {
-  const folder = temporaryFolder(context);
-  const target = join(folder, 'target');
-  const link = join(folder, 'link');
+  const directory = temporaryDirectory(context);
+  const target = join(directory, 'target');
+  const link = join(directory, 'link');
   writeFileSync(target, 'kept');
   symlinkSync(target, link);
   assert.throws(() => systemFiles.create(target), hasCode('EEXIST'));
   assert.throws(() => systemFiles.create(link), hasCode('EEXIST'));
-  assert.throws(() => systemFiles.createFolder(link), hasCode('EEXIST'));
+  assert.throws(() => systemFiles.createDirectory(link), hasCode('EEXIST'));
   assert.throws(() => systemFiles.open(link, 'read'), hasCode('ELOOP'));
   assert.equal(systemFiles.status(link)?.kind, 'other');
-  assert.equal(systemFiles.status(join(folder, 'nothing')), undefined);
+  assert.equal(systemFiles.status(join(directory, 'nothing')), undefined);
 });
 
 test('names are listed sorted, renamed, linked and removed', (context) => {
-  const folder = temporaryFolder(context);
-  const at = (name: string): string => join(folder, name);
+  const directory = temporaryDirectory(context);
+  const at = (name: string): string => join(directory, name);
   for (const name of ['b', 'a', 'c']) systemFiles.create(at(name)).close();
   systemFiles.rename(at('c'), at('d'));
   systemFiles.link(at('d'), at('e'));
   systemFiles.remove(at('a'));
-  systemFiles.syncFolder(folder);
-  assert.deepEqual(systemFiles.list(folder), ['b', 'd', 'e']);
+  systemFiles.syncDirectory(directory);
+  assert.deepEqual(systemFiles.list(directory), ['b', 'd', 'e']);
   assert.throws(() => systemFiles.link(at('d'), at('b')), hasCode('EEXIST'));
 });
 
 test('a file opened for reading cannot be written', (context) => {
-  const path = join(temporaryFolder(context), 'file');
+  const path = join(temporaryDirectory(context), 'file');
   systemFiles.create(path).close();
   chmodSync(path, 0o600);
   const file = systemFiles.open(path, 'read');
@@ -80,7 +80,7 @@ test('a file opened for reading cannot be written', (context) => {
 });
 
 test('the room on a disk is known', (context) => {
-  const { freeBytes, totalBytes } = systemFiles.space(temporaryFolder(context));
+  const { freeBytes, totalBytes } = systemFiles.space(temporaryDirectory(context));
   assert.ok(freeBytes > 0 && freeBytes <= totalBytes);
 });
 

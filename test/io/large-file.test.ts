@@ -4,12 +4,12 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { systemFiles } from '#io/file-system.ts';
 import { dropFile, syncedAsWritten } from '#io/large-file.ts';
-import { temporaryFolder } from '../db/support.ts';
+import { temporaryDirectory } from '../db/support.ts';
 
 const mib = 2 ** 20;
 
 test('a large file is synced with each MiB, and given back in steps', (t) => {
-  const file = systemFiles.create(join(temporaryFolder(t), 'large'));
+  const file = systemFiles.create(join(temporaryDirectory(t), 'large'));
   const [syncs, cuts] = [t.mock.method(file, 'syncData'), t.mock.method(file, 'truncate')];
   const large = syncedAsWritten(file);
   for (let at = 0; at < 10 * mib; at += mib / 2) large.write([Buffer.alloc(mib / 2)], at);
@@ -23,7 +23,7 @@ test('a large file is synced with each MiB, and given back in steps', (t) => {
 });
 
 test('one that cannot be cut is closed all the same', (t) => {
-  const path = join(temporaryFolder(t), 'large');
+  const path = join(temporaryDirectory(t), 'large');
   const made = systemFiles.create(path);
   made.truncate(10 * mib);
   made.close();

@@ -12,9 +12,9 @@ const isExposed = (pattern: RegExp) => (error: unknown) =>
   error instanceof CodedError && error.code === 'file_permissions' && pattern.test(error.message);
 
 test('PERM-01 a secret that group or others can touch is refused with its mode and the remedy', (context) => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-io-'));
-  context.after(() => rmSync(folder, { recursive: true, force: true }));
-  const path = join(folder, 'key');
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-io-'));
+  context.after(() => rmSync(directory, { recursive: true, force: true }));
+  const path = join(directory, 'key');
   writeFileSync(path, 'secret');
   for (const mode of [0o644, 0o640, 0o620, 0o601]) {
     chmodSync(path, mode);
@@ -57,16 +57,19 @@ test('root is not told to take over what belongs to the user of the node', () =>
   assert.equal(hintFor(1000), 'Run as the owner, or: chown 1000 /auth.json');
 });
 
-test('PERM-03 a secret behind a symbolic link, a folder and a file that is too large are refused', (context) => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-io-'));
-  context.after(() => rmSync(folder, { recursive: true, force: true }));
-  const path = join(folder, 'key');
+test('PERM-03 a secret behind a symbolic link, a directory and a file that is too large are refused', (context) => {
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-io-'));
+  context.after(() => rmSync(directory, { recursive: true, force: true }));
+  const path = join(directory, 'key');
   writeFileSync(path, 'secret', { mode: 0o600 });
-  symlinkSync(path, join(folder, 'link'));
+  symlinkSync(path, join(directory, 'link'));
   assert.throws(
-    () => readPrivateFile(join(folder, 'link'), 100, systemFiles),
+    () => readPrivateFile(join(directory, 'link'), 100, systemFiles),
     isExposed(/link is a symbolic link, which is not followed/),
   );
-  assert.throws(() => readPrivateFile(folder, 100, systemFiles), isExposed(/not a regular file/));
+  assert.throws(
+    () => readPrivateFile(directory, 100, systemFiles),
+    isExposed(/not a regular file/),
+  );
   assert.throws(() => readPrivateFile(path, 5, systemFiles), /larger than 5 bytes/);
 });

@@ -11,10 +11,10 @@ import { writeFileAtomically, writeNewFile } from '#io/write-file-atomically.ts'
 
 const effects = { files: systemFiles, random: cryptoRandom };
 
-const temporaryFolder = (context: TestContext): string => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-io-'));
-  context.after(() => rmSync(folder, { recursive: true, force: true }));
-  return folder;
+const temporaryDirectory = (context: TestContext): string => {
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-io-'));
+  context.after(() => rmSync(directory, { recursive: true, force: true }));
+  return directory;
 };
 
 /** The real disk, with a record of the steps that matter for what a power cut leaves. */
@@ -44,39 +44,39 @@ const watched = () => {
       steps.push('link');
       systemFiles.link(from, to);
     },
-    syncFolder: (folder) => {
-      steps.push('sync folder');
-      systemFiles.syncFolder(folder);
+    syncDirectory: (directory) => {
+      steps.push('sync directory');
+      systemFiles.syncDirectory(directory);
     },
   };
   return { steps, effects: { files, random: cryptoRandom } };
 };
 
 test('a file is made and replaced with its content and mode, and no temporary file stays', (context) => {
-  const folder = temporaryFolder(context);
-  const path = join(folder, 'file');
+  const directory = temporaryDirectory(context);
+  const path = join(directory, 'file');
   writeFileAtomically({ path, content: Buffer.from('one') }, effects);
   assert.equal(readFileSync(path, 'utf8'), 'one');
   assert.equal(systemFiles.status(path)?.mode, 0o600);
   writeFileAtomically({ path, content: Buffer.from('two'), mode: 0o644 }, effects);
   assert.equal(readFileSync(path, 'utf8'), 'two');
   assert.equal(systemFiles.status(path)?.mode, 0o644);
-  assert.deepEqual(systemFiles.list(folder), ['file']);
+  assert.deepEqual(systemFiles.list(directory), ['file']);
 });
 
 test('the content is durable before it takes the name, the name before the call returns', (context) => {
-  const folder = temporaryFolder(context);
+  const directory = temporaryDirectory(context);
   const replaced = watched();
-  writeFileAtomically({ path: join(folder, 'a'), content: Buffer.from('x') }, replaced.effects);
-  assert.deepEqual(replaced.steps, ['write', 'sync file', 'rename', 'sync folder']);
+  writeFileAtomically({ path: join(directory, 'a'), content: Buffer.from('x') }, replaced.effects);
+  assert.deepEqual(replaced.steps, ['write', 'sync file', 'rename', 'sync directory']);
   const created = watched();
-  writeNewFile({ path: join(folder, 'b'), content: Buffer.from('x') }, created.effects);
-  assert.deepEqual(created.steps, ['write', 'sync file', 'link', 'sync folder']);
+  writeNewFile({ path: join(directory, 'b'), content: Buffer.from('x') }, created.effects);
+  assert.deepEqual(created.steps, ['write', 'sync file', 'link', 'sync directory']);
 });
 
 test('a new file is refused where something is, and that is left as it was', (context) => {
-  const folder = temporaryFolder(context);
-  const path = join(folder, 'key');
+  const directory = temporaryDirectory(context);
+  const path = join(directory, 'key');
   writeNewFile({ path, content: Buffer.from('first') }, effects);
   assert.throws(
     () => writeNewFile({ path, content: Buffer.from('second') }, effects),
@@ -84,12 +84,12 @@ test('a new file is refused where something is, and that is left as it was', (co
   );
   assert.equal(readFileSync(path, 'utf8'), 'first');
   assert.equal(systemFiles.status(path)?.mode, 0o600);
-  assert.deepEqual(systemFiles.list(folder), ['key']);
+  assert.deepEqual(systemFiles.list(directory), ['key']);
 });
 
 test('a replacement that fails leaves the old content and no temporary file', (context) => {
-  const folder = temporaryFolder(context);
-  const path = join(folder, 'taken');
+  const directory = temporaryDirectory(context);
+  const path = join(directory, 'taken');
   mkdirSync(path);
   writeFileSync(join(path, 'inside'), 'kept');
   chmodSync(path, 0o700);
@@ -97,6 +97,6 @@ test('a replacement that fails leaves the old content and no temporary file', (c
     () => writeFileAtomically({ path, content: Buffer.from('x') }, effects),
     (error) => systemErrorCode(error) !== undefined,
   );
-  assert.deepEqual(systemFiles.list(folder), ['taken']);
+  assert.deepEqual(systemFiles.list(directory), ['taken']);
   assert.equal(readFileSync(join(path, 'inside'), 'utf8'), 'kept');
 });

@@ -12,8 +12,8 @@ import { spawnChild } from '#ipc/child.ts';
 import type { ByteStream } from '#ipc/link.ts';
 
 const start = (t: TestContext, program: string) => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-child-'));
-  const file = join(folder, 'child.mjs');
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-child-'));
+  const file = join(directory, 'child.mjs');
   writeFileSync(file, program);
   const child = spawnChild({
     file,
@@ -24,7 +24,7 @@ const start = (t: TestContext, program: string) => {
   });
   t.after(() => {
     child.kill();
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   });
   return child;
 };

@@ -1,15 +1,15 @@
-// Links and seams over real sockets: framing, batches, bounds, the end of the other side.
+// Links and IPC channels over real sockets: framing, batches, bounds, the end of the other side.
 import assert from 'node:assert/strict';
 import { EventEmitter, once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import {
   bytesCodec,
+  Channel,
+  type ChannelEvent,
   emptyCodec,
   jsonCodec,
   type Method,
-  Seam,
-  type SeamEvent,
 } from '#ipc/channel.ts';
 import { Link } from '#ipc/link.ts';
 import { watchAnswers } from '#ipc/watch-responses.ts';
@@ -165,16 +165,16 @@ const double: Method<{ n: number }, { n: number }> = {
   reply: jsonCodec(),
 };
 const never: Method<Uint8Array, Uint8Array> = { kind: 2, request: bytesCodec, reply: bytesCodec };
-const news: SeamEvent<string> = { kind: 3, value: jsonCodec() };
+const news: ChannelEvent<string> = { kind: 3, value: jsonCodec() };
 
-const seamPair = async (t: TestContext): Promise<[Seam, Seam, Socket]> => {
+const channelPair = async (t: TestContext): Promise<[Channel, Channel, Socket]> => {
   const [left, right] = await socketPair(t);
   const options = { frameBytesMax: 1024 * 1024, onClose: () => undefined };
-  return [new Seam(left, options), new Seam(right, options), right];
+  return [new Channel(left, options), new Channel(right, options), right];
 };
 
 test('calls are answered to whoever asked, in any order of answers', async (t) => {
-  const [caller, server] = await seamPair(t);
+  const [caller, server] = await channelPair(t);
   const waiting: (() => void)[] = [];
   server.serve(double, ({ n }, reply) => {
     waiting.push(() => reply({ n: n * 2 }));
@@ -186,14 +186,14 @@ test('calls are answered to whoever asked, in any order of answers', async (t) =
 });
 
 test('events arrive without an answer', async (t) => {
-  const [left, right] = await seamPair(t);
+  const [left, right] = await channelPair(t);
   const heard = new Promise<string>((resolve) => right.hear(news, resolve));
   left.notify(news, 'leader changed');
   assert.equal(await heard, 'leader changed');
 });
 
 test('a call whose other side dies ends once, as gone', async (t) => {
-  const [caller, server, socket] = await seamPair(t);
+  const [caller, server, socket] = await channelPair(t);
   const arrived = new Promise<void>((resolve) => server.serve(never, () => resolve()));
   const ended: string[] = [];
   const gone = new Promise<void>((resolve) => {
@@ -233,9 +233,9 @@ test('a link that gathers writes when turns bring no more, when it has much, or 
 test('a call over a stream that had closed before anybody listened is answered: gone', async (t) => {
   const [left] = await socketPair(t);
   await once(left.destroy(), 'close');
-  const seam = new Seam(left, { frameBytesMax: 1024, onClose: () => undefined });
+  const channel = new Channel(left, { frameBytesMax: 1024, onClose: () => undefined });
   const answer = await new Promise((resolve) => {
-    seam.call({ kind: 1, request: bytesCodec, reply: bytesCodec }, Buffer.alloc(0), resolve);
+    channel.call({ kind: 1, request: bytesCodec, reply: bytesCodec }, Buffer.alloc(0), resolve);
   });
   assert.deepEqual(answer, { kind: 'gone' });
 });
@@ -243,7 +243,7 @@ test('a call over a stream that had closed before anybody listened is answered: 
 test('who answers is left alone; who does not is told of, once', async (t) => {
   const [left, right] = await socketPair(t);
   const options = { frameBytesMax: 1024, onClose: () => undefined };
-  const [node, child] = [new Seam(left, options), new Seam(right, options)];
+  const [node, child] = [new Channel(left, options), new Channel(right, options)];
   const ping = { kind: 1, request: emptyCodec, reply: emptyCodec };
   child.serve(ping, (_request, reply) => reply(undefined));
   t.mock.timers.enable({ apis: ['setInterval'] });

@@ -6,9 +6,9 @@ import { dropDamagedTail } from '#log/drop-damaged-tail.ts';
 import { segmentNameOf } from '#log/segment-file.ts';
 import { entriesAt, entryAt, plain } from './log-fixtures.ts';
 import { PowerCut, SimulatedDisk } from './simulated-disk.ts';
-import { contentOf, folder, openOn } from './simulated-log.ts';
+import { contentOf, directory, openOn } from './simulated-log.ts';
 
-const pathOf = (number: number): string => `${folder}/${segmentNameOf(number)}`;
+const pathOf = (number: number): string => `${directory}/${segmentNameOf(number)}`;
 
 /** A log of one entry an append, over some segments. */
 const logOver = (segments: number) => {
@@ -29,9 +29,9 @@ const flip = (disk: SimulatedDisk, segment: number, at: number): void => {
 test('a log that is not damaged is left alone', () => {
   const disk = logOver(2);
   const before = Buffer.from(disk.bytesOf(pathOf(2)));
-  assert.equal(dropDamagedTail(disk, folder), undefined);
+  assert.equal(dropDamagedTail(disk, directory), undefined);
   assert.ok(disk.bytesOf(pathOf(2)).equals(before));
-  assert.equal(dropDamagedTail(new SimulatedDisk(), folder), undefined);
+  assert.equal(dropDamagedTail(new SimulatedDisk(), directory), undefined);
 });
 
 test('behind the damage everything is dropped, and what follows never comes back', () => {
@@ -40,7 +40,7 @@ test('behind the damage everything is dropped, and what follows never comes back
   const first = openOn(disk).log.recovered.lastIndex;
   flip(disk, 2, 4096 + 200);
   assert.throws(() => openOn(disk), /damaged/);
-  const damage = dropDamagedTail(disk, folder);
+  const damage = dropDamagedTail(disk, directory);
   assert.equal(damage?.code, 'log_damaged');
   const opened = openOn(disk);
   const { lastIndex } = opened.log.recovered;
@@ -53,14 +53,14 @@ test('behind the damage everything is dropped, and what follows never comes back
 test('a log whose first page is broken is given up as a whole', () => {
   const disk = logOver(2);
   flip(disk, 1, 30);
-  assert.equal(dropDamagedTail(disk, folder)?.code, 'log_damaged');
+  assert.equal(dropDamagedTail(disk, directory)?.code, 'log_damaged');
   assert.equal(openOn(disk).log.recovered.lastIndex, 0);
 });
 
 test('a missing segment ends the log before it', () => {
   const disk = logOver(3);
   disk.remove(pathOf(2));
-  assert.equal(dropDamagedTail(disk, folder)?.code, 'log_damaged');
+  assert.equal(dropDamagedTail(disk, directory)?.code, 'log_damaged');
   const opened = openOn(disk);
   const { lastIndex } = opened.log.recovered;
   assert.deepEqual(
@@ -81,7 +81,7 @@ const cutAtEachStep = (
     damage(disk);
     disk.operationsLeft = after;
     try {
-      dropDamagedTail(disk, folder);
+      dropDamagedTail(disk, directory);
       assert.ok(after > 3);
       return;
     } catch (error) {
@@ -95,10 +95,10 @@ test('a cut of power while a tail is dropped leaves a log that can be dropped ag
   const damage = (disk: SimulatedDisk): void => flip(disk, 2, 4096 + 200);
   const whole = logOver(4);
   damage(whole);
-  dropDamagedTail(whole, folder);
+  dropDamagedTail(whole, directory);
   const { lastIndex } = openOn(whole).log.recovered;
   cutAtEachStep(damage, (disk) => {
-    dropDamagedTail(disk, folder);
+    dropDamagedTail(disk, directory);
     assert.equal(openOn(disk).log.recovered.lastIndex, lastIndex);
   });
 });
@@ -107,7 +107,7 @@ test('a cut of power while a whole log is dropped never leaves a log that looks 
   cutAtEachStep(
     (disk) => flip(disk, 1, 30),
     (disk) => {
-      if (disk.list(folder).length > 0) assert.throws(() => openOn(disk), /damaged/);
+      if (disk.list(directory).length > 0) assert.throws(() => openOn(disk), /damaged/);
     },
   );
 });

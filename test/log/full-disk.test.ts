@@ -7,7 +7,7 @@ import { encodeBatch, type LogRecord } from '#log/log-record.ts';
 import { segmentNameOf } from '#log/segment-file.ts';
 import { entriesAt, entryAt, plain } from './log-fixtures.ts';
 import { SimulatedDisk } from './simulated-disk.ts';
-import { contentOf, folder, logFilesOn, openOn } from './simulated-log.ts';
+import { contentOf, directory, logFilesOn, openOn } from './simulated-log.ts';
 
 const isFull = (error: unknown): boolean =>
   error instanceof CodedError && error.code === 'disk_full';
@@ -51,11 +51,11 @@ test('a segment that the disk has no room for is refused at each size, and nothi
     const disk = new SimulatedDisk();
     const { log } = openOn(disk);
     log.append(batchOf(1, 1000));
-    const before = disk.list(folder);
+    const before = disk.list(directory);
     disk.roomBytes = roomBytes;
     assert.throws(() => log.append(batchOf(2, 1500)), isFull, `${roomBytes}`);
     assert.throws(() => log.append(batchOf(2, 9000)), isFull, `${roomBytes}`);
-    assert.deepEqual(disk.list(folder), before, `${roomBytes}`);
+    assert.deepEqual(disk.list(directory), before, `${roomBytes}`);
     disk.roomBytes = Number.POSITIVE_INFINITY;
     log.append(batchOf(2, 9000));
     log.append(batchOf(3, 1500));
@@ -72,7 +72,7 @@ test('a batch that is larger than a segment gets a segment of its own size, writ
   const large = batchOf(1, 9001);
   log.append(large);
   // A file that grew under the frame would end with its last byte.
-  const bytes = disk.status(`${folder}/${segmentNameOf(2)}`)?.bytes;
+  const bytes = disk.status(`${directory}/${segmentNameOf(2)}`)?.bytes;
   assert.equal(bytes, 4096 + frameBytesOf(large.length));
   assert.notEqual(bytes, 4096 + 20 + large.length);
 });

@@ -16,9 +16,9 @@ import { logIndex } from '#raft/log-index.ts';
 import { term } from '#raft/term.ts';
 import { appendOf, entriesAt, entryAt, hardStateOf, plain } from './log-fixtures.ts';
 import { SimulatedDisk } from './simulated-disk.ts';
-import { folder } from './simulated-log.ts';
+import { directory } from './simulated-log.ts';
 
-const options: DurableLogOptions = { folder, segmentBytes: 64 * 1024, recentBytesMax: 1 << 20 };
+const options: DurableLogOptions = { directory, segmentBytes: 64 * 1024, recentBytesMax: 1 << 20 };
 
 /**
  * Both sides of the log in one thread over a simulated disk. Messages lie in two queues until
@@ -332,7 +332,7 @@ test('a read of a record that rotted is refused, and the log goes on', async () 
   client.append(1, appendOf({ entries: [entryAt(1)] }));
   client.append(2, appendOf({ entries: [entryAt(2)] }));
   settle();
-  disk.bytesOf(`${folder}/00000000000000000001.log`).fill(1, 4096 + 30, 4096 + 40);
+  disk.bytesOf(`${directory}/00000000000000000001.log`).fill(1, 4096 + 30, 4096 + 40);
   const read = client.read(logIndex(1), 1);
   settle();
   await assert.rejects(read, /entry 1 can no longer be read/);
@@ -348,7 +348,7 @@ test('the next segment is prepared while nothing else is to do, and the turn to 
   client.append(1, appendOf({ entries: [entryAt(1, 1, half)] }));
   settle();
   runIdle();
-  assert.ok(disk.list(folder).some((name) => name.endsWith('.spare')));
+  assert.ok(disk.list(directory).some((name) => name.endsWith('.spare')));
   const { writes } = disk;
   client.append(2, appendOf({ entries: [entryAt(2, 1, half)] }));
   settle();
@@ -363,7 +363,7 @@ test('a trim reaches the disk, in order with what was handed over before', () =>
     client.append(index, appendOf({ entries: [entryAt(index, 1, half)] }));
     settle();
   }
-  const segments = () => disk.list(folder).filter((name) => name.endsWith('.log')).length;
+  const segments = () => disk.list(directory).filter((name) => name.endsWith('.log')).length;
   assert.equal(segments(), 4);
   client.trim(logIndex(2));
   settle();
@@ -376,7 +376,7 @@ test('a large segment is prepared slice by slice, and messages between the slice
   const { client, durable, idle, settle } = connect(disk, { segmentBytes: 4 << 20 });
   client.append(1, appendOf({ entries: [entryAt(1, 1, Buffer.alloc(3 << 20))] }));
   settle();
-  const spareBytes = () => disk.status(`${folder}/${spareNameOf(1)}`)?.bytes;
+  const spareBytes = () => disk.status(`${directory}/${spareNameOf(1)}`)?.bytes;
   assert.equal(idle.length, 1, 'one slice at a time');
   idle.shift()?.();
   assert.equal(spareBytes(), 1 << 20);

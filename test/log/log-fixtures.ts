@@ -1,4 +1,4 @@
-// Entries, appends and folders that the log's tests share.
+// Entries, appends and directories that the log's tests share.
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -43,11 +43,11 @@ export const appendOf = (parts: Partial<LogAppend>): LogAppend => ({
   ...parts,
 });
 
-/** A private folder that is gone when the test is over. */
-export const temporaryFolder = (context: TestContext): string => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-log-'));
-  context.after(() => rmSync(folder, { recursive: true, force: true }));
-  return join(folder, 'raft');
+/** A private directory that is gone when the test is over. */
+export const temporaryDirectory = (context: TestContext): string => {
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-log-'));
+  context.after(() => rmSync(directory, { recursive: true, force: true }));
+  return join(directory, 'raft');
 };
 
 /** Entries as plain values: their data may be Buffers or views of any kind. */

@@ -14,7 +14,7 @@ import {
   entryAt,
   hardStateOf,
   plain,
-  temporaryFolder,
+  temporaryDirectory,
 } from './log-fixtures.ts';
 
 const settings = { segmentBytes: 64 * 1024, recentBytesMax: 64 * 1024 };
@@ -52,8 +52,8 @@ const openAt = async (context: TestContext, options: DurableLogOptions) => {
 };
 
 test('what was appended is there after a reopen: entries, terms, hard state, configurations', async (context) => {
-  const folder = temporaryFolder(context);
-  const first = await openAt(context, { folder, ...settings });
+  const directory = temporaryDirectory(context);
+  const first = await openAt(context, { directory, ...settings });
   assert.equal(first.log.recovered.lastIndex, 0);
   const configuration = entryAt(4, 2, 'members', 'configuration');
   first.log.append(1, appendOf({ entries: entriesAt(1, 3), hardState: hardStateOf(1, 0, 'n1') }));
@@ -62,7 +62,7 @@ test('what was appended is there after a reopen: entries, terms, hard state, con
   await first.close();
   assert.deepEqual(first.durable, [1, 2]);
 
-  const second = await openAt(context, { folder, ...settings });
+  const second = await openAt(context, { directory, ...settings });
   const { recovered } = second.log;
   assert.deepEqual(recovered.hardState, hardStateOf(2, 3, 'n2'));
   assert.equal(recovered.lastIndex, 4);
@@ -77,7 +77,7 @@ test('what was appended is there after a reopen: entries, terms, hard state, con
 
 test('a read during appends gives durable entries and those that are only handed over', async (context) => {
   const { log, until, close } = await openAt(context, {
-    folder: temporaryFolder(context),
+    directory: temporaryDirectory(context),
     ...settings,
   });
   for (let index = 1; index <= 50; index++) {
@@ -91,8 +91,8 @@ test('a read during appends gives durable entries and those that are only handed
 });
 
 test('a burst of appends shares syncs, and all of it is there after a reopen', async (context) => {
-  const folder = temporaryFolder(context);
-  const { log, durable, syncs, until, close } = await openAt(context, { folder, ...settings });
+  const directory = temporaryDirectory(context);
+  const { log, durable, syncs, until, close } = await openAt(context, { directory, ...settings });
   const data = Buffer.alloc(200, 'x');
   for (let index = 1; index <= 2000; index++) {
     log.append(index, appendOf({ entries: [entryAt(index, 1, data)] }));
@@ -105,17 +105,17 @@ test('a burst of appends shares syncs, and all of it is there after a reopen', a
   assert.ok(syncs.size <= 2, 'one sync for the first, one for all that came while it ran');
   log.trim(logIndex(1000));
   await close();
-  const again = await openAt(context, { folder, ...settings });
+  const again = await openAt(context, { directory, ...settings });
   assert.equal(again.log.recovered.lastIndex, 2000);
-  const from = again.log.recovered.trimmedIndex + 1;
+  const from = again.log.recovered.compactedIndex + 1;
   const entries = await again.log.read(logIndex(from), 1 << 20);
   assert.equal(entries.length, 2001 - from);
   await again.close();
 });
 
 test('segments are turned, trimmed and reused on a real disk, and stay whole', async (context) => {
-  const folder = temporaryFolder(context);
-  const { log, until, close } = await openAt(context, { folder, ...settings });
+  const directory = temporaryDirectory(context);
+  const { log, until, close } = await openAt(context, { directory, ...settings });
   const data = Buffer.alloc(4000, 'x');
   for (let index = 1; index <= 200; index++) {
     log.append(
@@ -126,18 +126,18 @@ test('segments are turned, trimmed and reused on a real disk, and stay whole', a
     if (index % 20 === 0) log.trim(logIndex(index - 10));
   }
   await close();
-  const names = systemFiles.list(folder);
+  const names = systemFiles.list(directory);
   assert.ok(names.length <= 5, names.join(' '));
-  const again = await openAt(context, { folder, ...settings });
+  const again = await openAt(context, { directory, ...settings });
   assert.equal(again.log.recovered.lastIndex, 200);
-  assert.ok(again.log.recovered.trimmedIndex > 150);
+  assert.ok(again.log.recovered.compactedIndex > 150);
   assert.equal(again.log.recovered.recentEntries.at(-1)?.index, 200);
   await again.close();
 });
 
 test('recent entries are the newest that fit, without a gap, also when there are many segments', async (context) => {
-  const folder = temporaryFolder(context);
-  const { log, until, close } = await openAt(context, { folder, ...settings });
+  const directory = temporaryDirectory(context);
+  const { log, until, close } = await openAt(context, { directory, ...settings });
   for (let index = 1; index <= 300; index++) {
     log.append(index, appendOf({ entries: [entryAt(index, 1, Buffer.alloc(1000, index))] }));
   }
@@ -150,7 +150,7 @@ test('recent entries are the newest that fit, without a gap, also when there are
     [100_500, 97],
     [1 << 20, 300],
   ] as const) {
-    const again = await openAt(context, { folder, ...settings, recentBytesMax });
+    const again = await openAt(context, { directory, ...settings, recentBytesMax });
     const { recentEntries } = again.log.recovered;
     assert.equal(recentEntries.length, count);
     assert.deepEqual(
@@ -161,50 +161,50 @@ test('recent entries are the newest that fit, without a gap, also when there are
   }
 });
 
-const rejectsWith = (context: TestContext, folder: string, code: string): Promise<void> =>
+const rejectsWith = (context: TestContext, directory: string, code: string): Promise<void> =>
   assert.rejects(
-    openAt(context, { folder, ...settings }),
+    openAt(context, { directory, ...settings }),
     (error) => error instanceof CodedError && error.code === code,
   );
 
 test('a damaged log does not open, and the error crosses the thread with its hint', async (context) => {
-  const folder = temporaryFolder(context);
-  const { log, until, close } = await openAt(context, { folder, ...settings });
+  const directory = temporaryDirectory(context);
+  const { log, until, close } = await openAt(context, { directory, ...settings });
   log.append(1, appendOf({ entries: [entryAt(1)] }));
   await until(1);
   log.append(2, appendOf({ entries: [entryAt(2)] }));
   await until(2);
   await close();
-  const path = join(folder, '00000000000000000001.log');
+  const path = join(directory, '00000000000000000001.log');
   const bytes = readFileSync(path);
   bytes[4096 + 25] = 0xff;
   writeFileSync(path, bytes);
   await assert.rejects(
-    openAt(context, { folder, ...settings }),
+    openAt(context, { directory, ...settings }),
     (error) =>
       error instanceof CodedError &&
       error.code === 'log_damaged' &&
-      /join anew/.test(error.details.hint ?? ''),
+      /join again/.test(error.details.hint ?? ''),
   );
 });
 
-test('PERM-07 the log folder is 0700 and its files 0600; a folder open to others is refused', async (context) => {
-  const folder = temporaryFolder(context);
+test('PERM-07 the log directory is 0700 and its files 0600; a directory open to others is refused', async (context) => {
+  const directory = temporaryDirectory(context);
   const before = process.umask(0o000);
   context.after(() => process.umask(before));
-  const { log, until, close } = await openAt(context, { folder, ...settings });
+  const { log, until, close } = await openAt(context, { directory, ...settings });
   log.append(1, appendOf({ entries: [entryAt(1, 1, Buffer.alloc(70_000))] }));
   await until(1);
   await close();
-  assert.equal(statSync(folder).mode & 0o777, 0o700);
-  for (const name of systemFiles.list(folder)) {
-    assert.equal(statSync(join(folder, name)).mode & 0o777, 0o600, name);
+  assert.equal(statSync(directory).mode & 0o777, 0o700);
+  for (const name of systemFiles.list(directory)) {
+    assert.equal(statSync(join(directory, name)).mode & 0o777, 0o600, name);
   }
-  chmodSync(folder, 0o750);
-  await rejectsWith(context, folder, 'file_permissions');
+  chmodSync(directory, 0o750);
+  await rejectsWith(context, directory, 'file_permissions');
 });
 
-test('a folder that cannot be made is an error of the storage, with the reason', async (context) => {
-  const folder = join(temporaryFolder(context), 'missing', 'raft');
-  await rejectsWith(context, folder, 'storage_failed');
+test('a directory that cannot be made is an error of the storage, with the reason', async (context) => {
+  const directory = join(temporaryDirectory(context), 'missing', 'raft');
+  await rejectsWith(context, directory, 'storage_failed');
 });

@@ -57,15 +57,18 @@ const matches = (
   content: readonly Entry[],
 ): boolean => {
   const { recovered } = log;
-  const { trimmedIndex, trimmedTerm } = recovered;
-  if (trimmedIndex < model.base.index || trimmedIndex > Math.max(model.trimmable, model.base.index))
+  const { compactedIndex, compactedTerm } = recovered;
+  if (
+    compactedIndex < model.base.index ||
+    compactedIndex > Math.max(model.trimmable, model.base.index)
+  )
     return false;
   const termAtBeginning =
-    model.entries.find((entry) => entry.index === trimmedIndex)?.term ?? model.base.term;
-  const expected = model.entries.filter((entry) => entry.index > trimmedIndex);
+    model.entries.find((entry) => entry.index === compactedIndex)?.term ?? model.base.term;
+  const expected = model.entries.filter((entry) => entry.index > compactedIndex);
   const configurations = expected.filter((entry) => entry.kind === 'configuration');
   return (
-    trimmedTerm === termAtBeginning &&
+    compactedTerm === termAtBeginning &&
     recovered.lastIndex === lastOf(model) &&
     same(recovered.hardState, model.hardState) &&
     same(plain(content), plain(expected)) &&

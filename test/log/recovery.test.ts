@@ -10,9 +10,9 @@ import { logIndex } from '#raft/log-index.ts';
 import { term } from '#raft/term.ts';
 import { entriesAt, entryAt, hardStateOf, plain } from './log-fixtures.ts';
 import { SimulatedDisk } from './simulated-disk.ts';
-import { contentOf, folder, logFilesOn, openOn, segmentBytes } from './simulated-log.ts';
+import { contentOf, directory, logFilesOn, openOn, segmentBytes } from './simulated-log.ts';
 
-const pathOf = (number: number): string => `${folder}/${segmentNameOf(number)}`;
+const pathOf = (number: number): string => `${directory}/${segmentNameOf(number)}`;
 
 const refuses = (disk: SimulatedDisk, code: string, pattern: RegExp): void => {
   assert.throws(
@@ -21,7 +21,7 @@ const refuses = (disk: SimulatedDisk, code: string, pattern: RegExp): void => {
       assert.ok(error instanceof CodedError, String(error));
       assert.equal(error.code, code);
       assert.match(error.message, pattern);
-      if (code === 'log_damaged') assert.match(error.details.hint ?? '', /join anew/);
+      if (code === 'log_damaged') assert.match(error.details.hint ?? '', /join again/);
       return true;
     },
   );
@@ -120,7 +120,11 @@ test('a flipped bit in the first page refuses to start', () => {
 test('another format version is refused in words', () => {
   const { disk } = threeAppends();
   disk.bytesOf(pathOf(1)).writeUInt32LE(2, 8);
-  refuses(disk, 'data_folder_foreign', /version 2 of the log format; this program knows version 1/);
+  refuses(
+    disk,
+    'data_directory_foreign',
+    /version 2 of the log format; this program knows version 1/,
+  );
 });
 
 /** Appends until the log has this many segments. */
@@ -208,7 +212,7 @@ test('frames of an earlier life of the file are never taken for frames of this o
   const { opened, lastIndex } = fill(disk, 3);
   opened.append({ hardState: hardStateOf(1, lastIndex) });
   opened.log.trim(logIndex(lastIndex));
-  const reused = disk.list(folder).filter((name) => name.endsWith('.spare'));
+  const reused = disk.list(directory).filter((name) => name.endsWith('.spare'));
   assert.equal(reused.length, 2);
   // The next segments lie in old files, full of frames that were valid, at the same places.
   let index = lastIndex + 1;
@@ -218,8 +222,8 @@ test('frames of an earlier life of the file are never taken for frames of this o
   assert.ok(lengthOf(disk.bytesOf(pathOf(4))) > segmentBytes - 256, 'old frames fill the file');
   const again = openOn(disk);
   assert.equal(again.log.recovered.lastIndex, index - 1);
-  const { trimmedIndex } = again.log.recovered;
-  assert.deepEqual(plain(contentOf(again)), plain(entriesAt(trimmedIndex + 1, index - 1)));
+  const { compactedIndex } = again.log.recovered;
+  assert.deepEqual(plain(contentOf(again)), plain(entriesAt(compactedIndex + 1, index - 1)));
   // Also not as frames that follow a torn one.
   disk.bytesOf(pathOf(4)).fill(0xff, 4096 + 20, 4096 + 28);
   assert.equal(openOn(disk).log.recovered.lastIndex, index - 2);
@@ -307,14 +311,14 @@ test('behind a snapshot the log is empty, the hard state is kept and old segment
   const { opened, lastIndex } = fill(disk, 3);
   opened.append({ snapshot: { index: logIndex(lastIndex + 100), term: term(5) } });
   assert.deepEqual(
-    disk.list(folder).filter((name) => name.endsWith('.log')),
+    disk.list(directory).filter((name) => name.endsWith('.log')),
     [segmentNameOf(3)],
   );
   const again = openOn(disk);
   const { recovered } = again.log;
   assert.equal(recovered.lastIndex, lastIndex + 100);
-  assert.equal(recovered.trimmedIndex, lastIndex + 100);
-  assert.equal(recovered.trimmedTerm, 5);
+  assert.equal(recovered.compactedIndex, lastIndex + 100);
+  assert.equal(recovered.compactedTerm, 5);
   assert.deepEqual(recovered.terms, []);
   assert.deepEqual(recovered.hardState, hardStateOf(1, lastIndex - 1, 'n1'));
   assert.deepEqual(contentOf(again), []);
@@ -329,11 +333,11 @@ test('a trim removes whole segments only, never an entry behind the index, and t
   const asked = lastIndex - 3;
   opened.log.trim(logIndex(asked));
   const again = openOn(disk);
-  const { trimmedIndex, trimmedTerm } = again.log.recovered;
-  assert.ok(trimmedIndex > 0 && trimmedIndex <= asked, `trimmed to ${trimmedIndex}`);
-  assert.equal(trimmedTerm, 1);
-  assert.deepEqual(plain(contentOf(again)), plain(before.slice(trimmedIndex)));
-  assert.deepEqual(opened.log.read(logIndex(trimmedIndex), 100), []);
+  const { compactedIndex, compactedTerm } = again.log.recovered;
+  assert.ok(compactedIndex > 0 && compactedIndex <= asked, `trimmed to ${compactedIndex}`);
+  assert.equal(compactedTerm, 1);
+  assert.deepEqual(plain(contentOf(again)), plain(before.slice(compactedIndex)));
+  assert.deepEqual(opened.log.read(logIndex(compactedIndex), 100), []);
 });
 
 test('a trim up to entries that were truncated later leaves the right beginning and term', () => {
@@ -347,24 +351,24 @@ test('a trim up to entries that were truncated later leaves the right beginning 
   opened.append({ truncateFrom: logIndex(from), entries: [entryAt(from, 2)] });
   opened.append({ hardState: hardStateOf(2, from) });
   opened.log.trim(logIndex(from - 2));
-  assert.equal(openOn(disk).log.recovered.trimmedIndex, 0, 'entry from - 1 is in the segment');
+  assert.equal(openOn(disk).log.recovered.compactedIndex, 0, 'entry from - 1 is in the segment');
   opened.log.trim(logIndex(from - 1));
   assert.deepEqual(
-    disk.list(folder).filter((name) => name.endsWith('.log')),
+    disk.list(directory).filter((name) => name.endsWith('.log')),
     [segmentNameOf(2)],
   );
   const again = openOn(disk);
-  assert.equal(again.log.recovered.trimmedIndex, from - 1);
-  assert.equal(again.log.recovered.trimmedTerm, 1);
+  assert.equal(again.log.recovered.compactedIndex, from - 1);
+  assert.equal(again.log.recovered.compactedTerm, 1);
   assert.deepEqual(plain(contentOf(again)), plain([entryAt(from, 2)]));
   assert.deepEqual(plain(opened.log.read(logIndex(from), 1)), plain([entryAt(from, 2)]));
 });
 
 test('a start with a log of no segment but leftover spares makes a new log', () => {
   const disk = new SimulatedDisk();
-  disk.createFolder(folder);
-  disk.replace(`${folder}/00000000000000000001.spare`, Buffer.alloc(segmentBytes, 1));
-  disk.replace(`${folder}/00000000000000000002.spare`, Buffer.alloc(100));
+  disk.createDirectory(directory);
+  disk.replace(`${directory}/00000000000000000001.spare`, Buffer.alloc(segmentBytes, 1));
+  disk.replace(`${directory}/00000000000000000002.spare`, Buffer.alloc(100));
   const opened = openOn(disk);
   opened.append({ entries: [entryAt(1)] });
   assert.deepEqual(logFilesOn(disk), [segmentNameOf(1)]);

@@ -7,7 +7,7 @@ import { seededRandom } from '#io/random.ts';
 import { crcSeedOf, encodeFrameHeader } from '#log/frame.ts';
 import { windowBytes } from '#log/limits.ts';
 import { SegmentReader, withOpenFile } from '#log/segment-file.ts';
-import { temporaryFolder } from './log-fixtures.ts';
+import { temporaryDirectory } from './log-fixtures.ts';
 
 const salt = Buffer.from('a salt of a life');
 const seed = crcSeedOf(salt);
@@ -25,7 +25,7 @@ const found = (path: string, at: number, scratch?: Buffer): number | undefined =
 };
 
 test('a later frame is found wherever it lies among zeros: across pages, across windows, at the end', (t) => {
-  const path = temporaryFolder(t);
+  const path = temporaryDirectory(t);
   const scratch = Buffer.alloc(windowBytes);
   const searchFrom = first + 8;
   const edges = [searchFrom, searchFrom + 4096, 8192, searchFrom + windowBytes, fileBytes - 24];
@@ -39,12 +39,12 @@ test('a later frame is found wherever it lies among zeros: across pages, across 
 });
 
 test('an earlier frame is none, and zeros alone hold none', (t) => {
-  const path = temporaryFolder(t);
+  const path = temporaryDirectory(t);
   assert.equal(found(path, 64), undefined);
 });
 
 test('and among other bytes, whichever bytes of its number it shares with the one that is missing', (t) => {
-  const path = temporaryFolder(t);
+  const path = temporaryDirectory(t);
   const random = seededRandom(1);
   for (const missing of [5, 2 ** 24 - 2, 2 ** 32 - 2, 2 ** 48 - 2]) {
     for (const edge of [first + 40, first + 8 + windowBytes, fileBytes - 56]) {

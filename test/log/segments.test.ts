@@ -12,9 +12,9 @@ import { logIndex } from '#raft/log-index.ts';
 import { term } from '#raft/term.ts';
 import { entriesAt, entryAt, hardStateOf, plain } from './log-fixtures.ts';
 import { SimulatedDisk } from './simulated-disk.ts';
-import { contentOf, folder, logFilesOn, openOn, segmentBytes } from './simulated-log.ts';
+import { contentOf, directory, logFilesOn, openOn, segmentBytes } from './simulated-log.ts';
 
-const path = `${folder}/${segmentNameOf(1)}`;
+const path = `${directory}/${segmentNameOf(1)}`;
 
 const refuses = (disk: SimulatedDisk, code: string, pattern: RegExp): void => {
   assert.throws(
@@ -38,9 +38,9 @@ const threeEntries = () => {
 test('files that are no segments are left alone, whatever their names', () => {
   const { disk } = threeEntries();
   const strangers = ['notes.txt', '1.log', `${'9'.repeat(20)}.log`, `${'0'.repeat(19)}1.log.old`];
-  for (const name of strangers) disk.replace(`${folder}/${name}`, Buffer.from('not a segment'));
+  for (const name of strangers) disk.replace(`${directory}/${name}`, Buffer.from('not a segment'));
   assert.equal(openOn(disk).log.recovered.lastIndex, 3);
-  for (const name of strangers) assert.ok(disk.list(folder).includes(name), name);
+  for (const name of strangers) assert.ok(disk.list(directory).includes(name), name);
 });
 
 test('a whole frame of records that this version does not know refuses to start', () => {
@@ -90,10 +90,10 @@ test('a first page of a newer writer: unknown fields are skipped, fields left ou
   assert.equal(segmentHeaderFrom(Buffer.alloc(4096), ''), undefined, 'zeros are no first page');
 });
 
-test('a file where the folder of the log should be is refused in words', () => {
+test('a file where the directory of the log should be is refused in words', () => {
   const disk = new SimulatedDisk();
-  disk.replace(folder, Buffer.from('a file'));
-  refuses(disk, 'data_folder_foreign', /is not a folder/);
+  disk.replace(directory, Buffer.from('a file'));
+  refuses(disk, 'data_directory_foreign', /is not a directory/);
 });
 
 test('recent entries are the newest that fit, wherever segments and remembered positions lie', () => {
@@ -147,7 +147,7 @@ test('a read of entries whose segment is damaged by now is refused, not answered
     opened.append({ entries: [entryAt(index, 1, Buffer.alloc(700, index))] });
   }
   assert.ok(
-    disk.status(`${folder}/${segmentNameOf(3)}`) !== undefined,
+    disk.status(`${directory}/${segmentNameOf(3)}`) !== undefined,
     'there are several segments',
   );
   // Its frames are gone; those of the next segment are whole and do not follow.

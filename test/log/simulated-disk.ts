@@ -1,6 +1,6 @@
 // A disk that forgets: what was written and not synced survives a power cut in part, sector by
 // sector, as a random source decides; names survive up to a random one of the changes since the
-// folder's last sync. It can also fill up and lie like a kernel after a failed sync.
+// directory's last sync. It can also fill up and lie like a kernel after a failed sync.
 import { dirname } from 'node:path';
 import type { FileStatus, FileSystem, FileSystemSpace, OpenFile } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
@@ -30,7 +30,7 @@ export class SimulatedDisk implements FileSystem {
   readonly #names: Names = new Map();
   readonly #durableNames: Names = new Map();
   #nameChanges: ((names: Names) => void)[] = [];
-  readonly #folders = new Set<string>();
+  readonly #directories = new Set<string>();
   /** Operations that change the disk until the power goes; undefined: never. */
   operationsLeft: number | undefined;
   /** Writes fail with ENOSPC after this many bytes. */
@@ -104,22 +104,22 @@ export class SimulatedDisk implements FileSystem {
     return this.#openFile(content, true);
   }
 
-  createFolder(path: string): void {
-    this.#folders.add(path);
+  createDirectory(path: string): void {
+    this.#directories.add(path);
   }
 
   status(path: string): FileStatus | undefined {
     const owner = process.geteuid?.() ?? 0;
-    if (this.#folders.has(path)) return { kind: 'folder', bytes: 0, mode: 0o700, owner };
+    if (this.#directories.has(path)) return { kind: 'directory', bytes: 0, mode: 0o700, owner };
     const content = this.#names.get(path);
     if (content === undefined) return undefined;
     return { kind: 'file', bytes: content.current.length, mode: 0o600, owner };
   }
 
-  list(folder: string): readonly string[] {
+  list(directory: string): readonly string[] {
     return [...this.#names.keys()]
-      .filter((path) => dirname(path) === folder)
-      .map((path) => path.slice(folder.length + 1))
+      .filter((path) => dirname(path) === directory)
+      .map((path) => path.slice(directory.length + 1))
       .sort();
   }
 
@@ -145,12 +145,12 @@ export class SimulatedDisk implements FileSystem {
     this.#changeNames((names) => names.delete(path));
   }
 
-  removeFolder(path: string): void {
+  removeDirectory(path: string): void {
     this.#operation();
-    this.#folders.delete(path);
+    this.#directories.delete(path);
   }
 
-  syncFolder(): void {
+  syncDirectory(): void {
     this.#operation();
     for (const change of this.#nameChanges) change(this.#durableNames);
     this.#nameChanges = [];
@@ -162,7 +162,7 @@ export class SimulatedDisk implements FileSystem {
 
   #successor(): SimulatedDisk {
     const next = new SimulatedDisk();
-    for (const folder of this.#folders) next.#folders.add(folder);
+    for (const directory of this.#directories) next.#directories.add(directory);
     return next;
   }
 

@@ -10,7 +10,7 @@ import { logIndex } from '#raft/log-index.ts';
 import { appendOf } from './log-fixtures.ts';
 import type { SimulatedDisk } from './simulated-disk.ts';
 
-export const folder = '/data/raft';
+export const directory = '/data/raft';
 
 /** A page and a half of frames: a few appends fill it. */
 export const segmentBytes = 4096 + 2048;
@@ -32,7 +32,7 @@ export const openOn = (
   // Salts differ from run to run, as they do in earnest.
   seed += 1;
   const log = new SegmentedLog(
-    { folder, segmentBytes, recentBytesMax: 1 << 20, ...options },
+    { directory, segmentBytes, recentBytesMax: 1 << 20, ...options },
     { files: disk, random: seededRandom(seed), clock: systemClock },
   );
   const state = LogState.of(log.recovered);
@@ -47,8 +47,8 @@ export const openOn = (
 
 /** Everything a log holds, as it reads it. */
 export const contentOf = ({ log, state }: SimulatedLog) =>
-  log.read(logIndex(state.terms.trimmedIndex + 1), Number.POSITIVE_INFINITY);
+  log.read(logIndex(state.terms.compactedIndex + 1), Number.POSITIVE_INFINITY);
 
 /** Names of its segments and spares. */
 export const logFilesOn = (disk: SimulatedDisk): readonly string[] =>
-  disk.list(folder).filter((name) => !name.endsWith('.newest'));
+  disk.list(directory).filter((name) => !name.endsWith('.newest'));

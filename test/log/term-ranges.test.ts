@@ -31,7 +31,7 @@ test('a trim within a term keeps the rest of it, a trim to the end keeps nothing
   ]);
   terms.trim(logIndex(10));
   assert.deepEqual(terms.ranges, []);
-  assert.deepEqual([terms.trimmedIndex, terms.trimmedTerm, terms.lastTerm], [10, 4, 4]);
+  assert.deepEqual([terms.compactedIndex, terms.compactedTerm, terms.lastTerm], [10, 4, 4]);
 });
 
 test('a truncation at the first entry of a term takes the whole term', () => {

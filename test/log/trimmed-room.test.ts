@@ -8,12 +8,12 @@ import { seededRandom } from '#io/random.ts';
 import { encodeBatch } from '#log/log-record.ts';
 import { LogService } from '#log/log-service.ts';
 import { logIndex } from '#raft/log-index.ts';
-import { entryAt, temporaryFolder } from './log-fixtures.ts';
+import { entryAt, temporaryDirectory } from './log-fixtures.ts';
 
 const mib = 2 ** 20;
 
 test('trimmed segments lose their names at once, and their room in idle moments', (t) => {
-  const folder = temporaryFolder(t);
+  const directory = temporaryDirectory(t);
   const idle: (() => void)[] = [];
   const cuts: number[] = [];
   const files: FileSystem = {
@@ -25,7 +25,7 @@ test('trimmed segments lose their names at once, and their room in idle moments'
   };
   const timers = { after: () => () => undefined, whenIdle: (work: () => void) => idle.push(work) };
   const service = new LogService(
-    { folder, segmentBytes: 5 * mib, recentBytesMax: mib },
+    { directory, segmentBytes: 5 * mib, recentBytesMax: mib },
     { files, timers, random: seededRandom(1), clock: systemClock },
     (message) => assert.notEqual(message.kind, 'failed'),
   );
@@ -35,7 +35,7 @@ test('trimmed segments lose their names at once, and their room in idle moments'
     service.receive({ kind: 'batch', payload: encodeBatch([{ kind: 'entry', entry }]) });
   }
   service.receive({ kind: 'trim', index: logIndex(3) });
-  const segments = readdirSync(folder).filter((name) => name.endsWith('.log'));
+  const segments = readdirSync(directory).filter((name) => name.endsWith('.log'));
   assert.deepEqual([segments.length, cuts], [1, []]);
   idle.shift()?.();
   assert.deepEqual([cuts, idle.length], [[mib], 1]);

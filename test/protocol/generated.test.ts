@@ -8,26 +8,26 @@ import { test } from 'node:test';
 
 const root = join(import.meta.dirname, '..', '..');
 
-const contentsOf = (folder: string): Record<string, string> =>
+const contentsOf = (directory: string): Record<string, string> =>
   Object.fromEntries(
-    readdirSync(folder)
+    readdirSync(directory)
       .sort()
-      .map((name) => [name, readFileSync(join(folder, name), 'utf8')]),
+      .map((name) => [name, readFileSync(join(directory, name), 'utf8')]),
   );
 
 test('src/protocol/generated is what `npm run generate` makes of the .proto files', () => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-generated-'));
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-generated-'));
   try {
-    execFileSync(process.execPath, [join(root, 'tools', 'generate.mjs'), folder], {
+    execFileSync(process.execPath, [join(root, 'tools', 'generate.mjs'), directory], {
       stdio: 'pipe',
     });
     const checkedIn = contentsOf(join(root, 'src', 'protocol', 'generated'));
-    assert.deepEqual(checkedIn, contentsOf(folder), 'stale: run `npm run generate`');
+    assert.deepEqual(checkedIn, contentsOf(directory), 'stale: run `npm run generate`');
     const protos = readdirSync(join(root, 'src', 'protocol')).filter((name) =>
       name.endsWith('.proto'),
     );
     assert.equal(Object.keys(checkedIn).length, protos.length * 2);
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   }
 });

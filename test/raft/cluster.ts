@@ -55,8 +55,8 @@ export interface Cluster {
   sync(name: string): void;
   /** Campaigns and delivers until the node leads. */
   elect(name: string): void;
-  /** Hands the image that was asked for to the node that needs it. */
-  sendImage(request: SnapshotRequest): void;
+  /** Hands the snapshot that was asked for to the node that needs it. */
+  sendSnapshot(request: SnapshotRequest): void;
 }
 
 /** The contents of the disk of a cluster's creator: entry 1 holds the configuration (bootstrap). */
@@ -191,11 +191,11 @@ export const createCluster = (
       deliverAll();
       invariant(member(name).node.raft.softState.role === 'leader', `${name} leads`);
     },
-    sendImage({ to, message }) {
-      const database = member(message.from).node.takeImage();
+    sendSnapshot({ to, message }) {
+      const database = member(message.from).node.takeSnapshot();
       const { appliedIndex: index, membership } = database;
-      invariant(index === message.index, 'the image holds what was asked for');
-      member(to).node.receiveImage(database);
+      invariant(index === message.index, 'the snapshot holds what was asked for');
+      member(to).node.receiveSnapshot(database);
       member(to).node.raft.step({ ...message, membership });
       settle(to);
       member(message.from).node.raft.reportSnapshot(nodeId(to), true);

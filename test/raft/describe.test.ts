@@ -32,7 +32,7 @@ test('a refused vote, and a refused rehearsal, are told as such', () => {
   assert.equal(describeMessage(rehearsed), 'a->b vote-reply term=3 refused pre');
 });
 
-test('a leader tells of followers that wait, for an answer or for an image', () => {
+test('a leader tells of followers that wait, for an answer or for a snapshot', () => {
   const cluster = createLedCluster(['a', 'b', 'c'], { inFlightMessagesMax: 1 });
   const { node } = cluster.member('a');
   cluster.cut('b', 'a');
@@ -53,7 +53,7 @@ test('a leader tells of followers that wait, for an answer or for an image', () 
     cluster.tick('a', 2);
     cluster.deliverAll();
   }
-  assert.match(node.raft.describe(), /; c snapshot match=2 next=3 image=3/);
+  assert.match(node.raft.describe(), /; c snapshot match=2 next=3 snapshot=3/);
   node.raft.reportStalled(b, true);
   assert.match(node.raft.describe(), /; b replicate match=3 next=4 stalled;/);
 });

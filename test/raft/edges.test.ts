@@ -77,7 +77,7 @@ test('terms that are 2^32 apart are terms like any other', () => {
   assert.deepEqual([hint.hintIndex, hint.hintTerm], [3, epoch]);
 });
 
-test('4.2.1, 5 a learner that is promoted while its image is on its way counts when it has the rest', () => {
+test('4.2.1, 5 a learner that is promoted while its snapshot is on its way counts when it has the rest', () => {
   const node = leaderOf(['a', 'b'], ['d']);
   node.raft.propose(command('x'));
   node.cluster.settle('a');
@@ -94,12 +94,14 @@ test('4.2.1, 5 a learner that is promoted while its image is on its way counts w
     hintTerm: term(0),
     lastIndex: logIndex(0),
   });
-  assert.ok(node.raft.followers.some(({ node: name, needsImage }) => name === d && needsImage));
+  assert.ok(
+    node.raft.followers.some(({ node: name, needsSnapshot }) => name === d && needsSnapshot),
+  );
   change(node, { kind: 'add-voter', node: d });
   assert.deepEqual(
     node.sent().filter(({ to, kind }) => to === d && kind === 'append'),
     [],
-    'nothing but the image is sent',
+    'nothing but the snapshot is sent',
   );
   node.hear(acceptedBy(b, 2, 4));
   assert.equal(node.raft.commitIndex, 4, 'two of three');
@@ -139,7 +141,7 @@ test('4.2.2, 3.10 a removed leader that hands over already asks nobody else to c
   assert.deepEqual(asked(b, c), ['c'], 'it is asked when it is');
 });
 
-test('6.4 an answer to a round of an earlier office does not confirm one of the present', () => {
+test('6.4 an answer to a round of an earlier leadership does not confirm one of the present', () => {
   const node = leaderOf(['a', 'b', 'c']);
   node.raft.readIndex(1);
   node.cluster.settle('a');

@@ -183,7 +183,7 @@ test('6.2 a leader that hears no quorum for an election time-out steps down', ()
   assert.equal(node.raft.softState.role, 'follower');
 });
 
-test('6.2 answers of a quorum, and only those, keep a leader in office', () => {
+test('6.2 answers of a quorum, and only those, keep a leader in leadership', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c', 'd', 'e']));
   node.lead();
   const reply = { kind: 'heartbeat-reply', to: a, term: term(2), readContext: 0 } as const;
@@ -234,7 +234,7 @@ test('3.4 a candidate follows the leader of its term, and heeds no second one', 
   assert.deepEqual(node.member.alarms, [{ kind: 'second-leader', node: c, term: term(2) }]);
 });
 
-test('3.4 time-outs are drawn anew each time, from one to two election time-outs', () => {
+test('3.4 time-outs are drawn again each time, from one to two election time-outs', () => {
   const drawn: number[] = [];
   const node = createLoneNode(contentsWith(['a', 'b', 'c']), { electionTicks: 7 });
   for (let count = 0; count < 30; count += 1) {
@@ -283,7 +283,7 @@ test('6.4, 3.6.2 a new leader begins with a barrier of its term', () => {
   assert.deepEqual([last?.kind, last?.term, last?.data.length], ['barrier', 2, 0]);
 });
 
-test('an acknowledgement of an earlier office does not count in the present one', () => {
+test('an acknowledgement of an earlier leadership does not count in the present one', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.lead();
   node.hear(acceptedBy(b, 1, 2));

@@ -11,44 +11,44 @@ import { entriesOf } from './lone-node.ts';
 import { createRandom } from './random.ts';
 
 interface Model {
-  trimmedIndex: number;
-  trimmedTerm: number;
+  compactedIndex: number;
+  compactedTerm: number;
   entries: Entry[];
 }
 
 const empty = (cachedBytesMax: number): LogView =>
   createLogView({
-    trimmedIndex: logIndex(0),
-    trimmedTerm: term(0),
+    compactedIndex: logIndex(0),
+    compactedTerm: term(0),
     terms: [],
     lastIndex: logIndex(0),
     recentEntries: [],
     cachedBytesMax,
   });
 
-const lastOf = ({ trimmedIndex, entries }: Model): number => trimmedIndex + entries.length;
+const lastOf = ({ compactedIndex, entries }: Model): number => compactedIndex + entries.length;
 
 const termIn = (model: Model, index: number): number | undefined =>
-  index === model.trimmedIndex
-    ? model.trimmedTerm
-    : model.entries[index - model.trimmedIndex - 1]?.term;
+  index === model.compactedIndex
+    ? model.compactedTerm
+    : model.entries[index - model.compactedIndex - 1]?.term;
 
 const compare = (view: LogView, model: Model): void => {
   const last = lastOf(model);
   assert.equal(view.lastIndex, last);
   assert.equal(view.lastTerm, termIn(model, last));
-  for (let index = Math.max(0, model.trimmedIndex - 2); index <= last + 2; index += 1) {
+  for (let index = Math.max(0, model.compactedIndex - 2); index <= last + 2; index += 1) {
     assert.equal(view.termAt(logIndex(index)), termIn(model, index), `term at ${index}`);
     for (const limit of [0, 1, 3, 9]) {
       let expected: number | undefined = Math.min(index, last);
-      while (expected >= model.trimmedIndex && (termIn(model, expected) ?? 0) > limit)
+      while (expected >= model.compactedIndex && (termIn(model, expected) ?? 0) > limit)
         expected -= 1;
-      if (expected < model.trimmedIndex) expected = undefined;
+      if (expected < model.compactedIndex) expected = undefined;
       assert.equal(view.lastAtMost(logIndex(index), term(limit)), expected, `${index} at ${limit}`);
     }
     const slice = view.slice(logIndex(index), logIndex(last), 300);
     if (slice !== undefined) {
-      const from = index - model.trimmedIndex - 1;
+      const from = index - model.compactedIndex - 1;
       assert.deepEqual(slice, model.entries.slice(from, from + slice.length));
       assert.ok(slice.length > 0);
     }
@@ -59,7 +59,7 @@ test('after any history the view has the terms and, in memory, the entries of a 
   for (let seed = 1; seed <= 150; seed += 1) {
     const random = createRandom(seed);
     const view = empty(random.pick([0, 200, 1000]));
-    const model: Model = { trimmedIndex: 0, trimmedTerm: 0, entries: [] };
+    const model: Model = { compactedIndex: 0, compactedTerm: 0, entries: [] };
     let inTerm = 1;
     for (let count = 0; count < 40; count += 1) {
       const last = lastOf(model);
@@ -71,19 +71,19 @@ test('after any history the view has the terms and, in memory, the entries of a 
         model.entries.push(...entries);
       } else if (action === 6 && model.entries.length > 0) {
         const kept = random.below(model.entries.length);
-        view.truncateFrom(logIndex(model.trimmedIndex + kept + 1));
+        view.truncateFrom(logIndex(model.compactedIndex + kept + 1));
         model.entries.length = kept;
       } else if (action === 7) {
-        const index = model.trimmedIndex + random.below(model.entries.length + 1);
-        const trimmedTerm = termIn(model, index) ?? 0;
+        const index = model.compactedIndex + random.below(model.entries.length + 1);
+        const compactedTerm = termIn(model, index) ?? 0;
         view.trimThrough(logIndex(index));
-        model.entries.splice(0, index - model.trimmedIndex);
-        Object.assign(model, { trimmedIndex: index, trimmedTerm });
+        model.entries.splice(0, index - model.compactedIndex);
+        Object.assign(model, { compactedIndex: index, compactedTerm });
       } else if (action === 8) {
         view.evict(logIndex(last));
       } else if (random.chance(0.2)) {
         view.restartBehind(logIndex(last + 5), term(inTerm));
-        Object.assign(model, { trimmedIndex: last + 5, trimmedTerm: inTerm, entries: [] });
+        Object.assign(model, { compactedIndex: last + 5, compactedTerm: inTerm, entries: [] });
       }
       compare(view, model);
     }

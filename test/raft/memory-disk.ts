@@ -20,16 +20,16 @@ export interface DiskBatch {
 /** A log on a disk: entries behind the trimmed one, and the hard state. */
 export interface DiskContents {
   hardState: HardState;
-  trimmedIndex: LogIndex;
-  trimmedTerm: Term;
+  compactedIndex: LogIndex;
+  compactedTerm: Term;
   entries: Entry[];
 }
 
 /** A disk with nothing on it. */
 export const emptyContents = (): DiskContents => ({
   hardState: { term: term(0), votedFor: undefined, commitIndex: logIndex(0) },
-  trimmedIndex: logIndex(0),
-  trimmedTerm: term(0),
+  compactedIndex: logIndex(0),
+  compactedTerm: term(0),
   entries: [],
 });
 
@@ -39,13 +39,13 @@ export const copyOf = (contents: DiskContents): DiskContents => ({
 });
 
 export const lastIndexOf = (contents: DiskContents): LogIndex =>
-  indexAfter(contents.trimmedIndex, contents.entries.length);
+  indexAfter(contents.compactedIndex, contents.entries.length);
 
 /** The term at an index that the contents cover. */
 export const termOn = (contents: DiskContents, index: LogIndex): Term | undefined =>
-  index === contents.trimmedIndex
-    ? contents.trimmedTerm
-    : contents.entries[index - contents.trimmedIndex - 1]?.term;
+  index === contents.compactedIndex
+    ? contents.compactedTerm
+    : contents.entries[index - contents.compactedIndex - 1]?.term;
 
 /** Every term with the first index of it, as a start of the core wants it. */
 export const termsOf = (contents: DiskContents): TermRange[] => {
@@ -59,13 +59,13 @@ export const termsOf = (contents: DiskContents): TermRange[] => {
 const applyTo = (contents: DiskContents, batch: DiskBatch): void => {
   if (batch.snapshot !== undefined) {
     contents.entries = [];
-    contents.trimmedIndex = batch.snapshot.index;
-    contents.trimmedTerm = batch.snapshot.term;
+    contents.compactedIndex = batch.snapshot.index;
+    contents.compactedTerm = batch.snapshot.term;
   }
   if (batch.truncateFrom !== undefined) {
-    invariant(batch.truncateFrom > contents.trimmedIndex, 'trimmed entries are not truncated');
+    invariant(batch.truncateFrom > contents.compactedIndex, 'trimmed entries are not truncated');
     invariant(batch.truncateFrom <= lastIndexOf(contents), 'only entries on disk are truncated');
-    contents.entries.length = batch.truncateFrom - contents.trimmedIndex - 1;
+    contents.entries.length = batch.truncateFrom - contents.compactedIndex - 1;
   }
   for (const entry of batch.entries) {
     invariant(entry.index === lastIndexOf(contents) + 1, 'entries reach the disk without a gap');
@@ -104,11 +104,11 @@ export const createMemoryDisk = (contents: DiskContents): MemoryDisk => {
   let unsynced: DiskBatch[] = [];
 
   const trimContents = (target: DiskContents, index: LogIndex): void => {
-    const trimmedTerm = termOn(target, index);
-    if (index <= target.trimmedIndex || trimmedTerm === undefined) return;
-    target.entries.splice(0, index - target.trimmedIndex);
-    target.trimmedIndex = index;
-    target.trimmedTerm = trimmedTerm;
+    const compactedTerm = termOn(target, index);
+    if (index <= target.compactedIndex || compactedTerm === undefined) return;
+    target.entries.splice(0, index - target.compactedIndex);
+    target.compactedIndex = index;
+    target.compactedTerm = compactedTerm;
   };
 
   const syncNext = (count = 1): number | undefined => {
@@ -142,7 +142,7 @@ export const createMemoryDisk = (contents: DiskContents): MemoryDisk => {
     read(from, bytesMax) {
       const entries: Entry[] = [];
       let bytes = 0;
-      for (const entry of written.entries.slice(from - written.trimmedIndex - 1)) {
+      for (const entry of written.entries.slice(from - written.compactedIndex - 1)) {
         bytes += entry.data.length;
         if (entries.length > 0 && bytes > bytesMax) break;
         entries.push(entry);

@@ -131,7 +131,7 @@ test('6.4 lost rounds are asked again with the next heartbeat', () => {
   assert.ok(again?.kind === 'heartbeat' && again.readContext === 1);
 });
 
-test('6.4 when the office ends, reads that wait are refused', () => {
+test('6.4 when the leadership ends, reads that wait are refused', () => {
   const node = leader();
   read(node, 1);
   node.raft.readIndex(2);
@@ -231,7 +231,7 @@ test('4.2.2 a leader that removed itself asks only a voter whose database keeps 
   assert.deepEqual(remove([b, c]), []);
 });
 
-test('what is told of databases counts for followers of the present office only', () => {
+test('what is told of databases counts for followers of the present leadership only', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c']));
   node.raft.reportStalled(b, true);
   node.lead();

@@ -221,7 +221,7 @@ test('an acknowledgement of more than the leader has is dropped with an alarm', 
   assert.equal(node.raft.commitIndex, 2);
 });
 
-test('a disk that was put back to an older state is noticed at both ends, and not counted anew', () => {
+test('a disk that was put back to an older state is noticed at both ends, and not counted again', () => {
   const cluster = createLedCluster(['a', 'b', 'c']);
   const old = cluster.member('b').node.disk.durable;
   const before = { ...old, entries: [...old.entries] };

@@ -36,7 +36,7 @@ export interface TestNodeHooks {
   onReadState?(readState: ReadState): void;
   onSnapshotRequest?(request: SnapshotRequest): void;
   onAlarm?(alarm: Alarm): void;
-  onImageAdopted?(image: Database): void;
+  onSnapshotAdopted?(snapshot: Database): void;
   /** Answers a request for entries; without it the disk answers at once. */
   onLoad?(request: LoadRequest): void;
 }
@@ -68,9 +68,9 @@ export interface TestNode {
    */
   syncNext(count?: number): boolean;
   /** A copy of what the database holds now. */
-  takeImage(): Database;
-  /** The image that belongs to a snapshot message is on this node's disk. */
-  receiveImage(image: Database): void;
+  takeSnapshot(): Database;
+  /** The snapshot that belongs to a snapshot message is on this node's disk. */
+  receiveSnapshot(snapshot: Database): void;
   /** Entries the log need not hold any more, all applied, are dropped from it. */
   trim(index: LogIndex): void;
 }
@@ -99,7 +99,7 @@ const growing = (database: Database): GrowingDatabase => ({
 interface Held {
   readonly sequence: number;
   readonly messages: readonly Message[];
-  readonly image: Database | undefined;
+  readonly snapshot: Database | undefined;
 }
 
 /** The newest entries that fit the cache, as a log hands them over when it is opened. */
@@ -128,8 +128,8 @@ const raftStartOf = ({ disk, database }: TestNodeStart, cachedBytesMax: number):
   const contents = disk.durable;
   return {
     hardState: contents.hardState,
-    trimmedIndex: contents.trimmedIndex,
-    trimmedTerm: contents.trimmedTerm,
+    compactedIndex: contents.compactedIndex,
+    compactedTerm: contents.compactedTerm,
     terms: termsOf(contents),
     lastIndex: lastIndexOf(contents),
     recentEntries: recentOf(contents, cachedBytesMax),
@@ -146,8 +146,8 @@ export const createTestNode = (start: TestNodeStart): TestNode => {
   const { hooks, disk } = start;
   const codec = start.codec ?? jsonCodec;
   const raft = startRaft(start);
-  const images = new Map<LogIndex, Database>();
-  // Grows in place: a copy is made only when an image is taken.
+  const snapshots = new Map<LogIndex, Database>();
+  // Grows in place: a copy is made only when a snapshot is taken.
   let database = growing(start.database);
   let held: Held[] = [];
 
@@ -173,9 +173,9 @@ export const createTestNode = (start: TestNodeStart): TestNode => {
 
   const adopted = (ready: Ready): Database | undefined => {
     if (ready.snapshot === undefined) return undefined;
-    const image = images.get(ready.snapshot.index);
-    invariant(image !== undefined, 'an image is on disk before the core hears of it');
-    return image;
+    const snapshot = snapshots.get(ready.snapshot.index);
+    invariant(snapshot !== undefined, 'a snapshot is on disk before the core hears of it');
+    return snapshot;
   };
 
   const persist = (ready: Ready): void => {
@@ -185,7 +185,7 @@ export const createTestNode = (start: TestNodeStart): TestNode => {
     }
     const { sequence } = ready;
     disk.write(ready);
-    held.push({ sequence, messages: ready.messagesAfterSync, image: adopted(ready) });
+    held.push({ sequence, messages: ready.messagesAfterSync, snapshot: adopted(ready) });
   };
 
   return {
@@ -214,10 +214,10 @@ export const createTestNode = (start: TestNodeStart): TestNode => {
     syncNext(count = 1) {
       const sequence = disk.syncNext(count);
       if (sequence === undefined) return false;
-      for (const { image } of held.filter((one) => one.sequence <= sequence)) {
-        if (image === undefined) continue;
-        database = growing(image);
-        hooks.onImageAdopted?.(image);
+      for (const { snapshot } of held.filter((one) => one.sequence <= sequence)) {
+        if (snapshot === undefined) continue;
+        database = growing(snapshot);
+        hooks.onSnapshotAdopted?.(snapshot);
       }
       const released = held.filter((one) => one.sequence <= sequence);
       held = held.filter((one) => one.sequence > sequence);
@@ -225,9 +225,9 @@ export const createTestNode = (start: TestNodeStart): TestNode => {
       for (const { messages } of released) for (const message of messages) hooks.send(message);
       return true;
     },
-    takeImage: () => ({ ...database, applied: [...database.applied] }),
-    receiveImage(image) {
-      images.set(image.appliedIndex, image);
+    takeSnapshot: () => ({ ...database, applied: [...database.applied] }),
+    receiveSnapshot(snapshot) {
+      snapshots.set(snapshot.appliedIndex, snapshot);
     },
     trim(index) {
       invariant(index <= database.appliedIndex, 'only applied entries are trimmed');

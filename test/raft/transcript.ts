@@ -15,7 +15,7 @@
 //   disk A slow|fast                 slow: writes wait for `sync A`
 //   sync A                           the oldest write reaches the disk
 //   restart A [N]                    crash; of the unsynced writes the N oldest are kept
-//   trim A INDEX | image A           A's log; A sends the image that was asked of it last
+//   trim A INDEX | snapshot A           A's log; A sends the snapshot that was asked of it last
 //   status                           one line a node
 import { invariant } from '#invariant.ts';
 import { describeMembership, describeMessage, describeReady } from '#raft/describe.ts';
@@ -96,11 +96,11 @@ export const createTranscript = (): Transcript => {
     for (const { node } of nodes().members) lines.push(node.raft.describe());
   };
 
-  const image = (name: string): void => {
+  const snapshot = (name: string): void => {
     const request = nodes().member(name).snapshotRequests.pop();
-    invariant(request !== undefined, `an image was asked of ${name}`);
-    lines.push(`> image for ${request.to}: ${describeMembership(request.message.membership)}`);
-    nodes().sendImage(request);
+    invariant(request !== undefined, `a snapshot was asked of ${name}`);
+    lines.push(`> snapshot for ${request.to}: ${describeMembership(request.message.membership)}`);
+    nodes().sendSnapshot(request);
   };
 
   /** Commands whose effect is one call on a node's core; the node then does what it owes. */
@@ -155,7 +155,7 @@ export const createTranscript = (): Transcript => {
       nodes()
         .member(name)
         .node.trim(logIndex(Number(index))),
-    image: ([name = '']) => image(name),
+    snapshot: ([name = '']) => snapshot(name),
     options: (words) => {
       options = Object.fromEntries(
         words.map((word) => word.split('=')).map(([key = '', value]) => [key, Number(value)]),

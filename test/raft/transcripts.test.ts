@@ -5,7 +5,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { createTranscript } from './transcript.ts';
 
-const folder = new URL('transcripts/', import.meta.url);
+const directory = new URL('transcripts/', import.meta.url);
 const { UPDATE_TRANSCRIPTS: update } = process.env;
 
 /** Runs the blocks of a file and gives the file as it should be; comments stay where they are. */
@@ -25,9 +25,9 @@ const rerun = (text: string): string => {
     .join('\n\n')}\n`;
 };
 
-for (const name of readdirSync(folder)) {
+for (const name of readdirSync(directory)) {
   test(`transcript ${name} comes out as it is written`, () => {
-    const file = new URL(name, folder);
+    const file = new URL(name, directory);
     const written = readFileSync(file, 'utf8');
     const outcome = rerun(written);
     if (update === '1') writeFileSync(file, outcome);

@@ -90,7 +90,7 @@ test('what is read behind a pause of the process makes nothing fresh', () => {
   assert.equal(contact.ages(5).leaderContactMs, 0);
 });
 
-test('a leader is not sure of its office behind a pause, unless it is alone', () => {
+test('a leader is not sure of its leadership behind a pause, unless it is alone', () => {
   for (const [voters, silentMs] of [
     [[n1, n2, n3], 700],
     [[n1], 0],

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { logIndex } from '#raft/log-index.ts';
-import { LogTrimmer, type LogTrimmerOptions } from '#replication/log-compactor.ts';
+import { LogCompactor, type LogTrimmerOptions } from '#replication/log-compactor.ts';
 import { type Cluster, command, createLedCluster } from '#test/raft/cluster.ts';
 
 const entryBytes = 1000;
@@ -11,7 +11,7 @@ const entryBytes = 1000;
 interface Trimmed {
   readonly cluster: Cluster;
   /** Where the log begins now. */
-  readonly trimmedIndex: () => number;
+  readonly compactedIndex: () => number;
   readonly appliedIndex: () => number;
   /** Applies this many entries, in batches of ten, and waits for the trimmer each time. */
   readonly write: (count: number) => Promise<void>;
@@ -24,7 +24,7 @@ const trimmed = (
 ): Trimmed => {
   const { node } = cluster.member('a');
   let told = node.database.appliedIndex as number;
-  const trimmer = new LogTrimmer(
+  const trimmer = new LogCompactor(
     {
       raft: node.raft,
       log: node.disk,
@@ -38,12 +38,12 @@ const trimmed = (
       doubtedIndex: () => 0,
       ...options,
     },
-    node.disk.durable.trimmedIndex,
+    node.disk.durable.compactedIndex,
     node.database.appliedIndex,
   );
   return {
     cluster,
-    trimmedIndex: () => node.disk.durable.trimmedIndex,
+    compactedIndex: () => node.disk.durable.compactedIndex,
     appliedIndex: () => node.database.appliedIndex,
     write: async (count) => {
       for (let at = 0; at < count; at += 10) {
@@ -60,32 +60,32 @@ const trimmed = (
 };
 
 test('the trailing entries stay in the log, what is before them goes', async () => {
-  const { write, trimmedIndex, appliedIndex } = trimmed(['a'], {});
+  const { write, compactedIndex, appliedIndex } = trimmed(['a'], {});
   await write(90);
-  assert.equal(trimmedIndex(), 0);
+  assert.equal(compactedIndex(), 0);
   await write(400);
-  const kept = appliedIndex() - trimmedIndex();
+  const kept = appliedIndex() - compactedIndex();
   assert.ok(kept >= 100 && kept <= 120, `${kept} entries`);
 });
 
 test('fewer entries stay when they have more bytes than the window', async () => {
-  const { write, trimmedIndex, appliedIndex } = trimmed(['a'], {
+  const { write, compactedIndex, appliedIndex } = trimmed(['a'], {
     trailingEntries: 1_000_000,
     trailingBytes: 50 * entryBytes,
   });
   await write(400);
-  const kept = appliedIndex() - trimmedIndex();
+  const kept = appliedIndex() - compactedIndex();
   assert.ok(kept >= 45 && kept <= 75, `${kept} entries`);
 });
 
 test('of a small database a quarter of its bytes stays, but four segments', async () => {
   let databaseBytes = 400 * entryBytes;
-  const { write, trimmedIndex, appliedIndex } = trimmed(['a'], {
+  const { write, compactedIndex, appliedIndex } = trimmed(['a'], {
     trailingEntries: 1_000_000,
     trailingBytes: 300 * entryBytes,
     databaseBytes: () => databaseBytes,
   });
-  const kept = (): number => appliedIndex() - trimmedIndex();
+  const kept = (): number => appliedIndex() - compactedIndex();
   await write(400);
   assert.ok(kept() >= 90 && kept() <= 125, `${kept()} entries`);
   databaseBytes = 0;
@@ -95,14 +95,14 @@ test('of a small database a quarter of its bytes stays, but four segments', asyn
 
 test('a node that is alone keeps one segment', async () => {
   const options = { trailingEntries: 1e6, trailingBytes: 300 * entryBytes, isAlone: () => true };
-  const { write, trimmedIndex, appliedIndex } = trimmed(['a'], options);
+  const { write, compactedIndex, appliedIndex } = trimmed(['a'], options);
   await write(400);
-  const kept = appliedIndex() - trimmedIndex();
+  const kept = appliedIndex() - compactedIndex();
   assert.ok(kept >= 10 && kept <= 30, `${kept} entries`);
 });
 
 test('where the size of the database cannot be told, what is configured stays', async () => {
-  const { write, trimmedIndex, appliedIndex } = trimmed(['a'], {
+  const { write, compactedIndex, appliedIndex } = trimmed(['a'], {
     trailingEntries: 1_000_000,
     trailingBytes: 100 * entryBytes,
     databaseBytes: () => {
@@ -110,39 +110,39 @@ test('where the size of the database cannot be told, what is configured stays', 
     },
   });
   await write(400);
-  const kept = appliedIndex() - trimmedIndex();
+  const kept = appliedIndex() - compactedIndex();
   assert.ok(kept >= 90 && kept <= 125, `${kept} entries`);
 });
 
 test('nothing goes that the database would not hold after a power cut', async () => {
   let durable = 30;
-  const { write, trimmedIndex } = trimmed(['a'], {
+  const { write, compactedIndex } = trimmed(['a'], {
     trailingEntries: 0,
     durableIndex: () => Promise.resolve(durable),
   });
   await write(200);
-  assert.equal(trimmedIndex(), 30);
+  assert.equal(compactedIndex(), 30);
   durable = 90;
   await write(20);
-  assert.equal(trimmedIndex(), 90);
+  assert.equal(compactedIndex(), 90);
 });
 
 test('without a writer nothing goes, and with the next one it does', async () => {
   let hasWriter = false;
-  const { write, trimmedIndex, appliedIndex } = trimmed(['a'], {
+  const { write, compactedIndex, appliedIndex } = trimmed(['a'], {
     trailingEntries: 0,
     durableIndex: () =>
       hasWriter ? Promise.resolve(appliedIndex()) : Promise.reject(new Error('no writer')),
   });
   await write(100);
-  assert.equal(trimmedIndex(), 0);
+  assert.equal(compactedIndex(), 0);
   hasWriter = true;
   await write(20);
-  assert.ok(trimmedIndex() > 100);
+  assert.ok(compactedIndex() > 100);
 });
 
 test('what a live follower lacks stays, within four times the bytes of the window', async () => {
-  const { cluster, write, trimmedIndex, appliedIndex } = trimmed(['a', 'b', 'c'], {
+  const { cluster, write, compactedIndex, appliedIndex } = trimmed(['a', 'b', 'c'], {
     trailingEntries: 10,
     trailingBytes: 100 * entryBytes,
   });
@@ -150,14 +150,14 @@ test('what a live follower lacks stays, within four times the bytes of the windo
   const match = appliedIndex();
   cluster.cut('a', 'c');
   await write(200);
-  assert.ok(trimmedIndex() <= match, `${trimmedIndex()}, c has ${match}`);
+  assert.ok(compactedIndex() <= match, `${compactedIndex()}, c has ${match}`);
   await write(600);
-  const kept = appliedIndex() - trimmedIndex();
+  const kept = appliedIndex() - compactedIndex();
   assert.ok(kept >= 350 && kept <= 480, `${kept} entries`);
 });
 
 test('a follower that was not heard lately keeps nothing', async () => {
-  const { cluster, write, trimmedIndex, appliedIndex } = trimmed(['a', 'b', 'c'], {
+  const { cluster, write, compactedIndex, appliedIndex } = trimmed(['a', 'b', 'c'], {
     trailingEntries: 10,
   });
   cluster.isolate('c');
@@ -167,24 +167,24 @@ test('a follower that was not heard lately keeps nothing', async () => {
     cluster.deliverAll();
   }
   await write(100);
-  assert.ok(appliedIndex() - trimmedIndex() <= 40);
+  assert.ok(appliedIndex() - compactedIndex() <= 40);
 });
 
-test('what an image under way needs behind it stays', async () => {
+test('what a snapshot under way needs behind it stays', async () => {
   let held: number | undefined = 42;
-  const { write, trimmedIndex } = trimmed(['a'], { trailingEntries: 0, heldIndex: () => held });
+  const { write, compactedIndex } = trimmed(['a'], { trailingEntries: 0, heldIndex: () => held });
   await write(200);
-  assert.equal(trimmedIndex(), 42);
+  assert.equal(compactedIndex(), 42);
   held = undefined;
   await write(20);
-  assert.ok(trimmedIndex() > 100);
+  assert.ok(compactedIndex() > 100);
 });
 
-test('an adopted image takes the place of what was counted before it', async () => {
+test('an adopted snapshot takes the place of what was counted before it', async () => {
   const cluster = createLedCluster(['a']);
   const { raft, disk, database } = cluster.member('a').node;
   const trims: number[] = [];
-  const trimmer = new LogTrimmer(
+  const trimmer = new LogCompactor(
     {
       raft,
       log: { trim: (index) => trims.push(index) },
@@ -197,7 +197,7 @@ test('an adopted image takes the place of what was counted before it', async () 
       heldIndex: () => undefined,
       doubtedIndex: () => 0,
     },
-    disk.durable.trimmedIndex,
+    disk.durable.compactedIndex,
     database.appliedIndex,
   );
   // Its answer comes when the log begins behind entry 1000 already.
@@ -213,7 +213,7 @@ test('who lacks a doubted entry is not sent it, although the disk still has it',
     [20, false],
     [1000, true],
   ] as const) {
-    const { cluster, write, trimmedIndex } = trimmed(['a', 'b', 'c'], {
+    const { cluster, write, compactedIndex } = trimmed(['a', 'b', 'c'], {
       doubtedIndex: () => doubtedIndex,
     });
     cluster.isolate('c');
@@ -223,7 +223,7 @@ test('who lacks a doubted entry is not sent it, although the disk still has it',
       cluster.tick('a');
       cluster.deliverAll();
     }
-    assert.equal(trimmedIndex(), 0);
+    assert.equal(compactedIndex(), 0);
     const log = cluster.member('c').node.disk.durable;
     assert.equal(
       log.entries.some(({ index }) => index === 20),

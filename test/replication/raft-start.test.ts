@@ -19,7 +19,7 @@ test('a database that has applied more than the log holds is refused', () => {
   }
 });
 
-test('but not an image as it came, nor that of the only voter', () => {
+test('but not a snapshot as it came, nor that of the only voter', () => {
   start(8, 'i9t2');
   start(8, '00000001', ['n1']);
 });

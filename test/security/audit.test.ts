@@ -2,16 +2,18 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import {
-  openTestFront,
-  type TestFront,
-  type TestFrontOptions,
+  openTestApiServer,
+  type TestApiServer,
+  type TestApiServerOptions,
   testUsers,
 } from '#test/http/test-api-server.ts';
 import { eventually } from '../e2e/cluster.ts';
 
-/** A front whose time stands still: what comes again is one line, however slow the machine is. */
-const opened = (context: TestContext, options: TestFrontOptions = {}): Promise<TestFront> =>
-  openTestFront(context, { ...options, front: { nowMs: () => 0, ...options.front } });
+/**
+ * An API server whose time stands still: what comes again is one line, however slow the machine is.
+ */
+const opened = (context: TestContext, options: TestApiServerOptions = {}): Promise<TestApiServer> =>
+  openTestApiServer(context, { ...options, apiServer: { nowMs: () => 0, ...options.apiServer } });
 
 test('AUD-01 denials, logins and administration have a line each, with request, user and address', async (context) => {
   const { send, audited } = await opened(context);
@@ -96,21 +98,21 @@ test('AUD-05 under `refuse` nothing is administered that cannot be kept; reads a
 
 test('AUD-05 under `alarm` everything goes on', async (context) => {
   const { send, backend } = await opened(context, {
-    front: { audit: { refuse: false, record: (_event, done) => setImmediate(done, false) } },
+    apiServer: { audit: { refuse: false, record: (_event, done) => setImmediate(done, false) } },
   });
   assert.equal((await send('POST', '/leader', { user: 'admin' })).status, 200);
   assert.equal(backend.stepDowns.length, 1);
 });
 
 test('AUD-02 a flood of denials is a line and a number, whatever names and paths it tries', async (context) => {
-  const { send, audited, front } = await opened(context);
+  const { send, audited, apiServer } = await opened(context);
   for (let count = 0; count < 60; count++) {
     await send('GET', `/status?${count}`, { user: `guess-${count}`, password: '' });
     await send('GET', '/nodes');
   }
   const before = audited.length;
   assert.equal(before, 1);
-  await front.close(0);
+  await apiServer.close(0);
   const counted = audited.slice(before).find(({ user }) => user === undefined);
   assert.equal(counted?.repeated, 119);
 });
@@ -162,7 +164,7 @@ test('AUD-01 a removal says of whom', async (context) => {
 test('AUD-03 a queued write that is forbidden behind its answer has a line', async (context) => {
   const [admin] = testUsers;
   const clerk = { ...admin, username: 'clerk', perms: ['execute'], tables: { write: ['orders'] } };
-  const { send, audited } = await openTestFront(context, {
+  const { send, audited } = await openTestApiServer(context, {
     authFile: JSON.stringify([admin, clerk]),
   });
   await send('POST', '/db/execute', { user: 'admin', body: '["CREATE TABLE t(a)"]' });

@@ -1,5 +1,5 @@
 // LST-01: whatever dials looks at the server the same way. Every hostile server against links,
-// images and a newcomer's first contact: not a byte is said to it.
+// snapshots and a joining node's first contact: not a byte is said to it.
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import type { AddressInfo } from 'node:net';
@@ -38,13 +38,13 @@ const dialling: readonly Dialling[] = [
     },
   },
   {
-    name: 'an image',
+    name: 'a snapshot',
     alpn: 'stockade-peer/1',
     dial: async (port) => {
       const dialler = await openNode('n1');
       dialler.transport.setPeers(new Map([[nodeNameFrom('n2'), `127.0.0.1:${port}`]]));
       const reason = await new Promise<string>((resolve) => {
-        dialler.transport.sendImage(nodeNameFrom('n2'), {
+        dialler.transport.sendSnapshot(nodeNameFrom('n2'), {
           announcement: {
             formatVersion: 1,
             senderTerm: 1,
@@ -63,7 +63,7 @@ const dialling: readonly Dialling[] = [
     },
   },
   {
-    name: 'a newcomer',
+    name: 'a joining node',
     alpn: 'stockade-join/1',
     dial: async (port) => {
       const { key } = newKeyPair();
@@ -104,7 +104,7 @@ const serverOf = async (
     socket.on('data', (bytes) => {
       heard += bytes.length;
     });
-    // First contact of a newcomer: the true CA, which anybody can show.
+    // First contact of a joining node: the true CA, which anybody can show.
     if (
       socket.alpnProtocol === 'stockade-join/1' &&
       socket.getPeerX509Certificate() === undefined

@@ -11,9 +11,9 @@ import { userNameFrom } from '#identity/user-name.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { routes } from '#test/http/route-list.ts';
 import {
-  openTestFront,
+  openTestApiServer,
   type Sent,
-  type TestFront,
+  type TestApiServer,
   testAuthority,
   testCertificate,
   testCluster,
@@ -35,7 +35,7 @@ const certificateOf = (user: string, authority = testAuthority): Sent => {
   const { certificate, key } = issueUser({ authority, cluster: testCluster, name });
   return { identity: { cert: certificate, key } };
 };
-/** The front below trusts it too, as a careless operator's would: the kind alone must do. */
+/** The API server below trusts it too, as a careless operator's would: the kind alone must do. */
 const peerAuthority = createAuthority({ kind: 'peer', cluster: testCluster });
 const nodeCertificate = (authority = peerAuthority): Sent => {
   const name = nodeNameFrom('n1');
@@ -70,12 +70,12 @@ const made = permissionNames.map(userOf);
 const tokensOf = (permission: Permission) =>
   made.find((user) => user.permission === permission)?.tokens ?? assert.fail();
 
-const opened = (context: TestContext, entries: readonly object[]): Promise<TestFront> => {
+const opened = (context: TestContext, entries: readonly object[]): Promise<TestApiServer> => {
   const { cert, key, ca: clientCa } = testCertificate();
   const ca = [clientCa, peerAuthority.certificate];
-  return openTestFront(context, {
+  return openTestApiServer(context, {
     authFile: JSON.stringify([testUsers[0], ...entries]),
-    front: {
+    apiServer: {
       tls: { cert, key, ca, minVersion: 'TLSv1.3', requestCert: true, rejectUnauthorized: false },
       certificates: {
         identify: (socket) => identifyUser(socket, testCluster),
@@ -90,7 +90,7 @@ const bodyFor = (route: RouteInfo, method: string): Sent =>
 
 /** Walks the table and says what was not as it must be. */
 const faultsOf = async (
-  { send, backend }: TestFront,
+  { send, backend }: TestApiServer,
   permissions: readonly Permission[],
   { kind, sent, proves }: Identity,
 ): Promise<readonly string[]> => {
@@ -117,7 +117,7 @@ const faultsOf = async (
 };
 
 test('AZ-01 a password, a token and a certificate open exactly the routes of their user', async (context) => {
-  const front = await opened(
+  const apiServer = await opened(
     context,
     made.map(({ entry }) => entry),
   );
@@ -138,12 +138,12 @@ test('AZ-01 a password, a token and a certificate open exactly the routes of the
       sent: (permission: Permission): Sent => certificateOf(nameOf(permission)),
     },
   ]) {
-    assert.deepEqual(await faultsOf(front, permissionNames, identity), []);
+    assert.deepEqual(await faultsOf(apiServer, permissionNames, identity), []);
   }
 });
 
 test('AZ-01 ID-08 an expired or revoked token, a node, a stranger open no route at all', async (context) => {
-  const front = await opened(
+  const apiServer = await opened(
     context,
     made.map(({ entry }) => entry),
   );
@@ -164,7 +164,10 @@ test('AZ-01 ID-08 an expired or revoked token, a node, a stranger open no route 
     },
     { kind: 'unknown certificate user', sent: (): Sent => certificateOf('stranger') },
   ]) {
-    assert.deepEqual(await faultsOf(front, permissionNames, { ...identity, proves: false }), []);
+    assert.deepEqual(
+      await faultsOf(apiServer, permissionNames, { ...identity, proves: false }),
+      [],
+    );
   }
   for (const [kind, who] of [
     ['node certificate of a trusted CA', nodeCertificate()],
@@ -173,25 +176,25 @@ test('AZ-01 ID-08 an expired or revoked token, a node, a stranger open no route 
     ['node certificate beside a right password', { ...nodeCertificate(), user: 'admin' }],
   ] as const) {
     const identity = { kind, sent: () => who, proves: false };
-    assert.deepEqual(await faultsOf(front, ['all'], identity), []);
+    assert.deepEqual(await faultsOf(apiServer, ['all'], identity), []);
   }
 });
 
 test('AZ-01 whatever proves a user proves nobody from an address that is not allowed', async (context) => {
   const elsewhere = made.map(({ entry }) => ({ ...entry, allow_from: ['192.0.2.0/24', '::1'] }));
-  const front = await opened(context, elsewhere);
+  const apiServer = await opened(context, elsewhere);
   for (const [kind, who] of [
     ['token', bearer(tokensOf('all').valid)],
     ['certificate', certificateOf('only-all')],
   ] as const) {
     const identity = { kind: `${kind} from elsewhere`, sent: () => who, proves: false };
-    assert.deepEqual(await faultsOf(front, ['all'], identity), []);
+    assert.deepEqual(await faultsOf(apiServer, ['all'], identity), []);
   }
   // A password counts as wrong: five are free.
   for (const path of ['/status', '/db/query?q=SELECT+1', '/whoami']) {
-    assert.equal((await front.send('GET', path, { user: 'only-all' })).status, 401, path);
+    assert.equal((await apiServer.send('GET', path, { user: 'only-all' })).status, 401, path);
   }
-  assert.equal((await front.send('GET', '/status', { user: 'admin' })).status, 200);
+  assert.equal((await apiServer.send('GET', '/status', { user: 'admin' })).status, 200);
 });
 
 /** What a stranger gets: whether the node is ready, and where a console would be. */
@@ -202,10 +205,10 @@ const strangersGet: Readonly<Record<string, number>> = {
 };
 
 test('AZ-01 no credentials open /readyz only, and there only whether; two paths lead to the console, which stays shut', async (context) => {
-  const front = await opened(context, []);
+  const apiServer = await opened(context, []);
   for (const route of routes) {
     for (const method of route.methods) {
-      const answer = await front.send(method, route.path, bodyFor(route, method));
+      const answer = await apiServer.send(method, route.path, bodyFor(route, method));
       assert.equal(answer.status, strangersGet[route.path] ?? 401, route.path);
       if (answer.status > 300 && answer.status < 400)
         assert.match(answer.text, /^(<a href="\/console\/">[A-Za-z ]+<\/a>\.\n\n)?$/);
@@ -214,17 +217,17 @@ test('AZ-01 no credentials open /readyz only, and there only whether; two paths 
 });
 
 test('AUTH-09 a token and Basic credentials at once, or two of one kind, are no credentials', async (context) => {
-  const front = await opened(
+  const apiServer = await opened(
     context,
     made.map(({ entry }) => entry),
   );
   const { valid } = tokensOf('all');
   const { Authorization = '' } = bearer(valid).headers ?? {};
   for (const value of [`${Authorization}, ${Authorization}`, `Basic ${valid}`, `bearer${valid}`]) {
-    const answer = await front.send('GET', '/whoami', { headers: { Authorization: value } });
+    const answer = await apiServer.send('GET', '/whoami', { headers: { Authorization: value } });
     assert.equal(answer.status, 401, value);
   }
-  const lower = await front.send('GET', '/whoami', {
+  const lower = await apiServer.send('GET', '/whoami', {
     headers: { Authorization: `bearer  ${valid}` },
   });
   assert.equal(lower.status, 200, 'the case of the scheme does not count');

@@ -7,7 +7,7 @@ import { type AddressInfo, connect, createServer } from 'node:net';
 import { test } from 'node:test';
 import { connect as connectSecure } from 'node:tls';
 import { type Random, seededRandom } from '#io/random.ts';
-import { openTestFront } from '#test/http/test-api-server.ts';
+import { openTestApiServer } from '#test/http/test-api-server.ts';
 import { peerDialOptions } from '#tls/tls-options.ts';
 import { closeAll, connectAll, materialOf, openNode, still, until } from '../transport/nodes.ts';
 
@@ -181,8 +181,8 @@ test('TLS-30 the peer port refuses malformed handshakes by the hundreds, lets no
 });
 
 test('TLS-30 the API refuses malformed handshakes by the hundreds and goes on', async (t) => {
-  const front = await openTestFront(t);
-  await attack(front.port);
-  assert.equal((await front.send('GET', '/whoami', { user: 'admin' })).status, 200);
-  assert.deepEqual(front.faults, []);
+  const apiServer = await openTestApiServer(t);
+  await attack(apiServer.port);
+  assert.equal((await apiServer.send('GET', '/whoami', { user: 'admin' })).status, 200);
+  assert.deepEqual(apiServer.faults, []);
 });

@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import { connect, createServer } from 'node:tls';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { handshakeTimeoutMs } from '#limits.ts';
-import { openTestFront } from '#test/http/test-api-server.ts';
+import { openTestApiServer } from '#test/http/test-api-server.ts';
 import { peerServerOptions } from '#tls/tls-options.ts';
 import { frameKind } from '#transport/frame-kind.ts';
 import { fakePeerOn } from '../transport/fake-peer.ts';
@@ -19,7 +19,7 @@ const standStill = (): void => {
 };
 
 test('a client of the API whose handshake was under way is served', async (t) => {
-  const { port, certificate } = await openTestFront(t);
+  const { port, certificate } = await openTestApiServer(t);
   const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
   t.after(() => socket.destroy());
   // In TLS 1.3 the client is done first: the server has not read its last word yet.

@@ -25,8 +25,8 @@ import { encodeCall, encodeReply } from '#transport/call-codec.ts';
 import { connectionOf, frameKind, messageFrameKind } from '#transport/frame-kind.ts';
 import { encodeRefusal, type Hello } from '#transport/hello-codec.ts';
 import { encodeMessage } from '#transport/message-codec.ts';
-import { encodeImageOffer } from '#transport/snapshot-codec.ts';
-import type { ImageEnd, Transport, TransportOptions } from '#transport/transport.ts';
+import { encodeSnapshotOffer } from '#transport/snapshot-codec.ts';
+import type { SnapshotEnd, Transport, TransportOptions } from '#transport/transport.ts';
 import { dialAs, type FakePeer } from '../transport/fake-peer.ts';
 import {
   append,
@@ -71,14 +71,14 @@ const replicaMaySend = [
   'heartbeat-reply',
   'reply',
   'refusal',
-  'imageProgress',
+  'snapshotProgress',
   'forward',
   'abandon',
   'readIndex',
   'describe',
   'introduce',
   'leave',
-  'askForImage',
+  'askForSnapshot',
   'askForReport',
   'askForDigests',
   'usersDigest',
@@ -127,9 +127,9 @@ const openTarget = async (t: TestContext) => {
     admit: (peer) => gate.admit(peer),
     onMessages: (_from, messages) => seen.push(...messages.map(({ kind }) => kind)),
     onCall: (_from, method) => seen.push(`call ${method}`),
-    onImage: (_from, _image, incoming) => {
-      seen.push('imageOffer');
-      incoming.accept({ onChunk: () => seen.push('imageChunk'), onClosed: () => undefined });
+    onSnapshot: (_from, _snapshot, incoming) => {
+      seen.push('snapshotOffer');
+      incoming.accept({ onChunk: () => seen.push('snapshotChunk'), onClosed: () => undefined });
     },
   });
   t.after(() => node.transport.close());
@@ -203,9 +203,9 @@ const announcement = {
 };
 
 const sendSnapshot = async ({ exchange, seen }: Target, peer: Peer): Promise<readonly string[]> => {
-  await exchange(peer, { connection: 'image' }, (link) => {
-    link.sendFrame(frameKind.imageOffer, encodeImageOffer(announcement));
-    link.sendFrame(frameKind.imageChunk, Buffer.alloc(1));
+  await exchange(peer, { connection: 'snapshot' }, (link) => {
+    link.sendFrame(frameKind.snapshotOffer, encodeSnapshotOffer(announcement));
+    link.sendFrame(frameKind.snapshotChunk, Buffer.alloc(1));
   });
   return seen;
 };
@@ -215,12 +215,14 @@ const frameCases: Record<
   Exclude<keyof typeof frameKind, 'hello' | 'call' | 'alive'>,
   (target: Target, peer: Peer) => Promise<boolean>
 > = {
-  imageOffer: async (target, peer) => (await sendSnapshot(target, peer)).includes('imageOffer'),
-  imageChunk: async (target, peer) => (await sendSnapshot(target, peer)).includes('imageChunk'),
-  imageProgress: async ({ node, dial }, peer) => {
-    await dial(peer, { onImage: (_from, _image, incoming) => incoming.taken() });
-    const end = await new Promise<ImageEnd>((onEnd) => {
-      node.transport.sendImage(peer.name, {
+  snapshotOffer: async (target, peer) =>
+    (await sendSnapshot(target, peer)).includes('snapshotOffer'),
+  snapshotChunk: async (target, peer) =>
+    (await sendSnapshot(target, peer)).includes('snapshotChunk'),
+  snapshotProgress: async ({ node, dial }, peer) => {
+    await dial(peer, { onSnapshot: (_from, _snapshot, incoming) => incoming.taken() });
+    const end = await new Promise<SnapshotEnd>((onEnd) => {
+      node.transport.sendSnapshot(peer.name, {
         announcement,
         read: () => Promise.resolve(Buffer.alloc(1)),
         onEnd,
@@ -353,7 +355,7 @@ test('PEER-04 terms from any clock and from a recovery pass; others raise an ala
   assert.equal(gate.allowsMessage(outsider, 'heartbeat', 2 ** 52), false);
   assert.equal(alarms.size, 0);
   for (const sent of [2 ** 30, 2 ** 32, 2 ** 33 - 1, recovered + 2 ** 32, 2 ** 52]) {
-    assert.equal(gate.allowsMessage(voter, 'imageOffer', sent), false, String(sent));
+    assert.equal(gate.allowsMessage(voter, 'snapshotOffer', sent), false, String(sent));
   }
   assert.match(alarms.get('impossible_term') ?? '', /^n2 sent term/);
   assert.ok(

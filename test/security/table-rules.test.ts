@@ -1,8 +1,8 @@
-// Which tables a user may read and write, whatever form the statement has: through the whole front,
-// with the real guard and the real SQLite behind it.
+// Which tables a user may read and write, whatever form the statement has: through the whole API
+// server, with the real guard and the real SQLite behind it.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { openTestFront, type TestFront, testUsers } from '#test/http/test-api-server.ts';
+import { openTestApiServer, type TestApiServer, testUsers } from '#test/http/test-api-server.ts';
 
 const { password } = testUsers[0] ?? assert.fail();
 const perms = ['query', 'execute'];
@@ -39,14 +39,14 @@ const schema = [
   "INSERT INTO orders VALUES (1, 'a', 'b')",
 ];
 
-const opened = async (context: TestContext): Promise<TestFront> => {
-  const front = await openTestFront(context, { authFile: JSON.stringify(users) });
-  const made = await front.send('POST', '/db/execute', {
+const opened = async (context: TestContext): Promise<TestApiServer> => {
+  const apiServer = await openTestApiServer(context, { authFile: JSON.stringify(users) });
+  const made = await apiServer.send('POST', '/db/execute', {
     user: 'admin',
     body: JSON.stringify(schema),
   });
   assert.doesNotMatch(made.text, /error/);
-  return front;
+  return apiServer;
 };
 
 /** Statements that a clerk may not run: each touches the secret table or what is not listed. */

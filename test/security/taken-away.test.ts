@@ -10,9 +10,9 @@ import { cryptoRandom } from '#io/random.ts';
 import {
   basic,
   jsonOf,
-  openTestFront,
-  type TestFront,
-  type TestFrontOptions,
+  openTestApiServer,
+  type TestApiServer,
+  type TestApiServerOptions,
   testPassword,
   testUsers,
 } from '#test/http/test-api-server.ts';
@@ -31,14 +31,17 @@ const bot = {
 const ada = { username: 'ada', password, perms: ['query'] };
 const fileOf = (...users: readonly object[]): string => JSON.stringify([admin, ...users]);
 
-/** A front whose time stands still: on a slow machine, too, no connection is idle for too long. */
-const opened = (context: TestContext, options: TestFrontOptions): Promise<TestFront> =>
-  openTestFront(context, { ...options, front: { nowMs: () => 0 } });
+/**
+ * An API server whose time stands still: on a slow machine, too, no connection is idle for too
+ * long.
+ */
+const opened = (context: TestContext, options: TestApiServerOptions): Promise<TestApiServer> =>
+  openTestApiServer(context, { ...options, apiServer: { nowMs: () => 0 } });
 
 /** A connection that has been answered once and stays open. */
 const connected = async (
   context: TestContext,
-  { port, certificate }: TestFront,
+  { port, certificate }: TestApiServer,
   authorization: string,
 ): Promise<{ readonly socket: TLSSocket; readonly closed: Promise<void> }> => {
   const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca, servername: 'localhost' });
@@ -55,60 +58,60 @@ const connected = async (
   return { socket, closed };
 };
 
-const cutBy = async (front: TestFront, text: string): Promise<number> => {
-  front.writeAuthFile(text);
-  const answer = await front.send('POST', '/auth/reload', { user: 'admin' });
+const cutBy = async (apiServer: TestApiServer, text: string): Promise<number> => {
+  apiServer.writeAuthFile(text);
+  const answer = await apiServer.send('POST', '/auth/reload', { user: 'admin' });
   assert.equal(answer.status, 200, answer.text);
   const { connections_cut: cut } = jsonOf(answer) as { connections_cut: number };
   return cut;
 };
 
 test('AZ-04 a removed user loses its open connections at once', async (context) => {
-  const front = await opened(context, { authFile: fileOf(ada, bot) });
-  const { closed } = await connected(context, front, basic('ada', testPassword));
-  assert.equal(await cutBy(front, fileOf(bot)), 1);
+  const apiServer = await opened(context, { authFile: fileOf(ada, bot) });
+  const { closed } = await connected(context, apiServer, basic('ada', testPassword));
+  assert.equal(await cutBy(apiServer, fileOf(bot)), 1);
   await closed;
 });
 
 test('AZ-04 a new password ends the connections that the old one opened', async (context) => {
-  const front = await opened(context, { authFile: fileOf(ada, bot) });
-  const { closed } = await connected(context, front, basic('ada', testPassword));
+  const apiServer = await opened(context, { authFile: fileOf(ada, bot) });
+  const { closed } = await connected(context, apiServer, basic('ada', testPassword));
   const other = { ...ada, password: hashPassword('another password', 10) };
-  assert.equal(await cutBy(front, fileOf(other, bot)), 1);
+  assert.equal(await cutBy(apiServer, fileOf(other, bot)), 1);
   await closed;
 });
 
 test('one token is taken away: its connection ends, that of the other token goes on', async (context) => {
-  const front = await opened(context, { authFile: fileOf(ada, bot) });
-  const gone = await connected(context, front, `Bearer ${one.token}`);
-  const stays = await connected(context, front, `Bearer ${two.token}`);
-  assert.equal(await cutBy(front, fileOf(ada, { ...bot, tokens: [listed(two)] })), 1);
+  const apiServer = await opened(context, { authFile: fileOf(ada, bot) });
+  const gone = await connected(context, apiServer, `Bearer ${one.token}`);
+  const stays = await connected(context, apiServer, `Bearer ${two.token}`);
+  assert.equal(await cutBy(apiServer, fileOf(ada, { ...bot, tokens: [listed(two)] })), 1);
   await gone.closed;
   assert.equal(stays.socket.destroyed, false);
   const headers = { Authorization: `Bearer ${one.token}` };
-  assert.equal((await front.send('GET', '/whoami', { headers })).status, 401);
+  assert.equal((await apiServer.send('GET', '/whoami', { headers })).status, 401);
   const still = { Authorization: `Bearer ${two.token}` };
-  assert.equal((await front.send('GET', '/whoami', { headers: still })).status, 200);
+  assert.equal((await apiServer.send('GET', '/whoami', { headers: still })).status, 200);
 });
 
 test('a change of permissions or an added token ends nobody’s connection', async (context) => {
-  const front = await opened(context, { authFile: fileOf(ada) });
-  const { socket } = await connected(context, front, basic('ada', testPassword));
-  assert.equal(await cutBy(front, fileOf({ ...ada, perms: [], tokens: [listed(one)] })), 0);
+  const apiServer = await opened(context, { authFile: fileOf(ada) });
+  const { socket } = await connected(context, apiServer, basic('ada', testPassword));
+  assert.equal(await cutBy(apiServer, fileOf({ ...ada, perms: [], tokens: [listed(one)] })), 0);
   assert.equal(socket.destroyed, false);
 });
 
 test('AUTH-10 POST /auth/reload of a file that is refused changes nothing and says the line', async (context) => {
-  const front = await opened(context, { authFile: fileOf(ada) });
-  const { socket } = await connected(context, front, basic('ada', testPassword));
+  const apiServer = await opened(context, { authFile: fileOf(ada) });
+  const { socket } = await connected(context, apiServer, basic('ada', testPassword));
   for (const text of ['[]', '[{"username": "eve"}]', fileOf(ada).slice(0, -5), fileOf(ada, ada)]) {
-    front.writeAuthFile(text);
-    const answer = await front.send('POST', '/auth/reload', { user: 'admin' });
+    apiServer.writeAuthFile(text);
+    const answer = await apiServer.send('POST', '/auth/reload', { user: 'admin' });
     assert.equal(answer.status, 422, text);
     assert.match(answer.text, /"error":"line \d+: .*"code":"auth_file_invalid".*"applied":"no"/);
   }
   assert.equal(socket.destroyed, false);
-  assert.equal((await front.send('GET', '/whoami', { user: 'ada' })).status, 200);
+  assert.equal((await apiServer.send('GET', '/whoami', { user: 'ada' })).status, 200);
 });
 
 test('a token that expires while its connection is open proves nothing from then on', async (context) => {
@@ -123,15 +126,15 @@ test('a token that expires while its connection is open proves nothing from then
 
 for (const path of ['/db/execute', '/db/load']) {
   test(`AZ-04 a body for ${path} that still arrives when rights are taken away is cut`, async (context) => {
-    const front = await opened(context, {
+    const apiServer = await opened(context, {
       authFile: fileOf({ ...ada, perms: ['execute', 'load'] }),
     });
     const authorization = basic('ada', testPassword);
-    const { socket, closed } = await connected(context, front, authorization);
+    const { socket, closed } = await connected(context, apiServer, authorization);
     const head = `POST ${path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: ${authorization}`;
     socket.write(`${head}\r\nExpect: 100-continue\r\nContent-Length: 100\r\n\r\n[`);
     await once(socket, 'data');
-    await cutBy(front, fileOf(ada));
+    await cutBy(apiServer, fileOf(ada));
     await closed;
   });
 }

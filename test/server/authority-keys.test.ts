@@ -10,10 +10,10 @@ import { refuseAuthorityKeys } from '#server/authority-keys.ts';
 import { cluster, issueHostile } from '#test/tls/hostile-certificates.ts';
 
 test('a key of a CA beside the certificates is refused; one that this user cannot read is passed over', (context) => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-keys-'));
-  context.after(() => rmSync(folder, { recursive: true, force: true }));
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-keys-'));
+  context.after(() => rmSync(directory, { recursive: true, force: true }));
   const authority = createAuthority({ kind: 'peer', cluster });
-  const path = (name: string): string => join(folder, name);
+  const path = (name: string): string => join(directory, name);
   writeFileSync(path('ca.crt'), authority.certificate);
   writeFileSync(path('own.key'), issueHostile().key);
   const place = { certificate: path('peer.crt'), key: path('own.key'), ca: path('ca.crt') };

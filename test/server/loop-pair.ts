@@ -1,47 +1,47 @@
-// Two voters whose loops run in the process of the test, so that it can say what a peer or a front
-// would. Logs, writers, images and TLS between them are real; there are no fronts.
+// Two voters whose loops run in the process of the test, so that it can say what a peer or an API
+// server would. Logs, writers, snapshots and TLS between them are real; there are no API servers.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { duplexPair } from 'node:stream';
 import type { TestContext } from 'node:test';
 import { bcryptCostMin } from '#auth/credentials.ts';
-import { prepareFolder } from '#cli/up/prepare.ts';
+import { prepareDirectory } from '#cli/up/prepare.ts';
 import { openDiscovery } from '#cluster/discovery/open-discovery.ts';
 import { configFrom } from '#config/config.ts';
 import { readBootstrap, readIdentity } from '#data-directory/node-files.ts';
 import { openPeerMaterial } from '#data-directory/tls-material.ts';
 import { systemEffects } from '#io/effects.ts';
-import { Seam } from '#ipc/channel.ts';
+import { Channel } from '#ipc/channel.ts';
 import { frameBytesMax } from '#limits.ts';
 import type { ProposeReply } from '#protocol/backend.ts';
 import { decodeProposal } from '#protocol/proposal-codec.ts';
 import { propose } from '#server/api/node-rpc.ts';
 import { openNodeLoop } from '#server/open-node-loop.ts';
 import { createLogger } from '#telemetry/logger.ts';
-import { commandEntry, temporaryFolder } from '#test/db/support.ts';
+import { commandEntry, temporaryDirectory } from '#test/db/support.ts';
 import { eventually, freePortBase } from '#test/e2e/cluster.ts';
 import { OwnKnocks } from '#transport/own-knocks.ts';
-import { WriterKeeper } from '#workers/writer/writer-supervisor.ts';
+import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 
 const { files } = systemEffects;
 
 const openLoop = async (path: string) => {
   const file = { path, text: readFileSync(path, 'utf8') };
   const config = configFrom({ flags: new Map(), environment: {}, file });
-  const { name, data: folder } = config.node;
+  const { name, data: directory } = config.node;
   let stoodMs: number | undefined;
   const monotonicMs = (): number => stoodMs ?? systemEffects.clock.monotonicMs();
   const effects = { ...systemEffects, clock: { ...systemEffects.clock, monotonicMs } };
   const log = createLogger('fatal', 'json', { node: name, part: 'test' });
-  const identity = readIdentity(folder, name, files);
+  const identity = readIdentity(directory, name, files);
   const material = openPeerMaterial(config.peer, identity, effects);
-  const start = { folder, cluster: identity.cluster, foreignKeys: config.db.foreignKeys };
-  const { keeper, writer } = await WriterKeeper.open({ ...start, changeBytes: 0 }, log);
+  const start = { directory, cluster: identity.cluster, foreignKeys: config.db.foreignKeys };
+  const { supervisor, writer } = await WriterSupervisor.open({ ...start, changeBytes: 0 }, log);
   const { loop } = await openNodeLoop({
-    ...{ config, effects, log, identity, keeper, database: writer.started },
+    ...{ config, effects, log, identity, supervisor, database: writer.started },
     material: () => material.current(),
-    bootstrap: readBootstrap(folder, files),
+    bootstrap: readBootstrap(directory, files),
     discovery: openDiscovery(config, files),
     knocks: new OwnKnocks(),
     restore: undefined,
@@ -49,19 +49,19 @@ const openLoop = async (path: string) => {
   });
   const [near, far] = duplexPair();
   const link = { frameBytesMax, onClose: () => undefined };
-  const front = new Seam(near, link);
-  loop.serveFront(new Seam(far, link));
+  const apiServer = new Channel(near, link);
+  loop.serveApiServer(new Channel(far, link));
   const signal = (what: NodeJS.Signals): void => {
     // Without a writer it is 0, which would be the whole process group.
-    if (keeper.pid !== 0) process.kill(keeper.pid, what);
+    if (supervisor.pid !== 0) process.kill(supervisor.pid, what);
   };
   return {
-    ...{ name: identity.name, loop, keeper },
-    /** Proposes a statement, as a front does. */
+    ...{ name: identity.name, loop, supervisor },
+    /** Proposes a statement, as an API server does. */
     write: (text: string): Promise<ProposeReply> => {
       const judged = { schemaIndex: loop.view().schemaIndex, changesSchema: false };
       const { command } = decodeProposal(commandEntry(0, [text], judged).data);
-      return front.ask(propose, {
+      return apiServer.ask(propose, {
         command,
         render: 1,
         user: 'u',
@@ -71,10 +71,12 @@ const openLoop = async (path: string) => {
         deadlineMs: 60_000,
       });
     },
-    /** Stops its writer before the next COMMIT, and its clock, so that it is never taken for stuck. */
+    /**
+     * Stops its writer before the next COMMIT, and its clock, so that it is never taken for stuck.
+     */
     halt: (): void => {
       stoodMs = monotonicMs();
-      const writer = keeper.current ?? assert.fail();
+      const writer = supervisor.current ?? assert.fail();
       const { commit } = writer;
       const stopFirst: typeof commit = (done) => {
         Object.assign(writer, { commit });
@@ -97,15 +99,15 @@ export type LoopNode = Awaited<ReturnType<typeof openLoop>>;
 /** Resolves when both serve; they end with the test. */
 export const openLoopPair = async (t: TestContext): Promise<readonly [LoopNode, LoopNode]> => {
   let nodes: readonly LoopNode[] = [];
-  // Before their folder goes.
+  // Before their directory goes.
   t.after(async () => {
     for (const node of nodes) node.resume();
     await Promise.all(nodes.map(({ loop }) => loop.stop()));
-    await Promise.all(nodes.map(({ keeper }) => keeper.stop(0)));
+    await Promise.all(nodes.map(({ supervisor }) => supervisor.stop(0)));
   });
-  const root = join(temporaryFolder(t), 'cluster');
+  const root = join(temporaryDirectory(t), 'cluster');
   const layout = { root, count: 2, portBase: await freePortBase(2), hashCost: bcryptCostMin };
-  prepareFolder({ ...layout, ...systemEffects, progress: () => undefined });
+  prepareDirectory({ ...layout, ...systemEffects, progress: () => undefined });
   const open = (name: string) => openLoop(join(root, name, 'node.yaml'));
   const pair = await Promise.all([open('n1'), open('n2')]);
   nodes = pair;

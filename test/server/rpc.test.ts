@@ -1,32 +1,39 @@
-// The method tables of the seams between processes: two methods under one number would be taken for
-// each other.
+// The method tables of the IPC channels between processes: two methods under one number would be
+// taken for each other.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import * as frontAdminSeam from '#server/api/cluster-rpc.ts';
-import * as frontSeam from '#server/api/node-rpc.ts';
-import * as queriesSeam from '#server/api/queries-rpc.ts';
-import * as usersSeam from '#server/api/users-rpc.ts';
-import * as imageSeam from '#snapshot/snapshot-rpc.ts';
-import * as readerSeam from '#workers/reader/reader-rpc.ts';
-import * as writerSeam from '#workers/writer/writer-rpc.ts';
+import * as apiServerAdminChannel from '#server/api/cluster-rpc.ts';
+import * as apiServerChannel from '#server/api/node-rpc.ts';
+import * as queriesChannel from '#server/api/queries-rpc.ts';
+import * as usersChannel from '#server/api/users-rpc.ts';
+import * as snapshotChannel from '#snapshot/snapshot-rpc.ts';
+import * as readerChannel from '#workers/reader/reader-rpc.ts';
+import * as writerChannel from '#workers/writer/writer-rpc.ts';
 
-const kindsOf = (seam: Readonly<Record<string, unknown>>): readonly (readonly [number, string])[] =>
-  Object.entries(seam).flatMap(([name, value]) => {
+const kindsOf = (
+  channel: Readonly<Record<string, unknown>>,
+): readonly (readonly [number, string])[] =>
+  Object.entries(channel).flatMap(([name, value]) => {
     if (typeof value !== 'object' || value === null || !('kind' in value)) return [];
     return typeof value.kind === 'number' ? [[value.kind, name] as const] : [];
   });
 
 /** Over one pipe. */
-const frontPipe = {
-  ...frontSeam,
-  ...frontAdminSeam,
-  ...queriesSeam,
-  ...usersSeam,
+const apiServerPipe = {
+  ...apiServerChannel,
+  ...apiServerAdminChannel,
+  ...queriesChannel,
+  ...usersChannel,
 };
 
-for (const [what, seam] of Object.entries({ frontPipe, imageSeam, readerSeam, writerSeam })) {
+for (const [what, channel] of Object.entries({
+  apiServerPipe,
+  snapshotChannel,
+  readerChannel,
+  writerChannel,
+})) {
   test(`every method and event of ${what} has a number of its own, from 1 to 126`, () => {
-    const kinds = kindsOf(seam);
+    const kinds = kindsOf(channel);
     assert.ok(kinds.length > 2);
     const names = new Map<number, string>();
     for (const [kind, name] of kinds) {

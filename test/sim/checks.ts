@@ -106,7 +106,7 @@ export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): 
   const holds = (id: NodeId, index: LogIndex, term: Term): boolean => {
     const contents = diskOf(id);
     if (contents === undefined) return false;
-    return contents.trimmedIndex >= index || termOn(contents, index) === term;
+    return contents.compactedIndex >= index || termOn(contents, index) === term;
   };
 
   /** Commit never passes what a quorum has on disk (3.5, 10.2.1); only leaders commit first. */
@@ -152,7 +152,8 @@ export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): 
       ),
     );
     must(
-      node.disk.written.trimmedIndex > last || termOn(node.disk.written, last) === committed[last],
+      node.disk.written.compactedIndex > last ||
+        termOn(node.disk.written, last) === committed[last],
       `leader completeness: ${node.id} leads in term ${term} without committed entry ${last}`,
     );
   };
@@ -161,8 +162,8 @@ export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): 
     const { raft, disk } = node;
     must(raft.commitIndex >= before.commitIndex, `the commit index of ${node.id} went back`);
     if (raft.commitIndex > commitIndex) checkNewCommit(node, before);
-    const { trimmedIndex } = disk.written;
-    if (raft.commitIndex === before.commitIndex || raft.commitIndex < trimmedIndex) return;
+    const { compactedIndex } = disk.written;
+    if (raft.commitIndex === before.commitIndex || raft.commitIndex < compactedIndex) return;
     // Before its turn is over a node may not have written what it just learnt to be committed.
     if (isCutShort) return;
     must(
@@ -192,7 +193,7 @@ export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): 
       needs(lastIndexOf(durable) >= message.matchIndex, 'what it acknowledges');
       const { matchIndex } = message;
       needs(
-        durable.trimmedIndex >= matchIndex ||
+        durable.compactedIndex >= matchIndex ||
           termOn(durable, matchIndex) === termOn(node.disk.written, matchIndex) ||
           termOn(node.disk.written, matchIndex) === undefined,
         'the entry it acknowledges',

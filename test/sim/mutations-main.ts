@@ -16,24 +16,24 @@ const { values } = parseArgs({
 });
 
 const root = join(import.meta.dirname, '..', '..');
-const testFolder = (name: string): string => join('test', name);
+const testDirectory = (name: string): string => join('test', name);
 const copied = [
   'package.json',
   'src',
   'certs-tool',
-  ...['raft', 'log', 'transport', 'conformance/raft', 'sim', 'steady-draws.ts'].map(testFolder),
+  ...['raft', 'log', 'transport', 'conformance/raft', 'sim', 'steady-draws.ts'].map(testDirectory),
 ];
 
 /** A run that takes longer than this is a run that never ends, which is a catch too. */
 const runMsMax = 180_000;
 
 /** Runs a program of the copy; a machine that cannot run it catches nothing and stops this one. */
-const run = (folder: string, parameters: readonly string[]) => {
+const run = (directory: string, parameters: readonly string[]) => {
   const result = spawnSync(
     process.execPath,
     ['--disable-warning=ExperimentalWarning', ...parameters],
     {
-      cwd: folder,
+      cwd: directory,
       encoding: 'utf8',
       timeout: runMsMax,
       // The test runner has a handler for the usual signal, which never runs in a loop.
@@ -52,26 +52,26 @@ const run = (folder: string, parameters: readonly string[]) => {
 };
 
 /** The tests of the transport that are about what is heard, and in which order. */
-const orderTests = ['calls', 'frame-link', 'hostile-peers', 'images', 'links'].map(
+const orderTests = ['calls', 'frame-link', 'hostile-peers', 'snapshots', 'links'].map(
   (name) => `test/transport/${name}.test.ts`,
 );
 
-/** The tests of the folder of src in which the fault is; for the core the golden data too. */
+/** The tests of the directory of src in which the fault is; for the core the golden data too. */
 const testsOf = (file: string): readonly string[] => {
-  const [folder = ''] = file.split('/');
+  const [directory = ''] = file.split('/');
   // Who is let in is not what is tried here.
-  if (folder === 'transport') return orderTests;
-  const golden = folder === 'raft' ? ['test/conformance/raft/*.test.ts'] : [];
-  return [`test/${folder}/*.test.ts`, ...golden];
+  if (directory === 'transport') return orderTests;
+  const golden = directory === 'raft' ? ['test/conformance/raft/*.test.ts'] : [];
+  return [`test/${directory}/*.test.ts`, ...golden];
 };
 
 /** Whether the simulator runs the file. */
 const isSimulated = (file: string): boolean => !file.startsWith('transport/');
 
 /** The first failing one of these tests, or undefined. */
-const caughtByTests = (folder: string, files: readonly string[]): string | undefined => {
+const caughtByTests = (directory: string, files: readonly string[]): string | undefined => {
   const options = ['--test', '--test-isolation=none', '--test-reporter=tap'];
-  const { isPassed, isEndless, output } = run(folder, [...options, ...files]);
+  const { isPassed, isEndless, output } = run(directory, [...options, ...files]);
   if (isPassed) return undefined;
   const failed = /^not ok \d+ - (.*)$/m.exec(output)?.[1];
   if (failed === undefined && !isEndless) throw new Error(`no test failed by name:\n${output}`);
@@ -79,8 +79,8 @@ const caughtByTests = (folder: string, files: readonly string[]): string | undef
 };
 
 /** The first failing seed and its property, or undefined. */
-const caughtBySimulator = (folder: string): string | undefined => {
-  const { isPassed, isEndless, output } = run(folder, [
+const caughtBySimulator = (directory: string): string | undefined => {
+  const { isPassed, isEndless, output } = run(directory, [
     'test/sim/sim-main.ts',
     '--seeds',
     values.seeds,
@@ -91,8 +91,8 @@ const caughtBySimulator = (folder: string): string | undefined => {
   return `seed ${failed[1]}: ${(failed[2] ?? '').slice(0, 90)}`;
 };
 
-const mutate = (folder: string, mutation: Mutation): void => {
-  const path = join(folder, 'src', mutation.file);
+const mutate = (directory: string, mutation: Mutation): void => {
+  const path = join(directory, 'src', mutation.file);
   const source = readFileSync(path, 'utf8');
   if (source.split(mutation.find).length !== 2) {
     throw new Error(`"${mutation.name}": its text occurs not exactly once in ${mutation.file}`);
@@ -106,21 +106,21 @@ const mutate = (folder: string, mutation: Mutation): void => {
 const cell = (text: string | undefined): string => (text ?? '-').replaceAll('|', '\\|');
 
 /** Does something with a copy of the sources, then removes it. */
-const withCopy = <T>(action: (folder: string) => T): T => {
-  const folder = mkdtempSync(join(tmpdir(), 'mutation-'));
+const withCopy = <T>(action: (directory: string) => T): T => {
+  const directory = mkdtempSync(join(tmpdir(), 'mutation-'));
   try {
-    for (const path of copied) cpSync(join(root, path), join(folder, path), { recursive: true });
-    symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'));
-    return action(folder);
+    for (const path of copied) cpSync(join(root, path), join(directory, path), { recursive: true });
+    symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'));
+    return action(directory);
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(directory, { recursive: true, force: true });
   }
 };
 
 // Whoever finds fault with the sources as they are would find it with any mutation.
-withCopy((folder) => {
+withCopy((directory) => {
   const files = ['raft/', 'log/', 'transport/'].flatMap(testsOf);
-  const found = caughtByTests(folder, files) ?? caughtBySimulator(folder);
+  const found = caughtByTests(directory, files) ?? caughtBySimulator(directory);
   if (found !== undefined) throw new Error(`without a mutation: ${found}`);
 });
 
@@ -132,10 +132,10 @@ for (const row of readFileSync(table, 'utf8').match(/^\| .* \| .*\.ts \| .*$/gm)
 }
 
 for (const mutation of mutations.filter(({ name }) => name.includes(values.only))) {
-  withCopy((folder) => {
-    mutate(folder, mutation);
-    const byTests = caughtByTests(folder, testsOf(mutation.file));
-    const bySimulator = isSimulated(mutation.file) ? caughtBySimulator(folder) : undefined;
+  withCopy((directory) => {
+    mutate(directory, mutation);
+    const byTests = caughtByTests(directory, testsOf(mutation.file));
+    const bySimulator = isSimulated(mutation.file) ? caughtBySimulator(directory) : undefined;
     const row = `| ${mutation.name} | ${mutation.file} | ${cell(byTests)} | ${cell(bySimulator)} |`;
     rows.set(mutation.name, row);
     process.stdout.write(`${row}\n`);
@@ -147,7 +147,7 @@ const caught = present.filter((row) => !row.endsWith('| - | - |'));
 const text = `# Faults put in on purpose, and what catches them
 
 Made by \`node test/sim/mutations-main.ts\` from the list in \`mutations.ts\`: each fault alone, first
-against the tests of its folder (the first that fails is named), then against up to ${values.seeds} seeds of the
+against the tests of its directory (the first that fails is named), then against up to ${values.seeds} seeds of the
 simulator, in which the transport is not. ${caught.length} of ${mutations.length} are caught.
 
 | fault | file | test | simulator |

@@ -1,4 +1,4 @@
-// Faults of configurations, reads, logs, replication, images and bounds; see mutations.ts.
+// Faults of configurations, reads, logs, replication, snapshots and bounds; see mutations.ts.
 import type { Mutation } from './mutation.ts';
 
 /** The faults. */
@@ -75,7 +75,7 @@ export const mutationsOfReplication: readonly Mutation[] = [
     replace: '',
   },
   {
-    name: 'an adopted image leaves the old log counted as durable',
+    name: 'an adopted snapshot leaves the old log counted as durable',
     file: 'raft/persistence.ts',
     find: '      lower(indexZero);\n',
     replace: '',
@@ -136,13 +136,13 @@ export const mutationsOfReplication: readonly Mutation[] = [
     replace: 'matchIndex === progress.match;',
   },
   {
-    name: 'an image is adopted over entries that are committed',
+    name: 'a snapshot is adopted over entries that are committed',
     file: 'raft/receive-snapshot.ts',
     find: '  if (index <= state.commitIndex) return;\n',
     replace: '',
   },
   {
-    name: 'an image is never adopted where the log matches in length',
+    name: 'a snapshot is never adopted where the log matches in length',
     file: 'raft/receive-snapshot.ts',
     find: 'if (state.log.matches(index, indexTerm)) {',
     replace: 'if (index <= state.log.lastIndex) {',

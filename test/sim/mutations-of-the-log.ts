@@ -18,8 +18,8 @@ export const mutationsOfTheLog: readonly Mutation[] = [
   {
     name: 'log: the name of a new segment is not synced',
     file: 'log/segmented-log.ts',
-    find: '    files.rename(spare, join(folder, segmentNameOf(number)));\n    files.syncFolder(folder);\n',
-    replace: '    files.rename(spare, join(folder, segmentNameOf(number)));\n',
+    find: '    files.rename(spare, join(directory, segmentNameOf(number)));\n    files.syncDirectory(directory);\n',
+    replace: '    files.rename(spare, join(directory, segmentNameOf(number)));\n',
   },
   {
     name: 'log: the first page of a segment is not synced',
@@ -43,7 +43,7 @@ export const mutationsOfTheLog: readonly Mutation[] = [
   {
     name: 'log: several segments are removed with one sync',
     file: 'log/segmented-log.ts',
-    find: '      files.syncFolder(folder);\n      this.#segments.removeOldest();\n',
+    find: '      files.syncDirectory(directory);\n      this.#segments.removeOldest();\n',
     replace: '      this.#segments.removeOldest();\n',
   },
   {
@@ -77,7 +77,7 @@ export const mutationsOfTheLog: readonly Mutation[] = [
     replace: '      if (later === -1) {',
   },
   {
-    name: 'log: the entries before an adopted image stay',
+    name: 'log: the entries before an adopted snapshot stay',
     file: 'log/log-state.ts',
     find: "      case 'snapshot':\n        this.terms.reset(record.index, record.term);\n",
     replace: "      case 'snapshot':\n",

@@ -40,9 +40,9 @@ export const mutationsOfTheTransport: readonly Mutation[] = [
     replace: "  append: 'heartbeat',",
   },
   {
-    name: 'transport: a snapshot message is heard without its image',
+    name: 'transport: a snapshot message is heard without its snapshot',
     file: 'transport/frame-kind.ts',
-    find: "  snapshot: 'image',",
+    find: "  snapshot: 'snapshot',",
     replace: "  snapshot: 'bulk',",
   },
   {

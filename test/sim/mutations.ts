@@ -1,5 +1,5 @@
 // Deliberate faults of the core, the log and the order of messages between nodes, each a small
-// change of one file. Every one must be caught by a test of its folder, by the golden data or by
+// change of one file. Every one must be caught by a test of its directory, by the golden data or by
 // the simulator; mutations-main.ts tries them and keeps the table in MUTATIONS.md. `find` must
 // occur exactly once in its file, so the list cannot go stale.
 import type { Mutation } from './mutation.ts';

@@ -57,7 +57,7 @@ export interface CrashedDisk {
   readonly hasLost: boolean;
 }
 
-const folder = '/raft';
+const directory = '/raft';
 
 /** Operations of the disk after which the power goes in the middle of a write, or of a start. */
 const operationsMax = 8;
@@ -85,7 +85,7 @@ export class SimDisk implements NodeDisk {
     this.#options = options;
     const { segmentBytes, recentBytesMax, random, registry, now } = options;
     this.#log = new SegmentedLog(
-      { folder, segmentBytes, recentBytesMax },
+      { directory, segmentBytes, recentBytesMax },
       {
         files,
         random: bytesOf(random),
@@ -230,12 +230,12 @@ export class SimDisk implements NodeDisk {
   }
 
   #contents(): DiskContents {
-    const { hardState, trimmedIndex, trimmedTerm, lastIndex } = this.recovered;
-    const first = indexAfter(trimmedIndex);
+    const { hardState, compactedIndex, compactedTerm, lastIndex } = this.recovered;
+    const first = indexAfter(compactedIndex);
     const entries =
-      lastIndex === trimmedIndex ? [] : this.#log.read(first, Number.POSITIVE_INFINITY);
+      lastIndex === compactedIndex ? [] : this.#log.read(first, Number.POSITIVE_INFINITY);
     const known = entries.map((entry) => this.#options.registry.canonical(entry));
-    return { hardState, trimmedIndex, trimmedTerm, entries: known };
+    return { hardState, compactedIndex, compactedTerm, entries: known };
   }
 }
 
@@ -252,11 +252,11 @@ const isSame = (found: DiskContents, expected: DiskContents): boolean => {
     hardState.term === expected.hardState.term &&
     hardState.votedFor === expected.hardState.votedFor &&
     hardState.commitIndex === expected.hardState.commitIndex &&
-    found.trimmedIndex <= expected.trimmedIndex &&
+    found.compactedIndex <= expected.compactedIndex &&
     lastIndexOf(found) === lastIndexOf(expected) &&
-    termOn(found, expected.trimmedIndex) === expected.trimmedTerm &&
+    termOn(found, expected.compactedIndex) === expected.compactedTerm &&
     found.entries
-      .slice(expected.trimmedIndex - found.trimmedIndex)
+      .slice(expected.compactedIndex - found.compactedIndex)
       .every((entry, position) => entry === expected.entries[position])
   );
 };
@@ -264,5 +264,5 @@ const isSame = (found: DiskContents, expected: DiskContents): boolean => {
 const describe = (contents: DiskContents): string => {
   const { term, votedFor, commitIndex } = contents.hardState;
   const terms = contents.entries.map((entry) => entry.term).join(' ');
-  return `(${term}/${votedFor}/${commitIndex}, behind ${contents.trimmedIndex}: ${terms})`;
+  return `(${term}/${votedFor}/${commitIndex}, behind ${contents.compactedIndex}: ${terms})`;
 };

@@ -65,7 +65,7 @@ export const loseDisk = (world: World): void => {
 const putEmptyDisk = (world: World, sim: SimNode): void => {
   sim.disk = new SimDisk(new SimulatedDisk(), world.diskOptions);
   sim.checkpoint = emptyDatabase;
-  sim.images.clear();
+  sim.snapshots.clear();
   sim.backup = undefined;
   sim.storeId += 1;
 };
@@ -87,7 +87,7 @@ export const backUp = (world: World): void => {
   const sim = world.random.pick(world.nodes);
   if (sim.life === undefined || !isSound(sim)) return;
   const { checkpoint, disk } = sim;
-  sim.backup = { files: disk.files.copy(), checkpoint, images: new Map(sim.images) };
+  sim.backup = { files: disk.files.copy(), checkpoint, snapshots: new Map(sim.snapshots) };
 };
 
 /** Whether all that a follower ever acknowledged is held by a majority without it. */
@@ -98,7 +98,7 @@ const isHeldByOthers = (world: World, sim: SimNode): boolean => {
     const other = world.nodes.find((one) => one.id === id);
     if (other === undefined || other === sim) return false;
     const contents = diskOf(other);
-    return contents.trimmedIndex >= index || termOn(contents, index) === term;
+    return contents.compactedIndex >= index || termOn(contents, index) === term;
   };
   return livesOf(world).every(({ node }) =>
     [node.raft.membership.voters, node.raft.membership.votersOutgoing].every(
@@ -124,12 +124,12 @@ export const rollBackDisk = (world: World): void => {
   crash(world, sim, `its disk is put back to ${lastIndexOf(disk.durable)}`);
   sim.disk = disk;
   sim.checkpoint = backup.checkpoint;
-  sim.images.clear();
-  for (const [index, image] of backup.images) sim.images.set(index, image);
+  sim.snapshots.clear();
+  for (const [index, snapshot] of backup.snapshots) sim.snapshots.set(index, snapshot);
   sim.fate = 'rolled-back';
 };
 
-/** The operator removes a node with such a disk, and lets it join anew when all heard of that. */
+/** The operator removes a node with such a disk, and lets it join again when all heard of that. */
 export const tendDisks = (world: World): void => {
   for (const sim of world.nodes) {
     if (sim.fate !== 'replaced' && sim.fate !== 'rolled-back') continue;
@@ -163,7 +163,7 @@ const remove = (world: World, leader: SimNode, sim: SimNode): void => {
 const admit = (world: World, sim: SimNode): void => {
   world.counts.disksAdmitted += 1;
   if (sim.fate === 'rolled-back') {
-    crash(world, sim, 'it joins anew');
+    crash(world, sim, 'it joins again');
     putEmptyDisk(world, sim);
   }
   world.trace(() => `${sim.id} is heard again, with an empty disk`);

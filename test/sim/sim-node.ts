@@ -52,7 +52,7 @@ export interface NodeListener {
 export interface Backup {
   readonly files: SimulatedDisk;
   readonly checkpoint: Database;
-  readonly images: ReadonlyMap<number, Database>;
+  readonly snapshots: ReadonlyMap<number, Database>;
 }
 
 /** A node of the simulated cluster. */
@@ -75,8 +75,8 @@ export interface SimNode {
   disk: SimDisk;
   /** The database as a power cut would leave it: a prefix of what was applied (WAL, not synced). */
   checkpoint: Database;
-  /** Images that are on disk beside the database. */
-  readonly images: Map<number, Database>;
+  /** Snapshots that are on disk beside the database. */
+  readonly snapshots: Map<number, Database>;
 }
 
 /** A node with an empty disk, or, of the creator, with the first entry on it. */
@@ -105,7 +105,7 @@ export const createSimNode = (
     asleepUntil: 0,
     disk,
     checkpoint: emptyDatabase,
-    images: new Map(),
+    snapshots: new Map(),
   };
 };
 
@@ -232,18 +232,18 @@ const hooksOf = (world: World, sim: SimNode, lifeOf: () => Life): TestNodeHooks 
     world.checks.onApplied(life.node, entry);
     applyCommand(life.values, entry);
     world.listener.onApplied(life, entry);
-    if (world.random.chance(0.1)) sim.checkpoint = life.node.takeImage();
+    if (world.random.chance(0.1)) sim.checkpoint = life.node.takeSnapshot();
     maybeCrash(world, sim, 'after an apply');
   },
-  onImageAdopted(image: Database) {
-    sim.checkpoint = image;
-    lifeOf().values = valuesOf(image);
+  onSnapshotAdopted(snapshot: Database) {
+    sim.checkpoint = snapshot;
+    lifeOf().values = valuesOf(snapshot);
   },
   onReadState(readState: ReadState) {
     world.listener.onReadState(lifeOf(), readState);
   },
   onSnapshotRequest(request: SnapshotRequest) {
-    sendImage(world, sim, lifeOf(), request);
+    sendSnapshot(world, sim, lifeOf(), request);
   },
   onAlarm(alarm: Alarm) {
     const isOfLostLog = alarm.kind === 'acknowledged-entries-lost';
@@ -257,7 +257,7 @@ const hooksOf = (world: World, sim: SimNode, lifeOf: () => Life): TestNodeHooks 
     const life = lifeOf();
     const { disk, raft } = life.node;
     world.counts.loads += 1;
-    if (from <= disk.written.trimmedIndex) return;
+    if (from <= disk.written.compactedIndex) return;
     // Read now, delivered later: what is delivered may no longer be in the log.
     const entries = disk.read(from, bytesMax);
     world.queue.schedule(world.random.below(20), () =>
@@ -272,14 +272,14 @@ const valuesOf = (database: Database): Map<string, string> => {
   return values;
 };
 
-/** Sends an image of the database as it is now, which may hold more than was asked for. */
-const sendImage = (world: World, sim: SimNode, life: Life, request: SnapshotRequest): void => {
-  const image = life.node.takeImage();
-  const indexTerm = image.applied.at(-1)?.term ?? request.message.indexTerm;
-  const { appliedIndex: index, membership } = image;
+/** Sends a snapshot of the database as it is now, which may hold more than was asked for. */
+const sendSnapshot = (world: World, sim: SimNode, life: Life, request: SnapshotRequest): void => {
+  const snapshot = life.node.takeSnapshot();
+  const indexTerm = snapshot.applied.at(-1)?.term ?? request.message.indexTerm;
+  const { appliedIndex: index, membership } = snapshot;
   const message = { ...request.message, index, indexTerm, membership };
   const { storeId } = sim;
-  world.counts.imagesSent += 1;
+  world.counts.snapshotsSent += 1;
   world.queue.schedule(5 + world.random.below(60), () => {
     const target = world.nodeOf(request.to);
     const arrives =
@@ -290,9 +290,9 @@ const sendImage = (world: World, sim: SimNode, life: Life, request: SnapshotRequ
       sim.storeId === storeId;
     if (arrives && target !== undefined) {
       world.trace(() => describeMessage(message));
-      target.images.set(index, image);
+      target.snapshots.set(index, snapshot);
       const receive = ({ node }: Life): void => {
-        node.receiveImage(image);
+        node.receiveSnapshot(snapshot);
         node.raft.step(message);
       };
       runIn(world, target, receive, target.life);
@@ -305,12 +305,12 @@ const sendImage = (world: World, sim: SimNode, life: Life, request: SnapshotRequ
 export const start = (world: World, sim: SimNode): void => {
   if (sim.life !== undefined || sim.fate === 'lost') return;
   const { recovered } = sim.disk;
-  // An image whose record is in the log is adopted to the end (it lay beside the database).
-  if (recovered.trimmedIndex > sim.checkpoint.appliedIndex) {
-    const image = sim.images.get(recovered.trimmedIndex);
-    if (image === undefined)
-      world.fail(`${sim.id} has a log behind an image that it does not have`);
-    else sim.checkpoint = image;
+  // A snapshot whose record is in the log is adopted to the end (it lay beside the database).
+  if (recovered.compactedIndex > sim.checkpoint.appliedIndex) {
+    const snapshot = sim.snapshots.get(recovered.compactedIndex);
+    if (snapshot === undefined)
+      world.fail(`${sim.id} has a log behind a snapshot that it does not have`);
+    else sim.checkpoint = snapshot;
   }
   const { appliedIndex, membership, applied } = sim.checkpoint;
   const appliedTerm = applied.at(-1)?.term ?? termZero;
@@ -360,7 +360,7 @@ export const crash = (world: World, sim: SimNode, why: string): void => {
   const isPowerCut = world.random.chance(0.5);
   const before = sim.disk.durable.hardState;
   // The kernel still has what the database wrote when only its program ends.
-  if (!isPowerCut) sim.checkpoint = life.node.takeImage();
+  if (!isPowerCut) sim.checkpoint = life.node.takeSnapshot();
   const { next, isTorn, hasLost } = sim.disk.afterCrash({ kept, isPowerCut });
   world.counts.crashes += 1;
   if (isPowerCut) world.counts.powerCuts += 1;
@@ -381,7 +381,7 @@ export const trim = (world: World, sim: SimNode): void => {
   const { life } = sim;
   if (life === undefined) return;
   const index = earlierOf(sim.checkpoint.appliedIndex, life.node.database.appliedIndex);
-  if (index <= life.node.disk.durable.trimmedIndex) return;
+  if (index <= life.node.disk.durable.compactedIndex) return;
   world.counts.trims += 1;
   runIn(world, sim, ({ node }) => node.trim(index), life);
 };

@@ -72,7 +72,7 @@ const transfer = (world: World): void => {
 /**
  * A leader stands still as a stopped process does, parted from the others until they may have a
  * leader and commits of their own. Then it goes on, still parted: for a while it has no sign that
- * its office is over, and clients ask it for reads.
+ * its leadership is over, and clients ask it for reads.
  */
 const leaderSleeps = (world: World, network: SimNetwork): void => {
   const [sim] = leadersOf(world);

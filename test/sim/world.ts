@@ -19,7 +19,7 @@ export interface Counts {
   configurations: number;
   jointConfigurations: number;
   transfers: number;
-  imagesSent: number;
+  snapshotsSent: number;
   snapshotsAdopted: number;
   truncations: number;
   trims: number;
@@ -32,7 +32,7 @@ export interface Counts {
   disksLost: number;
   disksReplaced: number;
   disksRolledBack: number;
-  /** Nodes that joined anew after that. */
+  /** Nodes that joined again after that. */
   disksAdmitted: number;
   /** Alarms of acknowledged entries that a disk has no more. */
   lostLogAlarms: number;
@@ -64,7 +64,7 @@ export const createCounts = (): Counts => ({
   configurations: 0,
   jointConfigurations: 0,
   transfers: 0,
-  imagesSent: 0,
+  snapshotsSent: 0,
   snapshotsAdopted: 0,
   truncations: 0,
   trims: 0,

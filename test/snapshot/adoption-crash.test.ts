@@ -1,4 +1,4 @@
-// The adoption of an image is killed before each of its changes to the disk, one after the other,
+// The adoption of a snapshot is killed before each of its changes to the disk, one after the other,
 // with SIGKILL; then a node's start finds what is left. It must find the old state or the new one,
 // each whole, log and database of one mind, and leave nothing lying about.
 import assert from 'node:assert/strict';
@@ -18,11 +18,11 @@ import { term } from '#raft/term.ts';
 import { startPlanOf } from '#replication/raft-start.ts';
 import { recoverAdoption } from '#snapshot/recover-adoption.ts';
 import { createLogger } from '#telemetry/logger.ts';
-import { bytesOf, cluster, filledWriter, imageOf, leftIn } from '#test/db/snapshot/support.ts';
-import { temporaryFolder } from '#test/db/support.ts';
-import { WriterKeeper } from '#workers/writer/writer-supervisor.ts';
+import { bytesOf, cluster, filledWriter, leftIn, snapshotOf } from '#test/db/snapshot/support.ts';
+import { temporaryDirectory } from '#test/db/support.ts';
+import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 
-// Folders that are copied are nobody else's either.
+// Directories that are copied are nobody else's either.
 process.umask(0o077);
 
 const program = fileURLToPath(new URL('./adoption-main.ts', import.meta.url));
@@ -32,10 +32,10 @@ const silent = createLogger('fatal', 'json', { node: 'n1', part: 'test' });
 /** A vote in a term after the entries': what no adoption may forget. */
 const hardState = { term: term(7), votedFor: nodeId('n2'), commitIndex: logIndex(2) };
 
-const openLog = async (folder: string) => {
+const openLog = async (directory: string) => {
   let durable = (): void => undefined;
   const log = await openDurableLog(
-    { folder: join(folder, 'raft'), segmentBytes: 1 << 20, recentBytesMax: 1 << 20 },
+    { directory: join(directory, 'raft'), segmentBytes: 1 << 20, recentBytesMax: 1 << 20 },
     {
       onDurable: () => durable(),
       onFailed: (error) => {
@@ -50,12 +50,12 @@ const openLog = async (folder: string) => {
   return { log, written };
 };
 
-/** A folder with a database that ends at entry 2 and the log that belongs to it. */
-const prepareOld = async (t: TestContext, folder: string): Promise<void> => {
-  const writer = filledWriter(t, folder, ["CREATE TABLE old (x DEFAULT 'old')"]);
+/** A directory with a database that ends at entry 2 and the log that belongs to it. */
+const prepareOld = async (t: TestContext, directory: string): Promise<void> => {
+  const writer = filledWriter(t, directory, ["CREATE TABLE old (x DEFAULT 'old')"]);
   assert.equal(writer.state.appliedIndex, 2);
   writer.close();
-  const { log, written } = await openLog(folder);
+  const { log, written } = await openLog(directory);
   const entries = [1, 2, 3].map((index): Entry => {
     const data = new Uint8Array(8);
     return { index: logIndex(index), term: term(1), kind: 'barrier', data };
@@ -87,31 +87,31 @@ const adoptUntil = (words: readonly string[]): Promise<string> =>
   });
 
 /** What a node's start does before it joins its peers. */
-const startAndStop = async (folder: string) => {
-  const { keeper, writer } = await WriterKeeper.open(
-    { folder, cluster, foreignKeys: false, changeBytes: 0 },
+const startAndStop = async (directory: string) => {
+  const { supervisor, writer } = await WriterSupervisor.open(
+    { directory, cluster, foreignKeys: false, changeBytes: 0 },
     silent,
   );
-  const { log } = await openLog(folder);
+  const { log } = await openLog(directory);
   try {
     const database = await recoverAdoption(
       log.recovered,
       writer.started,
-      keeper,
-      folder,
+      supervisor,
+      directory,
       systemFiles,
     );
     const { start, append } = startPlanOf(log.recovered, database);
-    await keeper.removeLeftovers(true);
+    await supervisor.removeLeftovers(true);
     return { database, start, append };
   } finally {
     await log.close();
-    await keeper.stop(5000);
+    await supervisor.stop(5000);
   }
 };
 
-const tablesIn = (folder: string): readonly unknown[] => {
-  const database = new Database(currentDatabaseFiles(folder, systemFiles).database);
+const tablesIn = (directory: string): readonly unknown[] => {
+  const database = new Database(currentDatabaseFiles(directory, systemFiles).database);
   try {
     return database
       .prepare(
@@ -125,32 +125,36 @@ const tablesIn = (folder: string): readonly unknown[] => {
 };
 
 test('an adoption killed before any of its changes to the disk: the next start has the old state or the new', async (t) => {
-  const [origin, old, folder] = [temporaryFolder(t), temporaryFolder(t), temporaryFolder(t)];
+  const [origin, old, directory] = [
+    temporaryDirectory(t),
+    temporaryDirectory(t),
+    temporaryDirectory(t),
+  ];
   filledWriter(t, origin, ['CREATE TABLE new (x)', "INSERT INTO new VALUES ('new')"]).close();
-  const image = await imageOf(t, origin);
-  const imagePath = join(origin, 'image');
-  writeFileSync(imagePath, bytesOf(image));
-  const { index } = image.offer;
+  const snapshot = await snapshotOf(t, origin);
+  const snapshotPath = join(origin, 'snapshot');
+  writeFileSync(snapshotPath, bytesOf(snapshot));
+  const { index } = snapshot.offer;
   await prepareOld(t, old);
 
   const outcomes: string[] = [];
   for (let killBefore = 0; outcomes.at(-1) !== 'adopted'; killBefore++) {
-    rmSync(folder, { recursive: true });
-    cpSync(old, folder, { recursive: true });
+    rmSync(directory, { recursive: true });
+    cpSync(old, directory, { recursive: true });
     const where = await adoptUntil([
-      folder,
-      imagePath,
-      JSON.stringify(image.offer),
+      directory,
+      snapshotPath,
+      JSON.stringify(snapshot.offer),
       `${killBefore}`,
     ]);
-    const { database, start, append } = await startAndStop(folder);
+    const { database, start, append } = await startAndStop(directory);
     const isNew = database.appliedIndex === index;
     const what = `killed before: ${where}`;
-    assert.deepEqual(tablesIn(folder), [isNew ? 'new' : 'old'], what);
+    assert.deepEqual(tablesIn(directory), [isNew ? 'new' : 'old'], what);
     assert.deepEqual(
       {
         applied: start.appliedIndex,
-        trimmed: start.trimmedIndex,
+        trimmed: start.compactedIndex,
         last: start.lastIndex,
         append,
         term: start.hardState.term,
@@ -168,11 +172,11 @@ test('an adoption killed before any of its changes to the disk: the next start h
     );
     const generation = isNew ? `i${index}t1` : '00000001';
     assert.deepEqual(
-      leftIn(folder),
-      { images: [], incoming: [], db: [generation, 'CURRENT'].sort() },
+      leftIn(directory),
+      { snapshots: [], incoming: [], db: [generation, 'CURRENT'].sort() },
       what,
     );
-    // No record of the image, no image; and from its record on nothing but the image.
+    // No record of the snapshot, no snapshot; and from its record on nothing but the snapshot.
     assert.ok(isNew || outcomes.at(-1) !== 'new', `${what}: the new state was there before`);
     outcomes.push(where === 'adopted' ? where : isNew ? 'new' : 'old');
   }
@@ -181,10 +185,10 @@ test('an adoption killed before any of its changes to the disk: the next start h
   assert.ok(outcomes.filter((outcome) => outcome === 'new').length > 5, outcomes.join(' '));
 });
 
-test('a log that begins behind the database without an image for it is refused', async (t) => {
-  const folder = temporaryFolder(t);
-  await prepareOld(t, folder);
-  const { log, written } = await openLog(folder);
+test('a log that begins behind the database without a snapshot for it is refused', async (t) => {
+  const directory = temporaryDirectory(t);
+  await prepareOld(t, directory);
+  const { log, written } = await openLog(directory);
   const done = written();
   log.append(1, {
     snapshot: { index: logIndex(9), term: term(1) },
@@ -194,5 +198,5 @@ test('a log that begins behind the database without an image for it is refused',
   });
   await done;
   await log.close();
-  await assert.rejects(startAndStop(folder), { code: 'log_damaged' });
+  await assert.rejects(startAndStop(directory), { code: 'log_damaged' });
 });

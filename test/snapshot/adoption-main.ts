@@ -1,11 +1,11 @@
-// A program that takes an image in and adopts it, with the product's own parts in the product's
+// A program that takes a snapshot in and adopts it, with the product's own parts in the product's
 // order, and kills itself right before the given one of its changes to the disk:
 //
-//   node adoption-main.ts FOLDER IMAGE OFFER KILL-BEFORE
+//   node adoption-main.ts DIRECTORY SNAPSHOT OFFER KILL-BEFORE
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { ImageOffer } from '#db/snapshot/snapshot-offer.ts';
-import { ImageIntake } from '#db/snapshot/take-snapshot.ts';
+import type { SnapshotOffer } from '#db/snapshot/snapshot-offer.ts';
+import { SnapshotIntake } from '#db/snapshot/take-snapshot.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
@@ -19,8 +19,8 @@ import { term } from '#raft/term.ts';
 import { cluster } from '#test/db/snapshot/support.ts';
 import { killingFiles } from '#test/killing-files.ts';
 
-const [folder = '', imagePath = '', offerText = '', killBefore = ''] = process.argv.slice(2);
-const offer = JSON.parse(offerText) as ImageOffer;
+const [directory = '', snapshotPath = '', offerText = '', killBefore = ''] = process.argv.slice(2);
+const offer = JSON.parse(offerText) as SnapshotOffer;
 
 const killing = killingFiles(systemFiles, Number(killBefore));
 killing.arm();
@@ -28,12 +28,12 @@ const { files } = killing;
 
 const effects = { files, random: cryptoRandom, clock: systemClock };
 
-const intake = ImageIntake.open({ dataFolder: folder, offer, cluster, files });
-intake.write(readFileSync(imagePath));
+const intake = SnapshotIntake.open({ dataDirectory: directory, offer, cluster, files });
+intake.write(readFileSync(snapshotPath));
 const { generation } = await intake.finish();
 
 const log = new SegmentedLog(
-  { folder: join(folder, 'raft'), segmentBytes: 1 << 20, recentBytesMax: 0 },
+  { directory: join(directory, 'raft'), segmentBytes: 1 << 20, recentBytesMax: 0 },
   effects,
 );
 const state = LogState.of(log.recovered);
@@ -48,7 +48,7 @@ const records = appendRecords(
 );
 log.append(encodeBatch(records));
 
-const writer = openWriter({ dataFolder: folder, cluster, generation, ...effects });
+const writer = openWriter({ dataDirectory: directory, cluster, generation, ...effects });
 writer.removeLeftovers(false);
 writer.close();
 process.stdout.write('adopted\n');

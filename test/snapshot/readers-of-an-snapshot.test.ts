@@ -1,22 +1,22 @@
-// What a front's readers see when an image has taken the place of the database: the new one, at
-// once, also for what was under way.
+// What an API server's readers see when a snapshot has taken the place of the database: the new
+// one, at once, also for what was under way.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { createLogger } from '#telemetry/logger.ts';
-import { bytesOf, cluster, filledWriter, imageOf, take } from '#test/db/snapshot/support.ts';
-import { temporaryFolder, writerIn } from '#test/db/support.ts';
+import { bytesOf, cluster, filledWriter, snapshotOf, take } from '#test/db/snapshot/support.ts';
+import { temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
 import type { ReaderRows } from '#workers/reader/reader-rpc.ts';
 
-const openPool = (t: TestContext, folder: string): ReaderPool => {
+const openPool = (t: TestContext, directory: string): ReaderPool => {
   const pool = new ReaderPool({
     residentBytes: () => 0,
-    folder,
+    directory,
     readersMax: 2,
     now: () => performance.now(),
-    log: createLogger('fatal', 'json', { node: 'a', part: 'front' }),
+    log: createLogger('fatal', 'json', { node: 'a', part: 'apiServer' }),
   });
   t.after(() => pool.close());
   return pool;
@@ -44,16 +44,16 @@ const ask = (pool: ReaderPool): Promise<string> =>
     pool.read({ user: 'ada', requestId: 'r' }, read, 600_000, answered);
   });
 
-test('readers that are renewed read the adopted image, and answer what was under way from it', async (t) => {
-  const [origin, folder] = [temporaryFolder(t), temporaryFolder(t)];
+test('readers that are renewed read the adopted snapshot, and answer what was under way from it', async (t) => {
+  const [origin, directory] = [temporaryDirectory(t), temporaryDirectory(t)];
   filledWriter(t, origin, ['CREATE TABLE new (x)']).close();
-  const image = await imageOf(t, origin);
-  const old = filledWriter(t, folder, ['CREATE TABLE old (x)']);
-  const pool = openPool(t, folder);
+  const snapshot = await snapshotOf(t, origin);
+  const old = filledWriter(t, directory, ['CREATE TABLE old (x)']);
+  const pool = openPool(t, directory);
   assert.match(await ask(pool), /\["old"\]/);
   old.close();
-  const { generation } = await take(folder, image.offer, bytesOf(image));
-  writerIn(t, folder, { cluster, generation }).removeLeftovers(false);
+  const { generation } = await take(directory, snapshot.offer, bytesOf(snapshot));
+  writerIn(t, directory, { cluster, generation }).removeLeftovers(false);
   // Until they are told, readers keep what they have open, whole.
   assert.match(await ask(pool), /\["old"\]/);
   const underWay = ask(pool);

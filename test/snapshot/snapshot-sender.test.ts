@@ -1,4 +1,4 @@
-// Which image goes to whom, with the real process that makes it and a real database; what stands
+// Which snapshot goes to whom, with the real process that makes it and a real database; what stands
 // for the network only takes what it is handed.
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
@@ -7,32 +7,32 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { type NodeName, nodeNameFrom } from '#identity/node-name.ts';
-import { ImageSender } from '#snapshot/snapshot-sender.ts';
+import { SnapshotSender } from '#snapshot/snapshot-sender.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { filledWriter, leftIn } from '#test/db/snapshot/support.ts';
-import { effects, execute, temporaryFolder } from '#test/db/support.ts';
+import { effects, execute, temporaryDirectory } from '#test/db/support.ts';
 import { until } from '#test/transport/nodes.ts';
-import type { OutgoingImage } from '#transport/transport.ts';
+import type { OutgoingSnapshot } from '#transport/transport.ts';
 
 const [b, c, d] = ['b', 'c', 'd'].map(nodeNameFrom) as [NodeName, NodeName, NodeName];
 
 const setUp = (t: TestContext) => {
-  const folder = temporaryFolder(t);
-  const writer = filledWriter(t, folder, ['CREATE TABLE x (y)']);
-  const sent = new Map<NodeName, OutgoingImage>();
+  const directory = temporaryDirectory(t);
+  const writer = filledWriter(t, directory, ['CREATE TABLE x (y)']);
+  const sent = new Map<NodeName, OutgoingSnapshot>();
   const givenUp: NodeName[] = [];
   const ends: string[] = [];
   const said: string[] = [];
   const node = { ledTerm: 5 as number | undefined, isQuarantined: false };
-  const sender = new ImageSender({
-    folder,
+  const sender = new SnapshotSender({
+    directory,
     log: createLogger('fatal', 'json', { node: 'a', part: 'test' }),
     transport: {
-      sendImage: (to, image) => {
-        sent.set(to, image);
+      sendSnapshot: (to, snapshot) => {
+        sent.set(to, snapshot);
         return () => {
           givenUp.push(to);
-          image.onEnd({ kind: 'failed', reason: 'given up' });
+          snapshot.onEnd({ kind: 'failed', reason: 'given up' });
         };
       },
     },
@@ -43,11 +43,11 @@ const setUp = (t: TestContext) => {
     onEnd: (to, taken) => ends.push(`${to} ${taken ? 'taken' : 'failed'}`),
   });
   t.after(() => sender.stop());
-  const isClean = (): boolean => leftIn(folder)['images']?.length === 0;
-  return { node, folder, writer, sender, sent, givenUp, ends, said, isClean };
+  const isClean = (): boolean => leftIn(directory)['snapshots']?.length === 0;
+  return { node, directory, writer, sender, sent, givenUp, ends, said, isClean };
 };
 
-test('two followers share one image, the third waits for one of them to end', async (t) => {
+test('two followers share one snapshot, the third waits for one of them to end', async (t) => {
   const { writer, sender, sent, ends } = setUp(t);
   assert.equal(sender.heldIndex, undefined);
   sender.request(b, 2);
@@ -55,7 +55,7 @@ test('two followers share one image, the third waits for one of them to end', as
   sender.request(d, 2);
   // The core may ask again: it changes nothing.
   sender.request(b, 2);
-  await until('two images are on their way', () => sent.size === 2);
+  await until('two snapshots are on their way', () => sent.size === 2);
   assert.deepEqual([...sent.keys()], [b, c]);
   assert.equal(sender.heldIndex, 2);
   const [first, second] = [sent.get(b), sent.get(c)];
@@ -66,7 +66,7 @@ test('two followers share one image, the third waits for one of them to end', as
   execute(writer, ['INSERT INTO x VALUES (1)']);
   first?.onEnd({ kind: 'taken' });
   await until('the third', () => sent.size === 3);
-  // As long as somebody reads it, the image is the same.
+  // As long as somebody reads it, the snapshot is the same.
   assert.deepEqual(sent.get(d)?.announcement, second?.announcement);
   const { bytes = 0, digest } = second?.announcement ?? {};
   const content = (await second?.read(0, bytes)) ?? Buffer.alloc(0);
@@ -77,14 +77,14 @@ test('two followers share one image, the third waits for one of them to end', as
   assert.equal(sender.heldIndex, undefined);
 
   sender.request(b, 3);
-  await until('a new image', () => sent.get(b) !== first);
+  await until('a new snapshot', () => sent.get(b) !== first);
   assert.equal(sent.get(b)?.announcement.index, writer.state.appliedIndex);
 });
 
-test('an image that was not taken is reported after a pause, not at once', async (t) => {
+test('a snapshot that was not taken is reported after a pause, not at once', async (t) => {
   const { sender, sent, ends, isClean } = setUp(t);
   sender.request(b, 2);
-  await until('an image is on its way', () => sent.size === 1);
+  await until('a snapshot is on its way', () => sent.size === 1);
   const since = performance.now();
   sent.get(b)?.onEnd({ kind: 'failed', reason: 'no room' });
   assert.deepEqual(ends, []);
@@ -98,9 +98,9 @@ test('an image that was not taken is reported after a pause, not at once', async
 });
 
 test('a database that cannot be copied fails the transfer, with nothing left over', async (t) => {
-  const { folder, sender, sent, ends, writer, isClean } = setUp(t);
+  const { directory, sender, sent, ends, writer, isClean } = setUp(t);
   writer.close();
-  rmSync(join(folder, 'db'), { recursive: true });
+  rmSync(join(directory, 'db'), { recursive: true });
   sender.request(b, 2);
   await until('it is told', () => ends.length > 0);
   assert.deepEqual(ends, ['b failed']);
@@ -111,7 +111,7 @@ test('a database that cannot be copied fails the transfer, with nothing left ove
 test('a node that stops gives up its transfers and leaves no files', async (t) => {
   const { sender, sent, givenUp, ends, isClean } = setUp(t);
   sender.request(b, 2);
-  await until('an image is on its way', () => sent.size === 1);
+  await until('a snapshot is on its way', () => sent.size === 1);
   sender.request(c, 2);
   sender.stop();
   await until('its files are gone', isClean);
@@ -120,7 +120,7 @@ test('a node that stops gives up its transfers and leaves no files', async (t) =
   await assert.rejects(sent.get(b)?.read(0, 10) ?? Promise.resolve());
 });
 
-test('no image leaves a node that is quarantined, or that was deposed while it made one', async (t) => {
+test('no snapshot leaves a node that is quarantined, or that was deposed while it made one', async (t) => {
   const { node, sender, sent, ends } = setUp(t);
   sender.request(b, 2);
   node.isQuarantined = true;
@@ -133,7 +133,7 @@ test('no image leaves a node that is quarantined, or that was deposed while it m
   assert.deepEqual([ends.toSorted(), sent.size], [['b failed', 'c failed', 'd failed'], 0]);
 });
 
-test('an image under way is cut off when its data is found to be wrong', async (t) => {
+test('a snapshot under way is cut off when its data is found to be wrong', async (t) => {
   const { node, sender, sent } = setUp(t);
   sender.request(b, 2);
   await until('it is on its way', () => sent.size === 1);
@@ -141,11 +141,11 @@ test('an image under way is cut off when its data is found to be wrong', async (
   await assert.rejects(async () => sent.get(b)?.read(0, 1), /quarantined/);
 });
 
-test('behind an image that was refused the pages are checked here; the third failure is an alarm', async (t) => {
-  const { folder, writer, sender, sent, ends, said } = setUp(t);
+test('behind a snapshot that was refused the pages are checked here; the third failure is an alarm', async (t) => {
+  const { directory, writer, sender, sent, ends, said } = setUp(t);
   execute(writer, ["INSERT INTO x VALUES ('the mark')"]);
   writer.close();
-  const path = currentDatabaseFiles(folder, effects.files).database;
+  const path = currentDatabaseFiles(directory, effects.files).database;
   const bytes = readFileSync(path);
   const page = bytes.indexOf('the mark') & ~4095;
   writeFileSync(path, bytes.fill(0xff, page, page + 4096));
@@ -157,5 +157,5 @@ test('behind an image that was refused the pages are checked here; the third fai
     sender.request(b, 2);
   }
   await until('the alarm', () => said.length === 3);
-  assert.deepEqual(said, ['damaged, for b', 'damaged, for b', 'image_failed']);
+  assert.deepEqual(said, ['damaged, for b', 'damaged, for b', 'snapshot_failed']);
 });

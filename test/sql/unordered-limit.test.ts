@@ -1,7 +1,7 @@
 // Which LIMITs in a write are told: those whose rows nothing fixes but the query plan.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { executed, readerIn, temporaryFolder, verdict, writerIn } from '#test/db/support.ts';
+import { executed, readerIn, temporaryDirectory, verdict, writerIn } from '#test/db/support.ts';
 
 const unordered: readonly string[] = [
   'INSERT INTO log SELECT a FROM t LIMIT 1',
@@ -45,8 +45,8 @@ const ordered: readonly string[] = [
 ];
 
 test('a write that takes rows by LIMIT without ORDER BY on a unique key is told apart', (t) => {
-  const folder = temporaryFolder(t);
-  executed(writerIn(t, folder), [
+  const directory = temporaryDirectory(t);
+  executed(writerIn(t, directory), [
     'CREATE TABLE t(id INTEGER PRIMARY KEY, a, x UNIQUE, sure NOT NULL UNIQUE, part NOT NULL, maybe)',
     'CREATE UNIQUE INDEX parts ON t(part) WHERE a > 1',
     'CREATE UNIQUE INDEX computed ON t(abs(part))',
@@ -55,7 +55,7 @@ test('a write that takes rows by LIMIT without ORDER BY on a unique key is told 
     'CREATE TABLE odd("limit")',
     'CREATE VIEW v AS SELECT id, a FROM t',
   ]);
-  const reader = readerIn(t, folder);
+  const reader = readerIn(t, directory);
   for (const [texts, expected] of [
     [unordered, true],
     [ordered, false],

@@ -101,10 +101,10 @@ test('a process tells its memory, CPU and descriptors; a process that is gone ha
 });
 
 test('the writer counts batches, entries and write-backs; the disk is told by its files', (context) => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-numbers-'));
-  context.after(() => rmSync(folder, { recursive: true }));
-  prepareDatabaseFiles(folder, effects);
-  const writer = openWriter({ dataFolder: folder, ...effects });
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-numbers-'));
+  context.after(() => rmSync(directory, { recursive: true }));
+  prepareDatabaseFiles(directory, effects);
+  const writer = openWriter({ dataDirectory: directory, ...effects });
   const numbers = new WriterNumbers(() => 0);
   numbers.commit(0, () => writer.apply(barriers(1, 2).map((entry) => ({ ...entry, render: 0 }))));
   numbers.maintain(writer);
@@ -116,13 +116,13 @@ test('the writer counts batches, entries and write-backs; the disk is told by it
   numbers.maintain({ ...writer, maintain: () => true });
   assert.equal(numberOf(numbers.samples(), 'stockade_wal_checkpoint_duration_seconds_count'), 1);
   const space = { freeBytes: 5, totalBytes: 9 };
-  const before = diskSamples(folder, space, systemFiles);
+  const before = diskSamples(directory, space, systemFiles);
   assert.ok((numberOf(before, 'stockade_wal_bytes') ?? 0) > 0);
   assert.equal(numberOf(before, 'stockade_disk_total_bytes'), 9);
   // No log is there yet: its size is not known, and not zero.
   assert.equal(numberOf(before, 'stockade_log_bytes'), undefined);
-  mkdirSync(join(folder, 'raft'));
-  writeFileSync(join(folder, 'raft', 'segment'), Buffer.alloc(1234));
-  assert.equal(numberOf(diskSamples(folder, space, systemFiles), 'stockade_log_bytes'), 1234);
+  mkdirSync(join(directory, 'raft'));
+  writeFileSync(join(directory, 'raft', 'segment'), Buffer.alloc(1234));
+  assert.equal(numberOf(diskSamples(directory, space, systemFiles), 'stockade_log_bytes'), 1234);
   writer.close();
 });

@@ -1,7 +1,7 @@
 // What a node says of the ends of its own certificates.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { jsonOf, openTestFront } from '#test/http/test-api-server.ts';
+import { jsonOf, openTestApiServer } from '#test/http/test-api-server.ts';
 import { ageOf, type CertificateEnd, daysLeft } from '#tls/expiry-monitor.ts';
 
 const dayMs = 86_400_000;
@@ -28,8 +28,8 @@ test('EXP-02 a certificate ages by its own length of life', () => {
 test('EXP-03 /readyz, /status and /metrics count down; a node whose certificate ended is not ready', async (context) => {
   let nowMs = born;
   const ends = [end(360), end(1800, 'peer-ca')];
-  const { send } = await openTestFront(context, {
-    front: {
+  const { send } = await openTestApiServer(context, {
+    apiServer: {
       certificateEnds: () => ends,
       certificates: { identify: () => ({ kind: 'none' }), wallMs: () => nowMs },
     },

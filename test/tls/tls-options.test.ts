@@ -95,7 +95,7 @@ const resumed = async (server: TlsOptions, client: ConnectionOptions, later: Con
   }
 };
 
-test('TLS-11 a saved session is not resumed: every connection proves itself anew', async () => {
+test('TLS-11 a saved session is not resumed: every connection proves itself again', async () => {
   const ours = peerDialOptions(n2);
   const result = await resumed(peerServerOptions(n1), ours, ours);
   assert.equal(result.kind === 'accepted' && result.reused, false);

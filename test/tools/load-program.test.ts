@@ -5,23 +5,23 @@ import { spawnSync } from 'node:child_process';
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { temporaryFolder } from '../db/support.ts';
+import { temporaryDirectory } from '../db/support.ts';
 
 const loader = join(import.meta.dirname, '..', '..', 'tools', 'load-program.cjs');
 
 /** A program that says a word, and whether it was asked to tell the end of its start. */
 const program = (t: TestContext) => {
-  const folder = temporaryFolder(t);
-  const cache = join(folder, 'build', 'code-cache');
-  writeFileSync(join(folder, 'package.json'), '{"type":"commonjs"}');
-  writeFileSync(join(folder, 'main.js'), readFileSync(loader, 'utf8').replace("'ROOT'", "'.'"));
+  const directory = temporaryDirectory(t);
+  const cache = join(directory, 'build', 'code-cache');
+  writeFileSync(join(directory, 'package.json'), '{"type":"commonjs"}');
+  writeFileSync(join(directory, 'main.js'), readFileSync(loader, 'utf8').replace("'ROOT'", "'.'"));
   const say = (word: string): void => {
     const body = `const keep = globalThis[Symbol.for('stockade.keepCode')];
-      process.stdout.write((() => '${word}')() + (keep ? ' anew' : ' kept')); keep?.();`;
-    writeFileSync(join(folder, 'main.bundle.js'), `(function () { ${body} })`);
+      process.stdout.write((() => '${word}')() + (keep ? ' again' : ' kept')); keep?.();`;
+    writeFileSync(join(directory, 'main.bundle.js'), `(function () { ${body} })`);
   };
   const run = (...options: readonly string[]): string => {
-    const words = [...options, join(folder, 'main.js')];
+    const words = [...options, join(directory, 'main.js')];
     const { stdout, stderr } = spawnSync(process.execPath, words, { encoding: 'utf8', env: {} });
     return stdout + stderr;
   };
@@ -31,7 +31,7 @@ const program = (t: TestContext) => {
 
 test('the second start runs what the first has compiled, which only its user may read', (t) => {
   const { run, file } = program(t);
-  assert.deepEqual([run(), run()], ['one anew', 'one kept']);
+  assert.deepEqual([run(), run()], ['one again', 'one kept']);
   assert.equal(statSync(file()).mode & 0o077, 0);
 });
 
@@ -39,10 +39,10 @@ test('code of another source of the same length is not run (V8 alone would)', (t
   const { run, say } = program(t);
   run();
   say('two');
-  assert.deepEqual([run(), run()], ['two anew', 'two kept']);
+  assert.deepEqual([run(), run()], ['two again', 'two kept']);
 });
 
-test('code that is damaged, cut off or empty is made anew', (t) => {
+test('code that is damaged, cut off or empty is made again', (t) => {
   const { run, file } = program(t);
   run();
   const whole = readFileSync(file());
@@ -50,19 +50,19 @@ test('code that is damaged, cut off or empty is made anew', (t) => {
   damaged.write('two', whole.lastIndexOf('one'));
   for (const bytes of [damaged, whole.subarray(0, 100), Buffer.alloc(0)]) {
     writeFileSync(file(), bytes);
-    assert.equal(run(), 'one anew');
+    assert.equal(run(), 'one again');
   }
 });
 
-test('code that V8 refuses, being made with other options, is made anew', (t) => {
+test('code that V8 refuses, being made with other options, is made again', (t) => {
   const { run } = program(t);
   run();
-  assert.deepEqual([run('--no-opt'), run('--no-opt')], ['one anew', 'one kept']);
+  assert.deepEqual([run('--no-opt'), run('--no-opt')], ['one again', 'one kept']);
 });
 
 test('where nothing can be kept the program runs all the same', (t) => {
   const { run, cache } = program(t);
   mkdirSync(dirname(cache));
   writeFileSync(cache, '');
-  assert.deepEqual([run(), run()], ['one anew', 'one anew']);
+  assert.deepEqual([run(), run()], ['one again', 'one again']);
 });

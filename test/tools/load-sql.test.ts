@@ -9,11 +9,11 @@ import { root } from '../source-text.ts';
 import { runTool } from './run-tool.ts';
 import { serveSqlite } from './sqlite-server.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'stockade-load-sql-'));
-after(() => rmSync(folder, { recursive: true, force: true }));
+const directory = mkdtempSync(join(tmpdir(), 'stockade-load-sql-'));
+after(() => rmSync(directory, { recursive: true, force: true }));
 
 const fileOf = (sql: string): string => {
-  const path = join(folder, 'input.sql');
+  const path = join(directory, 'input.sql');
   writeFileSync(path, sql);
   return path;
 };

@@ -237,7 +237,11 @@ test('FRM-09 numbers beyond 2^53 and logs that cannot be are broken', () => {
     ['heartbeat', message({ commitIndex: 2n ** 53n }, HeartbeatSchema), /2\^53/],
     ['vote-request', message({ term: 0n }, VoteRequestSchema), /term 0/],
     ['vote-request', message({ lastIndex: 1n, lastTerm: 6n }, VoteRequestSchema), /log of term 6/],
-    ['snapshot', message({ membership: { voters: ['n1'] } }, SnapshotSchema), /image of nothing/],
+    [
+      'snapshot',
+      message({ membership: { voters: ['n1'] } }, SnapshotSchema),
+      /snapshot of nothing/,
+    ],
     ['snapshot', message({ index: 1n, indexTerm: 1n }, SnapshotSchema), /without voters/],
     [
       'snapshot',

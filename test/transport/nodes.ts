@@ -70,7 +70,7 @@ export const openNode = async (
     policy: allowEverything,
     onMessages: (_from, arrived) => messages.push(...arrived),
     onCall: (_from, _method, payload, reply) => reply(Buffer.from(payload).reverse()),
-    onImage: (_from, _image, incoming) => incoming.refuse('not wanted'),
+    onSnapshot: (_from, _snapshot, incoming) => incoming.refuse('not wanted'),
     onLink: (peer, up, reason) => links.push(`${peer} ${up ? 'up' : 'down'}: ${reason}`),
     onRefused: (_address, reason) => refused.push(reason),
     monotonicMs: () => performance.now(),

@@ -1,4 +1,4 @@
-// Images between nodes: sent on a connection of their own, no faster than they are taken, within
+// Snapshots between nodes: sent on a connection of their own, no faster than they are taken, within
 // bounds that hold against a peer that keeps to none (threat FRM-10).
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
@@ -8,25 +8,25 @@ import { logIndex } from '#raft/log-index.ts';
 import type { Snapshot } from '#raft/message.ts';
 import { nodeId } from '#raft/node-id.ts';
 import { term } from '#raft/term.ts';
-import { imageChunkBytes, imageWindowBytes } from '#transport/bounds.ts';
+import { snapshotChunkBytes, snapshotWindowBytes } from '#transport/bounds.ts';
 import { frameKind, messageFrameKind } from '#transport/frame-kind.ts';
 import { encodeMessage } from '#transport/message-codec.ts';
 import {
-  decodeImageProgress,
-  encodeImageOffer,
-  encodeImageProgress,
+  decodeSnapshotProgress,
+  encodeSnapshotOffer,
+  encodeSnapshotProgress,
 } from '#transport/snapshot-codec.ts';
-import { imageDeadlineMs } from '#transport/snapshot-frames.ts';
+import { snapshotDeadlineMs } from '#transport/snapshot-frames.ts';
 import type {
-  ImageAnnouncement,
-  ImageEnd,
-  IncomingImage,
+  IncomingSnapshot,
+  SnapshotAnnouncement,
+  SnapshotEnd,
   TransportOptions,
 } from '#transport/transport.ts';
 import { type FakePeer, linkedAs } from './fake-peer.ts';
 import { closeAll, connectAll, heartbeat, openNode, still, type TestNode, until } from './nodes.ts';
 
-const announcementOf = (bytes: number): ImageAnnouncement => ({
+const announcementOf = (bytes: number): SnapshotAnnouncement => ({
   formatVersion: 1,
   senderTerm: 3,
   index: 100,
@@ -38,13 +38,13 @@ const announcementOf = (bytes: number): ImageAnnouncement => ({
 
 interface Receiver {
   readonly node: TestNode;
-  readonly offers: ImageAnnouncement[];
+  readonly offers: SnapshotAnnouncement[];
   readonly chunks: Buffer[];
   readonly closed: string[];
-  incoming: IncomingImage | undefined;
+  incoming: IncomingSnapshot | undefined;
 }
 
-/** Accepts every image; acknowledges at once unless told not to. Time stands still. */
+/** Accepts every snapshot; acknowledges at once unless told not to. Time stands still. */
 const openReceiver = async (
   t: TestContext,
   acknowledges = true,
@@ -52,8 +52,8 @@ const openReceiver = async (
 ): Promise<Receiver> => {
   const receiver: { -readonly [Key in keyof Receiver]: Receiver[Key] } = {
     node: await openNode('b', {
-      onImage: (_from, image, incoming) => {
-        receiver.offers.push(image);
+      onSnapshot: (_from, snapshot, incoming) => {
+        receiver.offers.push(snapshot);
         receiver.incoming = incoming;
         incoming.accept({
           onChunk: (chunk) => {
@@ -76,19 +76,19 @@ const openReceiver = async (
 };
 
 interface Sending {
-  readonly ends: ImageEnd[];
+  readonly ends: SnapshotEnd[];
   readonly reads: number[];
   readonly giveUp: () => void;
 }
 
-const send = (from: TestNode, image: Buffer): Sending => {
-  const ends: ImageEnd[] = [];
+const send = (from: TestNode, snapshot: Buffer): Sending => {
+  const ends: SnapshotEnd[] = [];
   const reads: number[] = [];
-  const giveUp = from.transport.sendImage(nodeNameFrom('b'), {
-    announcement: announcementOf(image.length),
+  const giveUp = from.transport.sendSnapshot(nodeNameFrom('b'), {
+    announcement: announcementOf(snapshot.length),
     read: (position, bytes) => {
       reads.push(position);
-      return Promise.resolve(image.subarray(position, position + bytes));
+      return Promise.resolve(snapshot.subarray(position, position + bytes));
     },
     onEnd: (end) => ends.push(end),
   });
@@ -102,34 +102,34 @@ const openSender = async (t: TestContext, receiver: Receiver): Promise<TestNode>
   return sender;
 };
 
-test('an image arrives byte for byte, and its end is told to both', async (t) => {
+test('a snapshot arrives byte for byte, and its end is told to both', async (t) => {
   const receiver = await openReceiver(t);
   const sender = await openSender(t, receiver);
-  const image = randomBytes(5 * imageChunkBytes + 17);
-  const { ends } = send(sender, image);
-  await until('all bytes', () => Buffer.concat(receiver.chunks).length === image.length);
-  assert.deepEqual(Buffer.concat(receiver.chunks), image);
-  assert.deepEqual(receiver.offers, [announcementOf(image.length)]);
+  const snapshot = randomBytes(5 * snapshotChunkBytes + 17);
+  const { ends } = send(sender, snapshot);
+  await until('all bytes', () => Buffer.concat(receiver.chunks).length === snapshot.length);
+  assert.deepEqual(Buffer.concat(receiver.chunks), snapshot);
+  assert.deepEqual(receiver.offers, [announcementOf(snapshot.length)]);
   assert.deepEqual(ends, []);
   receiver.incoming?.taken();
   await until('the end', () => ends.length > 0 && receiver.closed.length > 0);
   assert.deepEqual(ends, [{ kind: 'taken' }]);
 });
 
-test('heartbeats pass while an image is under way; a receiver that does not write stops it at the window', async (t) => {
+test('heartbeats pass while a snapshot is under way; a receiver that does not write stops it at the window', async (t) => {
   const receiver = await openReceiver(t, false);
   const sender = await openSender(t, receiver);
-  const { ends, reads, giveUp } = send(sender, Buffer.alloc(8 * imageWindowBytes));
-  const windowChunks = imageWindowBytes / imageChunkBytes;
+  const { ends, reads, giveUp } = send(sender, Buffer.alloc(8 * snapshotWindowBytes));
+  const windowChunks = snapshotWindowBytes / snapshotChunkBytes;
   await until('the window is full', () => receiver.chunks.length === windowChunks);
   sender.transport.send([heartbeat('a', 'b', 7)]);
   await until('a heartbeat', () => receiver.node.messages.length > 0);
   assert.equal(reads.length, windowChunks);
-  receiver.incoming?.acknowledge(imageChunkBytes);
+  receiver.incoming?.acknowledge(snapshotChunkBytes);
   await until('one more', () => receiver.chunks.length === windowChunks + 1);
   assert.equal(reads.length, windowChunks + 1);
   giveUp();
-  assert.deepEqual(ends, [{ kind: 'failed', reason: 'the image was given up' }]);
+  assert.deepEqual(ends, [{ kind: 'failed', reason: 'the snapshot was given up' }]);
   await until('the receiver hears of it', () => receiver.closed.length === 1);
   assert.ok(receiver.node.transport.isUp(sender.name));
 });
@@ -137,7 +137,7 @@ test('heartbeats pass while an image is under way; a receiver that does not writ
 test('a refusal before or in the middle is told to the sender, once', async (t) => {
   let refuseAt = 0;
   const receiver = await openReceiver(t, true, {
-    onImage: (_from, _image, incoming) => {
+    onSnapshot: (_from, _snapshot, incoming) => {
       let received = 0;
       if (refuseAt === 0) incoming.refuse('no room');
       else
@@ -155,15 +155,15 @@ test('a refusal before or in the middle is told to the sender, once', async (t) 
   const first = send(sender, Buffer.alloc(10));
   await until('a refusal', () => first.ends.length > 0);
   assert.deepEqual(first.ends, [{ kind: 'failed', reason: 'refused by the peer: no room' }]);
-  refuseAt = imageWindowBytes;
-  const second = send(sender, Buffer.alloc(10 * imageWindowBytes));
+  refuseAt = snapshotWindowBytes;
+  const second = send(sender, Buffer.alloc(10 * snapshotWindowBytes));
   await until('another', () => second.ends.length > 0);
   assert.deepEqual(second.ends, [
     { kind: 'failed', reason: 'refused by the peer: the disk broke' },
   ]);
 });
 
-test('an image for a node that nobody knows, or that is not there, fails', async (t) => {
+test('a snapshot for a node that nobody knows, or that is not there, fails', async (t) => {
   const receiver = await openReceiver(t);
   const sender = await openNode('a', still);
   t.after(() => closeAll([sender]));
@@ -177,26 +177,26 @@ test('an image for a node that nobody knows, or that is not there, fails', async
   assert.equal(gone.ends[0]?.kind, 'failed');
 });
 
-test('FRM-10 a second image of the same node during the first is refused, the first goes on', async (t) => {
+test('FRM-10 a second snapshot of the same node during the first is refused, the first goes on', async (t) => {
   const receiver = await openReceiver(t, false);
   const sender = await openSender(t, receiver);
-  const image = Buffer.alloc(2 * imageChunkBytes);
-  const first = send(sender, image);
+  const snapshot = Buffer.alloc(2 * snapshotChunkBytes);
+  const first = send(sender, snapshot);
   await until('the first is accepted', () => receiver.chunks.length === 2);
-  const second = send(sender, image);
+  const second = send(sender, snapshot);
   await until('the second is refused', () => second.ends.length > 0);
   assert.deepEqual(second.ends, [
-    { kind: 'failed', reason: 'refused by the peer: another image of this node is under way' },
+    { kind: 'failed', reason: 'refused by the peer: another snapshot of this node is under way' },
   ]);
   receiver.incoming?.taken();
   await until('the first ends', () => first.ends.length > 0);
   assert.deepEqual(first.ends, [{ kind: 'taken' }]);
 });
 
-const offerOf = (bytes: number): Buffer => encodeImageOffer(announcementOf(bytes));
+const offerOf = (bytes: number): Buffer => encodeSnapshotOffer(announcementOf(bytes));
 
-const imagePeer = (receiver: Receiver): Promise<FakePeer> =>
-  linkedAs('a', receiver.node, { connection: 'image' });
+const snapshotPeer = (receiver: Receiver): Promise<FakePeer> =>
+  linkedAs('a', receiver.node, { connection: 'snapshot' });
 
 const hostile: Readonly<
   Record<string, { readonly reason: RegExp; readonly act: (peer: FakePeer) => void }>
@@ -204,63 +204,66 @@ const hostile: Readonly<
   'more bytes than announced': {
     reason: /longer than announced/,
     act: (peer) => {
-      peer.sendFrame(frameKind.imageOffer, offerOf(10));
-      peer.sendFrame(frameKind.imageChunk, Buffer.alloc(11));
+      peer.sendFrame(frameKind.snapshotOffer, offerOf(10));
+      peer.sendFrame(frameKind.snapshotChunk, Buffer.alloc(11));
     },
   },
   'more than the window holds': {
     reason: /more than the window/,
     act: (peer) => {
-      peer.sendFrame(frameKind.imageOffer, offerOf(100 * imageWindowBytes));
+      peer.sendFrame(frameKind.snapshotOffer, offerOf(100 * snapshotWindowBytes));
       for (let at = 0; at < 5; at++) {
-        peer.sendFrame(frameKind.imageChunk, Buffer.alloc(imageChunkBytes));
+        peer.sendFrame(frameKind.snapshotChunk, Buffer.alloc(snapshotChunkBytes));
       }
     },
   },
   'a chunk that is too large': {
-    reason: /bytes of an image at once/,
+    reason: /bytes of a snapshot at once/,
     act: (peer) => {
-      peer.sendFrame(frameKind.imageOffer, offerOf(imageWindowBytes));
-      peer.sendFrame(frameKind.imageChunk, Buffer.alloc(imageChunkBytes + 1));
+      peer.sendFrame(frameKind.snapshotOffer, offerOf(snapshotWindowBytes));
+      peer.sendFrame(frameKind.snapshotChunk, Buffer.alloc(snapshotChunkBytes + 1));
     },
   },
   'a frame beyond the cap': {
     reason: /outside/,
-    act: (peer) => peer.sendFrame(frameKind.imageChunk, Buffer.alloc(imageChunkBytes + 2048)),
+    act: (peer) => peer.sendFrame(frameKind.snapshotChunk, Buffer.alloc(snapshotChunkBytes + 2048)),
   },
   'an empty chunk': {
-    reason: /0 bytes of an image/,
+    reason: /0 bytes of a snapshot/,
     act: (peer) => {
-      peer.sendFrame(frameKind.imageOffer, offerOf(10));
-      peer.sendFrame(frameKind.imageChunk, Buffer.alloc(0));
+      peer.sendFrame(frameKind.snapshotOffer, offerOf(10));
+      peer.sendFrame(frameKind.snapshotChunk, Buffer.alloc(0));
     },
   },
   'bytes before an offer': {
-    reason: /bytes of no image/,
-    act: (peer) => peer.sendFrame(frameKind.imageChunk, Buffer.alloc(1)),
+    reason: /bytes of no snapshot/,
+    act: (peer) => peer.sendFrame(frameKind.snapshotChunk, Buffer.alloc(1)),
   },
   'a second offer': {
-    reason: /a second image/,
+    reason: /a second snapshot/,
     act: (peer) => {
-      peer.sendFrame(frameKind.imageOffer, offerOf(10));
-      peer.sendFrame(frameKind.imageOffer, offerOf(10));
+      peer.sendFrame(frameKind.snapshotOffer, offerOf(10));
+      peer.sendFrame(frameKind.snapshotOffer, offerOf(10));
     },
   },
   'an offer of nothing': {
-    reason: /an image of nothing/,
-    act: (peer) => peer.sendFrame(frameKind.imageOffer, offerOf(0)),
+    reason: /a snapshot of nothing/,
+    act: (peer) => peer.sendFrame(frameKind.snapshotOffer, offerOf(0)),
   },
   'an offer with a short digest': {
     reason: /a digest of 3 bytes/,
     act: (peer) => {
-      const offer = encodeImageOffer({ ...announcementOf(10), digest: 'abcdef' });
-      peer.sendFrame(frameKind.imageOffer, offer);
+      const offer = encodeSnapshotOffer({ ...announcementOf(10), digest: 'abcdef' });
+      peer.sendFrame(frameKind.snapshotOffer, offer);
     },
   },
   'progress instead of an offer': {
     reason: /frame kind 8/,
     act: (peer) =>
-      peer.sendFrame(frameKind.imageProgress, encodeImageProgress({ received: 0, taken: true })),
+      peer.sendFrame(
+        frameKind.snapshotProgress,
+        encodeSnapshotProgress({ received: 0, taken: true }),
+      ),
   },
   'a Raft message': {
     reason: /frame kind 20/,
@@ -269,19 +272,19 @@ const hostile: Readonly<
 };
 
 for (const [what, { reason, act }] of Object.entries(hostile)) {
-  test(`FRM-10 ${what} on the connection of an image closes it`, async (t) => {
+  test(`FRM-10 ${what} on the connection of a snapshot closes it`, async (t) => {
     const receiver = await openReceiver(t, false);
-    const peer = await imagePeer(receiver);
+    const peer = await snapshotPeer(receiver);
     act(peer);
     await until('it is closed', () => peer.closed);
     assert.match(receiver.node.refused.join(), reason);
     const bytes = receiver.chunks.reduce((sum, chunk) => sum + chunk.length, 0);
-    assert.ok(bytes <= imageWindowBytes, `${bytes} bytes were taken`);
+    assert.ok(bytes <= snapshotWindowBytes, `${bytes} bytes were taken`);
     if (receiver.offers.length > 0) assert.equal(receiver.closed.length, 1);
   });
 }
 
-test('FRM-10 a snapshot message without an image is no message of any connection', async (t) => {
+test('FRM-10 a snapshot message without a snapshot is no message of any connection', async (t) => {
   const receiver = await openReceiver(t);
   const snapshot: Snapshot = {
     kind: 'snapshot',
@@ -298,7 +301,7 @@ test('FRM-10 a snapshot message without an image is no message of any connection
       autoLeave: false,
     },
   };
-  for (const connection of ['bulk', 'image'] as const) {
+  for (const connection of ['bulk', 'snapshot'] as const) {
     const peer = await linkedAs('a', receiver.node, { connection });
     peer.sendFrame(messageFrameKind.snapshot, encodeMessage(snapshot));
     await until('it is closed', () => peer.closed);
@@ -306,49 +309,49 @@ test('FRM-10 a snapshot message without an image is no message of any connection
   assert.deepEqual(receiver.node.messages, []);
 });
 
-test('FRM-10 an image that never ends, and a connection without an offer, end at their time', async (t) => {
+test('FRM-10 a snapshot that never ends, and a connection without an offer, end at their time', async (t) => {
   let nowMs = 0;
   const receiver = await openReceiver(t, true, { monotonicMs: () => nowMs });
-  const endless = await imagePeer(receiver);
-  endless.sendFrame(frameKind.imageOffer, offerOf(1024));
-  await endless.frame(frameKind.imageProgress);
+  const endless = await snapshotPeer(receiver);
+  endless.sendFrame(frameKind.snapshotOffer, offerOf(1024));
+  await endless.frame(frameKind.snapshotProgress);
   // A byte and a sign of life now and then, faster than any silence is noticed.
   for (let sent = 0; sent < 40 && !endless.closed; sent++) {
-    endless.sendFrame(frameKind.imageChunk, Buffer.alloc(1));
+    endless.sendFrame(frameKind.snapshotChunk, Buffer.alloc(1));
     await until('it arrived', () => receiver.chunks.length > sent || endless.closed);
     nowMs += 3000;
     await new Promise((resolve) => setTimeout(resolve, 300));
   }
   assert.ok(endless.closed);
-  assert.match(receiver.node.refused.join(), /the image takes too long/);
-  const silent = await imagePeer(receiver);
+  assert.match(receiver.node.refused.join(), /the snapshot takes too long/);
+  const silent = await snapshotPeer(receiver);
   for (let waited = 0; waited < 10 && !silent.closed; waited++) {
     silent.sendFrame(frameKind.alive, Buffer.alloc(0));
     nowMs += 2000;
     await new Promise((resolve) => setTimeout(resolve, 300));
   }
-  assert.match(receiver.node.refused.join(), /no offer of an image in time/);
+  assert.match(receiver.node.refused.join(), /no offer of a snapshot in time/);
 });
 
 test('progress says how much is on the disk, and only that', async (t) => {
   const receiver = await openReceiver(t, false);
-  const peer = await imagePeer(receiver);
-  peer.sendFrame(frameKind.imageOffer, offerOf(1000));
-  const accepted = await peer.frame(frameKind.imageProgress);
+  const peer = await snapshotPeer(receiver);
+  peer.sendFrame(frameKind.snapshotOffer, offerOf(1000));
+  const accepted = await peer.frame(frameKind.snapshotProgress);
   const read = (payload: Buffer) => {
-    const progress = decodeImageProgress(payload);
+    const progress = decodeSnapshotProgress(payload);
     return progress.kind === 'ok' ? progress.value : undefined;
   };
   assert.deepEqual(read(accepted.payload), { received: 0, taken: false });
-  peer.sendFrame(frameKind.imageChunk, Buffer.alloc(600));
+  peer.sendFrame(frameKind.snapshotChunk, Buffer.alloc(600));
   await until('the chunk', () => receiver.chunks.length === 1);
   receiver.incoming?.acknowledge(600);
-  const of = () => peer.frames.filter(({ kind }) => kind === frameKind.imageProgress);
+  const of = () => peer.frames.filter(({ kind }) => kind === frameKind.snapshotProgress);
   await until('progress', () => of().length === 2);
   assert.deepEqual(read(of()[1]?.payload ?? Buffer.alloc(0)), { received: 600, taken: false });
 });
 
-test('who accepts an image whose connection has ended meanwhile is told so', async (t) => {
+test('who accepts a snapshot whose connection has ended meanwhile is told so', async (t) => {
   const receiver = await openReceiver(t, false);
   const { giveUp } = send(await openSender(t, receiver), Buffer.alloc(10));
   await until('it is offered', () => receiver.incoming !== undefined);
@@ -359,10 +362,10 @@ test('who accepts an image whose connection has ended meanwhile is told so', asy
   assert.equal(onClosed.mock.callCount(), 1);
 });
 
-test('an image that has arrived has half an hour more, for its check', () => {
-  const image = { bytes: 1000, rawBytes: 2 * 1024 * 1024 };
+test('a snapshot that has arrived has half an hour more, for its check', () => {
+  const snapshot = { bytes: 1000, rawBytes: 2 * 1024 * 1024 };
   assert.deepEqual(
-    [imageDeadlineMs(image, 999), imageDeadlineMs(image, 1000)],
+    [snapshotDeadlineMs(snapshot, 999), snapshotDeadlineMs(snapshot, 1000)],
     [62_000, 1_862_000],
   );
 });

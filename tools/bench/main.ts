@@ -102,12 +102,12 @@ const run = async (options: BenchOptions): Promise<void> => {
   for (const wish of options.servers) servers.push(await serverOf(wish));
   const first = servers[0]?.target;
   if (first === undefined) return;
-  const sync = measureSync(options.syncFolder);
+  const sync = measureSync(options.syncDirectory);
   if (options.json) process.stdout.write(`${JSON.stringify({ fdatasync: sync })}\n`);
   else {
     const [p50, p99, max] = [sync.p50Ms, sync.p99Ms, sync.maxMs].map((value) => value.toFixed(2));
     process.stdout.write(
-      `fdatasync in ${options.syncFolder}: p50 ${p50}, p99 ${p99}, max ${max} ms\n`,
+      `fdatasync in ${options.syncDirectory}: p50 ${p50}, p99 ${p99}, max ${max} ms\n`,
     );
     process.stdout.write(`${headRow()}\n`);
   }

@@ -49,7 +49,7 @@ export interface BenchOptions {
   readonly sliceMs: number;
   readonly warmMs: number;
   readonly echo: boolean;
-  readonly syncFolder: string;
+  readonly syncDirectory: string;
   readonly keep: boolean;
   readonly json: boolean;
 }
@@ -124,7 +124,7 @@ export const optionsFrom = (parameters: readonly string[]): BenchOptions | undef
     sliceMs: whole('slice-ms', values['slice-ms'], sliceMsMax),
     warmMs: whole('warm-ms', values['warm-ms'], sliceMsMax),
     echo: !values['no-echo'],
-    syncFolder: values['sync-dir'],
+    syncDirectory: values['sync-dir'],
     keep: values.keep,
     json: values.json,
   };

@@ -29,8 +29,8 @@ const readOf = (rows: number): string =>
   'SELECT count(*) FROM bench_numbers a, bench_numbers b, bench_numbers c ' +
   `WHERE a.n < ${rows} AND b.n < ${rows} AND c.n < ${rows} AND a.n + b.n + c.n = 7`;
 
-const walBytes = (dataFolder: string): number => {
-  const generations = join(dataFolder, 'db');
+const walBytes = (dataDirectory: string): number => {
+  const generations = join(dataDirectory, 'db');
   return readdirSync(generations, { withFileTypes: true })
     .filter((entry) => entry.isDirectory())
     .map((entry) => join(generations, entry.name, 'state.sqlite-wal'))

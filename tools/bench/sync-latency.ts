@@ -15,9 +15,9 @@ export interface SyncLatency {
   readonly maxMs: number;
 }
 
-/** Measures in a new folder below `folder`, which is removed again. */
-export const measureSync = (folder: string): SyncLatency => {
-  const own = mkdtempSync(join(folder, 'stockade-bench-'));
+/** Measures in a new directory below `directory`, which is removed again. */
+export const measureSync = (directory: string): SyncLatency => {
+  const own = mkdtempSync(join(directory, 'stockade-bench-'));
   const file = openSync(join(own, 'log'), 'w', 0o600);
   try {
     writeSync(file, Buffer.alloc(fileBytes), 0, fileBytes, 0);

@@ -1,7 +1,7 @@
 // Runs published clients of rqlite, unchanged, against a cluster of three on loopback: HTTPS, Basic
 // credentials, the CA that `stockade up` made. They come from their registries into a temporary
-// folder, so this needs a network; python3, go and npm that are absent are skipped and said. Each
-// is given a follower only, and has failed if that node was not one from its start to its end.
+// directory, so this needs a network; python3, go and npm that are absent are skipped and said.
+// Each is given a follower only, and has failed if that node was not one from its start to its end.
 //
 //   node tools/clients/run.mjs [FIRST-PORT]
 import { spawn, spawnSync } from 'node:child_process';
@@ -14,7 +14,7 @@ import { json } from 'node:stream/consumers';
 import { findNode, root } from '../find-node.mjs';
 
 const here = import.meta.dirname;
-const folder = mkdtempSync(join(tmpdir(), 'stockade-clients-'));
+const directory = mkdtempSync(join(tmpdir(), 'stockade-clients-'));
 const versions = {
   pyrqlite: '2.2.3',
   'sqlalchemy-rqlite': '2.0',
@@ -28,7 +28,7 @@ const up = spawn(
     join(root, 'src/cli/main.ts'),
     'up',
     '--data',
-    join(folder, 'cluster'),
+    join(directory, 'cluster'),
     '--port-base',
     process.argv[2] ?? '24001',
   ],
@@ -42,7 +42,7 @@ await new Promise((resolve, reject) => {
   });
   up.once('exit', () => reject(new Error(`stockade up ended: ${said}`)));
 });
-const cluster = JSON.parse(readFileSync(join(folder, 'cluster/cluster.json'), 'utf8'));
+const cluster = JSON.parse(readFileSync(join(directory, 'cluster/cluster.json'), 'utf8'));
 const password = readFileSync(cluster.admin.passwordFile, 'utf8').trim();
 const env = { ...process.env, SSL_CERT_FILE: cluster.ca, NODE_EXTRA_CA_CERTS: cluster.ca };
 const outcomes = {};
@@ -70,21 +70,21 @@ const findFollower = async () => {
 const attempt = async (name, installs, check) => {
   for (const [command, ...words] of installs) {
     // What installs trusts the registries, not this cluster.
-    const { status, stderr } = spawnSync(command, words, { cwd: folder, encoding: 'utf8' });
+    const { status, stderr } = spawnSync(command, words, { cwd: directory, encoding: 'utf8' });
     if (status === 0) continue;
     outcomes[name] = `failed: ${command} ${words.join(' ')}\n${stderr}`;
     return;
   }
   const { url, term } = await findFollower();
   const [command, ...words] = check(url);
-  const { status } = spawnSync(command, words, { cwd: folder, env, stdio: 'inherit' });
+  const { status } = spawnSync(command, words, { cwd: directory, env, stdio: 'inherit' });
   // Whoever leads has begun a term of its own.
   if ((await raftOf(url.origin)).term !== term) outcomes[name] = 'failed: an election came between';
   else outcomes[name] = status === 0 ? `ok (${versions[name]})` : 'failed: see above';
 };
 
 const checkPython = async () => {
-  const python = join(folder, 'venv/bin/python');
+  const python = join(directory, 'venv/bin/python');
   const pip = [python, '-m', 'pip', 'install', '-q'];
   const script = (name) => (url) => [
     python,
@@ -110,7 +110,7 @@ const checkPython = async () => {
 };
 
 const checkGo = () => {
-  cpSync(join(here, 'gorqlite'), join(folder, 'go'), { recursive: true });
+  cpSync(join(here, 'gorqlite'), join(directory, 'go'), { recursive: true });
   const go = ['go', '-C', 'go'];
   return attempt(
     'gorqlite',
@@ -119,12 +119,12 @@ const checkGo = () => {
       [...go, 'get', `github.com/rqlite/gorqlite@${versions.gorqlite}`],
       [...go, 'build', '-o', 'check', '.'],
     ],
-    (url) => [join(folder, 'go/check'), url.href],
+    (url) => [join(directory, 'go/check'), url.href],
   );
 };
 
 const checkJavaScript = () => {
-  cpSync(join(here, 'check-rqlite-client.cjs'), join(folder, 'check.cjs'));
+  cpSync(join(here, 'check-rqlite-client.cjs'), join(directory, 'check.cjs'));
   const install = [
     'npm',
     'install',
@@ -152,7 +152,7 @@ try {
 } finally {
   up.kill('SIGINT');
   await ended;
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
 }
 for (const [name, outcome] of Object.entries(outcomes))
   process.stdout.write(`${name}: ${outcome}\n`);

@@ -60,7 +60,7 @@ const opened = (address: string): Promise<WebSocket> =>
 /** One browser with one page. */
 export class Browser {
   readonly #child: ChildProcess;
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #socket: WebSocket;
   readonly #waiting = new Map<number, Waiting>();
   readonly #login: Login;
@@ -71,9 +71,9 @@ export class Browser {
   /** Addresses of everything that the page asked for. */
   readonly requested: string[] = [];
 
-  private constructor(child: ChildProcess, folder: string, socket: WebSocket, login: Login) {
+  private constructor(child: ChildProcess, directory: string, socket: WebSocket, login: Login) {
     this.#child = child;
-    this.#folder = folder;
+    this.#directory = directory;
     this.#socket = socket;
     this.#login = login;
     socket.addEventListener('message', ({ data }) => {
@@ -83,17 +83,17 @@ export class Browser {
 
   /** Starts a browser that takes any certificate: what is shown is a server of this machine. */
   static async open(login: Login): Promise<Browser> {
-    const folder = mkdtempSync(join(tmpdir(), 'stockade-browser-'));
+    const directory = mkdtempSync(join(tmpdir(), 'stockade-browser-'));
     const words = [
       ...['--headless', '--no-sandbox', '--disable-gpu', '--hide-scrollbars'],
       ...['--ignore-certificate-errors', '--disable-background-networking', '--no-first-run'],
-      ...[`--user-data-dir=${folder}`, '--remote-debugging-port=0', 'about:blank'],
+      ...[`--user-data-dir=${directory}`, '--remote-debugging-port=0', 'about:blank'],
     ];
     const child = spawn(chromiumFile, words, {
       stdio: ['ignore', 'ignore', 'pipe'],
       timeout: browserMsMax,
     });
-    const browser = new Browser(child, folder, await opened(await addressOf(child)), login);
+    const browser = new Browser(child, directory, await opened(await addressOf(child)), login);
     const { targetId } = await browser.#call('Target.createTarget', { url: 'about:blank' });
     const attached = { targetId, flatten: true };
     const { sessionId } = await browser.#call('Target.attachToTarget', attached);
@@ -176,7 +176,7 @@ export class Browser {
     this.#socket.close();
     this.#child.kill();
     await ended;
-    rmSync(this.#folder, { recursive: true, force: true, maxRetries: 5 });
+    rmSync(this.#directory, { recursive: true, force: true, maxRetries: 5 });
   }
 
   #call(method: string, params: Parameters): Promise<Parameters> {

@@ -2,10 +2,11 @@
 // shell in a real pseudo-terminal, `status --watch`. Needs Prometheus, Chromium (headless) and
 // `script`, as Debian has them.
 //
-//   node tools/run.mjs tools/pictures/main.ts --seconds 120 [--shell-only | --console-only FOLDER]
+//   node tools/run.mjs tools/pictures/main.ts --seconds 120 [--shell-only | --console-only
+//   DIRECTORY]
 //     [--port-base PORT]
 //
-// With `--console-only` the console's other pictures (narrow, dark) go to a folder, to be looked
+// With `--console-only` the console's other pictures (narrow, dark) go to a directory, to be looked
 // at.
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -35,7 +36,7 @@ const { values } = parseArgs({
     'port-base': { type: 'string', default: '36001' },
   },
 });
-const folder = mkdtempSync(join(tmpdir(), 'stockade-pictures-'));
+const directory = mkdtempSync(join(tmpdir(), 'stockade-pictures-'));
 
 interface Page {
   readonly html: string;
@@ -45,12 +46,12 @@ interface Page {
 
 /** Renders a page with a browser without a window. */
 const takePicture = (name: string, { html, width, height }: Page): void => {
-  const page = join(folder, `${name}.html`);
+  const page = join(directory, `${name}.html`);
   writeFileSync(page, html);
   const file = join(target, `${name}.png`);
   const words = [
     ...['--headless', '--no-sandbox', '--disable-gpu', '--hide-scrollbars'],
-    ...[`--user-data-dir=${join(folder, 'browser')}`, `--window-size=${width},${height}`],
+    ...[`--user-data-dir=${join(directory, 'browser')}`, `--window-size=${width},${height}`],
     ...[`--screenshot=${file}`, `file://${page}`],
   ];
   const { status, stderr } = spawnSync(chromiumFile, words, { timeout: 120_000 });
@@ -72,7 +73,7 @@ const shown = async (
   );
   const child = spawn(scriptFile, ['-qfc', command, '/dev/null'], {
     stdio: ['pipe', 'pipe', 'ignore'],
-    env: { PATH: '/usr/bin:/bin', TERM: 'xterm', HOME: folder },
+    env: { PATH: '/usr/bin:/bin', TERM: 'xterm', HOME: directory },
   });
   const screen = new Screen();
   child.stdout.on('data', (chunk: Buffer) => screen.write(chunk.toString()));
@@ -87,8 +88,8 @@ const shown = async (
 };
 
 const scraper = (nodes: Nodes): ChildProcess => {
-  const password = join(folder, 'password');
-  const first = nodes.folderOf(0);
+  const password = join(directory, 'password');
+  const first = nodes.directoryOf(0);
   writeFileSync(password, readFileSync(join(first, 'admin.password'), 'utf8').trim(), {
     mode: 0o600,
   });
@@ -97,7 +98,7 @@ const scraper = (nodes: Nodes): ChildProcess => {
       - targets: ['127.0.0.1:${nodes.portBase + 10 * at}']
         labels: { instance: n${at + 1} }`,
   );
-  const file = join(folder, 'prometheus.yaml');
+  const file = join(directory, 'prometheus.yaml');
   writeFileSync(
     file,
     `global: { scrape_interval: 2s }
@@ -110,7 +111,7 @@ scrape_configs:
 `,
   );
   const words = [
-    ...[`--config.file=${file}`, `--storage.tsdb.path=${join(folder, 'prometheus')}`],
+    ...[`--config.file=${file}`, `--storage.tsdb.path=${join(directory, 'prometheus')}`],
     `--web.listen-address=127.0.0.1:${prometheusPort}`,
   ];
   return spawn(prometheusFile, words, { stdio: 'ignore' });
@@ -128,7 +129,7 @@ const typedInShell = [
 ];
 
 const shellPicture = async (nodes: Nodes): Promise<void> => {
-  const words = ['shell', '--server', nodes.folderOf(0)];
+  const words = ['shell', '--server', nodes.directoryOf(0)];
   takePicture('shell', screenPage(await shown(words, typedInShell, 8000)));
 };
 
@@ -142,9 +143,9 @@ const boardPictures = async (nodes: Nodes): Promise<void> => {
   await nodes.end(1, 'SIGKILL');
   nodes.start(1);
   await nodes.serves(1);
-  await nodes.stockade('transfer', 'n3', '--data', nodes.folderOf(0));
+  await nodes.stockade('transfer', 'n3', '--data', nodes.directoryOf(0));
   await pause(third);
-  const first = nodes.folderOf(0);
+  const first = nodes.directoryOf(0);
   const watch = await shown(['status', '--watch', '--data', first], [], 15_000);
   await pause(third);
   const { panels } = JSON.parse(
@@ -164,12 +165,12 @@ const boardPictures = async (nodes: Nodes): Promise<void> => {
 const shownShots: ReadonlySet<string> = new Set(['console', 'console-cluster']);
 
 const consolePictures = async (nodes: Nodes): Promise<void> => {
-  const password = readFileSync(join(nodes.folderOf(0), 'admin.password'), 'utf8').trim();
+  const password = readFileSync(join(nodes.directoryOf(0), 'admin.password'), 'utf8').trim();
   const shots = await consoleShots(`https://127.0.0.1:${nodes.portBase}`, {
     username: 'admin',
     password,
   });
-  const aside = values['console-only'] ?? folder;
+  const aside = values['console-only'] ?? directory;
   for (const { name, png } of shots) {
     const file = join(shownShots.has(name) ? target : aside, `${name}.png`);
     if (png.length > pictureBytesMax) throw new Error(`${file} is ${png.length} bytes`);
@@ -178,19 +179,19 @@ const consolePictures = async (nodes: Nodes): Promise<void> => {
   }
 };
 
-const nodes = new Nodes(folder, Number(values['port-base']), {
+const nodes = new Nodes(directory, Number(values['port-base']), {
   stockade: program,
   certs: join(root, 'certs-tool', 'main.ts'),
 });
 try {
   mkdirSync(target, { recursive: true });
   const numbers = values['shell-only'] ? [1] : [1, 2, 3];
-  await nodes.form(numbers.map((number) => join(folder, `n${number}`)));
+  await nodes.form(numbers.map((number) => join(directory, `n${number}`)));
   const onlyConsole = values['console-only'] !== undefined;
   if (!values['shell-only']) await consolePictures(nodes);
   if (!values['shell-only'] && !onlyConsole) await boardPictures(nodes);
   if (!onlyConsole) await shellPicture(nodes);
 } finally {
   await nodes.stop();
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
 }

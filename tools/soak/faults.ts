@@ -4,7 +4,7 @@ import { spawn, spawnSync } from 'node:child_process';
 import { copyFileSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
-import { type Nodes, newFolder, pause } from './nodes.ts';
+import { type Nodes, newDirectory, pause } from './nodes.ts';
 import type { Below } from './seeded-random.ts';
 
 /** Writing as many zeros would hold the clients up, who live in this process. */
@@ -19,8 +19,8 @@ export interface Stage {
   readonly below: Below;
   /** The small file system that the third node is on; undefined when none could be mounted. */
   readonly disk: string | undefined;
-  /** Below it new folders are made. */
-  readonly folder: string;
+  /** Below it new directories are made. */
+  readonly directory: string;
   readonly straceFile: string | undefined;
 }
 
@@ -58,7 +58,7 @@ const killPart = async (stage: Stage): Promise<string> => {
   const [part, pid] =
     stage.below(2) === 0
       ? ['writer', processes.writer.pid]
-      : ['front', processes.fronts.pids[0] ?? 0];
+      : ['apiServer', processes.apiServers.pids[0] ?? 0];
   if (pid !== 0) process.kill(pid, 'SIGKILL');
   return `${part} of ${named(at)}`;
 };
@@ -130,7 +130,7 @@ const slowDisk = async (stage: Stage): Promise<string> => {
 };
 
 const transfer = async (stage: Stage): Promise<string> => {
-  const from = stage.nodes.folderOf(anyNode(stage));
+  const from = stage.nodes.directoryOf(anyNode(stage));
   const to = named(anyNode(stage));
   await stage.nodes.stockade('transfer', to, '--data', from);
   return `to ${to}`;
@@ -138,7 +138,7 @@ const transfer = async (stage: Stage): Promise<string> => {
 
 const renew = async ({ nodes }: Stage): Promise<string> => {
   for (const at of three) {
-    await nodes.certs('renew', join(nodes.folderOf(at), 'certs'));
+    await nodes.certs('renew', join(nodes.directoryOf(at), 'certs'));
     process.kill(nodes.pidOf(at), 'SIGHUP');
   }
   return 'all certificates of all nodes';
@@ -146,26 +146,26 @@ const renew = async ({ nodes }: Stage): Promise<string> => {
 
 /** The peer CA is replaced in its three stages, one node after the other in each. */
 const rotate = async ({ nodes }: Stage): Promise<string> => {
-  const certsOf = (at: number): string => join(nodes.folderOf(at), 'certs');
-  const folders = three.flatMap((at) => ['--folder', certsOf(at)]);
+  const certsOf = (at: number): string => join(nodes.directoryOf(at), 'certs');
+  const directories = three.flatMap((at) => ['--directory', certsOf(at)]);
   const hangUp = (at: number): void => void process.kill(nodes.pidOf(at), 'SIGHUP');
   const trust = async (): Promise<void> => {
     for (const at of three) {
-      const file = join(nodes.folderOf(0), 'authority', 'peer-ca.crt');
+      const file = join(nodes.directoryOf(0), 'authority', 'peer-ca.crt');
       copyFileSync(file, join(certsOf(at), 'peer-ca.crt'));
       hangUp(at);
     }
     await pause(2000);
   };
-  await nodes.certs('rotate', '--kind', 'peer', ...folders);
+  await nodes.certs('rotate', '--kind', 'peer', ...directories);
   await trust();
-  await nodes.certs('rotate', '--kind', 'peer', ...folders);
+  await nodes.certs('rotate', '--kind', 'peer', ...directories);
   for (const at of three) {
     await nodes.certs('renew', join(certsOf(at), 'peer.crt'));
     hangUp(at);
   }
   await pause(2000);
-  await nodes.certs('rotate', '--kind', 'peer', ...folders);
+  await nodes.certs('rotate', '--kind', 'peer', ...directories);
   await trust();
   return 'the peer CA';
 };
@@ -175,7 +175,7 @@ const backup = async (stage: Stage): Promise<string> => {
   const at = anyNode(stage);
   const { status, body } = await stage.nodes.ask(at, '/db/backup', { timeoutMs: 60_000 });
   if (status !== 200) throw new Error(`backup: ${status} ${body.toString().slice(0, 200)}`);
-  const file = join(stage.folder, 'backup.sqlite');
+  const file = join(stage.directory, 'backup.sqlite');
   writeFileSync(file, body, { mode: 0o600 });
   const database = new DatabaseSync(file, { readOnly: true });
   try {
@@ -205,28 +205,28 @@ const snapshot = async (stage: Stage): Promise<string> => {
 const replace = async (stage: Stage): Promise<string> => {
   const { nodes } = stage;
   const at = 1 + stage.below(2);
-  const old = nodes.folderOf(at);
+  const old = nodes.directoryOf(at);
   await nodes.end(at, 'SIGKILL');
-  await nodes.stockade('remove', named(at), '--data', nodes.folderOf(0));
-  const parent = at === 2 && stage.disk !== undefined ? stage.disk : stage.folder;
+  await nodes.stockade('remove', named(at), '--data', nodes.directoryOf(0));
+  const parent = at === 2 && stage.disk !== undefined ? stage.disk : stage.directory;
   rmSync(old, { recursive: true, force: true });
-  await nodes.admit(at, named(at), newFolder(parent, named(at)));
+  await nodes.admit(at, named(at), newDirectory(parent, named(at)));
   return named(at);
 };
 
 /** A read replica comes, votes for a while, and goes. */
 const grow = async (stage: Stage): Promise<string> => {
   const { nodes } = stage;
-  const folder = newFolder(stage.folder, 'n4');
-  await nodes.admit(3, 'n4', folder, ['--read-replica']);
-  await nodes.stockade('promote', 'n4', '--data', nodes.folderOf(0));
+  const directory = newDirectory(stage.directory, 'n4');
+  await nodes.admit(3, 'n4', directory, ['--read-replica']);
+  await nodes.stockade('promote', 'n4', '--data', nodes.directoryOf(0));
   await pause(seconds(stage, 2, 8));
-  await nodes.stockade('remove', 'n4', '--data', nodes.folderOf(0));
+  await nodes.stockade('remove', 'n4', '--data', nodes.directoryOf(0));
   // A rotation of the CA would wait for it for ever.
   await nodes.certs('revoke', 'node:n4');
   await nodes.end(3, 'SIGKILL');
   nodes.forget(3);
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(directory, { recursive: true, force: true });
   return 'n4 comes, votes and goes';
 };
 
@@ -234,7 +234,7 @@ const grow = async (stage: Stage): Promise<string> => {
 export const faults: readonly Fault[] = [
   { name: 'kill a node', weight: 4, run: killNode },
   { name: 'kill all nodes', weight: 1, run: killAll },
-  { name: 'kill a writer or front', weight: 3, run: killPart },
+  { name: 'kill a writer or API server', weight: 3, run: killPart },
   { name: 'pause a node', weight: 4, run: pauseNode },
   { name: 'pause a writer', weight: 2, run: pauseWriter },
   { name: 'restart a node', weight: 3, run: restart },

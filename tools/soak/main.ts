@@ -39,7 +39,7 @@ const { values } = parseArgs({
   },
 });
 const below = seededRandom(Number(values.seed));
-const folder = mkdtempSync(join(tmpdir(), 'stockade-soak-'));
+const directory = mkdtempSync(join(tmpdir(), 'stockade-soak-'));
 const build = {
   stockade: fileAt('../../src/cli/main.ts'),
   certs: fileAt('../../certs-tool/main.ts'),
@@ -50,7 +50,7 @@ const findings: string[] = [];
 const say = (line: string): void => {
   const text = `${((performance.now() - began) / 1000).toFixed(1).padStart(7)} s  ${line}\n`;
   process.stdout.write(text);
-  appendFileSync(join(folder, 'soak.log'), text);
+  appendFileSync(join(directory, 'soak.log'), text);
 };
 
 const finding = (what: string): void => {
@@ -59,7 +59,7 @@ const finding = (what: string): void => {
 };
 
 const mountDisk = (): string | undefined => {
-  const disk = join(folder, 'disk');
+  const disk = join(directory, 'disk');
   mkdirSync(disk);
   const options = `size=${diskBytes},mode=0700`;
   const { status } = spawnSync(mountFile, ['-t', 'tmpfs', '-o', options, 'none', disk]);
@@ -136,8 +136,8 @@ const report = (load: Load, repaired: readonly Repaired[], figures: ProcessFigur
 };
 
 const soak = async (nodes: Nodes, disk: string | undefined): Promise<void> => {
-  const third = join(disk ?? folder, 'n3');
-  await nodes.form([join(folder, 'n1'), join(folder, 'n2'), third]);
+  const third = join(disk ?? directory, 'n3');
+  await nodes.form([join(directory, 'n1'), join(directory, 'n2'), third]);
   say(
     `three nodes serve; the third is on ${disk === undefined ? 'the same disk' : 'a small disk'}`,
   );
@@ -153,7 +153,7 @@ const soak = async (nodes: Nodes, disk: string | undefined): Promise<void> => {
     figuresEveryMs,
   );
   const stage: Stage = {
-    ...{ nodes, below, disk, folder },
+    ...{ nodes, below, disk, directory },
     straceFile: existsSync(straceFile) ? straceFile : undefined,
   };
   const repaired: Repaired[] = [];
@@ -174,9 +174,9 @@ const soak = async (nodes: Nodes, disk: string | undefined): Promise<void> => {
   }
 };
 
-const nodes = new Nodes(folder, Number(values['port-base']), build);
+const nodes = new Nodes(directory, Number(values['port-base']), build);
 const disk = mountDisk();
-say(`folder ${folder}`);
+say(`directory ${directory}`);
 try {
   await soak(nodes, disk);
 } catch (error) {
@@ -186,7 +186,7 @@ try {
   await nodes.stop();
   const keep = values.keep || findings.length > 0;
   if (disk !== undefined && !keep) spawnSync(unmountFile, ['-l', disk]);
-  if (keep) say(`the folder stays: ${folder}`);
-  else rmSync(folder, { recursive: true, force: true });
+  if (keep) say(`the directory stays: ${directory}`);
+  else rmSync(directory, { recursive: true, force: true });
 }
 if (findings.length > 0) process.exitCode = 1;

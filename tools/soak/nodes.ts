@@ -1,6 +1,6 @@
 // Three nodes on loopback, formed as an operator forms them (`init`, `admit`, `join`), each a tree
 // of processes that a fault may hit. Node i (from 0) has HTTPS on base + 10 i, its peers on the
-// next port and newcomers on the one behind. Only what was started here is ever ended.
+// next port and joining nodes on the one behind. Only what was started here is ever ended.
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdirSync, openSync, readFileSync } from 'node:fs';
 import { Agent, request } from 'node:https';
@@ -47,7 +47,7 @@ export interface Status {
   readonly processes: {
     readonly node: number;
     readonly writer: { readonly pid: number };
-    readonly fronts: { readonly pids: readonly number[] };
+    readonly apiServers: { readonly pids: readonly number[] };
   };
   readonly alarms: readonly { readonly name: string; readonly message: string }[];
 }
@@ -87,41 +87,41 @@ const nodeOptions = ['--disable-warning=ExperimentalWarning'];
 
 interface Node {
   readonly name: string;
-  /** A node that comes back under its old name has another folder than before. */
-  folder: string;
+  /** A node that comes back under its old name has another directory than before. */
+  directory: string;
   child: ChildProcess | undefined;
 }
 
 /** See the head of this file. */
 export class Nodes {
-  readonly folder: string;
+  readonly directory: string;
   readonly portBase: number;
   readonly #build: Build;
   readonly #nodes: Node[] = [];
   #agent: Agent | undefined;
   #auth = '';
 
-  /** @param folder made by the caller; nodes are below it */
-  constructor(folder: string, portBase: number, build: Build) {
-    this.folder = folder;
+  /** @param directory made by the caller; nodes are below it */
+  constructor(directory: string, portBase: number, build: Build) {
+    this.directory = directory;
     this.portBase = portBase;
     this.#build = build;
   }
 
-  /** Forms a cluster of `folders.length` nodes; the first one's folder has the authority. */
-  async form(folders: readonly string[]): Promise<void> {
-    const [first = ''] = folders;
-    const names = folders.map((_, at) => `n${at + 1}`);
+  /** Forms a cluster of `directories.length` nodes; the first one's directory has the authority. */
+  async form(directories: readonly string[]): Promise<void> {
+    const [first = ''] = directories;
+    const names = directories.map((_, at) => `n${at + 1}`);
     const words = ['init', '--name', 'n1', '--advertise', '127.0.0.1'];
     await this.stockade(...words, '--data', first, ...this.#ports(0));
-    this.#nodes.push({ name: 'n1', folder: first, child: undefined });
+    this.#nodes.push({ name: 'n1', directory: first, child: undefined });
     this.start(0);
     const ca = readFileSync(join(first, 'certs', 'client-ca.crt'));
     this.#agent = new Agent({ ca, keepAlive: true, maxSockets: 256 });
     this.#auth = `admin:${readFileSync(join(first, 'admin.password'), 'utf8').trim()}`;
     await this.serves(0);
-    for (const [at, folder] of folders.entries()) {
-      if (at > 0) await this.admit(at, names[at] ?? '', folder);
+    for (const [at, directory] of directories.entries()) {
+      if (at > 0) await this.admit(at, names[at] ?? '', directory);
     }
   }
 
@@ -130,9 +130,9 @@ export class Nodes {
     return this.#nodes.map((_, at) => at);
   }
 
-  /** The folder of node `at` as it is now. */
-  folderOf(at: number): string {
-    return this.#node(at).folder;
+  /** The directory of node `at` as it is now. */
+  directoryOf(at: number): string {
+    return this.#node(at).directory;
   }
 
   /** The process id of node `at`; 0 when it does not run. */
@@ -146,8 +146,8 @@ export class Nodes {
   /** Starts node `at`; what it says goes to a file beside its data. */
   start(at: number): void {
     const node = this.#node(at);
-    const log = openSync(join(node.folder, 'soak.log'), 'a');
-    const words = ['run', '--config', join(node.folder, 'node.yaml')];
+    const log = openSync(join(node.directory, 'soak.log'), 'a');
+    const words = ['run', '--config', join(node.directory, 'node.yaml')];
     node.child = spawn(process.execPath, [...nodeOptions, this.#build.stockade, ...words], {
       stdio: ['ignore', log, log],
       env: { PATH: '/usr/bin:/bin' },
@@ -177,15 +177,15 @@ export class Nodes {
     });
   }
 
-  /** Lets a node join as number `at`, from an empty folder, and starts it. */
+  /** Lets a node join as number `at`, from an empty directory, and starts it. */
   async admit(
     at: number,
     name: string,
-    folder: string,
+    directory: string,
     more: readonly string[] = [],
   ): Promise<void> {
-    const authority = join(this.folderOf(0), 'authority');
-    const where = ['--data', this.folderOf(0), '--authority', authority];
+    const authority = join(this.directoryOf(0), 'authority');
+    const where = ['--data', this.directoryOf(0), '--authority', authority];
     const child = spawn(
       process.execPath,
       [...nodeOptions, this.#build.stockade, 'admit', name, ...where, ...more],
@@ -206,9 +206,9 @@ export class Nodes {
         return token !== '';
       });
       // It has to be a member before it starts, and admit ends when it has joined.
-      const words = ['join', token, '--no-start', '--data', folder, ...this.#ports(at)];
+      const words = ['join', token, '--no-start', '--data', directory, ...this.#ports(at)];
       await this.stockade(...words, '--advertise', '127.0.0.1');
-      this.#nodes[at] = { name, folder, child: undefined };
+      this.#nodes[at] = { name, directory, child: undefined };
       this.start(at);
       await this.serves(at);
       const code = await ended;
@@ -230,7 +230,7 @@ export class Nodes {
 
   /** A command of `stockade-certs` with the authority. @throws Error when it does not end with 0 */
   certs(...words: readonly string[]): Promise<string> {
-    const authority = ['--authority', join(this.folderOf(0), 'authority')];
+    const authority = ['--authority', join(this.directoryOf(0), 'authority')];
     return done(words, run([this.#build.certs, ...words, ...authority]));
   }
 
@@ -258,7 +258,7 @@ export class Nodes {
           );
         },
       );
-      // The socket's own clock starts anew with every byte; this one does not.
+      // The socket's own clock starts again with every byte; this one does not.
       const late = setTimeout(() => asked.destroy(new Error('no answer in time')), timeoutMs);
       asked.on('close', () => clearTimeout(late));
       asked.on('error', reject);
@@ -310,8 +310,8 @@ const done = async (words: readonly string[], ending: Promise<Ended>): Promise<s
   return text;
 };
 
-/** A folder for a node that comes anew. */
-export const newFolder = (parent: string, name: string): string => {
+/** A directory for a node that comes again. */
+export const newDirectory = (parent: string, name: string): string => {
   mkdirSync(parent, { recursive: true });
   return join(parent, `${name}-${Date.now().toString(36)}`);
 };

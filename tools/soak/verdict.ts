@@ -16,9 +16,9 @@ export interface Verdict {
   readonly faults: readonly string[];
 }
 
-const digestOf = (folder: string): ContentHash => {
+const digestOf = (directory: string): ContentHash => {
   const effects = { files: systemFiles, random: cryptoRandom, clock: systemClock };
-  const reader = openReader({ dataFolder: join(folder, 'data'), ...effects });
+  const reader = openReader({ dataDirectory: join(directory, 'data'), ...effects });
   try {
     return reader.contentHash();
   } finally {
@@ -26,9 +26,9 @@ const digestOf = (folder: string): ContentHash => {
   }
 };
 
-/** The files of a replaced node lie elsewhere, but always in `data` below its folder. */
+/** The files of a replaced node lie elsewhere, but always in `data` below its directory. */
 const dataOf = (nodes: Nodes, at: number): string =>
-  dirname(join(nodes.folderOf(at), 'data', 'raft'));
+  dirname(join(nodes.directoryOf(at), 'data', 'raft'));
 
 const onOneIndex = async (nodes: Nodes): Promise<readonly string[]> => {
   let chains: readonly { readonly index: number; readonly chain: string }[] = [];

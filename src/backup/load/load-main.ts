@@ -2,7 +2,7 @@
 
 import { Upload } from '#db/load/upload.ts';
 import { spillInto } from '#db/sqlite/temp-directory.ts';
-import { uploadsFolder } from '#db/storage/generations.ts';
+import { uploadsDirectory } from '#db/storage/generations.ts';
 import { systemEffects } from '#io/effects.ts';
 import { standBack } from '#io/stand-back.ts';
 import type { Method } from '#ipc/channel.ts';
@@ -25,9 +25,9 @@ const serve = <Request, Value>(
     );
   });
 
-serve(startLoad, (dataFolder) => {
-  spillInto(uploadsFolder(dataFolder));
-  const upload = new Upload({ dataFolder, ...systemEffects });
+serve(startLoad, (dataDirectory) => {
+  spillInto(uploadsDirectory(dataDirectory));
+  const upload = new Upload({ dataDirectory, ...systemEffects });
   cleanUp = () => upload.close();
   serve(writeLoad, (bytes) => upload.write(bytes));
   serve(planLoad, ({ replace }) => {

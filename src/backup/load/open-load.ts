@@ -1,7 +1,7 @@
 // Starts the load process and drives it from the API server.
 
 import { uncompressed } from '#backup/fetch-backup.ts';
-import { clearFolder, uploadsFolder } from '#db/storage/generations.ts';
+import { clearDirectory, uploadsDirectory } from '#db/storage/generations.ts';
 import { CodedError } from '#errors.ts';
 import { systemErrorCode, systemFiles } from '#io/file-system.ts';
 import type { Method } from '#ipc/channel.ts';
@@ -14,9 +14,9 @@ import { buildLoad, planLoad, readLoad, startLoad, writeLoad } from './load-rpc.
 const stepDeadlineMs = 120_000;
 
 /** Of a process that was killed. What the disk refuses to remove is tried again by the next. */
-const clearUploads = (folder: string): void => {
+const clearUploads = (directory: string): void => {
   try {
-    clearFolder(uploadsFolder(folder), systemFiles);
+    clearDirectory(uploadsDirectory(directory), systemFiles);
   } catch (error) {
     if (systemErrorCode(error) === undefined) throw error;
   }
@@ -24,10 +24,10 @@ const clearUploads = (folder: string): void => {
 
 /** @throws CodedError `storage_failed` */
 export const openLoad = async (
-  folder: string,
+  directory: string,
 ): Promise<LoadJob & { readonly ended: Promise<unknown> }> => {
   const job = startJob(new URL('./load-main.ts', import.meta.url), 'stockade-load');
-  const ended = job.ended.then(() => clearUploads(folder));
+  const ended = job.ended.then(() => clearUploads(directory));
   const call = <Request, Reply extends object>(
     method: Method<Request, Reply>,
     request: Request,
@@ -64,10 +64,10 @@ export const openLoad = async (
     },
   };
   try {
-    await call(startLoad, folder);
+    await call(startLoad, directory);
     return { ...load, ended };
   } catch (error) {
-    // The next one may begin when this is thrown, in the same folder.
+    // The next one may begin when this is thrown, in the same directory.
     await load.release();
     throw error;
   }

@@ -24,7 +24,7 @@ const givenUp = new AbortController();
 let upload: Upload | undefined;
 let work: Promise<void> = Promise.resolve();
 
-const seam = serveJob(async () => {
+const channel = serveJob(async () => {
   givenUp.abort();
   await work;
   upload?.close();
@@ -52,11 +52,11 @@ const contentFrom = async (
 };
 
 /** The database as it may be replicated, made of what was fetched. */
-const fetched = async (folder: string, origin: BackupOrigin): Promise<Fetched> => {
-  const path = backupPath({ dataFolder: folder, ...systemEffects });
+const fetched = async (directory: string, origin: BackupOrigin): Promise<Fetched> => {
+  const path = backupPath({ dataDirectory: directory, ...systemEffects });
   const content = await contentFrom(origin, path);
   try {
-    upload = new Upload({ dataFolder: folder, ...systemEffects });
+    upload = new Upload({ dataDirectory: directory, ...systemEffects });
     const { stream } = await openStream(path);
     for await (const chunk of stream) upload.write(chunk as Buffer);
     const { bytes, digest } = await upload.build(Date.now());
@@ -67,11 +67,11 @@ const fetched = async (folder: string, origin: BackupOrigin): Promise<Fetched> =
   }
 };
 
-seam.serve(fetchOne, ({ folder, origin }, reply) => {
-  work = fetched(folder, origin).then(reply, (error: unknown) => reply(failureOf(error)));
+channel.serve(fetchOne, ({ directory, origin }, reply) => {
+  work = fetched(directory, origin).then(reply, (error: unknown) => reply(failureOf(error)));
 });
 
-seam.serve(readFetched, ({ position, bytes }, reply) => {
+channel.serve(readFetched, ({ position, bytes }, reply) => {
   const piece = Buffer.allocUnsafe(bytes);
   reply(piece.subarray(0, upload?.read(piece, position) ?? 0));
 });

@@ -20,13 +20,16 @@ export interface OpenFetched {
 }
 
 /** @throws CodedError `store_failed`, `backup_invalid`, `not_found`, `disk_full`, `bad_request` */
-export const openFetched = async (folder: string, origin: BackupOrigin): Promise<OpenFetched> => {
+export const openFetched = async (
+  directory: string,
+  origin: BackupOrigin,
+): Promise<OpenFetched> => {
   const job = startJob(new URL('./fetch-main.ts', import.meta.url), 'stockade-restore', {
     environment: credentialEnvironment(processEnvironment()),
   });
   const { release } = job;
   try {
-    const about = await job.call(fetchOne, { folder, origin });
+    const about = await job.call(fetchOne, { directory, origin });
     const file: LoadableFile = {
       baseIndex: 0,
       bytes: about.bytes,

@@ -1,5 +1,5 @@
 // A new cluster that begins with a backup. Only the node that creates the cluster does it, in a
-// folder that never held data: the backup is fetched and checked before the cluster exists, and
+// directory that never held data: the backup is fetched and checked before the cluster exists, and
 // goes through the log before anything else may be written, so every member has it. Never over
 // data.
 
@@ -22,7 +22,7 @@ const againMs = 2000;
 
 /** What it is about. */
 export interface RestoreOptions {
-  readonly folder: string;
+  readonly directory: string;
   readonly restore: RestoreConfig | undefined;
   readonly effects: NodeEffects;
   readonly log: Logger;
@@ -44,12 +44,15 @@ export interface RestoreLoop {
 
 /** See the head of this file. */
 export class RestoreAtStart {
-  readonly #options: Pick<RestoreOptions, 'folder' | 'effects' | 'log'>;
+  readonly #options: Pick<RestoreOptions, 'directory' | 'effects' | 'log'>;
   readonly #fetched: OpenFetched;
   #owed = true;
   #stopped = false;
 
-  constructor(options: Pick<RestoreOptions, 'folder' | 'effects' | 'log'>, fetched: OpenFetched) {
+  constructor(
+    options: Pick<RestoreOptions, 'directory' | 'effects' | 'log'>,
+    fetched: OpenFetched,
+  ) {
     this.#options = options;
     this.#fetched = fetched;
   }
@@ -105,8 +108,8 @@ export class RestoreAtStart {
 
   #end({ done }: RestoreLoop): void {
     this.#owed = false;
-    const { folder, effects } = this.#options;
-    removeRestoreMark(folder, effects.files);
+    const { directory, effects } = this.#options;
+    removeRestoreMark(directory, effects.files);
     this.#fetched.release();
     done();
   }
@@ -138,23 +141,23 @@ const originOf = ({ from }: RestoreConfig, effects: NodeEffects): BackupOrigin =
 export const prepareRestore = async (
   options: RestoreOptions,
 ): Promise<RestoreAtStart | undefined> => {
-  const { folder, restore, effects, log, creates, schemaIndex } = options;
-  const marked = hasRestoreMark(folder, effects.files);
+  const { directory, restore, effects, log, creates, schemaIndex } = options;
+  const marked = hasRestoreMark(directory, effects.files);
   if (restore === undefined || schemaIndex > 0) {
-    if (marked) removeRestoreMark(folder, effects.files);
+    if (marked) removeRestoreMark(directory, effects.files);
     return undefined;
   }
   if (!marked && !creates) return undefined;
   try {
     const origin = originOf(restore, effects);
-    const fetched = await openFetched(folder, origin);
+    const fetched = await openFetched(directory, origin);
     log.info({ name: fetched.about.name }, 'the backup to begin with is here, and sound');
-    if (!marked) writeRestoreMark(folder, fetched.about.name, effects);
+    if (!marked) writeRestoreMark(directory, fetched.about.name, effects);
     return new RestoreAtStart(options, fetched);
   } catch (error) {
     if (!(error instanceof CodedError) || !restore.continues) throw error;
     log.error({ err: error }, 'no backup is restored: the cluster begins empty');
-    removeRestoreMark(folder, effects.files);
+    removeRestoreMark(directory, effects.files);
     return undefined;
   }
 };

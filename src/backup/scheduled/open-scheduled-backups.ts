@@ -3,7 +3,7 @@
 import type { StoreSettings } from '#backup/store/backup-store.ts';
 import { readStoreSettings } from '#backup/store/open-store.ts';
 import type { NodeConfig } from '#config/config.ts';
-import type { FolderIdentity } from '#data-directory/identity-file.ts';
+import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -14,7 +14,7 @@ import { ScheduledBackups } from './scheduled-backups.ts';
 export interface OpenScheduledOptions {
   readonly config: NodeConfig;
   readonly effects: NodeEffects;
-  readonly identity: FolderIdentity;
+  readonly identity: DirectoryIdentity;
   readonly log: Logger;
   readonly alarms: Alarms;
   readonly mayRun: () => boolean;
@@ -33,7 +33,7 @@ export const openScheduledBackups = (
   return new ScheduledBackups({
     store,
     task: {
-      folder: config.node.data,
+      directory: config.node.data,
       ...{ cluster, node, version, compress, vacuum, readBack, keep, intervalMs },
     },
     ...{ alarms, log, mayRun, monotonicMs },

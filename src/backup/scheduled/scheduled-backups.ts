@@ -16,7 +16,7 @@ import type { BackupEnd, BackupProgress, BackupTask } from './take-backup.ts';
 /** What they need of the node. */
 export interface ScheduledBackupsOptions {
   /**
-   * Read anew each time, so that a new key needs no restart. @throws CodedError `config_invalid`
+   * Read again each time, so that a new key needs no restart. @throws CodedError `config_invalid`
    */
   readonly store: () => StoreSettings;
   readonly task: BackupTask;
@@ -145,10 +145,10 @@ export class ScheduledBackups {
     );
     this.#job = job;
     this.#progress = undefined;
-    job.seam.hear(scheduledProgress, (progress) => {
+    job.channel.hear(scheduledProgress, (progress) => {
       this.#progress = progress;
     });
-    job.seam.call(takeScheduled, { task, store }, (answer) => {
+    job.channel.call(takeScheduled, { task, store }, (answer) => {
       job.release();
       // Given up because another node leads: nothing was done, and nothing failed.
       if (this.#job !== job) return;

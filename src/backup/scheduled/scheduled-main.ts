@@ -11,18 +11,18 @@ import { takeBackup } from './take-backup.ts';
 const givenUp = new AbortController();
 let work: Promise<void> = Promise.resolve();
 
-const seam = serveJob(() => {
+const channel = serveJob(() => {
   givenUp.abort();
   return work;
 });
 
 standBack();
 
-seam.serve(takeScheduled, ({ task, store: settings }, reply) => {
+channel.serve(takeScheduled, ({ task, store: settings }, reply) => {
   work = openStore(settings, systemEffects.files, givenUp.signal)
     .then((store) =>
       takeBackup(task, store, systemEffects, (progress) => {
-        if (!givenUp.signal.aborted) seam.notify(scheduledProgress, progress);
+        if (!givenUp.signal.aborted) channel.notify(scheduledProgress, progress);
       }).finally(() => store.close()),
     )
     .then(reply, (error: unknown) => reply(failureOf(error)));

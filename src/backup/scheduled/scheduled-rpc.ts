@@ -2,9 +2,9 @@
 // Settings of a store may hold its key: they go through the pipe, never through arguments.
 
 import type { StoreSettings } from '#backup/store/backup-store.ts';
-import { bytesCodec, jsonCodec, type Method, type SeamEvent } from '#ipc/channel.ts';
+import { bytesCodec, type ChannelEvent, jsonCodec, type Method } from '#ipc/channel.ts';
 import type { JobFailure } from '#ipc/job.ts';
-import { type ImagePiece, pieceCodec } from '#snapshot/snapshot-rpc.ts';
+import { pieceCodec, type SnapshotPiece } from '#snapshot/snapshot-rpc.ts';
 import type { BackupEnd, BackupProgress, BackupTask } from './take-backup.ts';
 
 /** Takes a backup, or says why not; the only request of its kind. */
@@ -14,7 +14,7 @@ export const takeScheduled: Method<
 > = { kind: 1, request: jsonCodec(), reply: jsonCodec() };
 
 /** How far it is. */
-export const scheduledProgress: SeamEvent<BackupProgress> = { kind: 2, value: jsonCodec() };
+export const scheduledProgress: ChannelEvent<BackupProgress> = { kind: 2, value: jsonCodec() };
 
 /** Where a backup is to come from: a store, or a file of this machine. */
 export type BackupOrigin =
@@ -35,12 +35,12 @@ export interface Fetched {
 
 /** Fetches and checks a backup. */
 export const fetchOne: Method<
-  { readonly folder: string; readonly origin: BackupOrigin },
+  { readonly directory: string; readonly origin: BackupOrigin },
   Fetched | JobFailure
 > = { kind: 3, request: jsonCodec(), reply: jsonCodec() };
 
 /** A piece of the file that may be replicated. */
-export const readFetched: Method<ImagePiece, Uint8Array> = {
+export const readFetched: Method<SnapshotPiece, Uint8Array> = {
   kind: 4,
   request: pieceCodec,
   reply: bytesCodec,

@@ -25,7 +25,7 @@ import type { NodeEffects } from '#io/effects.ts';
 
 /** What is to be backed up, and how. */
 export interface BackupTask {
-  readonly folder: string;
+  readonly directory: string;
   readonly cluster: string;
   readonly node: string;
   readonly version: string;
@@ -149,7 +149,7 @@ class Taking {
   }
 
   get #source() {
-    return { dataFolder: this.#task.folder, ...this.#effects };
+    return { dataDirectory: this.#task.directory, ...this.#effects };
   }
 
   #phase(phase: BackupPhase): void {

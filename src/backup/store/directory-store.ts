@@ -59,7 +59,7 @@ async function* readChunks(path: string, files: FileSystem): AsyncGenerator<Buff
 export const openDirectoryStore = (directory: string, files: FileSystem): BackupStore => {
   const inDirectory = <Value>(work: () => Value): Value => {
     try {
-      if (files.status(directory)?.kind !== 'folder') throw new Error('no such directory');
+      if (files.status(directory)?.kind !== 'directory') throw new Error('no such directory');
       return work();
     } catch (error) {
       throw storeError(directory, error);
@@ -88,7 +88,7 @@ export const openDirectoryStore = (directory: string, files: FileSystem): Backup
           removeIfExists(path + partSuffix);
           throw error;
         }
-        files.syncFolder(directory);
+        files.syncDirectory(directory);
       }),
     get: async function* (name) {
       try {
@@ -100,7 +100,7 @@ export const openDirectoryStore = (directory: string, files: FileSystem): Backup
     remove: async (name) =>
       inDirectory(() => {
         removeIfExists(join(directory, name));
-        files.syncFolder(directory);
+        files.syncDirectory(directory);
       }),
     close: () => undefined,
   };

@@ -1,4 +1,4 @@
-// A backup on this machine, uncompressed and checked, in a folder of its own that is gone
+// A backup on this machine, uncompressed and checked, in a directory of its own that is gone
 // afterwards.
 import { resolve } from 'node:path';
 import {

@@ -3,7 +3,7 @@
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
-import { standardFolder } from '#cli/cluster/node-directory.ts';
+import { standardDirectory } from '#cli/cluster/node-directory.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { type Address, configFrom } from '#config/config.ts';
@@ -98,7 +98,7 @@ export const checkCommand: Command = {
       name: 'config',
       kind: 'text',
       value: 'FILE',
-      standard: join(standardFolder, 'node.yaml'),
+      standard: join(standardDirectory, 'node.yaml'),
       meaning: 'the configuration file',
     },
     { name: 'json', kind: 'switch', value: '', standard: 'false', meaning: 'print JSON' },

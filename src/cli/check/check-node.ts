@@ -6,7 +6,7 @@ import { anonymousPermissionsDefault, authFileFrom, type FileUser } from '#auth/
 import { describeStore } from '#backup/store/backup-store.ts';
 import { readStoreSettings } from '#backup/store/open-store.ts';
 import { type Address, addressText, type NodeConfig } from '#config/config.ts';
-import type { FolderIdentity } from '#data-directory/identity-file.ts';
+import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { readIdentity, readPrivateText } from '#data-directory/node-files.ts';
 import { requireLog } from '#data-directory/store-memory.ts';
 import { openHttpsMaterial, openPeerMaterial } from '#data-directory/tls-material.ts';
@@ -98,11 +98,11 @@ const portLines = async ({
   );
 };
 
-const dataFolder = (config: NodeConfig, { files }: NodeEffects): FolderIdentity => {
+const dataDirectory = (config: NodeConfig, { files }: NodeEffects): DirectoryIdentity => {
   const { name, data } = config.node;
   const identity = readIdentity(data, name, files);
-  for (const folder of ['raft', 'db']) {
-    const path = join(data, folder);
+  for (const directory of ['raft', 'db']) {
+    const path = join(data, directory);
     const status = files.status(path);
     if (status !== undefined) requirePrivate(path, status);
   }
@@ -119,8 +119,8 @@ export const checkNode = async (options: CheckOptions): Promise<Checked> => {
   const { files, clock } = effects;
   const nowMs = clock.wallMs();
   const data = lookAt(
-    'data folder',
-    () => dataFolder(config, effects),
+    'data directory',
+    () => dataDirectory(config, effects),
     ({ name, cluster }) => `node ${name} of cluster ${cluster}`,
   );
   const identity = data.value;

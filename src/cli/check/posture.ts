@@ -49,7 +49,7 @@ export const postureOf = (
       'client certificates',
       http.clientCa === undefined ? 'not asked for' : 'of the client CA name a user; never a node',
     ),
-    strict('admin socket', 'in the data folder, mode 0600: the owner of the folder only'),
+    strict('admin socket', 'in the data directory, mode 0600: the owner of the directory only'),
     anonymous.length === 0
       ? strict('without a user', '/readyz says one word')
       : {

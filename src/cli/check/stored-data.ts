@@ -15,9 +15,9 @@ import { recoverSegments } from '#log/recover-log.ts';
 const sectorBytes = 512;
 
 /** Whether there is one that has anything in it. */
-const isFilled = (dataFolder: string, files: FileSystem): boolean => {
-  if (!hasDatabase(dataFolder, files)) return false;
-  const { database } = currentDatabaseFiles(dataFolder, files);
+const isFilled = (dataDirectory: string, files: FileSystem): boolean => {
+  if (!hasDatabase(dataDirectory, files)) return false;
+  const { database } = currentDatabaseFiles(dataDirectory, files);
   const file = files.open(database, 'write');
   try {
     const head = Buffer.alloc(sectorBytes);
@@ -32,14 +32,14 @@ const isFilled = (dataFolder: string, files: FileSystem): boolean => {
   });
 };
 
-const storedText = (dataFolder: string, files: FileSystem): string => {
-  const log = hasSegments(dataFolder, files)
-    ? recoverSegments(files, join(dataFolder, 'raft'))?.state
+const storedText = (dataDirectory: string, files: FileSystem): string => {
+  const log = hasSegments(dataDirectory, files)
+    ? recoverSegments(files, join(dataDirectory, 'raft'))?.state
     : undefined;
   const logText = log === undefined ? 'no log yet' : `a whole log to entry ${log.terms.lastIndex}`;
-  if (isFilled(dataFolder, files)) return `${logText}; a database, which was not read`;
-  if (log === undefined || log.terms.trimmedIndex === 0) return `${logText}; no database yet`;
-  throw new CodedError('storage_failed', `the database of ${dataFolder} is missing or empty`, {
+  if (isFilled(dataDirectory, files)) return `${logText}; a database, which was not read`;
+  if (log === undefined || log.terms.compactedIndex === 0) return `${logText}; no database yet`;
+  throw new CodedError('storage_failed', `the database of ${dataDirectory} is missing or empty`, {
     hint: `The log has no more all that it held; ${damageAdvice}.`,
   });
 };
@@ -47,17 +47,17 @@ const storedText = (dataFolder: string, files: FileSystem): string => {
 /**
  * What is stored, in words.
  *
- * @throws CodedError `log_damaged`, `data_folder_foreign`, `storage_failed`
+ * @throws CodedError `log_damaged`, `data_directory_foreign`, `storage_failed`
  */
-export const describeStored = (dataFolder: string, files: FileSystem): string => {
+export const describeStored = (dataDirectory: string, files: FileSystem): string => {
   try {
     // Fails on a file system that is read-only.
-    files.open(join(dataFolder, identityFileName), 'write').close();
-    return storedText(dataFolder, files);
+    files.open(join(dataDirectory, identityFileName), 'write').close();
+    return storedText(dataDirectory, files);
   } catch (cause) {
     if (cause instanceof CodedError || systemErrorCode(cause) === undefined) throw cause;
     const why = cause instanceof Error ? cause.message : '';
-    throw new CodedError('storage_failed', `${dataFolder} cannot be used: ${why}`, {
+    throw new CodedError('storage_failed', `${dataDirectory} cannot be used: ${why}`, {
       hint: 'The node must be able to read and write there: look at the mount, the owner, the disk.',
       cause,
     });

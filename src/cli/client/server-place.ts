@@ -1,8 +1,8 @@
-// Which server a client command talks to and as whom: a URL, a `cluster.json`, or a folder that
+// Which server a client command talks to and as whom: a URL, a `cluster.json`, or a directory that
 // `up`, `init` or `join` made. Reads what is named there and nothing else.
 import { join, resolve } from 'node:path';
 import { diskFiles } from '#certs-tool/system.ts';
-import { nodeFolder } from '#cli/cluster/node-directory.ts';
+import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { canAsk, secretFromFile, secretsFromTerminal } from '#cli/users/secret-input.ts';
 import { CodedError } from '#errors.ts';
@@ -31,7 +31,11 @@ const text = (name: string, value: string, meaning: string): CommandOption => ({
 
 /** What every client command takes. */
 export const placeOptions: readonly CommandOption[] = [
-  text('server', 'PLACE', 'https://host:port, a cluster.json, or the folder of up, init or join'),
+  text(
+    'server',
+    'PLACE',
+    'https://host:port, a cluster.json, or the directory of up, init or join',
+  ),
   text('ca', 'FILE', 'authority that signed the certificate of the server'),
   text('user', 'NAME', 'who asks; the password is asked for unless a file has it'),
   text('password-file', 'FILE', 'file with the password (mode 0600), - for standard input'),
@@ -90,24 +94,28 @@ const inClusterFile = (path: string): Found => {
   return { url: nodes[0]?.url ?? '', ca, user: admin.user, passwordFile: admin.passwordFile };
 };
 
-const inNodeFolder = (root: string): Found => {
-  const folder = nodeFolder(root);
-  const config = parseYaml(diskFiles.readText(folder.config)) as {
+const inNodeDirectory = (root: string): Found => {
+  const directory = nodeDirectory(root);
+  const config = parseYaml(diskFiles.readText(directory.config)) as {
     http?: { listen?: unknown; advertise?: unknown };
   } | null;
   // Where others are told the address that is listened on, it stands there once.
   const advertise = config?.http?.advertise ?? config?.http?.listen;
   if (typeof advertise !== 'string') {
-    throw new CodedError('usage', `${folder.config} has neither http.advertise nor http.listen`, {
-      hint: 'Give the URL of the server with --server https://host:port.',
-    });
+    throw new CodedError(
+      'usage',
+      `${directory.config} has neither http.advertise nor http.listen`,
+      {
+        hint: 'Give the URL of the server with --server https://host:port.',
+      },
+    );
   }
-  const hasAdmin = exists(folder.adminPassword);
+  const hasAdmin = exists(directory.adminPassword);
   return {
     url: `https://${advertise}`,
-    ca: join(folder.certs, 'client-ca.crt'),
+    ca: join(directory.certs, 'client-ca.crt'),
     user: hasAdmin ? 'admin' : '',
-    passwordFile: hasAdmin ? folder.adminPassword : '',
+    passwordFile: hasAdmin ? directory.adminPassword : '',
   };
 };
 
@@ -117,19 +125,23 @@ const find = (place: string): Found => {
   if (isUrl(place)) return { url: place, ca: undefined, user: '', passwordFile: '' };
   const path = resolve(place);
   if (exists(join(path, 'cluster.json'))) return inClusterFile(join(path, 'cluster.json'));
-  if (exists(join(path, 'node.yaml'))) return inNodeFolder(path);
+  if (exists(join(path, 'node.yaml'))) return inNodeDirectory(path);
   if (exists(path) && path.endsWith('.json')) return inClusterFile(path);
-  throw new CodedError('usage', `${place} is no server, no cluster.json and no folder of a node`, {
-    hint: 'A cluster.json is there while stockade up runs. Else give --server https://host:port.',
-  });
+  throw new CodedError(
+    'usage',
+    `${place} is no server, no cluster.json and no directory of a node`,
+    {
+      hint: 'A cluster.json is there while stockade up runs. Else give --server https://host:port.',
+    },
+  );
 };
 
 const standardPlace = (): string => {
   const place = standardPlaces.find(
-    (folder) => exists(join(folder, 'cluster.json')) || exists(join(folder, 'node.yaml')),
+    (directory) => exists(join(directory, 'cluster.json')) || exists(join(directory, 'node.yaml')),
   );
   if (place !== undefined) return place;
-  throw new CodedError('usage', 'no server is named, and none of this folder is found', {
+  throw new CodedError('usage', 'no server is named, and none of this directory is found', {
     hint: 'Give --server https://host:port --ca FILE --user NAME, or run stockade up.',
   });
 };

@@ -75,8 +75,8 @@ const failureIn = (answer: string): string | undefined => {
 const openInput = async (file: string): Promise<{ stream: Readable; bytes: number }> => {
   if (file === '-') return { stream: process.stdin, bytes: 0 };
   await requireWholeFile(resolve(file));
-  if (systemFiles.status(resolve(file))?.kind === 'folder') {
-    throw unusableInput(`${file} is a folder, not a backup`);
+  if (systemFiles.status(resolve(file))?.kind === 'directory') {
+    throw unusableInput(`${file} is a directory, not a backup`);
   }
   return openStream(resolve(file)).catch((error: unknown) => {
     throw fileError(resolve(file), error);

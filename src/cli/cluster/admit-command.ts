@@ -8,7 +8,7 @@ import { stopRequest } from '#cli/stop-request.ts';
 import { tokenTtlMsMax, tokenTtlMsMin } from '#cluster/bounds.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { admitNewcomers } from './admit-joining-nodes.ts';
+import { admitJoiningNodes } from './admit-joining-nodes.ts';
 import { admittingPlace } from './admitting-place.ts';
 import { openAuthority } from './authority.ts';
 import { admitCarried } from './carried-admit.ts';
@@ -31,7 +31,7 @@ const run = async (input: CommandInput): Promise<number> => {
     });
   }
   const stop = stopRequest();
-  const missing = await admitNewcomers({
+  const missing = await admitJoiningNodes({
     data: place.data,
     authority: openAuthority(authority),
     names,
@@ -78,7 +78,7 @@ export const admitCommand: Command = {
       kind: 'text',
       value: 'DIR',
       standard: 'authority in --data',
-      meaning: 'the folder of the CA keys',
+      meaning: 'the directory of the CA keys',
     },
     {
       name: 'request',
@@ -86,7 +86,7 @@ export const admitCommand: Command = {
       value: 'FILE',
       standard: '',
       meaning:
-        'let in the newcomer whose `stockade join --prepare` made this file, without a token',
+        'let in the joining node whose `stockade join --prepare` made this file, without a token',
     },
     {
       name: 'certificates',
@@ -100,7 +100,7 @@ export const admitCommand: Command = {
       kind: 'text',
       value: 'FILE',
       standard: 'NAME.admission',
-      meaning: 'with --request: the file to carry to the newcomer',
+      meaning: 'with --request: the file to carry to the joining node',
     },
   ],
   run,

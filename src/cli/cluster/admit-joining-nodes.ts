@@ -1,6 +1,6 @@
-// The signer: opens grants at the node of this machine, prints the line for each newcomer, signs as
-// they come, and ends when all are members or the time is up. It holds the CA's key; the node asks
-// it over the node's own socket.
+// The signer: opens grants at the node of this machine, prints the line for each joining node,
+// signs as they come, and ends when all are members or the time is up. It holds the CA's key; the
+// node asks it over the node's own socket.
 import { randomBytes } from 'node:crypto';
 import type { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { say } from '#cli/progress.ts';
@@ -19,7 +19,7 @@ import {
   signCertificates,
 } from '#server/admin/admin-rpc.ts';
 import { type AdminClient, openAdminClient } from './admin-client.ts';
-import { authorityPin, requireKeys, requireSettled, signNewcomer } from './authority.ts';
+import { authorityPin, requireKeys, requireSettled, signJoiningNode } from './authority.ts';
 import { certifiedHosts } from './certified-hosts.ts';
 import { confirmed } from './confirmed.ts';
 import type { Passphrase } from './passphrase.ts';
@@ -29,7 +29,7 @@ const lookEveryMs = 300;
 
 /** Whom to let in, and how. */
 export interface Admittance {
-  /** The data folder of the node of this machine. */
+  /** The data directory of the node of this machine. */
   readonly data: string;
   readonly authority: AuthorityDirectory;
   readonly names: readonly NodeName[];
@@ -49,7 +49,7 @@ export interface Admittance {
  *
  * @throws CodedError what the node refused, `unreachable` when it does not run
  */
-export const admitNewcomers = async (options: Admittance): Promise<readonly string[]> => {
+export const admitJoiningNodes = async (options: Admittance): Promise<readonly string[]> => {
   const { data, authority, names, passphrase } = options;
   requireSettled(authority);
   requireKeys(authority, passphrase);
@@ -87,7 +87,7 @@ const requireSameCluster = async (
   throw new CodedError(
     'config_invalid',
     `the authority in ${authority.path} is of cluster ${authority.cluster}, this node is of ${cluster}`,
-    { hint: "Name the authority folder of this node's cluster with --authority DIR." },
+    { hint: "Name the authority directory of this node's cluster with --authority DIR." },
   );
 };
 
@@ -120,13 +120,13 @@ const openGrants = async (
   return expiresMs;
 };
 
-/** The line to the node, opened anew when it was restarted. */
+/** The line to the node, opened again when it was restarted. */
 const lineTo = async (
   client: AdminClient,
   signer: Signer,
   { data, names }: Admittance,
 ): Promise<AdminClient> => {
-  if (!client.seam.closed) return client;
+  if (!client.channel.closed) return client;
   try {
     const again = await openAdminClient(data);
     signer.serve(again);
@@ -150,7 +150,7 @@ const membersOf = async (client: AdminClient): Promise<readonly AdminMember[]> =
   }
 };
 
-/** Signs what the node asks for, one newcomer after the other. */
+/** Signs what the node asks for, one joining node after the other. */
 class Signer {
   readonly #options: Admittance;
   #turn: Promise<unknown> = Promise.resolve();
@@ -161,7 +161,7 @@ class Signer {
 
   /** Answers over this line. */
   serve(client: AdminClient): void {
-    client.seam.serve(signCertificates, (wanted, reply) => {
+    client.channel.serve(signCertificates, (wanted, reply) => {
       this.#turn = this.#turn.then(async () => {
         try {
           reply({ kind: 'done', value: await this.#sign(wanted, client) });
@@ -184,6 +184,6 @@ class Signer {
     const hosts = certifiedHosts(wanted, { named: this.#options.hosts, wasReached: true, members });
     say(`${wanted.name} asks to join from ${wanted.from}, as ${hosts.join(', ')}`);
     if (confirm) await confirmed(wanted);
-    return signNewcomer(authority, wanted, hosts, passphrase);
+    return signJoiningNode(authority, wanted, hosts, passphrase);
   }
 }

@@ -1,15 +1,15 @@
-// Which node `stockade admit` asks and where the CA keys are, from the folder it is given: one
+// Which node `stockade admit` asks and where the CA keys are, from the directory it is given: one
 // node's, a whole cluster's of `stockade up`, or a node's inside such a one.
 import { dirname, join } from 'node:path';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { adminSocketName } from '#server/admin/admin-rpc.ts';
 import { namesIn } from './free-directory.ts';
-import { nodeFolder } from './node-directory.ts';
+import { nodeDirectory } from './node-directory.ts';
 
 /** See the head of this file. */
 export interface AdmittingPlace {
-  /** The node's data folder. */
+  /** The node's data directory. */
   readonly data: string;
   readonly authority: string;
 }
@@ -24,22 +24,24 @@ const upMark = 'up.json';
  */
 export const admittingPlace = (root: string, files: FileSystem): AdmittingPlace => {
   if (files.status(root) === undefined) {
-    throw new CodedError('config_invalid', `there is no folder ${root}`, {
-      hint: "Name the folder of this machine's node with --data DIR.",
+    throw new CodedError('config_invalid', `there is no directory ${root}`, {
+      hint: "Name the directory of this machine's node with --data DIR.",
     });
   }
-  const own = nodeFolder(root);
+  const own = nodeDirectory(root);
   const above = dirname(root);
   if (files.status(join(root, upMark)) !== undefined) {
     const nodes = namesIn(root, files)
-      .filter((name) => /^n[1-9]$/.test(name) && files.status(join(root, name))?.kind === 'folder')
+      .filter(
+        (name) => /^n[1-9]$/.test(name) && files.status(join(root, name))?.kind === 'directory',
+      )
       .sort()
-      .map((name) => nodeFolder(join(root, name)));
+      .map((name) => nodeDirectory(join(root, name)));
     const running = nodes.find(
       ({ data }) => files.status(join(data, adminSocketName)) !== undefined,
     );
     return { data: (running ?? nodes[0] ?? own).data, authority: own.authority };
   }
   const inUp = files.status(join(above, upMark)) !== undefined;
-  return { data: own.data, authority: inUp ? nodeFolder(above).authority : own.authority };
+  return { data: own.data, authority: inUp ? nodeDirectory(above).authority : own.authority };
 };

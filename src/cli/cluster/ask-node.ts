@@ -6,7 +6,7 @@ import type { NodeName } from '#identity/node-name.ts';
 import type { Method } from '#ipc/channel.ts';
 import type { AdminReply } from '#server/admin/admin-rpc.ts';
 import { openAdminClient } from './admin-client.ts';
-import { nodeFolder } from './node-directory.ts';
+import { nodeDirectory } from './node-directory.ts';
 import { typedName } from './typed-name.ts';
 
 /** Asks the node of `--data`. @throws CodedError what it refused, `unreachable` */
@@ -15,7 +15,7 @@ export const askNode = async <Request, Value>(
   method: Method<Request, AdminReply<Value>>,
   request: Request,
 ): Promise<Value> => {
-  const client = await openAdminClient(nodeFolder(resolve(input.text('data'))).data);
+  const client = await openAdminClient(nodeDirectory(resolve(input.text('data'))).data);
   try {
     return await client.ask(method, request);
   } finally {

@@ -1,5 +1,5 @@
-// The authority folder as `init` and `admit` use it: this is the process that holds the CA's key;
-// no server ever opens it.
+// The authority directory as `init` and `admit` use it: this is the process that holds the CA's
+// key; no server ever opens it.
 
 import { randomBytes } from 'node:crypto';
 import {
@@ -49,9 +49,15 @@ export const openAuthority = (path: string): AuthorityDirectory =>
  *
  * @throws CodedError `certificate_invalid`
  */
-export const requireKeys = (folder: AuthorityDirectory, passphrase = noPassphrase): void => {
+export const requireKeys = (directory: AuthorityDirectory, passphrase = noPassphrase): void => {
   for (const kind of ['peer', 'client'] as const) {
-    signingAuthority(folder, kind, stateOf(folder, kind).issuing, passphrase, authorityMachine);
+    signingAuthority(
+      directory,
+      kind,
+      stateOf(directory, kind).issuing,
+      passphrase,
+      authorityMachine,
+    );
   }
 };
 
@@ -62,14 +68,14 @@ const rotating = (kind: AuthorityKind, where = ''): CodedError =>
 
 /**
  * A token pins one CA, and the node that answers must have a certificate of it: during a rotation
- * the newcomer would take the true node for somebody in its place.
+ * the joining node would take the true node for somebody in its place.
  *
  * @throws CodedError `config_invalid` while one of the CAs is being rotated
  */
-export const requireSettled = (folder: AuthorityDirectory): void => {
+export const requireSettled = (directory: AuthorityDirectory): void => {
   for (const kind of ['peer', 'client'] as const) {
-    if (stageOf(stateOf(folder, kind)) !== 'settled') {
-      throw rotating(kind, ` --authority ${folder.path}`);
+    if (stageOf(stateOf(directory, kind)) !== 'settled') {
+      throw rotating(kind, ` --authority ${directory.path}`);
     }
   }
 };
@@ -80,9 +86,9 @@ export const requireSettledTrust = (kind: AuthorityKind, trust: string): void =>
 };
 
 /** What tokens pin: the public key of the peer CA that signs. */
-export const authorityPin = (folder: AuthorityDirectory): string => {
-  const { issuing } = stateOf(folder, 'peer');
-  return keyPinOf(diskFiles.readText(certificatePath(folder.path, 'peer', issuing)));
+export const authorityPin = (directory: AuthorityDirectory): string => {
+  const { issuing } = stateOf(directory, 'peer');
+  return keyPinOf(diskFiles.readText(certificatePath(directory.path, 'peer', issuing)));
 };
 
 const refused = (name: string, why: string): CodedError =>
@@ -91,44 +97,44 @@ const refused = (name: string, why: string): CodedError =>
   });
 
 /**
- * Signs for a newcomer. Of its requests only the public keys are taken: the hosts come from
+ * Signs for a joining node. Of its requests only the public keys are taken: the hosts come from
  * `certifiedHosts`, everything else is the profile's.
  *
  * @throws CodedError `certificate_invalid` when a request asks for more than it may
  */
-export const signNewcomer = (
-  folder: AuthorityDirectory,
+export const signJoiningNode = (
+  directory: AuthorityDirectory,
   wanted: Pick<SignRequest, 'name' | 'peerRequest' | 'httpsRequest' | 'keyPin'>,
   hosts: readonly string[],
   passphrase = noPassphrase,
 ): SignedCertificates => {
   const node = { kind: 'node', name: nodeNameFrom(wanted.name) } as const;
   const https = { kind: 'https', name: hosts[0] ?? '' } as const;
-  const peer = validateCsr(wanted.peerRequest, node, folder.cluster);
+  const peer = validateCsr(wanted.peerRequest, node, directory.cluster);
   if (peer.kind === 'refused') throw refused(wanted.name, peer.why);
   if (peer.keyPin !== wanted.keyPin) {
     throw refused(wanted.name, 'it is for another key than the one that was proved');
   }
-  const api = validateCsr(wanted.httpsRequest, https, folder.cluster);
+  const api = validateCsr(wanted.httpsRequest, https, directory.cluster);
   if (api.kind === 'refused') throw refused(wanted.name, api.why);
   const wish = { validDays: undefined, passphrase };
   const issued = issueFor(
     node,
     { ...wish, hosts, publicKey: peer.publicKey },
-    folder,
+    directory,
     authorityMachine,
   );
   const httpsHosts = [...new Set([...hosts, ...loopbackHosts])];
   const issuedApi = issueFor(
     https,
     { ...wish, hosts: httpsHosts, publicKey: api.publicKey },
-    folder,
+    directory,
     authorityMachine,
   );
   return {
     peerCertificate: issued.certificate,
-    peerCa: trustText(folder, 'peer', authorityMachine),
+    peerCa: trustText(directory, 'peer', authorityMachine),
     httpsCertificate: issuedApi.certificate,
-    clientCa: trustText(folder, 'client', authorityMachine),
+    clientCa: trustText(directory, 'client', authorityMachine),
   };
 };

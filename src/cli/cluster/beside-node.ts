@@ -7,7 +7,7 @@ import { CodedError } from '#errors.ts';
 import { openAppend } from '#io/open-append.ts';
 import { type AdminStatus, adminStatus } from '#server/admin/admin-rpc.ts';
 import { openAdminClient } from './admin-client.ts';
-import type { NodeFolder } from './node-directory.ts';
+import type { NodeDirectory } from './node-directory.ts';
 
 const stopGraceMs = 15_000;
 const lookEveryMs = 100;
@@ -21,10 +21,10 @@ const earlyDeathsMax = 3;
 /** A node beside this command. */
 export type NodeBeside = SupervisedNode<WatchedNode>;
 
-/** Starts the node of a folder and keeps it running. */
-export const startBeside = (name: string, folder: NodeFolder): NodeBeside =>
+/** Starts the node of a directory and keeps it running. */
+export const startBeside = (name: string, directory: NodeDirectory): NodeBeside =>
   superviseNode(
-    { name, config: folder.config, log: folder.log },
+    { name, config: directory.config, log: directory.log },
     true,
     (path) => openAppend(path).descriptor,
     {
@@ -40,17 +40,17 @@ export const startBeside = (name: string, folder: NodeFolder): NodeBeside =>
  */
 export const untilNode = async (
   node: NodeBeside,
-  folder: NodeFolder,
+  directory: NodeDirectory,
   stop: StopRequest,
   isSoFar: (status: AdminStatus) => boolean,
 ): Promise<AdminStatus | undefined> => {
   const until = performance.now() + startMsMax;
   while (!stop.isAsked()) {
-    const status = await statusOf(folder);
+    const status = await statusOf(directory);
     if (status !== undefined && isSoFar(status)) return status;
     if (performance.now() > until || node.diedEarly >= earlyDeathsMax) {
       throw new CodedError('not_ready', `node ${node.layout.name} does not start`, {
-        hint: `The reason is at the end of ${folder.log}`,
+        hint: `The reason is at the end of ${directory.log}`,
       });
     }
     await new Promise((resolve) => setTimeout(resolve, lookEveryMs));
@@ -58,9 +58,9 @@ export const untilNode = async (
   return undefined;
 };
 
-const statusOf = async (folder: NodeFolder): Promise<AdminStatus | undefined> => {
+const statusOf = async (directory: NodeDirectory): Promise<AdminStatus | undefined> => {
   try {
-    const client = await openAdminClient(folder.data);
+    const client = await openAdminClient(directory.data);
     try {
       return await client.ask(adminStatus, undefined);
     } finally {

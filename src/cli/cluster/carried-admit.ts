@@ -1,4 +1,4 @@
-// `stockade admit --request`: lets a newcomer in whose request was carried here, and writes the
+// `stockade admit --request`: lets a joining node in whose request was carried here, and writes the
 // file to carry back. Signs with the CA keys beside it, or takes certificates that were signed
 // elsewhere.
 
@@ -29,7 +29,12 @@ import {
   type SignedCertificates,
 } from '#server/admin/admin-rpc.ts';
 import { openAdminClient } from './admin-client.ts';
-import { openAuthority, requireSettled, requireSettledTrust, signNewcomer } from './authority.ts';
+import {
+  openAuthority,
+  requireSettled,
+  requireSettledTrust,
+  signJoiningNode,
+} from './authority.ts';
 import { certifiedHosts, namedHosts } from './certified-hosts.ts';
 import { confirmed } from './confirmed.ts';
 import { keyWordsOf } from './key-words.ts';
@@ -37,13 +42,13 @@ import type { Passphrase } from './passphrase.ts';
 
 /** Where things are, and how it is signed. */
 export interface CarriedAdmittance {
-  /** The data folder of the node of this machine. */
+  /** The data directory of the node of this machine. */
   readonly data: string;
   readonly authority: string;
   readonly passphrase: Passphrase | undefined;
 }
 
-/** Lets one newcomer in. @throws CodedError with what is wrong, or what the node refuses */
+/** Lets one joining node in. @throws CodedError with what is wrong, or what the node refuses */
 export const admitCarried = async (
   input: CommandInput,
   { data, authority, passphrase }: CarriedAdmittance,
@@ -61,7 +66,9 @@ export const admitCarried = async (
       throw new CodedError(
         'config_invalid',
         `${path} is of cluster ${request.cluster}, this node is of ${cluster}`,
-        { hint: `On the newcomer: stockade join --prepare ${request.name} --cluster ${cluster}` },
+        {
+          hint: `On the joining node: stockade join --prepare ${request.name} --cluster ${cluster}`,
+        },
       );
     }
     say(`${request.name} asks to join as ${request.peerAddress}`);
@@ -108,11 +115,11 @@ const signerFor = (input: CommandInput, path: string, passphrase: Passphrase | u
       wasReached: false,
       members: [],
     });
-    return signNewcomer(authority, { ...request, keyPin }, hosts, passphrase);
+    return signJoiningNode(authority, { ...request, keyPin }, hosts, passphrase);
   };
 };
 
-/** Nothing is overwritten but what an earlier run made for the same newcomer. */
+/** Nothing is overwritten but what an earlier run made for the same joining node. */
 const requireReplaceable = (out: string, { name, cluster }: CarriedRequest): void => {
   if (systemFiles.status(out) === undefined) return;
   const earlier = admissionIn(out);
@@ -151,8 +158,8 @@ const pinOf = (certificate: string): string => {
 };
 
 /** What `stockade-certs sign` made elsewhere. */
-const certificatesIn = (folder: string): SignedCertificates => {
-  const text = (file: string): string => readPublicText(join(folder, file), systemFiles);
+const certificatesIn = (directory: string): SignedCertificates => {
+  const text = (file: string): string => readPublicText(join(directory, file), systemFiles);
   const signed = {
     peerCertificate: text('node.crt'),
     peerCa: text('peer-ca.crt'),

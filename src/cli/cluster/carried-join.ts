@@ -6,7 +6,7 @@ import { publicKeyFrom, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
 import type { CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { say } from '#cli/progress.ts';
-import { type FolderEffects, publicMode } from '#cli/whole-directory.ts';
+import { type DirectoryEffects, publicMode } from '#cli/whole-directory.ts';
 import {
   type CarriedRequest,
   carriedAdmissionFrom,
@@ -22,13 +22,13 @@ import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { hostPortFrom } from '#transport/peer-address.ts';
 import {
-  completeJoiningFolder,
-  type JoiningFolder,
-  openJoiningFolder,
+  completeJoiningDirectory,
+  type JoiningDirectory,
+  openJoiningDirectory,
 } from './joining-directory.ts';
-import { newcomerRequests } from './joining-node-requests.ts';
+import { joiningNodeRequests } from './joining-node-requests.ts';
 import { keyWordsOf } from './key-words.ts';
-import { nodeFolder } from './node-directory.ts';
+import { nodeDirectory } from './node-directory.ts';
 import { type Places, placesOf } from './places.ts';
 import { startMember } from './start-member.ts';
 import { typedName } from './typed-name.ts';
@@ -36,12 +36,12 @@ import { requireUsable } from './usable-answer.ts';
 
 const requestFile = (root: string, name: string): string => join(root, `${name}.request`);
 
-const pinOf = ({ peerKey }: JoiningFolder): string => publicKeyPinOf(publicKeyFrom(peerKey));
+const pinOf = ({ peerKey }: JoiningDirectory): string => publicKeyPinOf(publicKeyFrom(peerKey));
 
-/** Makes the folder and the request file. @throws CodedError `usage`, `already_exists` */
+/** Makes the directory and the request file. @throws CodedError `usage`, `already_exists` */
 export const prepareCarried = async (
   input: CommandInput,
-  effects: FolderEffects,
+  effects: DirectoryEffects,
 ): Promise<number> => {
   const name = typedName(input.text('prepare'));
   for (const option of ['cluster', 'advertise'] as const) {
@@ -57,13 +57,13 @@ export const prepareCarried = async (
     input.whole('http-port'),
     input.whole('peer-port'),
   );
-  const newcomer = { name, cluster };
-  const joining = openJoiningFolder(root, newcomer, effects);
-  const requests = newcomerRequests(newcomer, places, joining);
+  const joiningNode = { name, cluster };
+  const joining = openJoiningDirectory(root, joiningNode, effects);
+  const requests = joiningNodeRequests(joiningNode, places, joining);
   const put = (path: string, text: string): void =>
     writeFileAtomically({ path, content: Buffer.from(text), mode: publicMode }, effects);
   const request: CarriedRequest = {
-    ...newcomer,
+    ...joiningNode,
     storeId: joining.store,
     peerAddress: places.peerAddress,
     apiUrl: `https://${places.httpAddress}`,
@@ -71,8 +71,8 @@ export const prepareCarried = async (
   };
   const path = requestFile(root, name);
   put(path, carriedRequestText(request));
-  put(join(joining.folder.certs, 'peer.csr'), requests.peerRequest);
-  put(join(joining.folder.certs, 'https.csr'), requests.httpsRequest);
+  put(join(joining.directory.certs, 'peer.csr'), requests.peerRequest);
+  put(join(joining.directory.certs, 'https.csr'), requests.httpsRequest);
   say(`the words of this machine's key: ${keyWordsOf(pinOf(joining))}`);
   say(`carry ${path} to a member; there: stockade admit --request ${name}.request`);
   say('then carry what that made back; here: stockade join --certificate FILE');
@@ -86,7 +86,10 @@ export const prepareCarried = async (
  *
  * @throws CodedError with what is wrong
  */
-export const joinCarried = async (input: CommandInput, effects: FolderEffects): Promise<number> => {
+export const joinCarried = async (
+  input: CommandInput,
+  effects: DirectoryEffects,
+): Promise<number> => {
   const root = resolve(input.text('data'));
   const path = resolve(input.text('certificate'));
   const admission = carriedAdmissionFrom(path, readPrivateText(path, effects.files));
@@ -98,37 +101,37 @@ export const joinCarried = async (input: CommandInput, effects: FolderEffects): 
   ]) {
     if (own === given) continue;
     throw new CodedError('config_invalid', `${path} is for ${what} ${given}, not for ${own}`, {
-      hint: `Carry the file that was made for ${request.name}, or name its folder with --data DIR.`,
+      hint: `Carry the file that was made for ${request.name}, or name its directory with --data DIR.`,
     });
   }
-  const newcomer = { name: nodeNameFrom(request.name), cluster: clusterIdFrom(request.cluster) };
-  requireUsable(admission, newcomer, joining);
+  const joiningNode = { name: nodeNameFrom(request.name), cluster: clusterIdFrom(request.cluster) };
+  requireUsable(admission, joiningNode, joining);
   const clusterRecord = Buffer.from(admission.clusterRecord, 'base64');
   requireMember(path, clusterRecord, joining);
-  completeJoiningFolder(
-    joining.folder,
-    newcomer,
+  completeJoiningDirectory(
+    joining.directory,
+    joiningNode,
     joining.places,
     { ...admission, clusterRecord },
     effects,
   );
-  say(`${path} lets ${newcomer.name} in; certificates and configuration are in ${root}`);
-  return startMember(newcomer.name, joining.folder, joining.places, input.on('no-start'));
+  say(`${path} lets ${joiningNode.name} in; certificates and configuration are in ${root}`);
+  return startMember(joiningNode.name, joining.directory, joining.places, input.on('no-start'));
 };
 
-interface Prepared extends JoiningFolder {
+interface Prepared extends JoiningDirectory {
   readonly request: CarriedRequest;
   readonly places: Places;
 }
 
 /** What `--prepare` left. @throws CodedError `config_invalid` when it was not run here */
-const openPrepared = (root: string, effects: FolderEffects): Prepared => {
-  const { data, config } = nodeFolder(root);
+const openPrepared = (root: string, effects: DirectoryEffects): Prepared => {
+  const { data, config } = nodeDirectory(root);
   const { files } = effects;
   const identityPath = join(data, identityFileName);
   if (files.status(identityPath) === undefined || files.status(config) !== undefined) {
     throw new CodedError('config_invalid', `nothing waits for a certificate in ${root}`, {
-      hint: 'First, on this machine: stockade join --prepare NAME --cluster ID --advertise HOST; or name its folder with --data DIR.',
+      hint: 'First, on this machine: stockade join --prepare NAME --cluster ID --advertise HOST; or name its directory with --data DIR.',
     });
   }
   const identity = identityFrom(identityPath, readPrivateText(identityPath, files));
@@ -142,7 +145,7 @@ const openPrepared = (root: string, effects: FolderEffects): Prepared => {
     });
   }
   const places = placesOf(peer.host, api.port, peer.port);
-  return { ...openJoiningFolder(root, identity, effects), request, places };
+  return { ...openJoiningDirectory(root, identity, effects), request, places };
 };
 
 /** The cluster must have this very node on record, by name, disk and key, at these addresses. */

@@ -4,7 +4,7 @@ import { X509Certificate } from 'node:crypto';
 import { resolve } from 'node:path';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
-import { readFolderIdentity, readPublicText } from '#data-directory/node-files.ts';
+import { readDirectoryIdentity, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import type { ClusterId } from '#identity/cluster-id.ts';
 import { systemFiles } from '#io/file-system.ts';
@@ -13,7 +13,7 @@ import { type AdminDeny, adminDeny } from '#server/admin/admin-rpc.ts';
 import { certificateIdentityOf, keyPinOf, purpose } from '#tls/certificate.ts';
 import { canonicalSerial, marksOf } from '#tls/deny-list.ts';
 import { openAdminClient } from './admin-client.ts';
-import { nodeFolder } from './node-directory.ts';
+import { nodeDirectory } from './node-directory.ts';
 import { dataOption } from './options.ts';
 import { typedName } from './typed-name.ts';
 
@@ -23,7 +23,7 @@ const reasonBytesMax = 200;
 type Deniable = AdminDeny['deny'][number];
 
 const run = async (input: CommandInput): Promise<number> => {
-  const { data } = nodeFolder(resolve(input.text('data')));
+  const { data } = nodeDirectory(resolve(input.text('data')));
   const what = [...input.words.map(node), ...serialOf(input), ...certificateOf(input, data)];
   const reason = reasonFrom(input);
   if ((what.length === 0) !== input.on('list')) {
@@ -60,7 +60,7 @@ const serialOf = (input: CommandInput): readonly Deniable[] => {
 
 const certificateOf = (input: CommandInput, data: string): readonly Deniable[] => {
   if (!input.given('certificate')) return [];
-  const { cluster } = readFolderIdentity(data, systemFiles);
+  const { cluster } = readDirectoryIdentity(data, systemFiles);
   const path = resolve(input.text('certificate'));
   const text = readPublicText(path, systemFiles);
   try {

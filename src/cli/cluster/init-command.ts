@@ -10,13 +10,13 @@ import { CodedError } from '#errors.ts';
 import type { NodeName } from '#identity/node-name.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
-import { admitNewcomers } from './admit-joining-nodes.ts';
+import { admitJoiningNodes } from './admit-joining-nodes.ts';
 import { openAuthority } from './authority.ts';
 import { startBeside, stayBeside, stopBeside, untilNode } from './beside-node.ts';
 import { hostsOption, namedHosts } from './certified-hosts.ts';
 import { durationMsFrom } from './duration.ts';
-import { requireFreeFolder } from './free-directory.ts';
-import { type NodeFolder, nodeFolder } from './node-directory.ts';
+import { requireFreeDirectory } from './free-directory.ts';
+import { type NodeDirectory, nodeDirectory } from './node-directory.ts';
 import { confirmOption, dataOption, httpPortOption, peerPortOption, ttlOption } from './options.ts';
 import { type Passphrase, passphraseFrom, passphraseOption } from './passphrase.ts';
 import { placesOf } from './places.ts';
@@ -36,22 +36,22 @@ const run = async (input: CommandInput): Promise<number> => {
   const hosts = namedHosts(input);
   const ttlMs = durationMsFrom('ttl', input.text('ttl'), tokenTtlMsMin, tokenTtlMsMax);
   const places = placesOf(host, input.whole('http-port'), input.whole('peer-port'));
-  const folder = nodeFolder(resolve(input.text('data')));
-  requireFreeFolder(folder.root, systemFiles);
+  const directory = nodeDirectory(resolve(input.text('data')));
+  requireFreeDirectory(directory.root, systemFiles);
   const effects = { files: systemFiles, random: cryptoRandom };
   const passphrase = passphraseFrom(input);
   const wanted = { name, places, passphrase, foreignKeys: input.on('foreign-keys') };
-  const cluster = prepareFirstNode(folder.root, wanted, effects);
-  say(`${name} is prepared in ${folder.root} as the first node of cluster ${cluster}`);
-  say(`administrator admin, password in ${folder.adminPassword}`);
+  const cluster = prepareFirstNode(directory.root, wanted, effects);
+  say(`${name} is prepared in ${directory.root} as the first node of cluster ${cluster}`);
+  say(`administrator admin, password in ${directory.adminPassword}`);
   say(
-    `the CA keys are in ${folder.authority}; move the folder to a safe place when all have joined`,
+    `the CA keys are in ${directory.authority}; move the directory to a safe place when all have joined`,
   );
   if (names.length === 0) {
-    process.stdout.write(`stockade run --config ${folder.config}\n`);
+    process.stdout.write(`stockade run --config ${directory.config}\n`);
     return exitCodes.done;
   }
-  return startAndAdmit(name, folder, {
+  return startAndAdmit(name, directory, {
     names,
     hosts,
     ttlMs,
@@ -80,18 +80,18 @@ interface Admitted {
 
 const startAndAdmit = async (
   name: NodeName,
-  folder: NodeFolder,
+  directory: NodeDirectory,
   { names, hosts, ttlMs, confirm, passphrase, url }: Admitted,
 ): Promise<number> => {
   const stop = stopRequest();
-  const node = startBeside(name, folder);
+  const node = startBeside(name, directory);
   try {
-    const status = await untilNode(node, folder, stop, ({ ready }) => ready);
+    const status = await untilNode(node, directory, stop, ({ ready }) => ready);
     if (status === undefined) return exitCodes.done;
-    say(`${name} serves ${url}; its log is ${folder.log}`);
-    const authority = openAuthority(folder.authority);
-    const missing = await admitNewcomers({
-      data: folder.data,
+    say(`${name} serves ${url}; its log is ${directory.log}`);
+    const authority = openAuthority(directory.authority);
+    const missing = await admitJoiningNodes({
+      data: directory.data,
       authority,
       names,
       hosts,
@@ -105,7 +105,7 @@ const startAndAdmit = async (
       say(
         missing.length === 0
           ? 'all have joined; Ctrl-C stops this node, `stockade run` starts it again'
-          : `${missing.join(' and ')} did not join in time; for a new line: stockade admit ${missing.join(' ')} --data ${folder.root}`,
+          : `${missing.join(' and ')} did not join in time; for a new line: stockade admit ${missing.join(' ')} --data ${directory.root}`,
       );
     }
     await stayBeside(node, stop);

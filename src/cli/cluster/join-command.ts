@@ -19,11 +19,11 @@ import { addressesOf, hostPortFrom } from '#transport/peer-address.ts';
 import { joinCarried, prepareCarried } from './carried-join.ts';
 import { requireNoNode } from './free-directory.ts';
 import {
-  completeJoiningFolder,
-  type JoiningFolder,
-  openJoiningFolder,
+  completeJoiningDirectory,
+  type JoiningDirectory,
+  openJoiningDirectory,
 } from './joining-directory.ts';
-import { newcomerRequests } from './joining-node-requests.ts';
+import { joiningNodeRequests } from './joining-node-requests.ts';
 import { keyWordsOf } from './key-words.ts';
 import { dataOption, httpPortOption, peerPortOption } from './options.ts';
 import { type Places, placesOf } from './places.ts';
@@ -42,11 +42,13 @@ const run = async (input: CommandInput): Promise<number> => {
   requireUnexpired(token, systemClock.wallMs());
   const host = input.text('advertise') === '' ? await ownAddress(token) : input.text('advertise');
   const places = placesOf(host, input.whole('http-port'), input.whole('peer-port'));
-  const joining = openJoiningFolder(root, token, effects);
+  const joining = openJoiningDirectory(root, token, effects);
   const { answer, by } = await becomeMember(token, places, joining);
-  completeJoiningFolder(joining.folder, token, places, answer, effects);
-  say(`${by} let ${token.name} in; certificates and configuration are in ${joining.folder.root}`);
-  return startMember(token.name, joining.folder, places, input.on('no-start'));
+  completeJoiningDirectory(joining.directory, token, places, answer, effects);
+  say(
+    `${by} let ${token.name} in; certificates and configuration are in ${joining.directory.root}`,
+  );
+  return startMember(token.name, joining.directory, places, input.on('no-start'));
 };
 
 /** The token, from wherever it is given. @throws CodedError `usage` */
@@ -74,9 +76,13 @@ const ownAddress = async (token: JoinToken): Promise<string> => {
       place === undefined || host === undefined ? undefined : await localEnd(host, place.port);
     if (own !== undefined) return own;
   }
-  throw new CodedError('unreachable', `no node takes newcomers at ${token.addresses.join(', ')}`, {
-    hint: 'It does so only while `stockade admit` or `stockade init --admit` waits there; see that it does, and that the firewall lets this machine through.',
-  });
+  throw new CodedError(
+    'unreachable',
+    `no node takes joining nodes at ${token.addresses.join(', ')}`,
+    {
+      hint: 'It does so only while `stockade admit` or `stockade init --admit` waits there; see that it does, and that the firewall lets this machine through.',
+    },
+  );
 };
 
 const localEndTimeoutMs = 5000;
@@ -97,7 +103,7 @@ const localEnd = (host: string, port: number): Promise<string | undefined> =>
 const becomeMember = async (
   token: JoinToken,
   places: Places,
-  { store, peerKey, httpsKey }: JoiningFolder,
+  { store, peerKey, httpsKey }: JoiningDirectory,
 ): Promise<Joined> => {
   const { name, cluster } = token;
   const nowMs = systemClock.wallMs();
@@ -117,7 +123,7 @@ const becomeMember = async (
       storeId: store,
       peerAddress: places.peerAddress,
       apiUrl: `https://${places.httpAddress}`,
-      ...newcomerRequests(token, places, { peerKey, httpsKey }),
+      ...joiningNodeRequests(token, places, { peerKey, httpsKey }),
       probe,
     };
     const joined = await joinCluster({ token, claim, certificate, key: peerKey });
@@ -156,7 +162,7 @@ export const joinCommand: Command = {
       kind: 'switch',
       value: '',
       standard: 'false',
-      meaning: 'only write the folder; print the command that starts the node',
+      meaning: 'only write the directory; print the command that starts the node',
     },
     {
       name: 'prepare',

@@ -1,11 +1,11 @@
-// The folder of a node that joins: keys and disk identity are made before first contact and kept
+// The directory of a node that joins: keys and disk identity are made before first contact and kept
 // when something goes wrong on the way, so that the same command can be run again and is the same
-// node. Configuration comes last: with it the folder is done.
+// node. Configuration comes last: with it the directory is done.
 import { join } from 'node:path';
 import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
 import {
-  type FolderEffects,
-  makeWholeFolder,
+  type DirectoryEffects,
+  makeWholeDirectory,
   publicMode,
   textWriter,
 } from '#cli/whole-directory.ts';
@@ -17,78 +17,87 @@ import { CodedError } from '#errors.ts';
 import { type StoreId, storeIdFrom } from '#identity/store-id.ts';
 import { systemErrorCode } from '#io/file-system.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
-import { namesIn, requireFreeFolder } from './free-directory.ts';
-import type { NewcomerName } from './joining-node-requests.ts';
-import { type NodeFolder, nodeFolder } from './node-directory.ts';
+import { namesIn, requireFreeDirectory } from './free-directory.ts';
+import type { JoiningNodeName } from './joining-node-requests.ts';
+import { type NodeDirectory, nodeDirectory } from './node-directory.ts';
 import type { Places } from './places.ts';
 import { configText } from './prepare-first-node.ts';
 
 const storeIdBytes = 16;
 
 /** What is in it before first contact. */
-export interface JoiningFolder {
-  readonly folder: NodeFolder;
+export interface JoiningDirectory {
+  readonly directory: NodeDirectory;
   readonly store: StoreId;
   /** PKCS#8 PEM. */
   readonly peerKey: string;
   readonly httpsKey: string;
 }
 
-const keyPath = (folder: NodeFolder, name: 'peer' | 'https'): string =>
-  join(folder.certs, `${name}.key`);
+const keyPath = (directory: NodeDirectory, name: 'peer' | 'https'): string =>
+  join(directory.certs, `${name}.key`);
 
 /**
- * Makes the folder, or goes on with one that an interrupted join of the same node left.
+ * Makes the directory, or goes on with one that an interrupted join of the same node left.
  *
  * @throws CodedError `already_exists` when something else is there
  */
-export const openJoiningFolder = (
+export const openJoiningDirectory = (
   root: string,
-  newcomer: NewcomerName,
-  effects: FolderEffects,
-): JoiningFolder => {
+  joiningNode: JoiningNodeName,
+  effects: DirectoryEffects,
+): JoiningDirectory => {
   const names = namesIn(root, effects.files);
   const begun = names.includes('data') && !names.includes('node.yaml');
   if (!begun) {
-    requireFreeFolder(root, effects.files);
-    makeWholeFolder(root, effects, (temporary) => fill(nodeFolder(temporary), newcomer, effects));
+    requireFreeDirectory(root, effects.files);
+    makeWholeDirectory(root, effects, (temporary) =>
+      fill(nodeDirectory(temporary), joiningNode, effects),
+    );
   }
-  const folder = nodeFolder(root);
-  const path = join(folder.data, identityFileName);
+  const directory = nodeDirectory(root);
+  const path = join(directory.data, identityFileName);
   const identity = identityFrom(path, readPrivateText(path, effects.files));
-  if (identity.cluster !== newcomer.cluster || identity.name !== newcomer.name) {
+  if (identity.cluster !== joiningNode.cluster || identity.name !== joiningNode.name) {
     throw new CodedError(
       'already_exists',
-      `${root} was made by an unfinished join of ${identity.name}, not of ${newcomer.name} in this cluster`,
-      { hint: 'Choose another folder with --data DIR, or remove this one.' },
+      `${root} was made by an unfinished join of ${identity.name}, not of ${joiningNode.name} in this cluster`,
+      { hint: 'Choose another directory with --data DIR, or remove this one.' },
     );
   }
   return {
-    folder,
+    directory,
     store: identity.store,
-    peerKey: readPrivateText(keyPath(folder, 'peer'), effects.files),
-    httpsKey: readPrivateText(keyPath(folder, 'https'), effects.files),
+    peerKey: readPrivateText(keyPath(directory, 'peer'), effects.files),
+    httpsKey: readPrivateText(keyPath(directory, 'https'), effects.files),
   };
 };
 
-const fill = (folder: NodeFolder, newcomer: NewcomerName, effects: FolderEffects): void => {
+const fill = (
+  directory: NodeDirectory,
+  joiningNode: JoiningNodeName,
+  effects: DirectoryEffects,
+): void => {
   const { files, random } = effects;
   const write = textWriter(effects);
-  for (const path of [folder.certs, folder.data]) files.createFolder(path);
-  write(keyPath(folder, 'peer'), newKeyPair().key);
-  write(keyPath(folder, 'https'), newKeyPair().key);
+  for (const path of [directory.certs, directory.data]) files.createDirectory(path);
+  write(keyPath(directory, 'peer'), newKeyPair().key);
+  write(keyPath(directory, 'https'), newKeyPair().key);
   const store = storeIdFrom(Buffer.from(random.bytes(storeIdBytes)).toString('hex'));
-  const { name, cluster } = newcomer;
-  write(join(folder.data, identityFileName), identityText({ name, cluster, store, hasLog: false }));
+  const { name, cluster } = joiningNode;
+  write(
+    join(directory.data, identityFileName),
+    identityText({ name, cluster, store, hasLog: false }),
+  );
 };
 
-/** Puts the answer's files into the folder, the configuration last. */
-export const completeJoiningFolder = (
-  folder: NodeFolder,
-  newcomer: NewcomerName,
+/** Puts the answer's files into the directory, the configuration last. */
+export const completeJoiningDirectory = (
+  directory: NodeDirectory,
+  joiningNode: JoiningNodeName,
   places: Places,
   answer: JoinAnswer,
-  effects: FolderEffects,
+  effects: DirectoryEffects,
 ): void => {
   const put = (path: string, text: string, mode?: number): void =>
     writeFileAtomically(
@@ -96,15 +105,15 @@ export const completeJoiningFolder = (
       effects,
     );
   try {
-    put(join(folder.certs, 'peer.crt'), answer.peerCertificate, publicMode);
-    put(join(folder.certs, 'peer-ca.crt'), answer.peerCa, publicMode);
-    put(join(folder.certs, 'https.crt'), answer.httpsCertificate, publicMode);
-    put(join(folder.certs, 'client-ca.crt'), answer.clientCa, publicMode);
-    put(folder.auth, answer.authFile);
+    put(join(directory.certs, 'peer.crt'), answer.peerCertificate, publicMode);
+    put(join(directory.certs, 'peer-ca.crt'), answer.peerCa, publicMode);
+    put(join(directory.certs, 'https.crt'), answer.httpsCertificate, publicMode);
+    put(join(directory.certs, 'client-ca.crt'), answer.clientCa, publicMode);
+    put(directory.auth, answer.authFile);
     const foreignKeys = foreignKeysIn(answer.clusterRecord);
-    put(folder.config, configText('stockade join', newcomer.name, places, foreignKeys));
+    put(directory.config, configText('stockade join', joiningNode.name, places, foreignKeys));
   } catch (cause) {
-    throw new CodedError('storage_failed', `${folder.root} could not be completed`, {
+    throw new CodedError('storage_failed', `${directory.root} could not be completed`, {
       cause,
       hint: `The disk says ${systemErrorCode(cause) ?? 'no'}; mend it and run the same command again.`,
     });

@@ -1,21 +1,21 @@
-// The two certificate requests of a newcomer: for its peer port and for its API.
+// The two certificate requests of a joining node: for its peer port and for its API.
 import { createRequest } from '#certs-tool/pki/csr.ts';
 import type { ClusterId } from '#identity/cluster-id.ts';
 import type { NodeName } from '#identity/node-name.ts';
-import type { JoiningFolder } from './joining-directory.ts';
+import type { JoiningDirectory } from './joining-directory.ts';
 import type { Places } from './places.ts';
 
-/** Who a newcomer will be. */
-export interface NewcomerName {
+/** Who a joining node will be. */
+export interface JoiningNodeName {
   readonly name: NodeName;
   readonly cluster: ClusterId;
 }
 
 /** PKCS#10, PEM. */
-export const newcomerRequests = (
-  { name, cluster }: NewcomerName,
+export const joiningNodeRequests = (
+  { name, cluster }: JoiningNodeName,
   { host, peerHosts, httpsHosts }: Places,
-  { peerKey, httpsKey }: Pick<JoiningFolder, 'peerKey' | 'httpsKey'>,
+  { peerKey, httpsKey }: Pick<JoiningDirectory, 'peerKey' | 'httpsKey'>,
 ): { readonly peerRequest: string; readonly httpsRequest: string } => ({
   peerRequest: createRequest({
     cluster,

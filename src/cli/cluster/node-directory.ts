@@ -1,8 +1,8 @@
-// Where things are in the folder that `stockade init` and `stockade join` make for one node.
+// Where things are in the directory that `stockade init` and `stockade join` make for one node.
 import { join } from 'node:path';
 
 /** Paths of one node. Those of the authorities and of the administrator are on the first only. */
-export interface NodeFolder {
+export interface NodeDirectory {
   readonly root: string;
   readonly config: string;
   readonly data: string;
@@ -15,11 +15,11 @@ export interface NodeFolder {
   readonly adminKey: string;
 }
 
-/** The folder a command works on unless told otherwise. */
-export const standardFolder = './stockade';
+/** The directory a command works on unless told otherwise. */
+export const standardDirectory = './stockade';
 
 /** The paths in `root`. */
-export const nodeFolder = (root: string): NodeFolder => ({
+export const nodeDirectory = (root: string): NodeDirectory => ({
   root,
   config: join(root, 'node.yaml'),
   data: join(root, 'data'),

@@ -1,6 +1,6 @@
 // Options that several of the cluster's commands share.
 import type { CommandOption } from '#cli/command.ts';
-import { standardFolder } from './node-directory.ts';
+import { standardDirectory } from './node-directory.ts';
 
 const port = (name: string, standard: string, meaning: string): CommandOption => ({
   name,
@@ -12,13 +12,13 @@ const port = (name: string, standard: string, meaning: string): CommandOption =>
   meaning,
 });
 
-/** The folder of this machine's node. */
+/** The directory of this machine's node. */
 export const dataOption: CommandOption = {
   name: 'data',
   kind: 'text',
   value: 'DIR',
-  standard: standardFolder,
-  meaning: "the folder of this machine's node",
+  standard: standardDirectory,
+  meaning: "the directory of this machine's node",
 };
 
 /** Ports of a new node. */
@@ -27,7 +27,7 @@ export const httpPortOption = port('http-port', '4001', 'port of the HTTPS API')
 export const peerPortOption = port(
   'peer-port',
   '4002',
-  'port of the other nodes; newcomers use the one behind it',
+  'port of the other nodes; joining nodes use the one behind it',
 );
 
 /** How long tokens live. */
@@ -63,5 +63,5 @@ export const watchOption: CommandOption = {
   kind: 'switch',
   value: '',
   standard: 'false',
-  meaning: 'show it anew every second, until Ctrl-C',
+  meaning: 'show it again every second, until Ctrl-C',
 };

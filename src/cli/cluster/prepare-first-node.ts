@@ -1,5 +1,6 @@
-// Makes the folder of a cluster's first node: authorities, certificates, the first administrator,
-// configuration, and the cluster's first entry. Nothing is there before all of it is.
+// Makes the directory of a cluster's first node: authorities, certificates, the first
+// administrator, configuration, and the cluster's first entry. Nothing is there before all of it
+// is.
 import { join } from 'node:path';
 import { trustText } from '#certs-tool/ca/directory.ts';
 import { createAuthorityDirectory } from '#certs-tool/ca/generations.ts';
@@ -8,8 +9,8 @@ import type { Holder } from '#certs-tool/pki/holder.ts';
 import { adminName, newAdministrator } from '#cli/administrator.ts';
 import { nodeConfigText } from '#cli/node-config-text.ts';
 import {
-  type FolderEffects,
-  makeWholeFolder,
+  type DirectoryEffects,
+  makeWholeDirectory,
   publicMode,
   textWriter,
 } from '#cli/whole-directory.ts';
@@ -25,7 +26,7 @@ import type { NodeName } from '#identity/node-name.ts';
 import { storeIdFrom } from '#identity/store-id.ts';
 import { invariant } from '#invariant.ts';
 import { authorityMachine, noPassphrase } from './authority.ts';
-import { type NodeFolder, nodeFolder } from './node-directory.ts';
+import { type NodeDirectory, nodeDirectory } from './node-directory.ts';
 import type { Passphrase } from './passphrase.ts';
 import type { Places } from './places.ts';
 
@@ -46,23 +47,27 @@ export interface FirstNode {
 export const prepareFirstNode = (
   root: string,
   wanted: FirstNode,
-  effects: FolderEffects,
+  effects: DirectoryEffects,
 ): ClusterId => {
   let cluster: ClusterId | undefined;
-  makeWholeFolder(root, effects, (temporary) => {
-    cluster = fill(nodeFolder(temporary), wanted, effects);
+  makeWholeDirectory(root, effects, (temporary) => {
+    cluster = fill(nodeDirectory(temporary), wanted, effects);
   });
-  invariant(cluster !== undefined, 'a folder that was made was filled');
+  invariant(cluster !== undefined, 'a directory that was made was filled');
   return cluster;
 };
 
-const fill = (folder: NodeFolder, wanted: FirstNode, effects: FolderEffects): ClusterId => {
+const fill = (
+  directory: NodeDirectory,
+  wanted: FirstNode,
+  effects: DirectoryEffects,
+): ClusterId => {
   const { name, places, passphrase } = wanted;
   const { files, random } = effects;
   const write = textWriter(effects);
   const authority = createAuthorityDirectory(
     {
-      path: folder.authority,
+      path: directory.authority,
       kinds: ['peer', 'client'],
       ...(passphrase === undefined ? {} : { passphrase: passphrase() }),
     },
@@ -82,25 +87,28 @@ const fill = (folder: NodeFolder, wanted: FirstNode, effects: FolderEffects): Cl
     write(`${base}.key`, key);
   };
   const peer = issue({ kind: 'node', name }, places.peerHosts);
-  files.createFolder(folder.certs);
-  writePair(join(folder.certs, 'peer'), peer);
+  files.createDirectory(directory.certs);
+  writePair(join(directory.certs, 'peer'), peer);
   writePair(
-    join(folder.certs, 'https'),
+    join(directory.certs, 'https'),
     issue({ kind: 'https', name: places.host }, places.httpsHosts),
   );
   for (const kind of ['peer', 'client'] as const) {
-    const path = join(folder.certs, `${kind}-ca.crt`);
+    const path = join(directory.certs, `${kind}-ca.crt`);
     write(path, trustText(authority, kind, authorityMachine), publicMode);
   }
   const admin = newAdministrator(random);
-  write(folder.adminPassword, `${admin.password}\n`);
-  write(folder.auth, admin.authFile);
-  writePair(join(folder.root, 'admin'), issue({ kind: 'user', name: adminName }, []));
-  write(folder.config, configText('stockade init', name, places, wanted.foreignKeys));
+  write(directory.adminPassword, `${admin.password}\n`);
+  write(directory.auth, admin.authFile);
+  writePair(join(directory.root, 'admin'), issue({ kind: 'user', name: adminName }, []));
+  write(directory.config, configText('stockade init', name, places, wanted.foreignKeys));
   const { cluster } = authority;
   const store = storeIdFrom(Buffer.from(random.bytes(storeIdBytes)).toString('hex'));
-  files.createFolder(folder.data);
-  write(join(folder.data, identityFileName), identityText({ name, cluster, store, hasLog: false }));
+  files.createDirectory(directory.data);
+  write(
+    join(directory.data, identityFileName),
+    identityText({ name, cluster, store, hasLog: false }),
+  );
   const member = {
     name,
     storeId: store,
@@ -108,11 +116,11 @@ const fill = (folder: NodeFolder, wanted: FirstNode, effects: FolderEffects): Cl
     peerAddress: places.peerAddress,
     apiUrl: `https://${places.httpAddress}`,
   };
-  write(join(folder.data, bootstrapFileName), bootstrapText([member]));
+  write(join(directory.data, bootstrapFileName), bootstrapText([member]));
   return cluster;
 };
 
-/** node.yaml of a node in a folder of its own. */
+/** node.yaml of a node in a directory of its own. */
 export const configText = (
   madeBy: string,
   name: NodeName,

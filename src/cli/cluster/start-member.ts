@@ -3,7 +3,7 @@ import { exitCodes } from '#cli/exit-code.ts';
 import { say } from '#cli/progress.ts';
 import { stopRequest } from '#cli/stop-request.ts';
 import { startBeside, stayBeside, stopBeside, untilNode } from './beside-node.ts';
-import type { NodeFolder } from './node-directory.ts';
+import type { NodeDirectory } from './node-directory.ts';
 import type { Places } from './places.ts';
 
 /**
@@ -11,27 +11,27 @@ import type { Places } from './places.ts';
  */
 export const startMember = async (
   name: string,
-  folder: NodeFolder,
+  directory: NodeDirectory,
   places: Places,
   noStart: boolean,
 ): Promise<number> => {
   if (noStart) {
-    process.stdout.write(`stockade run --config ${folder.config}\n`);
+    process.stdout.write(`stockade run --config ${directory.config}\n`);
     return exitCodes.done;
   }
   const stop = stopRequest();
-  const node = startBeside(name, folder);
+  const node = startBeside(name, directory);
   try {
-    const status = await untilNode(node, folder, stop, ({ ready, members }) => {
+    const status = await untilNode(node, directory, stop, ({ ready, members }) => {
       const own = members.find((member) => member.name === name);
       return ready && own !== undefined && own.role !== 'learner';
     });
     if (status !== undefined) {
       const others = status.members.map(({ name, role }) => `${name} (${role})`).join(', ');
       process.stdout.write(`${name} is a member: ${others}\n`);
-      say(`it serves https://${places.httpAddress}; its log is ${folder.log}`);
+      say(`it serves https://${places.httpAddress}; its log is ${directory.log}`);
       say('Ctrl-C stops it; from now on it starts with:');
-      say(`  stockade run --config ${folder.config}`);
+      say(`  stockade run --config ${directory.config}`);
     }
     await stayBeside(node, stop);
     return exitCodes.done;

@@ -1,15 +1,15 @@
-// What a newcomer was given must be what its node can serve with: better now than at its start.
+// What a joining node was given must be what its node can serve with: better now than at its start.
 import type { JoinAnswer } from '#cluster/join/join-messages.ts';
 import { systemClock } from '#io/clock.ts';
 import { checkHttpsMaterial, checkPeerMaterial } from '#tls/check-material.ts';
-import type { JoiningFolder } from './joining-directory.ts';
-import type { NewcomerName } from './joining-node-requests.ts';
+import type { JoiningDirectory } from './joining-directory.ts';
+import type { JoiningNodeName } from './joining-node-requests.ts';
 
 /** @throws CodedError `certificate_invalid`, `certificate_expired` with what is wrong */
 export const requireUsable = (
   answer: Omit<JoinAnswer, 'authFile' | 'clusterRecord'>,
-  expected: NewcomerName,
-  { peerKey, httpsKey }: Pick<JoiningFolder, 'peerKey' | 'httpsKey'>,
+  expected: JoiningNodeName,
+  { peerKey, httpsKey }: Pick<JoiningDirectory, 'peerKey' | 'httpsKey'>,
 ): void => {
   const nowMs = systemClock.wallMs();
   const peer = { certificate: answer.peerCertificate, key: peerKey, ca: answer.peerCa };

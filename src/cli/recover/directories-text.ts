@@ -1,4 +1,5 @@
-// What data folders of stopped nodes hold, as a table for a person who has to choose among them.
+// What data directories of stopped nodes hold, as a table for a person who has to choose among
+// them.
 
 import { epochOf } from '#data-directory/epoch.ts';
 import type { StoppedNode } from '#server/recovery/stopped-node.ts';
@@ -19,6 +20,6 @@ const rowOf = (node: StoppedNode): readonly string[] => {
   ];
 };
 
-/** A line for each folder; `committed` is what the node knew when it last wrote. */
-export const foldersText = (nodes: readonly StoppedNode[]): string =>
+/** A line for each directory; `committed` is what the node knew when it last wrote. */
+export const directoriesText = (nodes: readonly StoppedNode[]): string =>
   tableText([headings, ...nodes.map(rowOf)]).trimEnd();

@@ -1,10 +1,10 @@
 // `stockade recover`: what to do when a cluster cannot help itself any more. Works on the data
-// folders of stopped nodes. Without --apply it only looks and says what it would do.
+// directories of stopped nodes. Without --apply it only looks and says what it would do.
 import { resolve } from 'node:path';
-import { nodeFolder } from '#cli/cluster/node-directory.ts';
+import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
-import { readFolderIdentity } from '#data-directory/node-files.ts';
+import { readDirectoryIdentity } from '#data-directory/node-files.ts';
 import { hasSegments } from '#data-directory/store-memory.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
@@ -17,7 +17,7 @@ import {
 } from '#server/recovery/new-epoch.ts';
 import { finishRewrite } from '#server/recovery/rewrite-log.ts';
 import { openStoppedNode, type StoppedNode } from '#server/recovery/stopped-node.ts';
-import { foldersText } from './directories-text.ts';
+import { directoriesText } from './directories-text.ts';
 
 const say = (text: string): void => {
   process.stdout.write(`${text}\n`);
@@ -28,24 +28,27 @@ const names = (text: string): readonly string[] => (text === '' ? [] : text.spli
 const usage = (message: string, hint: string): CodedError =>
   new CodedError('usage', message, { hint });
 
-/** Other commands take the folder that `init` and `join` make; the data folder lies in it. */
-const dataFolderOf = (word: string): string => {
-  const { root, config, data } = nodeFolder(resolve(word));
+/** Other commands take the directory that `init` and `join` make; the data directory lies in it. */
+const dataDirectoryOf = (word: string): string => {
+  const { root, config, data } = nodeDirectory(resolve(word));
   return systemEffects.files.status(config) === undefined ? root : data;
 };
 
-/** To open its folder would make a log and a database there, without the node's settings. */
-const requireStarted = (folder: string): void => {
+/** To open its directory would make a log and a database there, without the node's settings. */
+const requireStarted = (directory: string): void => {
   const { files } = systemEffects;
-  if (readFolderIdentity(folder, files).hasLog || hasSegments(folder, files)) return;
-  throw new CodedError('recovery_refused', `the node of ${folder} has never run`, {
-    hint: 'It holds nothing to recover: name the folders of nodes that have run.',
+  if (readDirectoryIdentity(directory, files).hasLog || hasSegments(directory, files)) return;
+  throw new CodedError('recovery_refused', `the node of ${directory} has never run`, {
+    hint: 'It holds nothing to recover: name the directories of nodes that have run.',
   });
 };
 
 const run = async (input: CommandInput): Promise<number> => {
   if (input.words.length === 0) {
-    throw usage('name the data folders', 'For example: stockade recover /var/lib/stockade/data');
+    throw usage(
+      'name the data directories',
+      'For example: stockade recover /var/lib/stockade/data',
+    );
   }
   if (input.given('neutralize') && input.given('voters')) {
     throw usage('--neutralize and --voters are two recoveries', 'Do one, start, look, then think.');
@@ -53,13 +56,13 @@ const run = async (input: CommandInput): Promise<number> => {
   const nodes: StoppedNode[] = [];
   try {
     for (const word of input.words) {
-      const folder = dataFolderOf(word);
-      finishRewrite(folder, systemEffects.files);
-      requireStarted(folder);
-      nodes.push(await openStoppedNode(folder, systemEffects));
+      const directory = dataDirectoryOf(word);
+      finishRewrite(directory, systemEffects.files);
+      requireStarted(directory);
+      nodes.push(await openStoppedNode(directory, systemEffects));
     }
     requireOneCluster(nodes);
-    say(foldersText(nodes));
+    say(directoriesText(nodes));
     if (input.given('neutralize')) return await runNeutralize(nodes, input);
     if (input.given('voters')) return await runEpoch(nodes, input);
     return exitCodes.done;
@@ -72,9 +75,13 @@ const requireOneCluster = (nodes: readonly StoppedNode[]): void => {
   const clusters = new Set(nodes.map(({ identity }) => identity.cluster));
   const members = new Set(nodes.map(({ identity }) => identity.name));
   if (clusters.size === 1 && members.size === nodes.length) return;
-  throw new CodedError('recovery_refused', 'these folders are not of one cluster, each of a node', {
-    hint: 'Name every folder once, all of one cluster.',
-  });
+  throw new CodedError(
+    'recovery_refused',
+    'these directories are not of one cluster, each of a node',
+    {
+      hint: 'Name every directory once, all of one cluster.',
+    },
+  );
 };
 
 const runNeutralize = async (
@@ -95,8 +102,10 @@ const runNeutralize = async (
     });
   }
   if (!plan.isMajority && expected === '') {
-    say(`these folders are of less than a majority of the voters (${plan.voters.join(', ')}).`);
-    say('Name more folders. Where they are on other machines, look at all of them first; then run');
+    say(`these directories are of less than a majority of the voters (${plan.voters.join(', ')}).`);
+    say(
+      'Name more directories. Where they are on other machines, look at all of them first; then run',
+    );
     say('this on a majority of them:');
     say(`  stockade recover DIR --neutralize ${index} --expect ${plan.digest} --apply`);
     return exitCodes.guarded;
@@ -106,9 +115,9 @@ const runNeutralize = async (
     return exitCodes.done;
   }
   await neutralize(plan, systemEffects.files);
-  say(`entry ${index} is neutral in ${nodes.map(({ folder }) => folder).join(' and ')}`);
+  say(`entry ${index} is neutral in ${nodes.map(({ directory }) => directory).join(' and ')}`);
   const when = plan.isMajority ? 'now, these' : 'when this is done on a majority, those';
-  say(`Start the nodes ${when} first. A node that was left out gets an image by itself.`);
+  say(`Start the nodes ${when} first. A node that was left out gets a snapshot by itself.`);
   return exitCodes.done;
 };
 
@@ -141,12 +150,12 @@ const runEpoch = async (nodes: readonly StoppedNode[], input: CommandInput): Pro
   }
   for (const [node, plan] of plans) {
     await beginEpoch(node.stopped, node.stopped.log.recovered, plan);
-    say(`${node.folder} is of epoch ${plan.epoch}${plan.isDone ? ' already' : ''}`);
+    say(`${node.directory} is of epoch ${plan.epoch}${plan.isDone ? ' already' : ''}`);
   }
   const here = new Set(nodes.map(({ identity }) => `${identity.name}`));
   const others = survivors.filter(({ name }) => !here.has(name)).map(({ name }) => name);
   if (others.length > 0) {
-    say(`Run the same command on the folder of ${others.join(' and ')}, before any is started.`);
+    say(`Run the same command on the directory of ${others.join(' and ')}, before any is started.`);
   }
   say('Start the survivors. Make up the number with: stockade admit NAME, then join.');
   return exitCodes.done;
@@ -155,7 +164,7 @@ const runEpoch = async (nodes: readonly StoppedNode[], input: CommandInput): Pro
 /** The command. */
 export const recoverCommand: Command = {
   name: 'recover',
-  summary: 'repair data folders of stopped nodes: a lost quorum, an entry that never ends',
+  summary: 'repair data directories of stopped nodes: a lost quorum, an entry that never ends',
   usage:
     'stockade recover DIR... [--voters N1,N2 [--read-replicas N3]] [--neutralize INDEX] [--apply]',
   example: 'stockade recover /var/lib/stockade/data --voters n1,n3',

@@ -1,10 +1,10 @@
-// Where things are in the folder of `stockade up`.
+// Where things are in the directory of `stockade up`.
 import { join } from 'node:path';
 
-/** Paths of one node in the folder. */
+/** Paths of one node in the directory. */
 export interface NodeLayout {
   readonly name: string;
-  readonly folder: string;
+  readonly directory: string;
   readonly config: string;
   readonly data: string;
   readonly certs: string;
@@ -13,10 +13,10 @@ export interface NodeLayout {
   readonly peerPort: number;
 }
 
-/** Paths of the whole folder. */
+/** Paths of the whole directory. */
 export interface UpLayout {
   readonly root: string;
-  /** What made the folder and how: the mark that it is ours. */
+  /** What made the directory and how: the mark that it is ours. */
   readonly mark: string;
   readonly clusterFile: string;
   readonly authority: string;
@@ -45,14 +45,14 @@ export const upLayout = (root: string, count: number, portBase: number): UpLayou
   adminKey: join(root, 'admin.key'),
   nodes: Array.from({ length: count }, (_, at) => {
     const name = `n${at + 1}`;
-    const folder = join(root, name);
+    const directory = join(root, name);
     return {
       name,
-      folder,
-      config: join(folder, 'node.yaml'),
-      data: join(folder, 'data'),
-      certs: join(folder, 'certs'),
-      log: join(folder, 'node.log'),
+      directory,
+      config: join(directory, 'node.yaml'),
+      data: join(directory, 'data'),
+      certs: join(directory, 'certs'),
+      log: join(directory, 'node.log'),
       httpPort: portBase + portsPerNode * at,
       peerPort: portBase + portsPerNode * at + 1,
     };

@@ -1,5 +1,5 @@
-// Makes the folder of `stockade up`: two CAs, certificates, an administrator, one configuration a
-// node. An interrupted run leaves nothing half done (whole-folder.ts).
+// Makes the directory of `stockade up`: two CAs, certificates, an administrator, one configuration
+// a node. An interrupted run leaves nothing half done (whole-directory.ts).
 import { join } from 'node:path';
 import { type AuthorityDirectory, signingAuthority, trustText } from '#certs-tool/ca/directory.ts';
 import { createAuthorityDirectory } from '#certs-tool/ca/generations.ts';
@@ -10,7 +10,7 @@ import { authorityMachine, noPassphrase } from '#cli/cluster/authority.ts';
 import { nodeConfigText } from '#cli/node-config-text.ts';
 import {
   authorityMode,
-  makeWholeFolder,
+  makeWholeDirectory,
   publicMode,
   textWriter,
   type WriteText,
@@ -33,7 +33,7 @@ import { markText } from './mark.ts';
 
 const hosts: readonly string[] = ['127.0.0.1', 'localhost'];
 
-/** What the folder is made with. */
+/** What the directory is made with. */
 export interface PrepareOptions {
   readonly root: string;
   readonly count: number;
@@ -46,10 +46,10 @@ export interface PrepareOptions {
   readonly progress: (what: string) => void;
 }
 
-/** @throws CodedError `file_permissions` when the folder cannot be written */
-export const prepareFolder = (options: PrepareOptions): void => {
+/** @throws CodedError `file_permissions` when the directory cannot be written */
+export const prepareDirectory = (options: PrepareOptions): void => {
   const { root, count, portBase } = options;
-  makeWholeFolder(root, options, (temporary) => {
+  makeWholeDirectory(root, options, (temporary) => {
     fill(upLayout(temporary, count, portBase), options);
   });
 };
@@ -82,7 +82,8 @@ const fill = (layout: UpLayout, options: PrepareOptions): void => {
     progress(`making the certificates of ${node.name}`);
     const name = nodeNameFrom(node.name);
     const store = storeIdFrom(Buffer.from(random.bytes(16)).toString('hex'));
-    for (const folder of [node.folder, node.certs, node.data]) files.createFolder(folder);
+    for (const directory of [node.directory, node.certs, node.data])
+      files.createDirectory(directory);
     const pathOf = (file: string): string => join(node.certs, file);
     const { keyPin } = writePair(pathOf('peer.crt'), pathOf('peer.key'), { kind: 'node', name });
     const https = { kind: 'https', name: 'localhost' } as const;
@@ -115,12 +116,12 @@ const fill = (layout: UpLayout, options: PrepareOptions): void => {
  */
 const authorityIn = (path: string, cluster: ClusterId, write: WriteText): AuthorityDirectory => {
   const kinds = ['peer', 'client'] as const;
-  const folder = createAuthorityDirectory({ path, kinds, cluster }, authorityMachine);
+  const directory = createAuthorityDirectory({ path, kinds, cluster }, authorityMachine);
   for (const kind of kinds) {
-    const { key } = signingAuthority(folder, kind, 1, noPassphrase, authorityMachine);
+    const { key } = signingAuthority(directory, kind, 1, noPassphrase, authorityMachine);
     write(join(path, `${kind}-ca.key`), key, authorityMode);
   }
-  return folder;
+  return directory;
 };
 
 const configText = (node: NodeLayout): string =>

@@ -1,5 +1,5 @@
 // `stockade up`: a whole secure cluster on loopback, for trying and testing. The first run makes
-// the folder, every run starts its nodes, watches them and stops them together.
+// the directory, every run starts its nodes, watches them and stops them together.
 import { resolve } from 'node:path';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
@@ -14,7 +14,7 @@ import { clusterFileText } from './cluster-file.ts';
 import { requireFreePorts } from './free-ports.ts';
 import { type NodeLayout, type UpLayout, upLayout } from './layout.ts';
 import { markFrom } from './mark.ts';
-import { prepareFolder } from './prepare.ts';
+import { prepareDirectory } from './prepare.ts';
 import { type SupervisedNode, superviseNode } from './supervise.ts';
 import { waitUntilReady } from './wait-until-ready.ts';
 import { welcomeText } from './welcome.ts';
@@ -28,7 +28,7 @@ const progress = (what: string): void => {
 
 const run = async (input: CommandInput): Promise<number> => {
   const root = resolve(input.text('data'));
-  const { layout, resumed } = folderFor(root, input);
+  const { layout, resumed } = directoryFor(root, input);
   await requireFreePorts(layout);
   if (!resumed) prepare(layout, input);
   const stop = stopRequest();
@@ -51,17 +51,17 @@ const run = async (input: CommandInput): Promise<number> => {
   return exitCodes.done;
 };
 
-interface Folder {
+interface Directory {
   readonly layout: UpLayout;
   readonly resumed: boolean;
 }
 
-/** What the folder is: ours to resume, free to fill, or somebody else's. */
-const folderFor = (root: string, input: CommandInput): Folder => {
+/** What the directory is: ours to resume, free to fill, or somebody else's. */
+const directoryFor = (root: string, input: CommandInput): Directory => {
   const fresh = upLayout(root, input.whole('nodes'), input.whole('port-base'));
   const status = systemFiles.status(root);
   if (status === undefined) return { layout: fresh, resumed: false };
-  if (status.kind !== 'folder') throw foreign(root, 'it is not a folder');
+  if (status.kind !== 'directory') throw foreign(root, 'it is not a directory');
   const names = listed(root);
   if (names.length === 0) return { layout: fresh, resumed: false };
   if (!names.includes('up.json')) throw foreign(root, 'it holds files that are not of stockade up');
@@ -69,7 +69,7 @@ const folderFor = (root: string, input: CommandInput): Folder => {
   const portBase = input.given('port-base') ? input.whole('port-base') : mark.portBase;
   if (input.given('nodes') && input.whole('nodes') !== mark.nodes) {
     throw new CodedError('config_invalid', `the cluster in ${root} has ${mark.nodes} nodes`, {
-      hint: 'Leave --nodes out to resume it, or choose another folder with --data DIR.',
+      hint: 'Leave --nodes out to resume it, or choose another directory with --data DIR.',
     });
   }
   if (portBase !== mark.portBase) {
@@ -77,7 +77,7 @@ const folderFor = (root: string, input: CommandInput): Folder => {
       'config_invalid',
       `the cluster in ${root} uses ports from ${mark.portBase}`,
       {
-        hint: 'Leave --port-base out to resume it, or choose another folder with --data DIR.',
+        hint: 'Leave --port-base out to resume it, or choose another directory with --data DIR.',
       },
     );
   }
@@ -90,19 +90,19 @@ const listed = (root: string): readonly string[] => {
   } catch (cause) {
     if (systemErrorCode(cause) !== 'EACCES') throw cause;
     throw new CodedError('file_permissions', `${root} cannot be read by this user`, {
-      hint: 'Choose a folder of yours with --data DIR.',
+      hint: 'Choose a directory of yours with --data DIR.',
       cause,
     });
   }
 };
 
 const foreign = (root: string, why: string): CodedError =>
-  new CodedError('data_folder_foreign', `${root} is left alone: ${why}`, {
-    hint: 'Choose an empty or a new folder with --data DIR.',
+  new CodedError('data_directory_foreign', `${root} is left alone: ${why}`, {
+    hint: 'Choose an empty or a new directory with --data DIR.',
   });
 
 const prepare = (layout: UpLayout, input: CommandInput): void => {
-  prepareFolder({
+  prepareDirectory({
     root: layout.root,
     count: layout.nodes.length,
     portBase: input.whole('port-base'),
@@ -198,7 +198,7 @@ export const upCommand: Command = {
       kind: 'text',
       value: 'DIR',
       standard: './stockade-data',
-      meaning: 'the folder for everything; made if it is not there',
+      meaning: 'the directory for everything; made if it is not there',
     },
     {
       name: 'port-base',

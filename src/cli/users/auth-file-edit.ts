@@ -2,7 +2,7 @@
 
 import { dirname, resolve } from 'node:path';
 import { type AuthFileRules, authFileFrom, lenientRules } from '#auth/auth-file.ts';
-import { nodeFolder, standardFolder } from '#cli/cluster/node-directory.ts';
+import { nodeDirectory, standardDirectory } from '#cli/cluster/node-directory.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { configFrom } from '#config/config.ts';
 import { nearestOf } from '#config/nearest.ts';
@@ -53,8 +53,8 @@ export const fileOptions: readonly CommandOption[] = [
     name: 'data',
     kind: 'text',
     value: 'DIR',
-    standard: standardFolder,
-    meaning: "the folder of this machine's node",
+    standard: standardDirectory,
+    meaning: "the directory of this machine's node",
   },
 ];
 
@@ -64,7 +64,7 @@ export const authFileOf = (
 ): { readonly path: string; readonly rules: AuthFileRules | undefined; readonly data?: string } => {
   if (input.given('file')) return { path: resolve(input.text('file')), rules: undefined };
   if (!input.given('config')) {
-    return { path: nodeFolder(resolve(input.text('data'))).auth, rules: undefined };
+    return { path: nodeDirectory(resolve(input.text('data'))).auth, rules: undefined };
   }
   const path = input.text('config');
   const { auth, node, compat, insecure } = configFrom({
@@ -80,7 +80,7 @@ export const authFileOf = (
 const textOf = (path: string): string => {
   if (systemEffects.files.status(path) === undefined) {
     throw new CodedError('usage', `there is no ${path}`, {
-      hint: 'Name the auth file with --file FILE, or the folder of the node with --data DIR. If it is lost, take the one of another node, or make a new one: stockade user add admin --perms all',
+      hint: 'Name the auth file with --file FILE, or the directory of the node with --data DIR. If it is lost, take the one of another node, or make a new one: stockade user add admin --perms all',
     });
   }
   return readPrivateText(path, systemEffects.files);
@@ -99,7 +99,7 @@ export const readUsers = (path: string): readonly RawUser[] => {
   return usersIn(text);
 };
 
-/** How often a change is made anew because another command changed the file meanwhile. */
+/** How often a change is made again because another command changed the file meanwhile. */
 const attemptsMax = 5;
 
 /**
@@ -125,14 +125,16 @@ export const editUsers = (
   });
 };
 
-/** Whether a file may be made for this administrator: there is none, in a folder that is there. */
+/**
+ * Whether a file may be made for this administrator: there is none, in a directory that is there.
+ */
 export const mayCreateFor = (path: string, { perms }: RawUser): boolean =>
   perms.some((name) => administering.includes(name)) &&
   systemEffects.files.status(path) === undefined &&
-  systemEffects.files.status(dirname(path))?.kind === 'folder';
+  systemEffects.files.status(dirname(path))?.kind === 'directory';
 
 /**
- * Makes the file, for the owner of its folder only: another one's could not be read by the node.
+ * Makes the file, for the owner of its directory only: another one's could not be read by the node.
  *
  * @throws CodedError `already_exists`, `file_permissions`, and as {@link editUsers}
  */

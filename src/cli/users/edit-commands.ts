@@ -1,7 +1,7 @@
 // `stockade user add`, `passwd`, `remove`, `grant`, `revoke`, `rules`.
 import { dirname } from 'node:path';
 import { hashPassword } from '#auth/hash-password.ts';
-import { nodeFolder } from '#cli/cluster/node-directory.ts';
+import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { Command, CommandInput, CommandOption } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError } from '#errors.ts';
@@ -80,9 +80,11 @@ const passwd = async (input: CommandInput): Promise<number> => {
   const password = await hashOf(input, name);
   await store.edit((users) => withUser(users, { ...userNamed(users, name), password }));
   say(`${name} has ${password === null ? 'no password any longer' : 'a new password'}`);
-  const kept = nodeFolder(dirname(authFileOf(input).path)).adminPassword;
+  const kept = nodeDirectory(dirname(authFileOf(input).path)).adminPassword;
   if (name === 'admin' && systemFiles.status(kept) !== undefined) {
-    say(`${kept} still has the old one: commands that take the folder for --server read it there`);
+    say(
+      `${kept} still has the old one: commands that take the directory for --server read it there`,
+    );
   }
   return exitCodes.done;
 };

@@ -4,7 +4,7 @@ import { usersDigest } from '#auth/auth-file.ts';
 import { bcryptCostOf } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
-import { nodeFolder } from '#cli/cluster/node-directory.ts';
+import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { CommandInput } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
@@ -68,12 +68,12 @@ const exists = (path: string): boolean => systemFiles.status(path) !== undefined
 
 /** The nodes that use this auth file in the layouts of `init`, `join` and `up`. */
 const dataDirectoriesBeside = (path: string): readonly string[] => {
-  const { root, auth, data } = nodeFolder(dirname(path));
+  const { root, auth, data } = nodeDirectory(dirname(path));
   if (path !== auth) return [];
   if (!exists(join(root, 'up.json'))) return [data];
   const directories: string[] = [];
   for (let n = 1; exists(join(root, `n${n}`)); n++)
-    directories.push(nodeFolder(join(root, `n${n}`)).data);
+    directories.push(nodeDirectory(join(root, `n${n}`)).data);
   return directories;
 };
 

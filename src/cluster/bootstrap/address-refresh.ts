@@ -6,7 +6,7 @@ import type { Discovery } from '#cluster/discovery/discovery.ts';
 import type { Members } from '#cluster/membership/members.ts';
 import { peerPermissions } from '#cluster/peers/peer-permissions.ts';
 import type { NodeConfig } from '#config/config.ts';
-import type { FolderIdentity } from '#data-directory/identity-file.ts';
+import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import type { ClusterId } from '#identity/cluster-id.ts';
 import { storeIdFrom } from '#identity/store-id.ts';
 import type { Random } from '#io/random.ts';
@@ -16,7 +16,7 @@ import type { PeerMaterial } from '#tls/tls-options.ts';
 import type { Introduction } from './introduction.ts';
 import { answerMeeting, type MeetingSocket, type Met } from './meet.ts';
 import { meetAll } from './meet-all.ts';
-import { ownFounder } from './own-initial-member.ts';
+import { ownInitialMember } from './own-initial-member.ts';
 
 /** How often it is looked; a registration in a store is kept alive with it. */
 const lookEveryMs = 5000;
@@ -26,7 +26,7 @@ const firstLookMs = 500;
 /** What it needs of the node. */
 export interface AcquaintancesContext {
   readonly config: NodeConfig;
-  readonly identity: FolderIdentity;
+  readonly identity: DirectoryIdentity;
   readonly random: Random;
   readonly log: Pick<Logger, 'info' | 'warn'>;
   readonly material: () => PeerMaterial;
@@ -78,7 +78,7 @@ export class Acquaintances {
 
   #introduction(stranger: string): Introduction {
     const { config, identity, material, members } = this.#context;
-    const { storeId, peerAddress, apiUrl } = ownFounder(config, identity, material());
+    const { storeId, peerAddress, apiUrl } = ownInitialMember(config, identity, material());
     return {
       ...{ storeId, peerAddress, apiUrl, run: this.#run },
       stage: members.all.length === 0 ? 'joining' : 'member',

@@ -13,7 +13,7 @@ import { openPeerListener, type PeerListener } from '#transport/peer-listener.ts
 import { forgetPledge, readPledge, writePledge } from './commitment-file.ts';
 import {
   decide,
-  founderOf,
+  initialMemberOf,
   isReleased,
   type MetAt,
   obstacleText,
@@ -21,10 +21,10 @@ import {
   type Pledge,
   type View,
 } from './initial-configuration.ts';
-import type { Founder, Introduction } from './introduction.ts';
+import type { InitialMember, Introduction } from './introduction.ts';
 import { answerMeeting, type Met, meetAt } from './meet.ts';
 import { meetAll } from './meet-all.ts';
-import { ownFounder } from './own-initial-member.ts';
+import { ownInitialMember } from './own-initial-member.ts';
 
 /** Between two rounds. */
 const roundEveryMs = 500;
@@ -77,7 +77,7 @@ export const formCluster = async (
 
 class Forming {
   readonly #options: FormingOptions;
-  readonly #self: Founder;
+  readonly #self: InitialMember;
   readonly #run: string;
   #pledge: Pledge | undefined;
   #view: View;
@@ -91,7 +91,7 @@ class Forming {
   constructor(options: FormingOptions) {
     const { config, identity, effects, material } = options;
     this.#options = options;
-    this.#self = ownFounder(config, identity, material());
+    this.#self = ownInitialMember(config, identity, material());
     this.#run = Buffer.from(effects.random.bytes(16)).toString('hex');
     this.#pledge = readPledge(config.node.data, effects.files);
     this.#view = this.#viewOf([], ['nobody was looked for yet'], this.#pledge);
@@ -114,8 +114,8 @@ class Forming {
           log.info({ by: decision.by }, 'the cluster exists, and this node is a member');
           return undefined;
         case 'found': {
-          const why = await this.#maybeFound(decision.founders, decision.digest);
-          if (why === undefined) return this.#create(decision.founders);
+          const why = await this.#maybeFound(decision.initialMembers, decision.digest);
+          if (why === undefined) return this.#create(decision.initialMembers);
           this.#say(why);
           break;
         }
@@ -151,7 +151,7 @@ class Forming {
     log.info({ creator: name }, 'promised to be part of this founding and of no other');
   }
 
-  /** One round: everybody at every known address is met anew. */
+  /** One round: everybody at every known address is met again. */
   async #look(): Promise<void> {
     const { discovery, effects, config, identity, material } = this.#options;
     // A word of before the promise says nothing about it.
@@ -179,7 +179,7 @@ class Forming {
       ...{ storeId, peerAddress, apiUrl, run: this.#run },
       stage: 'forming',
       expect: this.#view.expect,
-      seen: [this.#self, ...othersOf(this.#view).map(founderOf)],
+      seen: [this.#self, ...othersOf(this.#view).map(initialMemberOf)],
       obstacle: obstacleText({ ...this.#view, pledge: this.#pledge }),
       pledge: this.#pledge?.founding ?? '',
       founding: this.#founding,
@@ -189,22 +189,25 @@ class Forming {
   }
 
   /** Has all of the others promise; a text says who did not. */
-  async #maybeFound(founders: readonly Founder[], digest: string): Promise<string | undefined> {
+  async #maybeFound(
+    initialMembers: readonly InitialMember[],
+    digest: string,
+  ): Promise<string | undefined> {
     this.#founding = digest;
     const promises = await Promise.all(
-      founders
+      initialMembers
         .filter(({ name }) => name !== this.#self.name)
-        .map((founder) => this.#promiseOf(founder, digest)),
+        .map((initialMember) => this.#promiseOf(initialMember, digest)),
     );
     const missing = promises.find((why) => why !== undefined);
-    if (missing === undefined) return this.#claim(founders, digest);
+    if (missing === undefined) return this.#claim(initialMembers, digest);
     this.#founding = '';
     return missing;
   }
 
-  async #promiseOf(founder: Founder, digest: string): Promise<string | undefined> {
+  async #promiseOf(initialMember: InitialMember, digest: string): Promise<string | undefined> {
     const { identity, material } = this.#options;
-    const { name, keyPin, storeId } = founder;
+    const { name, keyPin, storeId } = initialMember;
     const address = this.#view.met.find((met) => met.name === name)?.at;
     if (address === undefined) return `${name} has no address`;
     const context = { cluster: identity.cluster, material };
@@ -216,8 +219,11 @@ class Forming {
   }
 
   /** Where there is a common memory, nobody else may have founded a cluster by it. */
-  async #claim(founders: readonly Founder[], digest: string): Promise<string | undefined> {
-    const names = founders.map(({ name }) => name).join(', ');
+  async #claim(
+    initialMembers: readonly InitialMember[],
+    digest: string,
+  ): Promise<string | undefined> {
+    const names = initialMembers.map(({ name }) => name).join(', ');
     const wanted = `${digest} ${names}`;
     let stands: string;
     try {
@@ -236,9 +242,9 @@ class Forming {
     );
   }
 
-  #create(founders: readonly Founder[]): readonly MemberRecord[] {
+  #create(initialMembers: readonly InitialMember[]): readonly MemberRecord[] {
     const { config, effects, log } = this.#options;
-    const members = founders.map(
+    const members = initialMembers.map(
       ({ name, storeId, keyPin, peerAddress, apiUrl }): MemberRecord => ({
         ...{ name: nodeNameFrom(name), storeId: storeIdFrom(storeId) },
         ...{ keyPin, peerAddress, apiUrl },

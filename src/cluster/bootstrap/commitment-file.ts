@@ -11,14 +11,16 @@ import type { Pledge } from './initial-configuration.ts';
 const formatVersion = 1;
 const fileName = 'pledge.json';
 
-/** The promise, if there is one. @throws CodedError `data_folder_foreign` when it cannot be read */
-export const readPledge = (folder: string, files: FileSystem): Pledge | undefined => {
-  const path = join(folder, fileName);
+/**
+ * The promise, if there is one. @throws CodedError `data_directory_foreign` when it cannot be read
+ */
+export const readPledge = (directory: string, files: FileSystem): Pledge | undefined => {
+  const path = join(directory, fileName);
   if (files.status(path) === undefined) return undefined;
   const pledge = pledgeFrom(readPrivateText(path, files));
   if (pledge !== undefined) return pledge;
-  throw new CodedError('data_folder_foreign', `${path} cannot be read`, {
-    hint: 'If no cluster was formed with this node, give it an empty data folder.',
+  throw new CodedError('data_directory_foreign', `${path} cannot be read`, {
+    hint: 'If no cluster was formed with this node, give it an empty data directory.',
   });
 };
 
@@ -42,18 +44,18 @@ const pledgeFrom = (text: string): Pledge | undefined => {
 
 /** Writes it; returns when it is on the disk. */
 export const writePledge = (
-  folder: string,
+  directory: string,
   pledge: Pledge,
   effects: { readonly files: FileSystem; readonly random: Random },
 ): void => {
   const text = `${JSON.stringify({ version: formatVersion, ...pledge }, null, 2)}\n`;
-  writeFileAtomically({ path: join(folder, fileName), content: Buffer.from(text) }, effects);
+  writeFileAtomically({ path: join(directory, fileName), content: Buffer.from(text) }, effects);
 };
 
 /** Forgets it, if there is one. */
-export const forgetPledge = (folder: string, files: FileSystem): void => {
-  const path = join(folder, fileName);
+export const forgetPledge = (directory: string, files: FileSystem): void => {
+  const path = join(directory, fileName);
   if (files.status(path) === undefined) return;
   files.remove(path);
-  files.syncFolder(folder);
+  files.syncDirectory(directory);
 };

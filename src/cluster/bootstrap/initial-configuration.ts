@@ -3,7 +3,7 @@
 // met the same ones, when nobody at any known address is left unexplained, and when each has
 // promised, on its disk, to be part of this founding and of no other.
 import type { HostPort } from '#transport/peer-address.ts';
-import { type Founder, foundingDigest } from './introduction.ts';
+import { foundingDigest, type InitialMember } from './introduction.ts';
 import type { Met } from './meet.ts';
 
 /** A promise on this node's disk. */
@@ -25,7 +25,7 @@ export interface MetAt extends Met {
 
 /** What one node knows after a round of dialling. */
 export interface View {
-  readonly self: Founder;
+  readonly self: InitialMember;
   readonly run: string;
   readonly expect: number;
   readonly met: readonly MetAt[];
@@ -42,9 +42,13 @@ export type Decision =
   /** The cluster exists, and this node is on its record. */
   | { readonly kind: 'follow'; readonly by: string }
   /** All agree, and this node is the one that creates it, once all have promised. */
-  | { readonly kind: 'found'; readonly founders: readonly Founder[]; readonly digest: string }
+  | {
+      readonly kind: 'found';
+      readonly initialMembers: readonly InitialMember[];
+      readonly digest: string;
+    }
   /** All agree; another one creates it. */
-  | { readonly kind: 'agree'; readonly creator: Founder; readonly digest: string };
+  | { readonly kind: 'agree'; readonly creator: InitialMember; readonly digest: string };
 
 const wait = (why: string): Decision => ({ kind: 'wait', why });
 const refuse = (why: string, hint: string): Decision => ({ kind: 'refuse', why, hint });
@@ -57,7 +61,7 @@ export const othersOf = ({ met, run }: Pick<View, 'met' | 'run'>): readonly MetA
 };
 
 /** A node that was met, as it would be recorded. */
-export const founderOf = ({ name, keyPin, says }: Met): Founder => ({
+export const initialMemberOf = ({ name, keyPin, says }: Met): InitialMember => ({
   name,
   keyPin,
   storeId: says.storeId,
@@ -91,14 +95,14 @@ const twins = ({ self }: View, others: readonly MetAt[]): Decision | undefined =
   if (own !== undefined) {
     return refuse(
       `another process is ${self.name} too, at ${own.address}`,
-      'Stop one of them: a name belongs to one node. A copied folder is no node of its own.',
+      'Stop one of them: a name belongs to one node. A copied directory is no node of its own.',
     );
   }
   for (const node of others) {
-    const twin = others.find((other) => other !== node && other.name === node.name);
-    if (twin === undefined) continue;
+    const schemaDb = others.find((other) => other !== node && other.name === node.name);
+    if (schemaDb === undefined) continue;
     return refuse(
-      `two processes are ${node.name}, at ${node.address} and at ${twin.address}`,
+      `two processes are ${node.name}, at ${node.address} and at ${schemaDb.address}`,
       'Stop the one that does not belong here, and revoke its certificate if it is not yours.',
     );
   }
@@ -114,7 +118,7 @@ const existing = ({ self }: View, others: readonly MetAt[]): Decision | undefine
   if (member === undefined) return undefined;
   return refuse(
     `${member.name} at ${member.address} is a member of a cluster already, and not with this node: ${member.says.stranger}`,
-    `Let ${self.name} in with a token (stockade admit ${self.name}), or, if that cluster is a left-over, stop ${member.name} and empty its folder.`,
+    `Let ${self.name} in with a token (stockade admit ${self.name}), or, if that cluster is a left-over, stop ${member.name} and empty its directory.`,
   );
 };
 
@@ -155,17 +159,19 @@ const incomplete = (view: View, others: readonly MetAt[]): Decision | undefined 
 /** A promise binds until its creator, and nobody else can know, says that it makes another one. */
 const pledged = ({ pledge, self }: View, others: readonly MetAt[]): Decision | undefined => {
   if (pledge === undefined) return undefined;
-  const founders = [self, ...others.map(founderOf)];
-  if (pledge.founding === foundingDigest(founders)) return undefined;
+  const initialMembers = [self, ...others.map(initialMemberOf)];
+  if (pledge.founding === foundingDigest(initialMembers)) return undefined;
   return wait(
-    `this node promised ${pledge.creator} to found a cluster with others than these; it waits for ${pledge.creator}, or for an empty folder`,
+    `this node promised ${pledge.creator} to found a cluster with others than these; it waits for ${pledge.creator}, or for an empty directory`,
   );
 };
 
 const agreed = ({ self }: View, others: readonly MetAt[]): Decision => {
-  const founders = [self, ...others.map(founderOf)].sort((a, b) => (a.name < b.name ? -1 : 1));
-  const digest = foundingDigest(founders);
-  const [creator = self] = founders;
+  const initialMembers = [self, ...others.map(initialMemberOf)].sort((a, b) =>
+    a.name < b.name ? -1 : 1,
+  );
+  const digest = foundingDigest(initialMembers);
+  const [creator = self] = initialMembers;
   const different = others.find(({ says }) => foundingDigest(says.seen) !== digest);
   if (different !== undefined) {
     return wait(`${different.name} has met others than ${self.name} so far`);
@@ -175,7 +181,7 @@ const agreed = ({ self }: View, others: readonly MetAt[]): Decision => {
   const bound = others.find(({ says }) => says.pledge !== '' && says.pledge !== digest);
   if (bound !== undefined) return wait(`${bound.name} promised to be part of another founding`);
   return creator.name === self.name
-    ? { kind: 'found', founders, digest }
+    ? { kind: 'found', initialMembers, digest }
     : { kind: 'agree', creator, digest };
 };
 

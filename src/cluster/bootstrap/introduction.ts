@@ -12,7 +12,7 @@ export const companionsMax = 64;
 const textLengthMax = 400;
 
 /** A node as it wants to be recorded. */
-export interface Founder {
+export interface InitialMember {
   readonly name: string;
   readonly storeId: string;
   /** SHA-256 of the certificate's public key. */
@@ -40,7 +40,7 @@ export interface Introduction {
   /** With how many it forms a cluster; 0 when it does not. */
   readonly expect: number;
   /** Whom it has met by dialling, itself among them. */
-  readonly seen: readonly Founder[];
+  readonly seen: readonly InitialMember[];
   /** What keeps it from agreeing to anything; empty: nothing. */
   readonly obstacle: string;
   /** Digest of the founding that it promised to be part of; empty: none. */
@@ -53,12 +53,12 @@ export interface Introduction {
   readonly stranger: string;
 }
 
-/** The same founders in any order, and as many as expected, give the same digest. */
-export const foundingDigest = (founders: readonly Founder[]): string =>
+/** The same initial members in any order, and as many as expected, give the same digest. */
+export const foundingDigest = (initialMembers: readonly InitialMember[]): string =>
   hash(
     'sha256',
     JSON.stringify(
-      [...founders]
+      [...initialMembers]
         .sort((a, b) => (a.name < b.name ? -1 : 1))
         .map(({ name, storeId, keyPin }) => [name, storeId, keyPin]),
     ),
@@ -107,15 +107,15 @@ const introductionFrom = (value: unknown): Introduction | undefined => {
   if (!known || !said || !isText(ask) || !isText(stranger) || !isStage(stage)) return undefined;
   if (typeof expect !== 'number' || !Number.isSafeInteger(expect)) return undefined;
   if (!Array.isArray(seen) || seen.length > companionsMax) return undefined;
-  const founders = seen.map(founderFrom);
-  if (!founders.every((founder) => founder !== undefined)) return undefined;
+  const initialMembers = seen.map(initialMemberFrom);
+  if (!initialMembers.every((initialMember) => initialMember !== undefined)) return undefined;
   return {
-    ...{ storeId, run, peerAddress, apiUrl, stage, expect, seen: founders },
+    ...{ storeId, run, peerAddress, apiUrl, stage, expect, seen: initialMembers },
     ...{ obstacle, pledge, founding, ask, stranger },
   };
 };
 
-const founderFrom = (value: unknown): Founder | undefined => {
+const initialMemberFrom = (value: unknown): InitialMember | undefined => {
   if (!isObject(value)) return undefined;
   const { name, storeId, keyPin, peerAddress, apiUrl } = value;
   const sound =

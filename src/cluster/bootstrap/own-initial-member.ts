@@ -1,17 +1,17 @@
 // This node as it wants to be recorded by its cluster.
 import { X509Certificate } from 'node:crypto';
 import { addressText, type NodeConfig } from '#config/config.ts';
-import type { FolderIdentity } from '#data-directory/identity-file.ts';
+import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { keyPinOf } from '#tls/certificate.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import type { Founder } from './introduction.ts';
+import type { InitialMember } from './introduction.ts';
 
-/** Name and disk of its folder, key of its certificate, addresses of its configuration. */
-export const ownFounder = (
+/** Name and disk of its directory, key of its certificate, addresses of its configuration. */
+export const ownInitialMember = (
   { peer, http }: NodeConfig,
-  { name, store }: FolderIdentity,
+  { name, store }: DirectoryIdentity,
   { certificate }: PeerMaterial,
-): Founder => ({
+): InitialMember => ({
   name,
   storeId: store,
   keyPin: keyPinOf(new X509Certificate(certificate)),

@@ -1,5 +1,5 @@
 // Places from Consul's keys: each node keeps its address there under a session, which deletes the
-// key when the node says no longer that it lives. A session that is lost is made anew.
+// key when the node says no longer that it lives. A session that is lost is made again.
 import { type Discovery, placeOf, placesMax } from './discovery.ts';
 import { askStore, type StoreAccess, type StoreRequest } from './json-request.ts';
 import {

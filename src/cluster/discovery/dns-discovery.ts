@@ -1,5 +1,5 @@
 // Places from DNS: the addresses of one name (A, AAAA), or the targets of one service (SRV). Asked
-// anew each time, with c-ares and so without the hosts file.
+// again each time, with c-ares and so without the hosts file.
 import { promises as dns } from 'node:dns';
 import { isIP } from 'node:net';
 import { resolveTimeoutMs } from '#transport/bounds.ts';

@@ -1,5 +1,5 @@
 // Places from etcd (3.4 or newer), by its JSON gateway: each node keeps its address there under a
-// lease. A lease that is lost is taken anew.
+// lease. A lease that is lost is taken again.
 import { type Discovery, placeOf, placesMax } from './discovery.ts';
 import { askStore, type StoreAccess } from './json-request.ts';
 import {

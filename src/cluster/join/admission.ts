@@ -1,6 +1,6 @@
-// Lets newcomers in (admission.md): keeps the join listener open while somebody signs for a grant,
-// judges who applies, has the certificates made and the entry committed, in this order: whoever
-// dies on the way leaves either nothing or a member. This process never sees a CA's key.
+// Lets joining nodes in (admission.md): keeps the join listener open while somebody signs for a
+// grant, judges who applies, has the certificates made and the entry committed, in this order:
+// whoever dies on the way leaves either nothing or a member. This process never sees a CA's key.
 import { X509Certificate } from 'node:crypto';
 import { probeBytes, tokenTtlMsMax, tokenTtlMsMin } from '#cluster/bounds.ts';
 import type { Members } from '#cluster/membership/members.ts';
@@ -11,7 +11,7 @@ import { CodedError } from '#errors.ts';
 import type { ClusterId } from '#identity/cluster-id.ts';
 import { isNodeName, nodeNameFrom } from '#identity/node-name.ts';
 import { storeIdFrom } from '#identity/store-id.ts';
-import type { Seam } from '#ipc/channel.ts';
+import type { Channel } from '#ipc/channel.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import type { GrantRecord, MemberRecord } from '#protocol/member.ts';
 import {
@@ -54,7 +54,7 @@ export interface AdmissionContext {
 export class Admission {
   readonly #context: AdmissionContext;
   /** Who signs for a name: the newest connection that said so. */
-  readonly #signers = new Map<string, Seam>();
+  readonly #signers = new Map<string, Channel>();
   /** Of this moment; a promise, so that two who open it at the same time get the same one. */
   #listener: Promise<JoinListener> | undefined;
   /** Grants that are on their way to be committed: the listener stays open for them. */
@@ -68,7 +68,11 @@ export class Admission {
   }
 
   /** Opens grants for a signer. @throws CodedError as MembershipChanges.grant, `address_in_use` */
-  async grant(signer: Seam, wanted: readonly AdminGrant[], ttlMs: number): Promise<AdminGranted> {
+  async grant(
+    signer: Channel,
+    wanted: readonly AdminGrant[],
+    ttlMs: number,
+  ): Promise<AdminGranted> {
     const { membership, wallMs, log } = this.#context;
     if (!(ttlMs >= tokenTtlMsMin && ttlMs <= tokenTtlMsMax)) {
       throw new CodedError('usage', 'a token lives for a second to an hour');
@@ -99,8 +103,9 @@ export class Admission {
   }
 
   /**
-   * Makes a member of a newcomer whose certificate was carried: the operator's word takes the place
-   * of the token, the signature that of the newcomer on the line. All other checks are the same.
+   * Makes a member of a joining node whose certificate was carried: the operator's word takes the
+   * place of the token, the signature that of the joining node on the line. All other checks are
+   * the same.
    *
    * @throws CodedError as MembershipChanges.admitCarried, `bad_request`, `certificate_invalid`
    */
@@ -108,29 +113,29 @@ export class Admission {
     const { cluster, members, membership, log, authFile, material } = this.#context;
     const { peerCertificate, readReplica } = carried;
     const keyPin = keyPinOf(certificateFrom(peerCertificate));
-    const newcomer = newcomerOf(carried, keyPin);
+    const joiningNode = joiningNodeOf(carried, keyPin);
     requireSigned(peerCertificate, {
       cluster,
-      name: nodeNameFrom(newcomer.name),
+      name: nodeNameFrom(joiningNode.name),
       keyPin,
       ca: material().ca,
     });
     const users = authFile();
-    await membership.admitCarried(newcomer, readReplica);
-    log.info({ audit: 'joined', name: newcomer.name, from: 'a file', keyPin }, 'a node joined');
+    await membership.admitCarried(joiningNode, readReplica);
+    log.info({ audit: 'joined', name: joiningNode.name, from: 'a file', keyPin }, 'a node joined');
     const record = Buffer.from(encodeClusterRecord({ ...members.committed, users: '' }));
     return { authFile: users, clusterRecord: record.toString('base64') };
   }
 
   /** A signer is back: its node was restarted. */
-  async signFor(signer: Seam, names: readonly string[]): Promise<void> {
+  async signFor(signer: Channel, names: readonly string[]): Promise<void> {
     await this.#open();
     this.#register(signer, names);
   }
 
   /** A connection ended: it signs no more. */
-  signerGone(signer: Seam): void {
-    for (const [name, seam] of this.#signers) if (seam === signer) this.#signers.delete(name);
+  signerGone(signer: Channel): void {
+    for (const [name, channel] of this.#signers) if (channel === signer) this.#signers.delete(name);
     this.#closeUnneeded();
   }
 
@@ -141,7 +146,7 @@ export class Admission {
     this.#closeUnneeded();
   }
 
-  #register(signer: Seam, names: readonly string[]): void {
+  #register(signer: Channel, names: readonly string[]): void {
     // It may have gone while this node was busy for it.
     if (signer.closed) return;
     for (const name of names) this.#signers.set(name, signer);
@@ -201,15 +206,15 @@ export class Admission {
     // Errors are logged, so none may quote the request before the token is proved.
     const publicKey = this.#proved(application);
     if (request.probe.length !== probeBytes) throw malformed();
-    const newcomer = newcomerOf(request, keyPin);
+    const joiningNode = joiningNodeOf(request, keyPin);
     // Said before anything is signed; the leader's own look at the record is the one that counts.
-    withMember(members.latest.record, publicKey, newcomer, { nowMs: wallMs(), from });
+    withMember(members.latest.record, publicKey, joiningNode, { nowMs: wallMs(), from });
     // Read before anything is committed: it could fail.
     const users = authFile();
-    await requireReachable(newcomer.name, newcomer.peerAddress, request.probe);
-    const signed = await this.#sign(application, newcomer);
-    await membership.admit(publicKey, newcomer, from);
-    log.info({ audit: 'joined', name: newcomer.name, from, keyPin }, 'a node joined');
+    await requireReachable(joiningNode.name, joiningNode.peerAddress, request.probe);
+    const signed = await this.#sign(application, joiningNode);
+    await membership.admit(publicKey, joiningNode, from);
+    log.info({ audit: 'joined', name: joiningNode.name, from, keyPin }, 'a node joined');
     return {
       ...signed,
       authFile: users,
@@ -268,10 +273,12 @@ export class Admission {
 }
 
 const malformed = (): CodedError =>
-  new CodedError('bad_request', 'the request of the newcomer is malformed');
+  new CodedError('bad_request', 'the request of the joining node is malformed');
 
-/** What a request says of its newcomer. @throws CodedError `bad_request` when none could be so */
-const newcomerOf = (
+/**
+ * What a request says of its joining node. @throws CodedError `bad_request` when none could be so
+ */
+const joiningNodeOf = (
   { name, storeId, peerAddress, apiUrl }: Omit<MemberRecord, 'keyPin'>,
   keyPin: string,
 ): MemberRecord => {
@@ -285,9 +292,13 @@ const certificateFrom = (pem: string): X509Certificate => {
   try {
     return new X509Certificate(pem);
   } catch (cause) {
-    throw new CodedError('certificate_invalid', 'the certificate of the newcomer cannot be read', {
-      cause,
-      hint: 'Name the certificate that the CA signed for its peer port.',
-    });
+    throw new CodedError(
+      'certificate_invalid',
+      'the certificate of the joining node cannot be read',
+      {
+        cause,
+        hint: 'Name the certificate that the CA signed for its peer port.',
+      },
+    );
   }
 };

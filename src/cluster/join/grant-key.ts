@@ -1,5 +1,5 @@
 // The Ed25519 key of a grant: its private half grows from the seed in the token and never leaves
-// the newcomer; the cluster stores the public half, which is good for nothing but checking.
+// the joining node; the cluster stores the public half, which is good for nothing but checking.
 import { createPrivateKey, createPublicKey, type KeyObject, sign, verify } from 'node:crypto';
 import { invariant } from '#invariant.ts';
 

@@ -1,4 +1,4 @@
-// The newcomer's side of first contact: fetch the authority and hold it against the token, then
+// The joining node's side of first contact: fetch the authority and hold it against the token, then
 // prove key and token to a node of that authority. Sends nothing before it knows to whom.
 import { X509Certificate } from 'node:crypto';
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
@@ -26,8 +26,8 @@ import {
 } from './join-messages.ts';
 import type { JoinToken } from './token.ts';
 
-/** What the newcomer brings. */
-export interface Newcomer {
+/** What the joining node brings. */
+export interface JoiningNode {
   readonly token: JoinToken;
   readonly claim: JoinClaim;
   /** A certificate that signs itself, and its key; PEM. */
@@ -49,21 +49,21 @@ export interface Joined {
  * @throws CodedError in one sentence: `unreachable`, `certificate_invalid` for another cluster or
  *   somebody in the middle, what the node refused
  */
-export const joinCluster = async (newcomer: Newcomer): Promise<Joined> => {
+export const joinCluster = async (joiningNode: JoiningNode): Promise<Joined> => {
   const failures: string[] = [];
-  for (const address of newcomer.token.addresses) {
+  for (const address of joiningNode.token.addresses) {
     const place = hostPortFrom(address);
     const [host] = place === undefined ? [] : await addressesOf(place.host);
     const ca =
       place === undefined || host === undefined
         ? 'no such host is known here'
-        : await fetchAuthority(host, place.port, newcomer.token, address);
+        : await fetchAuthority(host, place.port, joiningNode.token, address);
     if (typeof ca === 'string') failures.push(`${address}: ${ca}`);
     else if (host !== undefined && place !== undefined) {
-      return ask(host, place.port, ca.pem, newcomer);
+      return ask(host, place.port, ca.pem, joiningNode);
     }
   }
-  throw new CodedError('unreachable', `no node takes newcomers at ${failures.join('; ')}`, {
+  throw new CodedError('unreachable', `no node takes joining nodes at ${failures.join('; ')}`, {
     hint: 'It does so only while `stockade admit` or `stockade init --admit` waits there; see that it does, and that the firewall lets this machine through.',
   });
 };
@@ -112,7 +112,7 @@ const ask = async (
   host: string,
   port: number,
   ca: string,
-  { token, claim, certificate, key }: Newcomer,
+  { token, claim, certificate, key }: JoiningNode,
 ): Promise<Joined> => {
   let by = '';
   const options = {

@@ -1,5 +1,5 @@
-// The join listener: where newcomers make first contact. A port of its own, open only while a grant
-// is, so that the peer port never has to take anybody whose certificate no authority signed.
+// The join listener: where joining nodes make first contact. A port of its own, open only while a
+// grant is, so that the peer port never has to take anybody whose certificate no authority signed.
 // It frames, bounds and identifies; who becomes a member is decided elsewhere.
 import { type AddressInfo, createServer, type Server } from 'node:net';
 import { createServer as createSecureServer, type TLSSocket } from 'node:tls';
@@ -40,7 +40,7 @@ export interface JoinListenerOptions {
   readonly material: () => PeerMaterial;
   /** Public keys of the open join tokens. Their holders get priority during a flood. */
   readonly grantKeys?: () => readonly string[];
-  /** Makes a member of it. @throws CodedError what the newcomer is told */
+  /** Makes a member of it. @throws CodedError what the joining node is told */
   readonly admit: (application: Application) => Promise<JoinAnswer>;
   readonly onRefused: (from: string, reason: string) => void;
 }
@@ -153,7 +153,7 @@ const listening = (server: Server, { host, port }: JoinListenerOptions): Promise
       reject(
         new CodedError(
           taken ? 'address_in_use' : 'config_invalid',
-          `newcomers cannot be listened for on ${host}:${port}: ${taken ? 'another program does' : cause.message}`,
+          `joining nodes cannot be listened for on ${host}:${port}: ${taken ? 'another program does' : cause.message}`,
           { hint: 'Set join.listen to a free address of this machine.', cause },
         ),
       );

@@ -1,5 +1,5 @@
 // The messages of the join listener (src/protocol/join.proto). Input is hostile on both sides: a
-// node hears strangers, a newcomer hears whoever answers.
+// node hears strangers, a joining node hears whoever answers.
 import { hash } from 'node:crypto';
 import { joinRequestBytesMax } from '#cluster/bounds.ts';
 import { checkFormat, formatVersion } from '#protocol/format.ts';
@@ -15,7 +15,7 @@ import { type Decoded, decoded, printableText } from '#transport/wire-fields.ts'
 /** Kinds of frames, in the order in which they are said. */
 export const joinFrame = { offer: 1, request: 2, answer: 3, refusal: 4 } as const;
 
-/** What a newcomer asks for, without its signature. */
+/** What a joining node asks for, without its signature. */
 export interface JoinClaim {
   readonly cluster: string;
   readonly name: string;

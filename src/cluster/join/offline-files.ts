@@ -1,11 +1,11 @@
-// The two files of an admission without a network between newcomer and cluster: what a newcomer
-// asks for, and what it is given. docs/formats/carried.md. Whoever carries them may have changed
-// them: reading checks form only, the readers judge what they say.
+// The two files of an admission without a network between joining node and cluster: what a joining
+// node asks for, and what it is given. docs/formats/carried.md. Whoever carries them may have
+// changed them: reading checks form only, the readers judge what they say.
 import { CodedError } from '#errors.ts';
 
 const formatVersion = 1;
 
-/** What a newcomer asks for; nothing in it is secret. */
+/** What a joining node asks for; nothing in it is secret. */
 export interface CarriedRequest {
   readonly name: string;
   readonly cluster: string;
@@ -54,7 +54,7 @@ const fieldsFrom = <Key extends string>(
 ): Readonly<Record<Key, string>> => {
   const refused = (why: string): CodedError =>
     new CodedError('config_invalid', `${path} is no ${kind} of this version: ${why}`, {
-      hint: 'Carry the file anew, whole and unchanged; it is made by `stockade join --prepare` or `stockade admit --request`.',
+      hint: 'Carry the file again, whole and unchanged; it is made by `stockade join --prepare` or `stockade admit --request`.',
     });
   let value: unknown;
   try {

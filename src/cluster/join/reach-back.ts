@@ -1,6 +1,6 @@
-// Whether a newcomer can be reached where it says: asked before it becomes a member, because a
-// member that nobody can dial is only seen when it is missed. The newcomer shows a few random bytes
-// to whoever connects; the node that admits it connects and compares.
+// Whether a joining node can be reached where it says: asked before it becomes a member, because a
+// member that nobody can dial is only seen when it is missed. The joining node shows a few random
+// bytes to whoever connects; the node that admits it connects and compares.
 
 import { hash } from 'node:crypto';
 import { createServer, connect as dial, type Socket } from 'node:net';
@@ -9,7 +9,9 @@ import { CodedError } from '#errors.ts';
 import { awakeTimeout } from '#io/awake-timeout.ts';
 import { addressesOf, hostPortFrom } from '#transport/peer-address.ts';
 
-/** All members of a cluster dial a newcomer that asks a second time, with two connections each. */
+/**
+ * All members of a cluster dial a joining node that asks a second time, with two connections each.
+ */
 const visitorsMax = 128;
 
 /**
@@ -19,7 +21,7 @@ const visitorsMax = 128;
 export const probeResponse = (probe: Uint8Array): Buffer =>
   hash('sha256', probe, 'buffer').subarray(0, probeBytes);
 
-/** A newcomer's open door. */
+/** A joining node's open door. */
 export interface Probe {
   close(): Promise<void>;
 }
@@ -93,9 +95,9 @@ const shownAt = (host: string, port: number): Promise<Buffer | string> =>
   });
 
 /**
- * Dials a newcomer back.
+ * Dials a joining node back.
  *
- * @throws CodedError `unreachable` with the reason, as the newcomer is told it
+ * @throws CodedError `unreachable` with the reason, as the joining node is told it
  */
 export const requireReachable = async (
   name: string,

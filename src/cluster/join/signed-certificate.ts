@@ -1,5 +1,5 @@
-// Whether what a signer made is what a newcomer needs: a certificate that every member will accept.
-// A mistake there (another CA, another name) must show before anything is committed.
+// Whether what a signer made is what a joining node needs: a certificate that every member will
+// accept. A mistake there (another CA, another name) must show before anything is committed.
 import { X509Certificate } from 'node:crypto';
 import { CodedError } from '#errors.ts';
 import type { ClusterId } from '#identity/cluster-id.ts';
@@ -34,6 +34,6 @@ export const requireSigned = (pem: string, wanted: WantedCertificate): void => {
   throw new CodedError(
     'certificate_invalid',
     `what was signed for ${wanted.name} is no certificate that this cluster accepts`,
-    { hint: 'See that `stockade admit` uses the authority folder of this cluster.' },
+    { hint: 'See that `stockade admit` uses the authority directory of this cluster.' },
   );
 };

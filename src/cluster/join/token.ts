@@ -1,4 +1,4 @@
-// A join token: all that a newcomer must know to trust a cluster and to be trusted, in one line
+// A join token: all that a joining node must know to trust a cluster and to be trusted, in one line
 // that is pasted once. `STK1-<name>-<base32>`; the fixed first word lets scanners for secrets find
 // it. Layout in docs/formats/join-token.md.
 import { hash } from 'node:crypto';

@@ -1,4 +1,4 @@
-// A leader that stops gives its office to somebody who is there to take it, so that the cluster
+// A leader that stops gives its leadership to somebody who is there to take it, so that the cluster
 // does not wait for an election time-out.
 import { isNodeName } from '#identity/node-name.ts';
 import type { Clock } from '#io/clock.ts';

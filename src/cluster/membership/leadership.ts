@@ -20,8 +20,8 @@ const transferMs = 5000;
 /** Between two looks at who leads. */
 const lookEveryMs = 25;
 
-/** What the office needs of the node. */
-export interface OfficeContext {
+/** What the leadership needs of the node. */
+export interface LeadershipContext {
   readonly self: NodeName;
   readonly raft: Raft;
   readonly transport: Pick<Transport, 'isUp' | 'call'>;
@@ -35,11 +35,11 @@ export interface OfficeContext {
 }
 
 /** See the head of this file. */
-export class Office {
-  readonly #context: OfficeContext;
+export class Leadership {
+  readonly #context: LeadershipContext;
   #closed = false;
 
-  constructor(context: OfficeContext) {
+  constructor(context: LeadershipContext) {
     this.#context = context;
   }
 

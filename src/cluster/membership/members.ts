@@ -67,7 +67,7 @@ export class Members {
     return true;
   }
 
-  /** An image took the place of the database: its record is what is known from here on. */
+  /** A snapshot took the place of the database: its record is what is known from here on. */
   restart(index: LogIndex, encoded: Uint8Array): void {
     this.#records = new ClusterRecords(index, encoded);
     this.#index();
@@ -208,10 +208,10 @@ export class Members {
       (tombstone) => tombstone.storeId === storeId || tombstone.keyPin === keyPin,
     );
     if (removed && epochOf(this.#term()) > 0) {
-      return `${recoveredSentence(name)}; to bring the machine back, join anew with an empty folder`;
+      return `${recoveredSentence(name)}; to bring the machine back, join again with an empty directory`;
     }
     if (removed) {
-      return `${removedSentence(name)}; to bring the machine back, join anew with an empty folder`;
+      return `${removedSentence(name)}; to bring the machine back, join again with an empty directory`;
     }
     const record = this.#knownAs(name);
     if (record === undefined) return undefined;
@@ -219,7 +219,7 @@ export class Members {
       return `the key of ${name} is not the one the cluster has on record`;
     }
     if (record.storeId !== storeId) {
-      return `${name} has another disk than the cluster has on record; remove it and join anew`;
+      return `${name} has another disk than the cluster has on record; remove it and join again`;
     }
     return undefined;
   }

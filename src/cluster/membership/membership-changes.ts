@@ -12,7 +12,7 @@ import { nodeId } from '#raft/node-id.ts';
 import type { CertificateMarks } from '#tls/deny-list.ts';
 import type { Transport } from '#transport/transport.ts';
 import { judgedDenials, ownNode, refuseOwnDenial, type Sight } from './denial-guard.ts';
-import { Office, type OfficeContext } from './leadership.ts';
+import { Leadership, type LeadershipContext } from './leadership.ts';
 import type { Members } from './members.ts';
 import {
   asVoter,
@@ -32,7 +32,7 @@ import { votingNames } from './voting-names.ts';
 const closeEntries = 256;
 
 /** What changes need of the node. */
-export interface MembershipContext extends OfficeContext {
+export interface MembershipContext extends LeadershipContext {
   /** Works off what the core has to say. */
   readonly drain: () => void;
   readonly transport: Pick<Transport, 'isUp' | 'shownBy' | 'call' | 'silentMs'>;
@@ -46,18 +46,18 @@ export interface MembershipContext extends OfficeContext {
 export class MembershipChanges {
   readonly #context: MembershipContext;
   /** Who leads, and how that is changed. */
-  readonly office: Office;
+  readonly leadership: Leadership;
   readonly #changes: RecordChanges;
 
   constructor(context: MembershipContext) {
     this.#context = context;
-    this.office = new Office(context);
-    this.#changes = new RecordChanges(context, this.office);
+    this.leadership = new Leadership(context);
+    this.#changes = new RecordChanges(context, this.leadership);
   }
 
   /** No change is begun or waited for any more: the node stops. */
   close(): void {
-    this.office.close();
+    this.leadership.close();
     this.#changes.close();
   }
 
@@ -113,13 +113,13 @@ export class MembershipChanges {
     return this.#context.members.appended(entries);
   }
 
-  /** Entries up to `index` are committed; true when links must be judged anew. */
+  /** Entries up to `index` are committed; true when links must be judged again. */
   committed(index: LogIndex): boolean {
     this.#changes.committed(index);
     return this.#context.members.committedTo(index);
   }
 
-  /** An image took the place of database and log. */
+  /** A snapshot took the place of database and log. */
   restarted(index: LogIndex, clusterRecord: Uint8Array): void {
     this.#changes.restarted(index);
     this.#context.members.restart(index, clusterRecord);
@@ -133,7 +133,7 @@ export class MembershipChanges {
     reply: (payload: Uint8Array) => void,
   ): boolean {
     if (method === peerCalls.leave) this.#letGo(from, reply);
-    else return this.office.answer(from, method, payload, reply);
+    else return this.leadership.answer(from, method, payload, reply);
     return true;
   }
 
@@ -164,24 +164,27 @@ export class MembershipChanges {
    * back
    *   before every member heard of the removal
    */
-  async admit(publicKey: string, newcomer: MemberRecord, from: string): Promise<void> {
+  async admit(publicKey: string, joiningNode: MemberRecord, from: string): Promise<void> {
     await this.change((record) => {
-      const next = withMember(record, publicKey, newcomer, { nowMs: this.#context.wallMs(), from });
-      this.#requireHeardOfRemoval(newcomer.name);
-      const present = record.members.some(({ name }) => name === newcomer.name);
-      const node = nodeId(newcomer.name);
+      const next = withMember(record, publicKey, joiningNode, {
+        nowMs: this.#context.wallMs(),
+        from,
+      });
+      this.#requireHeardOfRemoval(joiningNode.name);
+      const present = record.members.some(({ name }) => name === joiningNode.name);
+      const node = nodeId(joiningNode.name);
       return { changes: present ? [] : [{ kind: 'add-learner', node }], record: next };
     });
   }
 
   /**
    * Adds a member on the operator's word, without a token: a grant for its key is opened and used
-   * up in one entry. The same newcomer again changes nothing.
+   * up in one entry. The same joining node again changes nothing.
    *
    * @throws CodedError as `withGrants`, `withMember` and `admit`
    */
-  async admitCarried(newcomer: MemberRecord, readReplica: boolean): Promise<void> {
-    const { name, keyPin, storeId } = newcomer;
+  async admitCarried(joiningNode: MemberRecord, readReplica: boolean): Promise<void> {
+    const { name, keyPin, storeId } = joiningNode;
     await this.change((record) => {
       const same = record.members.some(
         (member) => member.name === name && member.keyPin === keyPin && member.storeId === storeId,
@@ -191,7 +194,7 @@ export class MembershipChanges {
       // Nobody holds a private half for this: it is no key, and it is used before anybody reads it.
       const grant = { name, publicKey: keyPin, expiresMs: nowMs, readReplica };
       const granted = withGrants(record, [{ ...grant, usedMs: 0, usedFrom: '' }], nowMs);
-      const next = withMember(granted, keyPin, newcomer, { nowMs, from: 'a file' });
+      const next = withMember(granted, keyPin, joiningNode, { nowMs, from: 'a file' });
       this.#requireHeardOfRemoval(name);
       return { changes: [{ kind: 'add-learner', node: nodeId(name) }], record: next };
     });
@@ -315,7 +318,7 @@ export class MembershipChanges {
    */
   async leave(): Promise<void> {
     const { self, transport } = this.#context;
-    const leader = await this.office.lay();
+    const leader = await this.leadership.lay();
     const refusal = await new Promise<string>((resolve) => {
       transport.call(leader, peerCalls.leave, Buffer.alloc(0), changeMsMax, (reply) => {
         resolve(reply.kind === 'reply' ? reply.payload.toString('utf8') : reply.reason);
@@ -327,8 +330,8 @@ export class MembershipChanges {
   }
 
   /**
-   * A member that slept through the removal of a name would take the newcomer of that name for the
-   * removed node and be deaf to it, for ever if it leads. So all must have it in their logs.
+   * A member that slept through the removal of a name would take the joining node of that name for
+   * the removed node and be deaf to it, for ever if it leads. So all must have it in their logs.
    */
   #requireHeardOfRemoval(name: string): void {
     const { members, raft, self } = this.#context;

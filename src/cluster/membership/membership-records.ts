@@ -28,7 +28,7 @@ export const withGrants = (
   if (taken !== undefined) {
     throw new CodedError('already_exists', `${taken.name} is a member already`, {
       hint:
-        'If its folder is still there, start it: stockade run --config FOLDER/node.yaml. ' +
+        'If its directory is still there, start it: stockade run --config DIRECTORY/node.yaml. ' +
         `Only if its disk is lost, remove it first: stockade remove ${taken.name}. A new machine takes a name of its own.`,
     });
   }
@@ -66,7 +66,7 @@ const noPermission = (message: string, hint: string): CodedError =>
  * Adds a member by its grant, and marks the grant used: one record, so one entry. The same node
  * with the same key and disk again changes nothing: its first answer was lost.
  *
- * @param publicKey of the grant that the newcomer has proved
+ * @param publicKey of the grant that the joining node has proved
  * @throws CodedError `permission_denied` when the grant is unknown, used, expired or of another
  * name, when the name is denied, or when disk or key were removed or are another member's;
  * `already_exists` when the name is another's
@@ -74,10 +74,10 @@ const noPermission = (message: string, hint: string): CodedError =>
 export const withMember = (
   record: ClusterRecord,
   publicKey: string,
-  newcomer: MemberRecord,
+  joiningNode: MemberRecord,
   { nowMs, from }: Applied,
 ): ClusterRecord => {
-  const { name, storeId, keyPin } = newcomer;
+  const { name, storeId, keyPin } = joiningNode;
   const grant = record.grants.find((candidate) => candidate.publicKey === publicKey);
   const again = `Make a new one where the CA key is: stockade admit ${name}`;
   if (grant === undefined) {
@@ -110,11 +110,11 @@ export const withMember = (
       hint: `Remove the other one first: stockade remove ${name}`,
     });
   }
-  // Removing the newcomer later would bury the disk of the member whose identity it had taken.
+  // Removing the joining node later would bury the disk of the member whose identity it had taken.
   if (record.members.some((other) => other.storeId === storeId || other.keyPin === keyPin)) {
     throw noPermission(
       `the disk or the key of ${name} is another member's`,
-      'Join with an empty folder; a copied one is no node of its own.',
+      'Join with an empty directory; a copied one is no node of its own.',
     );
   }
   const buried = record.tombstones.some(
@@ -123,10 +123,10 @@ export const withMember = (
   if (buried) {
     throw noPermission(
       `the disk or the key of ${name} is of a node that was removed`,
-      'Join with an empty folder.',
+      'Join with an empty directory.',
     );
   }
-  const added = grant.readReplica ? { ...newcomer, readReplica: true } : newcomer;
+  const added = grant.readReplica ? { ...joiningNode, readReplica: true } : joiningNode;
   return {
     ...record,
     members: [...record.members, added].sort(byName),

@@ -40,8 +40,8 @@ export const denialProblem = (
 };
 
 /**
- * Why a learner cannot become a voter now, or undefined: the cluster must live on if the newcomer
- * dies at once. The second voter is the exception, for there is no way around it.
+ * Why a learner cannot become a voter now, or undefined: the cluster must live on if the joining
+ * node dies at once. The second voter is the exception, for there is no way around it.
  */
 export const promotionProblem = ({ voters, up }: VotersSeen): string | undefined => {
   if (voters.length <= 1) return undefined;

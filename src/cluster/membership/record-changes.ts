@@ -10,7 +10,7 @@ import type { MembershipChange } from '#raft/membership.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Refusal } from '#raft/ready.ts';
 import type { Term } from '#raft/term.ts';
-import type { Office } from './leadership.ts';
+import type { Leadership } from './leadership.ts';
 import type { Members } from './members.ts';
 
 /** A change that is not committed by then is told as unknown. */
@@ -39,7 +39,7 @@ interface Change {
  */
 export type MakeChange = (record: ClusterRecord) => Change | string;
 
-/** Whether this node takes the office for a change, or makes it only if it leads already. */
+/** Whether this node takes the leadership for a change, or makes it only if it leads already. */
 export type Means = 'take' | 'hold';
 
 type Fate = 'committed' | 'lost' | 'unknown';
@@ -53,15 +53,15 @@ interface Proposed {
 /** See the head of this file. */
 export class RecordChanges {
   readonly #context: RecordContext;
-  readonly #office: Office;
+  readonly #leadership: Leadership;
   #proposed: Proposed | undefined;
   /** Ends when the changes before are over. */
   #turn: Promise<unknown> = Promise.resolve();
   #changing = 0;
 
-  constructor(context: RecordContext, office: Office) {
+  constructor(context: RecordContext, leadership: Leadership) {
     this.#context = context;
-    this.#office = office;
+    this.#leadership = leadership;
   }
 
   /** Nothing is waited for any more: the node stops. */
@@ -83,7 +83,7 @@ export class RecordChanges {
   }
 
   /**
-   * An image took the place of database and log. Whether a change that it covers is in it, nobody
+   * A snapshot took the place of database and log. Whether a change that it covers is in it, nobody
    * here can tell.
    */
   restarted(index: LogIndex): void {
@@ -113,8 +113,8 @@ export class RecordChanges {
     const { raft, members, drain, monotonicMs } = this.#context;
     const untilMs = monotonicMs() + changeMsMax;
     for (;;) {
-      if (means === 'take') await this.#office.take(untilMs);
-      else if (raft.softState.role !== 'leader') throw noOffice();
+      if (means === 'take') await this.#leadership.take(untilMs);
+      else if (raft.softState.role !== 'leader') throw noLeadership();
       const made = make(members.latest.record);
       if (typeof made === 'string') {
         if (monotonicMs() > untilMs) throw notYet(made);
@@ -122,7 +122,7 @@ export class RecordChanges {
         continue;
       }
       const { changes, record } = made;
-      // A newcomer that asks again changes nothing.
+      // A joining node that asks again changes nothing.
       if (changes.length === 0 && record === members.committed) return;
       const proposed = raft.proposeConfiguration(changes, encodeClusterRecord(record));
       drain();
@@ -165,7 +165,8 @@ const uncertain = (): CodedError =>
     hint: 'See what `stockade nodes` says when a majority answers again.',
   });
 
-const noOffice = (): CodedError => new CodedError('not_leader', 'this node does not lead any more');
+const noLeadership = (): CodedError =>
+  new CodedError('not_leader', 'this node does not lead any more');
 
 const notYet = (why: string): CodedError =>
   new CodedError('not_ready', why, { applied: 'no', hint: 'Try again when it has caught up.' });

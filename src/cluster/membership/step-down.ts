@@ -1,4 +1,5 @@
-// A leader that is asked to gives its office to another node, at once and while it goes on running.
+// A leader that is asked to gives its leadership to another node, at once and while it goes on
+// running.
 
 import { isNodeName } from '#identity/node-name.ts';
 import type { BackendRefusal, DoneReply } from '#protocol/backend.ts';

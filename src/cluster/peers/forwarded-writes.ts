@@ -3,7 +3,7 @@
 import type { AuditEvent } from '#audit/audit-event.ts';
 import type { AuditLog } from '#audit/audit-log.ts';
 import type { Members } from '#cluster/membership/members.ts';
-import { codedAnswer, codedBody } from '#http/error-response.ts';
+import { codedBody, errorResponse } from '#http/error-response.ts';
 import type { NodeName } from '#identity/node-name.ts';
 import { forwardKinds } from '#protocol/forward.ts';
 import { encodeForwardReply } from '#protocol/forward-codec.ts';
@@ -23,7 +23,7 @@ const fieldTypes = {
   [field.clientAddress]: 'bytes',
 } as const;
 
-const readOnly = codedAnswer(
+const readOnly = errorResponse(
   'permission_denied',
   'Read replicas may forward only /db/query, because cluster.replicaWrites is off. Send this request to a voter.',
   'no',
@@ -49,7 +49,8 @@ export class ForwardedWrites {
 
   /** Returns the response that refuses an encoded ForwardRequest, or undefined to serve it. */
   check(from: NodeName, request: Buffer): CallAnswer | undefined {
-    // Skips the statements, and rejects duplicate fields that the API server might read differently.
+    // Skips the statements, and rejects duplicate fields that the API server might read
+    // differently.
     const header = decoded(() => new WireFields(request, fieldTypes, 1));
     if (header.kind === 'broken') return 'declined';
     const kind = forwardKinds[header.value.varint(field.kind) - 1];

@@ -7,20 +7,20 @@ import type { BackendRefusal, ClusterNode, ReadIndexReply } from '#protocol/back
 import { refused } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { ReadRounds } from '#replication/read-rounds.ts';
-import type { Fronts } from '#server/api/api-servers.ts';
-import type { FrontForward, FrontForwarded } from '#server/api/node-rpc.ts';
+import type { ApiServers } from '#server/api/api-servers.ts';
+import type { ApiServerForward, ApiServerForwarded } from '#server/api/node-rpc.ts';
 import type { CallAnswer, Transport } from '#transport/transport.ts';
 import { version } from '#version.ts';
 
 /**
  * Numbers of the calls on the wire, all of them; never reused. `handOver` asks the leader for its
- * office, `leave` to be removed; what changes the membership answers both. `introduce` asks a
+ * leadership, `leave` to be removed; what changes the membership answers both. `introduce` asks a
  * member whom it knows. `abandon` has the id of a forwarded query that nobody waits for.
  */
 export const peerCalls = {
   ...{ forward: 1, describe: 2, readIndex: 3, handOver: 4 },
   ...{ prepareCheck: 5, collectCheck: 6, orderQuarantine: 7 },
-  ...{ askForImage: 8, askForReport: 9, askForDigests: 10 },
+  ...{ askForSnapshot: 8, askForReport: 9, askForDigests: 10 },
   ...{ leave: 11, vitals: 12, introduce: 13, changesSent: 14, abandon: 15 },
   usersDigest: 20,
 } as const;
@@ -58,8 +58,8 @@ const noLeader = refused('no_leader', 'no node leads at the moment');
 /** Passes a data request to the leader. */
 export const forwardToLeader = (
   context: PeerCallsContext,
-  { request, deadlineMs }: FrontForward,
-  done: (reply: FrontForwarded) => void,
+  { request, deadlineMs }: ApiServerForward,
+  done: (reply: ApiServerForwarded) => void,
 ): void => {
   const { leader } = context.raft.softState;
   if (leader === undefined || !isNodeName(leader)) {
@@ -201,7 +201,7 @@ const encodeDescription = (description: NodeDescription): Buffer =>
 /** Answers what a peer asks. */
 export const answerPeer = (
   context: PeerCallsContext,
-  fronts: Fronts | undefined,
+  apiServers: ApiServers | undefined,
   method: number,
   payload: Buffer,
   reply: (answer: CallAnswer) => void,
@@ -210,9 +210,13 @@ export const answerPeer = (
     reply(encodeDescription(ownDescription(context.apiUrl)));
   } else if (method === peerCalls.readIndex) {
     context.rounds.request((answer) => reply(encodeReadIndex(answer)));
-  } else if (method === peerCalls.forward && fronts !== undefined) {
-    fronts.serveForwarded(payload, reply);
-  } else if (method === peerCalls.abandon && fronts !== undefined && payload.length <= idBytesMax) {
-    void fronts.kill(payload.toString()).then(() => reply(Buffer.alloc(0)));
+  } else if (method === peerCalls.forward && apiServers !== undefined) {
+    apiServers.serveForwarded(payload, reply);
+  } else if (
+    method === peerCalls.abandon &&
+    apiServers !== undefined &&
+    payload.length <= idBytesMax
+  ) {
+    void apiServers.kill(payload.toString()).then(() => reply(Buffer.alloc(0)));
   } else reply('declined');
 };

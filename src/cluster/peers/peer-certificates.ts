@@ -1,6 +1,6 @@
 // The peer port's certificates while the node runs: files that change are taken up, links that are
-// trusted no more are cut, the end is counted down, and the fronts are told of it. A key that the
-// cluster does not have on record is not taken up: with it this node would be a stranger.
+// trusted no more are cut, the end is counted down, and the API servers are told of it. A key that
+// the cluster does not have on record is not taken up: with it this node would be a stranger.
 import { X509Certificate } from 'node:crypto';
 import { CodedError } from '#errors.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -19,7 +19,7 @@ export interface PeerCertificatesOptions {
   readonly wallMs: () => number;
   /** SHA-256 of this node's key by the cluster's record; undefined while it is not on it. */
   readonly keyPinOnRecord: () => string | undefined;
-  /** New certificates are in use: links are to be judged anew. */
+  /** New certificates are in use: links are to be judged again. */
   readonly onReloaded: (ends: readonly CertificateEnd[]) => void;
 }
 
@@ -42,7 +42,7 @@ const requireSameKey = (
     'certificate_invalid',
     'the peer certificate has another key than the cluster has on record for this node',
     {
-      hint: 'Put the old key and its certificate back; for another key, remove the node and admit it anew.',
+      hint: 'Put the old key and its certificate back; for another key, remove the node and admit it again.',
     },
   );
 };

@@ -108,7 +108,7 @@ export class PeerGate implements PeerPolicy {
     return callRoles.get(name)?.includes(role) === true || this.#drop(peer, role, `call ${name}`);
   }
 
-  allowsMessage(peer: PeerKey, frame: Message['kind'] | 'imageOffer', term: number): boolean {
+  allowsMessage(peer: PeerKey, frame: Message['kind'] | 'snapshotOffer', term: number): boolean {
     const { raft, members } = this.#options;
     if (term <= raft.softState.term) return this.allowsFrame(peer, frame);
     const role = members.roleOf(peer);

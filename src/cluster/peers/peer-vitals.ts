@@ -1,7 +1,7 @@
 // What a leader asks the other voters every second: what time they have, and whether database and
 // log keep up. Clocks decide nothing in consensus, but the leader's is the time of every entry: one
 // that is off shows in the data. So clocks that differ raise an alarm, and a leader whose own runs
-// far ahead gives its office away, before all later entries have to wait for the time it wrote
+// far ahead gives its leadership away, before all later entries have to wait for the time it wrote
 // (entries never go back in time).
 //
 // A call and not a field of a heartbeat: the way there and back says how exact the answer is, and
@@ -61,7 +61,7 @@ export class PeerVitals {
     this.#context = context;
   }
 
-  /** Judges what is known and asks anew; called every `askEveryMs`. */
+  /** Judges what is known and asks again; called every `askEveryMs`. */
   look(): void {
     const { raft, transport, alarms, self, disk } = this.#context;
     if (raft.softState.role !== 'leader') {
@@ -113,7 +113,9 @@ export class PeerVitals {
       : undefined;
   }
 
-  /** They answer heartbeats, so this node stays in office, and each write would wait in vain. */
+  /**
+   * They answer heartbeats, so this node stays in leadership, and each write would wait in vain.
+   */
   #judgeDisks(): void {
     const { raft, self, disk, transport } = this.#context;
     const { voters } = raft.membership;

@@ -7,7 +7,7 @@ import { isDeniedName, isInternalName, type Refusal } from '#sql/statement-class
 import type { Piece } from '#sql/statement-text.ts';
 import { moduleRuleOf } from '#sql/statements.ts';
 import { nameOf } from '#sql/tokenizer.ts';
-import type { Report, Twin } from './schema-database.ts';
+import type { Report, SchemaDb } from './schema-database.ts';
 
 const refusal = (reason: string, hint: string): Refusal => ({ reason, hint });
 
@@ -60,16 +60,16 @@ export class Reach {
   /** Views, common table expressions and triggers that it runs. */
   readonly through = new Set<string>();
   readonly #piece: Piece;
-  readonly #twin: Twin;
+  readonly #schemaDb: SchemaDb;
   readonly #shadows: ReadonlySet<string>;
   readonly #describesTables: boolean;
 
-  constructor(piece: Piece, twin: Twin) {
+  constructor(piece: Piece, schemaDb: SchemaDb) {
     this.#piece = piece;
-    this.#twin = twin;
+    this.#schemaDb = schemaDb;
     // Look these up now: no query may run inside the authorizer callback.
-    this.#shadows = twin.shadowTables();
-    this.#describesTables = describesOnlyTables(piece, twin);
+    this.#shadows = schemaDb.shadowTables();
+    this.#describesTables = describesOnlyTables(piece, schemaDb);
   }
 
   /** Decides on a report and records it. */
@@ -129,7 +129,9 @@ export class Reach {
     if (name.startsWith('pragma_')) return !replicatedPragma.test(name);
     // A virtual table reads its own shadow tables too. That does not count.
     if (this.#shadows.has(name)) return report.through !== null || this.#mentions(name);
-    return moduleRuleOf(this.#twin.virtualTables().get(name)?.module ?? '')?.treatment === 'read';
+    return (
+      moduleRuleOf(this.#schemaDb.virtualTables().get(name)?.module ?? '')?.treatment === 'read'
+    );
   }
 
   #function(name: string): Refusal | undefined {
@@ -196,12 +198,12 @@ const tableInfo = /^pragma_table_x?info$/;
  * Whether every use of pragma_table_info() in the text names a table by a literal. For a view it
  * can return column names that SQLite has chosen at random.
  */
-const describesOnlyTables = ({ text, tokens }: Piece, twin: Twin): boolean =>
+const describesOnlyTables = ({ text, tokens }: Piece, schemaDb: SchemaDb): boolean =>
   /pragma_table_x?info/i.test(text) &&
   tokens.every((token, at) => {
     if (!tableInfo.test(nameOf(text, token))) return true;
     const [open, table, close] = tokens.slice(at + 1, at + 4);
     const isLiteral = open?.kind === 'open' && table?.kind === 'string' && close?.kind === 'close';
     const name = nameOf(text, table);
-    return isLiteral && !isInternalName(name) && !twin.isView(name);
+    return isLiteral && !isInternalName(name) && !schemaDb.isView(name);
   });

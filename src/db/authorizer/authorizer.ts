@@ -25,7 +25,7 @@ import { refuseIndexSettings } from './index-commands.ts';
 import { failed, refused } from './refusals.ts';
 import { changeOf, initialState, type RequestState, stateAfter } from './request-state.ts';
 import { type Origin, trySchema } from './schema-changes.ts';
-import { type BrokenObject, Twin, twinErrorFrom } from './schema-database.ts';
+import { type BrokenObject, SchemaDb, schemaDbErrorFrom } from './schema-database.ts';
 import { type Reached, reachOf } from './table-access.ts';
 
 export interface GuardOptions {
@@ -37,7 +37,7 @@ export interface GuardOptions {
 
 /** Authorizes requests against one version of the schema. */
 export class Guard {
-  readonly #twin: Twin;
+  readonly #schemaDb: SchemaDb;
   readonly #origin: Origin;
   readonly #foreignKeys: boolean;
   /** Of the request that is being authorized. */
@@ -47,13 +47,13 @@ export class Guard {
     this.#origin = options.origin ?? 'request';
     this.#foreignKeys = options.foreignKeys ?? false;
     // In a file, an object may be older than the virtual table that reserves its name.
-    this.#twin = new Twin(schema, { defensive: this.#origin === 'request' });
+    this.#schemaDb = new SchemaDb(schema, { defensive: this.#origin === 'request' });
   }
 
   /** One result for each text. A text is authorized in the state that the earlier ones leave. */
   judge(request: JudgeRequest): readonly Verdict[] {
     const texts = request.texts.map(takeSentApart);
-    const { broken } = this.#twin;
+    const { broken } = this.#schemaDb;
     if (broken !== undefined) return texts.map((text) => judgeRepair(text, broken));
     const { prefix, foreignKeys = this.#foreignKeys, doubleQuotedStrings = false } = request;
     if (foreignKeys && prefix === undefined && disablesKeysInVain(texts)) {
@@ -76,12 +76,12 @@ export class Guard {
   }
 
   close(): void {
-    this.#twin.close();
+    this.#schemaDb.close();
   }
 
   #moveTo(state: RequestState): string | undefined {
     this.#state = state;
-    return this.#twin.moveTo(state.changes);
+    return this.#schemaDb.moveTo(state.changes);
   }
 
   /** An error in one of the authorizer's own queries must not end the reader. */
@@ -89,7 +89,7 @@ export class Guard {
     try {
       return this.#judgeText(text, doubleQuotedStrings);
     } catch (thrown) {
-      const message = twinErrorFrom(thrown);
+      const message = schemaDbErrorFrom(thrown);
       if (message === undefined) throw thrown;
       return cannotAuthorize(message);
     }
@@ -103,8 +103,8 @@ export class Guard {
     for (const sent of pieces) {
       if (sent.refusal !== undefined) return refused(sent.refusal);
       // What foreign key actions reach is not subject to table rules, so they start turned off.
-      this.#twin.configure({ ...this.#state.settings, ['foreign_keys']: false });
-      const piece = doubleQuotedStrings ? withSingleQuotes(sent, this.#twin) : sent;
+      this.#schemaDb.configure({ ...this.#state.settings, ['foreign_keys']: false });
+      const piece = doubleQuotedStrings ? withSingleQuotes(sent, this.#schemaDb) : sent;
       const verdict = this.#judgeStatement(piece);
       if (verdict.kind === 'refused') return verdict;
       if (verdict.kind === 'error') {
@@ -131,7 +131,7 @@ export class Guard {
     const verdict = this.#judgeByPreparing(piece);
     if (verdict.kind !== 'allowed' || piece.access !== 'schema') return verdict;
     const change = changeOf(piece, this.#state);
-    const stopped = trySchema(this.#twin, piece, change, this.#origin);
+    const stopped = trySchema(this.#schemaDb, piece, change, this.#origin);
     if (stopped !== undefined) return stopped;
     this.#state = { ...this.#state, changes: [...this.#state.changes, change] };
     return { ...verdict, ofRequest: true };
@@ -152,7 +152,7 @@ export class Guard {
   }
 
   #judgeTransactionControl(piece: Piece): Verdict {
-    const syntaxError = this.#twin.errorOf(piece.text);
+    const syntaxError = this.#schemaDb.errorOf(piece.text);
     if (syntaxError !== undefined) return failed(syntaxError);
     const misread = refuseMisread(piece);
     if (misread !== undefined) return refused(misread);
@@ -169,26 +169,26 @@ export class Guard {
   }
 
   #judgeByPreparing(sent: Piece): Verdict {
-    const twin = this.#twin;
+    const schemaDb = this.#schemaDb;
     // A write to sqlite_stat1 is maintenance for the writer, but may reach only what a write may.
     const isWrite = isDataChange(sent.verb) && !sent.explained;
     const piece: Piece = isWrite ? { ...sent, access: 'write' } : sent;
-    const reached = reachOf(twin, piece);
+    const reached = reachOf(schemaDb, piece);
     const { prepared, reach } = reached;
     if (prepared.kind === 'refused') return refused(prepared.refusal);
     if (prepared.kind === 'error') return failed(prepared.message);
     if (piece.access === 'unknown') {
       return refused({ reason: 'this kind of statement is not known', hint: 'remove it' });
     }
-    if (this.#origin !== 'image') {
-      const refusal = refuseMisread(piece) ?? refuseIndexSettings(piece, twin.isFullText);
+    if (this.#origin !== 'snapshot') {
+      const refusal = refuseMisread(piece) ?? refuseIndexSettings(piece, schemaDb.isFullText);
       if (refusal !== undefined) return refused(refusal);
     }
     const isRead = piece.access === 'read';
     if (!isRead && this.#state.settings['foreign_keys'] === true) {
       // Triggers that foreign key actions fire must be deterministic too.
-      twin.configure(this.#state.settings);
-      const enforced = reachOf(twin, piece).prepared;
+      schemaDb.configure(this.#state.settings);
+      const enforced = reachOf(schemaDb, piece).prepared;
       if (enforced.kind === 'error') return failed(enforced.message);
       if (enforced.kind === 'refused') return refused(enforced.refusal);
     }
@@ -201,20 +201,21 @@ export class Guard {
       reads,
       writes: [...reach.writes],
       frees: !isRead && ['DELETE', 'DROP'].includes(piece.verb) && !this.#addsData(reached),
-      unordered: !isRead && createdKind(piece) !== 'VIEW' && takesUnordered(piece, twin.isUnique),
+      unordered:
+        !isRead && createdKind(piece) !== 'VIEW' && takesUnordered(piece, schemaDb.isUnique),
     };
   }
 
   /** Rows leave a full-text index with external content by an INSERT, so those do not count. */
   #addsData({ reach }: Reached): boolean {
-    const virtual = this.#twin.virtualTables();
+    const virtual = this.#schemaDb.virtualTables();
     return [...reach.fills].some((name) => virtual.get(name)?.content === undefined);
   }
 
   /** A name that was read without a column and is not a table is the alias of a subquery. */
   #readsOf({ reach: { reads, bare }, contents }: Reached): readonly string[] {
     const tables = [...bare].filter(
-      (name) => !reads.has(name) && (/^(?:sqlite|pragma)_/i.test(name) || this.#twin.has(name)),
+      (name) => !reads.has(name) && (/^(?:sqlite|pragma)_/i.test(name) || this.#schemaDb.has(name)),
     );
     return [...new Set([...reads, ...tables, ...contents])];
   }
@@ -265,7 +266,9 @@ const judgeRepair = ({ pieces }: StatementText, broken: BrokenObject): Verdict =
   return refused({ reason, hint: 'DROP it, in a request of its own' });
 };
 
-/** Rules work on tokens, so SQLite must not read the text differently, as it does a vertical tab. */
+/**
+ * Rules work on tokens, so SQLite must not read the text differently, as it does a vertical tab.
+ */
 const refuseMisread = (piece: Piece): Refusal | undefined => {
   if (piece.tokens.some(({ kind }) => kind === 'illegal')) {
     return { reason: 'the text has a character that is not part of SQL', hint: 'remove it' };

@@ -7,17 +7,17 @@ import { folded, literal } from '#sql/names.ts';
 import { createdKind } from '#sql/schema-rules.ts';
 import { type Piece, takeApart } from '#sql/statement-text.ts';
 import { keywordOf, nameOf, type Token, tokensOf } from '#sql/tokenizer.ts';
-import { Twin } from './schema-database.ts';
+import { SchemaDb } from './schema-database.ts';
 
 /** The statement with single quotes around its strings; the same object if it needs no change. */
-export const withSingleQuotes = (piece: Piece, twin: Twin): Piece => {
+export const withSingleQuotes = (piece: Piece, schemaDb: SchemaDb): Piece => {
   if (piece.verb === 'PRAGMA' || piece.access === 'unknown' || !piece.text.includes('"'))
     return piece;
   const candidates = piece.tokens.filter((_token, at) => mayBeString(piece, at));
   if (candidates.length === 0) return piece;
   const strings = resolvesNamesLater(piece)
-    ? storedStrings(piece, twin.objects())
-    : preparedStrings(piece, candidates, twin);
+    ? storedStrings(piece, schemaDb.objects())
+    : preparedStrings(piece, candidates, schemaDb);
   return strings.size === 0 ? piece : (takeApart(rewritten(piece, strings)).pieces[0] ?? piece);
 };
 
@@ -29,12 +29,13 @@ export const singleQuotedSchema = <Row extends SchemaObject>(
   objects: readonly Row[],
 ): readonly Row[] => {
   if (!objects.some(({ sql }) => sql.includes('"'))) return [];
-  // The file is not trusted yet: run nothing but single CREATE statements that pass the token rules.
+  // The file is not trusted yet: run nothing but single CREATE statements that pass the token
+  // rules.
   const plain = objects.filter(({ sql }) => {
     const [piece, ...others] = takeApart(sql).pieces;
     return piece?.verb === 'CREATE' && piece.refusal === undefined && others.length === 0;
   });
-  const scratch = new Twin(plain, scratchOptions);
+  const scratch = new SchemaDb(plain, scratchOptions);
   try {
     const before = new Set(scratch.objects().map(({ sql }) => sql));
     const changed = fixQuotes(scratch).filter(({ sql }) => !before.has(sql));
@@ -53,7 +54,7 @@ const keyOf = ({ type, name }: SchemaObject): string => `${type} ${name}`;
 const scratchOptions = { doubleQuotedStrings: true, defensive: false };
 
 /** RENAME COLUMN calls sqlite_rename_quotefix(); with writable_schema it skips invalid objects. */
-const fixQuotes = (scratch: Twin): readonly SchemaObject[] => {
+const fixQuotes = (scratch: SchemaDb): readonly SchemaObject[] => {
   scratch.execute(`PRAGMA writable_schema = ON; CREATE TABLE _stockade_quotes(a);
     ALTER TABLE _stockade_quotes RENAME COLUMN a TO b`);
   return scratch.objects();
@@ -90,7 +91,7 @@ const resolvesNamesLater = (piece: Piece): boolean =>
 
 /** Runs DDL on a copy of the objects that it names, and sees which quotes SQLite changes. */
 const storedStrings = (piece: Piece, schema: readonly SchemaObject[]): ReadonlySet<Token> => {
-  const scratch = new Twin(objectsNamedBy(piece.text, schema), scratchOptions);
+  const scratch = new SchemaDb(objectsNamedBy(piece.text, schema), scratchOptions);
   try {
     const before = new Set(scratch.objects().map(({ sql }) => sql));
     scratch.execute(piece.text);
@@ -134,11 +135,11 @@ const misquotedError =
 const preparedStrings = (
   piece: Piece,
   candidates: readonly Token[],
-  twin: Twin,
+  schemaDb: SchemaDb,
 ): ReadonlySet<Token> => {
   const strings = new Set(insertedValues(piece, candidates));
   const misquoted = (): string | undefined =>
-    misquotedError.exec(twin.errorOf(rewritten(piece, strings)) ?? '')?.[1];
+    misquotedError.exec(schemaDb.errorOf(rewritten(piece, strings)) ?? '')?.[1];
   const byContent = Map.groupBy(
     candidates.filter((token) => !strings.has(token)),
     (token) => contentOf(piece.text, token),

@@ -1,6 +1,6 @@
-// Settings of FTS5 indexes (`INSERT INTO ft(ft, rank) VALUES('pgsz', 4072)`), read from tokens. Some
-// values damage the index or make replicas differ, so a setting must be a literal. A trigger on the
-// table of settings cannot check them: SQLite would recurse without end.
+// Settings of FTS5 indexes (`INSERT INTO ft(ft, rank) VALUES('pgsz', 4072)`), read from tokens.
+// Some values damage the index or make replicas differ, so a setting must be a literal. A trigger
+// on the table of settings cannot check them: SQLite would recurse without end.
 import type { Refusal } from '#sql/statement-class.ts';
 import { keywordOf, nameOf, type Token } from '#sql/tokenizer.ts';
 

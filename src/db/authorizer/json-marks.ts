@@ -1,13 +1,13 @@
 // A value is marked as JSON while it is written, and no longer when it is read again. Functions
 // that build JSON see the mark, so what they compute from a column is another value the next time:
 // no index may hold it, or go by it. That is so for a STORED column too, which each UPDATE computes
-// anew without a look at its indexes.
+// again without a look at its indexes.
 import { definitionsOf, generatedColumnsOf } from '#sql/generated-columns.ts';
 import { createdKind, tableConstraints } from '#sql/schema-rules.ts';
 import type { Refusal } from '#sql/statement-class.ts';
 import type { Piece } from '#sql/statement-text.ts';
 import { keywordOf, nameOf, type Token } from '#sql/tokenizer.ts';
-import type { Twin } from './schema-database.ts';
+import type { SchemaDb } from './schema-database.ts';
 
 const seeing = /\b(?:subtype|jsonb?_(?:quote|array|object|set|insert|replace|array_insert))\b/i;
 
@@ -45,10 +45,10 @@ const unsteadyColumns = (sql: string): ReadonlySet<string> => {
   return found;
 };
 
-const isInIndex = (twin: Twin, { text, tokens }: Piece): boolean => {
+const isInIndex = (schemaDb: SchemaDb, { text, tokens }: Piece): boolean => {
   const on = tokens.findIndex((token) => keywordOf(text, token) === 'ON');
   const terms = tokens.slice(on + 2);
-  const sql = twin.textOfTable(nameOf(text, tokens[on + 1]));
+  const sql = schemaDb.textOfTable(nameOf(text, tokens[on + 1]));
   return callsOne(text, terms) || namesOneOf(text, terms, unsteadyColumns(sql));
 };
 
@@ -64,9 +64,9 @@ const isUnique = ({ text, tokens }: Piece): boolean => {
 };
 
 /** Of a statement that would make such an index. */
-export const refuseJsonMarks = (twin: Twin, piece: Piece): Refusal | undefined => {
+export const refuseJsonMarks = (schemaDb: SchemaDb, piece: Piece): Refusal | undefined => {
   const kind = createdKind(piece);
-  if (!(kind === 'INDEX' ? isInIndex(twin, piece) : kind === 'TABLE' && isUnique(piece)))
+  if (!(kind === 'INDEX' ? isInIndex(schemaDb, piece) : kind === 'TABLE' && isUnique(piece)))
     return undefined;
   return {
     reason: 'a function that builds JSON would corrupt this index',

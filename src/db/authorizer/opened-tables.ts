@@ -10,7 +10,7 @@ import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 import type { Reach } from './action-rules.ts';
 import { refuseComputedReplace } from './computed-conditions.ts';
 import { usesCursorNumbers } from './cursor-numbers.ts';
-import type { Twin } from './schema-database.ts';
+import type { SchemaDb } from './schema-database.ts';
 import { refuseStaleCursor } from './stale-cursor.ts';
 
 const schemaRoot = 1;
@@ -27,23 +27,23 @@ const cursorNumber: Refusal = {
 };
 
 /** It comes behind those that `*` shows. */
-const hiddenColumns = (twin: Twin, virtual: ReadonlyMap<string, string>) => {
+const hiddenColumns = (schemaDb: SchemaDb, virtual: ReadonlyMap<string, string>) => {
   const places = new Map<string, number>();
   for (const [address, name] of virtual) {
-    if (!twin.isFullText(name)) continue;
-    const all = twin.prepare(`SELECT * FROM ${quoted(name)}`, () => undefined);
+    if (!schemaDb.isFullText(name)) continue;
+    const all = schemaDb.prepare(`SELECT * FROM ${quoted(name)}`, () => undefined);
     if (all.kind === 'prepared') places.set(address, all.columns.length);
   }
   return places;
 };
 
-const storedIn = (twin: Twin, code: readonly Instruction[]): readonly string[] =>
+const storedIn = (schemaDb: SchemaDb, code: readonly Instruction[]): readonly string[] =>
   code
     .filter(({ opcode }) => opcode === 'OpenRead' || opcode === 'ReopenIdx')
     .flatMap(({ p2: root, p3: database }) => {
       // TEMP tables belong to the request itself.
       if (database !== 0) return root === schemaRoot ? ['sqlite_temp_master'] : [];
-      return [root === schemaRoot ? 'sqlite_master' : twin.tableAt(root)];
+      return [root === schemaRoot ? 'sqlite_master' : schemaDb.tableAt(root)];
     });
 
 const addressesIn = (code: readonly Instruction[]): readonly string[] =>
@@ -51,63 +51,69 @@ const addressesIn = (code: readonly Instruction[]): readonly string[] =>
 
 /** Names by address, which is all that a program has. Undefined: one has no name we know. */
 const virtualIn = (
-  twin: Twin,
+  schemaDb: SchemaDb,
   code: readonly Instruction[],
   likely: readonly string[],
 ): ReadonlyMap<string, string> | undefined => {
   const unknown = new Set(addressesIn(code));
-  const declared = twin.virtualTables();
+  const declared = schemaDb.virtualTables();
   const found = new Map<string, string>();
   for (const name of new Set([...likely, ...declared.keys()])) {
     if (unknown.size === 0) break;
     if (!declared.has(name) && !tableFunction.test(name)) continue;
     const text = `SELECT 1 FROM ${declared.has(name) ? 'main' : 'temp'}.${quoted(name)}`;
-    if (twin.errorOf(text) !== undefined) continue;
-    const [address = ''] = addressesIn(twin.explain({ text, explained: false }));
+    if (schemaDb.errorOf(text) !== undefined) continue;
+    const [address = ''] = addressesIn(schemaDb.explain({ text, explained: false }));
     if (unknown.delete(address)) found.set(address, name);
   }
   return unknown.size === 0 ? found : undefined;
 };
 
 /** Of a change of the schema only the triggers that it fires: the rest is SQLite's own work. */
-const codeOf = (twin: Twin, piece: Piece): readonly Instruction[] => {
+const codeOf = (schemaDb: SchemaDb, piece: Piece): readonly Instruction[] => {
   const at = nameOf(piece.text, piece.tokens[1]) === 'query' ? 3 : 1;
   const [inner = piece] = piece.explained
     ? takeApart(piece.text.slice(piece.tokens[at]?.start)).pieces
     : [];
-  const code = twin.explain(inner);
+  const code = schemaDb.explain(inner);
   if (!touchesSchema(inner)) return code;
   const triggers = code.findIndex(({ address }, at) => at > 0 && address === 0);
   return triggers < 0 ? [] : code.slice(triggers);
 };
 
-const refuseFaults = (twin: Twin, piece: Piece, code: readonly Instruction[]) =>
+const refuseFaults = (schemaDb: SchemaDb, piece: Piece, code: readonly Instruction[]) =>
   piece.explained || piece.access === 'read'
     ? undefined
-    : (refuseStaleCursor(code) ?? refuseComputedReplace(code, twin.computedIndexes()));
+    : (refuseStaleCursor(code) ?? refuseComputedReplace(code, schemaDb.computedIndexes()));
 
 /**
  * Whether a statement without triggers may meet one of these faults. Actions of foreign keys are no
  * triggers to the authorizer, and may change the row of an UPDATE.
  */
-const mayReplace = (twin: Twin, piece: Piece, written: readonly string[]): boolean => {
+const mayReplace = (schemaDb: SchemaDb, piece: Piece, written: readonly string[]): boolean => {
   if (piece.access !== 'write') return false;
   if (/replace/i.test(piece.text))
-    return piece.verb === 'UPDATE' || twin.computedIndexes().size > 0;
-  return piece.verb === 'UPDATE' && written.some((name) => /replace/i.test(twin.textOfTable(name)));
+    return piece.verb === 'UPDATE' || schemaDb.computedIndexes().size > 0;
+  return (
+    piece.verb === 'UPDATE' && written.some((name) => /replace/i.test(schemaDb.textOfTable(name)))
+  );
 };
 
 /**
  * A TEMP trigger may fire before those of rowid-space.ts. It must not keep a row that they would
  * refuse, or insert another after it, which would get a random rowid.
  */
-const refuseTemporaryTriggers = (twin: Twin, piece: Piece, reach: Reach): Refusal | undefined => {
-  const tables = [...reach.through].flatMap(twin.tablesOfTemporaryTrigger);
+const refuseTemporaryTriggers = (
+  schemaDb: SchemaDb,
+  piece: Piece,
+  reach: Reach,
+): Refusal | undefined => {
+  const tables = [...reach.through].flatMap(schemaDb.tablesOfTemporaryTrigger);
   if (tables.length === 0) return undefined;
   const texts = [
     piece.text,
-    ...[...reach.through].flatMap(twin.textsOf),
-    ...[...reach.writes].map((table) => twin.textOfTable(table)),
+    ...[...reach.through].flatMap(schemaDb.textsOf),
+    ...[...reach.writes].map((table) => schemaDb.textOfTable(table)),
   ];
   const keepsRow = texts.some((sql) =>
     tokensOf(sql).some((token, at, tokens) => {
@@ -124,11 +130,15 @@ const refuseTemporaryTriggers = (twin: Twin, piece: Piece, reach: Reach): Refusa
 };
 
 /** Of its own text, and of the views and triggers that it runs. */
-const namesIn = (twin: Twin, { text, tokens }: Piece, { through }: Reach): ReadonlySet<string> =>
+const namesIn = (
+  schemaDb: SchemaDb,
+  { text, tokens }: Piece,
+  { through }: Reach,
+): ReadonlySet<string> =>
   new Set([
     ...tokens.map((token) => nameOf(text, token)),
     ...[...through]
-      .flatMap(twin.textsOf)
+      .flatMap(schemaDb.textsOf)
       .flatMap((sql) => tokensOf(sql).map((token) => nameOf(sql, token))),
   ]);
 
@@ -138,7 +148,7 @@ const namesIn = (twin: Twin, { text, tokens }: Piece, { through }: Reach): Reado
  * @param isFetched it is the query by which a full-text index fetches its content
  */
 export const judgeOpened = (
-  twin: Twin,
+  schemaDb: SchemaDb,
   piece: Piece,
   reach: Reach,
   isFetched: boolean,
@@ -149,18 +159,22 @@ export const judgeOpened = (
     reach.through.size === 0 &&
     !piece.tokens.some((token) => keywordOf(piece.text, token) === 'FROM');
   const written = [...reach.writes].map(folded);
-  if (isPlain && !read.some(twin.isFullText)) {
-    return mayReplace(twin, piece, written)
-      ? refuseFaults(twin, piece, codeOf(twin, piece))
+  if (isPlain && !read.some(schemaDb.isFullText)) {
+    return mayReplace(schemaDb, piece, written)
+      ? refuseFaults(schemaDb, piece, codeOf(schemaDb, piece))
       : undefined;
   }
-  const named = namesIn(twin, piece, reach);
-  const code = codeOf(twin, piece);
-  const stale = refuseFaults(twin, piece, code) ?? refuseTemporaryTriggers(twin, piece, reach);
+  const named = namesIn(schemaDb, piece, reach);
+  const code = codeOf(schemaDb, piece);
+  const stale =
+    refuseFaults(schemaDb, piece, code) ?? refuseTemporaryTriggers(schemaDb, piece, reach);
   if (stale !== undefined) return stale;
-  const virtual = virtualIn(twin, code, [...read, ...written, ...named]);
+  const virtual = virtualIn(schemaDb, code, [...read, ...written, ...named]);
   if (virtual === undefined) return unknownTable;
-  if (piece.access !== 'read' && usesCursorNumbers(code, hiddenColumns(twin, virtual), isFetched)) {
+  if (
+    piece.access !== 'read' &&
+    usesCursorNumbers(code, hiddenColumns(schemaDb, virtual), isFetched)
+  ) {
     return cursorNumber;
   }
   // To change a row SQLite opens its table, and the counters of AUTOINCREMENT.
@@ -171,8 +185,8 @@ export const judgeOpened = (
       ...(named.has('sqlite_sequence') || written.length === 0 ? [] : ['sqlite_sequence']),
     ].map((name) => name.replace(/^(sqlite_(?:temp_)?)schema$/, '$1master')),
   );
-  const views = [...reach.through].filter(twin.isView);
-  for (const first of new Set([...storedIn(twin, code), ...virtual.values(), ...views])) {
+  const views = [...reach.through].filter(schemaDb.isView);
+  for (const first of new Set([...storedIn(schemaDb, code), ...virtual.values(), ...views])) {
     if (known.has(folded(first))) continue;
     const database = first === 'sqlite_temp_master' ? 'temp' : 'main';
     const refusal = reach.judge({

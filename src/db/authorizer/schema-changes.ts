@@ -1,5 +1,6 @@
-// Tries a schema statement on the twin and judges the schema that comes of it: it must open again,
-// and pass in an image or a backup, where each object is judged by the text that it has by then.
+// Tries a schema statement on the schema-only database and judges the schema that comes of it: it
+// must open again, and pass in a snapshot or a backup, where each object is judged by the text that
+// it has by then.
 
 import { hasRowids, isVirtual, type SchemaObject } from '#db/sqlite/schema-objects.ts';
 import { statementBytesMax } from '#limits.ts';
@@ -20,16 +21,16 @@ import { refuseIndexSettings } from './index-commands.ts';
 import { refuseJsonMarks } from './json-marks.ts';
 import { failed, refused } from './refusals.ts';
 import type { SchemaChange } from './request-state.ts';
-import { Twin } from './schema-database.ts';
+import { SchemaDb } from './schema-database.ts';
 import { reachOf } from './table-access.ts';
 import { refuseVirtualText } from './virtual-rules.ts';
 import { refuseWideDefault } from './wide-default.ts';
 
 /**
- * Where statements are from: a `request`, a `file` that is loaded, or an `image` of what the
+ * Where statements are from: a `request`, a `file` that is loaded, or an `snapshot` of what the
  * cluster has already.
  */
-export type Origin = 'request' | 'file' | 'image';
+export type Origin = 'request' | 'file' | 'snapshot';
 
 const firstOf = <Item>(items: Iterable<Item>, refuse: (item: Item) => Refusal | undefined) => {
   for (const item of items) {
@@ -53,9 +54,9 @@ const namesBehind = ({ text, tokens }: Piece, keyword: string): readonly string[
     .map((token) => nameOf(text, token));
 
 /** A unique one would fail by how a virtual table cuts its rows into pieces. */
-const refuseShadowIndex = (twin: Twin, piece: Piece): Refusal | undefined => {
+const refuseShadowIndex = (schemaDb: SchemaDb, piece: Piece): Refusal | undefined => {
   const table = namesBehind(piece, 'INDEX').length > 0 ? namesBehind(piece, 'ON')[0] : undefined;
-  if (table === undefined || !twin.isKept(table)) return undefined;
+  if (table === undefined || !schemaDb.isKept(table)) return undefined;
   return { reason: `${table} belongs to a virtual table`, hint: 'index an ordinary table' };
 };
 
@@ -70,12 +71,12 @@ const refuseRaise = (piece: Piece): Refusal | undefined => {
 };
 
 /** What CREATE TABLE AS stores is judged as what INSERT does; its names are stored too. */
-const refuseFill = (twin: Twin, select: string): Refusal | undefined =>
+const refuseFill = (schemaDb: SchemaDb, select: string): Refusal | undefined =>
   firstOf(takeApart(select).pieces, (piece) => {
-    const { prepared } = reachOf(twin, { ...piece, access: 'write' });
+    const { prepared } = reachOf(schemaDb, { ...piece, access: 'write' });
     if (prepared.kind === 'refused') return prepared.refusal;
     // SQLite numbers repeated names up to `a:4`, then at random.
-    const named = twin.prepare(`SELECT * FROM (${piece.text})`, () => undefined);
+    const named = schemaDb.prepare(`SELECT * FROM (${piece.text})`, () => undefined);
     const columns = named.kind === 'prepared' ? named.columns : [];
     const random = columns.find((name) => Number(/:(\d+)$/.exec(name)?.[1]) > 4);
     if (random === undefined) return undefined;
@@ -86,15 +87,15 @@ const refuseFill = (twin: Twin, select: string): Refusal | undefined =>
 /** ALTER TABLE takes what CREATE TABLE would not, such as a misspelt name in double quotes. */
 const refuseRemaking = ({ sql }: SchemaObject): Refusal | undefined => {
   // With room to spare: where a program is too long depends on the allocator, by a factor of two.
-  const empty = new Twin([], { instructionsMax: 250_000 });
+  const empty = new SchemaDb([], { instructionsMax: 250_000 });
   const reason = empty.execute(sql);
   empty.close();
   return reason ? { reason, hint: 'the table could not be made again from its text' } : undefined;
 };
 
 /** Of a table that is new, or has another text now. */
-const refuseTable = (twin: Twin, table: SchemaObject): Refusal | undefined => {
-  const prepared = twin.prepare(`SELECT * FROM ${quoted(table.name)}`, () => undefined);
+const refuseTable = (schemaDb: SchemaDb, table: SchemaObject): Refusal | undefined => {
+  const prepared = schemaDb.prepare(`SELECT * FROM ${quoted(table.name)}`, () => undefined);
   if (prepared.kind === 'error') {
     const reason = `its table could not be read: ${prepared.message}`;
     return { reason, hint: 'use another name, or fewer generated columns' };
@@ -105,24 +106,26 @@ const refuseTable = (twin: Twin, table: SchemaObject): Refusal | undefined => {
 };
 
 /** Of any object that is new, or has another text now. */
-const refuseObject = (twin: Twin, object: SchemaObject): Refusal | undefined => {
+const refuseObject = (schemaDb: SchemaDb, object: SchemaObject): Refusal | undefined => {
   if (Buffer.byteLength(object.sql) > statementBytesMax) {
     const reason = `a text in the schema would have more than ${statementBytesMax} bytes`;
     return { reason, hint: 'use shorter names and expressions' };
   }
   return (
     firstOf(takeApart(object.sql).pieces, (piece) => piece.refusal ?? refuseSchemaText(piece)) ??
-    (object.type === 'table' ? (refuseTable(twin, object) ?? refuseRemaking(object)) : undefined)
+    (object.type === 'table'
+      ? (refuseTable(schemaDb, object) ?? refuseRemaking(object))
+      : undefined)
   );
 };
 
 /** Of a name that has come to stand for a virtual table: others may have used it before. */
 const refuseVirtual = (
-  twin: Twin,
+  schemaDb: SchemaDb,
   name: string,
   objects: readonly SchemaObject[],
 ): Refusal | undefined => {
-  const virtual = twin.virtualTables().get(folded(name));
+  const virtual = schemaDb.virtualTables().get(folded(name));
   if (virtual === undefined) return undefined;
   const near = objects.filter((object) => virtual.reserved.includes(folded(object.name)));
   const taken = near.find(
@@ -133,30 +136,30 @@ const refuseVirtual = (
     return { reason, hint: 'give one of them another name' };
   }
   if (virtual.module === 'fts5' && near.length < virtual.made.length) {
-    return { reason: 'SQLite would leave a table of this index behind', hint: 'make it anew' };
+    return { reason: 'SQLite would leave a table of this index behind', hint: 'make it again' };
   }
   const triggers = objects.filter(({ type }) => type === 'trigger');
   return (
-    strayReference(twin.strayReferences().find((parent) => virtual.made.includes(parent))) ??
+    strayReference(schemaDb.strayReferences().find((parent) => virtual.made.includes(parent))) ??
     firstOf(
       triggers.flatMap(({ sql }) => takeApart(sql).pieces),
-      (piece) => refuseIndexSettings(piece, twin.isFullText),
+      (piece) => refuseIndexSettings(piece, schemaDb.isFullText),
     )
   );
 };
 
-const refuseChanged = (twin: Twin, before: ReadonlySet<string>): Refusal | undefined => {
-  const objects = twin.objects();
+const refuseChanged = (schemaDb: SchemaDb, before: ReadonlySet<string>): Refusal | undefined => {
+  const objects = schemaDb.objects();
   return firstOf(
     objects.filter(({ name, sql }) => !before.has(sql) && !name.startsWith('sqlite_')),
-    (object) => refuseObject(twin, object) ?? refuseVirtual(twin, object.name, objects),
+    (object) => refuseObject(schemaDb, object) ?? refuseVirtual(schemaDb, object.name, objects),
   );
 };
 
-const refuseTemporary = (twin: Twin, object: SchemaObject): Refusal | undefined => {
+const refuseTemporary = (schemaDb: SchemaDb, object: SchemaObject): Refusal | undefined => {
   const hint = 'create an ordinary one, and drop it at the end of the request';
   if (isVirtual(object)) return { reason: 'a virtual table cannot be temporary', hint };
-  if (object.name === 'sqlite_sequence' || !twin.isHidden(object.name)) return undefined;
+  if (object.name === 'sqlite_sequence' || !schemaDb.isHidden(object.name)) return undefined;
   const reason = `the TEMP ${object.type} ${object.name} would hide an object of the same name`;
   return { reason, hint: 'use another name' };
 };
@@ -164,9 +167,12 @@ const refuseTemporary = (twin: Twin, object: SchemaObject): Refusal | undefined 
 /** Other statements add their own text to the schema and nothing else: no need to compare. */
 const mayDoMore = /\b(?:alter|virtual|_rowid_)\b/i;
 
-/** Applies a statement to the twin; the verdict where it fails or is refused, else undefined. */
+/**
+ * Applies a statement to the schema-only database; the verdict where it fails or is refused, else
+ * undefined.
+ */
 export const trySchema = (
-  twin: Twin,
+  schemaDb: SchemaDb,
   piece: Piece,
   change: SchemaChange,
   origin: Origin,
@@ -175,24 +181,24 @@ export const trySchema = (
   const early =
     refuseSchemaText(piece) ??
     (origin === 'request'
-      ? (refuseUnsteady(piece) ?? refuseWideDefault(piece) ?? refuseJsonMarks(twin, piece))
+      ? (refuseUnsteady(piece) ?? refuseWideDefault(piece) ?? refuseJsonMarks(schemaDb, piece))
       : undefined) ??
-    refuseBuiltins(piece, (name) => twin.textOfTable(name)) ??
-    (origin === 'image' ? undefined : refuseVirtualText(piece, origin === 'request')) ??
-    (selected && refuseFill(twin, selected.select));
+    refuseBuiltins(piece, (name) => schemaDb.textOfTable(name)) ??
+    (origin === 'snapshot' ? undefined : refuseVirtualText(piece, origin === 'request')) ??
+    (selected && refuseFill(schemaDb, selected.select));
   if (early !== undefined) return refused(early);
   const compares = origin === 'request' && (selected !== undefined || mayDoMore.test(piece.text));
-  const before = compares ? new Set(twin.objects().map(({ sql }) => sql)) : undefined;
-  const error = twin.apply(change);
+  const before = compares ? new Set(schemaDb.objects().map(({ sql }) => sql)) : undefined;
+  const error = schemaDb.apply(change);
   if (error !== undefined) return failed(error);
-  if (origin === 'image') return undefined;
+  if (origin === 'snapshot') return undefined;
   const later =
-    firstOf(twin.temporaryObjects(), (object) => refuseTemporary(twin, object)) ??
-    refuseHiding(piece, (name) => twin.has(name)) ??
+    firstOf(schemaDb.temporaryObjects(), (object) => refuseTemporary(schemaDb, object)) ??
+    refuseHiding(piece, (name) => schemaDb.has(name)) ??
     refuseTruthColumn(piece) ??
     refuseRaise(piece) ??
-    strayReference(namesBehind(piece, 'REFERENCES').find(twin.isKept)) ??
-    refuseShadowIndex(twin, piece) ??
-    (before && refuseChanged(twin, before));
+    strayReference(namesBehind(piece, 'REFERENCES').find(schemaDb.isKept)) ??
+    refuseShadowIndex(schemaDb, piece) ??
+    (before && refuseChanged(schemaDb, before));
   return later && refused(later);
 };

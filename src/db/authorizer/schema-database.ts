@@ -41,7 +41,7 @@ export type Preparation =
   | { readonly kind: 'refused'; readonly refusal: Refusal }
   | { readonly kind: 'error'; readonly message: string };
 
-interface TwinOptions {
+interface SchemaDbOptions {
   /** SQLITE_DBCONFIG_DEFENSIVE, once the schema is loaded; on by default. */
   readonly defensive?: boolean;
   readonly doubleQuotedStrings?: boolean;
@@ -50,16 +50,16 @@ interface TwinOptions {
 }
 
 /** SQLite's message for an error in this database; undefined for any other exception. */
-export const twinErrorFrom = (thrown: unknown): string | undefined =>
+export const schemaDbErrorFrom = (thrown: unknown): string | undefined =>
   thrown instanceof Error && 'code' in thrown && thrown.code === 'ERR_SQLITE_ERROR'
     ? thrown.message
     : undefined;
 
-export class Twin {
+export class SchemaDb {
   /** The first object of the schema that could not be created. */
   broken: BrokenObject | undefined;
   readonly #schema: readonly SchemaObject[];
-  readonly #options: TwinOptions;
+  readonly #options: SchemaDbOptions;
   #database: DatabaseSync;
   #changes: SchemaChange[] = [];
   #settings: Settings = {};
@@ -70,7 +70,7 @@ export class Twin {
   #shadows: ReadonlySet<string> | undefined;
   #virtuals: ReadonlyMap<string, VirtualTable> | undefined;
 
-  constructor(schema: readonly SchemaObject[], options: TwinOptions = {}) {
+  constructor(schema: readonly SchemaObject[], options: SchemaDbOptions = {}) {
     this.#schema = schema;
     this.#options = options;
     this.#database = this.#open();
@@ -79,7 +79,8 @@ export class Twin {
 
   /**
    * Brings the database to its original schema plus `changes`. This is cheap if they continue those
-   * that are applied already, as the steps of a held transaction do. Returns SQLite's error, if any.
+   * that are applied already, as the steps of a held transaction do. Returns SQLite's error, if
+   * any.
    */
   moveTo(changes: readonly SchemaChange[]): string | undefined {
     if (!this.#changes.every((change, at) => isDeepStrictEqual(change, changes[at]))) {

@@ -1,13 +1,14 @@
-// All that a statement reaches on a twin. The authorizer says nothing of what a full-text index
-// with `content=` fetches as it runs: a table, another index, or a view with anything in it.
+// All that a statement reaches on a schema-only database. The authorizer says nothing of what a
+// full-text index with `content=` fetches as it runs: a table, another index, or a view with
+// anything in it.
 
 import { folded, quoted } from '#sql/names.ts';
 import { type Piece, takeApart } from '#sql/statement-text.ts';
 import { Reach } from './action-rules.ts';
 import { judgeOpened } from './opened-tables.ts';
-import type { Preparation, Twin } from './schema-database.ts';
+import type { Preparation, SchemaDb } from './schema-database.ts';
 
-/** A statement on a twin. */
+/** A statement on a schema-only database. */
 export interface Reached {
   readonly prepared: Preparation;
   readonly reach: Reach;
@@ -16,37 +17,37 @@ export interface Reached {
 }
 
 const prepare = (
-  twin: Twin,
+  schemaDb: SchemaDb,
   piece: Piece,
   isFetched: boolean,
 ): Pick<Reached, 'prepared' | 'reach'> => {
-  const reach = new Reach(piece, twin);
-  const prepared = twin.prepare(piece.text, (report) => reach.judge(report));
+  const reach = new Reach(piece, schemaDb);
+  const prepared = schemaDb.prepare(piece.text, (report) => reach.judge(report));
   const refusal =
-    prepared.kind === 'prepared' ? judgeOpened(twin, piece, reach, isFetched) : undefined;
+    prepared.kind === 'prepared' ? judgeOpened(schemaDb, piece, reach, isFetched) : undefined;
   return { prepared: refusal === undefined ? prepared : { kind: 'refused', refusal }, reach };
 };
 
 const readBy = ({ reads, bare }: Reach): readonly string[] => [...reads, ...bare];
 
 /** Columns are fetched by name, so also the one of another index that `*` does not show. */
-const fetchesHidden = (twin: Twin, index: string, content: string): boolean => {
-  if (!twin.isFullText(content)) return false;
-  if (twin.virtualTables().get(index)?.contentRowid === content) return true;
-  const all = twin.prepare(`SELECT * FROM ${quoted(index)}`, () => undefined);
+const fetchesHidden = (schemaDb: SchemaDb, index: string, content: string): boolean => {
+  if (!schemaDb.isFullText(content)) return false;
+  if (schemaDb.virtualTables().get(index)?.contentRowid === content) return true;
+  const all = schemaDb.prepare(`SELECT * FROM ${quoted(index)}`, () => undefined);
   return all.kind !== 'prepared' || all.columns.map(folded).includes(content);
 };
 
 /** The queries that indexes among `tables` run, and those within them, judged as `access`. */
-const queriesOf = (twin: Twin, tables: readonly string[], access: Piece['access']) => {
+const queriesOf = (schemaDb: SchemaDb, tables: readonly string[], access: Piece['access']) => {
   const queries: Pick<Reached, 'prepared' | 'reach'>[] = [];
   const seen = new Set(tables.map(folded));
   for (const table of seen) {
-    const content = twin.virtualTables().get(table)?.content ?? '';
+    const content = schemaDb.virtualTables().get(table)?.content ?? '';
     if (content === '') continue;
-    const hidden = fetchesHidden(twin, table, content) ? `, ${quoted(content)}` : '';
+    const hidden = fetchesHidden(schemaDb, table, content) ? `, ${quoted(content)}` : '';
     for (const piece of takeApart(`SELECT *${hidden} FROM ${quoted(content)}`).pieces) {
-      const { prepared, reach } = prepare(twin, { ...piece, access }, true);
+      const { prepared, reach } = prepare(schemaDb, { ...piece, access }, true);
       // The index answers what it can without.
       if (prepared.kind === 'error' && prepared.message === `no such table: ${content}`) continue;
       reach.reads.add(content);
@@ -58,16 +59,17 @@ const queriesOf = (twin: Twin, tables: readonly string[], access: Piece['access'
 };
 
 /** Prepares a statement. */
-export const reachOf = (twin: Twin, piece: Piece): Reached => {
-  const { prepared, reach } = prepare(twin, piece, false);
-  if (prepared.kind !== 'prepared' || twin.virtualTables().size === 0) {
+export const reachOf = (schemaDb: SchemaDb, piece: Piece): Reached => {
+  const { prepared, reach } = prepare(schemaDb, piece, false);
+  if (prepared.kind !== 'prepared' || schemaDb.virtualTables().size === 0) {
     return { prepared, reach, contents: [] };
   }
-  const shown = queriesOf(twin, [...readBy(reach), ...reach.writes], 'read');
+  const shown = queriesOf(schemaDb, [...readBy(reach), ...reach.writes], 'read');
   const tables = [...readBy(reach), ...reach.changes];
-  const run = queriesOf(twin, tables, piece.access === 'read' ? 'read' : 'write');
+  const run = queriesOf(schemaDb, tables, piece.access === 'read' ? 'read' : 'write');
   return {
-    // What fails on the twin may run on the database, and has not been seen to its end.
+    // What fails on the schema-only database may run on the database, and has not been seen to its
+    // end.
     prepared: run.find((query) => query.prepared.kind !== 'prepared')?.prepared ?? prepared,
     reach,
     contents: shown.flatMap((query) => readBy(query.reach)),

@@ -1,5 +1,5 @@
 // Rows that are older than their column have its default. For a REAL column SQLite puts an integer
-// into indexes as it is and rounds it when DROP COLUMN writes the rows anew: beyond 2^53 the two
+// into indexes as it is and rounds it when DROP COLUMN writes the rows again: beyond 2^53 the two
 // differ from then on.
 import { closeOf } from '#sql/schema-rules.ts';
 import type { Refusal } from '#sql/statement-class.ts';

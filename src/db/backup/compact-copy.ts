@@ -6,7 +6,7 @@ import { literal } from '#sql/names.ts';
 const hasCounters = (engine: Engine): boolean =>
   engine.value("SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_sequence'") === 1;
 
-/** Writes a database anew to `path`, where nothing is yet. @throws errors of SQLite */
+/** Writes a database again to `path`, where nothing is yet. @throws errors of SQLite */
 export const compactCopy = (engine: Engine, path: string): void => {
   engine.execute(`VACUUM INTO ${literal(path)}`);
   if (!hasCounters(engine)) return;

@@ -45,7 +45,8 @@ const requireSound = (engine: Engine): void => {
  * Makes a backup of what is committed now; with `vacuum` without free pages, as compact as can be.
  * `look` sees the snapshot that it is made of, before anything is written; what it throws ends it.
  *
- * @throws CodedError `disk_full`, `data_folder_foreign`, `storage_failed` for a damaged database;
+ * @throws CodedError `disk_full`, `data_directory_foreign`, `storage_failed` for a damaged
+ * database;
  *   else errors of SQLite and of the disk
  */
 export const makeBackup = async (

@@ -63,7 +63,8 @@ const dumpOf = (engine: Engine, path: string, only: readonly string[], files: Fi
 /**
  * Begins a dump of what is committed now; `only`: names of tables, none for all.
  *
- * @throws CodedError `bad_request`, `disk_full`, `data_folder_foreign`; else errors of SQLite and
+ * @throws CodedError `bad_request`, `disk_full`, `data_directory_foreign`; else errors of SQLite
+ * and
  *   of the disk
  */
 export const makeDump = async (source: BackupSource, only: readonly string[]): Promise<SqlDump> => {

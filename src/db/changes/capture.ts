@@ -93,13 +93,13 @@ export class Capture {
   /** Captures what was committed since; what cannot be becomes a gap. Never throws. */
   follow(): void {
     try {
-      if (this.#tail.beganAnew()) this.#versions.forgetLog();
+      if (this.#tail.beganAgain()) this.#versions.forgetLog();
       for (let next = this.#tail.next(); next !== undefined; next = this.#tail.next()) {
         this.#take(next);
       }
     } catch (thrown) {
       this.#options.onProblem(thrown);
-      this.#beginAnew();
+      this.#beginAgain();
     }
     this.#store();
   }
@@ -129,7 +129,7 @@ export class Capture {
   }
 
   /** Something was not as it must be: whatever follows is read from here on. */
-  #beginAnew(): void {
+  #beginAgain(): void {
     try {
       const { database, log } = this.#options;
       this.#tail = new WalTail(log);

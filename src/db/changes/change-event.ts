@@ -25,7 +25,7 @@ export const bytesOf = ({ table, head, images }: ChangeEvent): number =>
 
 /** Why changes are missing from the stream. */
 export type GapReason =
-  /** This node did not apply them: an image, a loaded file, a restore; or capture was off. */
+  /** This node did not apply them: a snapshot, a loaded file, a restore; or capture was off. */
   | 'missed'
   /** One entry changed more than is kept. */
   | 'too_large'

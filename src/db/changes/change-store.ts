@@ -7,7 +7,7 @@ import {
   noBindings,
   openEngine,
 } from '#db/sqlite/connection.ts';
-import { fileBytes, makeFolder, syncFile } from '#db/storage/database-files.ts';
+import { fileBytes, makeDirectory, syncFile } from '#db/storage/database-files.ts';
 import type { WalPosition } from '#db/storage/wal-tail.ts';
 import { secureLeftLog } from '#db/storage/write-ahead-log.ts';
 import { CodedError } from '#errors.ts';
@@ -35,12 +35,12 @@ export interface StoredPosition extends WalPosition {
 }
 
 /** Where the file lies. */
-export const changeStorePath = (dataFolder: string): string =>
-  join(dataFolder, 'changes', 'changes.sqlite');
+export const changeStorePath = (dataDirectory: string): string =>
+  join(dataDirectory, 'changes', 'changes.sqlite');
 
 /** Forgets all events, while no writer has it open: the next one tells them as a gap. */
-export const forgetChanges = (dataFolder: string, files: FileSystem): void => {
-  const path = changeStorePath(dataFolder);
+export const forgetChanges = (dataDirectory: string, files: FileSystem): void => {
+  const path = changeStorePath(dataDirectory);
   if (fileBytes(path, files) === 0) return;
   const engine = openEngine(path, { readonly: false, busyTimeoutMs: 5000 });
   try {
@@ -100,16 +100,16 @@ export class ChangeStore {
   /**
    * Opens the file, made when missing: then its stream begins behind entry `appliedIndex`.
    *
-   * @throws CodedError `data_folder_foreign` for the file of a newer version
+   * @throws CodedError `data_directory_foreign` for the file of a newer version
    */
   static open(
-    dataFolder: string,
+    dataDirectory: string,
     appliedIndex: number,
     bytesMax: number,
     files: FileSystem,
   ): ChangeStore {
-    const path = changeStorePath(dataFolder);
-    makeFolder(join(dataFolder, 'changes'), files);
+    const path = changeStorePath(dataDirectory);
+    makeDirectory(join(dataDirectory, 'changes'), files);
     if (files.status(path) === undefined) files.create(path).close();
     secureLeftLog(`${path}-wal`, files);
     const engine = openEngine(path, { readonly: false, busyTimeoutMs: 5000 });
@@ -122,8 +122,8 @@ export class ChangeStore {
       engine.execute('COMMIT');
       const format = engine.value('SELECT format FROM position');
       if (format !== formatVersion) {
-        throw new CodedError('data_folder_foreign', `${path} has format ${String(format)}`, {
-          hint: 'start the version that wrote it, or move the folder changes/ away',
+        throw new CodedError('data_directory_foreign', `${path} has format ${String(format)}`, {
+          hint: 'start the version that wrote it, or move the directory changes/ away',
         });
       }
       return new ChangeStore(engine, path, bytesMax, files);

@@ -48,15 +48,15 @@ const without = (store: ChangeStore): Pick<OpenCapture, 'follow' | 'secure' | 'n
  * Opens it. A database whose pages cannot be read is no reason to be without it: then nothing is
  * captured, which is told.
  *
- * @throws CodedError `data_folder_foreign` for a store of another version; errors of the disk
+ * @throws CodedError `data_directory_foreign` for a store of another version; errors of the disk
  */
 export const captureFrom = (
   { keptBytes, onProblem }: CaptureSettings,
   { database, writeAheadLog }: DatabasePaths,
   appliedIndex: number,
-  { files, dataFolder }: { readonly files: FileSystem; readonly dataFolder: string },
+  { files, dataDirectory }: { readonly files: FileSystem; readonly dataDirectory: string },
 ): OpenCapture => {
-  const store = ChangeStore.open(dataFolder, appliedIndex, keptBytes, files);
+  const store = ChangeStore.open(dataDirectory, appliedIndex, keptBytes, files);
   const opened = [files.open(database, 'read'), files.open(writeAheadLog, 'read')] as const;
   const common = {
     noteHighWater: (index: number) => {

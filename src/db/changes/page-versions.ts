@@ -62,7 +62,7 @@ export class PageVersions {
     this.#written = new Map();
   }
 
-  /** The log began anew: all there was in it is in the database file. */
+  /** The log began again: all there was in it is in the database file. */
   forgetLog(): void {
     this.#places.clear();
   }

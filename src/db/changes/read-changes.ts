@@ -59,9 +59,9 @@ export class ChangeReader {
     );
   }
 
-  /** Opens the store of a data folder; undefined while there is none. */
-  static open(dataFolder: string, files: FileSystem): ChangeReader | undefined {
-    const path = changeStorePath(dataFolder);
+  /** Opens the store of a data directory; undefined while there is none. */
+  static open(dataDirectory: string, files: FileSystem): ChangeReader | undefined {
+    const path = changeStorePath(dataDirectory);
     if (files.status(path) === undefined) return undefined;
     const engine = openEngine(path, { readonly: true, busyTimeoutMs: 1000 });
     try {

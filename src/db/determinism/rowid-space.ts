@@ -2,7 +2,7 @@
 // rowids from its own generator, differently on each replica, or reports a full disk, which would
 // stop them all; and a row that reached it may be gone again before its statement ends. So the row
 // itself is refused, by triggers of this connection that fire before any of a user's: temporary
-// ones, so that they are in no file and no image. Shadow tables have them too, because that is
+// ones, so that they are in no file and no snapshot. Shadow tables have them too, because that is
 // where full-text and R-tree tables take their rowids from.
 
 import {

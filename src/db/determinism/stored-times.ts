@@ -1,9 +1,9 @@
 // Keeps the current time out of indexes, generated columns and CHECK constraints.
 //
 // With an index on date(at), a row whose `at` is the text 'now' would have a key that changes every
-// day. SQLite's own date() knows that it is called for an index, and fails. The writer's replacement
-// cannot know. So a temporary trigger evaluates such expressions once more for each written row,
-// with variants of the functions that fail as SQLite's do.
+// day. SQLite's own date() knows that it is called for an index, and fails. The writer's
+// replacement cannot know. So a temporary trigger evaluates such expressions once more for each
+// written row, with variants of the functions that fail as SQLite's do.
 import { type Engine, noBindings } from '#db/sqlite/connection.ts';
 import { hasRowids } from '#db/sqlite/schema-objects.ts';
 import { folded, quoted, rowidNames } from '#sql/names.ts';

@@ -5,13 +5,13 @@
 
 import { join } from 'node:path';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
-import { makeFolder } from '#db/storage/database-files.ts';
+import { makeDirectory } from '#db/storage/database-files.ts';
 import {
   addGeneration,
-  clearFolder,
+  clearDirectory,
   databaseName,
-  emptyFolder,
-  loadingFolder,
+  emptyDirectory,
+  loadingDirectory,
 } from '#db/storage/generations.ts';
 import { type Position, PositionStore } from '#db/storage/position.ts';
 import { CodedError } from '#errors.ts';
@@ -25,7 +25,7 @@ export const loadGeneration = ({ index, term }: Position): string => `l${index}t
 
 /** What building needs. */
 export interface BuildOptions {
-  readonly dataFolder: string;
+  readonly dataDirectory: string;
   readonly files: FileSystem;
   /** The database in use: its own tables are taken along. */
   readonly engine: Engine;
@@ -45,17 +45,17 @@ export const buildGeneration = (options: BuildOptions): string | undefined => {
     return build(options);
   } finally {
     // On a disk that it has filled the log needs the room.
-    clearFolder(loadingFolder(options.dataFolder), options.files);
+    clearDirectory(loadingDirectory(options.dataDirectory), options.files);
   }
 };
 
 const build = (options: BuildOptions): string | undefined => {
-  const { dataFolder, files, position } = options;
+  const { dataDirectory, files, position } = options;
   const generation = loadGeneration(position);
-  const folder = join(loadingFolder(dataFolder), generation);
-  emptyFolder(loadingFolder(dataFolder), files);
-  makeFolder(folder, files);
-  const path = join(folder, databaseName);
+  const directory = join(loadingDirectory(dataDirectory), generation);
+  emptyDirectory(loadingDirectory(dataDirectory), files);
+  makeDirectory(directory, files);
+  const path = join(directory, databaseName);
   writePieces(path, options.pieces, files);
   try {
     checkFile(path, files);
@@ -67,8 +67,8 @@ const build = (options: BuildOptions): string | undefined => {
   const file = files.open(path, 'write');
   file.syncData();
   file.close();
-  files.syncFolder(folder);
-  addGeneration(dataFolder, folder, generation, files);
+  files.syncDirectory(directory);
+  addGeneration(dataDirectory, directory, generation, files);
   return undefined;
 };
 

@@ -161,7 +161,7 @@ const rewrite = (from: string, to: string): void => {
       const found = damagedPages(engine);
       if (found !== undefined) throw refuseFile(`it is damaged: ${found}`);
       engine.execute(`PRAGMA page_size = ${pageBytes}; PRAGMA auto_vacuum = NONE`);
-      // The guard has seen the schema; the copy makes its tables anew, checks and all.
+      // The guard has seen the schema; the copy makes its tables again, checks and all.
       engine.execute('PRAGMA trusted_schema = ON');
       compactCopy(engine, to);
     } finally {
@@ -189,7 +189,7 @@ export const dropInternalTables = (path: string, keepStatistics: boolean): void 
   }
 };
 
-/** Indexes that cannot be compared with their table are built anew. */
+/** Indexes that cannot be compared with their table are built again. */
 const checkIndexes = (path: string): void => {
   const unchecked = withFunctions(path, true, checkTables).filter(({ found }) => found !== 'ok');
   for (const { name, found } of unchecked) {

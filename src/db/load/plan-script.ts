@@ -22,7 +22,9 @@ export type ScriptAction =
   /** Statistics, `writable_schema`, and definitions of SQLite's own tables. */
   | { readonly kind: 'skip' }
   | { readonly kind: 'create-table'; readonly table: string; readonly ifNotExists: boolean }
-  /** `schema-row`: sqlite3 inserts a virtual table into sqlite_schema, and dumps its shadow tables. */
+  /**
+   * `schema-row`: sqlite3 inserts a virtual table into sqlite_schema, and dumps its shadow tables.
+   */
   | { readonly kind: 'create-virtual' | 'schema-row'; readonly row: VirtualRow }
   | { readonly kind: 'clear-counters' }
   /** `sql` runs instead: sqlite_sequence has no key that would prevent a second row. */

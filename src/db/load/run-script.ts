@@ -2,7 +2,7 @@
 // file, because the result is validated like an uploaded one. It must not reach any other file.
 
 import { withSingleQuotes } from '#db/authorizer/double-quoted.ts';
-import { Twin } from '#db/authorizer/schema-database.ts';
+import { SchemaDb } from '#db/authorizer/schema-database.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
@@ -53,7 +53,7 @@ export const declareVirtualTables = (engine: Engine, rows: readonly VirtualRow[]
       `PRAGMA writable_schema = ON; INSERT INTO sqlite_schema VALUES(${row})`,
     );
   }
-  if (rows.length > 0) engine.readSchemaAnew();
+  if (rows.length > 0) engine.readSchemaAgain();
 };
 
 /**
@@ -111,9 +111,11 @@ class ScriptRunner {
   readonly #isDump: boolean;
   /** Virtual tables that the text has created, by the names of their shadow tables. */
   readonly #owners = new Map<string, VirtualRow>();
-  /** Declared at COMMIT. Until then SQLite's defensive mode lets the dump fill their shadow tables. */
+  /**
+   * Declared at COMMIT. Until then SQLite's defensive mode lets the dump fill their shadow tables.
+   */
   readonly #pending = new Set<VirtualRow>();
-  #schemaOnly: { readonly version: number; readonly database: Twin } | undefined;
+  #schemaOnly: { readonly version: number; readonly database: SchemaDb } | undefined;
 
   constructor(engine: Engine, isDump: boolean) {
     this.#engine = engine;
@@ -177,12 +179,12 @@ class ScriptRunner {
     }
   }
 
-  #schemaOnlyDatabase(): Twin {
+  #schemaOnlyDatabase(): SchemaDb {
     const version = Number(this.#engine.value('PRAGMA schema_version'));
     if (this.#schemaOnly?.version !== version) {
       this.#schemaOnly?.database.close();
       const objects = objectsOf(this.#engine).filter(({ name }) => !name.startsWith('sqlite_'));
-      this.#schemaOnly = { version, database: new Twin(objects) };
+      this.#schemaOnly = { version, database: new SchemaDb(objects) };
     }
     return this.#schemaOnly.database;
   }

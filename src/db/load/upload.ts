@@ -8,7 +8,7 @@ import { requireRoom } from '#db/snapshot/require-room.ts';
 import { writeText } from '#db/sqlite/results.ts';
 import { recordedSettings } from '#db/storage/cluster-settings.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { emptyFolder, uploadsFolder } from '#db/storage/generations.ts';
+import { emptyDirectory, uploadsDirectory } from '#db/storage/generations.ts';
 import { PositionStore } from '#db/storage/position.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
@@ -20,7 +20,7 @@ import { readScript, type ScriptStatement } from './read-script.ts';
 import { runScript } from './run-script.ts';
 
 export interface UploadOptions {
-  readonly dataFolder: string;
+  readonly dataDirectory: string;
   readonly files: FileSystem;
   readonly random: Random;
 }
@@ -54,7 +54,9 @@ const failedDumpEnd = 'ROLLBACK; -- due to errors';
 const refuse = (message: string, hint: string): CodedError =>
   new CodedError('bad_request', message, { hint, applied: 'no' });
 
-/** Call `write` for all input, then `plan` unless it is known to be a database file, then `build`. */
+/**
+ * Call `write` for all input, then `plan` unless it is known to be a database file, then `build`.
+ */
 export class Upload {
   readonly #options: UploadOptions;
   readonly #directory: string;
@@ -69,9 +71,9 @@ export class Upload {
 
   constructor(options: UploadOptions) {
     this.#options = options;
-    this.#directory = uploadsFolder(options.dataFolder);
+    this.#directory = uploadsDirectory(options.dataDirectory);
     // A node takes one load at a time, so anything here was left by a killed process.
-    emptyFolder(this.#directory, options.files);
+    emptyDirectory(this.#directory, options.files);
     const prefix = join(this.#directory, Buffer.from(options.random.bytes(12)).toString('hex'));
     this.#inputPath = `${prefix}-input`;
     this.#scratchPath = `${prefix}-scratch`;
@@ -117,14 +119,14 @@ export class Upload {
       // rqlite returns one empty result for blank text, and none for an empty body.
       return { kind: 'request', text: script.request || (bytes > 0 ? ' ' : '') };
     }
-    const { dataFolder, files } = this.#options;
-    const current = files.status(currentDatabaseFiles(dataFolder, files).database);
+    const { dataDirectory, files } = this.#options;
+    const current = files.status(currentDatabaseFiles(dataDirectory, files).database);
     return { kind: 'extend', bytes: bytes + (current?.bytes ?? 0) };
   }
 
   /** @throws CodedError `bad_request`, `statement_refused`, `disk_full`; MachineError */
   async build(timeMs: number): Promise<BuiltFile> {
-    const { dataFolder, files, random } = this.#options;
+    const { dataDirectory, files, random } = this.#options;
     const script = this.#script;
     if (script === undefined) {
       return { ...this.#convert(this.#inputPath, false), baseIndex: 0, result: '' };
@@ -135,7 +137,7 @@ export class Upload {
     const bytesMax = files.space(this.#directory).freeBytes / copiesOnDisk;
     if (script.replace) files.create(path).close();
     else {
-      await copyDatabase(dataFolder, path, copiesOnDisk, files, (snapshot) => {
+      await copyDatabase(dataDirectory, path, copiesOnDisk, files, (snapshot) => {
         const store = new PositionStore(snapshot);
         baseIndex = store.read().index;
         foreignKeys = recordedSettings(store)?.foreignKeys === true;

@@ -25,8 +25,8 @@ import type {
 
 /** How to open a reader. */
 export interface ReaderOptions {
-  /** The data folder; a writer has made the database. */
-  readonly dataFolder: string;
+  /** The data directory; a writer has made the database. */
+  readonly dataDirectory: string;
   readonly files: FileSystem;
   /** Unpredictable: makes names that no statement can guess. */
   readonly random: Random;
@@ -36,7 +36,7 @@ export interface ReaderOptions {
   readonly collect?: () => void;
 }
 
-/** No read joins an older snapshot: it would keep the write-ahead log from beginning anew. */
+/** No read joins an older snapshot: it would keep the write-ahead log from beginning again. */
 const sharedMsMax = 2;
 
 /** A read transaction that is open. */
@@ -184,17 +184,17 @@ class OpenReader implements Reader {
     this.#guard = undefined;
     this.#queries.forgetPrepared();
     // SQLite notices other tables by itself, but not other statistics.
-    this.#connection.engine.readSchemaAnew();
+    this.#connection.engine.readSchemaAgain();
   }
 }
 
 /**
- * Opens a reader of a data folder.
+ * Opens a reader of a data directory.
  *
- * @throws CodedError `data_folder_foreign`, `storage_failed`
+ * @throws CodedError `data_directory_foreign`, `storage_failed`
  */
 export const openReader = (options: ReaderOptions): Reader => {
-  const { database } = currentDatabaseFiles(options.dataFolder, options.files);
+  const { database } = currentDatabaseFiles(options.dataDirectory, options.files);
   const connection = openQueryConnection(database, options.random);
   try {
     return new OpenReader(connection, options);

@@ -208,7 +208,7 @@ export class QueryRunner {
     return rows;
   }
 
-  /** Reads with plain numbers where they suffice, and anew with exact ones where they did not. */
+  /** Reads with plain numbers where they suffice, and again with exact ones where they did not. */
   #rowsOf(ready: Ready, render: number, bounds: ResultBounds): RowsText {
     const { shape } = ready;
     if (shape.needsExact) return this.#read(ready, new RowsText(shape, render, bounds), true);

@@ -1,4 +1,4 @@
-// Bounds of making and taking images.
+// Bounds of making and taking snapshots.
 
 const kib = 1024;
 const mib = 1024 * kib;
@@ -7,8 +7,8 @@ const mib = 1024 * kib;
 export const pieceBytes = 1 * mib;
 
 /**
- * Level 1: a third of the time of level 3 for images that are a few percent larger. The leader has
- * better things to do.
+ * Level 1: a third of the time of level 3 for snapshots that are a few percent larger. The leader
+ * has better things to do.
  */
 export const compressionLevel = 1;
 
@@ -16,8 +16,8 @@ export const compressionLevel = 1;
 export const windowLogMax = 24;
 
 /**
- * Room that must stay on the disk beside an image: a tenth of it, but no more than 1 GiB. The log
- * and the write-ahead log need it more than an image does.
+ * Room that must stay on the disk beside a snapshot: a tenth of it, but no more than 1 GiB. The log
+ * and the write-ahead log need it more than a snapshot does.
  */
 export const freeBytesKept = 1024 * mib;
 export const freeShareKept = 0.1;

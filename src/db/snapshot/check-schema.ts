@@ -62,7 +62,7 @@ export const checkSchema = (
   standing = false,
 ): readonly string[] => {
   const rows = inLoadOrder(withoutShadows(objectsOf(engine), refuse).filter((row) => !isOwn(row)));
-  const guard = new Guard([], { origin: standing ? 'image' : 'file' });
+  const guard = new Guard([], { origin: standing ? 'snapshot' : 'file' });
   try {
     const texts = rows.map(({ sql }) => sql);
     for (const [at, verdict] of guard.judge({ texts }).entries()) {

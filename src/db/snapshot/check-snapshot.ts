@@ -12,10 +12,10 @@ import type { Membership } from '#raft/membership.ts';
 import { checkHeader } from './check-header.ts';
 import { checkSchema } from './check-schema.ts';
 import { damagedPagesOfCopy } from './find-damage.ts';
-import { refuseImage } from './refuse-snapshot.ts';
+import { refuseSnapshot } from './refuse-snapshot.ts';
 
-/** What a checked image holds. */
-export interface CheckedImage {
+/** What a checked snapshot holds. */
+export interface CheckedSnapshot {
   readonly index: number;
   readonly term: number;
   readonly membership: Membership;
@@ -26,7 +26,7 @@ export interface CheckedImage {
 }
 
 /** What it must hold. */
-export interface ExpectedImage {
+export interface ExpectedSnapshot {
   readonly index: number;
   readonly term: number;
   readonly cluster: string;
@@ -37,53 +37,59 @@ export interface ExpectedImage {
  *
  * @throws CodedError `bad_request` with the reason why it is refused
  */
-export const checkImage = (
+export const checkSnapshot = (
   path: string,
-  expected: ExpectedImage,
+  expected: ExpectedSnapshot,
   files: FileSystem,
-): CheckedImage => {
-  checkHeader(path, files, refuseImage);
+): CheckedSnapshot => {
+  checkHeader(path, files, refuseSnapshot);
   try {
     const engine = openEngine(path, { readonly: true, busyTimeoutMs: 0 });
     try {
       checkVersion(engine);
       applySettings(engine, readerSettings);
       const found = damagedPagesOfCopy(engine, path);
-      if (found !== undefined) throw refuseImage(`its pages are damaged: ${found}`);
+      if (found !== undefined) throw refuseSnapshot(`its pages are damaged: ${found}`);
       return checkContent(engine, expected);
     } finally {
       engine.close();
     }
   } catch (thrown) {
     const sql = sqlErrorFrom(thrown);
-    throw sql === undefined ? thrown : refuseImage(`SQLite says "${sql.message}"`, thrown);
+    throw sql === undefined ? thrown : refuseSnapshot(`SQLite says "${sql.message}"`, thrown);
   }
 };
 
-const checkContent = (engine: Engine, expected: ExpectedImage): CheckedImage => {
-  if (!hasOwnTables(engine)) throw refuseImage('it is no database of this program');
+const checkContent = (engine: Engine, expected: ExpectedSnapshot): CheckedSnapshot => {
+  if (!hasOwnTables(engine)) throw refuseSnapshot('it is no database of this program');
   const store = new PositionStore(engine);
   const { index, term } = store.read();
   if (index !== expected.index || term !== expected.term) {
-    throw refuseImage(
+    throw refuseSnapshot(
       `it ends at entry ${index} of term ${term}, not ${expected.index} of ${expected.term}`,
     );
   }
   if (store.readValue(clusterKey) !== expected.cluster)
-    throw refuseImage('it is of another cluster');
+    throw refuseSnapshot('it is of another cluster');
   const { membership, clusterRecord } = storedConfiguration(store);
-  if (membership.voters.length === 0) throw refuseImage('it names no voters');
+  if (membership.voters.length === 0) throw refuseSnapshot('it names no voters');
   requireRecord(clusterRecord);
-  return { index, term, membership, clusterRecord, active: checkSchema(engine, refuseImage, true) };
+  return {
+    index,
+    term,
+    membership,
+    clusterRecord,
+    active: checkSchema(engine, refuseSnapshot, true),
+  };
 };
 
 /**
- * The node reads the record when the image is adopted; one it cannot read must not get that far.
+ * The node reads the record when the snapshot is adopted; one it cannot read must not get that far.
  */
 const requireRecord = (encoded: string): void => {
   try {
     decodeClusterRecord(Buffer.from(encoded, 'base64'));
   } catch {
-    throw refuseImage('its record of the members cannot be read');
+    throw refuseSnapshot('its record of the members cannot be read');
   }
 };

@@ -11,16 +11,16 @@ import { requireRoom } from './require-room.ts';
  * Copies what is committed now to `path`, where nothing is yet; `times`: how much room must be
  * there, in sizes of the database; `look` sees the very snapshot that is copied, first.
  *
- * @throws CodedError `disk_full`, `data_folder_foreign`; else errors of SQLite and of the disk
+ * @throws CodedError `disk_full`, `data_directory_foreign`; else errors of SQLite and of the disk
  */
 export const copyDatabase = async (
-  dataFolder: string,
+  dataDirectory: string,
   path: string,
   times: number,
   files: FileSystem,
   look: (snapshot: Engine) => void = () => undefined,
 ): Promise<void> => {
-  const { database } = currentDatabaseFiles(dataFolder, files);
+  const { database } = currentDatabaseFiles(dataDirectory, files);
   const engine = openEngine(database, { readonly: true, busyTimeoutMs });
   try {
     // The first read opens the snapshot that all of the copy sees.

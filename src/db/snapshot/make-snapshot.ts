@@ -1,4 +1,4 @@
-// Makes an image: copies the database in one read transaction, lets it go, compresses the copy.
+// Makes a snapshot: copies the database in one read transaction, lets it go, compresses the copy.
 // Runs in a process of its own with a connection of its own; writers never wait for it. Everything
 // is temporary: what is left on the disk when this process dies is removed by whoever looks next.
 import { createHash } from 'node:crypto';
@@ -8,7 +8,7 @@ import { pipeline } from 'node:stream/promises';
 import { constants, createZstdCompress } from 'node:zlib';
 import { openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { MachineError, machineFault } from '#db/sqlite/machine-errors.ts';
-import { emptyFolder, imagesFolder } from '#db/storage/generations.ts';
+import { emptyDirectory, snapshotsDirectory } from '#db/storage/generations.ts';
 import { PositionStore } from '#db/storage/position.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
 import { dropFile, syncedAsWritten } from '#io/large-file.ts';
@@ -16,11 +16,11 @@ import { compressionLevel, pieceBytes } from './bounds.ts';
 import { copyDatabase } from './copy-database.ts';
 import { damagedPagesQuickly, isOfTrees } from './find-damage.ts';
 import { piecesOf } from './pieces.ts';
-import type { ImageOffer } from './snapshot-offer.ts';
+import type { SnapshotOffer } from './snapshot-offer.ts';
 
-/** An image on this disk, without a name: it is gone when it is closed or the process ends. */
-export interface MadeImage {
-  readonly offer: ImageOffer;
+/** A snapshot on this disk, without a name: it is gone when it is closed or the process ends. */
+export interface MadeSnapshot {
+  readonly offer: SnapshotOffer;
   /** How long the database was held in one read, milliseconds. */
   readonly readMs: number;
   /** Fills `into` from `position` on; gives how many bytes there were. */
@@ -29,8 +29,8 @@ export interface MadeImage {
 }
 
 /** What making needs. */
-export interface MakeImageOptions {
-  readonly dataFolder: string;
+export interface MakeSnapshotOptions {
+  readonly dataDirectory: string;
   /** Whether pages are checked here, not only by who receives them; left out: no. */
   readonly checks?: boolean;
   readonly files: FileSystem;
@@ -39,34 +39,34 @@ export interface MakeImageOptions {
 }
 
 /**
- * Makes an image of the current state.
+ * Makes a snapshot of the current state.
  *
- * @throws CodedError `disk_full`, `data_folder_foreign`, `storage_failed`; else errors of SQLite
+ * @throws CodedError `disk_full`, `data_directory_foreign`, `storage_failed`; else errors of SQLite
  *   and of the disk
  */
-export const makeImage = async (options: MakeImageOptions): Promise<MadeImage> => {
-  const { dataFolder, files, nowMs } = options;
-  const folder = imagesFolder(dataFolder);
-  emptyFolder(folder, files);
-  const copy = join(folder, 'copy.sqlite');
+export const makeSnapshot = async (options: MakeSnapshotOptions): Promise<MadeSnapshot> => {
+  const { dataDirectory, files, nowMs } = options;
+  const directory = snapshotsDirectory(dataDirectory);
+  emptyDirectory(directory, files);
+  const copy = join(directory, 'copy.sqlite');
   const since = nowMs();
-  await copyDatabase(dataFolder, copy, 2, files);
+  await copyDatabase(dataDirectory, copy, 2, files);
   const readMs = nowMs() - since;
   const { index, term } = settleCopy(copy, options.checks === true);
-  const path = join(folder, 'image.zst');
-  const image = syncedAsWritten(files.create(path));
+  const path = join(directory, 'snapshot.zst');
+  const snapshot = syncedAsWritten(files.create(path));
   // Without a name it cannot be left behind.
   files.remove(path);
   const source = files.open(copy, 'write');
   try {
     const rawBytes = source.status().bytes;
-    const { bytes, digest } = await compress(source, rawBytes, image);
+    const { bytes, digest } = await compress(source, rawBytes, snapshot);
     const offer = { index, term, bytes, rawBytes, digest };
     return {
       offer,
       readMs,
-      read: (into, position) => image.read(into, position),
-      close: () => dropFile(image),
+      read: (into, position) => snapshot.read(into, position),
+      close: () => dropFile(snapshot),
     };
   } finally {
     files.remove(copy);

@@ -1,6 +1,6 @@
-// Takes an image in: bytes as they arrive, then the digest, then the database in it, checked. Runs
-// in a process of its own, because nothing a peer sent is believed. Until the very end everything
-// lies in the folder for incoming images and counts for nothing.
+// Takes a snapshot in: bytes as they arrive, then the digest, then the database in it, checked.
+// Runs in a process of its own, because nothing a peer sent is believed. Until the very end
+// everything lies in the directory for incoming snapshots and counts for nothing.
 
 import { createHash } from 'node:crypto';
 import { dirname, join } from 'node:path';
@@ -10,66 +10,66 @@ import { constants, createZstdDecompress } from 'node:zlib';
 import {
   addGeneration,
   claimPath,
-  clearFolder,
+  clearDirectory,
   databaseName,
-  emptyFolder,
-  imageGeneration,
-  incomingFolder,
+  emptyDirectory,
+  incomingDirectory,
   removeGeneration,
+  snapshotGeneration,
 } from '#db/storage/generations.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
 import { dropFile, syncedAsWritten } from '#io/large-file.ts';
 import { pieceBytes, windowLogMax } from './bounds.ts';
-import { type CheckedImage, checkImage } from './check-snapshot.ts';
+import { type CheckedSnapshot, checkSnapshot } from './check-snapshot.ts';
 import { piecesOf } from './pieces.ts';
-import { refuseImage } from './refuse-snapshot.ts';
+import { refuseSnapshot } from './refuse-snapshot.ts';
 import { requireRoom } from './require-room.ts';
-import type { ImageOffer } from './snapshot-offer.ts';
+import type { SnapshotOffer } from './snapshot-offer.ts';
 
 /** What taking needs. */
-export interface TakeImageOptions {
-  readonly dataFolder: string;
-  readonly offer: ImageOffer;
-  /** The cluster that the image must be of. */
+export interface TakeSnapshotOptions {
+  readonly dataDirectory: string;
+  readonly offer: SnapshotOffer;
+  /** The cluster that the snapshot must be of. */
   readonly cluster: string;
   readonly files: FileSystem;
 }
 
-/** A checked image that is a generation now, not yet in use. */
-export interface TakenImage extends CheckedImage {
+/** A checked snapshot that is a generation now, not yet in use. */
+export interface TakenSnapshot extends CheckedSnapshot {
   readonly generation: string;
 }
 
-/** One image on its way in. */
-export class ImageIntake {
-  readonly #options: TakeImageOptions;
+/** One snapshot on its way in. */
+export class SnapshotIntake {
+  readonly #options: TakeSnapshotOptions;
   readonly #file: OpenFile;
   readonly #hash = createHash('sha256');
   #bytes = 0;
 
-  private constructor(options: TakeImageOptions, file: OpenFile) {
+  private constructor(options: TakeSnapshotOptions, file: OpenFile) {
     this.#options = options;
     this.#file = file;
   }
 
-  /** Begins; leftovers of earlier images are removed. @throws CodedError `disk_full` */
-  static open(options: TakeImageOptions): ImageIntake {
-    const { dataFolder, offer, files } = options;
-    const folder = incomingFolder(dataFolder);
-    emptyFolder(folder, files);
-    requireRoom(folder, offer.bytes + offer.rawBytes, files);
-    const path = join(folder, 'image.zst');
+  /** Begins; leftovers of earlier snapshots are removed. @throws CodedError `disk_full` */
+  static open(options: TakeSnapshotOptions): SnapshotIntake {
+    const { dataDirectory, offer, files } = options;
+    const directory = incomingDirectory(dataDirectory);
+    emptyDirectory(directory, files);
+    requireRoom(directory, offer.bytes + offer.rawBytes, files);
+    const path = join(directory, 'snapshot.zst');
     const file = syncedAsWritten(files.create(path));
     // Without a name it cannot be left behind.
     files.remove(path);
-    return new ImageIntake(options, file);
+    return new SnapshotIntake(options, file);
   }
 
   /** The next bytes. @throws CodedError `bad_request` when there are more than announced */
   write(bytes: Uint8Array): void {
     if (this.#bytes + bytes.length > this.#options.offer.bytes) {
-      throw refuseImage('it is longer than announced');
+      throw refuseSnapshot('it is longer than announced');
     }
     this.#file.write([bytes], this.#bytes);
     this.#hash.update(bytes);
@@ -81,20 +81,20 @@ export class ImageIntake {
    *
    * @throws CodedError `bad_request` with the reason; nothing is left over then
    */
-  async finish(): Promise<TakenImage> {
-    const { dataFolder, offer, cluster, files } = this.#options;
+  async finish(): Promise<TakenSnapshot> {
+    const { dataDirectory, offer, cluster, files } = this.#options;
     const { index, term, digest } = offer;
-    const generation = imageGeneration(index, term);
-    const database = join(incomingFolder(dataFolder), generation, databaseName);
+    const generation = snapshotGeneration(index, term);
+    const database = join(incomingDirectory(dataDirectory), generation, databaseName);
     try {
-      if (this.#bytes !== offer.bytes) throw refuseImage('it is shorter than announced');
-      if (this.#hash.digest('hex') !== digest) throw refuseImage('its digest is another one');
-      files.create(claimPath(dataFolder, generation)).close();
-      files.createFolder(dirname(database));
+      if (this.#bytes !== offer.bytes) throw refuseSnapshot('it is shorter than announced');
+      if (this.#hash.digest('hex') !== digest) throw refuseSnapshot('its digest is another one');
+      files.create(claimPath(dataDirectory, generation)).close();
+      files.createDirectory(dirname(database));
       await this.#decompress(database);
-      const checked = checkImage(database, { index, term, cluster }, files);
-      files.syncFolder(dirname(database));
-      addGeneration(dataFolder, dirname(database), generation, files);
+      const checked = checkSnapshot(database, { index, term, cluster }, files);
+      files.syncDirectory(dirname(database));
+      addGeneration(dataDirectory, dirname(database), generation, files);
       return { ...checked, generation };
     } catch (error) {
       this.clear();
@@ -104,14 +104,14 @@ export class ImageIntake {
 
   /** Forgets a generation that is not to be used after all. */
   discard(): void {
-    const { dataFolder, offer, files } = this.#options;
-    removeGeneration(dataFolder, imageGeneration(offer.index, offer.term), files);
+    const { dataDirectory, offer, files } = this.#options;
+    removeGeneration(dataDirectory, snapshotGeneration(offer.index, offer.term), files);
     this.clear();
   }
 
   /** Removes what came in, unless it is a generation already; that is not claimed any more. */
   clear(): void {
-    clearFolder(incomingFolder(this.#options.dataFolder), this.#options.files);
+    clearDirectory(incomingDirectory(this.#options.dataDirectory), this.#options.files);
   }
 
   /** Writes the database, durable. */
@@ -126,16 +126,16 @@ export class ImageIntake {
         async (pieces: AsyncIterable<Buffer>) => {
           for await (const piece of pieces) {
             if (bytes + piece.length > offer.rawBytes) {
-              throw refuseImage('it unpacks to more than announced');
+              throw refuseSnapshot('it unpacks to more than announced');
             }
             database.write([piece], bytes);
             bytes += piece.length;
           }
         },
       ).catch((cause: unknown) => {
-        throw cause instanceof CodedError ? cause : refuseImage('it cannot be unpacked', cause);
+        throw cause instanceof CodedError ? cause : refuseSnapshot('it cannot be unpacked', cause);
       });
-      if (bytes !== offer.rawBytes) throw refuseImage('it unpacks to less than announced');
+      if (bytes !== offer.rawBytes) throw refuseSnapshot('it unpacks to less than announced');
       database.syncData();
     } finally {
       database.close();

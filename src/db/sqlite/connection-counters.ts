@@ -9,7 +9,7 @@ export interface Counters {
   readonly rowid: bigint;
 }
 
-/** Of this connection only, so in no file and no image. */
+/** Of this connection only, so in no file and no snapshot. */
 const table = 'temp._stockade_counters';
 const setText = `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)
   REPLACE INTO ${table}(rowid) SELECT ? FROM n`;

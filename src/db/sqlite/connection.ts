@@ -1,5 +1,5 @@
 // The one place that touches better-sqlite3: open, prepare, run, iterate, define a function, close.
-// Everything else in this folder speaks this interface, so that the engine can be changed in a
+// Everything else in this directory speaks this interface, so that the engine can be changed in a
 // week. It judges nothing: text that users wrote goes through the guard first.
 import Database from 'better-sqlite3';
 import { invariant } from '#invariant.ts';
@@ -61,7 +61,7 @@ export interface Engine {
   /** The same without SQLite's defences against users: it lets nobody touch shadow tables. */
   executeUndefended(text: string): void;
   /** Forgets the schema and the statistics in memory and reads them again. */
-  readSchemaAnew(): void;
+  readSchemaAgain(): void;
   /** The first value of the first row of a statement of our own making. */
   value(text: string): SqlValue;
   /** Replaces a function for this connection; `parameters` undefined takes any number. */
@@ -204,7 +204,7 @@ export const openEngine = (path: string, options: EngineOptions): Engine => {
       database.exec(text);
     },
     executeUndefended,
-    readSchemaAnew: () => {
+    readSchemaAgain: () => {
       // With its defences up SQLite leaves triggers on shadow tables out as it reads.
       executeUndefended('PRAGMA writable_schema = RESET; SELECT count(*) FROM sqlite_schema');
     },
@@ -220,7 +220,7 @@ export const openEngine = (path: string, options: EngineOptions): Engine => {
       database.function(name, options, call);
     },
     copyTo: async (path, onStep) => {
-      // In a transaction all steps read one snapshot; without, a write would start the copy anew.
+      // In a transaction all steps read one snapshot; without, a write would start the copy again.
       invariant(database.inTransaction, 'a copy is made of one snapshot');
       const progress = (): number => {
         onStep();

@@ -7,6 +7,8 @@ export const tellsOfDamage = (message: string): boolean =>
 /** What is to be done with a node whose database is damaged. */
 export const damageAdvice = 'no restart mends that: see "A damaged database" in docs/DISASTERS.md';
 
-/** What is to be done with a node whose log or database is lost; its folder may be the last one. */
+/**
+ * What is to be done with a node whose log or database is lost; its directory may be the last one.
+ */
 export const rejoinAdvice =
-  'Where other nodes go on, remove this one there and let it join anew with an empty folder; keep its authority folder, if it has one. Where none does, keep this folder: "A log or a database cannot be read" in docs/DISASTERS.md.';
+  'Where other nodes go on, remove this one there and let it join again with an empty directory; keep its authority directory, if it has one. Where none does, keep this directory: "A log or a database cannot be read" in docs/DISASTERS.md.';

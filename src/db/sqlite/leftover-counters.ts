@@ -1,5 +1,5 @@
 // Whether a command could see what last_insert_rowid() and changes() were left at by whatever ran
-// before it, which differs between replicas. Setting them anew costs as much as a small write, so
+// before it, which differs between replicas. Setting them again costs as much as a small write, so
 // it is done only then. Letters decide, wherever they stand: a false alarm costs a little speed.
 
 import type { Piece } from '#sql/statement-text.ts';

@@ -59,7 +59,7 @@ export const machineFault = (what: string, cause: SqlError): CodedError => {
   );
 };
 
-/** Throws anew what is no error of a statement; gives the error of one with this verb. */
+/** Throws again what is no error of a statement; gives the error of one with this verb. */
 export const statementErrorFrom = (thrown: unknown, verb = ''): SqlError => {
   const error = sqlErrorFrom(thrown);
   if (error === undefined) throw thrown;

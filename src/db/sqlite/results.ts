@@ -35,7 +35,7 @@ export class ResultError extends Error {
 }
 
 /**
- * Raised when a number cannot be told from an integer that was read inexactly: read anew, exactly.
+ * Raised when a number cannot be told from an integer that was read inexactly: read again, exactly.
  */
 export class NeedsExact extends Error {
   override readonly name = 'NeedsExact';

@@ -6,7 +6,7 @@ import { ofMachine } from './machine-errors.ts';
 export const hasStatistics = (engine: Engine): boolean =>
   engine.value("SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_stat1'") !== undefined;
 
-/** Behind an ALTER TABLE SQLite reads all of the schema anew, and its statistics. */
+/** Behind an ALTER TABLE SQLite reads all of the schema again, and its statistics. */
 const reloadText = `CREATE TABLE _stockade_trial (a); ALTER TABLE _stockade_trial ADD b;
   DROP TABLE _stockade_trial`;
 

@@ -42,7 +42,7 @@ export const applySettings = (engine: Engine, settings: readonly Setting[]): voi
         'storage_failed',
         `SQLite did not take ${name} = ${value}: ${String(now)}`,
         {
-          hint: 'the file system may not allow it; the data folder needs a local one',
+          hint: 'the file system may not allow it; the data directory needs a local one',
         },
       );
     }

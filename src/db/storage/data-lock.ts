@@ -1,9 +1,9 @@
-// One server per data folder: an exclusive lock on a file of its own, held by SQLite for as long as
-// the connection lives. The operating system frees it when the process dies, however it dies.
+// One server per data directory: an exclusive lock on a file of its own, held by SQLite for as long
+// as the connection lives. The operating system frees it when the process dies, however it dies.
 
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { CodedError } from '#errors.ts';
-import { folderInUse } from './database-files.ts';
+import { directoryInUse } from './database-files.ts';
 
 /** A held lock. */
 export interface DataLock {
@@ -14,7 +14,7 @@ const hold = (engine: Engine): void => {
   engine.execute('PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE');
 };
 
-/** Takes the lock. @throws CodedError `data_folder_in_use` when another process holds it */
+/** Takes the lock. @throws CodedError `data_directory_in_use` when another process holds it */
 export const takeDataLock = (path: string): DataLock => {
   const engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
   try {
@@ -23,12 +23,12 @@ export const takeDataLock = (path: string): DataLock => {
     engine.close();
     const code = sqlErrorFrom(thrown)?.code;
     if (code === 'SQLITE_NOTADB') {
-      throw new CodedError('data_folder_foreign', `${path} is no lock of this program`, {
+      throw new CodedError('data_directory_foreign', `${path} is no lock of this program`, {
         hint: 'it holds no data: remove it while no node runs, then start again',
       });
     }
     if (code?.startsWith('SQLITE_BUSY') !== true) throw thrown;
-    throw folderInUse(path);
+    throw directoryInUse(path);
   }
   return {
     release: () => {

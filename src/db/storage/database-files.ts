@@ -1,5 +1,5 @@
-// Where the database lives in the data folder, and the few things done to its files beside SQLite:
-// folders and modes, the CURRENT pointer, and the sync of the write-ahead log.
+// Where the database lives in the data directory, and the few things done to its files beside
+// SQLite: directories and modes, the CURRENT pointer, and the sync of the write-ahead log.
 import { dirname, join } from 'node:path';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
@@ -25,14 +25,16 @@ const generationPattern = /^[0-9a-z]{1,40}$/;
 const currentBytesMax = 64;
 
 /** Where all generations lie. */
-export const generationsFolder = (dataFolder: string): string => join(dataFolder, 'db');
+export const generationsDirectory = (dataDirectory: string): string => join(dataDirectory, 'db');
 
-/** A folder that nobody else may enter, made if missing. @throws CodedError `file_permissions` */
-export const makeFolder = (path: string, files: FileSystem): void => {
+/**
+ * A directory that nobody else may enter, made if missing. @throws CodedError `file_permissions`
+ */
+export const makeDirectory = (path: string, files: FileSystem): void => {
   const status = files.status(path);
   if (status === undefined) {
-    files.createFolder(path);
-    files.syncFolder(dirname(path));
+    files.createDirectory(path);
+    files.syncDirectory(dirname(path));
   } else {
     requirePrivate(path, status);
   }
@@ -44,13 +46,13 @@ const makeFile = (path: string, files: FileSystem): void => {
 };
 
 const foreign = (path: string, what: string): CodedError =>
-  new CodedError('data_folder_foreign', `${path} ${what}`, {
-    hint: 'check that this is the data folder; if so, see "A damaged database" in docs/DISASTERS.md',
+  new CodedError('data_directory_foreign', `${path} ${what}`, {
+    hint: 'check that this is the data directory; if so, see "A damaged database" in docs/DISASTERS.md',
   });
 
-/** The generation in use. @throws CodedError `data_folder_foreign` when CURRENT names none */
-export const readCurrent = (folder: string, files: FileSystem): string => {
-  const path = join(folder, 'CURRENT');
+/** The generation in use. @throws CodedError `data_directory_foreign` when CURRENT names none */
+export const readCurrent = (directory: string, files: FileSystem): string => {
+  const path = join(directory, 'CURRENT');
   const file = files.open(path, 'read');
   const bytes = Buffer.alloc(currentBytesMax);
   const length = file.read(bytes, 0);
@@ -61,82 +63,87 @@ export const readCurrent = (folder: string, files: FileSystem): string => {
 };
 
 /** Writes which generation is in use; durable when this returns. */
-export const writeCurrent = (folder: string, generation: string, effects: FileEffects): void => {
+export const writeCurrent = (directory: string, generation: string, effects: FileEffects): void => {
   const content = Buffer.from(`${generation}\n`);
-  writeFileAtomically({ path: join(folder, 'CURRENT'), content }, effects);
+  writeFileAtomically({ path: join(directory, 'CURRENT'), content }, effects);
 };
 
-const pathsOf = (folder: string, generation: string): DatabasePaths => {
-  const database = join(folder, generation, 'state.sqlite');
+const pathsOf = (directory: string, generation: string): DatabasePaths => {
+  const database = join(directory, generation, 'state.sqlite');
   return { database, writeAheadLog: `${database}-wal` };
 };
 
 /** A lock file's path, made if missing. Only SQLite may open it: closing it drops the lock. */
 export const prepareLockFile = (
-  dataFolder: string,
+  dataDirectory: string,
   files: FileSystem,
   name = 'lock.sqlite',
 ): string => {
-  makeFolder(dataFolder, files);
-  const lock = join(dataFolder, name);
+  makeDirectory(dataDirectory, files);
+  const lock = join(dataDirectory, name);
   makeFile(lock, files);
   return lock;
 };
 
 /** Said to who finds a lock file taken. */
-export const folderInUse = (lock: string): CodedError =>
-  new CodedError('data_folder_in_use', `another server holds ${lock}`, {
-    hint: 'stop it first, or give this one a data folder of its own',
+export const directoryInUse = (lock: string): CodedError =>
+  new CodedError('data_directory_in_use', `another server holds ${lock}`, {
+    hint: 'stop it first, or give this one a data directory of its own',
   });
 
-/** Whether one was made. @throws CodedError `data_folder_foreign` when only CURRENT is gone */
-export const hasDatabase = (dataFolder: string, files: FileSystem): boolean => {
-  const folder = generationsFolder(dataFolder);
-  if (files.status(folder) === undefined) return false;
-  if (files.status(join(folder, 'CURRENT')) !== undefined) return true;
-  const later = files.list(folder).filter((name) => /^[ilv]\d+t\d+$/.test(name));
+/** Whether one was made. @throws CodedError `data_directory_foreign` when only CURRENT is gone */
+export const hasDatabase = (dataDirectory: string, files: FileSystem): boolean => {
+  const directory = generationsDirectory(dataDirectory);
+  if (files.status(directory) === undefined) return false;
+  if (files.status(join(directory, 'CURRENT')) !== undefined) return true;
+  const later = files.list(directory).filter((name) => /^[ilv]\d+t\d+$/.test(name));
   if (later.length === 0) return false;
-  throw new CodedError('data_folder_foreign', `${join(folder, 'CURRENT')} is missing`, {
-    hint: `It has mode 0600 and one line, the name of the folder in use: ${later.join(' or ')}.`,
+  throw new CodedError('data_directory_foreign', `${join(directory, 'CURRENT')} is missing`, {
+    hint: `It has mode 0600 and one line, the name of the directory in use: ${later.join(' or ')}.`,
   });
 };
 
 /** Paths of the current generation, made if there is none yet. Hold the lock. */
-export const prepareDatabaseFiles = (dataFolder: string, effects: FileEffects): DatabasePaths => {
+export const prepareDatabaseFiles = (
+  dataDirectory: string,
+  effects: FileEffects,
+): DatabasePaths => {
   const { files } = effects;
-  const folder = generationsFolder(dataFolder);
-  makeFolder(folder, files);
-  if (!hasDatabase(dataFolder, files)) {
-    makeFolder(join(folder, firstGeneration), files);
-    makeFile(pathsOf(folder, firstGeneration).database, files);
-    files.syncFolder(join(folder, firstGeneration));
-    writeCurrent(folder, firstGeneration, effects);
+  const directory = generationsDirectory(dataDirectory);
+  makeDirectory(directory, files);
+  if (!hasDatabase(dataDirectory, files)) {
+    makeDirectory(join(directory, firstGeneration), files);
+    makeFile(pathsOf(directory, firstGeneration).database, files);
+    files.syncDirectory(join(directory, firstGeneration));
+    writeCurrent(directory, firstGeneration, effects);
   }
-  return currentDatabaseFiles(dataFolder, files);
+  return currentDatabaseFiles(dataDirectory, files);
 };
 
-/** Paths of the current generation. @throws CodedError `data_folder_foreign` when there is none */
-export const currentDatabaseFiles = (dataFolder: string, files: FileSystem): DatabasePaths => {
-  const folder = generationsFolder(dataFolder);
-  if (files.status(join(folder, 'CURRENT')) === undefined) {
-    throw foreign(dataFolder, 'holds no database');
+/**
+ * Paths of the current generation. @throws CodedError `data_directory_foreign` when there is none
+ */
+export const currentDatabaseFiles = (dataDirectory: string, files: FileSystem): DatabasePaths => {
+  const directory = generationsDirectory(dataDirectory);
+  if (files.status(join(directory, 'CURRENT')) === undefined) {
+    throw foreign(dataDirectory, 'holds no database');
   }
-  let generation = readCurrent(folder, files);
+  let generation = readCurrent(directory, files);
   for (;;) {
-    const paths = pathsOf(folder, generation);
+    const paths = pathsOf(directory, generation);
     if (files.status(paths.database) !== undefined) return paths;
-    // An image may have taken its place between the two looks.
-    const now = readCurrent(folder, files);
+    // A snapshot may have taken its place between the two looks.
+    const now = readCurrent(directory, files);
     if (now === generation) throw foreign(paths.database, 'is missing');
     generation = now;
   }
 };
 
 /** Where readers put what does not fit into memory, made if missing: for the owner alone. */
-export const prepareSpillFolder = (dataFolder: string, files: FileSystem): string => {
-  const folder = join(dataFolder, 'spill');
-  makeFolder(folder, files);
-  return folder;
+export const prepareSpillDirectory = (dataDirectory: string, files: FileSystem): string => {
+  const directory = join(dataDirectory, 'spill');
+  makeDirectory(directory, files);
+  return directory;
 };
 
 /** Bytes of a file, 0 when there is none. */
@@ -145,10 +152,10 @@ export const fileBytes = (path: string, files: FileSystem): number =>
 
 /** Bytes of the database in use and of its log. Throws as {@link currentDatabaseFiles}. */
 export const databaseSizes = (
-  dataFolder: string,
+  dataDirectory: string,
   files: FileSystem,
 ): { readonly databaseBytes: number; readonly logBytes: number } => {
-  const { database, writeAheadLog } = currentDatabaseFiles(dataFolder, files);
+  const { database, writeAheadLog } = currentDatabaseFiles(dataDirectory, files);
   return {
     databaseBytes: fileBytes(database, files),
     logBytes: fileBytes(writeAheadLog, files),

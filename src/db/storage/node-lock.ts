@@ -1,11 +1,11 @@
-// One node, or one repair, per data folder. The writer's lock (data-lock.ts) is free between two
+// One node, or one repair, per data directory. The writer's lock (data-lock.ts) is free between two
 // writers, while the Raft log goes on; this one is held for as long as the log is open. It is taken
 // by the runtime's own SQLite, so that the node's process need not load the engine.
 import { DatabaseSync } from 'node:sqlite';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { DataLock } from './data-lock.ts';
-import { folderInUse, prepareLockFile } from './database-files.ts';
+import { directoryInUse, prepareLockFile } from './database-files.ts';
 
 const sqliteBusy = 5;
 
@@ -15,10 +15,10 @@ const held = new Set<DatabaseSync>();
 /**
  * Takes the lock; it ends with the process at the latest.
  *
- * @throws CodedError `data_folder_in_use`, `storage_failed`
+ * @throws CodedError `data_directory_in_use`, `storage_failed`
  */
-export const takeNodeLock = (dataFolder: string, files: FileSystem): DataLock => {
-  const path = prepareLockFile(dataFolder, files, 'node-lock.sqlite');
+export const takeNodeLock = (dataDirectory: string, files: FileSystem): DataLock => {
+  const path = prepareLockFile(dataDirectory, files, 'node-lock.sqlite');
   let database: DatabaseSync | undefined;
   try {
     database = new DatabaseSync(path);
@@ -39,7 +39,7 @@ export const takeNodeLock = (dataFolder: string, files: FileSystem): DataLock =>
 
 const faultOf = (path: string, cause: unknown): CodedError =>
   cause instanceof Error && 'errcode' in cause && cause.errcode === sqliteBusy
-    ? folderInUse(path)
+    ? directoryInUse(path)
     : new CodedError('storage_failed', `${path} cannot be locked: ${String(cause)}`, {
         hint: 'it holds no data: unless the disk is at fault, remove it while no node runs',
         cause,

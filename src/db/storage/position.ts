@@ -11,7 +11,7 @@ import {
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 
-/** Version of the tables below and of the data folder's layout. */
+/** Version of the tables below and of the data directory's layout. */
 const formatVersion = 2;
 
 /** What is recorded with every applied entry. */
@@ -102,16 +102,16 @@ export const makeTables = (engine: Engine): void => {
 
 const checkVersion = (engine: Engine): void => {
   if (!hasOwnTables(engine)) {
-    throw new CodedError('data_folder_foreign', 'the database is not one of this program', {
-      hint: 'start the writer of this folder first; it makes the tables',
+    throw new CodedError('data_directory_foreign', 'the database is not one of this program', {
+      hint: 'start the writer of this directory first; it makes the tables',
     });
   }
   const version = engine.value(formatText);
   if (version === formatVersion) return;
   throw new CodedError(
-    'data_folder_foreign',
+    'data_directory_foreign',
     `the database has format ${String(version)}, this program reads ${formatVersion}`,
-    { hint: 'start the version that wrote it, or restore a backup into a new folder' },
+    { hint: 'start the version that wrote it, or restore a backup into a new directory' },
   );
 };
 
@@ -125,7 +125,7 @@ export class PositionStore {
   readonly #replaceValue: EngineStatement;
   readonly #selectFence: EngineStatement;
 
-  /** Opens the tables. @throws CodedError `data_folder_foreign` for another format or none */
+  /** Opens the tables. @throws CodedError `data_directory_foreign` for another format or none */
   constructor(engine: Engine) {
     checkVersion(engine);
     this.#engine = engine;
@@ -178,7 +178,7 @@ export class PositionStore {
     if (isSecret) this.#engine.execute('PRAGMA secure_delete = OFF');
   }
 
-  /** Takes office: from now on older writers of this file find another epoch and stop. */
+  /** Takes leadership: from now on older writers of this file find another epoch and stop. */
   raiseEpoch(): number {
     const epoch = this.readFence().epoch + 1;
     this.writeValue('epoch', BigInt(epoch));

@@ -1,12 +1,12 @@
-// The word that a database is not what the others have. It lies in the folder of its generation,
-// because it is about that one: an image that takes its place comes without it, in the same rename.
-// The page docs/formats/agreement.md describes the file.
+// The word that a database is not what the others have. It lies in the directory of its generation,
+// because it is about that one: a snapshot that takes its place comes without it, in the same
+// rename. The page docs/formats/agreement.md describes the file.
 import { dirname, join } from 'node:path';
 import type { FileSystem } from '#io/file-system.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import { currentDatabaseFiles, type FileEffects } from './database-files.ts';
 
-/** In the folder of a generation. */
+/** In the directory of a generation. */
 export const quarantineFileName = 'quarantine.json';
 const fileBytesMax = 4096;
 const formatVersion = 1;
@@ -21,19 +21,21 @@ export interface QuarantineMark {
   readonly sinceMs: number;
 }
 
-const pathOf = (dataFolder: string, files: FileSystem): string =>
-  join(dirname(currentDatabaseFiles(dataFolder, files).database), quarantineFileName);
+const pathOf = (dataDirectory: string, files: FileSystem): string =>
+  join(dirname(currentDatabaseFiles(dataDirectory, files).database), quarantineFileName);
 
-/** Marks the current generation, or the one in `folder`; durable when this returns. */
+/** Marks the current generation, or the one in `directory`; durable when this returns. */
 export const writeQuarantine = (
-  dataFolder: string,
+  dataDirectory: string,
   mark: QuarantineMark,
   effects: FileEffects,
-  folder?: string,
+  directory?: string,
 ): void => {
   const content = Buffer.from(`${JSON.stringify({ version: formatVersion, ...mark })}\n`);
   const path =
-    folder === undefined ? pathOf(dataFolder, effects.files) : join(folder, quarantineFileName);
+    directory === undefined
+      ? pathOf(dataDirectory, effects.files)
+      : join(directory, quarantineFileName);
   writeFileAtomically({ path, content }, effects);
 };
 
@@ -42,10 +44,10 @@ export const writeQuarantine = (
  * one: whoever wrote it had a reason.
  */
 export const readQuarantine = (
-  dataFolder: string,
+  dataDirectory: string,
   files: FileSystem,
 ): QuarantineMark | undefined => {
-  const path = pathOf(dataFolder, files);
+  const path = pathOf(dataDirectory, files);
   if (files.status(path) === undefined) return undefined;
   const file = files.open(path, 'read');
   try {

@@ -13,15 +13,15 @@ const prefix = 'retired-';
 export const isRetired = (name: string): boolean => name.startsWith(prefix);
 
 /**
- * Moves a large database file out of the folder of its generation, which is removed next: without
- * that folder no connection can begin to read it.
+ * Moves a large database file out of the directory of its generation, which is removed next:
+ * without that directory no connection can begin to read it.
  */
-export const retire = (folder: string, generation: string, name: string, files: FileSystem) => {
-  const database = join(folder, generation, name);
-  if (files.status(join(folder, generation))?.kind !== 'folder') return;
+export const retire = (directory: string, generation: string, name: string, files: FileSystem) => {
+  const database = join(directory, generation, name);
+  if (files.status(join(directory, generation))?.kind !== 'directory') return;
   if (fileBytes(database, files) < retiredFromBytes) return;
   try {
-    files.rename(database, join(folder, prefix + generation));
+    files.rename(database, join(directory, prefix + generation));
   } catch (thrown) {
     if (!meansNoRoom(thrown)) throw thrown;
   }

@@ -6,7 +6,7 @@ import { openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
 import { DroppedFiles } from '#io/large-file.ts';
 import { removeAll } from '#io/remove-all.ts';
-import { fileBytes, generationsFolder } from './database-files.ts';
+import { fileBytes, generationsDirectory } from './database-files.ts';
 import { isRetired, retiredFromBytes } from './retire.ts';
 
 /** Between two steps: writes wait for each, some milliseconds. */
@@ -35,9 +35,9 @@ const readersOf = (path: string): 'none' | 'some' | 'unknown' => {
   }
 };
 
-/** The retired files of one data folder; only its writer has them. */
+/** The retired files of one data directory; only its writer has them. */
 export class RetiredDatabases {
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #files: FileSystem;
   readonly #nowMs: () => number;
   readonly #dropped = new DroppedFiles();
@@ -46,8 +46,8 @@ export class RetiredDatabases {
   #nextMs = 0;
 
   /** @param nowMs a monotonic clock */
-  constructor(dataFolder: string, files: FileSystem, nowMs: () => number) {
-    this.#folder = generationsFolder(dataFolder);
+  constructor(dataDirectory: string, files: FileSystem, nowMs: () => number) {
+    this.#directory = generationsDirectory(dataDirectory);
     this.#files = files;
     this.#nowMs = nowMs;
     // A writer before this one may have left some.
@@ -64,7 +64,7 @@ export class RetiredDatabases {
     if (this.#sinceMs === undefined && this.#dropped.isEmpty) return;
     if (this.#nowMs() < this.#nextMs) return;
     try {
-      const { freeBytes, totalBytes } = this.#files.space(this.#folder);
+      const { freeBytes, totalBytes } = this.#files.space(this.#directory);
       if (freeBytes < freeShareMin * totalBytes) this.removeAtOnce();
       else if (this.#dropped.isEmpty) this.#takeUnread();
       else this.#dropped.step();
@@ -90,8 +90,8 @@ export class RetiredDatabases {
   }
 
   #paths(): readonly string[] {
-    const names = this.#files.list(this.#folder).filter(isRetired);
-    return names.map((name) => join(this.#folder, name));
+    const names = this.#files.list(this.#directory).filter(isRetired);
+    return names.map((name) => join(this.#directory, name));
   }
 
   #takeUnread(): void {

@@ -20,7 +20,7 @@ const noConfiguration: StoredConfiguration = {
 /**
  * What is stored; nobody counts while there was no configuration entry.
  *
- * @throws CodedError `bad_request` when it cannot be read: an image may hold anything
+ * @throws CodedError `bad_request` when it cannot be read: a snapshot may hold anything
  */
 export const storedConfiguration = (store: PositionStore): StoredConfiguration => {
   const data = store.readValue(configurationKey);

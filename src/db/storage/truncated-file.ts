@@ -37,7 +37,7 @@ const isInLog = (page: number, log: string, files: FileSystem): boolean => {
  * not have: a checkpoint that was cut off leaves one that it has. Before this process opens the
  * database: to close the file drops its locks.
  *
- * @param beginsEmpty it is the first generation, not an image, a load or a vacuum
+ * @param beginsEmpty it is the first generation, not a snapshot, a load or a vacuum
  * @throws CodedError `storage_failed`
  */
 export const refuseCutFile = (

@@ -8,7 +8,7 @@ import type { FileSystem } from '#io/file-system.ts';
 const headerBytes = 96;
 
 /**
- * Has the next connection build the index anew, of the pages whose checksums hold and with nothing
+ * Has the next connection build the index again, of the pages whose checksums hold and with nothing
  * written back. That is what SQLite does behind a writer that died within the header.
  *
  * Only while no writer runs, and before this process opens the database: to close the file drops

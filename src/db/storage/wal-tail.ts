@@ -5,7 +5,7 @@ import type { OpenFile } from '#io/file-system.ts';
 
 /** Where the next frame begins, and the log it is of. */
 export interface WalPosition {
-  /** Both salts of the log, 8 bytes as hexadecimal; another one began anew since. */
+  /** Both salts of the log, 8 bytes as hexadecimal; another one began again since. */
   readonly salts: string;
   /** Frames read. */
   readonly frames: number;
@@ -73,7 +73,7 @@ export class WalTail {
 
   constructor(file: OpenFile) {
     this.#file = file;
-    this.beganAnew();
+    this.beganAgain();
   }
 
   get position(): WalPosition {
@@ -81,10 +81,10 @@ export class WalTail {
   }
 
   /**
-   * Whether SQLite began the log anew since the last look, which it does only when all of it is in
+   * Whether SQLite began the log again since the last look, which it does only when all of it is in
    * the database file; the next transaction is then the first of the new log.
    */
-  beganAnew(): boolean {
+  beganAgain(): boolean {
     const header = readHeader(this.#file);
     if (header?.salts === this.#header?.salts) return false;
     this.#header = header;

@@ -1,6 +1,6 @@
 // When the write-ahead log is written back. The size of its file says how much there is to write
-// only if the file shrinks again: SQLite begins anew at its start after a checkpoint, but keeps its
-// length. Without that every batch behind the first one would end in a checkpoint of its own,
+// only if the file shrinks again: SQLite begins again at its start after a checkpoint, but keeps
+// its length. Without that every batch behind the first one would end in a checkpoint of its own,
 // with three syncs.
 
 import { type Engine, noBindings, type SqlError } from '#db/sqlite/connection.ts';
@@ -17,12 +17,14 @@ const mib = 1024 * 1024;
 const checkpointBytes = mib;
 
 /**
- * To this the file is cut when it begins anew (setting journal_size_limit): nearly all of it stays,
- * because a sync of what was written over is cheaper than one of what was added.
+ * To this the file is cut when it begins again (setting journal_size_limit): nearly all of it
+ * stays, because a sync of what was written over is cheaper than one of what was added.
  */
 export const keptBytes = checkpointBytes - mib / 16;
 
-/** The log begins anew only when nobody reads from it: for quick reads the writer waits so long. */
+/**
+ * The log begins again only when nobody reads from it: for quick reads the writer waits so long.
+ */
 const readersWaitMs = 5;
 
 /** It waits again when the log has grown by this; what can be done without is tried that often. */
@@ -74,8 +76,8 @@ export const secureLeftLog = (path: string, files: FileSystem): void => {
 };
 
 /**
- * The size of a WAL without the frames after its last commit frame, if those are many: a writer that
- * was killed in an endless write leaves gigabytes. See section 4.1 of SQLite's file format.
+ * The size of a WAL without the frames after its last commit frame, if those are many: a writer
+ * that was killed in an endless write leaves gigabytes. See section 4.1 of SQLite's file format.
  */
 const withoutUncommittedTail = (file: OpenFile, size: number): number => {
   const [headerBytes, frameHeaderBytes] = [32, 24];
@@ -145,9 +147,9 @@ export class WriteAheadLog {
 
   /**
    * Writes the log back if there is much of it, behind `before`; whether it tried. When all of it
-   * is, `beginAnew` has to commit something: only that begins the next log and cuts the file.
+   * is, `beginAgain` has to commit something: only that begins the next log and cuts the file.
    */
-  maintain(before: () => void, beginAnew: () => void): boolean {
+  maintain(before: () => void, beginAgain: () => void): boolean {
     if (this.#aside?.isRunning() === true) return false;
     this.#requireNoFailure();
     const bytes = fileBytes(this.#path, this.#files);
@@ -164,7 +166,7 @@ export class WriteAheadLog {
     this.#roundsAside = 0;
     if (hasGrown) this.#nextBytes = bytes + retryBytes;
     if (this.#restart(waits ? readersWaitMs : 0)) {
-      beginAnew();
+      beginAgain();
       this.#nextBytes = checkpointBytes;
     }
     this.#againMs = this.#nowMs() + writeBackRetryMs;
@@ -206,7 +208,7 @@ export class WriteAheadLog {
     return true;
   }
 
-  /** Writes back as far as readers let it; whether the next write begins the log anew. */
+  /** Writes back as far as readers let it; whether the next write begins the log again. */
   #restart(waitMs: number): boolean {
     this.#engine.execute(`PRAGMA busy_timeout = ${waitMs}`);
     try {

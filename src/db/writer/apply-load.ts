@@ -19,7 +19,7 @@ import type { CommittedEntry } from './writer.ts';
 
 /** Where generations are made. */
 export interface LoadEffects extends FileEffects {
-  readonly dataFolder: string;
+  readonly dataDirectory: string;
 }
 
 /** What steps are applied with. */
@@ -154,7 +154,7 @@ export const asMachine = <Value>(work: () => Value): Value => {
  */
 export const takeIntoUse = (generation: string, effects: LoadEffects): void => {
   try {
-    asMachine(() => makeCurrent(effects.dataFolder, generation, effects));
+    asMachine(() => makeCurrent(effects.dataDirectory, generation, effects));
   } catch (thrown) {
     if (!(thrown instanceof MachineError)) throw thrown;
     throw machineFault('a new database file cannot be taken into use', thrown);

@@ -348,8 +348,8 @@ export class Leader {
 
   #hasSoundPages(): boolean {
     if (this.#clock.monotonicMs() - this.#pagesCheckedMs < pageCheckEveryMs) return true;
-    const { dataFolder, files } = this.#machine.options.effects;
-    if (!hasSoundPages(currentDatabaseFiles(dataFolder, files).database)) return false;
+    const { dataDirectory, files } = this.#machine.options.effects;
+    if (!hasSoundPages(currentDatabaseFiles(dataDirectory, files).database)) return false;
     this.#pagesCheckedMs = this.#clock.monotonicMs();
     return true;
   }

@@ -1,4 +1,4 @@
-// Opens the writer: takes the data folder's lock, opens the current generation, checks every
+// Opens the writer: takes the data directory's lock, opens the current generation, checks every
 // setting, raises the writer's epoch and hands out the Writer. Synchronous; a process of its own
 // wraps it.
 import { basename, dirname } from 'node:path';
@@ -22,7 +22,7 @@ import {
   currentDatabaseFiles,
   type DatabasePaths,
   firstGeneration,
-  generationsFolder,
+  generationsDirectory,
   prepareDatabaseFiles,
   prepareLockFile,
 } from '#db/storage/database-files.ts';
@@ -56,11 +56,11 @@ import type { AppliedBatch, CommittedEntry, Writer } from './writer.ts';
 
 /** How to open a writer. */
 export interface WriterOptions {
-  /** The data folder; made when missing. */
-  readonly dataFolder: string;
+  /** The data directory; made when missing. */
+  readonly dataDirectory: string;
   /** The cluster that the data is of: written down by the first writer, compared by every other. */
   readonly cluster?: string;
-  /** The generation to use from now on, when it is not the current one: an adopted image. */
+  /** The generation to use from now on, when it is not the current one: an adopted snapshot. */
   readonly generation?: string;
   /**
    * Whether foreign keys are enforced, as the node's configuration has it: compared with what the
@@ -85,21 +85,21 @@ const requireCluster = (store: PositionStore, cluster: string | undefined): void
   const stored = store.readValue(clusterKey);
   if (stored === null) store.writeValue(clusterKey, cluster);
   else if (stored !== cluster) {
-    throw new CodedError('data_folder_foreign', 'the database is of another cluster', {
-      hint: 'Check that db/ was not copied from elsewhere; an empty folder can join the cluster.',
+    throw new CodedError('data_directory_foreign', 'the database is of another cluster', {
+      hint: 'Check that db/ was not copied from elsewhere; an empty directory can join the cluster.',
     });
   }
 };
 
-/** What a writer has when it has taken office. */
-interface Office {
+/** What a writer has when it has taken leadership. */
+interface Leadership {
   readonly store: PositionStore;
   readonly epoch: number;
   readonly settings: ClusterSettings;
 }
 
-/** Opens the tables and takes office, in one transaction. */
-const takeOffice = (engine: Engine, { cluster, foreignKeys }: WriterOptions): Office => {
+/** Opens the tables and takes leadership, in one transaction. */
+const takeLeadership = (engine: Engine, { cluster, foreignKeys }: WriterOptions): Leadership => {
   engine.execute('BEGIN IMMEDIATE');
   makeTables(engine);
   makeLoadTable(engine);
@@ -145,10 +145,10 @@ const openOn = (
 ): OpenGeneration => {
   checkVersion(engine);
   applySettings(engine, writerSettings);
-  const { store, epoch, settings } = takeOffice(engine, options);
+  const { store, epoch, settings } = takeLeadership(engine, options);
   applySettings(engine, clusterPragmas(settings));
   // The directory entry of the -wal file, which opening has made.
-  options.files.syncFolder(dirname(paths.writeAheadLog));
+  options.files.syncDirectory(dirname(paths.writeAheadLog));
   const functions = defineDeterministicFunctions(engine);
   const bounds = {
     rowsMax: options.rowsMax ?? rowsMax,
@@ -168,7 +168,7 @@ const openOn = (
     options.changes === undefined
       ? undefined
       : captureFrom(options.changes, paths, machine.position.index, options);
-  const marker = new Marker(options.dataFolder);
+  const marker = new Marker(options.dataDirectory);
   marker.write(0);
   return {
     fingerprint: () => engineFingerprint(engine),
@@ -196,9 +196,9 @@ const openOn = (
 };
 
 const openCurrent = (options: WriterOptions): OpenGeneration => {
-  const paths = currentDatabaseFiles(options.dataFolder, options.files);
+  const paths = currentDatabaseFiles(options.dataDirectory, options.files);
   // Whatever a writer before this one has left may be in memory only, the name in CURRENT too.
-  options.files.syncFolder(generationsFolder(options.dataFolder));
+  options.files.syncDirectory(generationsDirectory(options.dataDirectory));
   refuseCutFile(paths, basename(dirname(paths.database)) === firstGeneration, options.files);
   secureLeftLog(paths.writeAheadLog, options.files);
   refuseRottedLog(paths, options.files);
@@ -218,17 +218,17 @@ const openCurrent = (options: WriterOptions): OpenGeneration => {
 };
 
 /**
- * What took so long is durable before it is answered: were it applied anew behind a cut of power,
+ * What took so long is durable before it is answered: were it applied again behind a cut of power,
  * reads would not wait for it (src/replication/catch-up.ts).
  */
 const syncedFromMs = 1000;
 
 /** The writer on whichever generation is the current one. */
 const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
-  const { dataFolder, files } = options;
+  const { dataDirectory, files } = options;
   let open = openCurrent(options);
   let vacuumsSkipped = 0;
-  const retired = new RetiredDatabases(dataFolder, files, () => options.clock.monotonicMs());
+  const retired = new RetiredDatabases(dataDirectory, files, () => options.clock.monotonicMs());
   /** Time spent on what the next commit stores. */
   let workMs = 0;
   const timed = <Result>(work: () => Result): Result => {
@@ -314,12 +314,12 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
       return index;
     },
     removeLeftovers: (temporary) => {
-      removeLeftovers(dataFolder, temporary, files);
+      removeLeftovers(dataDirectory, temporary, files);
       retired.notice();
     },
     reap: () => {
       beforeWriteBack();
-      const generations = removeLeftovers(dataFolder, false, files);
+      const generations = removeLeftovers(dataDirectory, false, files);
       retired.removeAtOnce();
       return {
         generations,
@@ -335,9 +335,10 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
 };
 
 /**
- * Opens the writer of a data folder.
+ * Opens the writer of a data directory.
  *
- * @throws CodedError `data_folder_in_use`, `data_folder_foreign`, `storage_failed`, `disk_full`,
+ * @throws CodedError `data_directory_in_use`, `data_directory_foreign`, `storage_failed`,
+ * `disk_full`,
  *   `config_invalid` when the cluster has other settings; else errors of the operating system
  */
 export const openWriter = (options: WriterOptions): Writer => {
@@ -346,19 +347,19 @@ export const openWriter = (options: WriterOptions): Writer => {
   } catch (thrown) {
     const error = sqlErrorFrom(thrown);
     if (error === undefined || !isMachineError(error.code)) throw thrown;
-    throw machineFault(`the database in ${options.dataFolder} cannot be opened`, error);
+    throw machineFault(`the database in ${options.dataDirectory} cannot be opened`, error);
   }
 };
 
 const openLocked = (options: WriterOptions): Writer => {
-  const lock = takeDataLock(prepareLockFile(options.dataFolder, options.files));
+  const lock = takeDataLock(prepareLockFile(options.dataDirectory, options.files));
   try {
-    const { dataFolder, generation, files } = options;
-    prepareDatabaseFiles(dataFolder, options);
+    const { dataDirectory, generation, files } = options;
+    prepareDatabaseFiles(dataDirectory, options);
     if (generation !== undefined) {
       // What was captured of wrong data is wrong.
-      if (readQuarantine(dataFolder, files) !== undefined) forgetChanges(dataFolder, files);
-      makeCurrent(dataFolder, generation, options);
+      if (readQuarantine(dataDirectory, files) !== undefined) forgetChanges(dataDirectory, files);
+      makeCurrent(dataDirectory, generation, options);
     }
     return currentWriter(options, lock);
   } catch (thrown) {

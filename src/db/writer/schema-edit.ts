@@ -1,8 +1,8 @@
-// `UPDATE sqlite_schema SET sql = ...`, which migrations use to change a column in place (see "Making
-// Other Kinds Of Table Schema Changes" in SQLite's ALTER TABLE page). SQLite does not check such an
-// edit, so the statement is never run as it is. The writer computes the new definitions, and stores
-// them only if they differ in column types, NOT NULL and literal defaults, and the rows still fit.
-// Such an edit changes neither the file's structure nor what a statement can reach.
+// `UPDATE sqlite_schema SET sql = ...`, which migrations use to change a column in place (see
+// "Making Other Kinds Of Table Schema Changes" in SQLite's ALTER TABLE page). SQLite does not check
+// such an edit, so the statement is never run as it is. The writer computes the new definitions,
+// and stores them only if they differ in column types, NOT NULL and literal defaults, and the rows
+// still fit. Such an edit changes neither the file's structure nor what a statement can reach.
 import {
   type Bindings,
   type Engine,
@@ -49,7 +49,7 @@ export const editSchema = (engine: Engine, { text, tokens }: Piece, bindings: Bi
     engine.executeUndefended(`PRAGMA writable_schema = ON;
       UPDATE main.sqlite_schema SET sql = ${literal(after)} WHERE type = 'table' AND name = ${literal(table.name)};
       PRAGMA schema_version = ${version}`);
-    engine.readSchemaAnew();
+    engine.readSchemaAgain();
     const finding = engine.value(`PRAGMA main.integrity_check(${literal(table.name)})`);
     if (finding !== 'ok') {
       throw new StatementError(

@@ -1,6 +1,6 @@
 // Makes one log entry behave like a short-lived SQLite connection, inside the writer's transaction.
-// The user's BEGIN and savepoints become the writer's savepoints, COMMIT probes the deferred foreign
-// keys, and pragmas are reset at the end. Leader and followers run the same code.
+// The user's BEGIN and savepoints become the writer's savepoints, COMMIT probes the deferred
+// foreign keys, and pragmas are reset at the end. Leader and followers run the same code.
 import type { SqlError } from '#db/sqlite/connection.ts';
 import { errorText, shortened } from '#db/sqlite/results.ts';
 import { OutcomeChain } from '#db/storage/outcome-chain.ts';
@@ -380,8 +380,9 @@ export class Session {
   }
 
   /**
-   * Whether the rest of a request must not run after a failure. The authorizer assumed that its DDL,
-   * pragmas and transaction control succeed, so later statements could now mean something else.
+   * Whether the rest of a request must not run after a failure. The authorizer assumed that its
+   * DDL, pragmas and transaction control succeed, so later statements could now mean something
+   * else.
    *
    * @param lost the failed statement and the skipped rest of its text
    * @param rolledBack the failure rolled the user's transaction back

@@ -283,7 +283,7 @@ export class StateMachine {
     ledger.startEntry(entry);
     ledger.chain.record('', 0, 0n);
     const position = ledger.after(entry, timeMs, false);
-    const paths = currentDatabaseFiles(effects.dataFolder, effects.files);
+    const paths = currentDatabaseFiles(effects.dataDirectory, effects.files);
     const generation = vacuumGeneration({ ...effects, paths, position });
     if (generation === undefined) {
       // Without space for a second file, this replica keeps the first. The content is the same.

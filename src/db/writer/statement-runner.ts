@@ -145,7 +145,7 @@ export class StatementRunner {
         ConnectionCounters.createTable(this.#engine);
         this.keys.createTables();
       }
-      this.#engine.readSchemaAnew();
+      this.#engine.readSchemaAgain();
       this.#forgetSchema();
     });
     this.#needsReset = false;
@@ -156,7 +156,7 @@ export class StatementRunner {
     // Virtual tables keep settings in memory that a rollback does not restore.
     this.#needsReset ||= this.#virtual;
     if (!withSchema) return;
-    this.#engine.readSchemaAnew();
+    this.#engine.readSchemaAgain();
     this.#forgetSchema();
   }
 
@@ -274,7 +274,7 @@ export class StatementRunner {
    * @throws MachineError
    */
   runMerged(plan: Plan, from: number, render: number): readonly StatementOutcome[] | undefined {
-    // To undo a merge would make either read anew what it has in memory.
+    // To undo a merge would make either read again what it has in memory.
     if (this.#virtual || plan.touchesSchema) return undefined;
     const started = this.#startedMs(render);
     const rowids = this.#merged.run(plan.units, from, plan.units.length);
@@ -354,11 +354,11 @@ export class StatementRunner {
     if (verb === 'ANALYZE') forgetShadowStatistics(this.#engine);
     const temporary = this.#engine.value(temporaryObjects);
     // ALTER TABLE reloads the schema, and SQLite then skips the guards of shadow tables.
-    if (verb === 'ALTER' && this.#virtual) this.#engine.readSchemaAnew();
+    if (verb === 'ALTER' && this.#virtual) this.#engine.readSchemaAgain();
     if (temporary === 1) {
       // TEMP triggers fire in an order that depends on when each guard was created.
       dropGuards(this.#engine);
-      this.#engine.readSchemaAnew();
+      this.#engine.readSchemaAgain();
     }
     const added = mark === undefined || temporary !== null ? undefined : this.#added.since(mark);
     if (added === undefined || added.some(storesTime)) {

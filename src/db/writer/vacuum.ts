@@ -18,15 +18,15 @@ import {
   type DatabasePaths,
   type FileEffects,
   fileBytes,
-  makeFolder,
+  makeDirectory,
 } from '#db/storage/database-files.ts';
 import { reusableBytesOf } from '#db/storage/free-pages.ts';
 import {
   addGeneration,
-  clearFolder,
+  clearDirectory,
   databaseName,
-  emptyFolder,
-  loadingFolder,
+  emptyDirectory,
+  loadingDirectory,
 } from '#db/storage/generations.ts';
 import { maintainedKey } from '#db/storage/maintained.ts';
 import { type Position, PositionStore } from '#db/storage/position.ts';
@@ -51,7 +51,7 @@ const shrinkingShare = 1 / 3;
 
 /** What it is made of. */
 export interface VacuumOptions extends FileEffects {
-  readonly dataFolder: string;
+  readonly dataDirectory: string;
   /** The files in use; nothing of them is uncommitted. */
   readonly paths: DatabasePaths;
   /** Behind the entry. */
@@ -63,16 +63,16 @@ export interface VacuumOptions extends FileEffects {
  * are this machine's: SQLite's, and the file system's.
  */
 export const vacuumGeneration = (options: VacuumOptions): string | undefined => {
-  const { dataFolder, files, paths } = options;
+  const { dataDirectory, files, paths } = options;
   try {
     const bytes = fileBytes(paths.database, files) + fileBytes(paths.writeAheadLog, files);
     const reusable = reusableIn(paths.database);
     const needed = Math.max(0, bytes - reusable);
-    requireRoom(dataFolder, needed, files, reusable > needed ? shrinkingShare : 1);
+    requireRoom(dataDirectory, needed, files, reusable > needed ? shrinkingShare : 1);
     return makeGeneration(options);
   } catch (thrown) {
     if (!isLackOfRoom(thrown)) throw thrown;
-    clearFolder(loadingFolder(dataFolder), files);
+    clearDirectory(loadingDirectory(dataDirectory), files);
     return undefined;
   }
 };
@@ -93,22 +93,22 @@ const isLackOfRoom = (thrown: unknown): boolean => {
 };
 
 const makeGeneration = (options: VacuumOptions): string => {
-  const { dataFolder, files, paths, position } = options;
+  const { dataDirectory, files, paths, position } = options;
   const generation = `v${position.index}t${position.term}`;
-  const folder = join(loadingFolder(dataFolder), generation);
-  emptyFolder(loadingFolder(dataFolder), files);
-  makeFolder(folder, files);
-  const path = join(folder, databaseName);
+  const directory = join(loadingDirectory(dataDirectory), generation);
+  emptyDirectory(loadingDirectory(dataDirectory), files);
+  makeDirectory(directory, files);
+  const path = join(directory, databaseName);
   const schema = copyWithoutFreePages(paths.database, path);
   finish(path, schema, position);
   const file = files.open(path, 'write');
   file.syncData();
   file.close();
   // What is wrong is copied as well.
-  const mark = readQuarantine(dataFolder, files);
-  if (mark !== undefined) writeQuarantine(dataFolder, mark, options, folder);
-  files.syncFolder(folder);
-  addGeneration(dataFolder, folder, generation, files);
+  const mark = readQuarantine(dataDirectory, files);
+  if (mark !== undefined) writeQuarantine(dataDirectory, mark, options, directory);
+  files.syncDirectory(directory);
+  addGeneration(dataDirectory, directory, generation, files);
   return generation;
 };
 

@@ -26,7 +26,9 @@ export interface AppliedBatch {
   readonly appliedIndex: number;
   readonly appliedTerm: number;
   readonly schemaIndex: number;
-  /** Digest of the outcomes of all entries up to `appliedIndex`, 32 bytes; equal on all replicas. */
+  /**
+   * Digest of the outcomes of all entries up to `appliedIndex`, 32 bytes; equal on all replicas.
+   */
   readonly outcomeChain: Uint8Array;
   /** The chain at those entries of the batch where replicas compare it, in order. */
   readonly marks: readonly OutcomeMark[];
@@ -81,7 +83,8 @@ export interface Executed {
   readonly data: Uint8Array;
   /**
    * The encoded Outcome, to be sent after `commit`. It is empty for a barrier, and for work that
-   * cannot be rolled back (maintenance, loading a file): `commit` does that and reports its outcome.
+   * cannot be rolled back (maintenance, loading a file): `commit` does that and reports its
+   * outcome.
    */
   readonly outcome: Uint8Array;
 }

@@ -6,7 +6,7 @@ import type { Auth, AuthDecision } from '#auth/open-auth.ts';
 import type { Login, Principal } from '#auth/principal.ts';
 import type { ErrorCode } from '#errors.ts';
 import type { ClientCertificates } from '#http/client-certificates.ts';
-import { type CodedAnswer, codedAnswer } from '#http/error-response.ts';
+import { type ErrorResponse, errorResponse } from '#http/error-response.ts';
 import { invariant } from '#invariant.ts';
 import { loggedPath } from './audit.ts';
 import { HttpError } from './errors.ts';
@@ -45,7 +45,7 @@ export const principalOf = ({ state }: FastifyRequest): Principal => {
   return state.login.principal;
 };
 
-const unauthenticated = codedAnswer(
+const unauthenticated = errorResponse(
   'unauthenticated',
   'Valid credentials are needed (HTTP Basic, a token or a client certificate)',
 );
@@ -94,7 +94,7 @@ class Authenticator {
       const response =
         decision.kind === 'rejected'
           ? unauthenticated
-          : codedAnswer('too_many_attempts', tooManyAttempts, undefined, decision.seconds);
+          : errorResponse('too_many_attempts', tooManyAttempts, undefined, decision.seconds);
       done(this.#deny(request, decision.user, response));
     };
     auth.prove(header, connection.address, onDecision, request.socket);
@@ -134,10 +134,10 @@ class Authenticator {
       return;
     }
     const message = `This user lacks the permission ${permissions.join(' and ')}; an administrator can grant it`;
-    done(this.#deny(request, state.user, codedAnswer('permission_denied', message)));
+    done(this.#deny(request, state.user, errorResponse('permission_denied', message)));
   }
 
-  #deny(request: FastifyRequest, user: string, response: CodedAnswer): HttpError {
+  #deny(request: FastifyRequest, user: string, response: ErrorResponse): HttpError {
     const { onDenied, alwaysUnauthorized } = this.#options;
     request.server.services.audit.denied(request, response.code, user);
     onDenied({

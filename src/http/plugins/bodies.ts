@@ -14,7 +14,7 @@ import {
   unreadRefillBytesPerMs,
 } from '#http/limits.ts';
 import { MemoryBudget } from '#http/memory-budget.ts';
-import { frontInFlightBytesMax, requestTimeoutMs } from '#limits.ts';
+import { apiServerInFlightBytesMax, requestTimeoutMs } from '#limits.ts';
 import { rejectSlowRequest } from './errors.ts';
 
 const empty = Buffer.alloc(0);
@@ -55,7 +55,7 @@ interface Upload {
 export class RequestBodies {
   readonly #bytesMax: number;
   readonly #nowMs: () => number;
-  readonly #budget = new MemoryBudget(frontInFlightBytesMax);
+  readonly #budget = new MemoryBudget(apiServerInFlightBytesMax);
   readonly #uploads = new Map<IncomingMessage, Upload>();
   readonly #timer: NodeJS.Timeout;
 

@@ -6,7 +6,7 @@ import type { Login, Permission } from '#auth/principal.ts';
 import type { ErrorCode } from '#errors.ts';
 import type { Connection, ConnectionTable } from '#http/connections/connection-table.ts';
 import type { Listener } from '#http/connections/listener.ts';
-import type { FrontCounters } from '#http/counters.ts';
+import type { ApiServerCounters } from '#http/counters.ts';
 import { type Parameters, parametersDefault } from '#http/query-parameters.ts';
 import type { WriteQueue } from '#http/queue/write-queue.ts';
 import type { ConsoleFiles } from '#http/routes/console.ts';
@@ -51,7 +51,7 @@ export interface Services {
   readonly bodies: RequestBodies;
   readonly unsent: UnsentResponses;
   readonly audit: RequestAudit;
-  readonly counters: FrontCounters;
+  readonly counters: ApiServerCounters;
   readonly consoleFiles: ConsoleFiles;
   readonly version: string;
   /** The `host:port` at which clients reach this node. */

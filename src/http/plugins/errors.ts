@@ -4,15 +4,20 @@ import { randomUUID } from 'node:crypto';
 import { STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
 import type { FastifyInstance, FastifyReply } from 'fastify';
-import { type CodedAnswer, codedAnswer, codedAnswerFrom, codedBody } from '#http/error-response.ts';
+import {
+  codedAnswerFrom,
+  codedBody,
+  type ErrorResponse,
+  errorResponse,
+} from '#http/error-response.ts';
 import { jsonType } from '#http/go-json.ts';
 import { headerBytesMax, headersMax } from '#limits.ts';
 
 /** An error that carries its exact response, for cases that a CodedError cannot express. */
 export class HttpError extends Error {
-  readonly response: CodedAnswer;
+  readonly response: ErrorResponse;
 
-  constructor(response: CodedAnswer) {
+  constructor(response: ErrorResponse) {
     super(response.message);
     this.response = response;
   }
@@ -26,7 +31,7 @@ export const registerErrorHandler = (app: FastifyInstance): void => {
 };
 
 /** Logs an unexpected error, sets the status and headers, and returns what the body should say. */
-const prepareError = (reply: FastifyReply, error: unknown): CodedAnswer => {
+const prepareError = (reply: FastifyReply, error: unknown): ErrorResponse => {
   const { id, state } = reply.request;
   const response = responseFor(error);
   const unexpected = response.code === 'internal' && !(error instanceof HttpError);
@@ -41,11 +46,11 @@ const prepareError = (reply: FastifyReply, error: unknown): CodedAnswer => {
   return { ...response, applied: response.applied ?? (unexpected ? 'unknown' : 'no') };
 };
 
-const responseFor = (error: unknown): CodedAnswer => {
+const responseFor = (error: unknown): ErrorResponse => {
   if (error instanceof HttpError) return error.response;
   // fastify's own errors about a request carry a 4xx status.
   if (error instanceof Error && 'statusCode' in error && Number(error.statusCode) < 500) {
-    return codedAnswer('bad_request', error.message);
+    return errorResponse('bad_request', error.message);
   }
   return codedAnswerFrom(error);
 };
@@ -76,7 +81,7 @@ export const rejectConnection = (socket: Socket, status: number, message: string
   socket.removeAllListeners('data');
   socket.on('data', () => socket.pause());
   const requestId = randomUUID();
-  const body = codedBody(codedAnswer('bad_request', message), requestId);
+  const body = codedBody(errorResponse('bad_request', message), requestId);
   const head = [
     `HTTP/1.1 ${status} ${STATUS_CODES[status]}`,
     `Content-Type: ${jsonType}`,

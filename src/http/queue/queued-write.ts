@@ -50,7 +50,7 @@ const needsOwnRequest = ({ whole, texts }: QueuedWrite): boolean =>
 const mayChangeSchema = /\b(?:create|drop|alter)\b/i;
 
 /**
- * How many writes from the front of the queue go together: in order, all of one user, so that
+ * How many writes from the API server of the queue go together: in order, all of one user, so that
  * nobody's statements run under another's name.
  */
 export const batchLength = (waiting: readonly NumberedWrite[], limits: BatchLimits): number => {

@@ -20,7 +20,7 @@ export const metricsRoutes = async (app: FastifyInstance): Promise<void> => {
       const numbers = await backend.numbers();
       const samples = [
         { name: 'stockade_build_info', labels: { version }, value: 1 },
-        ...summed(numbers.fronts),
+        ...summed(numbers.apiServers),
         ...samplesOfView(backend.view, leaderSilentMs(backend)),
         ...samplesOfNode(numbers),
         ...numbers.samples,

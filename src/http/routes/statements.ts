@@ -2,7 +2,7 @@
 // back. This is the hot path, so results come through callbacks, a batch at a time.
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
-import { appliedSaid, type CodedAnswer, codedAnswer, codedBody } from '#http/error-response.ts';
+import { appliedSaid, codedBody, type ErrorResponse, errorResponse } from '#http/error-response.ts';
 import { jsonType } from '#http/go-json.ts';
 import {
   type BodyFault,
@@ -153,10 +153,10 @@ export const sendResults = (
   const body = Buffer.concat(resultsBody(json, tail, parameters.pretty));
   if (reply.server.services.unsent.fits(user, body.length)) return reply.type(jsonType).send(body);
   const message = 'Too many large results are still unread; ask for fewer rows, or try again later';
-  return sendError(reply, codedAnswer('result_too_large', message, raftIndex > 0 ? 'yes' : 'no'));
+  return sendError(reply, errorResponse('result_too_large', message, raftIndex > 0 ? 'yes' : 'no'));
 };
 
-const sendError = (reply: FastifyReply, error: CodedAnswer): FastifyReply => {
+const sendError = (reply: FastifyReply, error: ErrorResponse): FastifyReply => {
   const response = appliedSaid(error, reply.request.state.config.mutates === true);
   return response.applied === 'yes'
     ? sendAppliedError(reply, codedBody(response, reply.request.id))
@@ -190,7 +190,7 @@ export const queueStatements = async (
   const { sequence, fault } = await enqueue(request, statements);
   // A SQL error has status 200, as it does without the queue.
   if (fault !== undefined && fault.code !== 'statement_failed' && fault.applied !== 'yes') {
-    throw new HttpError(codedAnswer(fault.code, fault.message, fault.applied));
+    throw new HttpError(errorResponse(fault.code, fault.message, fault.applied));
   }
   const tail = {
     error: fault?.message ?? '',
@@ -208,7 +208,7 @@ interface QueueResult {
 }
 
 /** Status 408 as in rqlite. The write stays in the queue. */
-const waitTimeout = { ...codedAnswer('timeout', 'queue wait timeout', 'unknown'), status: 408 };
+const waitTimeout = { ...errorResponse('timeout', 'queue wait timeout', 'unknown'), status: 408 };
 
 const enqueue = (request: FastifyRequest, statements: Statements): Promise<QueueResult> =>
   new Promise((resolve, reject) => {

@@ -4,7 +4,7 @@
 import { LRUCache } from 'lru-cache';
 import type { TableRules } from '#auth/principal.ts';
 import type { ErrorCode } from '#errors.ts';
-import { type CodedAnswer, codedAnswer } from '#http/error-response.ts';
+import { type ErrorResponse, errorResponse } from '#http/error-response.ts';
 import {
   judgeDeadlineMs,
   judgeWriteDeadlineMs,
@@ -39,7 +39,7 @@ export type Judgement =
       readonly texts: readonly string[];
       readonly statements: readonly Statement[];
     }
-  | { readonly kind: 'refused'; readonly answer: CodedAnswer };
+  | { readonly kind: 'refused'; readonly answer: ErrorResponse };
 
 /** The distinct texts of a request and the statements that use them. */
 export interface Judged extends AuthorizationOptions {
@@ -144,7 +144,7 @@ export class Judge {
   #ask(request: Judged, done: Done, judged: (reply: BackendVerdicts) => void): void {
     const { user, requestId, texts, prefix, foreignKeys, doubleQuotedStrings } = request;
     const deadlineMs = request.kind === 'query' ? judgeDeadlineMs : judgeWriteDeadlineMs;
-    const fail = (answer: CodedAnswer): void => {
+    const fail = (answer: ErrorResponse): void => {
       done({ kind: 'refused', answer: { ...answer, applied: 'no' } });
     };
     this.#backend.judge(
@@ -176,7 +176,7 @@ const isInOrder = ({ texts, statements }: Judged): boolean =>
 
 const refusal = (code: ErrorCode, message: string): Judgement => ({
   kind: 'refused',
-  answer: codedAnswer(code, message, 'no'),
+  answer: errorResponse(code, message, 'no'),
 });
 
 const judgementOf = (

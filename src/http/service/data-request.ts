@@ -1,7 +1,7 @@
 // A request for data and what becomes of it, apart from HTTP: the same for a client's request and
 // for one that another node forwards.
 import type { TableRules } from '#auth/principal.ts';
-import type { CodedAnswer } from '#http/error-response.ts';
+import type { ErrorResponse } from '#http/error-response.ts';
 import type { Statement } from '#protocol/command.ts';
 import type { ForwardKind, Level } from '#protocol/forward.ts';
 import type { Running } from './running-requests.ts';
@@ -62,7 +62,7 @@ export type DataReply =
       readonly warning: string;
     }
   | { readonly kind: 'redirect'; readonly apiUrl: string }
-  | { readonly kind: 'error'; readonly answer: CodedAnswer }
+  | { readonly kind: 'error'; readonly answer: ErrorResponse }
   /** An error body that another node wrote. */
   | { readonly kind: 'relayed'; readonly status: number; readonly json: Uint8Array };
 

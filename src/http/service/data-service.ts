@@ -1,7 +1,7 @@
 // Decides where a request for data is served (here, at the leader, nowhere) and hands it to whoever
 // does it: reads to `ReadRunner`, writes to `WriteRunner`, the rest to the leader.
 import type { Auth } from '#auth/open-auth.ts';
-import { codedAnswer } from '#http/error-response.ts';
+import { errorResponse } from '#http/error-response.ts';
 import { leaderWaitMs, lockedRetryMs, schemaAttemptsMax } from '#http/limits.ts';
 import type { Backend, ForwardedReply } from '#protocol/backend.ts';
 import { Judge, type Judgement } from './authorize.ts';
@@ -156,7 +156,7 @@ export class DataService {
       }
       this.#authorizer.advance(schemaIndex);
       if (attempts > 1) again();
-      else done({ kind: 'error', answer: codedAnswer('schema_changed', keptChanging, 'no') });
+      else done({ kind: 'error', answer: errorResponse('schema_changed', keptChanging, 'no') });
     };
   }
 
@@ -171,7 +171,7 @@ export class DataService {
       return;
     }
     if (request.forwarded) {
-      done({ kind: 'error', answer: codedAnswer('not_leader', 'This node does not lead', 'no') });
+      done({ kind: 'error', answer: errorResponse('not_leader', 'This node does not lead', 'no') });
       return;
     }
     if (view.leader !== undefined) {
@@ -181,7 +181,7 @@ export class DataService {
     }
     const waited = (found: boolean): void => {
       if (found) this.#atLeader(request, tries, done);
-      else done({ kind: 'error', answer: codedAnswer('no_leader', 'leader not found', 'no') });
+      else done({ kind: 'error', answer: errorResponse('no_leader', 'leader not found', 'no') });
     };
     const leftMs = this.#leftMs(request, tries);
     this.#leaderWait.wait(leftMs, guarded(this.#onFault, request, done, waited));
@@ -281,7 +281,7 @@ export class DataService {
     const { idempotencyKey, transactionId = '' } = request;
     const answered = (reply: ForwardedReply): void => {
       if (reply.kind === 'refused') {
-        done({ kind: 'error', answer: codedAnswer(reply.code, reply.message, reply.applied) });
+        done({ kind: 'error', answer: errorResponse(reply.code, reply.message, reply.applied) });
         return;
       }
       const { status, json, error, raftIndex, servedBy, warning } = reply;

@@ -1,6 +1,6 @@
 // Callbacks of the backend run outside of anything that could catch for them: what one of them
-// throws would end the front and with it everybody's requests. Only a broken invariant may.
-import { type CodedAnswer, codedAnswerFrom } from '#http/error-response.ts';
+// throws would end the API server and with it everybody's requests. Only a broken invariant may.
+import { codedAnswerFrom, type ErrorResponse } from '#http/error-response.ts';
 import { InvariantError } from '#invariant.ts';
 import type { DataDone, DataRequest } from './data-request.ts';
 
@@ -12,7 +12,7 @@ export const caught =
   <Reply>(
     onFault: OnFault,
     requestId: string,
-    fail: (answer: CodedAnswer) => void,
+    fail: (answer: ErrorResponse) => void,
     callback: (reply: Reply) => void,
   ): ((reply: Reply) => void) =>
   (reply) => {
@@ -38,7 +38,7 @@ export const guarded = <Reply>(
   callback: (reply: Reply) => void,
 ): ((reply: Reply) => void) => {
   const applied = request.kind === 'query' ? undefined : 'unknown';
-  const fail = (answer: CodedAnswer): void =>
+  const fail = (answer: ErrorResponse): void =>
     done({ kind: 'error', answer: { ...answer, applied } });
   return caught(onFault, request.requestId, fail, callback);
 };

@@ -4,7 +4,7 @@
 import { randomBytes } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import { CodedError, type ErrorCode } from '#errors.ts';
-import type { CodedAnswer } from '#http/error-response.ts';
+import type { ErrorResponse } from '#http/error-response.ts';
 import { loadRetryMs, loadRetryMsMax, loadStepDeadlineMs, socketIdleMsMin } from '#http/limits.ts';
 import { loadBytesPerMsMin, requestTimeoutMs } from '#limits.ts';
 import type { Backend, LoadableFile, LoadJob } from '#protocol/backend.ts';
@@ -126,7 +126,8 @@ const runText = async (
     render: renderBits.wanted | (timings ? renderBits.timings : 0),
   });
   if (!(reply instanceof CodedError)) {
-    // The text is known to be complete. If a statement failed, that says why COMMIT was not reached.
+    // The text is known to be complete. If a statement failed, that says why COMMIT was not
+    // reached.
     const hasFailed = Buffer.from(reply.json.subarray(0, 9)).toString() === '{"error":';
     return hasFailed ? { ...reply, error: '' } : reply;
   }
@@ -171,7 +172,7 @@ const askLeader = async (
       return new CodedError(code, message, { applied });
     }
     case 'relayed': {
-      const body = JSON.parse(Buffer.from(reply.json).toString()) as CodedAnswer & {
+      const body = JSON.parse(Buffer.from(reply.json).toString()) as ErrorResponse & {
         error: string;
       };
       return new CodedError(body.code, body.error, { applied: body.applied ?? 'unknown' });

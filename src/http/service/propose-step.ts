@@ -1,7 +1,7 @@
 // Proposes one step of a load on the leader, for this node or for the one that forwarded it.
 
 import { CodedError } from '#errors.ts';
-import { codedAnswer } from '#http/error-response.ts';
+import { errorResponse } from '#http/error-response.ts';
 import { loadStepDeadlineMs } from '#http/limits.ts';
 import type { Backend, ProposeReply } from '#protocol/backend.ts';
 import type { LoadStep } from '#protocol/load-step.ts';
@@ -13,12 +13,12 @@ import { type DataReply, type DataRequest, resultsReply } from './data-request.t
 /** What a proposal came to. */
 const dataReplyOf = (reply: ProposeReply): DataReply => {
   if (reply.kind === 'refused') {
-    return { kind: 'error', answer: codedAnswer(reply.code, reply.message, reply.applied) };
+    return { kind: 'error', answer: errorResponse(reply.code, reply.message, reply.applied) };
   }
   const outcome = outcomeFrom(reply.outcome);
   if (outcome?.kind !== 'results') {
     const message = 'It was applied, but its result cannot be read';
-    return { kind: 'error', answer: codedAnswer('result_lost', message, 'yes') };
+    return { kind: 'error', answer: errorResponse('result_lost', message, 'yes') };
   }
   const { json, error } = outcome;
   return resultsReply(json, reply.index, error);
@@ -32,7 +32,9 @@ const outcomeFrom = (bytes: Uint8Array): Outcome | undefined => {
   }
 };
 
-/** Proposes a step of a file, this front's own or one that another node's front has sent. */
+/**
+ * Proposes a step of a file, this API server's own or one that another node's API server has sent.
+ */
 export const proposeFileStep = (
   backend: Pick<Backend, 'propose'>,
   request: DataRequest,
@@ -40,7 +42,7 @@ export const proposeFileStep = (
   const step = stepOf(request);
   if (step === undefined) {
     const message = 'this step of a load cannot be read';
-    const answer = codedAnswer('bad_request', message, 'no');
+    const answer = errorResponse('bad_request', message, 'no');
     return Promise.resolve({ kind: 'error', answer });
   }
   const proposal = {

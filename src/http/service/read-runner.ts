@@ -1,9 +1,9 @@
 // Reads at each level of consistency: what has to be known before a reader may answer, and what its
 // answer becomes. Statements are judged before they come here.
 import type { Auth } from '#auth/open-auth.ts';
-import { codedAnswer, codedAnswerFrom } from '#http/error-response.ts';
+import { codedAnswerFrom, errorResponse } from '#http/error-response.ts';
 import { leaderSilentMs } from '#http/leader-silence.ts';
-import { takingOfficeMs } from '#limits.ts';
+import { takingLeadershipMs } from '#limits.ts';
 import type { Backend, BackendRefusal, ReadIndexReply, ReadReply } from '#protocol/backend.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
@@ -68,7 +68,7 @@ export class ReadRunner {
     else if (this.#running.enter(request, 'waiting')) {
       // Behind a write that never ends no node has more, and reads go on.
       const waited = guarded(this.#onFault, request, done, () => this.#read(request, 0, done));
-      backend.whenApplied(inheritedIndex, takingOfficeMs, waited);
+      backend.whenApplied(inheritedIndex, takingLeadershipMs, waited);
     }
   }
 
@@ -106,7 +106,7 @@ export class ReadRunner {
   #read(request: DataRequest, raftIndex: number, done: JudgedDone): void {
     if (!this.#running.enter(request, 'reading')) return;
     if (this.#backend.view.quarantined) {
-      done({ kind: 'error', answer: codedAnswer('replica_differs', differs) });
+      done({ kind: 'error', answer: errorResponse('replica_differs', differs) });
       return;
     }
     const { texts, statements, transaction, user, requestId, render } = request;
@@ -151,7 +151,7 @@ const differs = 'The data of this node is not what the others have; ask another 
 
 const errorOf = (refusal: BackendRefusal): DataReply => ({
   kind: 'error',
-  answer: codedAnswer(refusal.code, refusal.message),
+  answer: errorResponse(refusal.code, refusal.message),
 });
 
 const readReply = (request: DataRequest, reply: ReadReply, raftIndex: number): DataReply => {

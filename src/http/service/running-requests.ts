@@ -1,7 +1,7 @@
-// The requests for data that are under way in this front: who sent them, how far they are, for how
-// long. From here one is ended before it is done, and here it shows which were slow.
+// The requests for data that are under way in this API server: who sent them, how far they are, for
+// how long. From here one is ended before it is done, and here it shows which were slow.
 
-import { codedAnswer } from '#http/error-response.ts';
+import { errorResponse } from '#http/error-response.ts';
 import { runningShownMax } from '#http/limits.ts';
 import { Places } from '#places.ts';
 import type { RunningQuery } from '#protocol/backend.ts';
@@ -161,7 +161,7 @@ const abandoned = 'The connection was closed while this was read; keep it open u
 
 const killedReply = ({ kind }: DataRequest, message = killedMessage): DataReply => ({
   kind: 'error',
-  answer: codedAnswer('killed', message, kind === 'query' ? undefined : 'no'),
+  answer: errorResponse('killed', message, kind === 'query' ? undefined : 'no'),
 });
 
 /** For whoever sent a request that was ended. */

@@ -5,10 +5,10 @@ import type { Auth } from '#auth/open-auth.ts';
 import type { Permission } from '#auth/principal.ts';
 import {
   appliedSaid,
-  type CodedAnswer,
-  codedAnswer,
   codedAnswerFrom,
   codedBody,
+  type ErrorResponse,
+  errorResponse,
 } from '#http/error-response.ts';
 import { carriedBytesMax } from '#limits.ts';
 import type { ForwardReply, ForwardRequest } from '#protocol/forward.ts';
@@ -43,7 +43,7 @@ export const serveForwarded = (
     return;
   }
   const { requestId } = request;
-  // The name is looked up anew: what it may do is not the other node's to say.
+  // The name is looked up again: what it may do is not the other node's to say.
   const principal = options.auth.principal(request.user);
   if (principal?.mayAll(permissions[request.kind]) !== true) {
     done(errorReply(lacking(request.kind), requestId));
@@ -88,14 +88,14 @@ const permissions: Readonly<Record<ForwardRequest['kind'], readonly Permission[]
   'transaction-rollback': transactionPermissions,
 };
 
-const fromElsewhere = codedAnswer(
+const fromElsewhere = errorResponse(
   'permission_denied',
   "The leader's auth file does not let this user come from there",
   'no',
 );
 
-const lacking = (kind: ForwardRequest['kind']): CodedAnswer =>
-  codedAnswer(
+const lacking = (kind: ForwardRequest['kind']): ErrorResponse =>
+  errorResponse(
     'permission_denied',
     `The leader's auth file does not give this user the permission ${permissions[kind].join(' and ')}`,
     'no',
@@ -114,7 +114,7 @@ const forwardReply = (
       const { json, error, raftIndex, warning } = reply;
       if (json.length > carriedBytesMax) {
         const applied = changes && raftIndex > 0 ? 'yes' : undefined;
-        return errorReply(codedAnswer('result_too_large', tooLarge, applied), requestId);
+        return errorReply(errorResponse('result_too_large', tooLarge, applied), requestId);
       }
       const said = { json, error, raftIndex, warning };
       return encodeForwardReply({ status: 200, ...said, servedBy, microseconds });
@@ -124,11 +124,11 @@ const forwardReply = (
     case 'redirect':
     case 'relayed':
       // A forwarded request is never passed on, so neither can be its reply.
-      return errorReply(codedAnswer('not_leader', 'This node does not lead', 'no'), requestId);
+      return errorReply(errorResponse('not_leader', 'This node does not lead', 'no'), requestId);
   }
 };
 
-const errorReply = (answer: CodedAnswer, requestId: string): Uint8Array => {
+const errorReply = (answer: ErrorResponse, requestId: string): Uint8Array => {
   const reply: ForwardReply = {
     status: answer.status,
     json: codedBody(answer, requestId),

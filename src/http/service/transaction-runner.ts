@@ -1,7 +1,7 @@
 // The API server's part of an interactive transaction, on the leader. Statements are authorized
 // against the schema as the transaction has changed it, then run by the node that holds it.
 import type { Auth } from '#auth/open-auth.ts';
-import { type CodedAnswer, codedAnswer, codedAnswerFrom } from '#http/error-response.ts';
+import { codedAnswerFrom, type ErrorResponse, errorResponse } from '#http/error-response.ts';
 import { proposeDeadlineMs, schemaAttemptsMax } from '#http/limits.ts';
 import { unreachable } from '#invariant.ts';
 import { transactionIdleMs, transactionTotalMs } from '#limits.ts';
@@ -96,7 +96,7 @@ export class TransactionRunner {
   }
 }
 
-const errorReply = (answer: CodedAnswer): DataReply => ({ kind: 'error', answer });
+const errorReply = (answer: ErrorResponse): DataReply => ({ kind: 'error', answer });
 
 const bodyReply = (body: object, raftIndex = 0): DataReply =>
   resultsReply(Buffer.from(JSON.stringify(body)), raftIndex);
@@ -121,9 +121,9 @@ const replyOf = (reply: TransactionReply): DataReply => {
     case 'rolled-back':
       return bodyReply({ state: 'rolled_back' });
     case 'schema-changed':
-      return errorReply(codedAnswer('schema_changed', keptChanging, 'no'));
+      return errorReply(errorResponse('schema_changed', keptChanging, 'no'));
     case 'refused':
-      return errorReply(codedAnswer(reply.code, reply.message, reply.applied));
+      return errorReply(errorResponse(reply.code, reply.message, reply.applied));
     default:
       return unreachable(reply);
   }

@@ -2,7 +2,7 @@
 // authorizes it again if the schema has changed in between.
 
 import type { Auth } from '#auth/open-auth.ts';
-import { codedAnswer, codedAnswerFrom } from '#http/error-response.ts';
+import { codedAnswerFrom, errorResponse } from '#http/error-response.ts';
 import { proposeDeadlineMs, schemaAttemptsMax } from '#http/limits.ts';
 import type { Backend, ProposeReply } from '#protocol/backend.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
@@ -133,7 +133,9 @@ export class WriteRunner {
     );
   }
 
-  /** `done` gets this attempt's reply; `retried` gets that of the next attempt, if one is needed. */
+  /**
+   * `done` gets this attempt's reply; `retried` gets that of the next attempt, if one is needed.
+   */
   #proposed(
     request: DataRequest,
     reply: ProposeReply,
@@ -142,14 +144,14 @@ export class WriteRunner {
     retried: DataDone,
   ): void {
     if (reply.kind === 'refused') {
-      done({ kind: 'error', answer: codedAnswer(reply.code, reply.message, reply.applied) });
+      done({ kind: 'error', answer: errorResponse(reply.code, reply.message, reply.applied) });
       return;
     }
     const outcome = outcomeFrom(reply.outcome);
     // Only the look-up of a transaction has the outcome `conflict`.
     if (outcome === undefined || outcome.kind === 'conflict') {
       const message = 'The write was applied, but its result cannot be read';
-      done({ kind: 'error', answer: codedAnswer('result_lost', message, 'yes') });
+      done({ kind: 'error', answer: errorResponse('result_lost', message, 'yes') });
       return;
     }
     if (outcome.kind === 'results') {
@@ -162,12 +164,12 @@ export class WriteRunner {
       return;
     }
     if (outcome.kind === 'key-reused') {
-      done({ kind: 'error', answer: codedAnswer('key_reused', otherRequest, 'no') });
+      done({ kind: 'error', answer: errorResponse('key_reused', otherRequest, 'no') });
       return;
     }
     this.#judge.advance(outcome.schemaIndex);
     if (attempts > 0) this.run(request, retried, attempts);
-    else done({ kind: 'error', answer: codedAnswer('schema_changed', keptChanging, 'no') });
+    else done({ kind: 'error', answer: errorResponse('schema_changed', keptChanging, 'no') });
   }
 }
 
@@ -183,7 +185,7 @@ const repeatedReply = ({
 }: Extract<Outcome, { kind: 'repeated' }>): DataReply => {
   if (!lost) return { kind: 'results', json, error, raftIndex: index, servedBy: '', warning: '' };
   const message = `The write was carried out when it was sent first, as entry ${index}; its results were not kept`;
-  return { kind: 'error', answer: codedAnswer('result_lost', message, 'yes') };
+  return { kind: 'error', answer: errorResponse('result_lost', message, 'yes') };
 };
 
 const otherRequest =

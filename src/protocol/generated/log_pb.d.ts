@@ -165,7 +165,7 @@ export declare type Truncate = Message<"stockade.log.v1.Truncate"> & {
 export declare const TruncateSchema: GenMessage<Truncate>;
 
 /**
- * An image was adopted: the log is empty behind this entry, the hard state is kept.
+ * A snapshot was adopted: the log is empty behind this entry, the hard state is kept.
  *
  * @generated from message stockade.log.v1.Snapshot
  */

@@ -3,7 +3,7 @@
 //
 // Stream: frames of [length u32 little-endian, of what follows][kind u8][payload]. A frame is at
 // most 4 KiB before the sender's hello was accepted, then 1 KiB on a heartbeat connection, 16 MiB
-// on a bulk connection and 257 KiB on the connection of an image. The first frame of either side is
+// on a bulk connection and 257 KiB on the connection of a snapshot. The first frame of either side is
 // a Hello: the dialling side sends it at once, the accepting side when it has accepted the other's.
 // A Refusal may come at any time and is the last.
 //
@@ -13,19 +13,19 @@
 //      3  none: "alive", a sign of life  all
 //      4  Call                           bulk
 //      5  Reply                          bulk
-//      6  ImageOffer                     image, from who dialled
-//      7  bytes of the image             image, from who dialled
-//      8  ImageProgress                  image, from who accepted
+//      6  SnapshotOffer                     snapshot, from who dialled
+//      7  bytes of the snapshot             snapshot, from who dialled
+//      8  SnapshotProgress                  snapshot, from who accepted
 //     16  Append                         bulk
 //     17  AppendReply                    bulk
 //     18  VoteRequest                    heartbeat
 //     19  VoteReply                      heartbeat
 //     20  Heartbeat                      heartbeat
 //     21  HeartbeatReply                 heartbeat
-//     22  Snapshot                       none: the receiver makes it of an image that it checked
+//     22  Snapshot                       none: the receiver makes it of a snapshot that it checked
 //     23  TimeoutNow                     heartbeat
 //
-// The connection of an image carries one image and ends with it. The offer comes first; progress
+// The connection of a snapshot carries one snapshot and ends with it. The offer comes first; progress
 // with 0 bytes accepts it. At most 1 MiB is sent beyond what progress has acknowledged, in chunks
 // of at most 256 KiB. Progress with `taken` is the last frame.
 //
@@ -184,9 +184,9 @@ export declare type Reply = Message<"stockade.peer.v1.Reply"> & {
 export declare const ReplySchema: GenMessage<Reply>;
 
 /**
- * @generated from message stockade.peer.v1.ImageOffer
+ * @generated from message stockade.peer.v1.SnapshotOffer
  */
-export declare type ImageOffer = Message<"stockade.peer.v1.ImageOffer"> & {
+export declare type SnapshotOffer = Message<"stockade.peer.v1.SnapshotOffer"> & {
   /**
    * 1: a database file, compressed with zstd (docs/formats/image.md).
    *
@@ -202,7 +202,7 @@ export declare type ImageOffer = Message<"stockade.peer.v1.ImageOffer"> & {
   senderTerm: bigint;
 
   /**
-   * The last entry that the image holds.
+   * The last entry that the snapshot holds.
    *
    * @generated from field: uint64 index = 3;
    */
@@ -214,7 +214,7 @@ export declare type ImageOffer = Message<"stockade.peer.v1.ImageOffer"> & {
   term: bigint;
 
   /**
-   * Bytes of the image as it travels, and of the database in it.
+   * Bytes of the snapshot as it travels, and of the database in it.
    *
    * @generated from field: uint64 bytes = 5;
    */
@@ -226,7 +226,7 @@ export declare type ImageOffer = Message<"stockade.peer.v1.ImageOffer"> & {
   rawBytes: bigint;
 
   /**
-   * SHA-256 of the image as it travels: 32 bytes.
+   * SHA-256 of the snapshot as it travels: 32 bytes.
    *
    * @generated from field: bytes digest = 7;
    */
@@ -234,15 +234,15 @@ export declare type ImageOffer = Message<"stockade.peer.v1.ImageOffer"> & {
 };
 
 /**
- * Describes the message stockade.peer.v1.ImageOffer.
- * Use `create(ImageOfferSchema)` to create a new message.
+ * Describes the message stockade.peer.v1.SnapshotOffer.
+ * Use `create(SnapshotOfferSchema)` to create a new message.
  */
-export declare const ImageOfferSchema: GenMessage<ImageOffer>;
+export declare const SnapshotOfferSchema: GenMessage<SnapshotOffer>;
 
 /**
- * @generated from message stockade.peer.v1.ImageProgress
+ * @generated from message stockade.peer.v1.SnapshotProgress
  */
-export declare type ImageProgress = Message<"stockade.peer.v1.ImageProgress"> & {
+export declare type SnapshotProgress = Message<"stockade.peer.v1.SnapshotProgress"> & {
   /**
    * Bytes that are on the receiver's disk.
    *
@@ -259,10 +259,10 @@ export declare type ImageProgress = Message<"stockade.peer.v1.ImageProgress"> & 
 };
 
 /**
- * Describes the message stockade.peer.v1.ImageProgress.
- * Use `create(ImageProgressSchema)` to create a new message.
+ * Describes the message stockade.peer.v1.SnapshotProgress.
+ * Use `create(SnapshotProgressSchema)` to create a new message.
  */
-export declare const ImageProgressSchema: GenMessage<ImageProgress>;
+export declare const SnapshotProgressSchema: GenMessage<SnapshotProgress>;
 
 /**
  * Fields come in this order, and no others. The index is not written: it follows from the place.
@@ -755,9 +755,9 @@ export enum ConnectionKind {
   BULK = 2,
 
   /**
-   * @generated from enum value: CONNECTION_KIND_IMAGE = 3;
+   * @generated from enum value: CONNECTION_KIND_SNAPSHOT = 3;
    */
-  IMAGE = 3,
+  SNAPSHOT = 3,
 }
 
 /**

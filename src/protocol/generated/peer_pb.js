@@ -3,7 +3,7 @@
 //
 // Stream: frames of [length u32 little-endian, of what follows][kind u8][payload]. A frame is at
 // most 4 KiB before the sender's hello was accepted, then 1 KiB on a heartbeat connection, 16 MiB
-// on a bulk connection and 257 KiB on the connection of an image. The first frame of either side is
+// on a bulk connection and 257 KiB on the connection of a snapshot. The first frame of either side is
 // a Hello: the dialling side sends it at once, the accepting side when it has accepted the other's.
 // A Refusal may come at any time and is the last.
 //
@@ -13,19 +13,19 @@
 //      3  none: "alive", a sign of life  all
 //      4  Call                           bulk
 //      5  Reply                          bulk
-//      6  ImageOffer                     image, from who dialled
-//      7  bytes of the image             image, from who dialled
-//      8  ImageProgress                  image, from who accepted
+//      6  SnapshotOffer                     snapshot, from who dialled
+//      7  bytes of the snapshot             snapshot, from who dialled
+//      8  SnapshotProgress                  snapshot, from who accepted
 //     16  Append                         bulk
 //     17  AppendReply                    bulk
 //     18  VoteRequest                    heartbeat
 //     19  VoteReply                      heartbeat
 //     20  Heartbeat                      heartbeat
 //     21  HeartbeatReply                 heartbeat
-//     22  Snapshot                       none: the receiver makes it of an image that it checked
+//     22  Snapshot                       none: the receiver makes it of a snapshot that it checked
 //     23  TimeoutNow                     heartbeat
 //
-// The connection of an image carries one image and ends with it. The offer comes first; progress
+// The connection of a snapshot carries one snapshot and ends with it. The offer comes first; progress
 // with 0 bytes accepts it. At most 1 MiB is sent beyond what progress has acknowledged, in chunks
 // of at most 256 KiB. Progress with `taken` is the last frame.
 //
@@ -44,7 +44,7 @@ import { enumDesc, fileDesc, messageDesc, tsEnum } from "@bufbuild/protobuf/code
  * Describes the file peer.proto.
  */
 export const file_peer = /*@__PURE__*/
-  fileDesc("CgpwZWVyLnByb3RvEhBzdG9ja2FkZS5wZWVyLnYxIq4BCgVIZWxsbxIPCgd2ZXJzaW9uGAEgASgNEg8KB2NsdXN0ZXIYAiABKAwSDAoEbmFtZRgDIAEoCRIQCghzdG9yZV9pZBgEIAEoDBIMCgRib290GAUgASgMEjQKCmNvbm5lY3Rpb24YBiABKA4yIC5zdG9ja2FkZS5wZWVyLnYxLkNvbm5lY3Rpb25LaW5kEg4KBmVuZ2luZRgIIAEoCRIPCgdhZGRyZXNzGAkgASgJIhkKB1JlZnVzYWwSDgoGcmVhc29uGAEgASgJIjMKBENhbGwSCgoCaWQYASABKAQSDgoGbWV0aG9kGAIgASgEEg8KB3BheWxvYWQYAyABKAwiVQoFUmVwbHkSCgoCaWQYASABKAQSLwoHb3V0Y29tZRgCIAEoDjIeLnN0b2NrYWRlLnBlZXIudjEuUmVwbHlPdXRjb21lEg8KB3BheWxvYWQYAyABKAwiiAEKCkltYWdlT2ZmZXISFgoOZm9ybWF0X3ZlcnNpb24YASABKA0SEwoLc2VuZGVyX3Rlcm0YAiABKAQSDQoFaW5kZXgYAyABKAQSDAoEdGVybRgEIAEoBBINCgVieXRlcxgFIAEoBBIRCglyYXdfYnl0ZXMYBiABKAQSDgoGZGlnZXN0GAcgASgMIjAKDUltYWdlUHJvZ3Jlc3MSEAoIcmVjZWl2ZWQYASABKAQSDQoFdGFrZW4YAiABKAgiTgoFRW50cnkSDAoEdGVybRgBIAEoBBIpCgRraW5kGAIgASgOMhsuc3RvY2thZGUucGVlci52MS5FbnRyeUtpbmQSDAoEZGF0YRgDIAEoDCKXAQoGQXBwZW5kEgwKBGZyb20YASABKAkSCgoCdG8YAiABKAkSDAoEdGVybRgDIAEoBBISCgpwcmV2X2luZGV4GAQgASgEEhEKCXByZXZfdGVybRgFIAEoBBIUCgxjb21taXRfaW5kZXgYBiABKAQSKAoHZW50cmllcxgHIAMoCzIXLnN0b2NrYWRlLnBlZXIudjEuRW50cnkirwEKC0FwcGVuZFJlcGx5EgwKBGZyb20YASABKAkSCgoCdG8YAiABKAkSDAoEdGVybRgDIAEoBBIQCghhY2NlcHRlZBgEIAEoCBITCgttYXRjaF9pbmRleBgFIAEoBBIWCg5yZWplY3RlZF9pbmRleBgGIAEoBBISCgpoaW50X2luZGV4GAcgASgEEhEKCWhpbnRfdGVybRgIIAEoBBISCgpsYXN0X2luZGV4GAkgASgEIoABCgtWb3RlUmVxdWVzdBIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQSEAoIcHJlX3ZvdGUYBCABKAgSEAoIdHJhbnNmZXIYBSABKAgSEgoKbGFzdF9pbmRleBgGIAEoBBIRCglsYXN0X3Rlcm0YByABKAQiVgoJVm90ZVJlcGx5EgwKBGZyb20YASABKAkSCgoCdG8YAiABKAkSDAoEdGVybRgDIAEoBBIQCghwcmVfdm90ZRgEIAEoCBIPCgdncmFudGVkGAUgASgIInwKCUhlYXJ0YmVhdBIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQSFAoMY29tbWl0X2luZGV4GAQgASgEEhQKDHJlYWRfY29udGV4dBgFIAEoBBIbChNsZWFkZXJfY29tbWl0X2luZGV4GAYgASgEIlwKDkhlYXJ0YmVhdFJlcGx5EgwKBGZyb20YASABKAkSCgoCdG8YAiABKAkSDAoEdGVybRgDIAEoBBIUCgxyZWFkX2NvbnRleHQYBCABKAQSDAoEbm90ZRgFIAEoDCJ4CgtPdXRjb21lTm90ZRIPCgd2ZXJzaW9uGAEgASgNEhUKDWFwcGxpZWRfaW5kZXgYAiABKAQSLAoFbWFya3MYAyADKAsyHS5zdG9ja2FkZS5wZWVyLnYxLk91dGNvbWVNYXJrEhMKC3F1YXJhbnRpbmVkGAQgASgIIisKC091dGNvbWVNYXJrEg0KBWluZGV4GAEgASgEEg0KBWNoYWluGAIgASgMInIKCk1lbWJlcnNoaXASDgoGdm90ZXJzGAEgAygJEhcKD3ZvdGVyc19vdXRnb2luZxgCIAMoCRIQCghsZWFybmVycxgDIAMoCRIVCg1sZWFybmVyc19uZXh0GAQgAygJEhIKCmF1dG9fbGVhdmUYBSABKAgihwEKCFNuYXBzaG90EgwKBGZyb20YASABKAkSCgoCdG8YAiABKAkSDAoEdGVybRgDIAEoBBINCgVpbmRleBgEIAEoBBISCgppbmRleF90ZXJtGAUgASgEEjAKCm1lbWJlcnNoaXAYBiABKAsyHC5zdG9ja2FkZS5wZWVyLnYxLk1lbWJlcnNoaXAiNAoKVGltZW91dE5vdxIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQqhQEKDkNvbm5lY3Rpb25LaW5kEh8KG0NPTk5FQ1RJT05fS0lORF9VTlNQRUNJRklFRBAAEh0KGUNPTk5FQ1RJT05fS0lORF9IRUFSVEJFQVQQARIYChRDT05ORUNUSU9OX0tJTkRfQlVMSxACEhkKFUNPTk5FQ1RJT05fS0lORF9JTUFHRRADKlkKDFJlcGx5T3V0Y29tZRIUChBSRVBMWV9PVVRDT01FX09LEAASFgoSUkVQTFlfT1VUQ09NRV9CVVNZEAESGwoXUkVQTFlfT1VUQ09NRV9UT09fTEFSR0UQAipZCglFbnRyeUtpbmQSFgoSRU5UUllfS0lORF9DT01NQU5EEAASHAoYRU5UUllfS0lORF9DT05GSUdVUkFUSU9OEAESFgoSRU5UUllfS0lORF9CQVJSSUVSEAJiBnByb3RvMw");
+  fileDesc("CgpwZWVyLnByb3RvEhBzdG9ja2FkZS5wZWVyLnYxIq4BCgVIZWxsbxIPCgd2ZXJzaW9uGAEgASgNEg8KB2NsdXN0ZXIYAiABKAwSDAoEbmFtZRgDIAEoCRIQCghzdG9yZV9pZBgEIAEoDBIMCgRib290GAUgASgMEjQKCmNvbm5lY3Rpb24YBiABKA4yIC5zdG9ja2FkZS5wZWVyLnYxLkNvbm5lY3Rpb25LaW5kEg4KBmVuZ2luZRgIIAEoCRIPCgdhZGRyZXNzGAkgASgJIhkKB1JlZnVzYWwSDgoGcmVhc29uGAEgASgJIjMKBENhbGwSCgoCaWQYASABKAQSDgoGbWV0aG9kGAIgASgEEg8KB3BheWxvYWQYAyABKAwiVQoFUmVwbHkSCgoCaWQYASABKAQSLwoHb3V0Y29tZRgCIAEoDjIeLnN0b2NrYWRlLnBlZXIudjEuUmVwbHlPdXRjb21lEg8KB3BheWxvYWQYAyABKAwiiwEKDVNuYXBzaG90T2ZmZXISFgoOZm9ybWF0X3ZlcnNpb24YASABKA0SEwoLc2VuZGVyX3Rlcm0YAiABKAQSDQoFaW5kZXgYAyABKAQSDAoEdGVybRgEIAEoBBINCgVieXRlcxgFIAEoBBIRCglyYXdfYnl0ZXMYBiABKAQSDgoGZGlnZXN0GAcgASgMIjMKEFNuYXBzaG90UHJvZ3Jlc3MSEAoIcmVjZWl2ZWQYASABKAQSDQoFdGFrZW4YAiABKAgiTgoFRW50cnkSDAoEdGVybRgBIAEoBBIpCgRraW5kGAIgASgOMhsuc3RvY2thZGUucGVlci52MS5FbnRyeUtpbmQSDAoEZGF0YRgDIAEoDCKXAQoGQXBwZW5kEgwKBGZyb20YASABKAkSCgoCdG8YAiABKAkSDAoEdGVybRgDIAEoBBISCgpwcmV2X2luZGV4GAQgASgEEhEKCXByZXZfdGVybRgFIAEoBBIUCgxjb21taXRfaW5kZXgYBiABKAQSKAoHZW50cmllcxgHIAMoCzIXLnN0b2NrYWRlLnBlZXIudjEuRW50cnkirwEKC0FwcGVuZFJlcGx5EgwKBGZyb20YASABKAkSCgoCdG8YAiABKAkSDAoEdGVybRgDIAEoBBIQCghhY2NlcHRlZBgEIAEoCBITCgttYXRjaF9pbmRleBgFIAEoBBIWCg5yZWplY3RlZF9pbmRleBgGIAEoBBISCgpoaW50X2luZGV4GAcgASgEEhEKCWhpbnRfdGVybRgIIAEoBBISCgpsYXN0X2luZGV4GAkgASgEIoABCgtWb3RlUmVxdWVzdBIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQSEAoIcHJlX3ZvdGUYBCABKAgSEAoIdHJhbnNmZXIYBSABKAgSEgoKbGFzdF9pbmRleBgGIAEoBBIRCglsYXN0X3Rlcm0YByABKAQiVgoJVm90ZVJlcGx5EgwKBGZyb20YASABKAkSCgoCdG8YAiABKAkSDAoEdGVybRgDIAEoBBIQCghwcmVfdm90ZRgEIAEoCBIPCgdncmFudGVkGAUgASgIInwKCUhlYXJ0YmVhdBIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQSFAoMY29tbWl0X2luZGV4GAQgASgEEhQKDHJlYWRfY29udGV4dBgFIAEoBBIbChNsZWFkZXJfY29tbWl0X2luZGV4GAYgASgEIlwKDkhlYXJ0YmVhdFJlcGx5EgwKBGZyb20YASABKAkSCgoCdG8YAiABKAkSDAoEdGVybRgDIAEoBBIUCgxyZWFkX2NvbnRleHQYBCABKAQSDAoEbm90ZRgFIAEoDCJ4CgtPdXRjb21lTm90ZRIPCgd2ZXJzaW9uGAEgASgNEhUKDWFwcGxpZWRfaW5kZXgYAiABKAQSLAoFbWFya3MYAyADKAsyHS5zdG9ja2FkZS5wZWVyLnYxLk91dGNvbWVNYXJrEhMKC3F1YXJhbnRpbmVkGAQgASgIIisKC091dGNvbWVNYXJrEg0KBWluZGV4GAEgASgEEg0KBWNoYWluGAIgASgMInIKCk1lbWJlcnNoaXASDgoGdm90ZXJzGAEgAygJEhcKD3ZvdGVyc19vdXRnb2luZxgCIAMoCRIQCghsZWFybmVycxgDIAMoCRIVCg1sZWFybmVyc19uZXh0GAQgAygJEhIKCmF1dG9fbGVhdmUYBSABKAgihwEKCFNuYXBzaG90EgwKBGZyb20YASABKAkSCgoCdG8YAiABKAkSDAoEdGVybRgDIAEoBBINCgVpbmRleBgEIAEoBBISCgppbmRleF90ZXJtGAUgASgEEjAKCm1lbWJlcnNoaXAYBiABKAsyHC5zdG9ja2FkZS5wZWVyLnYxLk1lbWJlcnNoaXAiNAoKVGltZW91dE5vdxIMCgRmcm9tGAEgASgJEgoKAnRvGAIgASgJEgwKBHRlcm0YAyABKAQqiAEKDkNvbm5lY3Rpb25LaW5kEh8KG0NPTk5FQ1RJT05fS0lORF9VTlNQRUNJRklFRBAAEh0KGUNPTk5FQ1RJT05fS0lORF9IRUFSVEJFQVQQARIYChRDT05ORUNUSU9OX0tJTkRfQlVMSxACEhwKGENPTk5FQ1RJT05fS0lORF9TTkFQU0hPVBADKlkKDFJlcGx5T3V0Y29tZRIUChBSRVBMWV9PVVRDT01FX09LEAASFgoSUkVQTFlfT1VUQ09NRV9CVVNZEAESGwoXUkVQTFlfT1VUQ09NRV9UT09fTEFSR0UQAipZCglFbnRyeUtpbmQSFgoSRU5UUllfS0lORF9DT01NQU5EEAASHAoYRU5UUllfS0lORF9DT05GSUdVUkFUSU9OEAESFgoSRU5UUllfS0lORF9CQVJSSUVSEAJiBnByb3RvMw");
 
 /**
  * Describes the message stockade.peer.v1.Hello.
@@ -75,17 +75,17 @@ export const ReplySchema = /*@__PURE__*/
   messageDesc(file_peer, 3);
 
 /**
- * Describes the message stockade.peer.v1.ImageOffer.
- * Use `create(ImageOfferSchema)` to create a new message.
+ * Describes the message stockade.peer.v1.SnapshotOffer.
+ * Use `create(SnapshotOfferSchema)` to create a new message.
  */
-export const ImageOfferSchema = /*@__PURE__*/
+export const SnapshotOfferSchema = /*@__PURE__*/
   messageDesc(file_peer, 4);
 
 /**
- * Describes the message stockade.peer.v1.ImageProgress.
- * Use `create(ImageProgressSchema)` to create a new message.
+ * Describes the message stockade.peer.v1.SnapshotProgress.
+ * Use `create(SnapshotProgressSchema)` to create a new message.
  */
-export const ImageProgressSchema = /*@__PURE__*/
+export const SnapshotProgressSchema = /*@__PURE__*/
   messageDesc(file_peer, 5);
 
 /**

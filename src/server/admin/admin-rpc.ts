@@ -1,13 +1,13 @@
 // What a command of this machine and the node say to each other over the node's own socket: who
-// may connect is the owner of the data folder, so there is no other login.
+// may connect is the owner of the data directory, so there is no other login.
 
-import { emptyCodec, jsonCodec, type Method, type SeamCodec } from '#ipc/channel.ts';
+import { type ChannelCodec, emptyCodec, jsonCodec, type Method } from '#ipc/channel.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
 
 /** Largest frame: an auth file of a mebibyte as JSON, certificates, requests, names. */
 export const adminFrameBytesMax = 4 * 1024 * 1024;
 
-/** The socket's name in the data folder. */
+/** The socket's name in the data directory. */
 export const adminSocketName = 'admin.sock';
 
 /** A refusal on its way to a terminal. */
@@ -73,13 +73,13 @@ export interface AdminGranted {
   readonly address: string;
 }
 
-/** What a signer is asked: certificates for a newcomer whose token was proved. */
+/** What a signer is asked: certificates for a joining node whose token was proved. */
 export interface SignRequest {
   readonly name: string;
-  /** PKCS#10, PEM; as the newcomer sent them, unjudged. */
+  /** PKCS#10, PEM; as the joining node sent them, unjudged. */
   readonly peerRequest: string;
   readonly httpsRequest: string;
-  /** The key that the newcomer proved; the peer request must be for it. */
+  /** The key that the joining node proved; the peer request must be for it. */
   readonly keyPin: string;
   /** host:port at which the node has reached the applicant. */
   readonly peerAddress: string;
@@ -97,7 +97,7 @@ export interface SignedCertificates {
   readonly clientCa: string;
 }
 
-const reply = <Value>(): SeamCodec<AdminReply<Value>> => jsonCodec<AdminReply<Value>>();
+const reply = <Value>(): ChannelCodec<AdminReply<Value>> => jsonCodec<AdminReply<Value>>();
 
 /** How the node stands. */
 export const adminStatus: Method<undefined, AdminReply<AdminStatus>> = {
@@ -144,7 +144,7 @@ export const adminDeny: Method<AdminDeny, AdminReply<readonly DeniedRecord[]>> =
   reply: reply(),
 };
 
-/** A newcomer whose certificate was made without this node: the operator vouches for it. */
+/** A joining node whose certificate was made without this node: the operator vouches for it. */
 export interface AdminCarried {
   readonly name: string;
   readonly storeId: string;
@@ -155,14 +155,16 @@ export interface AdminCarried {
   readonly readReplica: boolean;
 }
 
-/** What the newcomer gets besides its certificates. */
+/** What the joining node gets besides its certificates. */
 export interface AdminCarriedIn {
   readonly authFile: string;
   /** Encoded cluster record, base64. */
   readonly clusterRecord: string;
 }
 
-/** Makes it a member; answered when it is committed, and the same again for the same newcomer. */
+/**
+ * Makes it a member; answered when it is committed, and the same again for the same joining node.
+ */
 export const adminAdmitCarried: Method<AdminCarried, AdminReply<AdminCarriedIn>> = {
   kind: 8,
   request: jsonCodec(),

@@ -5,7 +5,7 @@ import type { Members } from '#cluster/membership/members.ts';
 import type { MembershipChanges } from '#cluster/membership/membership-changes.ts';
 import type { ClusterId } from '#identity/cluster-id.ts';
 import type { NodeName } from '#identity/node-name.ts';
-import type { Seam } from '#ipc/channel.ts';
+import type { Channel } from '#ipc/channel.ts';
 import type { ViewPush } from '#server/api/node-rpc.ts';
 import { version } from '#version.ts';
 import {
@@ -36,9 +36,9 @@ export interface AdminContext {
 }
 
 /** Gives one connection its methods. */
-export const serveAdmin = (seam: Seam, context: AdminContext): void => {
+export const serveAdmin = (channel: Channel, context: AdminContext): void => {
   const { membership, admission, audited } = context;
-  seam.serve(adminStatus, (_request, reply) => {
+  channel.serve(adminStatus, (_request, reply) => {
     const { leader, ready, role, voter, term, commitIndex, appliedIndex } = context.view();
     reply({
       kind: 'done',
@@ -59,31 +59,31 @@ export const serveAdmin = (seam: Seam, context: AdminContext): void => {
       },
     });
   });
-  seam.serve(adminRemove, ({ name }, reply) => {
+  channel.serve(adminRemove, ({ name }, reply) => {
     audited(`remove ${name}`, reply, () => membership.remove(name).then(() => null));
   });
-  seam.serve(adminPromote, ({ name }, reply) => {
+  channel.serve(adminPromote, ({ name }, reply) => {
     audited(`promote ${name}`, reply, () => membership.promote(name).then(() => null));
   });
-  seam.serve(adminTransfer, ({ to }, reply) => {
-    const transfer = () => membership.office.transfer(to).then((leader) => ({ leader }));
+  channel.serve(adminTransfer, ({ to }, reply) => {
+    const transfer = () => membership.leadership.transfer(to).then((leader) => ({ leader }));
     audited(`transfer ${to}`.trim(), reply, transfer);
   });
-  seam.serve(adminDeny, ({ deny, lift, reason }, reply) => {
+  channel.serve(adminDeny, ({ deny, lift, reason }, reply) => {
     const action = `deny ${describedDenials(deny)} lift ${describedDenials(lift)}`;
     const change = () => changeDenied(context, { deny, lift, reason });
     audited(action, reply, () => change().then(() => context.members.committed.denied));
   });
-  seam.serve(adminGrant, ({ grants, ttlMs }, reply) => {
+  channel.serve(adminGrant, ({ grants, ttlMs }, reply) => {
     const names = grants.map(({ name }) => name).join(', ');
-    audited(`admit ${names}`, reply, () => admission.grant(seam, grants, ttlMs));
+    audited(`admit ${names}`, reply, () => admission.grant(channel, grants, ttlMs));
   });
-  seam.serve(adminAdmitCarried, (carried, reply) => {
+  channel.serve(adminAdmitCarried, (carried, reply) => {
     audited(`admit ${carried.name} by file`, reply, () => admission.admitCarried(carried));
   });
-  seam.serve(adminSignFor, ({ names }, reply) => {
+  channel.serve(adminSignFor, ({ names }, reply) => {
     audited(`sign for ${names.join(', ')}`, reply, () =>
-      admission.signFor(seam, names).then(() => null),
+      admission.signFor(channel, names).then(() => null),
     );
   });
 };

@@ -1,10 +1,10 @@
-// The node's own socket, `<data>/admin.sock`: a Unix socket in a folder that only its owner enters,
-// itself 0600. Commands of this machine ask here what no network may ask.
+// The node's own socket, `<data>/admin.sock`: a Unix socket in a directory that only its owner
+// enters, itself 0600. Commands of this machine ask here what no network may ask.
 import { createServer, type Server } from 'node:net';
 import { join } from 'node:path';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import { Seam } from '#ipc/channel.ts';
+import { Channel } from '#ipc/channel.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { SocketPool } from '#transport/handshake-queue.ts';
 import { type AdminFailure, adminFrameBytesMax, adminSocketName } from './admin-rpc.ts';
@@ -33,23 +33,23 @@ export const adminFailure = (error: unknown): AdminFailure => ({
 
 /** Opens it; `serve` gives each connection its methods and hears when it ends. */
 export const openAdminSocket = async (
-  dataFolder: string,
+  dataDirectory: string,
   files: FileSystem,
   log: Logger,
-  serve: (seam: Seam) => { readonly closed: () => void },
+  serve: (channel: Channel) => { readonly closed: () => void },
 ): Promise<AdminSocket | undefined> => {
-  const path = join(dataFolder, adminSocketName);
+  const path = join(dataDirectory, adminSocketName);
   if (Buffer.byteLength(path) > pathBytesMax) {
     log.warn({ path }, 'the path is too long for a socket: admit and remove cannot be used here');
     return undefined;
   }
-  // What an earlier run left behind; the data folder is locked by now, so nobody listens on it.
+  // What an earlier run left behind; the data directory is locked by now, so nobody listens on it.
   if (files.status(path) !== undefined) files.remove(path);
   const silent = new SocketPool(connectionsMax, (socket) => socket.destroy());
   const active = new SocketPool(connectionsMax, (socket) => socket.destroy());
   const server = createServer((socket) => {
     silent.add(socket);
-    const seam = new Seam(socket, {
+    const channel = new Channel(socket, {
       frameBytesMax: adminFrameBytesMax,
       closesOnError: true,
       onBatchEnd: () => {
@@ -57,7 +57,7 @@ export const openAdminSocket = async (
       },
       onClose: () => served.closed(),
     });
-    const served = serve(seam);
+    const served = serve(channel);
   });
   await listening(server, path);
   return {

@@ -34,10 +34,10 @@ export const openAdmin = async (
     refusals: new ThrottledLog(log, () => effects.clock.monotonicMs()),
     wallMs: () => effects.clock.wallMs(),
   });
-  const socket = await openAdminSocket(config.node.data, effects.files, log, (seam) => {
+  const socket = await openAdminSocket(config.node.data, effects.files, log, (channel) => {
     const audited = auditedBy(audit, config.audit.refuses);
-    users.serveAdmin(seam, audited);
-    serveAdmin(seam, {
+    users.serveAdmin(channel, audited);
+    serveAdmin(channel, {
       self: identity.name,
       cluster: identity.cluster,
       members,
@@ -47,7 +47,7 @@ export const openAdmin = async (
       view: () => loop.view(),
       alarms: () => loop.alarms().map(({ name, message }) => `${name}: ${message}`),
     });
-    return { closed: () => admission.signerGone(seam) };
+    return { closed: () => admission.signerGone(channel) };
   });
   return {
     close: async () => {

@@ -1,5 +1,5 @@
-// The main program of a front: the HTTPS API, its users and its readers. It never sees the peer
-// key, never runs user SQL itself and never waits synchronously.
+// The main program of an API server: the HTTPS API, its users and its readers. It never sees the
+// peer key, never runs user SQL itself and never waits synchronously.
 
 import { randomBytes, randomInt } from 'node:crypto';
 import { availableParallelism } from 'node:os';
@@ -7,14 +7,14 @@ import { keptFor } from '#auth/auth-file-watcher.ts';
 import { openAuth } from '#auth/open-auth.ts';
 import { openHttpsMaterial } from '#data-directory/tls-material.ts';
 import { CodedError } from '#errors.ts';
-import { createFront, type Front } from '#http/api-server.ts';
+import { type ApiServer, createApiServer } from '#http/api-server.ts';
 import { clusterIdFrom } from '#identity/cluster-id.ts';
 import { machineMs, systemClock } from '#io/clock.ts';
 import { keepCodeCache } from '#io/code-cache.ts';
 import { systemEffects } from '#io/effects.ts';
 import { collectLessOften, collectYoung } from '#io/garbage-collector.ts';
 import { readTextFile } from '#io/text-files.ts';
-import { Seam } from '#ipc/channel.ts';
+import { Channel } from '#ipc/channel.ts';
 import { handleFromParent, pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/exit.ts';
 import { consoleFileBytesMax, resultFrameBytesMax } from '#limits.ts';
@@ -34,27 +34,27 @@ import { identifyUser } from '#tls/user-identity.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
 import { spawnReader } from '#workers/reader/reader-process.ts';
 import { WalWatch, walBytesIn } from '#workers/writer/wal-watch.ts';
-import { FrontBackend } from './node-client.ts';
+import { ApiServerBackend } from './node-client.ts';
 import {
+  type ApiServerStart,
+  type ApiServerStarted,
   drainFront,
-  type FrontStart,
-  type FrontStarted,
-  pingFront,
+  pingApiServer,
   pushCertificates,
   pushDenied,
   pushView,
-  reloadFront,
-  sampleFront,
+  reloadApiServer,
+  sampleApiServer,
   serveForwarded,
-  startFront,
+  startApiServer,
 } from './node-rpc.ts';
-import { frontQueries, killInFront } from './queries-rpc.ts';
+import { apiServerQueries, killInFront } from './queries-rpc.ts';
 import { recordAudit, replaceUsers } from './users-rpc.ts';
 
 /** How often connections are cut whose certificate has ended, and reads whose client has gone. */
 const sweepMs = 1000;
 
-/** How long running requests may take to finish when the front stops. */
+/** How long running requests may take to finish when the API server stops. */
 const drainMs = 5000;
 
 /** On so few cores the processes of a node take turns: nothing is gained by overlapping them. */
@@ -69,14 +69,18 @@ const connectionsPerCollection = 128;
 // While the node opens its database.
 const firstReader = spawnReader();
 
-interface OpenFront {
-  readonly front: Front;
+interface OpenApiServer {
+  readonly apiServer: ApiServer;
   readonly readers: ReaderPool;
   readonly reload: () => string;
   readonly replaceUsers: (text: string) => UsersReply;
 }
 
-const openFront = async (start: FrontStart, seam: Seam, log: Logger): Promise<OpenFront> => {
+const openApiServer = async (
+  start: ApiServerStart,
+  channel: Channel,
+  log: Logger,
+): Promise<OpenApiServer> => {
   const nowMs = (): number => systemClock.monotonicMs();
   const material = openHttpsMaterial(start, systemEffects);
   let { authText } = start;
@@ -89,7 +93,7 @@ const openFront = async (start: FrontStart, seam: Seam, log: Logger): Promise<Op
     anonymousPermissions: start.anonymousPermissions,
   });
   const readers = new ReaderPool({
-    folder: start.dataFolder,
+    directory: start.dataDirectory,
     doubleQuotedStrings: start.doubleQuotedStrings,
     readersMax: start.readers,
     now: nowMs,
@@ -97,12 +101,12 @@ const openFront = async (start: FrontStart, seam: Seam, log: Logger): Promise<Op
     log,
   });
   readers.warm(firstReader);
-  new WalWatch(() => walBytesIn(start.dataFolder, systemEffects.files), readers, nowMs).start();
-  const backend = new FrontBackend(start, seam, readers, nowMs);
-  seam.hear(pushView, (view) => backend.update(view, machineMs()));
+  new WalWatch(() => walBytesIn(start.dataDirectory, systemEffects.files), readers, nowMs).start();
+  const backend = new ApiServerBackend(start, channel, readers, nowMs);
+  channel.hear(pushView, (view) => backend.update(view, machineMs()));
   const ends = (): readonly CertificateEnd[] => endsOfHttps(material.current());
   const denials = new ThrottledLog(log, nowMs);
-  const front = await createFront({
+  const apiServer = await createApiServer({
     tls: httpsServerOptions(material.current()),
     auth,
     backend,
@@ -129,7 +133,7 @@ const openFront = async (start: FrontStart, seam: Seam, log: Logger): Promise<Op
     allowOrigins: start.allowOrigins,
     alwaysUnauthorized: start.alwaysUnauthorized,
     queue: start.queue,
-    // A random part, because fronts start together.
+    // A random part, because API servers start together.
     firstSequence: BigInt(systemClock.wallMs()) * 1_000_000n + BigInt(randomInt(1_000_000)),
     slowMs: start.slowStatementMs,
     doubleQuotedStrings: start.doubleQuotedStrings,
@@ -138,7 +142,7 @@ const openFront = async (start: FrontStart, seam: Seam, log: Logger): Promise<Op
     audit: {
       refuse: start.auditRefuses,
       record: (event, done) => {
-        seam.call(recordAudit, event, (answer) => {
+        channel.call(recordAudit, event, (answer) => {
           done(answer.kind === 'reply' && answer.reply.durable);
         });
       },
@@ -147,46 +151,48 @@ const openFront = async (start: FrontStart, seam: Seam, log: Logger): Promise<Op
     onFault: (requestId, error) => log.error({ requestId, err: error }, 'a fault of this program'),
   });
   let connections = 0;
-  front.server.on('connection', () => {
+  apiServer.server.on('connection', () => {
     connections += 1;
     if (connections % connectionsPerCollection === 0) collectYoung();
   });
-  setInterval(() => front.sweepCertificates(), sweepMs).unref();
-  setInterval(() => front.endAbandoned(), sweepMs).unref();
+  setInterval(() => apiServer.sweepCertificates(), sweepMs).unref();
+  setInterval(() => apiServer.endAbandoned(), sweepMs).unref();
   const watch = new MaterialWatch({
     material,
     what: 'https',
     log,
     onReloaded: (before, now) => {
-      front.server.setSecureContext(httpsServerOptions(now));
-      // What a dropped authority signed names nobody any more: whoever has one proves it anew.
-      if (before.clientCa !== now.clientCa) front.sweepCertificates(true);
+      apiServer.server.setSecureContext(httpsServerOptions(now));
+      // What a dropped authority signed names nobody any more: whoever has one proves it again.
+      if (before.clientCa !== now.clientCa) apiServer.sweepCertificates(true);
     },
   });
   setInterval(() => watch.look(), materialLookEveryMs).unref();
   const countdown = new CertificateCountdown(ends, log, () => systemClock.wallMs());
   setInterval(() => countdown.look(), countdownEveryMs).unref();
   countdown.look();
-  seam.serve(serveForwarded, (request, reply) => {
-    front.serveForwarded(Buffer.from(request), reply);
+  channel.serve(serveForwarded, (request, reply) => {
+    apiServer.serveForwarded(Buffer.from(request), reply);
   });
-  seam.serve(frontQueries, (_request, reply) => reply(front.queries()));
-  seam.serve(killInFront, ({ id }, reply) => reply(front.kill(id)));
-  const numbers = new ProcessNumbers('front', systemEffects.files, nowMs);
-  seam.serve(sampleFront, (_request, reply) => {
+  channel.serve(apiServerQueries, (_request, reply) => reply(apiServer.queries()));
+  channel.serve(killInFront, ({ id }, reply) => reply(apiServer.kill(id)));
+  const numbers = new ProcessNumbers('apiServer', systemEffects.files, nowMs);
+  channel.serve(sampleApiServer, (_request, reply) => {
     const readersMemory = residentSamples('reader', readers.pids(), systemEffects.files);
-    reply([...front.samples(), ...numbers.samples(), ...readersMemory]);
+    reply([...apiServer.samples(), ...numbers.samples(), ...readersMemory]);
   });
-  await front.listen({ kind: 'handle', handle: await listeningHandle }).catch((cause: unknown) => {
-    throw cause instanceof Error && 'code' in cause && cause.code === 'EADDRINUSE'
-      ? new CodedError('address_in_use', "another program listens on the API's address", {
-          hint: 'Stop it, or set http.listen to a free port.',
-          cause,
-        })
-      : cause;
-  });
+  await apiServer
+    .listen({ kind: 'handle', handle: await listeningHandle })
+    .catch((cause: unknown) => {
+      throw cause instanceof Error && 'code' in cause && cause.code === 'EADDRINUSE'
+        ? new CodedError('address_in_use', "another program listens on the API's address", {
+            hint: 'Stop it, or set http.listen to a free port.',
+            cause,
+          })
+        : cause;
+    });
   return {
-    front,
+    apiServer,
     readers,
     reload: () => {
       const certificate = watch.look();
@@ -197,7 +203,7 @@ const openFront = async (start: FrontStart, seam: Seam, log: Logger): Promise<Op
       authText = text;
       try {
         const reload = auth.reload();
-        return { kind: 'reloaded', reload, cutOff: front.cutOff(reload) };
+        return { kind: 'reloaded', reload, cutOff: apiServer.cutOff(reload) };
       } catch (error) {
         return keptFor(error);
       }
@@ -205,7 +211,7 @@ const openFront = async (start: FrontStart, seam: Seam, log: Logger): Promise<Op
   };
 };
 
-const failureOf = (error: unknown): FrontStarted => {
+const failureOf = (error: unknown): ApiServerStarted => {
   const coded = error instanceof CodedError ? error : undefined;
   return {
     code: coded?.code ?? 'internal',
@@ -217,12 +223,12 @@ const failureOf = (error: unknown): FrontStarted => {
 // The handle is the first message: whoever asks for it later would miss it.
 const listeningHandle = handleFromParent();
 
-let open: OpenFront | undefined;
-/** Both told before the front is started, so that it never serves without. */
+let open: OpenApiServer | undefined;
+/** Both told before the API server is started, so that it never serves without. */
 let nodeEnds: readonly CertificateEnd[] = [];
 let denied: readonly DeniedRecord[] = [];
 
-const seam = new Seam(pipeToParent(), {
+const channel = new Channel(pipeToParent(), {
   frameBytesMax: resultFrameBytesMax,
   // Node, log and writer spend as much on a batch as on thirty of its writes.
   gathers: availableParallelism() <= crowdedCoresMax,
@@ -232,20 +238,23 @@ const seam = new Seam(pipeToParent(), {
 // Readers end when their pipe closes; one that is stuck in SQLite does not see that it does.
 process.on('exit', () => open?.readers.close());
 
-seam.hear(pushDenied, (list) => {
+channel.hear(pushDenied, (list) => {
   denied = list;
-  open?.front.sweepCertificates();
+  open?.apiServer.sweepCertificates();
 });
 
-seam.hear(pushCertificates, (ends) => {
+channel.hear(pushCertificates, (ends) => {
   nodeEnds = ends;
 });
 
-seam.serve(startFront, (start, reply) => {
+channel.serve(startApiServer, (start, reply) => {
   keepCodeCache();
   collectLessOften();
-  const log = createLogger(start.logLevel, start.logFormat, { node: start.name, part: 'front' });
-  openFront(start, seam, log).then(
+  const log = createLogger(start.logLevel, start.logFormat, {
+    node: start.name,
+    part: 'apiServer',
+  });
+  openApiServer(start, channel, log).then(
     (opened) => {
       open = opened;
       reply({ code: '', message: '', hint: '' });
@@ -256,20 +265,20 @@ seam.serve(startFront, (start, reply) => {
   );
 });
 
-seam.serve(pingFront, (_request, reply) => reply(undefined));
+channel.serve(pingApiServer, (_request, reply) => reply(undefined));
 
-seam.serve(reloadFront, (_request, reply) => {
+channel.serve(reloadApiServer, (_request, reply) => {
   reply({ report: open?.reload() ?? 'not open' });
 });
 
-seam.serve(replaceUsers, ({ text }, reply) => {
+channel.serve(replaceUsers, ({ text }, reply) => {
   reply(open?.replaceUsers(text) ?? { kind: 'kept', code: 'not_ready', message: 'not open' });
 });
 
-seam.serve(drainFront, (_request, reply) => {
-  void (open?.front.close(drainMs) ?? Promise.resolve()).then(() => {
+channel.serve(drainFront, (_request, reply) => {
+  void (open?.apiServer.close(drainMs) ?? Promise.resolve()).then(() => {
     open?.readers.close();
     reply(undefined);
-    seam.flush();
+    channel.flush();
   });
 });

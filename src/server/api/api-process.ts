@@ -1,9 +1,9 @@
-// A front as a child process, seen from the node: started with settings and a listening handle,
-// told how the node stands, answered when it asks, replaced when it ends.
+// An API server as a child process, seen from the node: started with settings and a listening
+// handle, told how the node stands, answered when it asks, replaced when it ends.
 
 import { fileURLToPath } from 'node:url';
 import { CodedError } from '#errors.ts';
-import { Seam } from '#ipc/channel.ts';
+import { Channel } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
 import { watchAnswers } from '#ipc/watch-responses.ts';
 import { resultFrameBytesMax } from '#limits.ts';
@@ -12,35 +12,38 @@ import type { DeniedRecord } from '#protocol/member.ts';
 import type { CertificateEnd } from '#tls/expiry-monitor.ts';
 import type { ListeningHandle } from './listening-handle.ts';
 import {
+  type ApiServerStart,
   drainFront,
-  type FrontStart,
-  pingFront,
+  pingApiServer,
   pushCertificates,
   pushDenied,
   pushView,
-  reloadFront,
-  startFront,
+  reloadApiServer,
+  startApiServer,
   type ViewPush,
 } from './node-rpc.ts';
 import { replaceUsers } from './users-rpc.ts';
 
-/** Seconds without an answer: no turn of a front takes one, and a leader's front serves for all. */
+/**
+ * Seconds without an answer: no turn of an API server takes one, and a leader's API server serves
+ * for all.
+ */
 const silentLooksMax = 15;
 
-/** What the node hears of a front. */
-export interface FrontProcessEvents {
-  /** Attach the node's methods before the front is told to start. */
-  readonly onSeam: (seam: Seam) => void;
+/** What the node hears of an API server. */
+export interface ApiServerProcessEvents {
+  /** Attach the node's methods before the API server is told to start. */
+  readonly onChannel: (channel: Channel) => void;
   /** Everything one chunk held was handed over. */
   readonly onBatchEnd: () => void;
   /** It has not answered for long, and is killed; `onLost` follows. */
   readonly onSilent: () => void;
-  /** The front ended without being asked to. */
+  /** The API server ended without being asked to. */
   readonly onLost: () => void;
 }
 
-/** What a front is told before it starts. */
-export interface FrontTold {
+/** What an API server is told before it starts. */
+export interface ApiServerTold {
   readonly view: () => ViewPush;
   /** Whom the cluster shuts out. */
   readonly denied: () => readonly DeniedRecord[];
@@ -48,12 +51,12 @@ export interface FrontTold {
   readonly certificates: () => readonly CertificateEnd[];
 }
 
-/** One front process. */
-export interface FrontProcess {
+/** One API server process. */
+export interface ApiServerProcess {
   readonly pid: number;
-  readonly seam: Seam;
+  readonly channel: Channel;
   push(view: ViewPush): void;
-  /** Reads certificates anew; says what changed. */
+  /** Reads certificates again; says what changed. */
   reload(): Promise<string>;
   /** Takes the users of this text, or keeps those it has. */
   replaceUsers(text: string): Promise<UsersReply>;
@@ -62,19 +65,19 @@ export interface FrontProcess {
 }
 
 /**
- * Starts a front, which listens as soon as it is given the handle.
+ * Starts an API server, which listens as soon as it is given the handle.
  *
- * @throws CodedError `config_invalid`, `address_in_use` and the like, as the front reported
+ * @throws CodedError `config_invalid`, `address_in_use` and the like, as the API server reported
  */
-export const startFrontProcess = async (
-  start: FrontStart,
+export const startApiServerProcess = async (
+  start: ApiServerStart,
   handle: Promise<ListeningHandle>,
-  told: FrontTold,
-  events: FrontProcessEvents,
-  child = spawnFront(),
-): Promise<FrontProcess> => {
+  told: ApiServerTold,
+  events: ApiServerProcessEvents,
+  child = spawnApiServer(),
+): Promise<ApiServerProcess> => {
   let running = false;
-  const seam = new Seam(child.stream, {
+  const channel = new Channel(child.stream, {
     frameBytesMax: resultFrameBytesMax,
     onBatchEnd: events.onBatchEnd,
     onClose: () => {
@@ -84,12 +87,12 @@ export const startFrontProcess = async (
       events.onLost();
     },
   });
-  events.onSeam(seam);
-  seam.notify(pushView, told.view());
-  seam.notify(pushDenied, told.denied());
-  seam.notify(pushCertificates, told.certificates());
-  const answered = seam.ask(startFront, start).catch((cause: unknown) => {
-    throw new CodedError('internal', 'the front process ended while it started', {
+  events.onChannel(channel);
+  channel.notify(pushView, told.view());
+  channel.notify(pushDenied, told.denied());
+  channel.notify(pushCertificates, told.certificates());
+  const answered = channel.ask(startApiServer, start).catch((cause: unknown) => {
+    throw new CodedError('internal', 'the API server process ended while it started', {
       cause,
       hint: 'Its own message stands above in the log.',
     });
@@ -101,20 +104,20 @@ export const startFrontProcess = async (
     throw new CodedError(answer.code, answer.message, { hint: answer.hint });
   }
   running = true;
-  watchAnswers(seam, pingFront, silentLooksMax, () => {
+  watchAnswers(channel, pingApiServer, silentLooksMax, () => {
     events.onSilent();
     child.kill();
   });
   return {
     pid: child.pid,
-    seam,
-    push: (next) => seam.notify(pushView, next),
-    replaceUsers: (text) => seam.ask(replaceUsers, { text }),
-    reload: async () => (await seam.ask(reloadFront, undefined)).report,
+    channel,
+    push: (next) => channel.notify(pushView, next),
+    replaceUsers: (text) => channel.ask(replaceUsers, { text }),
+    reload: async () => (await channel.ask(reloadApiServer, undefined)).report,
     stop: async (graceMs) => {
       running = false;
       const timer = setTimeout(() => child.kill(), graceMs);
-      await seam.ask(drainFront, undefined).catch(() => undefined);
+      await channel.ask(drainFront, undefined).catch(() => undefined);
       child.kill();
       await child.ended;
       clearTimeout(timer);
@@ -125,12 +128,12 @@ export const startFrontProcess = async (
 /** Limiting the young generation halves memory use under 256 clients, at the same CPU cost. */
 const semiSpaceMib = 8;
 
-/** Starts an API server process. It is idle until it receives `startFront`. */
-export const spawnFront = (): Child =>
+/** Starts an API server process. It is idle until it receives `startApiServer`. */
+export const spawnApiServer = (): Child =>
   spawnChild({
     file: fileURLToPath(new URL('./api-main.ts', import.meta.url)),
     execArguments: [`--max-semi-space-size=${semiSpaceMib}`],
-    title: 'stockade-front',
+    title: 'stockade-api-server',
     takesHandle: true,
     shellLimits: 'ulimit -c 0',
   });

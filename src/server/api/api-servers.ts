@@ -1,97 +1,106 @@
-// The node's fronts: as many as the cores ask for, started with the same settings, told how the
-// node stands, replaced when one ends. What they ask is answered by the handlers the node gives.
+// The node's API servers: as many as the cores ask for, started with the same settings, told how
+// the node stands, replaced when one ends. What they ask is answered by the handlers the node
+// gives.
 
 import { cpus } from 'node:os';
 import { CodedError } from '#errors.ts';
 import type { KillVerdict } from '#http/service/running-requests.ts';
 import { invariant } from '#invariant.ts';
 import { closingOnFailure } from '#io/closing-on-failure.ts';
-import type { Seam, SeamEvent } from '#ipc/channel.ts';
+import type { Channel, ChannelEvent } from '#ipc/channel.ts';
 import type { Child } from '#ipc/child.ts';
 import type { RunningQuery, UsersReply } from '#protocol/backend.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { CallAnswer } from '#transport/transport.ts';
-import { type FrontProcess, type FrontTold, spawnFront, startFrontProcess } from './api-process.ts';
+import {
+  type ApiServerProcess,
+  type ApiServerTold,
+  spawnApiServer,
+  startApiServerProcess,
+} from './api-process.ts';
 import type { ListeningHandle } from './listening-handle.ts';
-import { type FrontStart, sampleFront, serveForwarded, type ViewPush } from './node-rpc.ts';
-import { frontQueries, killInFront } from './queries-rpc.ts';
+import { type ApiServerStart, sampleApiServer, serveForwarded, type ViewPush } from './node-rpc.ts';
+import { apiServerQueries, killInFront } from './queries-rpc.ts';
 
 const restartPauseMs = 200;
 /** Half of the cores that the node and the writer leave free, between one and eight. */
-const frontCount = (cores: number): number => Math.max(1, Math.min(8, Math.floor((cores - 2) / 2)));
+const apiServerCount = (cores: number): number =>
+  Math.max(1, Math.min(8, Math.floor((cores - 2) / 2)));
 
-/** How fronts are run. */
-export interface FrontsOptions extends FrontTold {
-  readonly start: Omit<FrontStart, 'authText'>;
+/** How API servers are run. */
+export interface ApiServersOptions extends ApiServerTold {
+  readonly start: Omit<ApiServerStart, 'authText'>;
   /** The text of the auth file that is in force. */
   readonly authText: () => string;
   /** What they listen on, when they may. */
   readonly handle: Promise<ListeningHandle>;
   readonly log: Logger;
-  /** Attaches the node's methods to a new front's seam. */
-  readonly onSeam: (seam: Seam) => void;
+  /** Attaches the node's methods to a new API server's IPC channel. */
+  readonly onChannel: (channel: Channel) => void;
   readonly onBatchEnd: () => void;
 }
 
-/** All fronts of a node. */
-export class Fronts {
-  readonly #options: FrontsOptions;
-  readonly #running: (FrontProcess | undefined)[];
-  /** By slot, also of a front that is starting: it must miss nothing that is told meanwhile. */
-  readonly #seams = new Map<number, Seam>();
+/** All API servers of a node. */
+export class ApiServers {
+  readonly #options: ApiServersOptions;
+  readonly #running: (ApiServerProcess | undefined)[];
+  /**
+   * By slot, also of an API server that is starting: it must miss nothing that is told meanwhile.
+   */
+  readonly #channels = new Map<number, Channel>();
   #next = 0;
   #stopped = false;
-  /** How often a front was lost since the start. */
+  /** How often an API server was lost since the start. */
   restarts = 0;
 
-  private constructor(options: FrontsOptions) {
+  private constructor(options: ApiServersOptions) {
     this.#options = options;
-    this.#running = Array.from({ length: frontCount(cpus().length) }, () => undefined);
+    this.#running = Array.from({ length: apiServerCount(cpus().length) }, () => undefined);
   }
 
-  /** @throws CodedError when a front cannot start: its settings, certificates or address */
-  static async start(options: FrontsOptions): Promise<Fronts> {
-    const fronts = new Fronts(options);
-    const children = fronts.#running.map(spawnFront);
+  /** @throws CodedError when an API server cannot start: its settings, certificates or address */
+  static async start(options: ApiServersOptions): Promise<ApiServers> {
+    const apiServers = new ApiServers(options);
+    const children = apiServers.#running.map(spawnApiServer);
     await closingOnFailure(
       async () => {
-        await fronts.stop(0);
+        await apiServers.stop(0);
         // `stop` knows only the servers that have finished starting.
         for (const child of children) child.kill();
       },
       async () => {
-        await Promise.all(children.map((child, slot) => fronts.#startSlot(slot, child)));
+        await Promise.all(children.map((child, slot) => apiServers.#startSlot(slot, child)));
       },
     );
-    return fronts;
+    return apiServers;
   }
 
-  /** Process ids of the running fronts. */
+  /** Process ids of the running API servers. */
   get pids(): readonly number[] {
-    return this.#running.flatMap((front) => (front === undefined ? [] : [front.pid]));
+    return this.#running.flatMap((apiServer) => (apiServer === undefined ? [] : [apiServer.pid]));
   }
 
-  /** Tells all fronts how the node stands. */
+  /** Tells all API servers how the node stands. */
   push(view: ViewPush): void {
-    for (const front of this.#running) front?.push(view);
+    for (const apiServer of this.#running) apiServer?.push(view);
   }
 
-  /** Tells all fronts something of what they were told before they started. */
-  tell<Value>(event: SeamEvent<Value>, value: Value): void {
-    for (const seam of this.#seams.values()) seam.notify(event, value);
+  /** Tells all API servers something of what they were told before they started. */
+  tell<Value>(event: ChannelEvent<Value>, value: Value): void {
+    for (const channel of this.#channels.values()) channel.notify(event, value);
   }
 
-  /** Answers what a follower forwarded, through one of the fronts. */
+  /** Answers what a follower forwarded, through one of the API servers. */
   serveForwarded(request: Uint8Array, done: (answer: CallAnswer) => void): void {
-    const running = this.#running.filter((front) => front !== undefined);
-    const front = running[this.#next % Math.max(1, running.length)];
+    const running = this.#running.filter((apiServer) => apiServer !== undefined);
+    const apiServer = running[this.#next % Math.max(1, running.length)];
     this.#next += 1;
-    if (front === undefined) {
+    if (apiServer === undefined) {
       done('declined');
       return;
     }
-    front.seam.call(serveForwarded, request, (answer) => {
+    apiServer.channel.call(serveForwarded, request, (answer) => {
       done(answer.kind === 'reply' ? answer.reply : 'lost');
     });
   }
@@ -100,7 +109,7 @@ export class Fronts {
   async replaceUsers(text: string): Promise<UsersReply> {
     // A server that ends meanwhile restarts with the users in force by then.
     const replies = await Promise.all(
-      this.#running.map((front) => front?.replaceUsers(text).catch(() => undefined)),
+      this.#running.map((apiServer) => apiServer?.replaceUsers(text).catch(() => undefined)),
     );
     const reply = replies.find((each) => each !== undefined);
     if (reply === undefined) throw new CodedError('not_ready', 'no API server is running');
@@ -109,77 +118,85 @@ export class Fronts {
     return { ...reply, cutOff: cut.reduce((sum, count) => sum + count, 0) };
   }
 
-  /** Reads certificates anew in every front; what each reports. */
+  /** Reads certificates again in every API server; what each reports. */
   async reload(): Promise<readonly string[]> {
-    const running = this.#running.filter((front) => front !== undefined);
+    const running = this.#running.filter((apiServer) => apiServer !== undefined);
     // One that ends meanwhile, also because the node stops, reads its files when it starts again.
-    return Promise.all(running.map((front) => front.reload().catch(() => 'this front has ended')));
-  }
-
-  /** What each running front has counted; one that ends meanwhile is left out. */
-  async samples(): Promise<readonly (readonly Sample[])[]> {
-    const running = this.#running.filter((front) => front !== undefined);
-    const asked = running.map(({ seam }) => seam.ask(sampleFront, undefined).catch(() => []));
-    return Promise.all(asked);
-  }
-
-  /** What all running fronts have under way; one that ends meanwhile is left out. */
-  async queries(): Promise<readonly RunningQuery[]> {
-    const running = this.#running.filter((front) => front !== undefined);
-    const asked = running.map(({ seam }) => seam.ask(frontQueries, undefined).catch(() => []));
-    return (await Promise.all(asked)).flat();
-  }
-
-  /** Ends a request, whichever front has it; what each said. */
-  async kill(id: string): Promise<readonly KillVerdict[]> {
-    const running = this.#running.filter((front) => front !== undefined);
     return Promise.all(
-      running.map(({ seam }) => seam.ask(killInFront, { id }).catch(() => 'unknown' as const)),
+      running.map((apiServer) => apiServer.reload().catch(() => 'this API server has ended')),
     );
   }
 
-  /** Drains and ends all fronts. */
+  /** What each running API server has counted; one that ends meanwhile is left out. */
+  async samples(): Promise<readonly (readonly Sample[])[]> {
+    const running = this.#running.filter((apiServer) => apiServer !== undefined);
+    const asked = running.map(({ channel }) =>
+      channel.ask(sampleApiServer, undefined).catch(() => []),
+    );
+    return Promise.all(asked);
+  }
+
+  /** What all running API servers have under way; one that ends meanwhile is left out. */
+  async queries(): Promise<readonly RunningQuery[]> {
+    const running = this.#running.filter((apiServer) => apiServer !== undefined);
+    const asked = running.map(({ channel }) =>
+      channel.ask(apiServerQueries, undefined).catch(() => []),
+    );
+    return (await Promise.all(asked)).flat();
+  }
+
+  /** Ends a request, whichever API server has it; what each said. */
+  async kill(id: string): Promise<readonly KillVerdict[]> {
+    const running = this.#running.filter((apiServer) => apiServer !== undefined);
+    return Promise.all(
+      running.map(({ channel }) =>
+        channel.ask(killInFront, { id }).catch(() => 'unknown' as const),
+      ),
+    );
+  }
+
+  /** Drains and ends all API servers. */
   async stop(graceMs: number): Promise<void> {
     this.#stopped = true;
-    const running = this.#running.filter((front) => front !== undefined);
-    await Promise.all(running.map((front) => front.stop(graceMs)));
+    const running = this.#running.filter((apiServer) => apiServer !== undefined);
+    await Promise.all(running.map((apiServer) => apiServer.stop(graceMs)));
   }
 
   async #startSlot(slot: number, child?: Child): Promise<void> {
-    invariant(slot < this.#running.length, 'a front has a slot');
-    const { start, authText, handle, onSeam, onBatchEnd } = this.#options;
+    invariant(slot < this.#running.length, 'an API server has a slot');
+    const { start, authText, handle, onChannel, onBatchEnd } = this.#options;
     const text = authText();
-    const front = await startFrontProcess(
+    const apiServer = await startApiServerProcess(
       { ...start, authText: text },
       handle,
       this.#options,
       {
-        onSeam: (seam) => {
-          this.#seams.set(slot, seam);
-          onSeam(seam);
+        onChannel: (channel) => {
+          this.#channels.set(slot, channel);
+          onChannel(channel);
         },
         onBatchEnd,
-        onSilent: () => this.#options.log.error('a front does not answer; it is killed'),
+        onSilent: () => this.#options.log.error('an API server does not answer; it is killed'),
         onLost: () => {
           this.#running[slot] = undefined;
           this.restarts += 1;
-          this.#options.log.error('a front ended; it is started again');
+          this.#options.log.error('an API server ended; it is started again');
           this.#restartLater(slot);
         },
       },
       child,
     );
-    this.#running[slot] = front;
+    this.#running[slot] = apiServer;
     // A reload while it started went past it.
     // If it ends over that, `onLost` starts the next one.
-    if (authText() !== text) await front.replaceUsers(authText()).catch(() => undefined);
+    if (authText() !== text) await apiServer.replaceUsers(authText()).catch(() => undefined);
   }
 
   #restartLater(slot: number): void {
     setTimeout(() => {
       if (this.#stopped) return;
       this.#startSlot(slot).catch((error: unknown) => {
-        this.#options.log.error({ err: error }, 'a front cannot be started');
+        this.#options.log.error({ err: error }, 'an API server cannot be started');
         this.#restartLater(slot);
       });
     }, restartPauseMs);

@@ -1,12 +1,12 @@
-// The front's view of its node: implements the interface that `http` declares, over the seam to the
-// node and the pool of readers.
+// The API server's view of its node: implements the interface that `http` declares, over the IPC
+// channel to the node and the pool of readers.
 
 import { openLoad } from '#backup/load/open-load.ts';
 import { openBackup } from '#backup/open-backup.ts';
 import { CodedError } from '#errors.ts';
 import { Deadlines } from '#io/deadlines.ts';
 import { oneAtATime } from '#io/one-at-a-time.ts';
-import type { Answer, Seam } from '#ipc/channel.ts';
+import type { Answer, Channel } from '#ipc/channel.ts';
 import { carriedBytesMax } from '#limits.ts';
 import type {
   Backend,
@@ -36,7 +36,7 @@ import {
   type WorkKind,
 } from './cluster-rpc.ts';
 import {
-  type FrontStart,
+  type ApiServerStart,
   forward,
   propose,
   readIndex,
@@ -52,7 +52,7 @@ const nodeSilenceMs = 30_000;
 const gone: BackendRefusal = {
   kind: 'refused',
   code: 'not_ready',
-  message: 'the node behind this front is gone',
+  message: 'the node behind this API server is gone',
   applied: 'unknown',
 };
 
@@ -79,35 +79,35 @@ interface IndexWaiter {
 }
 
 /** A backend over the pipe to the node. */
-export class FrontBackend implements Backend {
+export class ApiServerBackend implements Backend {
   view: NodeView;
   readonly electionMs: number;
-  readonly #seam: Seam;
+  readonly #channel: Channel;
   readonly #readers: ReaderPool;
   readonly #gate = new ReadGate();
   readonly #deadlines: Deadlines;
   readonly #nowMs: () => number;
   readonly #indexWaiters = new Set<IndexWaiter>();
-  /** When the view was said, by this front's clock. */
+  /** When the view was said, by this API server's clock. */
   #saidMs: number;
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #captures: boolean;
 
   constructor(
     {
       name,
-      dataFolder,
+      dataDirectory,
       capturesChanges,
       electionMs,
-    }: Pick<FrontStart, 'name' | 'dataFolder' | 'capturesChanges' | 'electionMs'>,
-    seam: Seam,
+    }: Pick<ApiServerStart, 'name' | 'dataDirectory' | 'capturesChanges' | 'electionMs'>,
+    channel: Channel,
     readers: ReaderPool,
     nowMs: () => number,
   ) {
     this.electionMs = electionMs;
-    this.#folder = dataFolder;
+    this.#directory = dataDirectory;
     this.#captures = capturesChanges;
-    this.#seam = seam;
+    this.#channel = channel;
     this.#readers = readers;
     this.#nowMs = nowMs;
     this.#saidMs = nowMs();
@@ -151,7 +151,7 @@ export class FrontBackend implements Backend {
       return;
     }
     this.#whileNodeRuns<ProposeReply>(late('unknown'), done, (answered) => {
-      this.#seam.call(propose, proposal, (answer) => answered(replyOf(answer)));
+      this.#channel.call(propose, proposal, (answer) => answered(replyOf(answer)));
     });
   };
 
@@ -163,13 +163,13 @@ export class FrontBackend implements Backend {
     // Only a commit can have changed anything by then.
     const applied = step.kind === 'commit' ? 'unknown' : 'no';
     this.#whileNodeRuns<TransactionReply>(late(applied), done, (answered) => {
-      this.#seam.call(transact, step, (answer) => answered(replyOf(answer)));
+      this.#channel.call(transact, step, (answer) => answered(replyOf(answer)));
     });
   };
 
   readIndex: Backend['readIndex'] = (kind, deadlineMs, done) => {
     this.#within<ReadIndexReply>(deadlineMs, late('no'), done, (answered) => {
-      this.#seam.call(readIndex, { kind }, (answer) => answered(replyOf(answer)));
+      this.#channel.call(readIndex, { kind }, (answer) => answered(replyOf(answer)));
     });
   };
 
@@ -234,7 +234,7 @@ export class FrontBackend implements Backend {
     // Whether a `request` only reads is the leader's to judge.
     const applied = request.kind === 'query' ? 'no' : 'unknown';
     this.#within<ForwardedReply>(timeoutMs, late(applied), done, (answered) => {
-      this.#seam.call(forward, { deadlineMs: timeoutMs, request: encoded }, (answer) => {
+      this.#channel.call(forward, { deadlineMs: timeoutMs, request: encoded }, (answer) => {
         const reply = replyOf(answer);
         if (reply.kind === 'refused') answered(reply);
         else answered(forwardedFrom(reply.bytes));
@@ -248,33 +248,33 @@ export class FrontBackend implements Backend {
         this.#gate.pass({ requestId: '', mayBeStale }, resolve);
       });
       if (refusal !== undefined) throw new CodedError(refusal.code, refusal.message);
-      return openBackup({ folder: this.#folder, ...request });
+      return openBackup({ directory: this.#directory, ...request });
     });
 
   openLoad: Backend['openLoad'] = () =>
     this.#permitted('load', 'Another load is running on this node; try again later', () =>
-      openLoad(this.#folder),
+      openLoad(this.#directory),
     );
 
   nodes: Backend['nodes'] = (replicas, timeoutMs) =>
-    this.#seam.ask(probeNodes, { replicas, timeoutMs });
+    this.#channel.ask(probeNodes, { replicas, timeoutMs });
 
-  stepDown: Backend['stepDown'] = (to, waitMs) => this.#seam.ask(stepDown, { to, waitMs });
+  stepDown: Backend['stepDown'] = (to, waitMs) => this.#channel.ask(stepDown, { to, waitMs });
 
-  snapshot: Backend['snapshot'] = (trailing) => this.#seam.ask(takeSnapshot, { trailing });
+  snapshot: Backend['snapshot'] = (trailing) => this.#channel.ask(takeSnapshot, { trailing });
   consistency: Backend['consistency'] = (check, waitMs) =>
-    this.#seam.ask(consistencyReport, { check, waitMs });
-  removeMember: Backend['removeMember'] = (name) => this.#seam.ask(removeMember, { name });
+    this.#channel.ask(consistencyReport, { check, waitMs });
+  removeMember: Backend['removeMember'] = (name) => this.#channel.ask(removeMember, { name });
 
-  reap: Backend['reap'] = () => this.#seam.ask(reapDisk, undefined);
+  reap: Backend['reap'] = () => this.#channel.ask(reapDisk, undefined);
   reloadUsers: Backend['reloadUsers'] = (requestId) =>
-    this.#seam.ask(reloadAuthFile, { requestId });
+    this.#channel.ask(reloadAuthFile, { requestId });
 
-  numbers: Backend['numbers'] = oneAtATime(() => this.#seam.ask(nodeNumbers, undefined));
+  numbers: Backend['numbers'] = oneAtATime(() => this.#channel.ask(nodeNumbers, undefined));
 
-  queries: Backend['queries'] = oneAtATime(() => this.#seam.ask(listQueries, undefined));
-  kill: Backend['kill'] = (id) => this.#seam.ask(killQuery, { id });
-  abandon: Backend['abandon'] = (id) => this.#seam.notify(abandonQuery, { id });
+  queries: Backend['queries'] = oneAtATime(() => this.#channel.ask(listQueries, undefined));
+  kill: Backend['kill'] = (id) => this.#channel.ask(killQuery, { id });
+  abandon: Backend['abandon'] = (id) => this.#channel.notify(abandonQuery, { id });
   cancel: Backend['cancel'] = (requestId) =>
     this.#gate.cancel(requestId) || this.#readers.cancel(requestId);
 
@@ -286,7 +286,7 @@ export class FrontBackend implements Backend {
     return this.#readers.killed;
   }
 
-  status: Backend['status'] = oneAtATime(() => this.#seam.ask(nodeStatus, undefined));
+  status: Backend['status'] = oneAtATime(() => this.#channel.ask(nodeStatus, undefined));
 
   /** Opens something of which a node has few at once; it counts until its process has ended. */
   async #permitted<Opened extends { readonly ended: Promise<unknown> }>(
@@ -294,9 +294,9 @@ export class FrontBackend implements Backend {
     full: string,
     open: () => Promise<Opened>,
   ): Promise<Opened> {
-    const { granted } = await this.#seam.ask(beginWork, { kind });
+    const { granted } = await this.#channel.ask(beginWork, { kind });
     if (!granted) throw new CodedError('queue_full', full, { applied: 'no' });
-    const over = (): void => this.#seam.notify(endWork, { kind });
+    const over = (): void => this.#channel.notify(endWork, { kind });
     try {
       const opened = await open();
       void opened.ended.then(over);
@@ -307,7 +307,9 @@ export class FrontBackend implements Backend {
     }
   }
 
-  /** Like `#within`, for calls whose deadlines the node enforces: gives up only if it falls silent. */
+  /**
+   * Like `#within`, for calls whose deadlines the node enforces: gives up only if it falls silent.
+   */
   #whileNodeRuns<Reply>(
     otherwise: Reply,
     done: (reply: Reply) => void,

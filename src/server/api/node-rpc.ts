@@ -1,14 +1,14 @@
-// What the node and its fronts say to each other.
+// What the node and its API servers say to each other.
 import type { Applied, ErrorCode } from '#errors.ts';
 import type { QueueSettings } from '#http/queue/write-queue.ts';
 import {
   bytesCodec,
+  type ChannelCodec,
+  type ChannelEvent,
   cloneCodec,
   emptyCodec,
   jsonCodec,
   type Method,
-  type SeamCodec,
-  type SeamEvent,
 } from '#ipc/channel.ts';
 import type {
   BackendProposal,
@@ -28,12 +28,12 @@ import type { UsersStart } from './users-rpc.ts';
 /** One writer for all: the link copies what it is lent, and no encoding calls another one. */
 const scratch = new WireWriter();
 
-/** What a front needs to serve. It reads certificates and keys by itself. */
-export interface FrontStart extends UsersStart {
+/** What an API server needs to serve. It reads certificates and keys by itself. */
+export interface ApiServerStart extends UsersStart {
   readonly name: string;
   readonly version: string;
   readonly cluster: string;
-  readonly dataFolder: string;
+  readonly dataDirectory: string;
   /** `cdc.enabled`. */
   readonly capturesChanges: boolean;
   readonly electionMs: number;
@@ -59,21 +59,23 @@ export interface FrontStart extends UsersStart {
   readonly logFormat: string;
 }
 
-/** Whether a front serves; an empty `code` means it does. */
-export interface FrontStarted {
+/** Whether an API server serves; an empty `code` means it does. */
+export interface ApiServerStarted {
   readonly code: ErrorCode | '';
   readonly message: string;
   readonly hint: string;
 }
 
 /** A data request on its way to the leader, encoded already. */
-export interface FrontForward {
+export interface ApiServerForward {
   readonly deadlineMs: number;
   readonly request: Uint8Array;
 }
 
 /** What came back from the leader: an encoded ForwardReply, or why not. */
-export type FrontForwarded = { readonly kind: 'reply'; readonly bytes: Buffer } | BackendRefusal;
+export type ApiServerForwarded =
+  | { readonly kind: 'reply'; readonly bytes: Buffer }
+  | BackendRefusal;
 
 /** Writes a refusal as fields 1 to 3, with which every reply begins that may be one. */
 const refusalFields = (out: WireWriter, refusal: BackendRefusal): void => {
@@ -110,7 +112,7 @@ const refusalFrom = (draft: RefusalDraft): BackendRefusal => ({
   applied: draft.applied as Applied,
 });
 
-const proposalCodec: SeamCodec<BackendProposal> = {
+const proposalCodec: ChannelCodec<BackendProposal> = {
   encode: (proposal) => {
     const out = scratch;
     out.varintField(1, proposal.render);
@@ -146,7 +148,7 @@ const proposalCodec: SeamCodec<BackendProposal> = {
   },
 };
 
-const proposeReplyCodec: SeamCodec<ProposeReply> = {
+const proposeReplyCodec: ChannelCodec<ProposeReply> = {
   encode: (reply) => {
     const out = scratch;
     if (reply.kind === 'refused') refusalFields(out, reply);
@@ -173,7 +175,7 @@ const proposeReplyCodec: SeamCodec<ProposeReply> = {
   },
 };
 
-const readIndexReplyCodec: SeamCodec<ReadIndexReply> = {
+const readIndexReplyCodec: ChannelCodec<ReadIndexReply> = {
   encode: (reply) => {
     const out = scratch;
     if (reply.kind === 'refused') refusalFields(out, reply);
@@ -194,7 +196,7 @@ const readIndexReplyCodec: SeamCodec<ReadIndexReply> = {
   },
 };
 
-const forwardCodec: SeamCodec<FrontForward> = {
+const forwardCodec: ChannelCodec<ApiServerForward> = {
   encode: (forward) => {
     const out = scratch;
     out.varintField(1, forward.deadlineMs);
@@ -215,7 +217,7 @@ const forwardCodec: SeamCodec<FrontForward> = {
   },
 };
 
-const forwardedCodec: SeamCodec<FrontForwarded> = {
+const forwardedCodec: ChannelCodec<ApiServerForwarded> = {
   encode: (reply) => {
     const out = scratch;
     if (reply.kind === 'refused') refusalFields(out, reply);
@@ -249,7 +251,7 @@ export interface ViewPush extends Omit<NodeView, 'name' | 'leader'> {
 
 const wholeMs = (ms: number): number => Math.min(Math.ceil(ms), 0xffff_ffff);
 
-const viewCodec: SeamCodec<ViewPush> = {
+const viewCodec: ChannelCodec<ViewPush> = {
   encode: (view) => {
     const out = scratch;
     out.varintField(1, roles.indexOf(view.role));
@@ -307,75 +309,79 @@ const viewCodec: SeamCodec<ViewPush> = {
   },
 };
 
-/** Node to front: settings; the answer comes when the front can take the listening handle. */
-export const startFront: Method<FrontStart, FrontStarted> = {
+/**
+ * Node to API server: settings; the answer comes when the API server can take the listening handle.
+ */
+export const startApiServer: Method<ApiServerStart, ApiServerStarted> = {
   kind: 1,
   request: jsonCodec(),
   reply: jsonCodec(),
 };
 
-/** Node to front: the state of the node, with every batch and every 20 ms. */
-export const pushView: SeamEvent<ViewPush> = { kind: 2, value: viewCodec };
+/** Node to API server: the state of the node, with every batch and every 20 ms. */
+export const pushView: ChannelEvent<ViewPush> = { kind: 2, value: viewCodec };
 
-/** Node to front: whom the cluster shuts out; at the start and whenever it changes. */
-export const pushDenied: SeamEvent<readonly DeniedRecord[]> = { kind: 7, value: jsonCodec() };
+/** Node to API server: whom the cluster shuts out; at the start and whenever it changes. */
+export const pushDenied: ChannelEvent<readonly DeniedRecord[]> = { kind: 7, value: jsonCodec() };
 
-/** Node to front: when the node's own certificates end; at the start and after a reload. */
-export const pushCertificates: SeamEvent<readonly CertificateEnd[]> = {
+/** Node to API server: when the node's own certificates end; at the start and after a reload. */
+export const pushCertificates: ChannelEvent<readonly CertificateEnd[]> = {
   kind: 8,
   value: jsonCodec(),
 };
 
-/** Node to front: a follower's request to answer; an encoded ForwardRequest and ForwardReply. */
+/**
+ * Node to API server: a follower's request to answer; an encoded ForwardRequest and ForwardReply.
+ */
 export const serveForwarded: Method<Uint8Array, Uint8Array> = {
   kind: 3,
   request: bytesCodec,
   reply: bytesCodec,
 };
 
-/** Node to front: answer, if you can. */
-export const pingFront: Method<undefined, undefined> = {
+/** Node to API server: answer, if you can. */
+export const pingApiServer: Method<undefined, undefined> = {
   kind: 23,
   request: emptyCodec,
   reply: emptyCodec,
 };
 
-/** Node to front: take no new requests, finish the running ones, then answer. */
+/** Node to API server: take no new requests, finish the running ones, then answer. */
 export const drainFront: Method<undefined, undefined> = {
   kind: 4,
   request: emptyCodec,
   reply: emptyCodec,
 };
 
-/** Node to front: read certificates anew; the answer says what changed. */
-export const reloadFront: Method<undefined, { readonly report: string }> = {
+/** Node to API server: read certificates again; the answer says what changed. */
+export const reloadApiServer: Method<undefined, { readonly report: string }> = {
   kind: 5,
   request: emptyCodec,
   reply: jsonCodec(),
 };
 
-/** Node to front: what the front has counted. */
-export const sampleFront: Method<undefined, readonly Sample[]> = {
+/** Node to API server: what the API server has counted. */
+export const sampleApiServer: Method<undefined, readonly Sample[]> = {
   kind: 6,
   request: emptyCodec,
   reply: jsonCodec(),
 };
 
-/** Front to node: replicate a command. */
+/** API server to node: replicate a command. */
 export const propose: Method<BackendProposal, ProposeReply> = {
   kind: 10,
   request: proposalCodec,
   reply: proposeReplyCodec,
 };
 
-/** Front to node: a step of an interactive transaction. */
+/** API server to node: a step of an interactive transaction. */
 export const transact: Method<TransactionStep, TransactionReply> = {
   kind: 60,
   request: cloneCodec(),
   reply: cloneCodec(),
 };
 
-/** Front to node: from which index on a read is allowed. */
+/** API server to node: from which index on a read is allowed. */
 export const readIndex: Method<{ readonly kind: 'linearizable' | 'strong' }, ReadIndexReply> = {
   kind: 11,
   request: {
@@ -385,8 +391,8 @@ export const readIndex: Method<{ readonly kind: 'linearizable' | 'strong' }, Rea
   reply: readIndexReplyCodec,
 };
 
-/** Front to node: pass a data request to the leader. */
-export const forward: Method<FrontForward, FrontForwarded> = {
+/** API server to node: pass a data request to the leader. */
+export const forward: Method<ApiServerForward, ApiServerForwarded> = {
   kind: 12,
   request: forwardCodec,
   reply: forwardedCodec,

@@ -1,4 +1,4 @@
-// What a front may ask of its node, method by method.
+// What an API server may ask of its node, method by method.
 
 import type { HandOver } from '#cluster/membership/hand-over.ts';
 import type { MembershipChanges } from '#cluster/membership/membership-changes.ts';
@@ -11,7 +11,7 @@ import {
   probeMembers,
 } from '#cluster/peers/peer-calls.ts';
 import { CodedError } from '#errors.ts';
-import type { Seam } from '#ipc/channel.ts';
+import type { Channel } from '#ipc/channel.ts';
 import type {
   BackendRefusal,
   NodeNumbers,
@@ -19,11 +19,11 @@ import type {
   ReportReply,
 } from '#protocol/backend.ts';
 import { notLeader, refused, type WriteReply } from '#protocol/write-request.ts';
-import type { LogTrimmer } from '#replication/log-compactor.ts';
+import type { LogCompactor } from '#replication/log-compactor.ts';
 import type { ReadRounds } from '#replication/read-rounds.ts';
 import type { WritePath } from '#replication/write-path.ts';
 import type { Transactions } from '#transactions/transactions.ts';
-import type { WriterKeeper } from '#workers/writer/writer-supervisor.ts';
+import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import {
   beginWork,
   consistencyReport,
@@ -42,7 +42,7 @@ import { killQuery, type QueriesContext, runningQueries } from './queries.ts';
 import { abandonQuery, killQuery as killQueryMethod, listQueries } from './queries-rpc.ts';
 
 /** What answers need of the node. */
-export interface ServeFrontContext {
+export interface ServeApiServerContext {
   readonly writes: WritePath;
   /** Why the node takes no write now; `frees`: not even one that only frees space. */
   readonly closed: (frees: boolean) => BackendRefusal | undefined;
@@ -50,9 +50,9 @@ export interface ServeFrontContext {
   readonly rounds: ReadRounds;
   readonly calls: PeerCallsContext;
   readonly membership: MembershipChanges;
-  readonly keeper: WriterKeeper;
+  readonly supervisor: WriterSupervisor;
   readonly permits: Permits;
-  readonly trimmer: LogTrimmer;
+  readonly trimmer: LogCompactor;
   readonly handOver: () => HandOver;
   readonly queries: () => QueriesContext;
   readonly electionMs: number;
@@ -61,21 +61,21 @@ export interface ServeFrontContext {
   readonly report: (check: boolean, waitMs: number) => Promise<ReportReply>;
 }
 
-/** Attaches the node's methods to a front's seam. */
-export const serveFront = (seam: Seam, context: ServeFrontContext): void => {
+/** Attaches the node's methods to an API server's IPC channel. */
+export const serveApiServer = (channel: Channel, context: ServeApiServerContext): void => {
   const { writes, rounds, calls, permits } = context;
-  seam.serve(propose, (proposal, reply) => {
+  channel.serve(propose, (proposal, reply) => {
     const closed = context.closed(proposal.frees);
     if (closed === undefined) writes.submit(proposal, reply);
     else reply(closed);
   });
-  seam.serve(transact, (step, reply) => {
+  channel.serve(transact, (step, reply) => {
     const closed = step.kind === 'rollback' ? undefined : context.closed(false);
     if (calls.raft.softState.role !== 'leader') reply(notLeader);
     else if (closed === undefined) context.transactions.transact(step, reply);
     else reply(closed);
   });
-  seam.serve(readIndex, ({ kind }, reply) => {
+  channel.serve(readIndex, ({ kind }, reply) => {
     const { sequencer } = writes;
     const confirmed = (answer: ReadIndexReply | WriteReply): void => {
       if (answer.kind === 'refused') reply(answer);
@@ -85,40 +85,42 @@ export const serveFront = (seam: Seam, context: ServeFrontContext): void => {
     else if (calls.raft.softState.role === 'leader') rounds.request(confirmed);
     else leaderReadIndex(calls, reply);
   });
-  seam.serve(forward, (request, reply) => forwardToLeader(calls, request, reply));
-  seam.hear(abandonQuery, ({ id }) => abandonAtLeader(calls, id));
-  seam.serve(probeNodes, ({ replicas, timeoutMs }, reply) => {
+  channel.serve(forward, (request, reply) => forwardToLeader(calls, request, reply));
+  channel.hear(abandonQuery, ({ id }) => abandonAtLeader(calls, id));
+  channel.serve(probeNodes, ({ replicas, timeoutMs }, reply) => {
     void probeMembers(calls, replicas, timeoutMs).then(reply);
   });
-  seam.serve(stepDownMethod, (request, reply) => {
+  channel.serve(stepDownMethod, (request, reply) => {
     void stepDown(context.handOver(), request, context.electionMs).then(reply);
   });
-  seam.serve(takeSnapshot, ({ trailing }, reply) => {
+  channel.serve(takeSnapshot, ({ trailing }, reply) => {
     context.trimmer.snapshot(trailing).then(
       (made) => reply({ kind: 'done', made }),
       () => reply(refused('not_ready', 'the database is not open now; try again')),
     );
   });
-  seam.serve(removeMember, ({ name }, reply) => {
+  channel.serve(removeMember, ({ name }, reply) => {
     const { membership } = context;
     membership.removeOnce(name).then(() => reply({ kind: 'done' }), answered(reply));
   });
-  seam.serve(reapDisk, (_request, reply) => {
-    context.keeper.reap().then((reaped) => reply({ kind: 'reaped', ...reaped }), answered(reply));
+  channel.serve(reapDisk, (_request, reply) => {
+    context.supervisor
+      .reap()
+      .then((reaped) => reply({ kind: 'reaped', ...reaped }), answered(reply));
   });
-  seam.serve(beginWork, ({ kind }, reply) => reply({ granted: permits.take(seam, kind) }));
-  seam.hear(endWork, ({ kind }) => permits.giveBack(seam, kind));
-  seam.serve(nodeNumbers, (_request, reply) => void context.numbers().then(reply));
-  seam.serve(consistencyReport, ({ check, waitMs }, reply) => {
+  channel.serve(beginWork, ({ kind }, reply) => reply({ granted: permits.take(channel, kind) }));
+  channel.hear(endWork, ({ kind }) => permits.giveBack(channel, kind));
+  channel.serve(nodeNumbers, (_request, reply) => void context.numbers().then(reply));
+  channel.serve(consistencyReport, ({ check, waitMs }, reply) => {
     void context.report(check, waitMs).then(reply);
   });
-  seam.serve(listQueries, (_request, reply) => {
+  channel.serve(listQueries, (_request, reply) => {
     void runningQueries(context.queries()).then(reply);
   });
-  seam.serve(killQueryMethod, ({ id }, reply) => {
+  channel.serve(killQueryMethod, ({ id }, reply) => {
     void killQuery(id, context.queries()).then(reply);
   });
-  seam.serve(nodeStatus, (_request, reply) => reply(context.status()));
+  channel.serve(nodeStatus, (_request, reply) => reply(context.status()));
 };
 
 /** For the rejection of a promise. */

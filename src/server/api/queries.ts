@@ -1,13 +1,13 @@
-// What a node's fronts have under way, and how one of it is ended: by the front that has it, or
-// here, when it is queued or executing. What is in the log is not ended by anybody.
+// What a node's API servers have under way, and how one of it is ended: by the API server that has
+// it, or here, when it is queued or executing. What is in the log is not ended by anybody.
 import type { BackendRefusal, DoneReply, RunningQuery } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Sequencer } from '#replication/sequencer.ts';
-import type { Fronts } from './api-servers.ts';
+import type { ApiServers } from './api-servers.ts';
 
 /** Where requests may be. */
 export interface QueriesContext {
-  readonly fronts: Fronts | undefined;
+  readonly apiServers: ApiServers | undefined;
   readonly sequencer: Sequencer;
   /** Where the leader is asked, as a sentence has it; empty: unknown. */
   readonly leader: string;
@@ -19,12 +19,12 @@ const killedWrite: BackendRefusal = refused(
   'somebody who may (permission kill) ended this write before it was in the log',
 );
 
-/** What all fronts have under way. */
+/** What all API servers have under way. */
 export const runningQueries = async ({
-  fronts,
+  apiServers,
   sequencer,
 }: QueriesContext): Promise<readonly RunningQuery[]> => {
-  const running = (await fronts?.queries()) ?? [];
+  const running = (await apiServers?.queries()) ?? [];
   const executing = sequencer.running?.requestId;
   return running.map((query) =>
     query.state === 'proposed' && query.id === executing ? { ...query, state: 'executing' } : query,
@@ -33,7 +33,7 @@ export const runningQueries = async ({
 
 /** Ends a request of this node. */
 export const killQuery = async (id: string, context: QueriesContext): Promise<DoneReply> => {
-  const verdicts = (await context.fronts?.kill(id)) ?? [];
+  const verdicts = (await context.apiServers?.kill(id)) ?? [];
   if (verdicts.includes('killed')) return { kind: 'done' };
   if (verdicts.includes('proposed')) {
     const ended = context.sequencer.cancel(id, killedWrite);

@@ -1,11 +1,11 @@
-// What the node and its fronts say to each other about users and what they did. Goes over the same
-// pipe as the rest: its numbers start at 40.
+// What the node and its API servers say to each other about users and what they did. Goes over the
+// same pipe as the rest: its numbers start at 40.
 import type { AuditEvent } from '#audit/audit-event.ts';
 import type { Permission } from '#auth/principal.ts';
 import { jsonCodec, type Method } from '#ipc/channel.ts';
 import type { UsersReply } from '#protocol/backend.ts';
 
-/** What a front needs to know users by. */
+/** What an API server needs to know users by. */
 export interface UsersStart {
   /** The text of the auth file. */
   readonly authText: string;
@@ -17,21 +17,21 @@ export interface UsersStart {
   readonly auditRefuses: boolean;
 }
 
-/** Node to front: the text of the auth file, to be taken as a whole or not at all. */
+/** Node to API server: the text of the auth file, to be taken as a whole or not at all. */
 export const replaceUsers: Method<{ readonly text: string }, UsersReply> = {
   kind: 40,
   request: jsonCodec(),
   reply: jsonCodec(),
 };
 
-/** Front to node: keep something in the audit log; the answer comes when it is durable. */
+/** API server to node: keep something in the audit log; the answer comes when it is durable. */
 export const recordAudit: Method<AuditEvent, { readonly durable: boolean }> = {
   kind: 42,
   request: jsonCodec(),
   reply: jsonCodec(),
 };
 
-/** Front to node: read the auth file anew, for all fronts. */
+/** API server to node: read the auth file again, for all API servers. */
 export const reloadAuthFile: Method<{ readonly requestId: string }, UsersReply> = {
   kind: 41,
   request: jsonCodec(),

@@ -1,4 +1,4 @@
-// How the node stands, as its fronts are told.
+// How the node stands, as its API servers are told.
 
 import type { Members } from '#cluster/membership/members.ts';
 import { votingNames } from '#cluster/membership/voting-names.ts';
@@ -52,7 +52,7 @@ export const viewOf = (sources: ViewSources): ViewPush => {
     leaderContactMs,
     dataAgeMs,
     inheritedIndex,
-    // Or a restart of one node after the other would go on while this one waits for its image.
+    // Or a restart of one node after the other would go on while this one waits for its snapshot.
     ready: sources.ready && !contact.isReturning,
     quarantined: sources.quarantined,
     catchingUp: sources.catchingUp,

@@ -16,7 +16,7 @@ import { ReserveFile, reserveBytesOf } from './reserve-file.ts';
 /** What the guard works with. */
 export interface DiskGuardOptions {
   readonly files: FileSystem;
-  readonly folder: string;
+  readonly directory: string;
   readonly log: Logger;
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
   readonly raftLog: Pick<DurableLog, 'hold'>;
@@ -76,8 +76,8 @@ export class DiskGuard {
   /** Looks once; what is to be done about it is done by `start`. */
   constructor(options: DiskGuardOptions) {
     this.#options = options;
-    this.#watch = new DiskWatch(options.files, options.folder);
-    this.#reserve = new ReserveFile(options.files, options.folder);
+    this.#watch = new DiskWatch(options.files, options.directory);
+    this.#reserve = new ReserveFile(options.files, options.directory);
     this.#stall = new LogStall(options.waitsFor);
   }
 
@@ -241,7 +241,7 @@ export class DiskGuard {
     const { freeBytes } = this.#watch.state;
     if (freeBytes >= reserveBytesOf(this.#watch.state) || !this.#release()) return;
     this.#options.log.error(
-      'the reserve on the disk was freed; it is made anew when there is room',
+      'the reserve on the disk was freed; it is made again when there is room',
     );
   }
 
@@ -279,8 +279,8 @@ export class DiskGuard {
 }
 
 /** Before anything is opened: on a disk without any room the reserve is what a start lives on. */
-export const freeReserveForStart = (files: FileSystem, folder: string): boolean => {
-  const space = files.space(folder);
+export const freeReserveForStart = (files: FileSystem, directory: string): boolean => {
+  const space = files.space(directory);
   if (space.freeBytes >= reserveBytesOf(space)) return false;
-  return new ReserveFile(files, folder).release();
+  return new ReserveFile(files, directory).release();
 };

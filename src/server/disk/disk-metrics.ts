@@ -4,11 +4,11 @@ import { databaseSizes, fileBytes } from '#db/storage/database-files.ts';
 import type { FileSystem, FileSystemSpace } from '#io/file-system.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 
-/** Bytes of all files right in a folder; 0 for one that is gone meanwhile. */
-const bytesIn = (folder: string, files: FileSystem): number =>
-  files.list(folder).reduce((sum, name) => sum + fileBytes(join(folder, name), files), 0);
+/** Bytes of all files right in a directory; 0 for one that is gone meanwhile. */
+const bytesIn = (directory: string, files: FileSystem): number =>
+  files.list(directory).reduce((sum, name) => sum + fileBytes(join(directory, name), files), 0);
 
-/** A folder that cannot be looked at (an image takes the database's place) is left out. */
+/** A directory that cannot be looked at (a snapshot takes the database's place) is left out. */
 export const looked = (
   look: () => Readonly<Record<string, number>>,
 ): Readonly<Record<string, number>> => {
@@ -19,18 +19,18 @@ export const looked = (
   }
 };
 
-/** @param dataFolder the node's data folder */
+/** @param dataDirectory the node's data directory */
 export const diskSamples = (
-  dataFolder: string,
+  dataDirectory: string,
   { freeBytes, totalBytes }: FileSystemSpace,
   files: FileSystem,
 ): readonly Sample[] => {
   const numbers = {
     stockade_disk_free_bytes: freeBytes,
     stockade_disk_total_bytes: totalBytes,
-    ...looked(() => ({ stockade_log_bytes: bytesIn(join(dataFolder, 'raft'), files) })),
+    ...looked(() => ({ stockade_log_bytes: bytesIn(join(dataDirectory, 'raft'), files) })),
     ...looked(() => {
-      const { databaseBytes, logBytes } = databaseSizes(dataFolder, files);
+      const { databaseBytes, logBytes } = databaseSizes(dataDirectory, files);
       return { stockade_database_bytes: databaseBytes, stockade_wal_bytes: logBytes };
     }),
   };

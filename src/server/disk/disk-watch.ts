@@ -1,5 +1,5 @@
-// How much room the disk of the data folder has, in levels. It only looks and tells; what a level
-// means for writes and for leadership is the node's business.
+// How much room the disk of the data directory has, in levels. It only looks and tells; what a
+// level means for writes and for leadership is the node's business.
 import type { FileSystem, FileSystemSpace } from '#io/file-system.ts';
 import {
   criticalBytesMax,
@@ -36,14 +36,14 @@ export const levelOf = (
 /** Looks at one disk. */
 export class DiskWatch {
   readonly #files: Pick<FileSystem, 'space'>;
-  readonly #folder: string;
+  readonly #directory: string;
   #state: DiskState;
 
-  /** Looks once. `folder` exists. */
-  constructor(files: Pick<FileSystem, 'space'>, folder: string) {
+  /** Looks once. `directory` exists. */
+  constructor(files: Pick<FileSystem, 'space'>, directory: string) {
     this.#files = files;
-    this.#folder = folder;
-    const space = files.space(folder);
+    this.#directory = directory;
+    const space = files.space(directory);
     this.#state = { ...space, level: levelOf(space, 'ample') };
   }
 
@@ -55,7 +55,7 @@ export class DiskWatch {
   /** Looks again; true when the level is another one than before. */
   look(): boolean {
     const before = this.#state.level;
-    const space = this.#files.space(this.#folder);
+    const space = this.#files.space(this.#directory);
     this.#state = { ...space, level: levelOf(space, before) };
     return this.#state.level !== before;
   }

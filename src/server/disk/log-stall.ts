@@ -1,6 +1,6 @@
 // An append to the Raft log that is not on the disk for seconds: the disk does not answer, or has
 // no room for this user although it has some. Nothing fails then, and heartbeats need no disk: a
-// leader would keep its office, and no write of the cluster would end.
+// leader would keep its leadership, and no write of the cluster would end.
 import { stalledLooks } from './bounds.ts';
 
 /** Looks at the log of one node, whenever the disk is looked at. */

@@ -6,22 +6,22 @@ import { syncPath } from '#io/file-streams.ts';
 import type { FileSystem, FileSystemSpace, OpenFile } from '#io/file-system.ts';
 import { reserveBytesMax, reservePieceBytes, reserveShare } from './bounds.ts';
 
-/** Its name in the data folder. */
+/** Its name in the data directory. */
 export const reserveFileName = 'reserve';
 
 /** How large the reserve of a disk is. */
 export const reserveBytesOf = ({ totalBytes }: Pick<FileSystemSpace, 'totalBytes'>): number =>
   Math.floor(Math.min(reserveBytesMax, totalBytes * reserveShare));
 
-/** The reserve of one data folder. */
+/** The reserve of one data directory. */
 export class ReserveFile {
   readonly #files: FileSystem;
   readonly #path: string;
   #filling: { readonly file: OpenFile; bytes: number } | undefined;
 
-  constructor(files: FileSystem, dataFolder: string) {
+  constructor(files: FileSystem, dataDirectory: string) {
     this.#files = files;
-    this.#path = join(dataFolder, reserveFileName);
+    this.#path = join(dataDirectory, reserveFileName);
   }
 
   /** Bytes that are kept now. */

@@ -27,7 +27,7 @@ export interface NeutralizePlan {
   readonly digest: string;
   readonly found: readonly FoundEntry[];
   readonly voters: readonly string[];
-  /** The folders at hand are of a majority of the voters. */
+  /** The directories at hand are of a majority of the voters. */
   readonly isMajority: boolean;
 }
 
@@ -35,12 +35,12 @@ const guard = (what: string, hint: string): CodedError =>
   new CodedError('recovery_refused', what, { hint });
 
 const find = async (node: StoppedNode, index: number): Promise<FoundEntry> => {
-  const { folder, writer, stopped } = node;
+  const { directory, writer, stopped } = node;
   const [entry] = await stopped.log.read(logIndex(index), 1);
   if (entry?.index !== index) {
     throw guard(
-      `entry ${index} is not in the log of ${folder}`,
-      'Leave this folder out: the node gets what it lacks from the others.',
+      `entry ${index} is not in the log of ${directory}`,
+      'Leave this directory out: the node gets what it lacks from the others.',
     );
   }
   if (entry.kind !== 'command') {
@@ -51,15 +51,15 @@ const find = async (node: StoppedNode, index: number): Promise<FoundEntry> => {
   }
   if (writer.state.appliedIndex >= index) {
     throw guard(
-      `the database of ${folder} holds entry ${index} already`,
-      'Leave this folder out: what was applied cannot be taken back here.',
+      `the database of ${directory} holds entry ${index} already`,
+      'Leave this directory out: what was applied cannot be taken back here.',
     );
   }
   return { node, entry, digest: entryDigest(entry), isNeutral: isNeutral(entry) };
 };
 
 /**
- * Looks for the entry in all folders.
+ * Looks for the entry in all directories.
  *
  * @throws CodedError `recovery_refused` when it is not the same entry everywhere, or not one to
  *   neutralize
@@ -70,13 +70,13 @@ export const planNeutralize = async (
 ): Promise<NeutralizePlan> => {
   const found = await Promise.all(nodes.map((node) => find(node, index)));
   const [first] = found;
-  if (first === undefined) throw guard('no data folder was named', 'Name at least one.');
+  if (first === undefined) throw guard('no data directory was named', 'Name at least one.');
   const open = found.filter((one) => !one.isNeutral);
   const digests = new Set(open.map(({ digest }) => digest));
   const terms = new Set(found.map(({ entry }) => entry.term));
   if (digests.size > 1 || terms.size > 1) {
     throw guard(
-      `entry ${index} is not the same in ${found.map(({ node }) => node.folder).join(' and ')}`,
+      `entry ${index} is not the same in ${found.map(({ node }) => node.directory).join(' and ')}`,
       'It is committed on one of them at most: start the nodes, let them agree, stop them again.',
     );
   }
@@ -92,11 +92,11 @@ export const planNeutralize = async (
   };
 };
 
-/** Does it, in every folder of the plan. */
+/** Does it, in every directory of the plan. */
 export const neutralize = async (plan: NeutralizePlan, files: FileSystem): Promise<void> => {
   for (const { node } of plan.found.filter((one) => !one.isNeutral)) {
     await rewriteLog(
-      node.folder,
+      node.directory,
       node.stopped,
       `neutralize-${plan.index}`,
       (entry) => (entry.index === plan.index ? neutralEntry(entry) : entry),

@@ -87,8 +87,8 @@ export const planEpoch = (
   if (voters.length === 0) throw guard('there is no voter', 'Name those that are to vote.');
   if (!survivors.some(({ name }) => name === self)) {
     throw guard(
-      `${self}, whose folder this is, is not among those who are left`,
-      'Run this on the survivors only; the others join anew with an empty folder.',
+      `${self}, whose directory this is, is not among those who are left`,
+      'Run this on the survivors only; the others join again with an empty directory.',
     );
   }
   const membership = membershipFrom({

@@ -2,7 +2,7 @@
 // stopped, names who is left: [{"id", "address", "non_voter"}]. It is taken at the start and
 // renamed to peers.info; what it does is what `stockade recover` does.
 import { join } from 'node:path';
-import type { FolderIdentity } from '#data-directory/identity-file.ts';
+import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { peersFilePath } from '#data-directory/peers-file-path.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
@@ -10,7 +10,7 @@ import { readPrivateFile } from '#io/private-path.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { OpenWriter } from '#workers/writer/writer-process.ts';
 import { beginEpoch, planEpoch, type Survivor } from './new-epoch.ts';
-import { logFolder, newestConfiguration, openStoppedLog } from './stopped-node.ts';
+import { logDirectory, newestConfiguration, openStoppedLog } from './stopped-node.ts';
 
 const fileBytesMax = 64 * 1024;
 
@@ -53,18 +53,18 @@ export const survivorsFrom = (path: string, text: string): readonly Survivor[] =
  * @throws CodedError `config_invalid`, `recovery_refused`, or what the log says of itself
  */
 export const takePeersFile = async (
-  folder: string,
-  identity: FolderIdentity,
+  directory: string,
+  identity: DirectoryIdentity,
   database: OpenWriter,
   { files }: NodeEffects,
   log: Logger,
 ): Promise<void> => {
-  const path = peersFilePath(folder);
+  const path = peersFilePath(directory);
   const survivors = survivorsFrom(path, readPrivateFile(path, fileBytesMax, files).toString());
-  const stopped = await openStoppedLog(logFolder(folder));
+  const stopped = await openStoppedLog(logDirectory(directory));
   try {
     const { recovered } = stopped.log;
-    const lastTerm = recovered.terms.at(-1)?.term ?? recovered.trimmedTerm;
+    const lastTerm = recovered.terms.at(-1)?.term ?? recovered.compactedTerm;
     const configuration = newestConfiguration(database, recovered.configurationEntries);
     const node = { ...configuration, lastIndex: recovered.lastIndex, lastTerm };
     const plan = planEpoch(node, identity.name, survivors);
@@ -74,6 +74,6 @@ export const takePeersFile = async (
   } finally {
     await stopped.close();
   }
-  files.rename(path, join(logFolder(folder), 'peers.info'));
-  files.syncFolder(logFolder(folder));
+  files.rename(path, join(logDirectory(directory), 'peers.info'));
+  files.syncDirectory(logDirectory(directory));
 };

@@ -1,35 +1,35 @@
-// Replaces entries of a stopped node's log: the whole log is written anew beside the old one, and
+// Replaces entries of a stopped node's log: the whole log is written again beside the old one, and
 // takes its place when it is durable. The old one stays, under a name of its own, until a person
 // removes it. A crash leaves the old log, or a `raft.ready` that the next run puts in its place.
 import { join } from 'node:path';
-import { clearFolder } from '#db/storage/generations.ts';
+import { clearDirectory } from '#db/storage/generations.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import type { Entry } from '#raft/entry.ts';
 import { indexAfter, type LogIndex } from '#raft/log-index.ts';
-import { logFolder, openStoppedLog, readBytesMax, type StoppedLog } from './stopped-node.ts';
+import { logDirectory, openStoppedLog, readBytesMax, type StoppedLog } from './stopped-node.ts';
 
-const remove = (folder: string, files: FileSystem): void => {
-  if (files.status(folder) === undefined) return;
-  clearFolder(folder, files);
-  files.removeFolder(folder);
+const remove = (directory: string, files: FileSystem): void => {
+  if (files.status(directory) === undefined) return;
+  clearDirectory(directory, files);
+  files.removeDirectory(directory);
 };
 
 /** Writes every entry, as `replace` gives it, into another log. */
 const copyLog = async (
   from: DurableLog,
-  folder: string,
+  directory: string,
   replace: (entry: Entry) => Entry,
 ): Promise<void> => {
-  const { trimmedIndex, trimmedTerm, lastIndex, hardState } = from.recovered;
-  const to = await openStoppedLog(folder);
+  const { compactedIndex, compactedTerm, lastIndex, hardState } = from.recovered;
+  const to = await openStoppedLog(directory);
   const nothing = { snapshot: undefined, truncateFrom: undefined, entries: [] };
   try {
-    if (trimmedIndex > 0) {
-      const snapshot = { index: trimmedIndex, term: trimmedTerm };
+    if (compactedIndex > 0) {
+      const snapshot = { index: compactedIndex, term: compactedTerm };
       await to.append({ ...nothing, snapshot, hardState: undefined });
     }
-    for (let next: LogIndex = indexAfter(trimmedIndex); next <= lastIndex; ) {
+    for (let next: LogIndex = indexAfter(compactedIndex); next <= lastIndex; ) {
       const entries = await from.read(next, readBytesMax);
       const last = entries.at(-1);
       if (last === undefined) break;
@@ -43,12 +43,12 @@ const copyLog = async (
 };
 
 /** Puts a log that is ready in its place, if a crash left one. */
-export const finishRewrite = (dataFolder: string, files: FileSystem): void => {
-  const place = logFolder(dataFolder);
-  const ready = join(dataFolder, 'raft.ready');
+export const finishRewrite = (dataDirectory: string, files: FileSystem): void => {
+  const place = logDirectory(dataDirectory);
+  const ready = join(dataDirectory, 'raft.ready');
   if (files.status(place) !== undefined || files.status(ready) === undefined) return;
   files.rename(ready, place);
-  files.syncFolder(dataFolder);
+  files.syncDirectory(dataDirectory);
 };
 
 /**
@@ -58,20 +58,20 @@ export const finishRewrite = (dataFolder: string, files: FileSystem): void => {
  * @throws CodedError of the log: nothing has changed then
  */
 export const rewriteLog = async (
-  dataFolder: string,
+  dataDirectory: string,
   from: StoppedLog,
   label: string,
   replace: (entry: Entry) => Entry,
   files: FileSystem,
 ): Promise<void> => {
-  const [fresh, ready] = [join(dataFolder, 'raft.new'), join(dataFolder, 'raft.ready')];
-  const kept = join(dataFolder, `raft.before-${label}`);
+  const [fresh, ready] = [join(dataDirectory, 'raft.new'), join(dataDirectory, 'raft.ready')];
+  const kept = join(dataDirectory, `raft.before-${label}`);
   for (const leftover of [fresh, ready, kept]) remove(leftover, files);
   await copyLog(from.log, fresh, replace);
   await from.close();
   files.rename(fresh, ready);
-  files.syncFolder(dataFolder);
-  files.rename(logFolder(dataFolder), kept);
-  files.rename(ready, logFolder(dataFolder));
-  files.syncFolder(dataFolder);
+  files.syncDirectory(dataDirectory);
+  files.rename(logDirectory(dataDirectory), kept);
+  files.rename(ready, logDirectory(dataDirectory));
+  files.syncDirectory(dataDirectory);
 };

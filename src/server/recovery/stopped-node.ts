@@ -1,9 +1,9 @@
-// The data folder of a node that does not run, opened to be looked at and repaired: identity, log
-// and database, with the lock that a running node holds. Opening does what every start does and
+// The data directory of a node that does not run, opened to be looked at and repaired: identity,
+// log and database, with the lock that a running node holds. Opening does what every start does and
 // changes nothing else.
 import { join } from 'node:path';
-import type { FolderIdentity } from '#data-directory/identity-file.ts';
-import { readFolderIdentity } from '#data-directory/node-files.ts';
+import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
+import { readDirectoryIdentity } from '#data-directory/node-files.ts';
 import { requireLog } from '#data-directory/store-memory.ts';
 import { takeNodeLock } from '#db/storage/node-lock.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
@@ -39,13 +39,13 @@ export interface StoppedLog {
   close(): Promise<void>;
 }
 
-const noRoom = (folder: string): CodedError =>
-  new CodedError('disk_full', `the disk has no room for what is to be written to ${folder}`, {
+const noRoom = (directory: string): CodedError =>
+  new CodedError('disk_full', `the disk has no room for what is to be written to ${directory}`, {
     hint: 'Make room, then run the same command again: what it has begun counts for nothing.',
   });
 
-/** Opens the log in this folder. @throws CodedError what the log says of itself */
-export const openStoppedLog = async (folder: string): Promise<StoppedLog> => {
+/** Opens the log in this directory. @throws CodedError what the log says of itself */
+export const openStoppedLog = async (directory: string): Promise<StoppedLog> => {
   let settle: { readonly resolve: () => void; readonly reject: (error: Error) => void } | undefined;
   let failure: Error | undefined;
   const fail = (error: Error): void => {
@@ -55,11 +55,11 @@ export const openStoppedLog = async (folder: string): Promise<StoppedLog> => {
   let sequence = 0;
   let closed: Promise<void> | undefined;
   const log = await openDurableLog(
-    { folder, segmentBytes, recentBytesMax: readBytesMax },
+    { directory, segmentBytes, recentBytesMax: readBytesMax },
     {
       onDurable: () => settle?.resolve(),
       onDiskFull: (full) => {
-        if (full) fail(noRoom(folder));
+        if (full) fail(noRoom(directory));
       },
       onFailed: fail,
     },
@@ -86,8 +86,8 @@ export const openStoppedLog = async (folder: string): Promise<StoppedLog> => {
 
 /** A stopped node. */
 export interface StoppedNode {
-  readonly folder: string;
-  readonly identity: FolderIdentity;
+  readonly directory: string;
+  readonly identity: DirectoryIdentity;
   readonly writer: Writer;
   readonly stopped: StoppedLog;
   readonly lastIndex: LogIndex;
@@ -98,8 +98,8 @@ export interface StoppedNode {
   close(): Promise<void>;
 }
 
-/** Where the log of a data folder lies. */
-export const logFolder = (dataFolder: string): string => join(dataFolder, 'raft');
+/** Where the log of a data directory lies. */
+export const logDirectory = (dataDirectory: string): string => join(dataDirectory, 'raft');
 
 /** What a database knows of the cluster's members. */
 type DatabaseConfiguration = Pick<OpenWriter, 'appliedIndex' | 'membership' | 'clusterRecord'>;
@@ -123,40 +123,44 @@ export const newestConfiguration = (
 };
 
 /**
- * @throws CodedError `data_folder_in_use` while the node runs, `data_folder_foreign`,
+ * @throws CodedError `data_directory_in_use` while the node runs, `data_directory_foreign`,
  *   `log_damaged`, `storage_failed`
  */
 export const openStoppedNode = async (
-  folder: string,
+  directory: string,
   effects: NodeEffects,
 ): Promise<StoppedNode> => {
-  const identity = readFolderIdentity(folder, effects.files);
-  const lock = takeNodeLock(folder, effects.files);
+  const identity = readDirectoryIdentity(directory, effects.files);
+  const lock = takeNodeLock(directory, effects.files);
   const release = async (): Promise<void> => lock.release();
-  const node = await closingOnFailure(release, () => openLocked(folder, identity, effects));
+  const node = await closingOnFailure(release, () => openLocked(directory, identity, effects));
   return { ...node, close: () => node.close().finally(() => lock.release()) };
 };
 
 const openLocked = async (
-  folder: string,
-  identity: FolderIdentity,
+  directory: string,
+  identity: DirectoryIdentity,
   effects: NodeEffects,
 ): Promise<StoppedNode> => {
-  requireLog(folder, identity, effects.files);
-  const writer = openWriter({ dataFolder: folder, cluster: identity.cluster, ...effects });
+  requireLog(directory, identity, effects.files);
+  const writer = openWriter({ dataDirectory: directory, cluster: identity.cluster, ...effects });
   try {
-    const stopped = await openStoppedLog(logFolder(folder));
+    const stopped = await openStoppedLog(logDirectory(directory));
     const { recovered } = stopped.log;
     const { appliedIndex } = writer.state;
-    if (recovered.lastIndex < appliedIndex || recovered.trimmedIndex > appliedIndex) {
+    if (recovered.lastIndex < appliedIndex || recovered.compactedIndex > appliedIndex) {
       await stopped.close();
-      throw new CodedError('log_damaged', `log and database of ${folder} are not of one moment`, {
-        hint: 'Start the node once, as an image may be half adopted; then stop it and try again. If it does not start: "A log or a database cannot be read" in docs/DISASTERS.md.',
-      });
+      throw new CodedError(
+        'log_damaged',
+        `log and database of ${directory} are not of one moment`,
+        {
+          hint: 'Start the node once, as a snapshot may be half adopted; then stop it and try again. If it does not start: "A log or a database cannot be read" in docs/DISASTERS.md.',
+        },
+      );
     }
-    const lastTerm = recovered.terms.at(-1)?.term ?? recovered.trimmedTerm;
+    const lastTerm = recovered.terms.at(-1)?.term ?? recovered.compactedTerm;
     return {
-      ...{ folder, identity, writer, stopped, lastTerm },
+      ...{ directory, identity, writer, stopped, lastTerm },
       ...newestConfiguration(writer.state, recovered.configurationEntries),
       lastIndex: recovered.lastIndex,
       close: async () => {

@@ -1,6 +1,6 @@
 // What a pool of readers keeps of its work: requests, and which reader is at which.
 
-import type { Method, Seam } from '#ipc/channel.ts';
+import type { Channel, Method } from '#ipc/channel.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import type { ReaderProcess } from './reader-process.ts';
 
@@ -39,7 +39,7 @@ export interface Job extends Asker {
   since: number;
   /** How long it has waited for the sake of the write-ahead log. */
   heldMs: number;
-  readonly send: (seam: Seam, answered: (report: Report) => void) => void;
+  readonly send: (channel: Channel, answered: (report: Report) => void) => void;
   readonly fail: (refusal: BackendRefusal) => void;
   /** Set when it was answered or refused; later answers are dropped. */
   over: boolean;
@@ -68,8 +68,8 @@ export const jobOf = <Request, Reply>(
     heldMs: 0,
     over: false,
     fail: finish,
-    send: (seam, answered) => {
-      seam.call(method, request, (answer) => {
+    send: (channel, answered) => {
+      channel.call(method, request, (answer) => {
         if (answer.kind === 'gone') return;
         answered(reportOf?.(answer.reply) ?? { intact: true });
         finish(answer.reply);

@@ -1,17 +1,17 @@
-// The main program of a reader process: judges statements and runs reads for one front. It holds no
-// state worth keeping: whoever waits too long for it kills it and starts another.
+// The main program of a reader process: judges statements and runs reads for one API server. It
+// holds no state worth keeping: whoever waits too long for it kills it and starts another.
 
 import { ChangeReader } from '#db/changes/read-changes.ts';
 import { openReader } from '#db/reader/open-reader.ts';
 import type { Reader } from '#db/reader/reader.ts';
 import { sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { spillInto } from '#db/sqlite/temp-directory.ts';
-import { prepareSpillFolder } from '#db/storage/database-files.ts';
+import { prepareSpillDirectory } from '#db/storage/database-files.ts';
 import { CodedError } from '#errors.ts';
 import { keepCodeCache } from '#io/code-cache.ts';
 import { systemEffects } from '#io/effects.ts';
 import { collectGarbage } from '#io/garbage-collector.ts';
-import { Seam } from '#ipc/channel.ts';
+import { Channel } from '#ipc/channel.ts';
 import { pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/exit.ts';
 import { resultFrameBytesMax } from '#limits.ts';
@@ -31,7 +31,7 @@ import { ReaderTurns } from './reader-turns.ts';
 
 let reader: Reader | undefined;
 let changes: ChangeReader | undefined;
-let folder = '';
+let directory = '';
 let doubleQuotedStrings = false;
 const quick = new QuickTexts();
 
@@ -44,21 +44,21 @@ const together = (work: () => void): void => {
     else reader.together(work);
   } catch (error) {
     const said = sqlErrorFrom(error instanceof CodedError ? error.cause : error);
-    if (said !== undefined) seam.notify(readerFailed, `${said.message} (${said.code})`);
-    seam.flush();
+    if (said !== undefined) channel.notify(readerFailed, `${said.message} (${said.code})`);
+    channel.flush();
     throw error;
   }
   // Answers first: nobody waits for the collector.
-  seam.flush();
+  channel.flush();
   reader?.tidy();
 };
 
-const seam: Seam = new Seam(pipeToParent(), {
+const channel: Channel = new Channel(pipeToParent(), {
   frameBytesMax: resultFrameBytesMax,
   onBatchEnd: () => turns.begin(),
   onClose: () => exitNow(0),
 });
-const turns = new ReaderTurns(seam, together);
+const turns = new ReaderTurns(channel, together);
 
 /** For all but reads: nobody's answer waits for it, and its own waits for nobody. */
 const alone = (): boolean => {
@@ -66,13 +66,13 @@ const alone = (): boolean => {
   return false;
 };
 
-seam.serve(startReader, (start, reply) => {
+channel.serve(startReader, (start, reply) => {
   keepCodeCache();
   try {
-    ({ doubleQuotedStrings, folder } = start);
-    spillInto(prepareSpillFolder(folder, systemEffects.files));
+    ({ doubleQuotedStrings, directory } = start);
+    spillInto(prepareSpillDirectory(directory, systemEffects.files));
     reader = openReader({
-      dataFolder: start.folder,
+      dataDirectory: start.directory,
       ...systemEffects,
       collect: collectGarbage,
     });
@@ -82,14 +82,14 @@ seam.serve(startReader, (start, reply) => {
   }
 });
 
-seam.serve(judgeTexts, (request, reply) => {
+channel.serve(judgeTexts, (request, reply) => {
   // New texts all of them: how long each takes nobody knows.
   turns.take(alone, () => {
     if (reader !== undefined) reply(reader.judge({ doubleQuotedStrings, ...request }));
   });
 });
 
-seam.serve(runRead, (request, reply) => {
+channel.serve(runRead, (request, reply) => {
   const { texts, statements, transaction, user } = decodeCommand(request.command);
   const { render, rowsMax, bytesMax } = request;
   const read = { texts, statements, transaction, render, rowsMax, bytesMax };
@@ -114,19 +114,19 @@ seam.serve(runRead, (request, reply) => {
   );
 });
 
-seam.serve(readChanges, (wanted, reply) => {
+channel.serve(readChanges, (wanted, reply) => {
   turns.take(alone, () => {
-    changes ??= ChangeReader.open(folder, systemEffects.files);
+    changes ??= ChangeReader.open(directory, systemEffects.files);
     reply(changes?.read(wanted) ?? null);
   });
 });
 
-seam.serve(hashContent, (_request, reply) => {
+channel.serve(hashContent, (_request, reply) => {
   try {
     const content = reader?.contentHash((appliedIndex) => {
       // The node lets the writer go on: that must not wait for the hash.
-      seam.notify(snapshotOpen, { appliedIndex });
-      seam.flush();
+      channel.notify(snapshotOpen, { appliedIndex });
+      channel.flush();
     });
     if (content !== undefined) reply({ kind: 'content', content });
   } catch (error) {
@@ -134,10 +134,10 @@ seam.serve(hashContent, (_request, reply) => {
   }
 });
 
-seam.serve(stopReader, (_request, reply) => {
+channel.serve(stopReader, (_request, reply) => {
   reader?.close();
   changes?.close();
   reply(undefined);
-  seam.flush();
+  channel.flush();
   setImmediate(() => exitNow(0));
 });

@@ -1,6 +1,6 @@
-// A front's readers: started on demand, killed when a read passes its deadline, replaced. Requests
-// wait FIFO per user, served round robin between users; a user never holds the last reader of a
-// pool.
+// An API server's readers: started on demand, killed when a read passes its deadline, replaced.
+// Requests wait FIFO per user, served round robin between users; a user never holds the last reader
+// of a pool.
 //
 // Several requests are under way to a reader at once: batches make a hop cheap. The price is that
 // one may stand behind a slow one; so when the first of a reader takes long, those behind it are
@@ -43,7 +43,7 @@ const turnMs = 10;
 
 /** Settings of a pool. */
 export interface ReaderPoolOptions {
-  readonly folder: string;
+  readonly directory: string;
   /** `compat.doubleQuotedStrings`; off unless given. */
   readonly doubleQuotedStrings?: boolean;
   readonly readersMax: number;
@@ -54,7 +54,7 @@ export interface ReaderPoolOptions {
   readonly log: Logger;
 }
 
-/** The readers of one front. */
+/** The readers of one API server. */
 export class ReaderPool {
   readonly #options: ReaderPoolOptions;
   readonly #readers = new Set<PooledReader>();
@@ -146,7 +146,7 @@ export class ReaderPool {
 
   /**
    * Ends the read that runs longest, if it does so for `ranMs` at least: its snapshot keeps the
-   * write-ahead log from beginning anew. False when there is none.
+   * write-ahead log from beginning again. False when there is none.
    */
   endOldest(ranMs: number): boolean {
     const oldest = longestBusy(this.#readers);
@@ -260,7 +260,7 @@ export class ReaderPool {
     if (reader.flights.length === 0) reader.headSince = sentMs;
     reader.flights.push({ job, moved: false });
     reader.aheadMs += expectedMs;
-    job.send(reader.process.seam, ({ intact, microseconds }) => {
+    job.send(reader.process.channel, ({ intact, microseconds }) => {
       const now = this.#options.now();
       // Answers come in batches: seen from here the first one takes the time of all.
       const ranMs = microseconds === undefined ? now - reader.headSince : microseconds / 1000;
@@ -294,7 +294,7 @@ export class ReaderPool {
       this.#replace(reader, head.user);
     }
     if (this.#waiting === 0) return;
-    // Whoever is refused may ask anew at once.
+    // Whoever is refused may ask again at once.
     const gone = failOverdue(this.#queues, now);
     this.#waiting -= gone;
     this.#dispatch(true);
@@ -328,9 +328,9 @@ export class ReaderPool {
 
   #start(spawned?: Child): PooledReader | undefined {
     if (this.#closed) return undefined;
-    const { folder, log, doubleQuotedStrings = false } = this.#options;
+    const { directory, log, doubleQuotedStrings = false } = this.#options;
     const process = startReaderProcess(
-      { folder, doubleQuotedStrings },
+      { directory, doubleQuotedStrings },
       {
         onReady: () => {
           reader.ready = true;

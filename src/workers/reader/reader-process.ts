@@ -1,6 +1,6 @@
 // One reader as a child process, with limits from the shell that starts it.
 import { fileURLToPath } from 'node:url';
-import { Seam } from '#ipc/channel.ts';
+import { Channel } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import { type ReaderStart, readerFailed, startReader } from './reader-rpc.ts';
@@ -29,10 +29,10 @@ export interface ReaderProcessEvents {
   readonly onEnded: (reason: string) => void;
 }
 
-/** A reader process; requests go over its seam once it is ready. */
+/** A reader process; requests go over its IPC channel once it is ready. */
 export interface ReaderProcess {
   readonly pid: number;
-  readonly seam: Seam;
+  readonly channel: Channel;
   kill(): void;
 }
 
@@ -50,7 +50,7 @@ export const spawnReader = (): Child =>
 const runs = ({ process }: Child): boolean =>
   process.exitCode === null && process.signalCode === null;
 
-/** Starts a reader on a data folder; in the process `spawned`, if that is still there. */
+/** Starts a reader on a data directory; in the process `spawned`, if that is still there. */
 export const startReaderProcess = (
   start: ReaderStart,
   events: ReaderProcessEvents,
@@ -69,18 +69,18 @@ export const startReaderProcess = (
   const timer = setTimeout(() => {
     end(() => events.onFailed('it did not start in time'));
   }, startDeadlineMs);
-  const seam = new Seam(child.stream, {
+  const channel = new Channel(child.stream, {
     frameBytesMax: resultFrameBytesMax,
     onClose: () => end(() => events.onEnded(reason)),
   });
-  seam.hear(readerFailed, (said) => {
+  channel.hear(readerFailed, (said) => {
     reason = said;
   });
-  seam.call(startReader, start, (answer) => {
+  channel.call(startReader, start, (answer) => {
     if (answer.kind === 'gone') return;
     clearTimeout(timer);
     if (answer.reply.error !== '') end(() => events.onFailed(answer.reply.error));
     else events.onReady();
   });
-  return { pid: child.pid, seam, kill: () => end(() => undefined) };
+  return { pid: child.pid, channel, kill: () => end(() => undefined) };
 };

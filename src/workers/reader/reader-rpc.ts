@@ -1,13 +1,13 @@
-// What a front and its readers say to each other.
+// What an API server and its readers say to each other.
 
 import type { ChangesFound, ChangesWanted } from '#db/changes/read-changes.ts';
 import type { ContentHash, JudgeReply, JudgeRequest } from '#db/reader/reader.ts';
 import {
+  type ChannelCodec,
+  type ChannelEvent,
   emptyCodec,
   jsonCodec,
   type Method,
-  type SeamCodec,
-  type SeamEvent,
 } from '#ipc/channel.ts';
 import type { SeenSchema } from '#protocol/seen-schema.ts';
 import { noBytes, WireReader, WireWriter, wireType } from '#protocol/wire.ts';
@@ -17,7 +17,7 @@ const scratch = new WireWriter();
 
 /** What a reader needs to open the database. */
 export interface ReaderStart {
-  readonly folder: string;
+  readonly directory: string;
   /** `compat.doubleQuotedStrings`, for all that it judges and reads. */
   readonly doubleQuotedStrings: boolean;
 }
@@ -39,7 +39,7 @@ export interface ReaderRows extends SeenSchema {
   readonly json: Buffer;
 }
 
-const readCodec: SeamCodec<ReaderRead> = {
+const readCodec: ChannelCodec<ReaderRead> = {
   encode: (read) => {
     const out = scratch;
     out.varintField(1, read.render);
@@ -64,7 +64,7 @@ const readCodec: SeamCodec<ReaderRead> = {
   },
 };
 
-const rowsCodec: SeamCodec<ReaderRows> = {
+const rowsCodec: ChannelCodec<ReaderRows> = {
   encode: (rows) => {
     const out = scratch;
     out.varintField(1, rows.intact ? 1 : 0);
@@ -104,7 +104,7 @@ export const startReader: Method<ReaderStart, { readonly error: string }> = {
 };
 
 /** Equal verdicts are sent once: a dump has one for each row, ten times as long as that. */
-const verdictsCodec: SeamCodec<JudgeReply> = {
+const verdictsCodec: ChannelCodec<JudgeReply> = {
   encode: ({ schemaIndex, verdicts }) => {
     const distinct = new Map<string, number>();
     const numbers = verdicts.map((verdict) => {
@@ -128,7 +128,7 @@ const verdictsCodec: SeamCodec<JudgeReply> = {
   },
 };
 
-/** Judges texts that the front has not seen under this schema. */
+/** Judges texts that the API server has not seen under this schema. */
 export const judgeTexts: Method<JudgeRequest, JudgeReply> = {
   kind: 2,
   request: jsonCodec(),
@@ -162,7 +162,7 @@ export const hashContent: Method<undefined, HashedContent> = {
 };
 
 /** The snapshot that is hashed is open, and holds everything up to this index. */
-export const snapshotOpen: SeamEvent<{ readonly appliedIndex: number }> = {
+export const snapshotOpen: ChannelEvent<{ readonly appliedIndex: number }> = {
   kind: 6,
   value: jsonCodec(),
 };
@@ -175,4 +175,4 @@ export const stopReader: Method<undefined, undefined> = {
 };
 
 /** The reader's last word: what it met in the database. */
-export const readerFailed: SeamEvent<string> = { kind: 9, value: jsonCodec() };
+export const readerFailed: ChannelEvent<string> = { kind: 9, value: jsonCodec() };

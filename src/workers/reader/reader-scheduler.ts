@@ -149,7 +149,9 @@ const isHeldBy = ({ flights }: PooledReader, user: string): boolean =>
 
 /** Not another user's batch: what looks quick there may be made slow on purpose. */
 const isFilledBy = ({ process, aheadMs, flights }: PooledReader, user: string): boolean =>
-  process.seam.isCollecting && aheadMs < batchMs && flights.every(({ job }) => job.user === user);
+  process.channel.isCollecting &&
+  aheadMs < batchMs &&
+  flights.every(({ job }) => job.user === user);
 
 const takesMore = ({ ready, flights, headSince, aheadMs }: PooledReader, now: number): boolean =>
   ready &&

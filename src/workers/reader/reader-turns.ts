@@ -2,7 +2,7 @@
 // statement is over, so before one that may take long all that was answered must have left: the
 // pipe takes a large answer in several writes, and one that is stuck here would count as a slow
 // read of whoever asked for it.
-import type { Seam } from '#ipc/channel.ts';
+import type { Channel } from '#ipc/channel.ts';
 
 interface Turn {
   readonly isQuick: () => boolean;
@@ -11,14 +11,14 @@ interface Turn {
 
 /** See the head of this file. */
 export class ReaderTurns {
-  readonly #seam: Seam;
+  readonly #channel: Channel;
   readonly #together: (work: () => void) => void;
   readonly #waiting: Turn[] = [];
   #sending = false;
 
   /** @param together runs turns that have all arrived before the first of them begins */
-  constructor(seam: Seam, together: (work: () => void) => void) {
-    this.#seam = seam;
+  constructor(channel: Channel, together: (work: () => void) => void) {
+    this.#channel = channel;
     this.#together = together;
   }
 
@@ -34,9 +34,9 @@ export class ReaderTurns {
 
   readonly #go = (): void => {
     for (let turn = this.#waiting[0]; turn !== undefined; turn = this.#waiting[0]) {
-      if (!turn.isQuick() && !this.#seam.flush()) {
+      if (!turn.isQuick() && !this.#channel.flush()) {
         this.#sending = true;
-        this.#seam.whenTaken(this.#goOn);
+        this.#channel.whenTaken(this.#goOn);
         return;
       }
       this.#waiting.shift();

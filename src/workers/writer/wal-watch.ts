@@ -1,4 +1,4 @@
-// Keeps SQLite's write-ahead log bounded while reads go on. It begins anew only when no reader
+// Keeps SQLite's write-ahead log bounded while reads go on. It begins again only when no reader
 // looks into it; reads that overlap without end would let it grow as large as all that is written.
 // So slow reads leave a gap now and then, and beyond a bound the oldest of them is ended. Writes
 // never wait for this; quick reads only when the log is very large and their user's others slow.
@@ -9,7 +9,7 @@ const mib = 1024 * 1024;
 
 /**
  * A gap is left each time that the log has grown by so much: the writer has tried in vain three
- * times by then. All fronts of a node see the same size, and so leave theirs together.
+ * times by then. All API servers of a node see the same size, and so leave theirs together.
  */
 const gapEveryBytes = 16 * mib;
 
@@ -41,13 +41,13 @@ const endEveryMs = 500;
 const lookEveryMs = 50;
 
 /** Bytes of the current database's write-ahead log. Throws what the file system does. */
-export const walBytesIn = (dataFolder: string, files: FileSystem): number =>
-  fileBytes(currentDatabaseFiles(dataFolder, files).writeAheadLog, files);
+export const walBytesIn = (dataDirectory: string, files: FileSystem): number =>
+  fileBytes(currentDatabaseFiles(dataDirectory, files).writeAheadLog, files);
 
 /** Which reads wait: those whose texts were long or slow of late, or all of slow users. */
 export type Holding = 'none' | 'long-texts' | 'slow-texts' | 'slow-users';
 
-/** The readers of a front. */
+/** The readers of an API server. */
 export interface WatchedReaders {
   /** Whether a read runs that is slow, or will be. */
   hasSlow(): boolean;
@@ -122,7 +122,7 @@ export class WalWatch {
     }
   }
 
-  /** A file that cannot be looked at (an image takes its place) holds up nobody. */
+  /** A file that cannot be looked at (a snapshot takes its place) holds up nobody. */
   #size(): number {
     try {
       return this.#bytes();

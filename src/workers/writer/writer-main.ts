@@ -3,7 +3,7 @@
 
 import { sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { isMachineError, machineFault } from '#db/sqlite/machine-errors.ts';
-import { generationsFolder, readCurrent } from '#db/storage/database-files.ts';
+import { generationsDirectory, readCurrent } from '#db/storage/database-files.ts';
 import { writeBackRetryMs } from '#db/storage/write-ahead-log.ts';
 import { openWriter, type WriterOptions } from '#db/writer/open-writer.ts';
 import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
@@ -11,7 +11,7 @@ import { CodedError } from '#errors.ts';
 import { keepCodeCache } from '#io/code-cache.ts';
 import { systemEffects } from '#io/effects.ts';
 import { meansNoRoom, systemErrorText } from '#io/file-system.ts';
-import { type Method, Seam } from '#ipc/channel.ts';
+import { Channel, type Method } from '#ipc/channel.ts';
 import { pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/exit.ts';
 import { endWithParent } from '#ipc/orphan-guard.ts';
@@ -30,7 +30,7 @@ import {
   engineOfWriter,
   executeBatch,
   finishHeld,
-  reapFolder,
+  reapDirectory,
   removeLeftovers,
   reusableBytesOf,
   rollbackBatch,
@@ -57,7 +57,7 @@ const processNumbers = new ProcessNumbers('writer', systemEffects.files, nowMs);
 
 const maintain = (): void => {
   // Answers first: the checkpoint that may follow is nobody's wait.
-  seam.flush();
+  channel.flush();
   guarded(() => {
     if (writer !== undefined) numbers.maintain(writer);
   });
@@ -65,9 +65,9 @@ const maintain = (): void => {
 // Reads that held it up may end while nothing is written.
 setInterval(maintain, writeBackRetryMs).unref();
 
-const seam = new Seam(pipeToParent(), {
+const channel = new Channel(pipeToParent(), {
   frameBytesMax: resultFrameBytesMax,
-  onBatchEnd: () => seam.flush(),
+  onBatchEnd: () => channel.flush(),
   onClose: () => {
     writer?.close();
     exitNow(0);
@@ -112,8 +112,8 @@ const guarded = (work: () => void): void => {
     work();
   } catch (error) {
     isFailed = true;
-    seam.notify(writerFailed, failureFrom(error));
-    seam.flush();
+    channel.notify(writerFailed, failureFrom(error));
+    channel.flush();
     setImmediate(() => exitNow(1));
   }
 };
@@ -127,16 +127,18 @@ const guardFromNowOn = (): void => {
 const changesOf = ({ changeBytes }: WriterStart): Pick<WriterOptions, 'changes'> => {
   if (changeBytes === 0) return {};
   const onProblem = (error: unknown): void => {
-    seam.notify(captureFailed, { reason: error instanceof Error ? error.message : String(error) });
+    channel.notify(captureFailed, {
+      reason: error instanceof Error ? error.message : String(error),
+    });
   };
   return { changes: { keptBytes: changeBytes, onProblem } };
 };
 
-seam.serve(startWriter, (start, reply) => {
+channel.serve(startWriter, (start, reply) => {
   keepCodeCache();
   try {
     const opened = openWriter({
-      dataFolder: start.folder,
+      dataDirectory: start.directory,
       cluster: start.cluster,
       foreignKeys: start.foreignKeys,
       aside: writeBackAside,
@@ -146,7 +148,9 @@ seam.serve(startWriter, (start, reply) => {
     });
     writer = opened;
     appliedIndex = opened.state.appliedIndex;
-    reply(startedFrom(opened, readCurrent(generationsFolder(start.folder), systemEffects.files)));
+    reply(
+      startedFrom(opened, readCurrent(generationsDirectory(start.directory), systemEffects.files)),
+    );
   } catch (error) {
     const coded = error instanceof CodedError ? error : undefined;
     reply({
@@ -157,7 +161,7 @@ seam.serve(startWriter, (start, reply) => {
       ...diskFailureFrom(error),
     });
   }
-  seam.flush();
+  channel.flush();
   // Not while the node starts; or before the first statement that may keep this thread for ever.
   if (writer !== undefined) setTimeout(guardFromNowOn, guardAfterMs).unref();
 });
@@ -168,10 +172,10 @@ const serve = <Request, Reply>(
   work: (open: Writer, request: Request) => Reply,
   then?: () => void,
 ): void => {
-  seam.serve(method, (request, reply) => {
+  channel.serve(method, (request, reply) => {
     guarded(() => {
       // Earlier replies must not wait for this work, which may never end.
-      seam.flush();
+      channel.flush();
       if (writer !== undefined) reply(work(writer, request));
     });
     then?.();
@@ -200,23 +204,23 @@ serve(executeBatch, (open, batch) => {
 
 // On a busy leader this is the only moment without an open transaction, as a checkpoint requires.
 serve(commitBatch, (open) => commit(() => open.commit()), maintain);
-seam.hear(rollbackBatch, () => guarded(() => writer?.rollback()));
+channel.hear(rollbackBatch, () => guarded(() => writer?.rollback()));
 
-seam.hear(beginHeld, (begin) => {
+channel.hear(beginHeld, (begin) => {
   guardFromNowOn();
   guarded(() => writer?.beginHeld(begin));
 });
 serve(stepHeld, (open, step) => open.stepHeld(step));
 serve(finishHeld, (open, finish) => open.finishHeld(finish));
 
-seam.hear(changesSent, ({ index }) => guarded(() => writer?.noteHighWater(index)));
+channel.hear(changesSent, ({ index }) => guarded(() => writer?.noteHighWater(index)));
 serve(durableIndexOf, (open) => ({ index: open.durableIndex() }));
 serve(usedBytesOf, (open) => open.usedBytes());
 serve(reusableBytesOf, (open) => open.reusableBytes());
 serve(engineOfWriter, (open) => ({ engine: open.engine() }));
-serve(reapFolder, (open) => open.reap());
+serve(reapDirectory, (open) => open.reap());
 
-seam.serve(writerSamples, (_request, reply) => {
+channel.serve(writerSamples, (_request, reply) => {
   const maintained = writer === undefined ? [] : maintainedSamples(writer.maintained());
   reply([
     ...numbers.samples(),
@@ -226,15 +230,15 @@ seam.serve(writerSamples, (_request, reply) => {
   ]);
 });
 
-seam.serve(removeLeftovers, ({ temporary }, reply) => {
+channel.serve(removeLeftovers, ({ temporary }, reply) => {
   guarded(() => writer?.removeLeftovers(temporary));
   reply(undefined);
 });
 
-seam.serve(stopWriter, (_request, reply) => {
+channel.serve(stopWriter, (_request, reply) => {
   guarded(() => writer?.close());
   writer = undefined;
   reply(undefined);
-  seam.flush();
+  channel.flush();
   setImmediate(() => exitNow(0));
 });

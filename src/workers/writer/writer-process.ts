@@ -3,7 +3,7 @@
 import { fileURLToPath } from 'node:url';
 import type { Reaped } from '#db/writer/writer.ts';
 import { CodedError, type ErrorCode } from '#errors.ts';
-import { type Method, Seam } from '#ipc/channel.ts';
+import { Channel, type Method } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import type { ApplyingWriter } from '#replication/apply-feed.ts';
@@ -20,7 +20,7 @@ import {
   engineOfWriter,
   executeBatch,
   finishHeld,
-  reapFolder,
+  reapDirectory,
   removeLeftovers,
   reusableBytesOf,
   rollbackBatch,
@@ -52,14 +52,14 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
   readonly started: OpenWriter;
   readonly pid: number;
   readonly #child: Child;
-  readonly #seam: Seam;
+  readonly #channel: Channel;
   #stopping: boolean;
   #isAbandoned = false;
 
-  private constructor(child: Child, seam: Seam, started: OpenWriter) {
+  private constructor(child: Child, channel: Channel, started: OpenWriter) {
     this.#child = child;
     this.pid = child.pid;
-    this.#seam = seam;
+    this.#channel = channel;
     this.started = started;
     this.#stopping = false;
   }
@@ -67,7 +67,7 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
   /**
    * Starts a writer and opens the database.
    *
-   * @throws CodedError what the writer reported (`data_folder_in_use`, `storage_failed`, ...)
+   * @throws CodedError what the writer reported (`data_directory_in_use`, `storage_failed`, ...)
    */
   static async start(
     start: WriterStart,
@@ -77,21 +77,21 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
   ): Promise<WriterProcess> {
     let writer: WriterProcess | undefined;
     let failure: CodedError | undefined;
-    const seam = new Seam(child.stream, {
+    const channel = new Channel(child.stream, {
       frameBytesMax: resultFrameBytesMax,
       onClose: () => {
         if (writer === undefined || writer.#stopping) return;
         events.onLost(failure, writer.#isAbandoned ? child.ended : undefined);
       },
     });
-    seam.hear(writerFailed, ({ code, message, hint }) => {
+    channel.hear(writerFailed, ({ code, message, hint }) => {
       failure = new CodedError(code as ErrorCode, message, { hint });
       log.error({ code, reason: message, hint }, 'the writer stops');
     });
-    seam.hear(captureFailed, ({ reason }) => {
+    channel.hear(captureFailed, ({ reason }) => {
       log.error({ reason }, 'changes could not be captured: their stream has a gap');
     });
-    const started = await seam.ask(startWriter, start).catch((cause: unknown) => {
+    const started = await channel.ask(startWriter, start).catch((cause: unknown) => {
       throw new CodedError('storage_failed', 'the writer process ended while it started', {
         cause,
         hint: 'Its own message stands above in the log.',
@@ -101,7 +101,7 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
       child.kill();
       throw new CodedError(started.code as ErrorCode, started.message, { hint: started.hint });
     }
-    writer = new WriterProcess(child, seam, started);
+    writer = new WriterProcess(child, channel, started);
     return writer;
   }
 
@@ -113,7 +113,8 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
   readonly execute: ExecutingWriter['execute'] = (batch, done) =>
     this.#call(executeBatch, batch, done);
 
-  readonly beginHeld: ExecutingWriter['beginHeld'] = (begin) => this.#seam.notify(beginHeld, begin);
+  readonly beginHeld: ExecutingWriter['beginHeld'] = (begin) =>
+    this.#channel.notify(beginHeld, begin);
 
   readonly stepHeld: ExecutingWriter['stepHeld'] = (step, done) => this.#call(stepHeld, step, done);
 
@@ -121,7 +122,7 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
     this.#call(finishHeld, finish, done);
 
   rollback(): void {
-    this.#seam.notify(rollbackBatch, undefined);
+    this.#channel.notify(rollbackBatch, undefined);
   }
 
   #call<Request, Reply>(
@@ -129,14 +130,14 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
     request: Request,
     done: (reply: Reply) => void,
   ): void {
-    this.#seam.call(method, request, (answer) => {
+    this.#channel.call(method, request, (answer) => {
       if (answer.kind === 'reply') done(answer.reply);
     });
   }
 
   /** Captured changes up to this entry were posted and taken. */
   noteHighWater(index: number): void {
-    this.#seam.notify(changesSent, { index });
+    this.#channel.notify(changesSent, { index });
   }
 
   /** SIGKILL; `onLost` is called, so that another one is started. */
@@ -147,46 +148,46 @@ export class WriterProcess implements ApplyingWriter, ExecutingWriter {
 
   /** The highest applied index that survives a power cut. */
   async durableIndex(): Promise<number> {
-    return (await this.#seam.ask(durableIndexOf, undefined)).index;
+    return (await this.#channel.ask(durableIndexOf, undefined)).index;
   }
 
   /** Bytes of the database that are in use. */
   usedBytes(): Promise<number> {
-    return this.#seam.ask(usedBytesOf, undefined);
+    return this.#channel.ask(usedBytesOf, undefined);
   }
 
   /** See `Writer.reusableBytes`. */
   reusableBytes(): Promise<number> {
-    return this.#seam.ask(reusableBytesOf, undefined);
+    return this.#channel.ask(reusableBytesOf, undefined);
   }
 
   /** The fingerprint of what computes the data. */
   async engine(): Promise<string> {
-    return (await this.#seam.ask(engineOfWriter, undefined)).engine;
+    return (await this.#channel.ask(engineOfWriter, undefined)).engine;
   }
 
   /** What it has counted. */
   samples(): Promise<readonly Sample[]> {
-    return this.#seam.ask(writerSamples, undefined);
+    return this.#channel.ask(writerSamples, undefined);
   }
 
   /** Closes the database and ends the process; kills it when that takes longer than `graceMs`. */
   async stop(graceMs: number): Promise<void> {
     this.#stopping = true;
     const timer = setTimeout(() => this.#child.kill(), graceMs);
-    await this.#seam.ask(stopWriter, undefined).catch(() => undefined);
+    await this.#channel.ask(stopWriter, undefined).catch(() => undefined);
     await this.#child.ended;
     clearTimeout(timer);
   }
 
-  /** Removes what is not in use; see the seam. */
+  /** Removes what is not in use; see the IPC channel. */
   async removeLeftovers(temporary: boolean): Promise<void> {
-    await this.#seam.ask(removeLeftovers, { temporary });
+    await this.#channel.ask(removeLeftovers, { temporary });
   }
 
-  /** Tidies up its folder; see the seam. */
+  /** Tidies up its directory; see the IPC channel. */
   reap(): Promise<Reaped> {
-    return this.#seam.ask(reapFolder, undefined);
+    return this.#channel.ask(reapDirectory, undefined);
   }
 
   /** SIGKILL; `onLost` is not called. Resolves when it is gone, its locks with it. */

@@ -17,12 +17,12 @@ import type {
 } from '#db/writer/writer.ts';
 import { invariant } from '#invariant.ts';
 import {
+  type ChannelCodec,
+  type ChannelEvent,
   cloneCodec,
   emptyCodec,
   jsonCodec,
   type Method,
-  type SeamCodec,
-  type SeamEvent,
 } from '#ipc/channel.ts';
 import { WireReader, WireWriter, wireType } from '#protocol/wire.ts';
 import type { EntryKind } from '#raft/entry.ts';
@@ -34,7 +34,7 @@ const scratch = new WireWriter();
 
 /** What a writer needs to open the database. */
 export interface WriterStart {
-  readonly folder: string;
+  readonly directory: string;
   readonly cluster: string;
   /** As the node is configured; the cluster's own decides. */
   readonly foreignKeys: boolean;
@@ -76,7 +76,7 @@ export interface WriterFailure {
 
 const kinds: readonly EntryKind[] = ['command', 'configuration', 'barrier'];
 
-const entriesCodec: SeamCodec<readonly CommittedEntry[]> = {
+const entriesCodec: ChannelCodec<readonly CommittedEntry[]> = {
   encode: (entries) => {
     const out = scratch;
     for (const entry of entries) {
@@ -105,7 +105,7 @@ const entriesCodec: SeamCodec<readonly CommittedEntry[]> = {
   },
 };
 
-const appliedCodec: SeamCodec<AppliedBatch> = {
+const appliedCodec: ChannelCodec<AppliedBatch> = {
   encode: (batch) => {
     const out = scratch;
     out.varintField(1, batch.appliedIndex);
@@ -159,7 +159,7 @@ const appliedCodec: SeamCodec<AppliedBatch> = {
   },
 };
 
-const batchCodec: SeamCodec<WriteBatch> = {
+const batchCodec: ChannelCodec<WriteBatch> = {
   encode: ({ term, firstIndex, requests }) => {
     scratch.varintField(1, term);
     scratch.varintField(2, firstIndex);
@@ -190,7 +190,7 @@ const batchCodec: SeamCodec<WriteBatch> = {
   },
 };
 
-const resultsCodec: SeamCodec<readonly RequestResult[]> = {
+const resultsCodec: ChannelCodec<readonly RequestResult[]> = {
   encode: (results) => {
     for (const result of results) {
       scratch.varintField(1, result.kind === 'executed' ? 1 : 0);
@@ -228,7 +228,7 @@ const buffer = (input: WireReader, wanted: number): Buffer => {
 
 const field = (input: WireReader, wanted: number, type: number): void => {
   const tag = input.tag();
-  invariant(tag === wanted * 8 + type, 'both ends of a seam are of one version');
+  invariant(tag === wanted * 8 + type, 'both ends of an IPC channel are of one version');
 };
 
 const number = (input: WireReader, wanted: number): number => {
@@ -282,10 +282,10 @@ export const commitBatch: Method<undefined, AppliedBatch> = {
 };
 
 /** See `Writer.rollback`. */
-export const rollbackBatch: SeamEvent<undefined> = { kind: 12, value: emptyCodec };
+export const rollbackBatch: ChannelEvent<undefined> = { kind: 12, value: emptyCodec };
 
 /** See `Writer.beginHeld`. */
-export const beginHeld: SeamEvent<HeldBegin> = { kind: 13, value: cloneCodec() };
+export const beginHeld: ChannelEvent<HeldBegin> = { kind: 13, value: cloneCodec() };
 
 /** See `Writer.stepHeld`. */
 export const stepHeld: Method<HeldStep, StepResult> = {
@@ -309,24 +309,24 @@ export const stopWriter: Method<undefined, undefined> = {
 };
 
 /** The writer cannot go on; it exits right after. */
-export const writerFailed: SeamEvent<WriterFailure> = {
+export const writerFailed: ChannelEvent<WriterFailure> = {
   kind: 5,
   value: jsonCodec(),
 };
 
 /** Captured changes up to this entry were posted and taken. */
-export const changesSent: SeamEvent<{ readonly index: number }> = {
+export const changesSent: ChannelEvent<{ readonly index: number }> = {
   kind: 14,
   value: jsonCodec(),
 };
 
 /** Changes could not be captured: the stream has a gap. */
-export const captureFailed: SeamEvent<{ readonly reason: string }> = {
+export const captureFailed: ChannelEvent<{ readonly reason: string }> = {
   kind: 15,
   value: jsonCodec(),
 };
 
-/** Removes generations that are not in use; `temporary`: unfinished images as well. */
+/** Removes generations that are not in use; `temporary`: unfinished snapshots as well. */
 export const removeLeftovers: Method<{ readonly temporary: boolean }, undefined> = {
   kind: 9,
   request: jsonCodec(),
@@ -334,7 +334,7 @@ export const removeLeftovers: Method<{ readonly temporary: boolean }, undefined>
 };
 
 /** Removes generations that are not in use and writes the WAL back. */
-export const reapFolder: Method<undefined, Reaped> = {
+export const reapDirectory: Method<undefined, Reaped> = {
   kind: 10,
   request: emptyCodec,
   reply: jsonCodec(),

@@ -1,6 +1,6 @@
 // Keeps one writer running: starts it again when it dies, with a growing pause, and tells the node
 // where the database stands each time. Nothing is lost in between: entries wait in the log. Changes
-// the generation of the database when an image is adopted.
+// the generation of the database when a snapshot is adopted.
 //
 // One that the node has killed, because a write ran too long, is replaced without a pause: or users
 // could make it grow, and all writes would wait for seconds.
@@ -30,7 +30,7 @@ const healthyMs = 10_000;
 const ofDisk: ReadonlySet<string> = new Set(['storage_failed', 'disk_full']);
 
 /** What the node hears. */
-export interface WriterKeeperEvents {
+export interface WriterSupervisorEvents {
   readonly onReady: (writer: WriterProcess) => void;
   /** `killed`: by the sequencer, and the next one is on its way. `failure`: what it reported. */
   readonly onLost: (end: {
@@ -42,10 +42,10 @@ export interface WriterKeeperEvents {
 }
 
 /** The node's writer, whichever process it is at the moment. */
-export class WriterKeeper {
+export class WriterSupervisor {
   readonly #start: WriterStart;
   readonly #log: Logger;
-  #events: WriterKeeperEvents | undefined;
+  #events: WriterSupervisorEvents | undefined;
   #writer: WriterProcess | undefined;
   /** A process with the writer's code loaded and no file open. */
   #spare: Child | undefined;
@@ -67,7 +67,7 @@ export class WriterKeeper {
   #retired = false;
   /** How often a writer was lost since the start. */
   restarts = 0;
-  /** How often the database was replaced since the start: by an image, or by a loaded file. */
+  /** How often the database was replaced since the start: by a snapshot, or by a loaded file. */
   adoptions = 0;
 
   private constructor(start: WriterStart, log: Logger) {
@@ -81,11 +81,11 @@ export class WriterKeeper {
   static async open(
     start: Omit<WriterStart, 'generation'>,
     log: Logger,
-  ): Promise<{ readonly keeper: WriterKeeper; readonly writer: WriterProcess }> {
-    const keeper = new WriterKeeper({ ...start, generation: undefined }, log);
-    const writer = await keeper.#spawn(undefined);
-    keeper.#marker = new Marker(start.folder);
-    return { keeper, writer };
+  ): Promise<{ readonly supervisor: WriterSupervisor; readonly writer: WriterProcess }> {
+    const supervisor = new WriterSupervisor({ ...start, generation: undefined }, log);
+    const writer = await supervisor.#spawn(undefined);
+    supervisor.#marker = new Marker(start.directory);
+    return { supervisor, writer };
   }
 
   /** Undefined while a writer is being replaced. */
@@ -151,10 +151,10 @@ export class WriterKeeper {
     return this.#samples;
   }
 
-  /** Removes what is not in use; `temporary`: unfinished images as well (at a start only). */
+  /** Removes what is not in use; `temporary`: unfinished snapshots as well (at a start only). */
   async removeLeftovers(temporary: boolean): Promise<void> {
     await this.#writer?.removeLeftovers(temporary).catch((error: unknown) => {
-      this.#log.warn({ err: error }, 'leftovers in the data folder could not be removed');
+      this.#log.warn({ err: error }, 'leftovers in the data directory could not be removed');
     });
   }
 
@@ -165,7 +165,7 @@ export class WriterKeeper {
     throw new CodedError('not_ready', 'the writer ended while this node started');
   }
 
-  /** Tidies up the folder. @throws CodedError `not_ready` while there is no writer */
+  /** Tidies up the directory. @throws CodedError `not_ready` while there is no writer */
   async reap(): Promise<Reaped> {
     const reaped = await this.#writer?.reap().catch(() => undefined);
     if (reaped !== undefined) return reaped;
@@ -173,7 +173,7 @@ export class WriterKeeper {
   }
 
   /** From now on the node hears of every writer, the present one first. */
-  attach(events: WriterKeeperEvents): void {
+  attach(events: WriterSupervisorEvents): void {
     this.#events = events;
     if (this.#writer !== undefined) events.onReady(this.#writer);
   }

@@ -15,7 +15,7 @@ import { readStoreSettings } from '#backup/store/open-store.ts';
 import { partBytesOf, S3Store } from '#backup/store/s3-store.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { temporaryFolder } from '#test/db/support.ts';
+import { temporaryDirectory } from '#test/db/support.ts';
 import { S3Server, type S3ServerOptions } from './s3-server.ts';
 
 const mib = 1024 * 1024;
@@ -214,7 +214,7 @@ test('a truncated download is an error', async (t) => {
 });
 
 test('a directory store writes private files atomically and requires an existing directory', async (t) => {
-  const directory = temporaryFolder(t);
+  const directory = temporaryDirectory(t);
   const store = openDirectoryStore(directory, systemFiles);
   const content = randomBytes(3 * mib);
   await store.put('x', fileOf(content));
@@ -242,7 +242,7 @@ test('a directory store writes private files atomically and requires an existing
 });
 
 test('a store file must be private and valid, and use TLS except on loopback', (t) => {
-  const directory = temporaryFolder(t);
+  const directory = temporaryDirectory(t);
   const path = join(directory, 'store.json');
   const read = (content: unknown) => {
     writeFileSync(path, typeof content === 'string' ? content : JSON.stringify(content), {

@@ -74,7 +74,7 @@ test('an invalid lifetime leaves no directory behind', (context) => {
 test('rotate rejects a missing directory and an unknown holder', (context) => {
   const workspace = workspaceWithNode(context);
   workspace.json('rotate', '--kind', 'peer');
-  const directory = failure(workspace, 'rotate', '--kind', 'peer', '--folder', 'nosuch');
+  const directory = failure(workspace, 'rotate', '--kind', 'peer', '--directory', 'nosuch');
   assert.deepEqual([directory.exit, directory.why], [78, 'no such directory: nosuch']);
   const words = ['--confirm', 'node:n1', '--confirm', 'node:nope'];
   const holder = failure(workspace, 'rotate', '--kind', 'peer', ...words);

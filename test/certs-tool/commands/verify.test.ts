@@ -34,7 +34,7 @@ test('verify reports problems with dates, chain, key and permissions', (context)
   assert.deepEqual(problemsIn(workspace, 'certs/n1'), ['key_exposed']);
   chmodSync('certs/n1/node.key', 0o600);
   chmodSync('certs/n1', 0o770);
-  assert.deepEqual(problemsIn(workspace, 'certs/n1'), ['folder_exposed']);
+  assert.deepEqual(problemsIn(workspace, 'certs/n1'), ['directory_exposed']);
   chmodSync('certs/n1', 0o700);
 
   const key = text('certs/n1/node.key');

@@ -11,24 +11,24 @@ import {
 import {
   decodeIntroduction,
   encodeIntroduction,
-  type Founder,
   foundingDigest,
+  type InitialMember,
   type Introduction,
 } from '#cluster/bootstrap/introduction.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 
-const founder = (at: number): Founder => ({
+const initialMember = (at: number): InitialMember => ({
   name: `n${at}`,
   storeId: String(at).repeat(32),
   keyPin: `pin ${at}`,
   peerAddress: `192.0.2.${at}:4002`,
   apiUrl: `https://192.0.2.${at}:4001`,
 });
-const three = [1, 2, 3].map(founder);
+const three = [1, 2, 3].map(initialMember);
 const digest = foundingDigest(three);
 
 const introduction = (at: number, changes: Partial<Introduction> = {}): Introduction => {
-  const { storeId, peerAddress, apiUrl } = founder(at);
+  const { storeId, peerAddress, apiUrl } = initialMember(at);
   return {
     ...{ storeId, peerAddress, apiUrl, run: `run ${at}`, stage: 'forming', expect: 3 },
     ...{ seen: three, obstacle: '', pledge: '', founding: '', ask: '', stranger: '' },
@@ -38,7 +38,7 @@ const introduction = (at: number, changes: Partial<Introduction> = {}): Introduc
 
 const met = (at: number, changes: Partial<Introduction> = {}, name = `n${at}`): MetAt => ({
   name: nodeNameFrom(name),
-  keyPin: founder(at).keyPin,
+  keyPin: initialMember(at).keyPin,
   says: introduction(at, changes),
   address: `n${at}.lan:4002`,
   at: { host: `192.0.2.${at}`, port: 4002 },
@@ -46,7 +46,7 @@ const met = (at: number, changes: Partial<Introduction> = {}, name = `n${at}`): 
 
 /** What node `self` sees: itself, at its own address too, and the others. */
 const viewOf = (self: number, others: readonly MetAt[], changes: Partial<View> = {}): View => ({
-  self: founder(self),
+  self: initialMember(self),
   run: `run ${self}`,
   expect: 3,
   met: [met(self), ...others],
@@ -62,9 +62,9 @@ const whyOf = (view: View): string => {
 
 test('of three that have all met each other the smallest name founds, the others agree to it', () => {
   const first = decide(viewOf(1, [met(2), met(3)]));
-  assert.deepEqual(first, { kind: 'found', founders: three, digest });
+  assert.deepEqual(first, { kind: 'found', initialMembers: three, digest });
   const second = decide(viewOf(2, [met(3), met(1)]));
-  assert.deepEqual(second, { kind: 'agree', creator: founder(1), digest });
+  assert.deepEqual(second, { kind: 'agree', creator: initialMember(1), digest });
 });
 
 test('a node that was met at two addresses is one node', () => {
@@ -76,7 +76,7 @@ test('nothing is founded while one is missing, an address is left, or somebody h
   const left = viewOf(1, [met(2), met(3)], { unexplained: ['n4.lan:4002: ECONNREFUSED'] });
   assert.match(whyOf(left), /^wait: 3 nodes have met, but an address is left: n4\.lan/);
   assert.match(obstacleText(left), /an address is left/);
-  const apart = viewOf(1, [met(2, { seen: [founder(1), founder(2)] }), met(3)]);
+  const apart = viewOf(1, [met(2, { seen: [initialMember(1), initialMember(2)] }), met(3)]);
   assert.match(whyOf(apart), /^wait: n2 has met others than n1 so far/);
   assert.equal(obstacleText(apart), '');
   const blocked = viewOf(1, [met(2, { obstacle: 'an address is left' }), met(3)]);
@@ -106,11 +106,11 @@ test('a cluster that exists is followed by who is on its record, and founded aga
   assert.match(whyOf(viewOf(1, [deaf, met(3)])), /^refuse: n2 .* member of a cluster already/);
 });
 
-const pledge = { founding: digest, creator: 'n1', creatorStoreId: founder(1).storeId };
+const pledge = { founding: digest, creator: 'n1', creatorStoreId: initialMember(1).storeId };
 
 test('a promise binds to one founding; another one waits, there and at its creator', () => {
   assert.equal(decide(viewOf(2, [met(1), met(3)], { pledge })).kind, 'agree');
-  const others = [founder(2), founder(3), founder(4)];
+  const others = [initialMember(2), initialMember(3), initialMember(4)];
   const view = viewOf(2, [met(3, { seen: others }), met(4, { seen: others })], { pledge });
   assert.match(whyOf(view), /^wait: this node promised n1/);
   const bound = viewOf(1, [met(2, { pledge: 'another' }), met(3)]);
@@ -128,7 +128,10 @@ test('only its creator, on the same disk and while it forms, voids a promise', (
 test('the digest of a founding is the same in any order, and another one with any other disk or key', () => {
   assert.equal(foundingDigest([...three].reverse()), digest);
   for (const change of [{ storeId: 'f'.repeat(32) }, { keyPin: 'x' }, { name: 'n9' }]) {
-    assert.notEqual(foundingDigest([{ ...founder(1), ...change }, founder(2), founder(3)]), digest);
+    assert.notEqual(
+      foundingDigest([{ ...initialMember(1), ...change }, initialMember(2), initialMember(3)]),
+      digest,
+    );
   }
 });
 
@@ -139,7 +142,7 @@ test('an introduction is read as it was written, and nothing else is read as one
     ...[{ version: 2 }, { storeId: 'x' }, { peerAddress: 'n1' }, { apiUrl: 'http://n1:1' }],
     ...[{ stage: 'leader' }, { expect: 1.5 }, { seen: 'all' }, { seen: [{ name: 'n1' }] }],
     ...[{ obstacle: 'a\nline' }, { pledge: 1 }, { stranger: undefined }],
-    { seen: Array.from({ length: 65 }, () => founder(1)) },
+    { seen: Array.from({ length: 65 }, () => initialMember(1)) },
   ];
   for (const change of wrong) {
     const text = JSON.stringify({ version: 1, ...sound, ...change });

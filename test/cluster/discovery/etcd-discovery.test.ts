@@ -56,7 +56,7 @@ test('nodes find each other in etcd over TLS as a user, keep their lease, and ar
   await second.close();
 });
 
-test('a lease that is gone is taken anew', { skip }, async () => {
+test('a lease that is gone is taken again', { skip }, async () => {
   const [node, again] = [nodeAt('n3'), nodeAt('n3')];
   await textsOf(node);
   // Its lease is revoked behind its back.

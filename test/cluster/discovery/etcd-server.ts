@@ -29,37 +29,37 @@ export class EtcdServer {
   readonly endpoint: string;
   /** Path of the authority's certificate. */
   readonly caFile: string;
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #child: ChildProcess;
 
-  private constructor(folder: string, endpoint: string, caFile: string, child: ChildProcess) {
-    this.#folder = folder;
+  private constructor(directory: string, endpoint: string, caFile: string, child: ChildProcess) {
+    this.#directory = directory;
     this.endpoint = endpoint;
     this.caFile = caFile;
     this.#child = child;
   }
 
   static async start(): Promise<EtcdServer> {
-    const folder = mkdtempSync(join(tmpdir(), 'stockade-etcd-'));
+    const directory = mkdtempSync(join(tmpdir(), 'stockade-etcd-'));
     const cluster = clusterIdFromBytes(Buffer.alloc(16, 7));
     const authority = createAuthority({ kind: 'client', cluster });
     const pair = issueHttps({ authority, cluster, hosts: ['127.0.0.1'] });
     const file = (name: string, text: string): string => {
-      writeFileSync(join(folder, name), text, { mode: 0o600 });
-      return join(folder, name);
+      writeFileSync(join(directory, name), text, { mode: 0o600 });
+      return join(directory, name);
     };
     const ca = file('ca.crt', authority.certificate);
     const [certificate, key] = [file('etcd.crt', pair.certificate), file('etcd.key', pair.key)];
     const url = `https://127.0.0.1:${await freePort()}`;
     const peers = `http://127.0.0.1:${await freePort()}`;
     const words = [
-      ...['--data-dir', join(folder, 'data'), '--log-level', 'error'],
+      ...['--data-dir', join(directory, 'data'), '--log-level', 'error'],
       ...['--listen-client-urls', url, '--advertise-client-urls', url],
       ...['--listen-peer-urls', peers, '--initial-advertise-peer-urls', peers],
       ...['--initial-cluster', `default=${peers}`, '--cert-file', certificate, '--key-file', key],
     ];
     const child = spawn(program, words, { stdio: 'ignore', env: { PATH: '/usr/bin:/bin' } });
-    const etcd = new EtcdServer(folder, url, ca, child);
+    const etcd = new EtcdServer(directory, url, ca, child);
     await eventually('etcd answers', () => etcd.#answers());
     return etcd;
   }
@@ -68,7 +68,7 @@ export class EtcdServer {
     const ended = new Promise((resolve) => this.#child.once('exit', resolve));
     this.#child.kill();
     await ended;
-    rmSync(this.#folder, { recursive: true, force: true });
+    rmSync(this.#directory, { recursive: true, force: true });
   }
 
   #answers(): Promise<boolean> {

@@ -112,7 +112,7 @@ test('one request a connection: a second one in the same breath is never looked 
   assert.equal(asked, 1);
 });
 
-test('JOIN-01 a newcomer is reached back where it shows its probe, and nowhere else', async (t) => {
+test('JOIN-01 a joining node is reached back where it shows its probe, and nowhere else', async (t) => {
   const probe = Buffer.alloc(16, 3);
   const taken = { host: '127.0.0.1', port: listener.port, what: 'peer port', option: '--x' };
   await assert.rejects(showProbe(taken, probe), { code: 'address_in_use', message: /peer port/ });

@@ -1,15 +1,15 @@
 // Leadership that is given away: who asks learns of the next leader when there is one.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Office, type OfficeContext } from '#cluster/membership/leadership.ts';
+import { Leadership, type LeadershipContext } from '#cluster/membership/leadership.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { nodeId } from '#raft/node-id.ts';
 
 const self = nodeNameFrom('n1');
 
-/** An office whose node hears of a leader only at the `heardAt`-th look at who leads. */
-const officeOf = (heardAt: number) => {
+/** A leadership whose node hears of a leader only at the `heardAt`-th look at who leads. */
+const leadershipOf = (heardAt: number) => {
   let looks = 0;
   let nowMs = 0;
   const raft = {
@@ -27,15 +27,15 @@ const officeOf = (heardAt: number) => {
     },
     stepDown: () => Promise.reject(new Error('a follower has nothing to give')),
   };
-  return new Office(context as unknown as OfficeContext);
+  return new Leadership(context as unknown as LeadershipContext);
 };
 
 test('a node that just handed over waits to hear of the next leader before it leaves', async () => {
-  assert.equal(await officeOf(4).lay(), 'n2');
+  assert.equal(await leadershipOf(4).lay(), 'n2');
 });
 
 test('when nobody takes the leadership in time, that is what it says', async () => {
-  await assert.rejects(officeOf(1000).lay(), { code: 'no_leader' });
+  await assert.rejects(leadershipOf(1000).lay(), { code: 'no_leader' });
 });
 
 test('leadership that a node asks for goes the way of every other hand-over, which may refuse it', () => {
@@ -49,10 +49,10 @@ test('leadership that a node asks for goes the way of every other hand-over, whi
     },
     log: { info: (line: unknown) => told.push(line) },
   };
-  const office = new Office(context as unknown as OfficeContext);
+  const leadership = new Leadership(context as unknown as LeadershipContext);
   let replied = false;
   assert.ok(
-    office.answer(nodeNameFrom('n2'), peerCalls.handOver, Buffer.alloc(0), () => {
+    leadership.answer(nodeNameFrom('n2'), peerCalls.handOver, Buffer.alloc(0), () => {
       replied = true;
     }),
   );

@@ -51,8 +51,8 @@ const leader = (context: TestContext) => {
     },
     {
       hardState: { term: term(1), votedFor: undefined, commitIndex: logIndex(1) },
-      trimmedIndex: logIndex(1),
-      trimmedTerm: term(1),
+      compactedIndex: logIndex(1),
+      compactedTerm: term(1),
       terms: [],
       lastIndex: logIndex(1),
       recentEntries: [],
@@ -63,12 +63,12 @@ const leader = (context: TestContext) => {
   );
   const encoded = encodeClusterRecord(record);
   const members = new Members(nodeNameFrom('n1'), new ClusterRecords(logIndex(1), encoded));
-  let image = encoded;
+  let snapshot = encoded;
   let committed = 1;
   const drain = (): void => {
     while (raft.hasReady()) {
       const ready = raft.ready();
-      if (ready.snapshot !== undefined) changes.restarted(ready.snapshot.index, image);
+      if (ready.snapshot !== undefined) changes.restarted(ready.snapshot.index, snapshot);
       changes.appended(ready.entries);
       if (ready.mustSync) raft.durable(ready.sequence);
       if (ready.commitIndex <= committed) continue;
@@ -102,7 +102,7 @@ const leader = (context: TestContext) => {
   for (const preVote of [true, false]) {
     hear({ kind: 'vote-reply', ...envelope(2), preVote, granted: true });
   }
-  // The follower's log ends where the office began; then it has the barrier.
+  // The follower's log ends where the leadership began; then it has the barrier.
   acknowledge(1);
   acknowledge(2);
   assert.equal(raft.commitIndex, 2);
@@ -112,9 +112,9 @@ const leader = (context: TestContext) => {
     hear,
     acknowledge,
     envelope,
-    /** Another leader sends an image at `index`, whose database holds this record. */
+    /** Another leader sends a snapshot at `index`, whose database holds this record. */
     adopt: (index: number, holds: ClusterRecord): void => {
-      image = encodeClusterRecord(holds);
+      snapshot = encodeClusterRecord(holds);
       const voters = holds.members.map(({ name }) => name);
       hear({
         kind: 'snapshot',
@@ -146,7 +146,7 @@ test('a change that is committed is told as made', async (context) => {
   await removal;
 });
 
-test('a change that an image overtakes is told as unknown, whether the image holds it or not', async (context) => {
+test('a change that a snapshot overtakes is told as unknown, whether the snapshot holds it or not', async (context) => {
   for (const holds of [record, withoutMember(record, 'n3')]) {
     const { adopt, removal } = await removing(context);
     adopt(9, holds);
@@ -192,7 +192,7 @@ test('a follower that is to remove a name that nobody ever had asks for no leade
   const { changes, adopt } = leader(context);
   adopt(9, record);
   const removal = changes.remove('n9');
-  assert.equal(changes.busy, false, 'a change begins with taking the office');
+  assert.equal(changes.busy, false, 'a change begins with taking the leadership');
   await assert.rejects(removal, /there is no member n9/);
 });
 
@@ -200,7 +200,7 @@ test('a follower that is to promote a name that nobody ever had asks for no lead
   const { changes, adopt } = leader(context);
   adopt(9, record);
   const promotion = changes.promote('n9');
-  assert.equal(changes.busy, false, 'a change begins with taking the office');
+  assert.equal(changes.busy, false, 'a change begins with taking the leadership');
   await assert.rejects(promotion, /there is no member n9/);
 });
 

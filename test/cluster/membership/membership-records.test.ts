@@ -101,7 +101,7 @@ test("ID-05 a removed member's used grant does not let anybody in", () => {
   );
 });
 
-test("a newcomer with another member's disk or key is refused: its removal would bury that member", () => {
+test("a joining node with another member's disk or key is refused: its removal would bury that member", () => {
   for (const part of [{ storeId: 'disk of n1' }, { keyPin: 'pin of n1' }]) {
     assert.throws(
       () => withMember(granted, 'key of n2', { ...memberOf('n2'), ...part }, at),

@@ -43,7 +43,7 @@ const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
       return Object.keys(peers).map((name) => ({
         node: nodeId(name),
         match: logIndex(9),
-        needsImage: false,
+        needsSnapshot: false,
         isActive: true,
         isStalled: stalled.has(name),
       }));
@@ -135,7 +135,7 @@ test('a clock that is off by more raises an alarm that names it, until it is rig
   assert.equal(state.alarm, '');
 });
 
-test('a leader ten seconds ahead of the others gives its office away, one that is behind does not', () => {
+test('a leader ten seconds ahead of the others gives its leadership away, one that is behind does not', () => {
   const ahead = leaderOf({ n2: { offsetMs: -10_500 }, n3: { offsetMs: -10_400 } });
   ahead.look();
   assert.ok(ahead.state.givenUp > 0);

@@ -17,8 +17,8 @@ import { type Progress, reconcileProgress } from '#raft/progress.ts';
 import { majorityReached, majorityVote, quorumReached, quorumVote } from '#raft/quorum.ts';
 import { type GoldenCase, goldenCases } from './golden-file.ts';
 
-const filesIn = (folder: string): readonly string[] => {
-  const files = readdirSync(new URL(`${folder}/`, import.meta.url)).filter((name) =>
+const filesIn = (directory: string): readonly string[] => {
+  const files = readdirSync(new URL(`${directory}/`, import.meta.url)).filter((name) =>
     name.endsWith('.txt'),
   );
   assert.ok(files.length > 0, 'the golden data is there');
@@ -147,7 +147,7 @@ for (const file of filesIn('confchange')) {
       const changed = changedBy(golden, membership);
       if (changed.kind === 'changed') {
         membership = changed.membership;
-        // Their log grows by one entry a directive, and a newcomer's next entry is its last.
+        // Their log grows by one entry a directive, and a joining node's next entry is its last.
         reconcileProgress(progress, membersOf(membership), logIndex(Math.max(position, 1)), true);
       }
       const result =

@@ -2,7 +2,7 @@
 // with a CHECK, as Django, Rails and SQLAlchemy write them for JSON, enumerations and booleans.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { executed, readerIn, temporaryFolder, verdict, writerIn } from '#test/db/support.ts';
+import { executed, readerIn, temporaryDirectory, verdict, writerIn } from '#test/db/support.ts';
 
 const added = [
   'ALTER TABLE "t" ADD COLUMN "data" text NULL CHECK ((JSON_VALID("data") OR "data" IS NULL))',
@@ -12,14 +12,14 @@ const added = [
 ];
 
 test('a column with a CHECK, or of a STRICT table, can be added; a row that breaks it is an error', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, [
     'CREATE TABLE t(id INTEGER PRIMARY KEY)',
     'CREATE TABLE strict(id INTEGER PRIMARY KEY) STRICT',
     'INSERT INTO t VALUES(1)',
   ]);
-  const reader = readerIn(t, folder);
+  const reader = readerIn(t, directory);
   for (const text of added) {
     const found = verdict(reader, text);
     assert.ok(found.kind === 'allowed', JSON.stringify(found));

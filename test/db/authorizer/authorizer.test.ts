@@ -8,14 +8,14 @@ import {
   executed,
   queried,
   readerIn,
-  temporaryFolder,
+  temporaryDirectory,
   verdict,
   writerIn,
 } from '#test/db/support.ts';
 
-const openGuarded = (t: TestContext): { readonly reader: Reader; readonly folder: string } => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+const openGuarded = (t: TestContext): { readonly reader: Reader; readonly directory: string } => {
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, [
     'CREATE TABLE t(id INTEGER PRIMARY KEY, a, b)',
     'CREATE TABLE secret(k)',
@@ -27,11 +27,11 @@ const openGuarded = (t: TestContext): { readonly reader: Reader; readonly folder
     'CREATE TABLE telltale(a)',
     'CREATE TRIGGER tells AFTER INSERT ON telltale BEGIN INSERT INTO t(a) SELECT k FROM ft_config; END',
   ]);
-  return { reader: readerIn(t, folder), folder };
+  return { reader: readerIn(t, directory), directory };
 };
 
-const filesIn = (folder: string): ReadonlySet<string> =>
-  new Set(readdirSync(folder, { recursive: true, encoding: 'utf8' }));
+const filesIn = (directory: string): ReadonlySet<string> =>
+  new Set(readdirSync(directory, { recursive: true, encoding: 'utf8' }));
 
 const refusedTexts: readonly (readonly [why: string, text: string])[] = [
   ['SQL-01 ATTACH', "ATTACH '/etc/passwd' AS x"],
@@ -143,15 +143,15 @@ const refusedTexts: readonly (readonly [why: string, text: string])[] = [
 
 for (const [why, text] of refusedTexts) {
   test(`${why}: refused, with a hint, and the reader is unchanged: ${JSON.stringify(text)}`, (t) => {
-    const { reader, folder } = openGuarded(t);
-    const files = filesIn(folder);
+    const { reader, directory } = openGuarded(t);
+    const files = filesIn(directory);
     const found = verdict(reader, text);
     assert.equal(found.kind, 'refused', JSON.stringify(found));
     if (found.kind === 'refused') assert.ok(found.hint.length > 0);
     // The layers behind the guard, by themselves.
     assert.match(queried(reader, [text]), /^\[\{"error"/);
     assert.equal(reader.intact(), true);
-    assert.deepEqual(filesIn(folder), files);
+    assert.deepEqual(filesIn(directory), files);
   });
 }
 
@@ -184,14 +184,14 @@ test('SQL-21 SQL-22 SQL-23 SQL-24 SQL-26 SQL-28 settings and transaction control
 });
 
 test('sqlite_schema cannot be written', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, [
     'CREATE TABLE s(id INTEGER PRIMARY KEY AUTOINCREMENT)',
     'CREATE INDEX i ON s(id)',
   ]);
   executed(writer, ['ANALYZE'], {});
-  const reader = readerIn(t, folder);
+  const reader = readerIn(t, directory);
   for (const text of [
     'DELETE FROM sqlite_schema',
     "INSERT INTO sqlite_master VALUES('table', 'x', 'x', 9, 'CREATE TABLE x(a)')",
@@ -336,7 +336,7 @@ for (const { text, access, rows = false, parameters = 0, reads, writes } of allo
 }
 
 test('what SQLite cannot prepare is an error in its words, and a text that only fails stands for it', (t) => {
-  const { reader, folder } = openGuarded(t);
+  const { reader, directory } = openGuarded(t);
   const texts = {
     'SELECT * FROM nope': 'no such table: nope',
     nonsense: 'near "nonsense": syntax error',
@@ -345,14 +345,14 @@ test('what SQLite cannot prepare is an error in its words, and a text that only 
     'SELECT nope()': 'no such function: nope',
     'UPDATE t SET a = 1 LIMIT 1': 'near "LIMIT": syntax error',
   };
-  const writer = writerIn(t, temporaryFolder(t));
+  const writer = writerIn(t, temporaryDirectory(t));
   for (const [text, message] of Object.entries(texts)) {
     const found = verdict(reader, text);
     assert.ok(found.kind === 'error', text);
     assert.equal(found.message, message);
     assert.equal(executed(writer, [found.instead]), JSON.stringify([{ error: message }]));
   }
-  assert.ok(folder);
+  assert.ok(directory);
 });
 
 test('schema statements are in force for later texts of the same request, and for no other', (t) => {
@@ -364,10 +364,10 @@ test('schema statements are in force for later texts of the same request, and fo
 });
 
 test('verdicts follow the schema that the writer changes', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(a)']);
-  const reader = readerIn(t, folder);
+  const reader = readerIn(t, directory);
   assert.equal(verdict(reader, 'SELECT b FROM t').kind, 'error');
   executed(writer, ['ALTER TABLE t ADD COLUMN b']);
   const { schemaIndex, verdicts } = reader.judge({ texts: ['SELECT b FROM t'] });
@@ -385,8 +385,8 @@ test('a schema that the guard cannot load is not judged: everything is refused, 
 });
 
 test('full-text and R-tree tables, sequences and statistics load into the guard', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, [
     'CREATE VIRTUAL TABLE ft USING fts5(a)',
     'CREATE VIRTUAL TABLE rt USING rtree(id, x0, x1)',
@@ -396,7 +396,7 @@ test('full-text and R-tree tables, sequences and statistics load into the guard'
     'CREATE VIEW late AS SELECT * FROM missing',
   ]);
   executed(writer, ['ANALYZE']);
-  const reader = readerIn(t, folder);
+  const reader = readerIn(t, directory);
   for (const text of [
     "INSERT INTO ft VALUES('x')",
     'INSERT INTO rt VALUES(1, 2, 3)',

@@ -2,11 +2,11 @@
 // way out of one that is there.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { executed, readerIn, temporaryFolder, verdict, writerIn } from '#test/db/support.ts';
+import { executed, readerIn, temporaryDirectory, verdict, writerIn } from '#test/db/support.ts';
 
 test('a table that has the name of what an index without content would keep is no harm', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   // As an earlier version let through; since then every statement was refused, DROP as well.
   executed(writer, [
     'CREATE TABLE ft_content(a)',
@@ -14,19 +14,19 @@ test('a table that has the name of what an index without content would keep is n
     'CREATE VIEW sparse_docsize AS SELECT 1 AS a',
     'CREATE VIRTUAL TABLE sparse USING fts5(a, columnsize=0)',
   ]);
-  const reader = readerIn(t, folder);
+  const reader = readerIn(t, directory);
   for (const text of ['SELECT a FROM ft_content', 'CREATE TABLE t(a)', 'DROP TABLE ft']) {
     assert.equal(verdict(reader, text).kind, 'allowed', text);
   }
 });
 
 test('a virtual table may not take a table of a user for its own', (t) => {
-  const folder = temporaryFolder(t);
-  executed(writerIn(t, folder), [
+  const directory = temporaryDirectory(t);
+  executed(writerIn(t, directory), [
     'CREATE TABLE ft_content(a)',
     "CREATE VIRTUAL TABLE other USING fts5(a, content='')",
   ]);
-  const reader = readerIn(t, folder);
+  const reader = readerIn(t, directory);
   for (const text of [
     "CREATE VIRTUAL TABLE ft USING fts5(a, content='')",
     'ALTER TABLE other RENAME TO ft',
@@ -40,11 +40,11 @@ test('a virtual table may not take a table of a user for its own', (t) => {
 const doubled = (at: number): string => `c${at} AS (c${at - 1} + c${at - 1})`;
 
 test('columns upon columns are refused before their table cannot be read any longer', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(c0)', 'CREATE TABLE u(a)']);
   for (let at = 1; at < 13; at += 1) executed(writer, [`ALTER TABLE t ADD COLUMN ${doubled(at)}`]);
-  const reader = readerIn(t, folder);
+  const reader = readerIn(t, directory);
   const add = (from: number, to: number): string =>
     Array.from(
       { length: to - from + 1 },

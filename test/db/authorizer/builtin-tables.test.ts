@@ -9,7 +9,7 @@ import {
   executed,
   queried,
   readerIn,
-  temporaryFolder,
+  temporaryDirectory,
   verdict,
   writerIn,
 } from '#test/db/support.ts';
@@ -25,9 +25,9 @@ const names = [
 ];
 
 test('the guard lets nothing take such a name', (t) => {
-  const folder = temporaryFolder(t);
-  executed(writerIn(t, folder), ['CREATE TABLE t(a)']);
-  const reader = readerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  executed(writerIn(t, directory), ['CREATE TABLE t(a)']);
+  const reader = readerIn(t, directory);
   for (const name of [...names, "'JSONB_Tree'"]) {
     for (const text of [
       `CREATE TABLE ${name}(x)`,
@@ -43,15 +43,15 @@ test('the guard lets nothing take such a name', (t) => {
 });
 
 test('a log that has such tables already is applied, read and hashed, and they can go', (t) => {
-  const folder = temporaryFolder(t);
-  const first = writerIn(t, folder, { changes: capturing });
+  const directory = temporaryDirectory(t);
+  const first = writerIn(t, directory, { changes: capturing });
   const tables = [...names, 't'].map((name) => `CREATE TABLE ${name}(a)`);
   assert.doesNotMatch(executed(first, tables), /error/);
   first.close();
-  const writer = writerIn(t, folder, { changes: capturing });
+  const writer = writerIn(t, directory, { changes: capturing });
   const bulk = Array.from({ length: 12 }, () => ['INSERT INTO t VALUES(?)', 1n] as const);
   assert.doesNotMatch(executed(writer, bulk), /error/);
-  const reader = readerIn(t, folder);
+  const reader = readerIn(t, directory);
   assert.match(queried(reader, ['SELECT count(*) FROM t']), /\[\[12\]\]/);
   assert.equal(reader.contentHash().appliedIndex, 2);
   for (const text of [

@@ -1,11 +1,11 @@
 // A full-text index with `content=` shows what is in another table: reading it is reading that one.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { executed, readerIn, temporaryFolder, verdict, writerIn } from '#test/db/support.ts';
+import { executed, readerIn, temporaryDirectory, verdict, writerIn } from '#test/db/support.ts';
 
 test('who reads a full-text index reads the table or the view that it takes its text from', (t) => {
-  const folder = temporaryFolder(t);
-  executed(writerIn(t, folder), [
+  const directory = temporaryDirectory(t);
+  executed(writerIn(t, directory), [
     'CREATE TABLE secret(id INTEGER PRIMARY KEY, text)',
     'CREATE VIEW "some view" AS SELECT id, text FROM secret',
     'CREATE TABLE content(content)',
@@ -18,7 +18,7 @@ test('who reads a full-text index reads the table or the view that it takes its 
     'CREATE VIRTUAL TABLE short USING fts5(text, c=secret, content_rowid=id)',
     'CREATE VIEW over AS SELECT text FROM ft',
   ]);
-  const reader = readerIn(t, folder);
+  const reader = readerIn(t, directory);
   const reads = (text: string): readonly string[] => {
     const found = verdict(reader, text);
     assert.ok(found.kind === 'allowed', `${text}: ${JSON.stringify(found)}`);

@@ -6,13 +6,13 @@ import { singleQuotedSchema } from '#db/authorizer/double-quoted.ts';
 import type { Reader } from '#db/reader/reader.ts';
 import type { Writer } from '#db/writer/writer.ts';
 import type { Verdict } from '#protocol/authorization.ts';
-import { executed, readerIn, temporaryFolder, writerIn } from '#test/db/support.ts';
+import { executed, readerIn, temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 const opened = (t: TestContext): { readonly reader: Reader; readonly writer: Writer } => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(a, b)', 'CREATE TABLE u(x)', 'CREATE TABLE _mine(a)']);
-  return { writer, reader: readerIn(t, folder) };
+  return { writer, reader: readerIn(t, directory) };
 };
 
 const judged = (reader: Reader, text: string, doubleQuotedStrings = true): Verdict => {

@@ -8,16 +8,20 @@ import {
   executed,
   queried,
   readerIn,
-  temporaryFolder,
+  temporaryDirectory,
   verdict,
   writerIn,
 } from '#test/db/support.ts';
 
 const opened = (t: TestContext, schema: readonly string[]) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder, { foreignKeys: true });
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory, { foreignKeys: true });
   for (const text of schema) assert.doesNotMatch(executed(writer, [text]), /error/, text);
-  return { folder, writer, kindOf: (text: string) => verdict(readerIn(t, folder), text).kind };
+  return {
+    directory,
+    writer,
+    kindOf: (text: string) => verdict(readerIn(t, directory), text).kind,
+  };
 };
 
 const upsert = 'INSERT INTO t(a) VALUES (1), (3) ON CONFLICT DO UPDATE SET b = 1';
@@ -100,13 +104,13 @@ test('a request that meets a stale index in a sound file is refused, and REINDEX
 });
 
 test('where a page is damaged as well, the writer stops as ever', (t) => {
-  const { folder, writer } = opened(t, [...staleIndex, "CREATE TABLE v AS SELECT 'in ' || 'v'"]);
+  const { directory, writer } = opened(t, [...staleIndex, "CREATE TABLE v AS SELECT 'in ' || 'v'"]);
   writer.close();
-  const path = currentDatabaseFiles(folder, effects.files).database;
+  const path = currentDatabaseFiles(directory, effects.files).database;
   const bytes = readFileSync(path);
   const page = bytes.indexOf('in v') & ~4095;
   writeFileSync(path, bytes.fill(0xff, page, page + 4096));
-  assert.throws(() => executed(writerIn(t, folder), [meetsIt]), { code: 'storage_failed' });
+  assert.throws(() => executed(writerIn(t, directory), [meetsIt]), { code: 'storage_failed' });
 });
 
 test('a REPLACE whose foreign keys write to its own table is refused where SQLite cannot do it', (t) => {
@@ -128,7 +132,7 @@ test('a REPLACE whose foreign keys write to its own table is refused where SQLit
 });
 
 test('a frequent DELETE that misses an entry of an index leaves nothing, as a rare one', (t) => {
-  const { folder, writer } = opened(t, [
+  const { directory, writer } = opened(t, [
     `${table}; CREATE INDEX i ON t(b); CREATE TABLE c(p REFERENCES t ON DELETE CASCADE)`,
     trigger('AFTER DELETE ON c', 'UPDATE t SET b = 1'),
     'INSERT INTO t VALUES (1, 1, 0), (2, 2, 0); INSERT INTO c VALUES (1)',
@@ -138,7 +142,7 @@ test('a frequent DELETE that misses an entry of an index leaves nothing, as a ra
   const text = 'DELETE FROM t WHERE id = ?';
   for (let run = 0; run < 20; run++) executed(writer, [[text, 7n]]);
   assert.match(executed(writer, [[text, 2n]]), /malformed/);
-  const found = queried(readerIn(t, folder), ['SELECT id FROM t INDEXED BY j WHERE a = 1']);
+  const found = queried(readerIn(t, directory), ['SELECT id FROM t INDEXED BY j WHERE a = 1']);
   assert.match(found, /\[\[2\]\]/);
 });
 
@@ -156,11 +160,11 @@ test('an UPDATE that replaces the parent of its own row is refused, without any 
       "INSERT INTO t VALUES (1, 'a', NULL), (2, 'b', 1)",
     ];
     const texts = [update, "REPLACE INTO t VALUES (3, 'a', 2)", 'UPDATE OR ABORT t SET id = 5'];
-    const { folder, writer, kindOf } = opened(t, schema('SET NULL'));
+    const { directory, writer, kindOf } = opened(t, schema('SET NULL'));
     assert.deepEqual(texts.map(kindOf), ['refused', 'allowed', 'allowed'], `${or} ${kind}`);
     assert.equal(opened(t, schema('CASCADE')).kindOf(update), 'allowed');
     executed(writer, [update]);
-    assert.match(queried(readerIn(t, folder), ['PRAGMA integrity_check']), /missing from index/);
+    assert.match(queried(readerIn(t, directory), ['PRAGMA integrity_check']), /missing from index/);
   }
 });
 
@@ -175,13 +179,13 @@ test('of added columns, those are refused whose index would not survive a DROP C
     `c INTEGER CONSTRAINT really DEFAULT ${wide}`,
     `c FLOAT DEFAULT 1 CHECK (c < ${wide})`,
   ]) {
-    const { folder, writer, kindOf } = opened(t, [
+    const { directory, writer, kindOf } = opened(t, [
       'CREATE TABLE t(a, b); INSERT INTO t VALUES (1, 1)',
     ]);
     const add = `ALTER TABLE t ADD ${column}`;
     const kind = kindOf(add);
     executed(writer, [add, 'CREATE INDEX i ON t(c)', 'ALTER TABLE t DROP b']);
-    const found = queried(readerIn(t, folder), ['PRAGMA integrity_check']);
+    const found = queried(readerIn(t, directory), ['PRAGMA integrity_check']);
     assert.equal(kind, found.includes('missing from index') ? 'refused' : 'allowed', column);
   }
 });

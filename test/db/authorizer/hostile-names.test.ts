@@ -1,16 +1,16 @@
-// Names that passed the guard and then stopped writers, made replicas differ or spoilt images.
+// Names that passed the guard and then stopped writers, made replicas differ or spoilt snapshots.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { checkSchema } from '#db/snapshot/check-schema.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { CodedError } from '#errors.ts';
-import { executed, readerIn, temporaryFolder, verdict, writerIn } from '#test/db/support.ts';
+import { executed, readerIn, temporaryDirectory, verdict, writerIn } from '#test/db/support.ts';
 
 const opened = (t: TestContext, schema: string) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   assert.doesNotMatch(executed(writer, [schema]), /error/);
-  return { writer, reader: readerIn(t, folder) };
+  return { writer, reader: readerIn(t, directory) };
 };
 
 test('a trigger that has the name of a table is judged with the writes that fire it', (t) => {
@@ -52,7 +52,7 @@ test('a view named as a shadow table does not take the guard off rowids', (t) =>
   assert.match(executed(opened(t, schema).writer, [insert]), /rowid_space_exhausted/);
 });
 
-test('an image may hold a view whose tables came to share the name of a column', (t) => {
+test('a snapshot may hold a view whose tables came to share the name of a column', (t) => {
   const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
   t.after(() => engine.close());
   engine.execute(`CREATE TABLE t(a); CREATE TABLE u(b); CREATE VIEW v AS SELECT * FROM t, u;

@@ -60,7 +60,7 @@ const sound: Readonly<Record<string, readonly string[]>> = {
 };
 
 for (const [name, requests] of Object.entries(sound)) {
-  test(`hash, image, backup and dump work with ${name}`, (t) => made(t, ...requests).check());
+  test(`hash, snapshot, backup and dump work with ${name}`, (t) => made(t, ...requests).check());
 }
 
 const refusals: readonly (readonly [before: string, text: string, why: RegExp])[] = [
@@ -88,7 +88,7 @@ for (const [before, text, why] of refusals) {
   });
 }
 
-test('what fails on the twin behind a foreign key or an index does not run', (t) => {
+test('what fails on the schema-only database behind a foreign key or an index does not run', (t) => {
   const { reader } = made(
     t,
     `${child}; CREATE TRIGGER g AFTER DELETE ON c BEGIN SELECT 1 FROM missing; END`,
@@ -139,14 +139,14 @@ test('views that take for ever to prepare hold up nobody who does not use them',
 });
 
 test('changes are captured beside virtual tables, with defaults as SQLite reads them', (t) => {
-  const { folder } = made(
+  const { directory } = made(
     t,
     `${index('a')}; CREATE VIRTUAL TABLE É USING fts5(a); CREATE TABLE f_stat(a); CREATE TABLE é_data(a)`,
     'ALTER TABLE t ADD b DEFAULT hello; ALTER TABLE t ADD c DEFAULT "x"',
     'INSERT INTO f_stat VALUES (1); INSERT INTO é_data VALUES (1); DELETE FROM t',
   );
   for (const part of [/ f_stat /, / é_data /, /"b":"hello","c":"x"/])
-    assert.match(eventsIn(folder), part);
+    assert.match(eventsIn(directory), part);
 });
 
 test('an index of É reads É, not é', (t) => {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { rowidEnd } from '#db/determinism/rowid-space.ts';
-import { executed, readerIn, temporaryFolder, writerIn } from '#test/db/support.ts';
+import { executed, readerIn, temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 const statements = [
   'CREATE TABLE log(what)',
@@ -25,7 +25,7 @@ const statements = [
 ];
 
 test('CREATEs in a row come to what they do with a restart behind each', (context) => {
-  const [together, apart] = [temporaryFolder(context), temporaryFolder(context)];
+  const [together, apart] = [temporaryDirectory(context), temporaryDirectory(context)];
   const results = executed(writerIn(context, together), statements);
   const each = statements.map((statement) => {
     const writer = writerIn(context, apart);
@@ -35,12 +35,12 @@ test('CREATEs in a row come to what they do with a restart behind each', (contex
   });
   assert.equal(results, `[${each.join()}]`);
   assert.equal(results.match(/rowid_space_exhausted/g)?.length, 2);
-  const hashOf = (folder: string) => readerIn(context, folder).contentHash().digest;
+  const hashOf = (directory: string) => readerIn(context, directory).contentHash().digest;
   assert.equal(hashOf(together), hashOf(apart));
 });
 
 test('a table has its guards at once, also where one of its name was undone', (context) => {
-  const writer = writerIn(context, temporaryFolder(context));
+  const writer = writerIn(context, temporaryDirectory(context));
   for (const columns of ['a', 'rowid, b']) {
     const both = [`CREATE TABLE t(${columns})`, `INSERT INTO t(oid) VALUES (${rowidEnd})`];
     assert.match(executed(writer, both, { transaction: true }), /rowid_space_exhausted/);

@@ -7,20 +7,21 @@ import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { openBackup } from '#backup/open-backup.ts';
 import { CodedError } from '#errors.ts';
-import { execute, executed, temporaryFolder, writerIn } from '../support.ts';
+import { execute, executed, temporaryDirectory, writerIn } from '../support.ts';
 import { assertSameContent, writerWithEverything } from './support.ts';
 
-const completeBackups = (folder: string): readonly string[] => readdirSync(join(folder, 'backups'));
+const completeBackups = (directory: string): readonly string[] =>
+  readdirSync(join(directory, 'backups'));
 
 test('a file and a dump arrive whole, chunk by chunk, and leave nothing behind', async (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerWithEverything(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerWithEverything(t, directory);
   // Longer than a chunk, every character a pair of surrogates, at odd places.
   const text = `x${'\u{1F980}'.repeat(600_000)}'`;
   executed(writer, [['INSERT INTO a(x, n) VALUES(?, zeroblob(3000000))', text]]);
   const chunks: Buffer[] = [];
   const file = await openBackup({
-    folder,
+    directory,
     format: 'file',
     vacuum: true,
     tables: [],
@@ -29,16 +30,16 @@ test('a file and a dump arrive whole, chunk by chunk, and leave nothing behind',
   for await (const chunk of file.chunks) chunks.push(chunk);
   await file.ended;
   assert.ok(chunks.length > 2);
-  const path = join(temporaryFolder(t), 'backup.sqlite');
+  const path = join(temporaryDirectory(t), 'backup.sqlite');
   writeFileSync(path, Buffer.concat(chunks));
   assert.equal(file.bytes, readFileSync(path).length);
   const copy = new Database(path, { readonly: true });
   t.after(() => copy.close());
-  assertSameContent(folder, copy);
+  assertSameContent(directory, copy);
 
   const parts: Buffer[] = [];
   const dump = await openBackup({
-    folder,
+    directory,
     format: 'sql',
     vacuum: false,
     tables: [],
@@ -50,57 +51,57 @@ test('a file and a dump arrive whole, chunk by chunk, and leave nothing behind',
   const loaded = new Database(':memory:');
   t.after(() => loaded.close());
   loaded.exec(Buffer.concat(parts).toString());
-  assertSameContent(folder, loaded);
-  assert.deepEqual(completeBackups(folder), []);
+  assertSameContent(directory, loaded);
+  assert.deepEqual(completeBackups(directory), []);
 });
 
 test('a dump that nobody takes any more is removed, with its process', async (t) => {
-  const folder = temporaryFolder(t);
-  writerWithEverything(t, folder);
+  const directory = temporaryDirectory(t);
+  writerWithEverything(t, directory);
   const dump = await openBackup({
-    folder,
+    directory,
     format: 'sql',
     vacuum: false,
     tables: [],
     compress: false,
   });
-  assert.equal(completeBackups(folder).length, 1);
+  assert.equal(completeBackups(directory).length, 1);
   for await (const chunk of dump.chunks) {
     assert.ok(chunk.length > 0);
     break;
   }
   await dump.ended;
-  assert.deepEqual(completeBackups(folder), []);
+  assert.deepEqual(completeBackups(directory), []);
 });
 
 test('what cannot be made is an error with its code: no database, an index that keeps no text', async (t) => {
-  const empty = temporaryFolder(t);
+  const empty = temporaryDirectory(t);
   await assert.rejects(
-    openBackup({ folder: empty, format: 'file', vacuum: false, tables: [], compress: false }),
-    (error) => error instanceof CodedError && error.code === 'data_folder_foreign',
+    openBackup({ directory: empty, format: 'file', vacuum: false, tables: [], compress: false }),
+    (error) => error instanceof CodedError && error.code === 'data_directory_foreign',
   );
-  const folder = temporaryFolder(t);
-  execute(writerIn(t, folder), ["CREATE VIRTUAL TABLE f USING fts5(x, content='')"]);
+  const directory = temporaryDirectory(t);
+  execute(writerIn(t, directory), ["CREATE VIRTUAL TABLE f USING fts5(x, content='')"]);
   for (const compress of [false, true]) {
     await assert.rejects(
-      openBackup({ folder, format: 'sql', vacuum: false, tables: [], compress }),
+      openBackup({ directory, format: 'sql', vacuum: false, tables: [], compress }),
       (error) => error instanceof CodedError && error.code === 'bad_request',
     );
-    assert.deepEqual(completeBackups(folder), []);
+    assert.deepEqual(completeBackups(directory), []);
   }
 });
 
 test('the copy of a process that is killed is removed, and no other', async (t) => {
-  const folder = temporaryFolder(t);
-  writerWithEverything(t, folder);
-  const request = { folder, format: 'sql', vacuum: false, tables: [], compress: false } as const;
+  const directory = temporaryDirectory(t);
+  writerWithEverything(t, directory);
+  const request = { directory, format: 'sql', vacuum: false, tables: [], compress: false } as const;
   const killed = await openBackup(request);
-  const [name = ''] = completeBackups(folder);
+  const [name = ''] = completeBackups(directory);
   const other = await openBackup(request);
   process.kill(Number.parseInt(name, 10), 'SIGKILL');
   await killed.ended;
   assert.deepEqual(
-    completeBackups(folder).map((left) => left === name),
+    completeBackups(directory).map((left) => left === name),
     [false],
   );
   other.release();
@@ -108,15 +109,15 @@ test('the copy of a process that is killed is removed, and no other', async (t) 
 });
 
 test('half a million rows come as SQL in small chunks', async (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY, a TEXT)']);
   executed(writer, [
     `WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c WHERE x < 500000)
       INSERT INTO t SELECT x, 'some text that makes a row of a hundred bytes or so: ' || hex(x) || hex(x) FROM c`,
   ]);
   const dump = await openBackup({
-    folder,
+    directory,
     format: 'sql',
     vacuum: false,
     tables: [],

@@ -13,7 +13,7 @@ import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { effects, execute, executed, temporaryFolder, writerIn } from '../support.ts';
+import { effects, execute, executed, temporaryDirectory, writerIn } from '../support.ts';
 import { assertSameContent, secretStore, writerWithEverything } from './support.ts';
 
 const bytesOf = (backup: MadeBackup): Buffer => {
@@ -25,19 +25,19 @@ const bytesOf = (backup: MadeBackup): Buffer => {
 
 for (const vacuum of [false, true]) {
   test(`a backup ${vacuum ? 'with' : 'without'} vacuum opens anywhere and holds what users stored, nothing of ours`, async (t) => {
-    const folder = temporaryFolder(t);
-    const writer = writerWithEverything(t, folder);
+    const directory = temporaryDirectory(t);
+    const writer = writerWithEverything(t, directory);
     executed(writer, ['CREATE TABLE gone AS SELECT zeroblob(500000) AS b']);
     executed(writer, ['DROP TABLE gone']);
-    const bytes = bytesOf(await makeBackup({ dataFolder: folder, ...effects }, vacuum));
-    assert.deepEqual(readdirSync(join(folder, 'backups')), []);
+    const bytes = bytesOf(await makeBackup({ dataDirectory: directory, ...effects }, vacuum));
+    assert.deepEqual(readdirSync(join(directory, 'backups')), []);
     assert.equal(bytes.includes(secretStore), false);
     assert.equal(bytes.includes('_stockade_'), false);
-    const path = join(temporaryFolder(t), 'backup.sqlite');
+    const path = join(temporaryDirectory(t), 'backup.sqlite');
     writeFileSync(path, bytes);
     const database = new Database(path, { readonly: true });
     t.after(() => database.close());
-    assertSameContent(folder, database);
+    assertSameContent(directory, database);
     assert.equal(database.pragma('journal_mode', { simple: true }), 'delete');
     const free = Number(database.pragma('freelist_count', { simple: true }));
     if (vacuum) assert.equal(free, 0);
@@ -46,12 +46,12 @@ for (const vacuum of [false, true]) {
 }
 
 test('what is written while a backup is made is not in it, whole commands are', async (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerWithEverything(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerWithEverything(t, directory);
   executed(writer, ['CREATE TABLE both(a)']);
   for (let at = 0; at < 20; at++) executed(writer, ['INSERT INTO both VALUES(zeroblob(400000))']);
   let made = false;
-  const making = makeBackup({ dataFolder: folder, ...effects }, false).finally(() => {
+  const making = makeBackup({ dataDirectory: directory, ...effects }, false).finally(() => {
     made = true;
   });
   let during = 0;
@@ -61,7 +61,7 @@ test('what is written while a backup is made is not in it, whole commands are', 
     during += 2;
     await new Promise(setImmediate);
   }
-  const path = join(temporaryFolder(t), 'backup.sqlite');
+  const path = join(temporaryDirectory(t), 'backup.sqlite');
   writeFileSync(path, bytesOf(await making));
   const database = new Database(path, { readonly: true });
   t.after(() => database.close());
@@ -70,61 +70,64 @@ test('what is written while a backup is made is not in it, whole commands are', 
 });
 
 test('no backup is begun where the disk has no room for it', async (t) => {
-  const folder = temporaryFolder(t);
-  writerWithEverything(t, folder);
-  const { bsize, blocks } = statfsSync(folder);
+  const directory = temporaryDirectory(t);
+  writerWithEverything(t, directory);
+  const { bsize, blocks } = statfsSync(directory);
   const files = { ...systemFiles, space: () => ({ freeBytes: 1000, totalBytes: bsize * blocks }) };
   await assert.rejects(
-    makeBackup({ dataFolder: folder, ...effects, files }, true),
+    makeBackup({ dataDirectory: directory, ...effects, files }, true),
     (error) => error instanceof CodedError && error.code === 'disk_full',
   );
-  assert.deepEqual(readdirSync(join(folder, 'backups')), []);
+  assert.deepEqual(readdirSync(join(directory, 'backups')), []);
 });
 
 test('no backup is made of a damaged page, with virtual columns or without', async (t) => {
   for (const columns of ['a', 'a, b AS (hex(a))']) {
-    const dataFolder = temporaryFolder(t);
-    const writer = writerIn(t, dataFolder);
+    const dataDirectory = temporaryDirectory(t);
+    const writer = writerIn(t, dataDirectory);
     executed(writer, [`CREATE TABLE t(${columns})`, "INSERT INTO t VALUES ('the mark')"]);
     writer.close();
-    (await makeBackup({ dataFolder, ...effects }, false)).close();
-    const path = currentDatabaseFiles(dataFolder, systemFiles).database;
+    (await makeBackup({ dataDirectory, ...effects }, false)).close();
+    const path = currentDatabaseFiles(dataDirectory, systemFiles).database;
     const bytes = readFileSync(path);
     const page = bytes.indexOf('the mark') & ~4095;
     writeFileSync(path, bytes.fill(0xff, page, page + 4096));
-    await assert.rejects(makeBackup({ dataFolder, ...effects }, false), /of this node is damaged/);
+    await assert.rejects(
+      makeBackup({ dataDirectory, ...effects }, false),
+      /of this node is damaged/,
+    );
   }
 });
 
 test('counters that no table has any more are the same in a compact copy', (t) => {
-  const folder = temporaryFolder(t);
+  const directory = temporaryDirectory(t);
   const open = (name: string) => {
-    const engine = openEngine(join(folder, name), { readonly: false, busyTimeoutMs: 0 });
+    const engine = openEngine(join(directory, name), { readonly: false, busyTimeoutMs: 0 });
     t.after(() => engine.close());
     return engine;
   };
-  writeFileSync(join(folder, 'whole'), '');
+  writeFileSync(join(directory, 'whole'), '');
   const whole = open('whole');
   whole.execute(`CREATE TABLE a(id INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO a VALUES (1);
     INSERT INTO sqlite_sequence VALUES ('later', 9007199254740993); DROP TABLE a`);
-  compactCopy(whole, join(folder, 'compact'));
+  compactCopy(whole, join(directory, 'compact'));
   assert.equal(hashContent(open('compact')).digest, hashContent(whole).digest);
 });
 
 test('a virtual column hides no page that is both free and in use, and stays as it is', async (t) => {
-  const dataFolder = temporaryFolder(t);
-  const writer = writerIn(t, dataFolder);
+  const dataDirectory = temporaryDirectory(t);
+  const writer = writerIn(t, dataDirectory);
   executed(writer, [
     "CREATE TABLE t(a, b TEXT NOT NULL AS (hex(a) || 'it''s'))",
     'INSERT INTO t VALUES (1), (zeroblob(50000)); DELETE FROM t WHERE a <> 1',
   ]);
   writer.close();
-  const backup = await makeBackup({ dataFolder, ...effects }, false);
+  const backup = await makeBackup({ dataDirectory, ...effects }, false);
   const made = Buffer.alloc(backup.bytes);
   backup.read(made, 0);
   backup.close();
   assert.ok(made.includes("AS (hex(a) || 'it''s')"));
-  const path = currentDatabaseFiles(dataFolder, systemFiles).database;
+  const path = currentDatabaseFiles(dataDirectory, systemFiles).database;
   const bytes = readFileSync(path);
   // The first leaf of the list of free pages is made the page of that row.
   const trunk = (bytes.readUInt32BE(32) - 1) * 4096;
@@ -133,11 +136,11 @@ test('a virtual column hides no page that is both free and in use, and stays as 
   engine.close();
   bytes.writeUInt32BE(root, trunk + 8);
   writeFileSync(path, bytes);
-  await assert.rejects(makeBackup({ dataFolder, ...effects }, false), /2nd reference/);
+  await assert.rejects(makeBackup({ dataDirectory, ...effects }, false), /2nd reference/);
 });
 
 test('the check of a fetched backup computes no virtual column, and changes no byte', (t) => {
-  const path = join(temporaryFolder(t), 'fetched');
+  const path = join(temporaryDirectory(t), 'fetched');
   const database = new DatabaseSync(path);
   database.exec(`CREATE TABLE u AS WITH RECURSIVE c(n) AS
       (SELECT 1 UNION ALL SELECT n + 1 FROM c LIMIT 99999) SELECT 100000000 AS n FROM c;

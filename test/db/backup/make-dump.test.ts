@@ -6,7 +6,7 @@ import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
 import { makeDump, type SqlDump } from '#db/backup/make-dump.ts';
 import { CodedError } from '#errors.ts';
-import { effects, execute, executed, temporaryFolder, writerIn } from '../support.ts';
+import { effects, execute, executed, temporaryDirectory, writerIn } from '../support.ts';
 import { assertSameContent, secretStore, writerWithEverything } from './support.ts';
 
 const textOf = (dump: SqlDump): string => {
@@ -16,8 +16,8 @@ const textOf = (dump: SqlDump): string => {
   return Buffer.concat(chunks).toString('utf8');
 };
 
-const dumped = async (folder: string, only: readonly string[] = []): Promise<string> =>
-  textOf(await makeDump({ dataFolder: folder, ...effects }, only));
+const dumped = async (directory: string, only: readonly string[] = []): Promise<string> =>
+  textOf(await makeDump({ dataDirectory: directory, ...effects }, only));
 
 const loaded = (t: TestContext, text: string): Database.Database => {
   const database = new Database(':memory:');
@@ -27,18 +27,18 @@ const loaded = (t: TestContext, text: string): Database.Database => {
 };
 
 test('a dump loads into an empty SQLite and gives the same content, whatever there is', async (t) => {
-  const folder = temporaryFolder(t);
-  writerWithEverything(t, folder);
-  const text = await dumped(folder);
-  assert.deepEqual(readdirSync(join(folder, 'backups')), []);
+  const directory = temporaryDirectory(t);
+  writerWithEverything(t, directory);
+  const text = await dumped(directory);
+  assert.deepEqual(readdirSync(join(directory, 'backups')), []);
   assert.equal(text.includes('stockade'), false);
   assert.equal(text.includes(secretStore), false);
-  assertSameContent(folder, loaded(t, text));
+  assertSameContent(directory, loaded(t, text));
 });
 
 test("a dump has rqlite's shape: tables by name with their rows, then the rest as it was made", async (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, [
     'CREATE TABLE b(id INTEGER PRIMARY KEY AUTOINCREMENT, x)',
     'CREATE VIEW v AS SELECT 1',
@@ -48,7 +48,7 @@ test("a dump has rqlite's shape: tables by name with their rows, then the rest a
     "INSERT INTO a VALUES('it''s')",
   ]);
   assert.equal(
-    await dumped(folder),
+    await dumped(directory),
     `PRAGMA foreign_keys=OFF;
 BEGIN TRANSACTION;
 CREATE TABLE a(x TEXT);
@@ -64,7 +64,7 @@ COMMIT;
 `,
   );
   assert.equal(
-    await dumped(folder, ['A']),
+    await dumped(directory, ['A']),
     `PRAGMA foreign_keys=OFF;
 BEGIN TRANSACTION;
 CREATE TABLE a(x TEXT);
@@ -75,13 +75,13 @@ COMMIT;
 });
 
 test('a dump shows the moment it was begun, comes in bounded chunks and holds up no checkpoint', async (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(a)']);
   executed(writer, ['INSERT INTO t VALUES(zeroblob(3000000)), (1)']);
-  const dump = await makeDump({ dataFolder: folder, ...effects }, []);
+  const dump = await makeDump({ dataDirectory: directory, ...effects }, []);
   executed(writer, ['DELETE FROM t']);
-  const database = new Database(join(folder, 'db', '00000001', 'state.sqlite'));
+  const database = new Database(join(directory, 'db', '00000001', 'state.sqlite'));
   const [checkpoint] = database.pragma('wal_checkpoint(RESTART)') as { busy: number }[];
   assert.equal(checkpoint?.busy, 0, 'no reader holds the write-ahead log');
   database.close();
@@ -94,24 +94,24 @@ test('a dump shows the moment it was begun, comes in bounded chunks and holds up
 });
 
 test('a full-text index that keeps no text is an error before the first byte, not a dump without it', async (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(a)', "CREATE VIRTUAL TABLE f USING fts5(x, content='')"]);
   execute(writer, ["INSERT INTO f(rowid, x) VALUES(1, 'gone')"]);
   await assert.rejects(
-    makeDump({ dataFolder: folder, ...effects }, []),
+    makeDump({ dataDirectory: directory, ...effects }, []),
     (error) => error instanceof CodedError && /f keeps no text/.test(error.message),
   );
-  assert.deepEqual(readdirSync(join(folder, 'backups')), []);
-  assert.match(await dumped(folder, ['t']), /CREATE TABLE t/);
+  assert.deepEqual(readdirSync(join(directory, 'backups')), []);
+  assert.match(await dumped(directory, ['t']), /CREATE TABLE t/);
 });
 
 test('texts that are no UTF-8 keep their bytes, and keys that differ in them stay two', async (t) => {
-  const folder = temporaryFolder(t);
+  const directory = temporaryDirectory(t);
   const rows =
     "('first', 1), (CAST(x'ff' AS TEXT), x'ff'), ('\ufffd', 2.5), (CAST(x'fe' AS TEXT), 'b')";
   const tables = ['a', 'w', 'f'];
-  const writer = writerIn(t, folder);
+  const writer = writerIn(t, directory);
   executed(writer, [
     'CREATE TABLE a(x TEXT UNIQUE ON CONFLICT REPLACE, y)',
     'CREATE INDEX j ON a(CAST(x AS BLOB), CAST(y AS BLOB))',
@@ -122,7 +122,7 @@ test('texts that are no UTF-8 keep their bytes, and keys that differ in them sta
     writer,
     tables.map((table) => `INSERT INTO ${table} VALUES ${rows}`),
   );
-  const copy = loaded(t, await dumped(folder));
+  const copy = loaded(t, await dumped(directory));
   for (const table of tables) {
     const select = `SELECT hex(x) || ' ' || typeof(x) || ' ' || quote(y) FROM ${table} ORDER BY 1`;
     assert.deepEqual(copy.prepare(select).pluck().all(), [

@@ -55,8 +55,8 @@ const everything: readonly Written[] = [
 ];
 
 /** A writer with something of everything, and members that are nobody's business. */
-export const writerWithEverything = (t: TestContext, folder: string): Writer => {
-  const writer = writerIn(t, folder);
+export const writerWithEverything = (t: TestContext, directory: string): Writer => {
+  const writer = writerIn(t, directory);
   const member = { name: 'a', storeId: secretStore, keyPin: 'k', peerAddress: 'p', apiUrl: 'u' };
   writer.apply([
     {
@@ -111,9 +111,9 @@ const contentOf = (database: Database.Database): unknown => ({
   settings: database.prepare('SELECT k, v FROM docs_config ORDER BY k').all(),
 });
 
-/** The other database is sound and holds what the folder's does, and nothing of this program. */
-export const assertSameContent = (folder: string, other: Database.Database): void => {
-  const origin = lookInto(folder);
+/** The other database is sound and holds what the directory's does, and nothing of this program. */
+export const assertSameContent = (directory: string, other: Database.Database): void => {
+  const origin = lookInto(directory);
   assert.equal(other.pragma('integrity_check', { simple: true }), 'ok');
   assert.deepEqual(contentOf(other), contentOf(origin));
   const own = "SELECT name FROM sqlite_schema WHERE name LIKE '%stockade%'";

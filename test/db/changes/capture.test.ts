@@ -2,38 +2,38 @@
 // before it, whatever statement, trigger or key action it was.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { capturing, executed, temporaryFolder, type Written, writerIn } from '../support.ts';
+import { capturing, executed, temporaryDirectory, type Written, writerIn } from '../support.ts';
 import { storedEvents } from './events.ts';
 
-const eventsOf = (folder: string, from = 1): readonly string[] =>
-  storedEvents(folder)
+const eventsOf = (directory: string, from = 1): readonly string[] =>
+  storedEvents(directory)
     .filter(({ entry }) => entry >= from)
     .map(({ text }) => text);
 
 const run = (
-  context: Parameters<typeof temporaryFolder>[0],
+  context: Parameters<typeof temporaryDirectory>[0],
   schema: readonly Written[],
   statements: readonly Written[],
 ): readonly string[] => {
-  const folder = temporaryFolder(context);
-  const writer = writerIn(context, folder, { changes: capturing });
+  const directory = temporaryDirectory(context);
+  const writer = writerIn(context, directory, { changes: capturing });
   for (const statement of schema) executed(writer, [statement]);
   const from = writer.state.appliedIndex + 1;
   executed(writer, statements);
-  return eventsOf(folder, from);
+  return eventsOf(directory, from);
 };
 
 const table = 'CREATE TABLE t(id INTEGER PRIMARY KEY, a, u UNIQUE)';
 
 test('inserts, updates and deletes are reported with rowids and values, each with its index', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder, { changes: capturing });
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory, { changes: capturing });
   executed(writer, [table]);
   executed(writer, [['INSERT INTO t VALUES (?, ?, ?)', 1n, 'one', new Uint8Array([1, 2])]]);
   executed(writer, ['UPDATE t SET a = 9223372036854775807, u = 1.5']);
   executed(writer, ['DELETE FROM t']);
   assert.deepEqual(
-    storedEvents(folder).map(({ entry, text }) => `${entry} ${text}`),
+    storedEvents(directory).map(({ entry, text }) => `${entry} ${text}`),
     [
       '2 {"op":"INSERT","table":"t","new_row_id":1,"after":{"id":1,"a":"one","u":"AQI="}}',
       '3 {"op":"UPDATE","table":"t","new_row_id":1,"old_row_id":1,' +
@@ -60,8 +60,8 @@ test('REPLACE reports the rows that it removed, and an upsert the row that it ch
 });
 
 test('key actions and triggers are reported, and what an entry undid itself is not', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder, { changes: capturing, foreignKeys: true });
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory, { changes: capturing, foreignKeys: true });
   executed(writer, ['CREATE TABLE p(id INTEGER PRIMARY KEY)']);
   executed(writer, ['CREATE TABLE c(id INTEGER PRIMARY KEY, p REFERENCES p ON DELETE CASCADE)']);
   executed(writer, ['CREATE TABLE log(a)']);
@@ -73,7 +73,7 @@ test('key actions and triggers are reported, and what an entry undid itself is n
   executed(writer, ['DELETE FROM p WHERE id = 1']);
   executed(writer, ["INSERT INTO log VALUES ('gone')", "DELETE FROM log WHERE a = 'gone'"]);
   executed(writer, ["INSERT INTO log VALUES ('undone')", 'SELECT nothing'], { transaction: true });
-  assert.deepEqual(eventsOf(folder, from).toSorted(), [
+  assert.deepEqual(eventsOf(directory, from).toSorted(), [
     '{"op":"DELETE","table":"c","old_row_id":7,"before":{"id":7,"p":1}}',
     '{"op":"DELETE","table":"p","old_row_id":1,"before":{"id":1}}',
     '{"op":"INSERT","table":"log","new_row_id":1,"after":{"a":1}}',
@@ -81,8 +81,8 @@ test('key actions and triggers are reported, and what an entry undid itself is n
 });
 
 test('a change in the tail of a large value is reported, though the page of its row stays as it was', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder, { changes: capturing });
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory, { changes: capturing });
   executed(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY, a)']);
   const text = (end: string): string => 'x'.repeat(30_000) + end;
   executed(writer, [['INSERT INTO t VALUES (1, ?)', text('a')]]);
@@ -91,7 +91,9 @@ test('a change in the tail of a large value is reported, though the page of its 
   executed(writer, [['INSERT INTO t VALUES (2, ?)', text('c')]]);
   executed(writer, [['UPDATE t SET a = ? WHERE id = 2', text('d')]]);
   assert.deepEqual(
-    storedEvents(folder).map(({ entry, text: event }) => `${entry} ${event.replaceAll('x', '')}`),
+    storedEvents(directory).map(
+      ({ entry, text: event }) => `${entry} ${event.replaceAll('x', '')}`,
+    ),
     [
       '2 {"op":"INSERT","table":"t","new_row_id":1,"after":{"id":1,"a":"a"}}',
       '3 {"op":"UPDATE","table":"t","new_row_id":1,"old_row_id":1,"before":{"id":1,"a":"a"},"after":{"id":1,"a":"b"}}',
@@ -117,15 +119,15 @@ test('a DELETE of a whole table of many pages reports every row', (t) => {
 });
 
 test('rows of tables WITHOUT ROWID are known by their primary key, whatever its place and kind', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder, { changes: capturing });
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory, { changes: capturing });
   executed(writer, ['CREATE TABLE w(a, k TEXT, r REAL, l, PRIMARY KEY (l DESC, k)) WITHOUT ROWID']);
   executed(writer, ["INSERT INTO w VALUES (1, 'x', 2, 1), (2, 'AQI=', 2.5, 1), (3, 'y', 3, 0)"]);
   executed(writer, ["UPDATE w SET a = 9 WHERE k = 'x'", "UPDATE w SET k = 'z' WHERE k = 'y'"]);
   executed(writer, ['ALTER TABLE w ADD COLUMN n DEFAULT 7']);
   executed(writer, ['DELETE FROM w WHERE l = 1']);
   assert.deepEqual(
-    storedEvents(folder).map(({ entry, text }) => `${entry} ${text}`),
+    storedEvents(directory).map(({ entry, text }) => `${entry} ${text}`),
     [
       '2 {"op":"INSERT","table":"w","after":{"a":3,"k":"y","r":3,"l":0}}',
       '2 {"op":"INSERT","table":"w","after":{"a":2,"k":"AQI=","r":2.5,"l":1}}',
@@ -140,15 +142,15 @@ test('rows of tables WITHOUT ROWID are known by their primary key, whatever its 
 });
 
 test('a large table WITHOUT ROWID tells of each row once, those in inner pages and long ones too', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder, { changes: capturing });
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory, { changes: capturing });
   executed(writer, ['CREATE TABLE w(k PRIMARY KEY, a) WITHOUT ROWID']);
   const fill = (from: number, to: number): string =>
     `WITH RECURSIVE n(i) AS (SELECT ${from} UNION ALL SELECT i + 1 FROM n WHERE i < ${to})
       INSERT INTO w SELECT (i * 7919) % 100003, substr(hex(zeroblob(9000)), 1, i % 50 * 300) || i FROM n`;
   const counted = (): readonly string[] => {
     const index = writer.state.appliedIndex;
-    const events = storedEvents(folder).filter(({ entry }) => entry === index);
+    const events = storedEvents(directory).filter(({ entry }) => entry === index);
     assert.equal(new Set(events.map(({ text }) => text)).size, events.length);
     return ['INSERT', 'UPDATE', 'DELETE'].map(
       (op) => `${op} ${events.filter(({ text }) => text.startsWith(`{"op":"${op}"`)).length}`,
@@ -178,11 +180,11 @@ test('of a migration in one transaction no change is left out, and no row is tol
     ['ALTER TABLE t RENAME TO old; CREATE TABLE t(a)', /^$/],
     ['ALTER TABLE t ADD b DEFAULT 3; UPDATE t SET a = a', /^$/],
   ] as const) {
-    const folder = temporaryFolder(t);
-    const writer = writerIn(t, folder, { changes: capturing });
+    const directory = temporaryDirectory(t);
+    const writer = writerIn(t, directory, { changes: capturing });
     executed(writer, ["CREATE TABLE t(a); INSERT INTO t VALUES ('secret')"]);
     executed(writer, [migration], { transaction: true });
-    assert.match(eventsOf(folder, 2).join().replace('{"op":"', ''), told, migration);
+    assert.match(eventsOf(directory, 2).join().replace('{"op":"', ''), told, migration);
   }
 });
 

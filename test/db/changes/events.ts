@@ -10,8 +10,8 @@ export interface StoredEvent {
 }
 
 /** All events, in their order. */
-export const storedEvents = (folder: string): readonly StoredEvent[] => {
-  const engine = openEngine(changeStorePath(folder), { readonly: true, busyTimeoutMs: 0 });
+export const storedEvents = (directory: string): readonly StoredEvent[] => {
+  const engine = openEngine(changeStorePath(directory), { readonly: true, busyTimeoutMs: 0 });
   try {
     return engine
       .prepare(`SELECT entry, table_name, head || images FROM events
@@ -28,7 +28,7 @@ export const storedEvents = (folder: string): readonly StoredEvent[] => {
 };
 
 /** The same as one text, a line an event. */
-export const eventsIn = (folder: string): string =>
-  storedEvents(folder)
+export const eventsIn = (directory: string): string =>
+  storedEvents(directory)
     .map(({ entry, table, text }) => `${entry} ${table} ${text}`)
     .join('\n');

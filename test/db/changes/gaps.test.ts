@@ -19,7 +19,7 @@ import {
   entryTimeMs,
   executed,
   seedOf,
-  temporaryFolder,
+  temporaryDirectory,
   writerIn,
 } from '../support.ts';
 import { storedEvents } from './events.ts';
@@ -38,26 +38,26 @@ const vacuumEntry = (index: number): CommittedEntry => ({
   render: 0,
 });
 
-const texts = (folder: string): readonly string[] =>
-  storedEvents(folder).map(({ entry, text }) => `${entry} ${text}`);
+const texts = (directory: string): readonly string[] =>
+  storedEvents(directory).map(({ entry, text }) => `${entry} ${text}`);
 
 test('a VACUUM is no gap, and what is written behind it is captured', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder, { changes: capturing });
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory, { changes: capturing });
   executed(writer, [table]);
   executed(writer, ['INSERT INTO t VALUES (1, 1), (2, 2)']);
   assert.ok(writer.apply([vacuumEntry(3)]).replaced);
   executed(writer, ['UPDATE t SET a = 5 WHERE id = 2']);
-  assert.deepEqual(texts(folder).slice(2), [
+  assert.deepEqual(texts(directory).slice(2), [
     '4 {"op":"UPDATE","table":"t","new_row_id":2,"old_row_id":2,"before":{"id":2,"a":2},"after":{"id":2,"a":5}}',
   ]);
 });
 
 test('what was written while capture was off is a gap with its range, and then changes go on', (t) => {
-  const folder = temporaryFolder(t);
+  const directory = temporaryDirectory(t);
   const run = (changes: boolean, ...statements: readonly string[]): void => {
     const writer = openWriter({
-      dataFolder: folder,
+      dataDirectory: directory,
       ...effects,
       ...(changes ? { changes: capturing } : {}),
     });
@@ -69,7 +69,7 @@ test('what was written while capture was off is a gap with its range, and then c
   run(true, 'INSERT INTO t VALUES (2, 2)');
   run(false, 'DELETE FROM t', 'INSERT INTO t VALUES (3, 3)');
   run(true, 'INSERT INTO t VALUES (4, 4)');
-  assert.deepEqual(texts(folder), [
+  assert.deepEqual(texts(directory), [
     '2 {"op":"INSERT","table":"t","new_row_id":1,"after":{"id":1,"a":1}}',
     '3 {"op":"INSERT","table":"t","new_row_id":2,"after":{"id":2,"a":2}}',
     '5 {"op":"GAP","from":4,"error":"missed"}',
@@ -78,13 +78,13 @@ test('what was written while capture was off is a gap with its range, and then c
 });
 
 test('an entry that changes more than is kept is a gap, and the next one is captured', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder, { changes: capturing });
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory, { changes: capturing });
   executed(writer, [table]);
   executed(writer, ['INSERT INTO t VALUES (1, hex(zeroblob(5000000)))']);
   executed(writer, ["UPDATE t SET a = 'small'"]);
   executed(writer, ['INSERT INTO t VALUES (2, 2)']);
-  assert.deepEqual(texts(folder), [
+  assert.deepEqual(texts(directory), [
     '2 {"op":"GAP","from":2,"error":"too_large"}',
     '3 {"op":"GAP","from":3,"error":"too_large"}',
     '4 {"op":"INSERT","table":"t","new_row_id":2,"after":{"id":2,"a":2}}',
@@ -92,13 +92,13 @@ test('an entry that changes more than is kept is a gap, and the next one is capt
 });
 
 test('when its room is full the oldest events go, and a reader is told up to which entry', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder, { changes: { ...capturing, keptBytes: 100_000 } });
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory, { changes: { ...capturing, keptBytes: 100_000 } });
   executed(writer, [table]);
   for (let at = 1; at <= 30; at++) {
     executed(writer, [['INSERT INTO t VALUES (?, ?)', BigInt(at), 'x'.repeat(10_000)]]);
   }
-  const reader = ChangeReader.open(folder, systemFiles);
+  const reader = ChangeReader.open(directory, systemFiles);
   t.after(() => reader?.close());
   const found = reader?.read({ after: 0, bytesMax: 1_000_000 });
   assert.equal(found?.storedIndex, 31);
@@ -110,27 +110,27 @@ test('when its room is full the oldest events go, and a reader is told up to whi
 });
 
 test('a database file that is loaded is a gap, and writes to it are captured', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder, { changes: capturing });
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory, { changes: capturing });
   executed(writer, [table]);
   executed(writer, ['INSERT INTO t VALUES (1, 1)']);
   const file = fileOf(t, 'CREATE TABLE other(a); INSERT INTO other VALUES (1);');
   applySteps(writer, stepsOf(converted(t, file)));
   const { appliedIndex } = writer.state;
   executed(writer, ['INSERT INTO other VALUES (2)']);
-  assert.deepEqual(texts(folder).slice(1), [
+  assert.deepEqual(texts(directory).slice(1), [
     `${appliedIndex} {"op":"GAP","from":${appliedIndex},"error":"missed"}`,
     `${appliedIndex + 1} {"op":"INSERT","table":"other","new_row_id":2,"after":{"a":2}}`,
   ]);
 });
 
 test('a database whose pages are not what they must be is served all the same, and that is told', (t) => {
-  const folder = temporaryFolder(t);
-  const first = openWriter({ dataFolder: folder, ...effects });
+  const directory = temporaryDirectory(t);
+  const first = openWriter({ dataDirectory: directory, ...effects });
   executed(first, [table]);
   first.close();
   // UTF-16, as no database is that this program makes.
-  const { database } = currentDatabaseFiles(folder, systemFiles);
+  const { database } = currentDatabaseFiles(directory, systemFiles);
   const bytes = readFileSync(database);
   const encodingAt = 56;
   const problems: unknown[] = [];
@@ -154,47 +154,50 @@ test('a database whose pages are not what they must be is served all the same, a
   };
   assert.equal(bytes[encodingAt + 3], 1);
   const changes = { keptBytes: 1_000_000, onProblem };
-  const writer = openWriter({ dataFolder: folder, ...effects, files, changes });
+  const writer = openWriter({ dataDirectory: directory, ...effects, files, changes });
   assert.match(executed(writer, ['INSERT INTO t VALUES (1, 1)']), /rows_affected/);
   writer.close();
   assert.ok(problems.length > 0);
 });
 
 test('what is captured of an entry fits into a frame between processes, whatever its texts are', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder, { changes: capturing });
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory, { changes: capturing });
   executed(writer, [table]);
   executed(writer, [['INSERT INTO t VALUES (1, ?)', '"'.repeat(1_500_000)]]);
   executed(writer, [
     "WITH RECURSIVE n(i) AS (SELECT 2 UNION ALL SELECT i + 1 FROM n WHERE i < 20000) INSERT INTO t SELECT i, '' FROM n",
   ]);
   executed(writer, [['INSERT INTO t VALUES (0, ?)', '"'.repeat(1_600_000)]]);
-  const found = ChangeReader.open(folder, systemFiles)?.read({ after: 0, bytesMax: 1024 * 1024 });
+  const found = ChangeReader.open(directory, systemFiles)?.read({
+    after: 0,
+    bytesMax: 1024 * 1024,
+  });
   assert.deepEqual(
     found?.entries.map(({ index }) => index),
     [2],
   );
   assert.ok(Buffer.byteLength(JSON.stringify(found)) < frameBytesMax);
-  const rest = ChangeReader.open(folder, systemFiles)?.read({ after: 2, bytesMax: 1024 * 1024 });
+  const rest = ChangeReader.open(directory, systemFiles)?.read({ after: 2, bytesMax: 1024 * 1024 });
   assert.equal(rest?.entries[0]?.events.length, 19_999);
   assert.ok(Buffer.byteLength(JSON.stringify(rest)) < frameBytesMax);
-  assert.match(texts(folder).at(-1) ?? '', /too_large/);
+  assert.match(texts(directory).at(-1) ?? '', /too_large/);
 });
 
-test('what was captured of data that differed goes with it; an image alone takes nothing away', (t) => {
+test('what was captured of data that differed goes with it; a snapshot alone takes nothing away', (t) => {
   for (const differs of [false, true]) {
-    const folder = temporaryFolder(t);
-    const writer = writerIn(t, folder, { changes: capturing });
+    const directory = temporaryDirectory(t);
+    const writer = writerIn(t, directory, { changes: capturing });
     executed(writer, [table, 'INSERT INTO t VALUES (1, 1)']);
     writer.close();
-    const old = dirname(currentDatabaseFiles(folder, systemFiles).database);
+    const old = dirname(currentDatabaseFiles(directory, systemFiles).database);
     mkdirSync(join(old, '..', 'i1t1'), { mode: 0o700 });
     cpSync(old, join(old, '..', 'i1t1'), { recursive: true });
-    if (differs) writeQuarantine(folder, { reason: '', index: 1, sinceMs: 0 }, effects);
-    const next = writerIn(t, folder, { changes: capturing, generation: 'i1t1' });
+    if (differs) writeQuarantine(directory, { reason: '', index: 1, sinceMs: 0 }, effects);
+    const next = writerIn(t, directory, { changes: capturing, generation: 'i1t1' });
     executed(next, ['INSERT INTO t VALUES (2, 2)']);
     assert.deepEqual(
-      texts(folder).map((text) => /^\d+ \{"op":"\w+/.exec(text)?.[0]),
+      texts(directory).map((text) => /^\d+ \{"op":"\w+/.exec(text)?.[0]),
       [differs ? '1 {"op":"GAP' : '1 {"op":"INSERT', '2 {"op":"INSERT'],
     );
   }

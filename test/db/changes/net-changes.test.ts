@@ -6,7 +6,7 @@ import { openWriter } from '#db/writer/open-writer.ts';
 import { drawFrom } from '../invariance/draw.ts';
 import { drawLog } from '../invariance/hostile-log.ts';
 import { judgeLog } from '../invariance/judged-log.ts';
-import { capturing, effects, temporaryFolder } from '../support.ts';
+import { capturing, effects, temporaryDirectory } from '../support.ts';
 import { storedEvents } from './events.ts';
 import { eventsBetween, isComparable, tablesIn } from './net-changes.ts';
 
@@ -64,16 +64,21 @@ const net = (texts: readonly string[]): readonly string[] => {
 /** Events per entry of a log, and how many entries differ from what they should be. */
 const compare = (parent: string, seed: number): number => {
   const { foreignKeys, entries } = judgeLog(`${parent}/judged${seed}`, drawLog(drawFrom(seed)));
-  const folder = `${parent}/${seed}`;
-  const writer = openWriter({ dataFolder: folder, foreignKeys, changes: capturing, ...effects });
+  const directory = `${parent}/${seed}`;
+  const writer = openWriter({
+    dataDirectory: directory,
+    foreignKeys,
+    changes: capturing,
+    ...effects,
+  });
   let events = 0;
   try {
-    let before = tablesIn(folder);
+    let before = tablesIn(directory);
     for (const entry of entries) {
-      const known = storedEvents(folder).length;
+      const known = storedEvents(directory).length;
       writer.apply([entry]);
-      const after = tablesIn(folder);
-      const found = storedEvents(folder)
+      const after = tablesIn(directory);
+      const found = storedEvents(directory)
         .slice(known)
         .filter(({ table }) => isComparable(table, before, after))
         .map(({ text }) => text);
@@ -88,7 +93,7 @@ const compare = (parent: string, seed: number): number => {
 };
 
 test('the events of an entry are the difference between the tables before and behind it', (t) => {
-  const parent = temporaryFolder(t);
+  const parent = temporaryDirectory(t);
   let events = 0;
   for (let seed = 40_001; seed < 40_001 + seeds; seed++) events += compare(parent, seed);
   assert.ok(events > seeds * 10, `${events} events`);

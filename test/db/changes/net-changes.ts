@@ -45,8 +45,8 @@ const rowsOf = (
 };
 
 /** All tables as they are now. */
-export const tablesIn = (folder: string): ReadonlyMap<string, Table> => {
-  const path = currentDatabaseFiles(folder, systemFiles).database;
+export const tablesIn = (directory: string): ReadonlyMap<string, Table> => {
+  const path = currentDatabaseFiles(directory, systemFiles).database;
   const engine = openEngine(path, { readonly: true, busyTimeoutMs: 0 });
   try {
     return new Map(

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
 import { drawFrom } from '../invariance/draw.ts';
-import { capturing, executed, temporaryFolder, writerIn } from '../support.ts';
+import { capturing, executed, temporaryDirectory, writerIn } from '../support.ts';
 import { storedEvents } from './events.ts';
 import { eventsBetween, tablesIn } from './net-changes.ts';
 
@@ -12,8 +12,8 @@ const numbers = (count: number): string =>
   `WITH RECURSIVE c(i) AS (VALUES(1) UNION ALL SELECT i + 1 FROM c WHERE i < ${count})`;
 
 test('long rows are told right in pages that dropped tables have left', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder, { changes: capturing });
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory, { changes: capturing });
   const draw = drawFrom(7);
   const make = (name: string): readonly string[] => [
     `DROP TABLE IF EXISTS ${name}`,
@@ -35,15 +35,15 @@ test('long rows are told right in pages that dropped tables have left', (t) => {
       transaction: true,
       changesSchema: true,
     });
-    const before = tablesIn(folder);
+    const before = tablesIn(directory);
     executed(
       writer,
       names.map((name) => change(name, round)),
     );
-    const told = storedEvents(folder).filter(({ entry }) => entry === writer.state.appliedIndex);
+    const told = storedEvents(directory).filter(({ entry }) => entry === writer.state.appliedIndex);
     assert.deepEqual(
       told.map(({ text }) => text).toSorted(),
-      eventsBetween(before, tablesIn(folder)),
+      eventsBetween(before, tablesIn(directory)),
     );
   }
 });
@@ -61,7 +61,7 @@ test('a change of the schema reads no rows of other tables, also when some rows 
       return { ...file, read };
     },
   };
-  const writer = writerIn(t, temporaryFolder(t), { changes: capturing, files });
+  const writer = writerIn(t, temporaryDirectory(t), { changes: capturing, files });
   executed(writer, ['CREATE TABLE t(a)']);
   executed(writer, [`${numbers(500)} INSERT INTO t SELECT zeroblob(5000) FROM c`]);
   reads = 0;
@@ -72,14 +72,14 @@ test('a change of the schema reads no rows of other tables, also when some rows 
 });
 
 test('more rewritten values than are compared are a gap; fewer are no event', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder, { changes: capturing });
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory, { changes: capturing });
   const columns = Array.from({ length: 1000 }, (_none, at) => `c${at} DEFAULT 0`);
   const widened = (name: string, rows: number): readonly string[] => {
     executed(writer, [`CREATE TABLE ${name}(a, b, ${columns.join()})`]);
     executed(writer, [`${numbers(rows)} INSERT INTO ${name}(a) SELECT i FROM c`]);
     executed(writer, [`ALTER TABLE ${name} DROP COLUMN b`]);
-    const told = storedEvents(folder).filter(({ entry }) => entry === writer.state.appliedIndex);
+    const told = storedEvents(directory).filter(({ entry }) => entry === writer.state.appliedIndex);
     return told.map(({ text }) => text.replace(/\d+/, 'N'));
   };
   assert.deepEqual(widened('t', 10), []);

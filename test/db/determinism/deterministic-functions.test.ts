@@ -13,11 +13,11 @@ import {
   queried,
   readerIn,
   seedOf,
-  temporaryFolder,
+  temporaryDirectory,
   writerIn,
 } from '#test/db/support.ts';
 
-const folder = import.meta.dirname;
+const directory = import.meta.dirname;
 
 interface Deterministic {
   /** The first row of a query, under entry 1 and the given statement. */
@@ -196,7 +196,7 @@ test('every function of the engine is classified', () => {
 });
 
 test('values do not depend on the time zone or the locale of the process', (t) => {
-  const program = join(folder, 'print-functions-main.ts');
+  const program = join(directory, 'print-functions-main.ts');
   const run = (env: Record<string, string>): string => {
     const { stdout, stderr } = spawnSync(process.execPath, [program], { env, encoding: 'utf8' });
     assert.equal(stderr, '');
@@ -228,9 +228,9 @@ test('a log time that is no time of SQLite is the nearest one that is', (t) => {
 });
 
 test('logarithms of powers, and powers with huge exponents, are in a write what a query says', (t) => {
-  const folder = temporaryFolder(t);
+  const directory = temporaryDirectory(t);
   const exact = `log10(1000) = 3 AND log(1e15) = 15 AND log2(1 << 29) = 29
     AND pow(2, -1e308) = 0 AND pow(-1, 1e308) = 1`;
-  executed(writerIn(t, folder), [`CREATE TABLE t AS SELECT ${exact} AS a`]);
-  assert.match(queried(readerIn(t, folder), [`SELECT a, ${exact} FROM t`]), /\[\[1,1\]\]/);
+  executed(writerIn(t, directory), [`CREATE TABLE t AS SELECT ${exact} AS a`]);
+  assert.match(queried(readerIn(t, directory), [`SELECT a, ${exact} FROM t`]), /\[\[1,1\]\]/);
 });

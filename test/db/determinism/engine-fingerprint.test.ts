@@ -1,10 +1,10 @@
 // The line by which nodes tell whether they compute alike.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { temporaryFolder, writerIn } from '#test/db/support.ts';
+import { temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 test('the fingerprint names version, source, options, architecture and arithmetic, always the same', (t) => {
-  const engine = (): string => writerIn(t, temporaryFolder(t)).engine();
+  const engine = (): string => writerIn(t, temporaryDirectory(t)).engine();
   const line = engine();
   assert.match(
     line,
@@ -15,7 +15,7 @@ test('the fingerprint names version, source, options, architecture and arithmeti
 });
 
 test('the arithmetic of this build is this one, to the last bit', (t) => {
-  const floats = /floats=(\w+)/.exec(writerIn(t, temporaryFolder(t)).engine())?.[1];
+  const floats = /floats=(\w+)/.exec(writerIn(t, temporaryDirectory(t)).engine())?.[1];
   // A change of it is a change of what replicas store: nodes with two of them refuse each other.
   assert.equal(floats, 'fa8fdd762889589d');
 });

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Writer } from '#db/writer/writer.ts';
-import { executed, temporaryFolder, type Written, writerIn } from '#test/db/support.ts';
+import { executed, temporaryDirectory, type Written, writerIn } from '#test/db/support.ts';
 import { lookInto } from '#test/db/writer/counted-log.ts';
 
 const exhausted = '{"error":"rowid_space_exhausted: rowids end at 9223372032559808511"}';
@@ -147,12 +147,12 @@ const cases: readonly Case[] = [
 for (const { name, schema, statement, table } of cases) {
   for (const transaction of [false, true]) {
     test(`a rowid near the end is refused and undone${transaction ? ' in a transaction' : ''}: ${name}`, (t) => {
-      const folder = temporaryFolder(t);
-      const writer = writerIn(t, folder);
+      const directory = temporaryDirectory(t);
+      const writer = writerIn(t, directory);
       executed(writer, schema);
       assert.equal(executed(writer, [statement], { transaction }), `[${exhausted}]`);
       assert.equal(count(writer, table), noRows);
-      const database = lookInto(folder);
+      const database = lookInto(directory);
       assert.equal(database.pragma('integrity_check', { simple: true }), 'ok');
       database.close();
     });
@@ -160,7 +160,7 @@ for (const { name, schema, statement, table } of cases) {
 }
 
 test('an ignored row near the end does not use up an AUTOINCREMENT sequence, which would stop every node', (t) => {
-  const writer = writerIn(t, temporaryFolder(t));
+  const writer = writerIn(t, temporaryDirectory(t));
   const results = executed(writer, [
     'CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT, u UNIQUE)',
     'INSERT INTO t(u) VALUES(1)',
@@ -172,8 +172,8 @@ test('an ignored row near the end does not use up an AUTOINCREMENT sequence, whi
 });
 
 test('the guards follow the schema: within a command, through renames, after a rollback and a restart', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   const steps = [
     'CREATE TABLE t(id INTEGER PRIMARY KEY, v)',
     ['INSERT INTO t(id) VALUES(?)', max],
@@ -197,18 +197,18 @@ test('the guards follow the schema: within a command, through renames, after a r
   ];
   assert.equal(executed(writer, attempts), `[${exhausted},${exhausted}]`);
   writer.close();
-  assert.equal(executed(writerIn(t, folder), attempts), `[${exhausted},${exhausted}]`);
+  assert.equal(executed(writerIn(t, directory), attempts), `[${exhausted},${exhausted}]`);
 });
 
 test('an UPDATE to a rowid near the end is refused, the row keeps its own', (t) => {
-  const writer = writerIn(t, temporaryFolder(t));
+  const writer = writerIn(t, temporaryDirectory(t));
   executed(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY)', 'INSERT INTO t VALUES(1)']);
   assert.equal(executed(writer, [['UPDATE t SET id = ?', max]]), `[${exhausted}]`);
   assert.match(executed(writer, ['SELECT id FROM t'], { render: 17 }), /\[\[1\]\]/);
 });
 
 test('an insert that SQLite gives a rowid near the end is refused, those before it stand', (t) => {
-  const writer = writerIn(t, temporaryFolder(t));
+  const writer = writerIn(t, temporaryDirectory(t));
   executed(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY, v)']);
   const results = executed(writer, [
     ['INSERT INTO t(id, v) VALUES(?, 1)', allowed],
@@ -223,7 +223,7 @@ test('an insert that SQLite gives a rowid near the end is refused, those before 
 });
 
 test('a failing statement that keeps its first rows does not keep a rowid near the end', (t) => {
-  const writer = writerIn(t, temporaryFolder(t));
+  const writer = writerIn(t, temporaryDirectory(t));
   executed(writer, [
     'CREATE TABLE t(id INTEGER PRIMARY KEY, u UNIQUE)',
     'INSERT INTO t(u) VALUES(1)',
@@ -234,15 +234,15 @@ test('a failing statement that keeps its first rows does not keep a rowid near t
 });
 
 test('what a writer looks up for itself does not show in changes(), also right after it was opened', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, [
     'CREATE TABLE s(a, b)',
     'CREATE TABLE log(a)',
     'CREATE TRIGGER g AFTER INSERT ON s BEGIN INSERT INTO log VALUES(new.a); END',
   ]);
   writer.close();
-  const opened = writerIn(t, folder);
+  const opened = writerIn(t, directory);
   const statements = ['INSERT INTO s(a) VALUES(1), (2)', 'INSERT INTO s(b) VALUES(changes())'];
   executed(opened, statements, { transaction: true });
   assert.match(

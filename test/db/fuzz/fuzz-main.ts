@@ -59,8 +59,8 @@ if (values.writer) {
 /** Texts between two lines about how it goes. */
 const chunk = 10_000;
 
-const folder = mkdtempSync(join(tmpdir(), 'stockade-fuzz-'));
-const oracle = new Oracle(folder);
+const directory = mkdtempSync(join(tmpdir(), 'stockade-fuzz-'));
+const oracle = new Oracle(directory);
 const startedMs = performance.now();
 let escapes = 0;
 const draw = drawFrom(seed);
@@ -79,7 +79,7 @@ for (let done = 0; done < cases; done += chunk) {
   print(`${done + chunk} texts, ${counts.allowed} allowed, ${escapes} escapes`);
 }
 oracle.close();
-rmSync(folder, { recursive: true });
+rmSync(directory, { recursive: true });
 const seconds = (performance.now() - startedMs) / 1000;
 print(
   `${cases} texts in ${seconds.toFixed(0)} s: ${counts.allowed} allowed (${counts.notRun} of them not small, so not run), ${counts.refused} refused, ${counts.errors} errors of SQLite`,

@@ -13,11 +13,11 @@ import { applyTexts } from './writer-fuzz.ts';
 const cases = 3000;
 
 const openOracle = (t: TestContext): Oracle => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-fuzz-'));
-  const oracle = new Oracle(folder);
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-fuzz-'));
+  const oracle = new Oracle(directory);
   t.after(() => {
     oracle.close();
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   });
   return oracle;
 };

@@ -87,7 +87,7 @@ type Allowed = Extract<Verdict, { readonly kind: 'allowed' }>;
 
 /** Finds out what texts do. */
 export class Oracle {
-  readonly #folder: string;
+  readonly #directory: string;
   readonly #reader: Reader;
   readonly #watched: DatabaseSync;
   readonly #engine: Engine;
@@ -96,14 +96,14 @@ export class Oracle {
   readonly #close: () => void;
   #reports: (readonly [action: number, first: string, second: string])[] = [];
 
-  /** `folder` is empty, and watched. */
-  constructor(folder: string) {
-    this.#folder = folder;
-    const dataFolder = join(folder, 'data');
-    const writer = openWriter({ dataFolder, ...effects });
+  /** `directory` is empty, and watched. */
+  constructor(directory: string) {
+    this.#directory = directory;
+    const dataDirectory = join(directory, 'data');
+    const writer = openWriter({ dataDirectory, ...effects });
     writer.apply([commandEntry(1, schema)]);
     writer.close();
-    this.#reader = openReader({ dataFolder, ...effects });
+    this.#reader = openReader({ dataDirectory, ...effects });
     this.#watched = new DatabaseSync(':memory:');
     this.#watched.enableDefensive(true);
     this.#watched.function('soundex', { varargs: true }, () => null);
@@ -112,7 +112,7 @@ export class Oracle {
       this.#reports.push([action, (first ?? '').toLowerCase(), (second ?? '').toLowerCase()]);
       return constants.SQLITE_OK;
     });
-    const path = join(dataFolder, 'db', '00000001', 'state.sqlite');
+    const path = join(dataDirectory, 'db', '00000001', 'state.sqlite');
     this.#engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
     const functions = defineDeterministicFunctions(this.#engine);
     functions.startEntry(0, Buffer.alloc(16));
@@ -253,6 +253,6 @@ export class Oracle {
   }
 
   #filesNow(): string {
-    return readdirSync(this.#folder, { recursive: true, encoding: 'utf8' }).sort().join();
+    return readdirSync(this.#directory, { recursive: true, encoding: 'utf8' }).sort().join();
   }
 }

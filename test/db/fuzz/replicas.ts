@@ -9,7 +9,7 @@ import { hasRowids, tablesOf } from '#db/sqlite/schema-objects.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import type { Writer } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
-import { bytesOf, cluster, filledWriter, imageOf, take } from '#test/db/snapshot/support.ts';
+import { bytesOf, cluster, filledWriter, snapshotOf, take } from '#test/db/snapshot/support.ts';
 import { applySteps, built, converted, fileWith, stepsOf } from '../load/support.ts';
 import {
   capturing,
@@ -17,14 +17,14 @@ import {
   effects,
   executed,
   readerIn,
-  temporaryFolder,
+  temporaryDirectory,
   verdict,
   writerIn,
 } from '../support.ts';
 
-/** Gives the database of a folder to `look`. */
-const inDatabase = <Result>(folder: string, look: (engine: Engine) => Result): Result => {
-  const { database } = currentDatabaseFiles(folder, effects.files);
+/** Gives the database of a directory to `look`. */
+const inDatabase = <Result>(directory: string, look: (engine: Engine) => Result): Result => {
+  const { database } = currentDatabaseFiles(directory, effects.files);
   const engine = openEngine(database, { readonly: true, busyTimeoutMs: 0 });
   try {
     return look(engine);
@@ -52,24 +52,27 @@ const linesOf = (dump: string): readonly string[] =>
 /** See the head of this file. */
 export class Replicas {
   /** Of the replica that captures changes. */
-  readonly folder: string;
+  readonly directory: string;
   readonly reader: Reader;
   readonly #context: Ending;
   readonly #settings: { readonly cluster: string; readonly foreignKeys: boolean };
-  readonly #otherFolder: string;
+  readonly #otherDirectory: string;
   readonly #writer: Writer;
   #other: Writer;
 
   constructor(context: Ending, foreignKeys = false) {
     this.#context = context;
     this.#settings = { cluster, foreignKeys };
-    [this.folder, this.#otherFolder] = [temporaryFolder(context), temporaryFolder(context)];
-    this.#writer = filledWriter(context, this.folder, [], { foreignKeys, changes: capturing });
-    this.#other = filledWriter(context, this.#otherFolder, [], { foreignKeys });
-    this.reader = readerIn(context, this.folder);
+    [this.directory, this.#otherDirectory] = [
+      temporaryDirectory(context),
+      temporaryDirectory(context),
+    ];
+    this.#writer = filledWriter(context, this.directory, [], { foreignKeys, changes: capturing });
+    this.#other = filledWriter(context, this.#otherDirectory, [], { foreignKeys });
+    this.reader = readerIn(context, this.directory);
   }
 
-  /** Judges and applies a request as a front does; its results, or `refused: ` and why. */
+  /** Judges and applies a request as an API server does; its results, or `refused: ` and why. */
   send(sent: readonly string[], transaction = false): string {
     const { verdicts } = this.reader.judge({ texts: sent });
     const texts: string[] = [];
@@ -85,34 +88,34 @@ export class Replicas {
   /** Of one of them. */
   restart(): void {
     this.#other.close();
-    this.#other = writerIn(this.#context, this.#otherFolder, this.#settings);
+    this.#other = writerIn(this.#context, this.#otherDirectory, this.#settings);
   }
 
   /** The database as SQL. @throws CodedError `bad_request` */
-  dump(folder = this.folder): string {
-    return inDatabase(folder, (engine) => [...dumpSql(engine, [])].join(''));
+  dump(directory = this.directory): string {
+    return inDatabase(directory, (engine) => [...dumpSql(engine, [])].join(''));
   }
 
-  /** They agree, restart and judge; an image is taken, and backups of both kinds load. */
+  /** They agree, restart and judge; a snapshot is taken, and backups of both kinds load. */
   async check(): Promise<void> {
     this.restart();
-    const other = readerIn(this.#context, this.#otherFolder);
+    const other = readerIn(this.#context, this.#otherDirectory);
     assert.deepEqual(other.contentHash(), this.reader.contentHash(), 'replicas differ');
     assert.equal(verdict(other, 'SELECT 1').kind, 'allowed', 'nothing can be judged');
-    inDatabase(this.folder, checkKinds);
-    const image = await imageOf(this.#context, this.folder);
-    await take(this.#otherFolder, image.offer, bytesOf(image));
+    inDatabase(this.directory, checkKinds);
+    const snapshot = await snapshotOf(this.#context, this.directory);
+    await take(this.#otherDirectory, snapshot.offer, bytesOf(snapshot));
     await this.#checkBackup();
     this.#checkDump();
   }
 
   async #checkBackup(): Promise<void> {
-    const backup = await makeBackup({ dataFolder: this.folder, ...effects }, true);
+    const backup = await makeBackup({ dataDirectory: this.directory, ...effects }, true);
     const bytes = Buffer.alloc(backup.bytes);
     backup.read(bytes, 0);
     backup.close();
     const path = fileWith(this.#context, bytes);
-    const { digest } = inDatabase(this.folder, takenStateOf);
+    const { digest } = inDatabase(this.directory, takenStateOf);
     assert.equal(contentOfFile(path).digest, digest, 'the backup does not verify');
     const loaded = fileWith(this.#context, converted(this.#context, path));
     assert.equal(contentOfFile(loaded).digest, digest, 'the backup loads as something else');
@@ -126,12 +129,16 @@ export class Replicas {
       if (thrown instanceof CodedError && thrown.code === 'bad_request') return;
       throw thrown;
     }
-    const folder = temporaryFolder(this.#context);
-    const writer = writerIn(this.#context, folder, this.#settings);
+    const directory = temporaryDirectory(this.#context);
+    const writer = writerIn(this.#context, directory, this.#settings);
     // What follows the COMMIT reads views, which may fail or never end.
     const committed = dump.slice(0, dump.lastIndexOf('COMMIT;') + 'COMMIT;'.length);
     const bytes = converted(this.#context, built(this.#context, committed));
     assert.equal(applySteps(writer, stepsOf(bytes)), '[]');
-    assert.deepEqual(linesOf(this.dump(folder)), linesOf(dump), 'the dump loads as something else');
+    assert.deepEqual(
+      linesOf(this.dump(directory)),
+      linesOf(dump),
+      'the dump loads as something else',
+    );
   }
 }

@@ -1,4 +1,4 @@
-// Random texts on their whole way: judged, then applied by a writer, which is opened anew now and
+// Random texts on their whole way: judged, then applied by a writer, which is opened again now and
 // then. What they leave behind is what the next ones meet: tables that are gone, views of them,
 // indexes of odd things.
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -30,12 +30,12 @@ export const applyTexts = (
   seed: number,
   cases: number,
 ): { readonly applied: number; readonly problem: string | undefined } => {
-  const dataFolder = mkdtempSync(join(tmpdir(), 'stockade-fuzz-'));
+  const dataDirectory = mkdtempSync(join(tmpdir(), 'stockade-fuzz-'));
   const draw = drawFrom(seed);
-  const open = (): Writer => openWriter({ dataFolder, foreignKeys: seed % 2 === 0, ...effects });
+  const open = (): Writer => openWriter({ dataDirectory, foreignKeys: seed % 2 === 0, ...effects });
   let writer = open();
   writer.apply([commandEntry(1, schema)]);
-  const reader = openReader({ dataFolder, ...effects });
+  const reader = openReader({ dataDirectory, ...effects });
   let [applied, text] = [0, ''];
   try {
     for (let count = 0; count < cases; count += 1) {
@@ -51,6 +51,6 @@ export const applyTexts = (
   } finally {
     reader.close();
     writer.close();
-    rmSync(dataFolder, { recursive: true });
+    rmSync(dataDirectory, { recursive: true });
   }
 };

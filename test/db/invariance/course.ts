@@ -1,4 +1,4 @@
-// A course: where the batches of a log end, where the writer is opened anew, what it is asked for
+// A course: where the batches of a log end, where the writer is opened again, what it is asked for
 // in between, when it breaks off. Applies a log along one, in this process.
 
 import assert from 'node:assert/strict';
@@ -117,7 +117,7 @@ export const applyStops = (
  * statements; what was answered, by index.
  */
 export const applyAlong = (
-  folder: string,
+  directory: string,
   { foreignKeys, entries }: JudgedLog,
   draw: Draw,
   captured?: CaptureSettings,
@@ -128,7 +128,13 @@ export const applyAlong = (
   const outcomes = new Map<number, Uint8Array>();
   while (left.length > 0) {
     const clock = breakingClock(breaks.shift() ?? 0);
-    const writer = openWriter({ dataFolder: folder, foreignKeys, ...changes, ...effects, clock });
+    const writer = openWriter({
+      dataDirectory: directory,
+      foreignKeys,
+      ...changes,
+      ...effects,
+      clock,
+    });
     try {
       const stopped = applyStops(writer, entries, left, (batch) => {
         for (const { index, outcome } of batch.outcomes) outcomes.set(index, outcome);

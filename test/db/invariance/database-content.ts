@@ -55,9 +55,9 @@ export const contentOn = (engine: Engine): string =>
     .map(([name, wr]) => line(name, rowsOf(engine, String(name), wr === 1)))
     .join('\n');
 
-/** The content of the current database of a folder. @throws when it is not sound */
-export const contentIn = (folder: string): string => {
-  const engine = openEngine(currentDatabaseFiles(folder, systemFiles).database, {
+/** The content of the current database of a directory. @throws when it is not sound */
+export const contentIn = (directory: string): string => {
+  const engine = openEngine(currentDatabaseFiles(directory, systemFiles).database, {
     readonly: true,
     busyTimeoutMs: 0,
   });

@@ -1,5 +1,5 @@
-// One log in three variants: entry by entry on its leader; in random batches, as leader or follower,
-// with restarts, rollbacks and breaks; the same in processes that are killed.
+// One log in three variants: entry by entry on its leader; in random batches, as leader or
+// follower, with restarts, rollbacks and breaks; the same in processes that are killed.
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -54,7 +54,8 @@ const outcomesDiffer = (
 ): string | undefined => {
   for (const [index, outcome] of found) {
     const expected = log.outcomes.get(index);
-    // Under a key the rows of reads are shown, which only a leader has. The stored ones are compared.
+    // Under a key the rows of reads are shown, which only a leader has. The stored ones are
+    // compared.
     const entry = log.entries[index - 1];
     if (expected === undefined || (entry && decodeProposal(entry.data).execution?.kept)) continue;
     const difference = firstDifference(`outcome ${index}`, seen(expected), seen(outcome));
@@ -70,8 +71,13 @@ const naiveDiffers = (log: JudgedLog, draw: Draw): boolean => {
 };
 
 /** One writer from beginning to end, its batches a single entry each. */
-const applyCaptured = (folder: string, { foreignKeys, entries }: JudgedLog): void => {
-  const writer = openWriter({ dataFolder: folder, foreignKeys, changes: capturing, ...effects });
+const applyCaptured = (directory: string, { foreignKeys, entries }: JudgedLog): void => {
+  const writer = openWriter({
+    dataDirectory: directory,
+    foreignKeys,
+    changes: capturing,
+    ...effects,
+  });
   try {
     for (const entry of entries) writer.apply([entry]);
   } finally {
@@ -98,28 +104,28 @@ export const runSeed = async (
 ): Promise<SeedResult> => {
   const draw = drawFrom(seed);
   const parent = mkdtempSync(join(tmpdir(), 'stockade-invariance-'));
-  const folder = (name: string): string => join(parent, name);
+  const directory = (name: string): string => join(parent, name);
   const plain = options.wide === true ? drawWideLog(draw) : drawLog(draw);
   const drawn = options.sessions === true ? withSessions(draw, plain) : plain;
   try {
-    const log = judgeLog(folder('alone'), drawn, options.keyed);
-    const expected = contentIn(folder('alone'));
+    const log = judgeLog(directory('alone'), drawn, options.keyed);
+    const expected = contentIn(directory('alone'));
     const captured = options.captured === true;
-    const outcomes = applyAlong(folder('batches'), log, draw, captured ? capturing : undefined);
+    const outcomes = applyAlong(directory('batches'), log, draw, captured ? capturing : undefined);
     let difference =
-      firstDifference('batches', expected, contentIn(folder('batches'))) ??
+      firstDifference('batches', expected, contentIn(directory('batches'))) ??
       outcomesDiffer(log, outcomes);
     if (options.victims !== undefined) {
-      await options.victims.apply(folder('killed'), log, draw, captured);
-      difference ??= firstDifference('killed', expected, contentIn(folder('killed')));
+      await options.victims.apply(directory('killed'), log, draw, captured);
+      difference ??= firstDifference('killed', expected, contentIn(directory('killed')));
     }
     if (captured) {
-      applyCaptured(folder('captured'), log);
-      const events = eventsIn(folder('captured'));
-      difference ??= firstDifference('captured', expected, contentIn(folder('captured')));
-      difference ??= firstDifference('events in batches', events, eventsIn(folder('batches')));
+      applyCaptured(directory('captured'), log);
+      const events = eventsIn(directory('captured'));
+      difference ??= firstDifference('captured', expected, contentIn(directory('captured')));
+      difference ??= firstDifference('events in batches', events, eventsIn(directory('batches')));
       if (options.victims !== undefined) {
-        difference ??= firstDifference('events, killed', events, eventsIn(folder('killed')));
+        difference ??= firstDifference('events, killed', events, eventsIn(directory('killed')));
       }
     }
     return {

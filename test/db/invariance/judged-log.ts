@@ -80,16 +80,16 @@ const asSteps: Execute = (writer, index, texts, options) => {
 };
 
 /**
- * Applies a drawn log to the folder, entry by entry, and gives it; `keyed`: some under keys or as
- * interactive transactions.
+ * Applies a drawn log to the directory, entry by entry, and gives it; `keyed`: some under keys or
+ * as interactive transactions.
  */
 export const judgeLog = (
-  folder: string,
+  directory: string,
   { foreignKeys, commands }: DrawnLog,
   keyed = false,
 ): JudgedLog => {
-  const writer = openWriter({ dataFolder: folder, foreignKeys, ...effects });
-  const reader = openReader({ dataFolder: folder, ...effects });
+  const writer = openWriter({ dataDirectory: directory, foreignKeys, ...effects });
+  const reader = openReader({ dataDirectory: directory, ...effects });
   const entries: CommittedEntry[] = [];
   const outcomes = new Map<number, Uint8Array>();
   let refused = 0;

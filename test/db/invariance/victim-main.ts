@@ -5,11 +5,11 @@ import { capturing, effects } from '../support.ts';
 import { applyStops, type Stop } from './course.ts';
 import type { VictimTask } from './victims.ts';
 
-const applyTask = ({ folder, foreignKeys, captured, entries, stops }: VictimTask): void => {
+const applyTask = ({ directory, foreignKeys, captured, entries, stops }: VictimTask): void => {
   const changes = captured ? { changes: capturing } : {};
   let left: readonly Stop[] = stops;
   while (left.length > 0) {
-    const writer = openWriter({ dataFolder: folder, foreignKeys, ...changes, ...effects });
+    const writer = openWriter({ dataDirectory: directory, foreignKeys, ...changes, ...effects });
     const stopped = applyStops(writer, entries, left, () => undefined);
     left = stopped === undefined ? [] : left.slice(left.indexOf(stopped) + 1);
     writer.close();

@@ -10,7 +10,7 @@ import type { JudgedLog } from './judged-log.ts';
 
 /** What a victim is told; it answers `done` when the log is applied. */
 export interface VictimTask {
-  readonly folder: string;
+  readonly directory: string;
   readonly foreignKeys: boolean;
   /** What they change is captured. */
   readonly captured: boolean;
@@ -66,12 +66,18 @@ export class Victims {
 
   /** Applies a log, however often it takes. */
   async apply(
-    folder: string,
+    directory: string,
     { foreignKeys, entries }: JudgedLog,
     draw: Draw,
     captured = false,
   ): Promise<void> {
-    const task = { folder, foreignKeys, captured, entries, stops: drawStops(draw, entries.length) };
+    const task = {
+      directory,
+      foreignKeys,
+      captured,
+      entries,
+      stops: drawStops(draw, entries.length),
+    };
     while (draw.chance(this.#killPercent)) {
       if (await this.#finishes(task, draw.below(1000) / 1000)) {
         this.late += 1;

@@ -10,15 +10,15 @@ import {
   effects,
   entryTimeMs,
   executed,
-  temporaryFolder,
+  temporaryDirectory,
   writerIn,
 } from '../support.ts';
 import { applySteps, converted, fileOf, idOf, stepEntry, stepsOf } from './support.ts';
 
 const done = '[]';
 
-const hashOf = (folder: string) => {
-  const reader = openReader({ dataFolder: folder, ...effects });
+const hashOf = (directory: string) => {
+  const reader = openReader({ dataDirectory: directory, ...effects });
   try {
     return reader.contentHash();
   } finally {
@@ -48,8 +48,8 @@ const sample = `
   PRAGMA user_version = 42;`;
 
 test('a loaded file takes the place of the database, and later entries are applied to it', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder, { cluster: 'c1' });
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory, { cluster: 'c1' });
   executed(writer, ['CREATE TABLE old(x)', 'INSERT INTO old VALUES (1)']);
   const bytes = converted(t, fileOf(t, sample));
   const steps = stepsOf(bytes);
@@ -91,7 +91,7 @@ test('a loaded file takes the place of the database, and later entries are appli
   const before = writer.state;
   writer.close();
   // It is of the same cluster, and stands where it stood.
-  const again = writerIn(t, folder, { cluster: 'c1' });
+  const again = writerIn(t, directory, { cluster: 'c1' });
   assert.deepEqual(again.state, before);
   assert.equal(again.durableIndex(), before.appliedIndex);
 });
@@ -103,8 +103,8 @@ const applied = (
   cut: (index: number) => boolean,
   restart: (index: number) => boolean,
 ) => {
-  const folder = temporaryFolder(t);
-  let writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  let writer = writerIn(t, directory);
   let batch: CommittedEntry[] = [];
   for (const entry of entries) {
     batch.push(entry);
@@ -113,11 +113,11 @@ const applied = (
     batch = [];
     if (!restart(entry.index)) continue;
     writer.close();
-    writer = writerIn(t, folder);
+    writer = writerIn(t, directory);
   }
   const { state } = writer;
   writer.close();
-  const { digest, rows } = hashOf(folder);
+  const { digest, rows } = hashOf(directory);
   return { chain: Buffer.from(state.outcomeChain).toString('hex'), state, digest, rows };
 };
 
@@ -169,8 +169,8 @@ test('replicas agree on loads, whatever their batches and restarts are', (t) => 
 });
 
 test('what is wrong with pieces is said alike everywhere, and changes nothing', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE old(x)']);
   const bytes = converted(t, fileOf(t, sample));
   const steps = stepsOf(bytes);
@@ -203,7 +203,7 @@ test('a file that extends the database needs an unbroken write lock since its co
   const lock: LoadStep = { kind: 'lock', load: idOf(1), user: '', requestId: '' };
   /** Entry 1 creates a table; the locks follow. Times are in seconds. */
   const load = (locks: readonly number[], baseIndex: number, sentAt: number): string => {
-    const writer = writerIn(t, temporaryFolder(t));
+    const writer = writerIn(t, temporaryDirectory(t));
     executed(writer, ['CREATE TABLE old(x)']);
     for (const at of locks) applySteps(writer, [lock], entryTimeMs + at * 1000);
     const based = steps.map((step) => (step.kind === 'database' ? { ...step, baseIndex } : step));

@@ -8,7 +8,7 @@ import Database from 'better-sqlite3';
 import { convertFile } from '#db/load/convert-file.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { executed, temporaryFolder, writerIn } from '../support.ts';
+import { executed, temporaryDirectory, writerIn } from '../support.ts';
 import { applySteps, converted, fileOf, fileWith, stepsOf } from './support.ts';
 
 /** Writes the schema by hand, as no statement could. */
@@ -225,7 +225,7 @@ const hostile: Readonly<Record<string, readonly [make: Parameters<typeof fileOf>
 };
 
 const refusalOf = (context: TestContext, path: string): string => {
-  const to = join(temporaryFolder(context), 'made.sqlite');
+  const to = join(temporaryDirectory(context), 'made.sqlite');
   try {
     convertFile(path, to, systemFiles);
   } catch (error) {
@@ -243,7 +243,7 @@ for (const [what, [make, reason]] of Object.entries(hostile)) {
     const bytes = readFileSync(path);
     assert.match(refusalOf(t, path), reason);
     const states = [1, 2].map(() => {
-      const writer = writerIn(t, temporaryFolder(t));
+      const writer = writerIn(t, temporaryDirectory(t));
       executed(writer, ['CREATE TABLE old(x)', 'INSERT INTO old VALUES (1)']);
       const said = applySteps(writer, stepsOf(bytes));
       const left = executed(writer, ['SELECT count(*) FROM old'], { render: 17 });
@@ -374,6 +374,6 @@ test('a full-text index of many empty levels, as older versions leave it, is tak
 
 test('a file that was not converted, with a table under our prefix, is refused in the log', (t) => {
   const bytes = readFileSync(fileOf(t, 'CREATE TABLE _stockade_meta(a)'));
-  const writer = writerIn(t, temporaryFolder(t));
+  const writer = writerIn(t, temporaryDirectory(t));
   assert.match(applySteps(writer, stepsOf(bytes)), /_stockade_meta is not for users/);
 });

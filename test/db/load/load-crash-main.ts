@@ -1,7 +1,7 @@
 // A program that applies the last step of a load, with the product's own writer, and kills itself
 // right before the given one of its changes to the disk:
 //
-//   node load-crash-main.ts FOLDER ENTRY KILL-BEFORE
+//   node load-crash-main.ts DIRECTORY ENTRY KILL-BEFORE
 import { readFileSync } from 'node:fs';
 import { openWriter } from '#db/writer/open-writer.ts';
 import type { CommittedEntry } from '#db/writer/writer.ts';
@@ -10,7 +10,7 @@ import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { killingFiles } from '../../killing-files.ts';
 
-const [folder = '', entryPath = '', killBefore = ''] = process.argv.slice(2);
+const [directory = '', entryPath = '', killBefore = ''] = process.argv.slice(2);
 const { data, ...entry } = JSON.parse(readFileSync(entryPath, 'utf8')) as Omit<
   CommittedEntry,
   'data'
@@ -18,7 +18,7 @@ const { data, ...entry } = JSON.parse(readFileSync(entryPath, 'utf8')) as Omit<
 
 const killing = killingFiles(systemFiles, Number(killBefore));
 const effects = { files: killing.files, random: cryptoRandom, clock: systemClock };
-const writer = openWriter({ dataFolder: folder, ...effects });
+const writer = openWriter({ dataDirectory: directory, ...effects });
 killing.arm();
 writer.apply([{ ...entry, data: Buffer.from(data, 'base64') }]);
 writer.removeLeftovers(false);

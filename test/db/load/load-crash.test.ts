@@ -8,10 +8,10 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { openReader } from '#db/reader/open-reader.ts';
-import { effects, executed, temporaryFolder, writerIn } from '../support.ts';
+import { effects, executed, temporaryDirectory, writerIn } from '../support.ts';
 import { applySteps, converted, fileOf, stepEntry, stepsOf } from './support.ts';
 
-// Folders that are copied are nobody else's either.
+// Directories that are copied are nobody else's either.
 process.umask(0o077);
 
 const program = fileURLToPath(new URL('./load-crash-main.ts', import.meta.url));
@@ -34,8 +34,8 @@ const applyUntil = (words: readonly string[]): Promise<string> =>
     });
   });
 
-const hashOf = (folder: string) => {
-  const reader = openReader({ dataFolder: folder, ...effects });
+const hashOf = (directory: string) => {
+  const reader = openReader({ dataDirectory: directory, ...effects });
   try {
     return reader.contentHash();
   } finally {
@@ -44,7 +44,11 @@ const hashOf = (folder: string) => {
 };
 
 test('a load killed before any of its changes to the disk is loaded fully or not at all', async (t) => {
-  const [old, folder, shelf] = [temporaryFolder(t), temporaryFolder(t), temporaryFolder(t)];
+  const [old, directory, shelf] = [
+    temporaryDirectory(t),
+    temporaryDirectory(t),
+    temporaryDirectory(t),
+  ];
   const steps = stepsOf(
     converted(
       t,
@@ -69,24 +73,24 @@ test('a load killed before any of its changes to the disk is loaded fully or not
   const seen = { old: 0, new: 0 };
   let loaded: string | undefined;
   for (let killBefore = 0; ; killBefore++) {
-    rmSync(folder, { recursive: true });
-    cpSync(old, folder, { recursive: true });
-    const where = await applyUntil([folder, entryPath, `${killBefore}`]);
-    const next = writerIn(t, folder);
+    rmSync(directory, { recursive: true });
+    cpSync(old, directory, { recursive: true });
+    const where = await applyUntil([directory, entryPath, `${killBefore}`]);
+    const next = writerIn(t, directory);
     const what = `killed before: ${where}`;
     if (next.state.appliedIndex === appliedIndex) {
       seen.old += 1;
-      assert.equal(hashOf(folder).digest, before.digest, what);
+      assert.equal(hashOf(directory).digest, before.digest, what);
       next.apply([entry]);
     } else seen.new += 1;
     assert.equal(next.state.appliedIndex, appliedIndex + 1, what);
     next.removeLeftovers(true);
     next.close();
-    const { digest, outcomeChain } = hashOf(folder);
+    const { digest, outcomeChain } = hashOf(directory);
     loaded ??= `${digest} ${outcomeChain}`;
     assert.equal(`${digest} ${outcomeChain}`, loaded, what);
-    assert.equal(readdirSync(join(folder, 'db')).length, 2, what);
-    assert.deepEqual(readdirSync(join(folder, 'loading')), [], what);
+    assert.equal(readdirSync(join(directory, 'db')).length, 2, what);
+    assert.deepEqual(readdirSync(join(directory, 'loading')), [], what);
     if (where === 'applied') break;
   }
   assert.ok(seen.old > 8 && seen.new > 1, JSON.stringify(seen));

@@ -123,15 +123,15 @@ const refusal = (line: number, reason = /./) => ({
 });
 
 test('SQL that reaches outside the database or corrupts it is refused, and no other file is made', () => {
-  const folder = mkdtempSync(join(root, 'outside-'));
-  const other = join(folder, 'other');
+  const directory = mkdtempSync(join(root, 'outside-'));
+  const other = join(directory, 'other');
   const schemaRow = (sql: string): string =>
     `INSERT INTO sqlite_master(type,name,tbl_name,rootpage,sql)VALUES('table','x','x',0,'${sql}')`;
   const hostile = [
     `ATTACH '${other}' AS other`,
     `/* INSERT */ attach '${other}' AS other`,
     `VACUUM INTO '${other}'`,
-    `PRAGMA temp_store_directory='${folder}'`,
+    `PRAGMA temp_store_directory='${directory}'`,
     'PRAGMA main.writable_schema=ON',
     'EXPLAIN PRAGMA foreign_keys=ON',
     `SELECT load_extension('${other}')`,
@@ -154,7 +154,7 @@ test('SQL that reaches outside the database or corrupts it is refused, and no ot
     assert.throws(() => converted(built(dump)), /line [34] of the SQL text|file is refused/, text);
   }
   assert.throws(() => built(`BEGIN; COMMIT;\nVACUUM INTO '${other}';`), refusal(2));
-  assert.deepEqual(readdirSync(folder), []);
+  assert.deepEqual(readdirSync(directory), []);
 });
 
 test('a dump that is cut off anywhere before its COMMIT is refused', () => {

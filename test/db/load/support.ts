@@ -14,14 +14,14 @@ import type { LoadStep } from '#protocol/load-step.ts';
 import { encodeLoadStep } from '#protocol/load-step-codec.ts';
 import { decodeOutcome } from '#protocol/outcome-codec.ts';
 import { encodeProposal } from '#protocol/proposal-codec.ts';
-import { type Ending, entryTimeMs, resultsText, seedOf, temporaryFolder } from '../support.ts';
+import { type Ending, entryTimeMs, resultsText, seedOf, temporaryDirectory } from '../support.ts';
 
-/** A database file made by these statements, in a folder that is removed when the test ends. */
+/** A database file made by these statements, in a directory that is removed when the test ends. */
 export const fileOf = (
   context: Ending,
   make: string | ((database: Database.Database) => void),
 ): string => {
-  const path = join(temporaryFolder(context), 'file.sqlite');
+  const path = join(temporaryDirectory(context), 'file.sqlite');
   const database = new Database(path);
   database.unsafeMode();
   if (typeof make === 'string') database.exec(make);
@@ -32,14 +32,14 @@ export const fileOf = (
 
 /** What the product makes of a file before it is replicated. */
 export const converted = (context: Ending, path: string): Buffer => {
-  const made = join(temporaryFolder(context), 'made.sqlite');
+  const made = join(temporaryDirectory(context), 'made.sqlite');
   convertFile(path, made, systemFiles);
   return readFileSync(made);
 };
 
 /** Writes bytes to a file of their own. */
 export const fileWith = (context: Ending, bytes: Uint8Array): string => {
-  const path = join(temporaryFolder(context), 'bytes.sqlite');
+  const path = join(temporaryDirectory(context), 'bytes.sqlite');
   writeFileSync(path, bytes, { mode: 0o600 });
   return path;
 };

@@ -9,7 +9,7 @@ import {
   executed,
   queried,
   readerIn,
-  temporaryFolder,
+  temporaryDirectory,
   type Written,
   writerIn,
 } from '#test/db/support.ts';
@@ -18,12 +18,12 @@ import { hashContent, snapshotOpen } from '#workers/reader/reader-rpc.ts';
 
 /** The hash of a database in which each of the statements was a command of its own. */
 const hashAfter = (t: TestContext, statements: readonly Written[]): ContentHash => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   for (const statement of statements) {
     assert.doesNotMatch(executed(writer, [statement]), /error/);
   }
-  return readerIn(t, folder).contentHash();
+  return readerIn(t, directory).contentHash();
 };
 
 const table = 'CREATE TABLE t(a, b)';
@@ -118,13 +118,13 @@ test('the same log in other batches is the same hash, full-text index and R-tree
   const generated = 'ALTER TABLE sums ADD COLUMN b GENERATED ALWAYS AS (abs(a)) VIRTUAL';
   entries.push(commandEntry(62, [generated], options));
   const hashOf = (batch: number): ContentHash => {
-    const folder = temporaryFolder(t);
-    const writer = writerIn(t, folder);
+    const directory = temporaryDirectory(t);
+    const writer = writerIn(t, directory);
     writer.apply([schema]);
     for (let at = 0; at < entries.length; at += batch) {
       writer.apply(entries.slice(at, at + batch));
     }
-    const reader = readerIn(t, folder);
+    const reader = readerIn(t, directory);
     assert.match(queried(reader, ['SELECT b FROM sums']), /integer overflow/);
     return reader.contentHash();
   };
@@ -144,15 +144,15 @@ test('the same log in other batches is the same hash, full-text index and R-tree
 });
 
 test('a reader process answers with the hash at its index, beside a writer that goes on', async (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, [table]);
   executed(writer, ['INSERT INTO t VALUES(1, 2)']);
-  const here = readerIn(t, folder);
+  const here = readerIn(t, directory);
   const before = here.contentHash();
   const ready = Promise.withResolvers<void>();
   const reader = startReaderProcess(
-    { folder, doubleQuotedStrings: false },
+    { directory, doubleQuotedStrings: false },
     {
       onReady: ready.resolve,
       onFailed: (reason) => ready.reject(new Error(reason)),
@@ -162,12 +162,12 @@ test('a reader process answers with the hash at its index, beside a writer that 
   t.after(() => reader.kill());
   await ready.promise;
   const hashed = async () => {
-    const answer = await reader.seam.ask(hashContent, undefined);
+    const answer = await reader.channel.ask(hashContent, undefined);
     assert.ok(answer.kind === 'content');
     return answer.content;
   };
   const snapshots: number[] = [];
-  reader.seam.hear(snapshotOpen, ({ appliedIndex }) => snapshots.push(appliedIndex));
+  reader.channel.hear(snapshotOpen, ({ appliedIndex }) => snapshots.push(appliedIndex));
   assert.deepEqual(await hashed(), before);
   executed(writer, ['UPDATE t SET b = 3']);
   const after = await hashed();

@@ -4,13 +4,13 @@ import { type TestContext, test } from 'node:test';
 import { openReader } from '#db/reader/open-reader.ts';
 import { RowsText } from '#db/sqlite/results.ts';
 import { renderBits } from '#protocol/outcome.ts';
-import { effects, executed, queried, temporaryFolder, writerIn } from '#test/db/support.ts';
+import { effects, executed, queried, temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 type Options = Parameters<typeof queried>[2];
 
 const opened = (t: TestContext, rows: number) => {
-  const dataFolder = temporaryFolder(t);
-  const writer = writerIn(t, dataFolder);
+  const dataDirectory = temporaryDirectory(t);
+  const writer = writerIn(t, dataDirectory);
   const write = (text: string): void => assert.doesNotMatch(executed(writer, [text]), /error/);
   write(`CREATE TABLE t(id INTEGER PRIMARY KEY, s TEXT COLLATE NOCASE, n INTEGER,
       j TEXT AS (json_array(id)));
@@ -19,7 +19,7 @@ const opened = (t: TestContext, rows: number) => {
     WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c WHERE i < ${rows})
     INSERT INTO t SELECT i, 'a' || char(i * 7 % 170), i * 37 % 101 FROM c`);
   const clock = { ...effects.clock, monotonicMs: () => 1 };
-  const reader = openReader({ dataFolder, ...effects, clock });
+  const reader = openReader({ dataDirectory, ...effects, clock });
   t.after(() => reader.close());
   const { mock } = t.mock.method(RowsText.prototype, 'addEncoded');
   const all = t.mock.method(RowsText.prototype, 'addAll').mock;

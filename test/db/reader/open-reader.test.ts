@@ -15,26 +15,26 @@ import {
   executed,
   queried,
   readerIn,
-  temporaryFolder,
+  temporaryDirectory,
   verdict,
   writerIn,
 } from '#test/db/support.ts';
 
 const opened = (t: TestContext): { readonly writer: Writer; readonly reader: Reader } => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(a INTEGER, b TEXT)', "INSERT INTO t VALUES(1, 'x'), (2, 'y')"]);
-  return { writer, reader: readerIn(t, folder) };
+  return { writer, reader: readerIn(t, directory) };
 };
 
-test('a folder without a database, and a file without our tables, are refused', (t) => {
-  const dataFolder = join(temporaryFolder(t), 'data');
+test('a directory without a database, and a file without our tables, are refused', (t) => {
+  const dataDirectory = join(temporaryDirectory(t), 'data');
   const refused = (error: unknown): boolean =>
-    error instanceof CodedError && error.code === 'data_folder_foreign';
-  mkdirSync(dataFolder, { mode: 0o700 });
-  assert.throws(() => openReader({ dataFolder, ...effects }), refused);
-  prepareDatabaseFiles(dataFolder, effects);
-  assert.throws(() => openReader({ dataFolder, ...effects }), refused);
+    error instanceof CodedError && error.code === 'data_directory_foreign';
+  mkdirSync(dataDirectory, { mode: 0o700 });
+  assert.throws(() => openReader({ dataDirectory, ...effects }), refused);
+  prepareDatabaseFiles(dataDirectory, effects);
+  assert.throws(() => openReader({ dataDirectory, ...effects }), refused);
 });
 
 test('each statement has a result of its own, errors in the words of SQLite', (t) => {
@@ -292,20 +292,20 @@ test('a column is named by the text of its expression, a comment behind it inclu
 /** The connection alone, for texts that the guard never lets come this far. */
 const connectionOf = (
   t: TestContext,
-): { readonly folder: string; readonly connection: QueryConnection } => {
-  const folder = temporaryFolder(t);
-  executed(writerIn(t, folder), ['CREATE TABLE t(a)']);
-  const { database } = currentDatabaseFiles(folder, effects.files);
+): { readonly directory: string; readonly connection: QueryConnection } => {
+  const directory = temporaryDirectory(t);
+  executed(writerIn(t, directory), ['CREATE TABLE t(a)']);
+  const { database } = currentDatabaseFiles(directory, effects.files);
   const connection = openQueryConnection(database, effects.random);
   t.after(() => {
     connection.engine.close();
   });
-  return { folder, connection };
+  return { directory, connection };
 };
 
 test('SQL-01 SQL-13 filled slots by themselves stop ATTACH and VACUUM INTO, within a snapshot and outside', (t) => {
-  const { folder, connection } = connectionOf(t);
-  const file = join(folder, 'new.sqlite');
+  const { directory, connection } = connectionOf(t);
+  const file = join(directory, 'new.sqlite');
   const attempt = (): void => {
     for (const text of [
       `ATTACH '${file}' AS x`,
@@ -389,12 +389,12 @@ for (const text of changes) {
 }
 
 test('reads that came together share a snapshot for 2 ms; whoever comes later sees what was written', (t) => {
-  const dataFolder = temporaryFolder(t);
-  const writer = writerIn(t, dataFolder);
+  const dataDirectory = temporaryDirectory(t);
+  const writer = writerIn(t, dataDirectory);
   executed(writer, ['CREATE TABLE t(a)']);
   let nowMs = 0;
   const clock = { ...effects.clock, monotonicMs: () => nowMs };
-  const reader = openReader({ dataFolder, ...effects, clock });
+  const reader = openReader({ dataDirectory, ...effects, clock });
   t.after(() => reader.close());
   const seen: string[] = [];
   const countAndWrite = (): void => {

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { openReader } from '#db/reader/open-reader.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { TextCache } from '#db/sqlite/text-cache.ts';
-import { effects, executed, temporaryFolder, writerIn } from '#test/db/support.ts';
+import { effects, executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 test('long texts push others out of the memory of texts, short ones do not', (t) => {
   const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
@@ -25,12 +25,12 @@ test('long texts push others out of the memory of texts, short ones do not', (t)
   assert.equal(cache.get(long.at(-1) ?? ''), one);
 });
 
-test('the collector is called when so many characters were judged or read anew, and only then', (t) => {
-  const folder = temporaryFolder(t);
-  executed(writerIn(t, folder), ['CREATE TABLE t(id INTEGER PRIMARY KEY, a)']);
+test('the collector is called when so many characters were judged or read again, and only then', (t) => {
+  const directory = temporaryDirectory(t);
+  executed(writerIn(t, directory), ['CREATE TABLE t(id INTEGER PRIMARY KEY, a)']);
   let collected = 0;
   const reader = openReader({
-    dataFolder: folder,
+    dataDirectory: directory,
     ...effects,
     collect: () => {
       collected += 1;

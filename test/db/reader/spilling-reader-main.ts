@@ -2,7 +2,7 @@
 import { openReader } from '#db/reader/open-reader.ts';
 import { effects, tableOf } from '#test/db/support.ts';
 
-const reader = openReader({ dataFolder: process.argv[2] ?? '', ...effects });
+const reader = openReader({ dataDirectory: process.argv[2] ?? '', ...effects });
 const sort = `WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LIMIT 150000)
   SELECT count(*) FROM (SELECT randomblob(200) AS r FROM c ORDER BY r LIMIT -1 OFFSET 1)`;
 for (const text of [sort, 'SELECT 1']) {

@@ -1,4 +1,4 @@
-// Images with real databases: what one holds, that making it stops nobody, and that whatever is
+// Snapshots with real databases: what one holds, that making it stops nobody, and that whatever is
 // wrong with one leaves the old state as it was and nothing else on the disk.
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
@@ -7,9 +7,9 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib';
 import Database from 'better-sqlite3';
-import { makeImage } from '#db/snapshot/make-snapshot.ts';
-import type { ImageOffer } from '#db/snapshot/snapshot-offer.ts';
-import { ImageIntake } from '#db/snapshot/take-snapshot.ts';
+import { makeSnapshot } from '#db/snapshot/make-snapshot.ts';
+import type { SnapshotOffer } from '#db/snapshot/snapshot-offer.ts';
+import { SnapshotIntake } from '#db/snapshot/take-snapshot.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { writeQuarantine } from '#db/storage/quarantine-mark.ts';
 import { systemFiles } from '#io/file-system.ts';
@@ -18,7 +18,7 @@ import {
   effects,
   execute,
   resultsText,
-  temporaryFolder,
+  temporaryDirectory,
   type Written,
   writerIn,
 } from '#test/db/support.ts';
@@ -26,10 +26,10 @@ import {
   bytesOf,
   cluster,
   filledWriter,
-  imageOf,
   leftIn,
   member,
   refusalOf,
+  snapshotOf,
   take,
 } from './support.ts';
 
@@ -39,8 +39,8 @@ const rows: readonly Written[] = [
   'DELETE FROM names WHERE rowid % 7 = 0',
 ];
 
-const select = (folder: string, sql: string): readonly unknown[] => {
-  const database = new Database(currentDatabaseFiles(folder, systemFiles).database, {
+const select = (directory: string, sql: string): readonly unknown[] => {
+  const database = new Database(currentDatabaseFiles(directory, systemFiles).database, {
     readonly: true,
   });
   try {
@@ -50,13 +50,13 @@ const select = (folder: string, sql: string): readonly unknown[] => {
   }
 };
 
-test('an image that was taken in and made current holds what its origin held, rowids included', async (t) => {
-  const [origin, follower] = [temporaryFolder(t), temporaryFolder(t)];
+test('a snapshot that was taken in and made current holds what its origin held, rowids included', async (t) => {
+  const [origin, follower] = [temporaryDirectory(t), temporaryDirectory(t)];
   const writer = filledWriter(t, origin, rows);
-  const image = await imageOf(t, origin);
-  assert.deepEqual(leftIn(origin)['images'], []);
+  const snapshot = await snapshotOf(t, origin);
+  assert.deepEqual(leftIn(origin)['snapshots'], []);
   filledWriter(t, follower).close();
-  const taken = await take(follower, image.offer, bytesOf(image));
+  const taken = await take(follower, snapshot.offer, bytesOf(snapshot));
   assert.deepEqual(taken.membership.voters, ['n1', 'n2']);
   const record = decodeClusterRecord(Buffer.from(taken.clusterRecord, 'base64'));
   assert.deepEqual(record.members, [member]);
@@ -72,20 +72,20 @@ test('an image that was taken in and made current holds what its origin held, ro
   assert.deepEqual(leftIn(follower)['db'], ['00000001', 'CURRENT', taken.generation]);
   adopted.removeLeftovers(false);
   assert.deepEqual(leftIn(follower), {
-    images: [],
+    snapshots: [],
     incoming: [],
     db: ['CURRENT', taken.generation],
   });
 });
 
-test('a node that took an image in knows what was sent before: a repetition applies nothing there', async (t) => {
-  const [origin, follower] = [temporaryFolder(t), temporaryFolder(t)];
+test('a node that took a snapshot in knows what was sent before: a repetition applies nothing there', async (t) => {
+  const [origin, follower] = [temporaryDirectory(t), temporaryDirectory(t)];
   const writer = filledWriter(t, origin, rows);
   const insert: Written = ['INSERT INTO names VALUES (?) RETURNING rowid', 'once'];
   execute(writer, [insert], { key: 'k' });
-  const image = await imageOf(t, origin);
+  const snapshot = await snapshotOf(t, origin);
   filledWriter(t, follower).close();
-  const taken = await take(follower, image.offer, bytesOf(image));
+  const taken = await take(follower, snapshot.offer, bytesOf(snapshot));
   const adopted = writerIn(t, follower, { cluster, generation: taken.generation });
   const [here, there] = [writer, adopted].map((one) => execute(one, [insert], { key: 'k' }));
   assert.equal(here?.kind, 'repeated');
@@ -93,15 +93,17 @@ test('a node that took an image in knows what was sent before: a repetition appl
   assert.equal(resultsText(execute(adopted, [insert], { key: 'k2' })).includes('52'), true);
 });
 
-test('what is written while an image is made is not in it, and the writer does not wait for it', async (t) => {
-  const folder = temporaryFolder(t);
-  const writer = filledWriter(t, folder, ['CREATE TABLE bulk (id INTEGER PRIMARY KEY, data BLOB)']);
+test('what is written while a snapshot is made is not in it, and the writer does not wait for it', async (t) => {
+  const directory = temporaryDirectory(t);
+  const writer = filledWriter(t, directory, [
+    'CREATE TABLE bulk (id INTEGER PRIMARY KEY, data BLOB)',
+  ]);
   for (let at = 0; at < 40; at++) {
     execute(writer, [['INSERT INTO bulk (data) VALUES (zeroblob(?))', 400_000]]);
   }
   const before = writer.state.appliedIndex;
   let made = false;
-  const making = imageOf(t, folder).finally(() => {
+  const making = snapshotOf(t, directory).finally(() => {
     made = true;
   });
   let during = 0;
@@ -117,8 +119,8 @@ test('what is written while an image is made is not in it, and the writer does n
   assert.ok(offer.index >= before && offer.index < writer.state.appliedIndex, `${offer.index}`);
 });
 
-test('a schema of everything that users may make passes the check of an image', async (t) => {
-  const [origin, follower] = [temporaryFolder(t), temporaryFolder(t)];
+test('a schema of everything that users may make passes the check of a snapshot', async (t) => {
+  const [origin, follower] = [temporaryDirectory(t), temporaryDirectory(t)];
   filledWriter(t, origin, [
     "CREATE TABLE a (id INTEGER PRIMARY KEY AUTOINCREMENT, x TEXT NOT NULL DEFAULT (datetime('now')), y INT CHECK (y > 0), z GENERATED ALWAYS AS (y * 2) STORED)",
     'CREATE TABLE b (k TEXT PRIMARY KEY, v REFERENCES a (id) DEFERRABLE INITIALLY DEFERRED) WITHOUT ROWID',
@@ -135,16 +137,16 @@ test('a schema of everything that users may make passes the check of an image', 
     'CREATE VIEW lost AS SELECT * FROM not_there_yet',
     'ANALYZE',
   ]);
-  const image = await imageOf(t, origin);
+  const snapshot = await snapshotOf(t, origin);
   filledWriter(t, follower).close();
-  const { active } = await take(follower, image.offer, bytesOf(image));
+  const { active } = await take(follower, snapshot.offer, bytesOf(snapshot));
   assert.deepEqual([...active].sort(), ['table f', 'table r', 'trigger t', 'view lost', 'view v']);
 });
 
 interface Spoilt {
-  readonly offer?: (offer: ImageOffer) => ImageOffer;
+  readonly offer?: (offer: SnapshotOffer) => SnapshotOffer;
   readonly bytes?: (bytes: Buffer) => Buffer;
-  /** Changes the database file in the image; digest and sizes follow. */
+  /** Changes the database file in the snapshot; digest and sizes follow. */
   readonly database?: (bytes: Buffer) => Buffer;
   /** The same with SQL. */
   readonly sql?: string;
@@ -157,14 +159,17 @@ const flipped = (bytes: Buffer, at: number): Buffer => {
   return changed;
 };
 
-const offerOf = (offer: ImageOffer, database: Buffer): { offer: ImageOffer; bytes: Buffer } => {
+const offerOf = (
+  offer: SnapshotOffer,
+  database: Buffer,
+): { offer: SnapshotOffer; bytes: Buffer } => {
   const bytes = zstdCompressSync(database);
   const digest = createHash('sha256').update(bytes).digest('hex');
   return { offer: { ...offer, bytes: bytes.length, rawBytes: database.length, digest }, bytes };
 };
 
-const changedBySql = (folder: string, bytes: Buffer, sql: string): Buffer => {
-  const path = join(folder, 'changed.sqlite');
+const changedBySql = (directory: string, bytes: Buffer, sql: string): Buffer => {
+  const path = join(directory, 'changed.sqlite');
   systemFiles.create(path).close();
   const file = systemFiles.open(path, 'write');
   file.write([bytes], 0);
@@ -261,12 +266,12 @@ const spoilt: Readonly<Record<string, Spoilt>> = {
 };
 
 const unchanged = async (t: TestContext, { offer, bytes, database, sql, reason }: Spoilt) => {
-  const [origin, follower] = [temporaryFolder(t), temporaryFolder(t)];
+  const [origin, follower] = [temporaryDirectory(t), temporaryDirectory(t)];
   filledWriter(t, origin, rows).close();
   filledWriter(t, follower, ['CREATE TABLE own (x)']).close();
   const before = readFileSync(currentDatabaseFiles(follower, systemFiles).database);
-  const image = await imageOf(t, origin);
-  let sent = { offer: image.offer, bytes: bytesOf(image) };
+  const snapshot = await snapshotOf(t, origin);
+  let sent = { offer: snapshot.offer, bytes: bytesOf(snapshot) };
   if (database !== undefined) {
     sent = offerOf(sent.offer, database(zstdDecompressSync(sent.bytes)));
   }
@@ -278,19 +283,19 @@ const unchanged = async (t: TestContext, { offer, bytes, database, sql, reason }
     take(follower, offer?.(sent.offer) ?? sent.offer, bytes?.(sent.bytes) ?? sent.bytes),
   );
   assert.match(refusal, reason);
-  assert.deepEqual(leftIn(follower), { images: [], incoming: [], db: ['00000001', 'CURRENT'] });
+  assert.deepEqual(leftIn(follower), { snapshots: [], incoming: [], db: ['00000001', 'CURRENT'] });
   assert.deepEqual(readFileSync(currentDatabaseFiles(follower, systemFiles).database), before);
   // And the next good one is taken.
-  assert.equal(await refusalOf(take(follower, image.offer, bytesOf(image))), 'taken');
+  assert.equal(await refusalOf(take(follower, snapshot.offer, bytesOf(snapshot))), 'taken');
 };
 
-for (const [what, spoiltImage] of Object.entries(spoilt)) {
-  test(`FRM-10 an image with ${what} is refused, the old state stays, nothing is left over`, (t) =>
-    unchanged(t, spoiltImage));
+for (const [what, spoiltSnapshot] of Object.entries(spoilt)) {
+  test(`FRM-10 a snapshot with ${what} is refused, the old state stays, nothing is left over`, (t) =>
+    unchanged(t, spoiltSnapshot));
 }
 
-test('what an earlier version let users make passes the check of an image', async (t) => {
-  const [origin, follower] = [temporaryFolder(t), temporaryFolder(t)];
+test('what an earlier version let users make passes the check of a snapshot', async (t) => {
+  const [origin, follower] = [temporaryDirectory(t), temporaryDirectory(t)];
   filledWriter(t, origin, [
     'CREATE TABLE docs(a)',
     'CREATE VIRTUAL TABLE ft USING fts5(a)',
@@ -298,82 +303,90 @@ test('what an earlier version let users make passes the check of an image', asyn
        BEGIN INSERT INTO ft(ft) VALUES('optimize'); END`,
     'CREATE TABLE c(a REFERENCES ft_data(id))',
   ]);
-  const image = await imageOf(t, origin);
+  const snapshot = await snapshotOf(t, origin);
   filledWriter(t, follower).close();
-  assert.equal(await refusalOf(take(follower, image.offer, bytesOf(image))), 'taken');
+  assert.equal(await refusalOf(take(follower, snapshot.offer, bytesOf(snapshot))), 'taken');
 });
 
-test('an image that is given up half way leaves nothing, one that is discarded neither', async (t) => {
-  const [origin, follower] = [temporaryFolder(t), temporaryFolder(t)];
+test('a snapshot that is given up half way leaves nothing, one that is discarded neither', async (t) => {
+  const [origin, follower] = [temporaryDirectory(t), temporaryDirectory(t)];
   filledWriter(t, origin, rows).close();
   filledWriter(t, follower).close();
-  const image = await imageOf(t, origin);
-  const bytes = bytesOf(image);
-  const options = { dataFolder: follower, offer: image.offer, cluster, files: systemFiles };
-  const given = ImageIntake.open(options);
+  const snapshot = await snapshotOf(t, origin);
+  const bytes = bytesOf(snapshot);
+  const options = { dataDirectory: follower, offer: snapshot.offer, cluster, files: systemFiles };
+  const given = SnapshotIntake.open(options);
   given.write(bytes.subarray(0, 100));
   given.clear();
-  const intake = ImageIntake.open(options);
+  const intake = SnapshotIntake.open(options);
   intake.write(bytes);
   const { generation } = await intake.finish();
   assert.deepEqual(leftIn(follower)['db'], ['00000001', 'CURRENT', generation]);
   intake.discard();
-  assert.deepEqual(leftIn(follower), { images: [], incoming: [], db: ['00000001', 'CURRENT'] });
+  assert.deepEqual(leftIn(follower), { snapshots: [], incoming: [], db: ['00000001', 'CURRENT'] });
 });
 
-test('no image is made where the disk has no room for it', async (t) => {
-  const folder = temporaryFolder(t);
-  filledWriter(t, folder, rows).close();
-  const { bsize } = statfsSync(folder);
+test('no snapshot is made where the disk has no room for it', async (t) => {
+  const directory = temporaryDirectory(t);
+  filledWriter(t, directory, rows).close();
+  const { bsize } = statfsSync(directory);
   const full = { ...systemFiles, space: () => ({ freeBytes: bsize, totalBytes: 2 ** 40 }) };
-  const made = makeImage({ dataFolder: folder, files: full, nowMs: () => 0 });
+  const made = makeSnapshot({ dataDirectory: directory, files: full, nowMs: () => 0 });
   assert.match(await refusalOf(made), /disk_full/);
-  assert.deepEqual(leftIn(folder)['images'], []);
+  assert.deepEqual(leftIn(directory)['snapshots'], []);
 });
 
 test('a database of another cluster is not opened', (t) => {
-  const [mine, other] = [temporaryFolder(t), temporaryFolder(t)];
+  const [mine, other] = [temporaryDirectory(t), temporaryDirectory(t)];
   filledWriter(t, mine).close();
   writerIn(t, other, { cluster: 'f'.repeat(32) }).close();
-  const [from, to] = [mine, other].map((folder) => currentDatabaseFiles(folder, systemFiles));
+  const [from, to] = [mine, other].map((directory) => currentDatabaseFiles(directory, systemFiles));
   copyFileSync(from?.database ?? '', to?.database ?? '');
   assert.throws(() => writerIn(t, other, { cluster: 'f'.repeat(32) }), /another cluster/);
 });
 
-test('nothing tidies an image away between its check and the decision on it', async (t) => {
-  const [origin, dataFolder] = [temporaryFolder(t), temporaryFolder(t)];
+test('nothing tidies a snapshot away between its check and the decision on it', async (t) => {
+  const [origin, dataDirectory] = [temporaryDirectory(t), temporaryDirectory(t)];
   filledWriter(t, origin, []);
-  const image = await imageOf(t, origin);
-  const writer = writerIn(t, dataFolder);
-  const intake = ImageIntake.open({ dataFolder, offer: image.offer, cluster, files: systemFiles });
-  intake.write(bytesOf(image));
+  const snapshot = await snapshotOf(t, origin);
+  const writer = writerIn(t, dataDirectory);
+  const intake = SnapshotIntake.open({
+    dataDirectory,
+    offer: snapshot.offer,
+    cluster,
+    files: systemFiles,
+  });
+  intake.write(bytesOf(snapshot));
   await intake.finish();
   assert.equal(writer.reap().generations, 0);
   intake.clear();
   assert.equal(writer.reap().generations, 1);
 });
 
-test('the check of an image computes no virtual column: a user could make that take days', async (t) => {
-  const [origin, follower] = [temporaryFolder(t), temporaryFolder(t)];
+test('the check of a snapshot computes no virtual column: a user could make that take days', async (t) => {
+  const [origin, follower] = [temporaryDirectory(t), temporaryDirectory(t)];
   filledWriter(t, origin, [
     `CREATE TABLE t AS WITH RECURSIVE c(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c LIMIT 99999)
       SELECT 100000000 AS n FROM c`,
     'ALTER TABLE t ADD b INTEGER AS (length(hex(zeroblob(n))))',
   ]);
-  const image = await imageOf(t, origin);
+  const snapshot = await snapshotOf(t, origin);
   filledWriter(t, follower).close();
-  assert.equal((await take(follower, image.offer, bytesOf(image))).index, image.offer.index);
+  assert.equal(
+    (await take(follower, snapshot.offer, bytesOf(snapshot))).index,
+    snapshot.offer.index,
+  );
 });
 
-test('a database that an image replaces because it differed is put aside, where there is room', async (t) => {
-  const origin = temporaryFolder(t);
+test('a database that a snapshot replaces because it differed is put aside, where there is room', async (t) => {
+  const origin = temporaryDirectory(t);
   filledWriter(t, origin, rows);
-  const image = await imageOf(t, origin);
+  const snapshot = await snapshotOf(t, origin);
   for (const freeBytes of [2 ** 39, 2 ** 37]) {
-    const follower = temporaryFolder(t);
+    const follower = temporaryDirectory(t);
     filledWriter(t, follower, ['CREATE TABLE own (x)']).close();
     writeQuarantine(follower, { reason: 'it differs', index: 2, sinceMs: 0 }, effects);
-    const { generation } = await take(follower, image.offer, bytesOf(image));
+    const { generation } = await take(follower, snapshot.offer, bytesOf(snapshot));
     const files = { ...systemFiles, space: () => ({ freeBytes, totalBytes: 2 ** 40 }) };
     writerIn(t, follower, { cluster, generation, files }).removeLeftovers(false);
     assert.deepEqual(leftIn(follower)['db'], ['CURRENT', generation]);

@@ -1,12 +1,12 @@
-// What the tests of images share: folders with a database in use, images of them, and what lies on
-// the disk afterwards.
+// What the tests of snapshots share: directories with a database in use, snapshots of them, and
+// what lies on the disk afterwards.
 
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { type MadeImage, makeImage } from '#db/snapshot/make-snapshot.ts';
-import type { ImageOffer } from '#db/snapshot/snapshot-offer.ts';
-import { ImageIntake, type TakenImage } from '#db/snapshot/take-snapshot.ts';
+import { type MadeSnapshot, makeSnapshot } from '#db/snapshot/make-snapshot.ts';
+import type { SnapshotOffer } from '#db/snapshot/snapshot-offer.ts';
+import { SnapshotIntake, type TakenSnapshot } from '#db/snapshot/take-snapshot.ts';
 import type { WriterOptions } from '#db/writer/open-writer.ts';
 import type { Writer } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
@@ -38,11 +38,11 @@ const configuration = encodeConfiguration({
 /** A writer whose first entry is a configuration; each text is a request of its own. */
 export const filledWriter = (
   context: Ending,
-  dataFolder: string,
+  dataDirectory: string,
   requests: readonly Written[] = [],
   options: Partial<WriterOptions> = {},
 ): Writer => {
-  const writer = writerIn(context, dataFolder, { cluster, ...options });
+  const writer = writerIn(context, dataDirectory, { cluster, ...options });
   const { appliedIndex } = writer.state;
   const entry = { index: appliedIndex + 1, term: 1, render: 0 };
   writer.apply([{ ...entry, kind: 'configuration', data: configuration }]);
@@ -54,32 +54,32 @@ export const filledWriter = (
   return writer;
 };
 
-/** An image of what is committed, closed when the test ends. */
-export const imageOf = async (context: Ending, dataFolder: string): Promise<MadeImage> => {
-  const image = await makeImage({
-    dataFolder,
+/** A snapshot of what is committed, closed when the test ends. */
+export const snapshotOf = async (context: Ending, dataDirectory: string): Promise<MadeSnapshot> => {
+  const snapshot = await makeSnapshot({
+    dataDirectory,
     files: systemFiles,
     nowMs: () => performance.now(),
   });
-  context.after(() => image.close());
-  return image;
+  context.after(() => snapshot.close());
+  return snapshot;
 };
 
-/** All bytes of an image. */
-export const bytesOf = (image: MadeImage): Buffer => {
-  const bytes = Buffer.alloc(image.offer.bytes);
-  assert.equal(image.read(bytes, 0), bytes.length);
+/** All bytes of a snapshot. */
+export const bytesOf = (snapshot: MadeSnapshot): Buffer => {
+  const bytes = Buffer.alloc(snapshot.offer.bytes);
+  assert.equal(snapshot.read(bytes, 0), bytes.length);
   return bytes;
 };
 
-/** Takes an image in, in pieces that do not divide it evenly. */
+/** Takes a snapshot in, in pieces that do not divide it evenly. */
 export const take = async (
-  dataFolder: string,
-  offer: ImageOffer,
+  dataDirectory: string,
+  offer: SnapshotOffer,
   bytes: Uint8Array,
   files: FileSystem = systemFiles,
-): Promise<TakenImage> => {
-  const intake = ImageIntake.open({ dataFolder, offer, cluster, files });
+): Promise<TakenSnapshot> => {
+  const intake = SnapshotIntake.open({ dataDirectory, offer, cluster, files });
   for (let at = 0; at < bytes.length; at += 10_007) intake.write(bytes.subarray(at, at + 10_007));
   const taken = await intake.finish();
   intake.clear();
@@ -97,11 +97,11 @@ export const refusalOf = async (taking: Promise<unknown>): Promise<string> => {
   return 'taken';
 };
 
-/** What lies in the folders that images pass through. */
-export const leftIn = (dataFolder: string): Readonly<Record<string, readonly string[]>> => {
+/** What lies in the directories that snapshots pass through. */
+export const leftIn = (dataDirectory: string): Readonly<Record<string, readonly string[]>> => {
   const list = (name: string): readonly string[] => {
-    const path = join(dataFolder, name);
+    const path = join(dataDirectory, name);
     return existsSync(path) ? readdirSync(path).sort() : [];
   };
-  return { images: list('images'), incoming: list('incoming'), db: list('db') };
+  return { snapshots: list('snapshots'), incoming: list('incoming'), db: list('db') };
 };

@@ -4,7 +4,7 @@ import { openWriter } from '#db/writer/open-writer.ts';
 import { CodedError } from '#errors.ts';
 import { commandEntry, effects } from '#test/db/support.ts';
 
-const writer = openWriter({ dataFolder: process.argv[2] ?? '', ...effects });
+const writer = openWriter({ dataDirectory: process.argv[2] ?? '', ...effects });
 const { schemaIndex } = writer.state;
 try {
   for (;;) {

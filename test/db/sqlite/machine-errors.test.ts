@@ -8,7 +8,7 @@ import { isMachineError } from '#db/sqlite/machine-errors.ts';
 import type { CodedError } from '#errors.ts';
 import { spawnChild } from '#ipc/child.ts';
 import { createLogger } from '#telemetry/logger.ts';
-import { commandEntry, executed, temporaryFolder, writerIn } from '#test/db/support.ts';
+import { commandEntry, executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { WriterProcess } from '#workers/writer/writer-process.ts';
 
 test('the extended code decides whether an error is of this machine or of the statement', () => {
@@ -43,14 +43,14 @@ test('the extended code decides whether an error is of this machine or of the st
 });
 
 test("an error of the disk stops the writer at the last entry that fits, and is no entry's result", (t) => {
-  const folder = temporaryFolder(t);
-  const first = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const first = writerIn(t, directory);
   executed(first, ['CREATE TABLE t(a)']);
   first.close();
   // A file may not grow beyond 400 blocks of 1 kB, whatever the disk has room for.
   const program = join(import.meta.dirname, 'fill-disk-main.ts');
   const shell = 'trap \'\' XFSZ; ulimit -f 400; exec "$0" "$@"';
-  const limited = spawnSync('sh', ['-c', shell, process.execPath, program, folder], {
+  const limited = spawnSync('sh', ['-c', shell, process.execPath, program, directory], {
     encoding: 'utf8',
     env: {},
   });
@@ -63,7 +63,7 @@ test("an error of the disk stops the writer at the last entry that fits, and is 
   const applied = Number(report.applied);
   // In a batch of ten those before the one that does not fit are applied, each by itself.
   assert.ok(applied > 1 && applied % 10 !== 1, limited.stdout);
-  const writer = writerIn(t, folder);
+  const writer = writerIn(t, directory);
   assert.equal(writer.state.appliedIndex, applied);
   assert.match(
     executed(writer, ['SELECT count(*) FROM t'], { render: 17 }),
@@ -72,7 +72,7 @@ test("an error of the disk stops the writer at the last entry that fits, and is 
 });
 
 test('a writer that the disk fails names the entry and the reason, whatever else was on its way to it', async (t) => {
-  const folder = temporaryFolder(t);
+  const directory = temporaryDirectory(t);
   const child = spawnChild({
     file: fileURLToPath(import.meta.resolve('#workers/writer/writer-main.ts')),
     execArguments: [],
@@ -82,7 +82,13 @@ test('a writer that the disk fails names the entry and the reason, whatever else
   });
   const log = createLogger('silent', 'json', { node: 'n', part: 'writer' });
   const { promise: lost, resolve: onLost } = Promise.withResolvers<CodedError | undefined>();
-  const start = { folder, cluster: 'c', foreignKeys: false, changeBytes: 0, generation: undefined };
+  const start = {
+    directory,
+    cluster: 'c',
+    foreignKeys: false,
+    changeBytes: 0,
+    generation: undefined,
+  };
   const writer = await WriterProcess.start(start, log, { onLost }, child);
   t.after(() => writer.kill());
   writer.apply([commandEntry(1, ['CREATE TABLE t(a)'])], () => undefined);

@@ -8,7 +8,7 @@ import {
   executed,
   queried,
   readerIn,
-  temporaryFolder,
+  temporaryDirectory,
   type Written,
   writerIn,
 } from '#test/db/support.ts';
@@ -19,10 +19,10 @@ interface Opened {
 }
 
 const openWith = (t: TestContext, statements: readonly Written[]): Opened => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   if (statements.length > 0) executed(writer, statements);
-  return { writer, reader: readerIn(t, folder) };
+  return { writer, reader: readerIn(t, directory) };
 };
 
 const { wanted, associative, blobArray, rows, timings, qualifyColumns } = renderBits;
@@ -115,11 +115,11 @@ test('without a declared type a blob is base64, whatever the first row holds', (
 
 test('blobs are text where the declared type is text and they are UTF-8, base64 or arrays elsewhere', (t) => {
   const opened = openWith(t, [
-    'CREATE TABLE t(b BLOB, none, tx TEXT, vc VARCHAR(10), nu NUMERIC, js JSON, im IMAGE)',
+    'CREATE TABLE t(b BLOB, none, tx TEXT, vc VARCHAR(10), nu NUMERIC, js JSON, im SNAPSHOT)',
     "INSERT INTO t VALUES(x'0001ff', x'4142', x'4344', x'4546', x'4748', x'7b7d', x'494a')",
     "INSERT INTO t(b, none, tx) VALUES(x'', x'', x''), ('text', x'ff80', x'e282')",
   ]);
-  const types = '"types":["blob","blob","text","varchar(10)","numeric","json","image"]';
+  const types = '"types":["blob","blob","text","varchar(10)","numeric","json","snapshot"]';
   const columns = '"columns":["b","none","tx","vc","nu","js","im"]';
   gives(
     opened,

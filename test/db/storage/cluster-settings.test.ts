@@ -8,8 +8,8 @@ import { decodeClusterRecord, encodeClusterRecord } from '#protocol/cluster-reco
 import { encodeConfiguration } from '#protocol/configuration-codec.ts';
 import { noClusterRecord } from '#protocol/member.ts';
 import { createLogger } from '#telemetry/logger.ts';
-import { executed, temporaryFolder, writerIn } from '#test/db/support.ts';
-import { WriterKeeper } from '#workers/writer/writer-supervisor.ts';
+import { executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
+import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 
 const members = encodeClusterRecord({
   ...noClusterRecord,
@@ -53,11 +53,11 @@ test('settings travel beside the members and stay with them when these change', 
 });
 
 test('a node that is configured differently applies nothing of its cluster; once it agrees it does', (t) => {
-  const folder = temporaryFolder(t);
-  const wrong = writerIn(t, folder, { foreignKeys: false });
+  const directory = temporaryDirectory(t);
+  const wrong = writerIn(t, directory, { foreignKeys: false });
   assert.throws(() => wrong.apply([configuration(1, enforcing)]), invalid);
   wrong.close();
-  const right = writerIn(t, folder, { foreignKeys: true });
+  const right = writerIn(t, directory, { foreignKeys: true });
   assert.equal(right.state.appliedIndex, 0);
   right.apply([configuration(1, enforcing)]);
   executed(right, tables);
@@ -65,20 +65,20 @@ test('a node that is configured differently applies nothing of its cluster; once
 });
 
 test('a database keeps the settings of its cluster: another configuration is refused, none follows it', (t) => {
-  const folder = temporaryFolder(t);
-  const first = writerIn(t, folder, { foreignKeys: true });
+  const directory = temporaryDirectory(t);
+  const first = writerIn(t, directory, { foreignKeys: true });
   first.apply([configuration(1, enforcing)]);
   executed(first, tables);
   // A later change of the members carries no settings.
   first.apply([configuration(3, members)]);
   first.close();
-  assert.throws(() => writerIn(t, folder, { foreignKeys: false }), invalid);
-  const following = writerIn(t, folder);
+  assert.throws(() => writerIn(t, directory, { foreignKeys: false }), invalid);
+  const following = writerIn(t, directory);
   assert.match(executed(following, ['INSERT INTO c VALUES(9)']), /FOREIGN KEY constraint failed/);
 });
 
 test('settings of a version that is not known here stop the writer before it applies them', (t) => {
-  const writer = writerIn(t, temporaryFolder(t));
+  const writer = writerIn(t, temporaryDirectory(t));
   // Field 3 with the message { 1: 2 }: version 2.
   const unknown = Buffer.concat([members, Buffer.from([0x1a, 2, 0x08, 2])]);
   assert.throws(
@@ -88,15 +88,15 @@ test('settings of a version that is not known here stop the writer before it app
 });
 
 test('a node whose log says that it is configured differently ends: no writer is started again', async (t) => {
-  const { keeper, writer } = await WriterKeeper.open(
-    { folder: temporaryFolder(t), cluster: 'c', foreignKeys: false, changeBytes: 0 },
+  const { supervisor, writer } = await WriterSupervisor.open(
+    { directory: temporaryDirectory(t), cluster: 'c', foreignKeys: false, changeBytes: 0 },
     createLogger('silent', 'json', { node: 'n', part: 'writer' }),
   );
-  t.after(() => keeper.stop(5000));
+  t.after(() => supervisor.stop(5000));
   const fatal = new Promise((resolve) => {
-    keeper.attach({ onReady: () => undefined, onLost: () => undefined, onFatal: resolve });
+    supervisor.attach({ onReady: () => undefined, onLost: () => undefined, onFatal: resolve });
   });
   writer.apply([configuration(1, enforcing)], () => undefined);
   assert.ok(invalid(await fatal));
-  assert.equal(keeper.pid, 0);
+  assert.equal(supervisor.pid, 0);
 });

@@ -4,25 +4,25 @@ import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { effects, executed, temporaryFolder, writerIn } from '#test/db/support.ts';
+import { effects, executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 process.umask(0o077);
 
 test('damage among the frames that were written back refuses the start; behind them it is an end', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   for (const name of 'abcd') executed(writer, [`CREATE TABLE ${name} AS SELECT 1`]);
   const logOf = (of: string): string => currentDatabaseFiles(of, effects.files).writeAheadLog;
-  const { database } = currentDatabaseFiles(folder, effects.files);
+  const { database } = currentDatabaseFiles(directory, effects.files);
   const open = () => openEngine(database, { readonly: false, busyTimeoutMs: 0 });
   const [reading, engine] = [open(), open()];
   reading.execute('BEGIN; SELECT * FROM a');
-  const written = readFileSync(logOf(folder)).length;
+  const written = readFileSync(logOf(directory)).length;
   executed(writer, ['INSERT INTO a VALUES (2)']);
   engine.execute('PRAGMA wal_checkpoint(PASSIVE)');
   const startedWith = (damage: (log: Buffer) => Buffer): number => {
-    const copy = temporaryFolder(t);
-    cpSync(folder, copy, { recursive: true });
+    const copy = temporaryDirectory(t);
+    cpSync(directory, copy, { recursive: true });
     writeFileSync(logOf(copy), damage(readFileSync(logOf(copy))));
     return writerIn(t, copy).state.appliedIndex;
   };

@@ -7,15 +7,15 @@ import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
-import { executed, temporaryFolder, writerIn } from '#test/db/support.ts';
+import { executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { assertEachOnce, countedEntries, lookInto } from '#test/db/writer/counted-log.ts';
-import { filesOf, folderWith } from './power-cut-files.ts';
+import { directoryWith, filesOf } from './power-cut-files.ts';
 
 const pageBytes = 4096;
 
-/** The disk beneath the write-ahead log of a folder, whose syncs may fail. */
+/** The disk beneath the write-ahead log of a directory, whose syncs may fail. */
 class ForgetfulDisk {
-  folder: string;
+  directory: string;
   fails = false;
   /** What a power cut would leave. */
   durable: Buffer = Buffer.alloc(0);
@@ -24,15 +24,15 @@ class ForgetfulDisk {
   /** Pages that were written again since, with what they held. */
   readonly #again = new Set<number>();
 
-  constructor(folder: string) {
-    this.folder = folder;
+  constructor(directory: string) {
+    this.directory = directory;
   }
 
   readonly files: FileSystem = {
     ...systemFiles,
     open: (path, access) => {
       const file = systemFiles.open(path, access);
-      if (path !== currentDatabaseFiles(this.folder, systemFiles).writeAheadLog) return file;
+      if (path !== currentDatabaseFiles(this.directory, systemFiles).writeAheadLog) return file;
       return {
         ...file,
         write: (parts, position) => {
@@ -47,7 +47,7 @@ class ForgetfulDisk {
   };
 
   #sync(): void {
-    const now = filesOf(this.folder).writeAheadLog;
+    const now = filesOf(this.directory).writeAheadLog;
     if (this.fails) {
       this.#forgotten = now;
       this.#again.clear();
@@ -65,8 +65,8 @@ class ForgetfulDisk {
 }
 
 test('what a writer reports as durable is so, although a sync of the writer before it has failed', (t) => {
-  const disk = new ForgetfulDisk(temporaryFolder(t));
-  const first = writerIn(t, disk.folder, { files: disk.files });
+  const disk = new ForgetfulDisk(temporaryDirectory(t));
+  const first = writerIn(t, disk.directory, { files: disk.files });
   first.apply(countedEntries(1, 20));
   assert.equal(first.durableIndex(), 20);
   first.apply(countedEntries(21, 60));
@@ -75,14 +75,14 @@ test('what a writer reports as durable is so, although a sync of the writer befo
   disk.fails = false;
 
   // The process of the first ends without closing anything: the next one finds these files.
-  disk.folder = folderWith(t, filesOf(disk.folder));
-  const second = writerIn(t, disk.folder, { files: disk.files });
+  disk.directory = directoryWith(t, filesOf(disk.directory));
+  const second = writerIn(t, disk.directory, { files: disk.files });
   second.apply(countedEntries(61, 70));
   const durable = second.durableIndex();
   assert.equal(durable, 70);
 
-  const { database } = filesOf(disk.folder);
-  const left = folderWith(t, { database, writeAheadLog: disk.durable });
+  const { database } = filesOf(disk.directory);
+  const left = directoryWith(t, { database, writeAheadLog: disk.durable });
   const found = writerIn(t, left).state.appliedIndex;
   assert.ok(found >= durable, `${found} after a power cut, ${durable} was reported as durable`);
   const content = lookInto(left);
@@ -91,9 +91,9 @@ test('what a writer reports as durable is so, although a sync of the writer befo
 });
 
 test('pages of a checkpoint that was half done are written back again by the next writer', (t) => {
-  const folder = temporaryFolder(t);
-  const first = writerIn(t, folder);
-  const { database } = currentDatabaseFiles(folder, systemFiles);
+  const directory = temporaryDirectory(t);
+  const first = writerIn(t, directory);
+  const { database } = currentDatabaseFiles(directory, systemFiles);
   executed(first, ['CREATE TABLE t(a)', 'INSERT INTO t VALUES(randomblob(1500000))']);
   // It ends the checkpoint early, and keeps the index of the log alive beyond the writer.
   const reader = new Database(database, { readonly: true });
@@ -106,14 +106,14 @@ test('pages of a checkpoint that was half done are written back again by the nex
   // What a sync that failed leaves of them, once the kernel has let go of its copies.
   assert.ok(statSync(database).size > 1_000_000);
   writeFileSync(database, readFileSync(database).fill(0, 200 * pageBytes, 210 * pageBytes));
-  assert.equal(writerIn(t, folder).maintain(), true);
+  assert.equal(writerIn(t, directory).maintain(), true);
   assert.equal(reader.pragma('integrity_check(1)', { simple: true }), 'ok');
 });
 
 test('a page of the log that the kernel has let go of is not built on by the next writer', (t) => {
-  const folder = temporaryFolder(t);
-  const first = writerIn(t, folder);
-  const { database, writeAheadLog } = currentDatabaseFiles(folder, systemFiles);
+  const directory = temporaryDirectory(t);
+  const first = writerIn(t, directory);
+  const { database, writeAheadLog } = currentDatabaseFiles(directory, systemFiles);
   executed(first, ['CREATE TABLE t(a)']);
   const reader = new Database(database, { readonly: true });
   t.after(() => reader.close());
@@ -122,6 +122,6 @@ test('a page of the log that the kernel has let go of is not built on by the nex
   executed(first, ['INSERT INTO t VALUES(randomblob(100000))']);
   first.close();
   writeFileSync(writeAheadLog, readFileSync(writeAheadLog).fill(0, lostAt, lostAt + pageBytes));
-  assert.equal(writerIn(t, folder).durableIndex(), 1, 'the rest comes from the Raft log again');
+  assert.equal(writerIn(t, directory).durableIndex(), 1, 'the rest comes from the Raft log again');
   assert.equal(reader.pragma('integrity_check(1)', { simple: true }), 'ok');
 });

@@ -5,7 +5,7 @@ import { dirname } from 'node:path';
 import type { TestContext } from 'node:test';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
-import { temporaryFolder, writerIn } from '#test/db/support.ts';
+import { temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 /** The two files that a power cut may leave in part. */
 export interface Files {
@@ -14,8 +14,8 @@ export interface Files {
 }
 
 /** Both as they are now. */
-export const filesOf = (folder: string): Files => {
-  const paths = currentDatabaseFiles(folder, systemFiles);
+export const filesOf = (directory: string): Files => {
+  const paths = currentDatabaseFiles(directory, systemFiles);
   return {
     database: readFileSync(paths.database),
     writeAheadLog: readFileSync(paths.writeAheadLog),
@@ -47,12 +47,12 @@ export const watchedFiles = (path: () => string, onSync: () => void): FileSystem
 });
 
 const sectorBytes = 512;
-/** SQLite syncs the head of a WAL that begins anew before it writes frames behind it. */
+/** SQLite syncs the head of a WAL that begins again before it writes frames behind it. */
 export const headBytes = 32;
 
 /** What is left of `now` when only `synced` was certain: each sector either of the two, cut off. */
 export const survivor = (synced: Buffer, now: Buffer, draw: (below: number) => number): Buffer => {
-  // What was appended may be there in part; what was cut off (a WAL that begins anew) may be back.
+  // What was appended may be there in part; what was cut off (a WAL that begins again) may be back.
   const shorter = Math.min(synced.length, now.length);
   const length = shorter + draw(Math.max(synced.length, now.length) - shorter + 1);
   const kept = Buffer.alloc(length);
@@ -67,13 +67,13 @@ export const survivor = (synced: Buffer, now: Buffer, draw: (below: number) => n
   return kept;
 };
 
-/** A folder in which a power cut has left these files. */
-export const folderWith = (t: TestContext, files: Files): string => {
-  const folder = temporaryFolder(t);
-  writerIn(t, folder).close();
-  const paths = currentDatabaseFiles(folder, systemFiles);
+/** A directory in which a power cut has left these files. */
+export const directoryWith = (t: TestContext, files: Files): string => {
+  const directory = temporaryDirectory(t);
+  writerIn(t, directory).close();
+  const paths = currentDatabaseFiles(directory, systemFiles);
   mkdirSync(dirname(paths.database), { recursive: true });
   writeFileSync(paths.database, files.database);
   writeFileSync(paths.writeAheadLog, files.writeAheadLog);
-  return folder;
+  return directory;
 };

@@ -13,15 +13,15 @@ import { seededRandom } from '#io/random.ts';
 import type { Entry } from '#raft/entry.ts';
 import { logIndex } from '#raft/log-index.ts';
 import { term } from '#raft/term.ts';
-import { effects, requestOf, temporaryFolder, writerIn } from '#test/db/support.ts';
+import { effects, requestOf, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { assertEachOnce, chainIn, countedEntries, lookInto } from '#test/db/writer/counted-log.ts';
 import { SimulatedDisk } from '#test/log/simulated-disk.ts';
 import { contentOf, openOn } from '#test/log/simulated-log.ts';
 import {
+  directoryWith,
   drawer,
   type Files,
   filesOf,
-  folderWith,
   survivor,
   watchedFiles,
 } from './power-cut-files.ts';
@@ -53,17 +53,17 @@ interface Cut {
 /** Starts on what is left, as a node does; how many entries the database had lost. */
 const assertStarts = (t: TestContext, { disk, files, acknowledged, chain, seed }: Cut): number => {
   const log = openOn(disk.cutPower(seededRandom(seed)), { segmentBytes });
-  const { trimmedIndex, lastIndex } = log.log.recovered;
+  const { compactedIndex, lastIndex } = log.log.recovered;
   assert.ok(
     lastIndex >= acknowledged,
     `the log ends at ${lastIndex}, ${acknowledged} was acknowledged`,
   );
-  const folder = folderWith(t, files);
-  const writer = writerIn(t, folder);
+  const directory = directoryWith(t, files);
+  const writer = writerIn(t, directory);
   const { appliedIndex } = writer.state;
   assert.ok(
-    appliedIndex >= trimmedIndex,
-    `trimmed to ${trimmedIndex}, the database has ${appliedIndex}`,
+    appliedIndex >= compactedIndex,
+    `trimmed to ${compactedIndex}, the database has ${appliedIndex}`,
   );
   assert.ok(
     appliedIndex <= lastIndex,
@@ -76,12 +76,12 @@ const assertStarts = (t: TestContext, { disk, files, acknowledged, chain, seed }
     'what the database lost is in the log, without a hole',
   );
   if (missing.length > 0) writer.apply(missing.map((entry) => ({ ...entry, render: 1 })));
-  const database = lookInto(folder);
+  const database = lookInto(directory);
   assertEachOnce(database, lastIndex);
   if (chain !== undefined && lastIndex === acknowledged) assert.equal(chainIn(database), chain);
   database.close();
   writer.close();
-  rmSync(folder, { recursive: true });
+  rmSync(directory, { recursive: true });
   return lastIndex - appliedIndex;
 };
 
@@ -90,27 +90,27 @@ const large = requestOf(1, ['INSERT INTO counted VALUES(0, zeroblob(34000000))']
   schemaIndex: 1,
 });
 
-const chainNow = (folder: string): string => {
-  const database = lookInto(folder);
+const chainNow = (directory: string): string => {
+  const database = lookInto(directory);
   const chain = chainIn(database);
   database.close();
   return chain;
 };
 
 test('a cut of power at any sync of log and database loses nothing that was acknowledged', (t) => {
-  const folder = temporaryFolder(t);
+  const directory = temporaryDirectory(t);
   const draw = drawer(23);
   let synced: Buffer = Buffer.alloc(0);
   const files = watchedFiles(
-    () => currentDatabaseFiles(folder, systemFiles).writeAheadLog,
+    () => currentDatabaseFiles(directory, systemFiles).writeAheadLog,
     () => {
-      synced = filesOf(folder).writeAheadLog;
+      synced = filesOf(directory).writeAheadLog;
     },
   );
   // No sync is added because this machine is slow.
   const clock = { ...effects.clock, monotonicMs: () => 1 };
-  const writer: Writer = writerIn(t, folder, { files, clock });
-  const other = temporaryFolder(t);
+  const writer: Writer = writerIn(t, directory, { files, clock });
+  const other = temporaryDirectory(t);
   const undisturbed = writerIn(t, other);
   const disk = new SimulatedDisk();
   const log = openOn(disk, { segmentBytes });
@@ -119,8 +119,8 @@ test('a cut of power at any sync of log and database loses nothing that was ackn
   let trims = 0;
   let checkpoints = 0;
   const losses: number[] = [];
-  const cut = (chain: string | undefined, now = filesOf(folder)): void => {
-    // Before the first sync the tables themselves may be gone: such a node begins anew.
+  const cut = (chain: string | undefined, now = filesOf(directory)): void => {
+    // Before the first sync the tables themselves may be gone: such a node begins again.
     if (durable === 0) return;
     const left = { ...now, writeAheadLog: survivor(synced, now.writeAheadLog, draw) };
     losses.push(assertStarts(t, { disk, files: left, acknowledged, chain, seed: draw(2 ** 30) }));
@@ -138,11 +138,11 @@ test('a cut of power at any sync of log and database loses nothing that was ackn
     if (batch % batchesPerCheckpoint === 0) {
       writer.execute({ term: 1, firstIndex: last + 1, requests: [large] });
       writer.rollback();
-      const before = filesOf(folder);
+      const before = filesOf(directory);
       writer.maintain();
       checkpoints += 1;
       // SQLite syncs the write-ahead log before it writes pages back, and those before it goes on.
-      const { database, writeAheadLog } = filesOf(folder);
+      const { database, writeAheadLog } = filesOf(directory);
       const half = { ...before, database: survivor(before.database, database, draw) };
       synced = before.writeAheadLog;
       cut(chain, half);

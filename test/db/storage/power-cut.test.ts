@@ -5,7 +5,7 @@ import { type TestContext, test } from 'node:test';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import type { Writer } from '#db/writer/writer.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { commandEntry, temporaryFolder, writerIn } from '#test/db/support.ts';
+import { commandEntry, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import {
   appliedIn,
   assertEachOnce,
@@ -14,10 +14,10 @@ import {
   lookInto,
 } from '#test/db/writer/counted-log.ts';
 import {
+  directoryWith,
   drawer,
   type Files,
   filesOf,
-  folderWith,
   headBytes,
   survivor,
   watchedFiles,
@@ -29,20 +29,20 @@ const assertRecovers = (
   files: Files,
   expected: { readonly durable: number; readonly through: number; readonly chain: string },
 ): number => {
-  const folder = folderWith(t, files);
-  const writer = writerIn(t, folder);
+  const directory = directoryWith(t, files);
+  const writer = writerIn(t, directory);
   const { appliedIndex } = writer.state;
   assert.ok(
     appliedIndex >= expected.durable && appliedIndex <= expected.through,
     `${appliedIndex} after a cut, ${expected.durable} was reported durable`,
   );
-  const before = lookInto(folder);
+  const before = lookInto(directory);
   if (appliedIndex > 0) assertEachOnce(before, appliedIndex);
   before.close();
   if (appliedIndex < expected.through) {
     writer.apply(countedEntries(appliedIndex + 1, expected.through));
   }
-  const database = lookInto(folder);
+  const database = lookInto(directory);
   assertEachOnce(database, expected.through);
   assert.equal(chainIn(database), expected.chain);
   database.close();
@@ -50,23 +50,23 @@ const assertRecovers = (
   return appliedIndex;
 };
 
-const chainOf = (folder: string): string => {
-  const database = lookInto(folder);
+const chainOf = (directory: string): string => {
+  const database = lookInto(directory);
   const chain = chainIn(database);
   database.close();
   return chain;
 };
 
 test('after a power cut the database is a prefix that holds at least what durableIndex reported', (t) => {
-  const folder = temporaryFolder(t);
+  const directory = temporaryDirectory(t);
   let synced: Buffer = Buffer.alloc(0);
   const files = watchedFiles(
-    () => currentDatabaseFiles(folder, systemFiles).writeAheadLog,
+    () => currentDatabaseFiles(directory, systemFiles).writeAheadLog,
     () => {
-      synced = filesOf(folder).writeAheadLog;
+      synced = filesOf(directory).writeAheadLog;
     },
   );
-  const writer = writerIn(t, folder, { files });
+  const writer = writerIn(t, directory, { files });
   const draw = drawer(7);
   const losses: number[] = [];
   let durable = 0;
@@ -74,14 +74,14 @@ test('after a power cut the database is a prefix that holds at least what durabl
     const { appliedIndex } = writer.state;
     const through = appliedIndex + 1 + draw(40);
     writer.apply(countedEntries(appliedIndex + 1, through));
-    const now = filesOf(folder);
+    const now = filesOf(directory);
     const left = {
       database: now.database,
       writeAheadLog: survivor(synced, now.writeAheadLog, draw),
     };
     // Before the first sync the head of the WAL and the tables themselves may be gone.
     if (durable > 0) {
-      const chain = chainOf(folder);
+      const chain = chainOf(directory);
       losses.push(through - assertRecovers(t, left, { durable, through, chain }));
     }
     if (draw(3) === 0 || durable === 0) durable = writer.durableIndex();
@@ -98,8 +98,8 @@ const fillWriteAheadLog = (writer: Writer): void => {
 };
 
 test('a power cut while a large WAL is written back, and behind it, loses nothing that was durable', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   const draw = drawer(11);
   writer.apply([commandEntry(1, ['CREATE TABLE filling(data)', 'CREATE TABLE t(a)'])]);
   fillWriteAheadLog(writer);
@@ -111,19 +111,19 @@ test('a power cut while a large WAL is written back, and behind it, loses nothin
   };
   insert(3);
   // SQLite syncs the WAL before it writes pages back, and the database before the WAL is reused.
-  const before = filesOf(folder);
+  const before = filesOf(directory);
   writer.maintain();
-  const after = filesOf(folder);
+  const after = filesOf(directory);
   insert(53);
-  const reused = filesOf(folder);
+  const reused = filesOf(directory);
   assert.ok(after.database.length > before.database.length, 'it was written back');
   assert.notDeepEqual(
     reused.writeAheadLog.subarray(0, headBytes),
     before.writeAheadLog.subarray(0, headBytes),
-    'the WAL began anew',
+    'the WAL began again',
   );
   const check = (files: Files, least: number): number => {
-    const left = folderWith(t, files);
+    const left = directoryWith(t, files);
     writerIn(t, left).close();
     const database = lookInto(left);
     const applied = appliedIn(database);

@@ -5,18 +5,25 @@ import { linkSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { openReader } from '#db/reader/open-reader.ts';
-import { currentDatabaseFiles, generationsFolder } from '#db/storage/database-files.ts';
+import { currentDatabaseFiles, generationsDirectory } from '#db/storage/database-files.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { encodeProposal } from '#protocol/proposal-codec.ts';
-import { effects, executed, queried, seedOf, temporaryFolder, writerIn } from '#test/db/support.ts';
+import {
+  effects,
+  executed,
+  queried,
+  seedOf,
+  temporaryDirectory,
+  writerIn,
+} from '#test/db/support.ts';
 
 const mib = 2 ** 20;
 const wholeValue = ['SELECT length(hex(b)), count(*) FROM t'];
 
 /** A writer with 20 MB in a generation that `replace` retires, on a clock that stands. */
 const largeDatabase = (t: TestContext, more: Partial<FileSystem> = {}) => {
-  const folder = temporaryFolder(t);
+  const directory = temporaryDirectory(t);
   const cuts: number[] = [];
   let nowMs = 0;
   const files: FileSystem = {
@@ -33,14 +40,14 @@ const largeDatabase = (t: TestContext, more: Partial<FileSystem> = {}) => {
     ...more,
   };
   const open = () =>
-    writerIn(t, folder, { files, clock: { ...effects.clock, monotonicMs: () => nowMs } });
+    writerIn(t, directory, { files, clock: { ...effects.clock, monotonicMs: () => nowMs } });
   let writer = open();
   executed(writer, ['CREATE TABLE t AS SELECT zeroblob(20000000) AS b']);
   writer.reap();
   return {
-    folder,
+    directory,
     cuts,
-    names: () => readdirSync(generationsFolder(folder)).sort(),
+    names: () => readdirSync(generationsDirectory(directory)).sort(),
     replace: () => {
       const command = encodeMaintenance('vacuum');
       const data = encodeProposal({ timeMs: 1, seed: seedOf(2), command });
@@ -65,7 +72,7 @@ const retired = ['CURRENT', 'retired-00000001', 'v2t1'];
 
 test('it is cut by 4 MiB at a time, when the last reader has left, by the next writer too', (t) => {
   const database = largeDatabase(t);
-  const reader = openReader({ dataFolder: database.folder, ...effects });
+  const reader = openReader({ dataDirectory: database.directory, ...effects });
   database.replace();
   database.pass(20);
   assert.deepEqual([database.names(), database.cuts], [retired, []]);
@@ -82,7 +89,7 @@ test('it is cut by 4 MiB at a time, when the last reader has left, by the next w
 
 test('for a reader that stays it loses its name only', (t) => {
   const database = largeDatabase(t);
-  const reader = openReader({ dataFolder: database.folder, ...effects });
+  const reader = openReader({ dataDirectory: database.directory, ...effects });
   t.after(() => reader.close());
   database.replace();
   database.pass(20, 10_000);
@@ -92,8 +99,8 @@ test('for a reader that stays it loses its name only', (t) => {
 
 test('a file that somebody has given a second name stays whole', (t) => {
   const database = largeDatabase(t);
-  const kept = join(database.folder, 'kept');
-  linkSync(currentDatabaseFiles(database.folder, effects.files).database, kept);
+  const kept = join(database.directory, 'kept');
+  linkSync(currentDatabaseFiles(database.directory, effects.files).database, kept);
   database.replace();
   database.pass(20);
   assert.deepEqual([database.names(), database.cuts], [tidy, []]);
@@ -122,7 +129,7 @@ test('one that cannot be removed stops no writer', (t) => {
 test('where CURRENT is lost no empty database is put beside the one that there is', (t) => {
   const database = largeDatabase(t);
   database.replace();
-  rmSync(join(generationsFolder(database.folder), 'CURRENT'));
+  rmSync(join(generationsDirectory(database.directory), 'CURRENT'));
   assert.throws(() => database.restart(), /CURRENT is missing/);
   assert.deepEqual(database.names(), retired.slice(1));
 });

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { executed, queried, readerIn, temporaryFolder, writerIn } from '#test/db/support.ts';
+import { executed, queried, readerIn, temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 const value = 'x'.repeat(20_000);
 const writes = ['CREATE TABLE t(a)', ['INSERT INTO t VALUES(?)', value] as const];
@@ -13,32 +13,32 @@ const cut = (path: string): void => truncateSync(path, statSync(path).size - 200
 const damaged = (message: RegExp) => ({ code: 'storage_failed', message });
 
 test('a file that ends within a page is refused as damaged', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, writes);
   writer.close();
-  cut(currentDatabaseFiles(folder, systemFiles).database);
-  assert.throws(() => writerIn(t, folder), damaged(/ends within page \d+ \(SQLITE_CORRUPT\)/));
+  cut(currentDatabaseFiles(directory, systemFiles).database);
+  assert.throws(() => writerIn(t, directory), damaged(/ends within page \d+ \(SQLITE_CORRUPT\)/));
 });
 
 test('one whose last page is still in the write-ahead log opens, with all of it', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, writes);
-  const { database, writeAheadLog } = currentDatabaseFiles(folder, systemFiles);
+  const { database, writeAheadLog } = currentDatabaseFiles(directory, systemFiles);
   copyFileSync(writeAheadLog, `${writeAheadLog}.kept`);
   writer.close();
   renameSync(`${writeAheadLog}.kept`, writeAheadLog);
   cut(database);
-  writerIn(t, folder).reap();
-  assert.ok(queried(readerIn(t, folder), ['SELECT a FROM t']).includes(`"${value}"`));
+  writerIn(t, directory).reap();
+  assert.ok(queried(readerIn(t, directory), ['SELECT a FROM t']).includes(`"${value}"`));
 });
 
-test('an image or a load whose file is empty is refused, not filled anew', (t) => {
-  const folder = temporaryFolder(t);
-  writerIn(t, folder).close();
-  renameSync(join(folder, 'db', '00000001'), join(folder, 'db', 'l5t2'));
-  writeFileSync(join(folder, 'db', 'CURRENT'), 'l5t2\n');
-  truncateSync(join(folder, 'db', 'l5t2', 'state.sqlite'));
-  assert.throws(() => writerIn(t, folder), damaged(/it is empty/));
+test('a snapshot or a load whose file is empty is refused, not filled again', (t) => {
+  const directory = temporaryDirectory(t);
+  writerIn(t, directory).close();
+  renameSync(join(directory, 'db', '00000001'), join(directory, 'db', 'l5t2'));
+  writeFileSync(join(directory, 'db', 'CURRENT'), 'l5t2\n');
+  truncateSync(join(directory, 'db', 'l5t2', 'state.sqlite'));
+  assert.throws(() => writerIn(t, directory), damaged(/it is empty/));
 });

@@ -7,14 +7,15 @@ import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
-import { effects, executed, temporaryFolder, writerIn } from '#test/db/support.ts';
+import { effects, executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
 
-const databaseIn = (folder: string): string => currentDatabaseFiles(folder, effects.files).database;
+const databaseIn = (directory: string): string =>
+  currentDatabaseFiles(directory, effects.files).database;
 
 test('a large WAL is written back between batches, a small one is left', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
-  const pages = (): number => statSync(databaseIn(folder)).size;
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
+  const pages = (): number => statSync(databaseIn(directory)).size;
   const before = pages();
   executed(writer, ['CREATE TABLE t(a)']);
   writer.maintain();
@@ -24,71 +25,71 @@ test('a large WAL is written back between batches, a small one is left', (t) => 
   assert.ok(pages() > 40_000_000);
 });
 
-test('a WAL that was written back begins anew, and the batches behind it cost no checkpoint', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+test('a WAL that was written back begins again, and the batches behind it cost no checkpoint', (t) => {
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(a)', 'INSERT INTO t VALUES(zeroblob(40000000))']);
   writer.maintain();
   executed(writer, ['INSERT INTO t VALUES(1)']);
-  const log = `${databaseIn(folder)}-wal`;
+  const log = `${databaseIn(directory)}-wal`;
   assert.ok(statSync(log).size < 32 * 1024 * 1024);
-  const { mtimeMs } = statSync(databaseIn(folder));
+  const { mtimeMs } = statSync(databaseIn(directory));
   for (let count = 0; count < 100; count++) {
     executed(writer, ['INSERT INTO t VALUES(2)']);
     writer.maintain();
   }
-  assert.equal(statSync(databaseIn(folder)).mtimeMs, mtimeMs);
+  assert.equal(statSync(databaseIn(directory)).mtimeMs, mtimeMs);
 });
 
 test('a WAL that a reader held up is written back when that is gone, without another write', (t) => {
-  const folder = temporaryFolder(t);
+  const directory = temporaryDirectory(t);
   let nowMs = 0;
-  const writer = writerIn(t, folder, { clock: { ...effects.clock, monotonicMs: () => nowMs } });
+  const writer = writerIn(t, directory, { clock: { ...effects.clock, monotonicMs: () => nowMs } });
   executed(writer, ['CREATE TABLE t(a)']);
-  const reader = new Database(databaseIn(folder), { readonly: true });
+  const reader = new Database(databaseIn(directory), { readonly: true });
   t.after(() => reader.close());
   reader.exec('BEGIN; SELECT count(*) FROM t');
   executed(writer, ['INSERT INTO t VALUES(zeroblob(8000000))']);
   writer.maintain();
   reader.exec('ROLLBACK');
   assert.equal(writer.maintain(), false, 'not behind every batch');
-  assert.ok(statSync(databaseIn(folder)).size < 8_000_000);
+  assert.ok(statSync(databaseIn(directory)).size < 8_000_000);
   nowMs += 50;
   assert.equal(writer.maintain(), true);
   nowMs += 50;
   assert.equal(writer.maintain(), false, 'it is done');
-  assert.ok(statSync(`${databaseIn(folder)}-wal`).size < 1024 * 1024);
+  assert.ok(statSync(`${databaseIn(directory)}-wal`).size < 1024 * 1024);
 });
 
 test('batches that are each larger than a WAL may be leave none that grows', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(a)']);
   for (let batch = 0; batch < 5; batch++) {
     executed(writer, ['INSERT INTO t VALUES(zeroblob(4400000))']);
     const { state } = writer;
     assert.equal(writer.maintain(), true);
-    assert.ok(statSync(`${databaseIn(folder)}-wal`).size < 1024 * 1024);
+    assert.ok(statSync(`${databaseIn(directory)}-wal`).size < 1024 * 1024);
     assert.deepEqual(writer.state, state);
   }
 });
 
 test('changes of the first batch behind a write-back are found behind a crash', (t) => {
-  const folder = temporaryFolder(t);
+  const directory = temporaryDirectory(t);
   const changes = { keptBytes: 1e8, onProblem: assert.ifError };
-  const writer = openWriter({ dataFolder: folder, ...effects, changes });
+  const writer = openWriter({ dataDirectory: directory, ...effects, changes });
   executed(writer, ['CREATE TABLE t(a)']);
   while (!writer.maintain()) executed(writer, ['INSERT INTO t VALUES(zeroblob(500000))']);
   // What a crash leaves: the database with the batch, the store of changes without.
-  const left = temporaryFolder(t);
-  const copy = (name: string): unknown => execFileSync('cp', ['-a', join(folder, name), left]);
+  const left = temporaryDirectory(t);
+  const copy = (name: string): unknown => execFileSync('cp', ['-a', join(directory, name), left]);
   copy('changes');
   executed(writer, ['INSERT INTO t VALUES(1)']);
   copy('db');
   const { appliedIndex } = writer.state;
   writer.close();
-  execFileSync('cp', ['-a', join(left, 'changes'), join(left, 'db'), folder]);
-  const { captured } = writerIn(t, folder, { changes });
+  execFileSync('cp', ['-a', join(left, 'changes'), join(left, 'db'), directory]);
+  const { captured } = writerIn(t, directory, { changes });
   assert.deepEqual([captured?.gaps, captured?.storedIndex], [0, appliedIndex]);
 });
 
@@ -100,7 +101,7 @@ test('a batch that took more than a second is synced before it is answered', (t)
     if (path.endsWith('-wal')) t.mock.method(file, 'syncData', () => (syncs += 1));
     return file;
   };
-  const writer = writerIn(t, temporaryFolder(t), {
+  const writer = writerIn(t, temporaryDirectory(t), {
     clock: { ...effects.clock, monotonicMs: () => (time.nowMs += time.stepMs) },
     files: { ...effects.files, open },
   });

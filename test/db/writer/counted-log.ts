@@ -23,9 +23,9 @@ export const countedEntry = (index: number): CommittedEntry => {
 export const countedEntries = (from: number, through: number): CommittedEntry[] =>
   Array.from({ length: through - from + 1 }, (_, at) => countedEntry(from + at));
 
-/** Opens the current database of a folder for looking at it, as no writer does. */
-export const lookInto = (folder: string): Database.Database =>
-  new Database(currentDatabaseFiles(folder, systemFiles).database, { readonly: true });
+/** Opens the current database of a directory for looking at it, as no writer does. */
+export const lookInto = (directory: string): Database.Database =>
+  new Database(currentDatabaseFiles(directory, systemFiles).database, { readonly: true });
 
 /** The applied index in the file now. */
 export const appliedIn = (database: Database.Database): number =>

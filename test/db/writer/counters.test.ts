@@ -1,7 +1,7 @@
 // last_insert_rowid() and changes() are not disturbed by the writer's own statements.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { executed, queried, readerIn, temporaryFolder, writerIn } from '../support.ts';
+import { executed, queried, readerIn, temporaryDirectory, writerIn } from '../support.ts';
 
 const tables = ['CREATE TABLE parent(id INTEGER PRIMARY KEY)', 'CREATE TABLE seen(id, count)'];
 const deferred = 'CREATE TABLE other(a REFERENCES parent DEFERRABLE INITIALLY DEFERRED)';
@@ -16,8 +16,8 @@ const request = [
   look,
 ];
 
-const seenIn = (t: TestContext, folder: string): unknown =>
-  JSON.parse(queried(readerIn(t, folder), ['SELECT * FROM seen']))[0].values;
+const seenIn = (t: TestContext, directory: string): unknown =>
+  JSON.parse(queried(readerIn(t, directory), ['SELECT * FROM seen']))[0].values;
 
 const expected = [
   [0, 1],
@@ -39,10 +39,10 @@ for (const [name, schema] of [
   ],
 ] as const) {
   test(`they are those of the statement before, ${name}`, (t) => {
-    const folder = temporaryFolder(t);
-    const writer = writerIn(t, folder, { foreignKeys: true });
+    const directory = temporaryDirectory(t);
+    const writer = writerIn(t, directory, { foreignKeys: true });
     executed(writer, schema);
     executed(writer, request);
-    assert.deepEqual(seenIn(t, folder), expected);
+    assert.deepEqual(seenIn(t, directory), expected);
   });
 }

@@ -4,12 +4,12 @@ import { createLogger } from '#telemetry/logger.ts';
 import { WriterProcess } from '#workers/writer/writer-process.ts';
 import { countedEntries } from './counted-log.ts';
 
-const folder = process.argv[2] ?? '';
+const directory = process.argv[2] ?? '';
 const frames = 8;
 const entriesPerFrame = 50;
 
 const writer = await WriterProcess.start(
-  { folder, cluster: 'c', foreignKeys: false, changeBytes: 0, generation: undefined },
+  { directory, cluster: 'c', foreignKeys: false, changeBytes: 0, generation: undefined },
   createLogger('fatal', 'json', { node: 'n', part: 'writer' }),
   { onLost: () => undefined },
 );

@@ -6,7 +6,7 @@ import { openEngine } from '#db/sqlite/connection.ts';
 import { explain } from '#db/sqlite/explain.ts';
 import { writesLast } from '#db/writer/writes-last.ts';
 import { takeApart } from '#sql/statement-text.ts';
-import { executed, queried, readerIn, temporaryFolder, writerIn } from '#test/db/support.ts';
+import { executed, queried, readerIn, temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 const filled = (options: string): readonly string[] => [
   `CREATE TABLE t(id INTEGER PRIMARY KEY, n INTEGER UNIQUE, j TEXT) ${options}`,
@@ -39,16 +39,16 @@ for (const [where, schema] of [
   ],
 ] as const) {
   test(`a statement that fails midway leaves what it does in SQLite, ${where}`, (t) => {
-    const folder = temporaryFolder(t);
-    const writer = writerIn(t, folder);
+    const directory = temporaryDirectory(t);
+    const writer = writerIn(t, directory);
     executed(writer, schema);
-    const reader = readerIn(t, folder);
+    const reader = readerIn(t, directory);
     const plain = new Database(':memory:').exec(schema.join(';'));
     t.after(() => plain.close());
     for (const text of failing) {
-      const anew = ['DELETE FROM t', schema[1] ?? ''];
-      assert.throws(() => plain.exec([...anew, text].join(';')), text);
-      assert.match(executed(writer, [...anew, text]), /"error"/, text);
+      const again = ['DELETE FROM t', schema[1] ?? ''];
+      assert.throws(() => plain.exec([...again, text].join(';')), text);
+      assert.match(executed(writer, [...again, text]), /"error"/, text);
       const [{ values }] = JSON.parse(queried(reader, [all]));
       assert.deepEqual(values, plain.prepare(all).raw().all(), text);
     }
@@ -78,10 +78,10 @@ test('only what changes one row, and can fail at nothing behind that, goes witho
 });
 
 test('no statement can tell how often it has run', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, filled('STRICT'));
   const counting = ['UPDATE t SET j = 1', 'UPDATE t SET n = n + changes() * 100 WHERE id = 1'];
   for (let run = 0; run < 40; run += 1) executed(writer, counting);
-  assert.match(queried(readerIn(t, folder), ['SELECT n FROM t WHERE id = 1']), /\[\[12010\]\]/);
+  assert.match(queried(readerIn(t, directory), ['SELECT n FROM t WHERE id = 1']), /\[\[12010\]\]/);
 });

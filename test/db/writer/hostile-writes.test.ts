@@ -9,16 +9,16 @@ import {
   executed,
   queried,
   readerIn,
-  temporaryFolder,
+  temporaryDirectory,
   verdict,
   writerIn,
 } from '#test/db/support.ts';
 
 const opened = (t: TestContext) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder, { foreignKeys: true });
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory, { foreignKeys: true });
   executed(writer, ['CREATE TABLE t(a)', 'CREATE VIRTUAL TABLE f USING fts5(a)']);
-  return { writer, reader: readerIn(t, folder) };
+  return { writer, reader: readerIn(t, directory) };
 };
 
 const withParameter = 'CREATE VIRTUAL TABLE r USING rtree(id, a, b ?)';

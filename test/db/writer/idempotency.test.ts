@@ -12,7 +12,7 @@ import {
   entryTimeMs,
   execute,
   executed,
-  temporaryFolder,
+  temporaryDirectory,
   type Written,
   writerIn,
 } from '#test/db/support.ts';
@@ -21,7 +21,7 @@ const insert: readonly Written[] = [['INSERT INTO t(v) VALUES(?) RETURNING id', 
 const table = 'CREATE TABLE t(id INTEGER PRIMARY KEY, v UNIQUE)';
 
 const opened = (context: TestContext, ...tables: readonly string[]): Writer => {
-  const writer = writerIn(context, temporaryFolder(context));
+  const writer = writerIn(context, temporaryDirectory(context));
   for (const text of [table, ...tables]) execute(writer, [text]);
   return writer;
 };
@@ -82,8 +82,8 @@ test('a request that failed is repeated as failed, also when it would succeed by
 });
 
 test('a COMMIT that fails is remembered as the failure of the whole request', (context) => {
-  const folder = temporaryFolder(context);
-  const writer = writerIn(context, folder, { foreignKeys: true });
+  const directory = temporaryDirectory(context);
+  const writer = writerIn(context, directory, { foreignKeys: true });
   execute(writer, ['CREATE TABLE p(id INTEGER PRIMARY KEY)']);
   execute(writer, ['CREATE TABLE c(p REFERENCES p(id) DEFERRABLE INITIALLY DEFERRED)']);
   const orphan = ['INSERT INTO c VALUES(9)'];
@@ -136,18 +136,18 @@ test('after an hour by the time of the log a key is free again', (context) => {
   const late = { key: 'k', timeMs: entryTimeMs + keptMs };
   assert.equal(execute(writer, insert, late).kind, 'repeated');
   const later = { key: 'k', timeMs: entryTimeMs + keptMs + 1 };
-  assert.match(executed(writer, insert, later), /UNIQUE/, 'it was applied anew');
+  assert.match(executed(writer, insert, later), /UNIQUE/, 'it was applied again');
   assert.match(textOf(execute(writer, insert, later)), /^entry 4: .*UNIQUE/);
 });
 
 test('what is remembered survives a writer that is killed, in the transaction of what it did', (context) => {
-  const folder = temporaryFolder(context);
-  let writer = writerIn(context, folder);
+  const directory = temporaryDirectory(context);
+  let writer = writerIn(context, directory);
   execute(writer, [table]);
   const entries = [2, 3].map((index) => commandEntry(index, insert, { key: 'k', schemaIndex: 1 }));
   writer.apply(entries.slice(0, 1));
   writer.close();
-  writer = writerIn(context, folder);
+  writer = writerIn(context, directory);
   writer.apply(entries.slice(1));
   assert.match(String(rows(writer)), /\[\[1\]\]/);
 });
@@ -158,8 +158,8 @@ interface Kept {
   readonly oldest: number;
 }
 
-const keptIn = (folder: string): Kept => {
-  const database = new Database(join(folder, 'db', '00000001', 'state.sqlite'));
+const keptIn = (directory: string): Kept => {
+  const database = new Database(join(directory, 'db', '00000001', 'state.sqlite'));
   try {
     const kept = database
       .prepare(
@@ -181,23 +181,23 @@ const keptIn = (folder: string): Kept => {
 };
 
 test('the oldest go, two for each that comes, when their hour is over or there are too many bytes', (context) => {
-  const folder = temporaryFolder(context);
-  let writer = writerIn(context, folder);
+  const directory = temporaryDirectory(context);
+  let writer = writerIn(context, directory);
   execute(writer, [table]);
   for (let count = 0; count < 10; count++) execute(writer, ['SELECT 1'], { key: `k${count}` });
-  const [first] = [keptIn(folder)];
+  const [first] = [keptIn(directory)];
   assert.deepEqual([first.rows, first.oldest], [10, 2]);
   execute(writer, ['SELECT 1'], { key: 'late', timeMs: entryTimeMs + keptMs + 1 });
-  assert.deepEqual([keptIn(folder).rows, keptIn(folder).oldest], [9, 4]);
+  assert.deepEqual([keptIn(directory).rows, keptIn(directory).oldest], [9, 4]);
   writer.close();
   // As if the rest were much larger.
-  const database = new Database(join(folder, 'db', '00000001', 'state.sqlite'));
+  const database = new Database(join(directory, 'db', '00000001', 'state.sqlite'));
   database.exec(`UPDATE _stockade_kept SET bytes = ${keptBytesMax} WHERE entry = 4;
     UPDATE _stockade_kept SET time_ms = ${entryTimeMs + keptMs};
     UPDATE _stockade_values SET value = (SELECT sum(bytes) FROM _stockade_kept)
       WHERE name = 'kept_bytes'`);
   database.close();
-  writer = writerIn(context, folder);
+  writer = writerIn(context, directory);
   execute(writer, ['SELECT 1'], { key: 'one-more', timeMs: entryTimeMs + keptMs + 2 });
-  assert.deepEqual([keptIn(folder).rows, keptIn(folder).oldest], [9, 5]);
+  assert.deepEqual([keptIn(directory).rows, keptIn(directory).oldest], [9, 5]);
 });

@@ -8,7 +8,14 @@ import { Marker } from '#db/writer/marker.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { decodeProposal } from '#protocol/proposal-codec.ts';
 import { contentIn } from '../invariance/database-content.ts';
-import { effects, executed, outcomeOf, requestOf, temporaryFolder, writerIn } from '../support.ts';
+import {
+  effects,
+  executed,
+  outcomeOf,
+  requestOf,
+  temporaryDirectory,
+  writerIn,
+} from '../support.ts';
 import { Replicas } from './support.ts';
 
 const table = 'CREATE TABLE t(a UNIQUE)';
@@ -108,7 +115,7 @@ test("a follower whose outcome differs from the leader's reports the index and c
 });
 
 test('the marker names each request while it executes, and a slow one ends the batch', (t) => {
-  const directory = temporaryFolder(t);
+  const directory = temporaryDirectory(t);
   const marker = new Marker(directory);
   t.after(() => marker.close());
   const seen = new Set<number>();
@@ -126,7 +133,7 @@ test('the marker names each request while it executes, and a slow one ends the b
 test('the uncommitted frames of a killed writer are cut off, and the committed ones stay', (t) => {
   const db = new Replicas(t, `CREATE TABLE t(a); ${insert(1)}`);
   db.execute([['INSERT INTO t VALUES (zeroblob(30000000))']]);
-  const copy = temporaryFolder(t);
+  const copy = temporaryDirectory(t);
   writerIn(t, copy).close();
   for (const suffix of ['', '-wal'])
     cpSync(databaseIn(db.directory) + suffix, databaseIn(copy) + suffix);

@@ -8,16 +8,16 @@ import { type TestContext, test } from 'node:test';
 import { openReader } from '#db/reader/open-reader.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { loadingFolder } from '#db/storage/generations.ts';
+import { loadingDirectory } from '#db/storage/generations.ts';
 import { readQuarantine, writeQuarantine } from '#db/storage/quarantine-mark.ts';
 import type { Writer } from '#db/writer/writer.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { encodeMaintenance, type MaintenanceKind } from '#protocol/maintenance-codec.ts';
 import { encodeProposal } from '#protocol/proposal-codec.ts';
 import { writerWithEverything } from '#test/db/backup/support.ts';
-import { effects, executed, temporaryFolder, writerIn } from '#test/db/support.ts';
+import { effects, executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
 
-// Folders are copied here, and a database that others can read is refused.
+// Directories are copied here, and a database that others can read is refused.
 process.umask(0o077);
 
 const timeMs = Date.UTC(2100, 0, 1);
@@ -33,8 +33,8 @@ const entryOf = (
   return { index, term: 1, kind: 'command', data, render: 1 } as const;
 };
 
-const hashOf = (folder: string) => {
-  const reader = openReader({ dataFolder: folder, ...effects });
+const hashOf = (directory: string) => {
+  const reader = openReader({ dataDirectory: directory, ...effects });
   try {
     return reader.contentHash();
   } finally {
@@ -42,34 +42,34 @@ const hashOf = (folder: string) => {
   }
 };
 
-const withHoles = (t: TestContext): { readonly folder: string; readonly writer: Writer } => {
-  const folder = temporaryFolder(t);
-  const writer = writerWithEverything(t, folder);
-  // No key and no index: SQLite's own VACUUM in place would number these rows anew.
+const withHoles = (t: TestContext): { readonly directory: string; readonly writer: Writer } => {
+  const directory = temporaryDirectory(t);
+  const writer = writerWithEverything(t, directory);
+  // No key and no index: SQLite's own VACUUM in place would number these rows again.
   executed(writer, ['CREATE TABLE plain(a)']);
   executed(writer, ['INSERT INTO plain(rowid, a) VALUES(5, 1), (90, 2), (700, 3)']);
   executed(writer, ['CREATE TABLE gone AS SELECT zeroblob(900000) AS b']);
   executed(writer, ['DROP TABLE gone']);
-  return { folder, writer };
+  return { directory, writer };
 };
 
 test('a vacuum makes the file smaller, keeps content and rowids, and goes on behind its entry', (t) => {
-  const { folder, writer } = withHoles(t);
-  const before = hashOf(folder);
+  const { directory, writer } = withHoles(t);
+  const before = hashOf(directory);
   const { schemaIndex } = writer.state;
   const batch = writer.apply([entryOf(writer, 'vacuum')]);
   assert.equal(batch.replaced, true);
   assert.equal(batch.outcomes.length, 1);
-  const after = hashOf(folder);
+  const after = hashOf(directory);
   assert.equal(after.digest, before.digest, 'rowids are part of it');
   assert.equal(after.appliedIndex, before.appliedIndex + 1);
   assert.equal(writer.state.schemaIndex, schemaIndex, 'verdicts stay good');
   assert.deepEqual(writer.maintained(), { lastMs: { vacuum: timeMs }, vacuumsSkipped: 0 });
   executed(writer, ['INSERT INTO plain VALUES(4)']);
-  const reader = openReader({ dataFolder: folder, ...effects });
+  const reader = openReader({ dataDirectory: directory, ...effects });
   t.after(() => reader.close());
   assert.deepEqual(
-    readdirSync(join(folder, 'db')).filter((name) => /^v\d+t1$/.test(name)).length,
+    readdirSync(join(directory, 'db')).filter((name) => /^v\d+t1$/.test(name)).length,
     1,
   );
   writer.removeLeftovers(false);
@@ -81,7 +81,7 @@ test('replicas with other pages, restarts and batches end alike', (t) => {
   const made = withHoles(t);
   const other = withHoles(t);
   other.writer.close();
-  const writer = writerIn(t, other.folder);
+  const writer = writerIn(t, other.directory);
   const chain = (each: Writer): string => Buffer.from(each.state.outcomeChain).toString('hex');
   const steps: readonly MaintenanceKind[] = ['vacuum', 'optimize', 'vacuum', 'vacuum', 'optimize'];
   for (const kind of steps) {
@@ -93,18 +93,18 @@ test('replicas with other pages, restarts and batches end alike', (t) => {
       ]);
     }
     assert.equal(chain(made.writer), chain(writer), kind);
-    assert.equal(hashOf(made.folder).digest, hashOf(other.folder).digest, kind);
+    assert.equal(hashOf(made.directory).digest, hashOf(other.directory).digest, kind);
   }
   made.writer.close();
-  const restarted = writerIn(t, made.folder);
+  const restarted = writerIn(t, made.directory);
   assert.equal(restarted.state.appliedIndex, writer.state.appliedIndex);
   for (const each of [restarted, writer]) each.apply([entryOf(each, 'optimize')]);
-  assert.equal(hashOf(made.folder).digest, hashOf(other.folder).digest);
+  assert.equal(hashOf(made.directory).digest, hashOf(other.directory).digest);
 });
 
 /** As the file has it, for whoever opens it next. */
-const schemaIn = (folder: string): unknown => {
-  const { database } = currentDatabaseFiles(folder, effects.files);
+const schemaIn = (directory: string): unknown => {
+  const { database } = currentDatabaseFiles(directory, effects.files);
   const engine = openEngine(database, { readonly: true, busyTimeoutMs: 1000 });
   try {
     const text = 'SELECT rowid, type, name, sql FROM sqlite_schema ORDER BY rowid';
@@ -137,14 +137,14 @@ for (const [when, files] of disks) {
     const small = withHoles(t);
     const large = withHoles(t);
     small.writer.close();
-    const full = writerIn(t, small.folder, { files });
+    const full = writerIn(t, small.directory, { files });
     const both = [full, large.writer];
     // Views and triggers before tables and indexes: a VACUUM alone would turn that round.
     const more = ['CREATE TABLE late(a)', 'CREATE INDEX late_a ON late(a)', 'DROP VIEW seen'];
     for (const each of both) executed(each, more);
     const [kept, made] = both.map((each) => each.apply([entryOf(each, 'vacuum')]).replaced);
     assert.deepEqual([kept, made], [false, true]);
-    assert.deepEqual(schemaIn(small.folder), schemaIn(large.folder));
+    assert.deepEqual(schemaIn(small.directory), schemaIn(large.directory));
     assert.deepEqual(full.maintained(), { lastMs: { vacuum: timeMs }, vacuumsSkipped: 1 });
     for (const each of both) {
       executed(each, [
@@ -154,14 +154,14 @@ for (const [when, files] of disks) {
       each.apply([entryOf(each, 'optimize')]);
       executed(each, ['CREATE TABLE last(a)', 'INSERT INTO plain VALUES(4)']);
     }
-    assert.deepEqual(schemaIn(small.folder), schemaIn(large.folder));
-    assert.equal(hashOf(small.folder).digest, hashOf(large.folder).digest);
+    assert.deepEqual(schemaIn(small.directory), schemaIn(large.directory));
+    assert.equal(hashOf(small.directory).digest, hashOf(large.directory).digest);
     const chains = both.map((each) => Buffer.from(each.state.outcomeChain).toString('hex'));
     assert.equal(chains[0], chains[1]);
     const left =
-      effects.files.status(loadingFolder(small.folder)) === undefined
+      effects.files.status(loadingDirectory(small.directory)) === undefined
         ? []
-        : readdirSync(loadingFolder(small.folder));
+        : readdirSync(loadingDirectory(small.directory));
     assert.deepEqual(left, []);
   });
 }
@@ -183,15 +183,15 @@ const filesUntil = (last: number): FileSystem => {
 };
 
 test('a crash at any step of a vacuum leaves a database that goes on to the same', (t) => {
-  const { folder, writer } = withHoles(t);
+  const { directory, writer } = withHoles(t);
   const entry = entryOf(writer, 'vacuum');
   const optimize = { ...entryOf(writer, 'optimize'), index: entry.index + 1 };
   writer.close();
   const results = new Set<string>();
   let crashes = 0;
   for (let crashed = true; crashed; ) {
-    const copy = temporaryFolder(t);
-    cpSync(folder, copy, { recursive: true });
+    const copy = temporaryDirectory(t);
+    cpSync(directory, copy, { recursive: true });
     // The real files while it opens, which is not looked at here.
     let files: FileSystem = effects.files;
     const through = new Proxy(effects.files, { get: (_, key) => Reflect.get(files, key) });
@@ -219,13 +219,13 @@ test('a crash at any step of a vacuum leaves a database that goes on to the same
 });
 
 test('an optimize leaves statistics', (t) => {
-  const { folder, writer } = withHoles(t);
+  const { directory, writer } = withHoles(t);
   executed(writer, ['CREATE INDEX plain_a ON plain(a)']);
-  const before = hashOf(folder);
+  const before = hashOf(directory);
   writer.apply([entryOf(writer, 'optimize')]);
   const stats = (hash: ReturnType<typeof hashOf>) =>
     hash.tables.find(({ name }) => name === 'sqlite_stat1')?.rows ?? 0;
-  assert.ok(stats(hashOf(folder)) > stats(before));
+  assert.ok(stats(hashOf(directory)) > stats(before));
 });
 
 test('an optimize advances the schema index, so that readers load the statistics', (t) => {
@@ -235,7 +235,7 @@ test('an optimize advances the schema index, so that readers load the statistics
 });
 
 test('statistics say nothing of what virtual tables keep for themselves', (t) => {
-  const writer = writerIn(t, temporaryFolder(t));
+  const writer = writerIn(t, temporaryDirectory(t));
   executed(writer, [
     'CREATE TABLE t(a)',
     'CREATE INDEX i ON t(a)',
@@ -251,66 +251,66 @@ test('statistics say nothing of what virtual tables keep for themselves', (t) =>
 });
 
 test('maintenance of a kind that is not known stops the writer and changes nothing', (t) => {
-  const { folder, writer } = withHoles(t);
-  const before = hashOf(folder);
+  const { directory, writer } = withHoles(t);
+  const before = hashOf(directory);
   const command = Buffer.from(encodeMaintenance('vacuum'));
   command[3] = 9;
   assert.throws(() => writer.apply([entryOf(writer, 'vacuum', { command })]), /unknown kind/);
-  assert.equal(hashOf(folder).digest, before.digest);
+  assert.equal(hashOf(directory).digest, before.digest);
   assert.deepEqual(writer.maintained().lastMs, {});
 });
 
 test('what comes behind a vacuum in the same batch is applied to the new file', (t) => {
-  const { folder, writer } = withHoles(t);
+  const { directory, writer } = withHoles(t);
   const vacuum = entryOf(writer, 'vacuum');
   const next = { ...entryOf(writer, 'optimize'), index: vacuum.index + 1 };
   const batch = writer.apply([vacuum, next]);
   assert.equal(batch.appliedIndex, next.index);
   assert.equal(batch.replaced, true);
   assert.equal(batch.outcomes.length, 2);
-  assert.equal(hashOf(folder).appliedIndex, next.index);
+  assert.equal(hashOf(directory).appliedIndex, next.index);
 });
 
 test('a vacuum keeps the counters when the last AUTOINCREMENT table is gone', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE n(a INTEGER PRIMARY KEY AUTOINCREMENT)', 'DROP TABLE n']);
-  const { digest } = hashOf(folder);
+  const { digest } = hashOf(directory);
   assert.equal(writer.apply([entryOf(writer, 'vacuum')]).replaced, true);
-  assert.equal(hashOf(folder).digest, digest);
+  assert.equal(hashOf(directory).digest, digest);
 });
 
 test('a vacuum takes a quarantine along', (t) => {
-  const { folder, writer } = withHoles(t);
+  const { directory, writer } = withHoles(t);
   const mark = { reason: 'it differs', index: 3, sinceMs: 1 };
-  writeQuarantine(folder, mark, effects);
+  writeQuarantine(directory, mark, effects);
   assert.equal(writer.apply([entryOf(writer, 'vacuum')]).replaced, true);
-  assert.deepEqual(readQuarantine(folder, effects.files), mark);
+  assert.deepEqual(readQuarantine(directory, effects.files), mark);
 });
 
 test('a writer that does not know whether its new file is in use writes to none', (t) => {
-  const folder = temporaryFolder(t);
+  const directory = temporaryDirectory(t);
   const [events, real] = [[] as string[], effects.files];
   let isFailing = false;
   const files: FileSystem = {
     ...real,
-    syncFolder: (path) => {
-      if (isFailing && currentDatabaseFiles(folder, real).database.includes('v2t1')) {
+    syncDirectory: (path) => {
+      if (isFailing && currentDatabaseFiles(directory, real).database.includes('v2t1')) {
         isFailing = false;
         throw Object.assign(new Error('EIO: fsync'), { code: 'EIO', syscall: 'fsync' });
       }
       events.push(path);
-      real.syncFolder(path);
+      real.syncDirectory(path);
     },
     // A second try would find no room for its copy, and go on in the old file.
     space: (path) => ({ ...real.space(path), ...(isFailing ? {} : { freeBytes: 0 }) }),
   };
-  const writer = writerIn(t, folder, { files });
+  const writer = writerIn(t, directory, { files });
   executed(writer, ['CREATE TABLE t(a)']);
   isFailing = true;
   assert.throws(() => writer.apply([entryOf(writer, 'vacuum')]), { code: 'storage_failed' });
   writer.close();
   events.length = 0;
-  assert.equal(writerIn(t, folder, { files }).state.appliedIndex, 2);
-  assert.ok(events.includes(join(folder, 'db')), 'the next one makes its name durable');
+  assert.equal(writerIn(t, directory, { files }).state.appliedIndex, 2);
+  assert.ok(events.includes(join(directory, 'db')), 'the next one makes its name durable');
 });

@@ -9,7 +9,7 @@ import { renderBits } from '#protocol/outcome.ts';
 import type { Value } from '#protocol/value.ts';
 import { contentIn } from '#test/db/invariance/database-content.ts';
 import { type Draw, drawFrom } from '#test/db/invariance/draw.ts';
-import { executed, temporaryFolder, type Written, writerIn } from '#test/db/support.ts';
+import { executed, temporaryDirectory, type Written, writerIn } from '#test/db/support.ts';
 import { lookInto } from './counted-log.ts';
 
 const seeds = Number(process.env['STOCKADE_MERGE_SEEDS'] ?? 1);
@@ -63,8 +63,8 @@ const drawBulk = (draw: Draw, text: string): readonly (readonly Value[])[] => {
 };
 
 const replica = (t: TestContext, table: string, seed: number, merges: boolean) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder, { foreignKeys: seed % 2 === 1 });
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory, { foreignKeys: seed % 2 === 1 });
   const draw = drawFrom(seed);
   const made = executed(writer, [`CREATE TABLE ${table}`, 'CREATE TABLE seen(a, b)']);
   assert.equal(made, '[{},{}]');
@@ -82,10 +82,10 @@ const replica = (t: TestContext, table: string, seed: number, merges: boolean) =
     };
     return executed(writer, [...bulk, behind], options);
   });
-  const database = lookInto(folder);
+  const database = lookInto(directory);
   const pages = database.prepare('SELECT name, path, pageno, ncell, unused FROM dbstat').all();
   database.close();
-  return { results, content: contentIn(folder), pages };
+  return { results, content: contentIn(directory), pages };
 };
 
 for (const [at, table] of [...plain, ...others].entries()) {
@@ -102,7 +102,7 @@ for (const [at, table] of [...plain, ...others].entries()) {
 }
 
 test('a trigger that comes later ends the merging', (t) => {
-  const writer = writerIn(t, temporaryFolder(t));
+  const writer = writerIn(t, temporaryDirectory(t));
   const bulk = Array.from({ length: 20 }, (): Written => ['INSERT INTO t VALUES(?)', 1n]);
   executed(writer, ['CREATE TABLE t(a)']);
   executed(writer, bulk);

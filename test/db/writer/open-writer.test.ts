@@ -18,29 +18,29 @@ import {
   queried,
   readerIn,
   requestOf,
-  temporaryFolder,
+  temporaryDirectory,
   writerIn,
 } from '#test/db/support.ts';
 
-const databaseIn = (folder: string): string => join(folder, 'db', '00000001', 'state.sqlite');
+const databaseIn = (directory: string): string => join(directory, 'db', '00000001', 'state.sqlite');
 
 const coded = (code: string) => (error: unknown) =>
   error instanceof CodedError && error.code === code && error.details.hint !== undefined;
 
-test('a second writer on the same folder is refused until the first one closes', (t) => {
-  const folder = temporaryFolder(t);
-  const first = writerIn(t, folder);
-  assert.throws(() => writerIn(t, folder), coded('data_folder_in_use'));
+test('a second writer on the same directory is refused until the first one closes', (t) => {
+  const directory = temporaryDirectory(t);
+  const first = writerIn(t, directory);
+  assert.throws(() => writerIn(t, directory), coded('data_directory_in_use'));
   executed(first, ['CREATE TABLE t(a)']);
   first.close();
-  assert.equal(writerIn(t, folder).state.appliedIndex, 1);
+  assert.equal(writerIn(t, directory).state.appliedIndex, 1);
 });
 
-test('folders and files are for their owner alone, also those that SQLite makes', (t) => {
-  const folder = join(temporaryFolder(t), 'data');
-  const writer = writerIn(t, folder);
+test('directories and files are for their owner alone, also those that SQLite makes', (t) => {
+  const directory = join(temporaryDirectory(t), 'data');
+  const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(a)']);
-  const mode = (path: string): number => statSync(join(folder, path)).mode & 0o777;
+  const mode = (path: string): number => statSync(join(directory, path)).mode & 0o777;
   for (const path of ['', 'db', 'db/00000001']) assert.equal(mode(path), 0o700, path);
   const state = 'db/00000001/state.sqlite';
   for (const path of ['lock.sqlite', 'db/CURRENT', state, `${state}-wal`, `${state}-shm`]) {
@@ -48,27 +48,27 @@ test('folders and files are for their owner alone, also those that SQLite makes'
   }
 });
 
-test('a data folder that others can enter is refused', (t) => {
-  const folder = join(temporaryFolder(t), 'data');
-  mkdirSync(folder, { mode: 0o755 });
-  assert.throws(() => writerIn(t, folder), coded('file_permissions'));
+test('a data directory that others can enter is refused', (t) => {
+  const directory = join(temporaryDirectory(t), 'data');
+  mkdirSync(directory, { mode: 0o755 });
+  assert.throws(() => writerIn(t, directory), coded('file_permissions'));
 });
 
 test('a CURRENT that names no generation and a database of another format are refused', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   writer.close();
-  const database = new Database(databaseIn(folder));
+  const database = new Database(databaseIn(directory));
   database.exec("UPDATE _stockade_values SET value = 3 WHERE name = 'format'");
   database.close();
-  assert.throws(() => writerIn(t, folder), coded('data_folder_foreign'));
-  writeFileSync(join(folder, 'db', 'CURRENT'), '../elsewhere\n');
-  assert.throws(() => writerIn(t, folder), coded('data_folder_foreign'));
+  assert.throws(() => writerIn(t, directory), coded('data_directory_foreign'));
+  writeFileSync(join(directory, 'db', 'CURRENT'), '../elsewhere\n');
+  assert.throws(() => writerIn(t, directory), coded('data_directory_foreign'));
 });
 
 test('state says what was applied, and still does after a restart', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   assert.deepEqual(writer.state.membership.voters, []);
   const clusterRecord = encodeClusterRecord({
     ...noClusterRecord,
@@ -133,27 +133,27 @@ test('state says what was applied, and still does after a restart', (t) => {
   };
   assert.deepEqual(writer.state, expected);
   writer.close();
-  assert.deepEqual(writerIn(t, folder).state, expected);
+  assert.deepEqual(writerIn(t, directory).state, expected);
 });
 
 test('an entry out of order stops the writer and changes nothing', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(a)']);
   for (const index of [1, 3]) {
     const entry = commandEntry(index, ['INSERT INTO t VALUES(1)'], { schemaIndex: 1 });
     assert.throws(() => writer.apply([entry]), InvariantError);
   }
   writer.close();
-  assert.equal(writerIn(t, folder).state.appliedIndex, 1);
+  assert.equal(writerIn(t, directory).state.appliedIndex, 1);
 });
 
 test('a writer whose file was taken over stops before it writes', (t) => {
-  const folder = temporaryFolder(t);
-  const orphan = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const orphan = writerIn(t, directory);
   executed(orphan, ['CREATE TABLE t(a)']);
   // What a new writer does first, in its own transaction.
-  const successor = new Database(databaseIn(folder));
+  const successor = new Database(databaseIn(directory));
   successor.exec("UPDATE _stockade_values SET value = value + 1 WHERE name = 'epoch'");
   const entry = commandEntry(2, ['INSERT INTO t VALUES(1)'], { schemaIndex: 1 });
   assert.throws(() => orphan.apply([entry]), InvariantError);
@@ -163,7 +163,7 @@ test('a writer whose file was taken over stops before it writes', (t) => {
 
 test('a command begins with the same changes() and last_insert_rowid(), whatever came before it', (t) => {
   const seen = (batches: readonly (readonly number[])[]): readonly string[] => {
-    const writer = writerIn(t, temporaryFolder(t));
+    const writer = writerIn(t, temporaryDirectory(t));
     executed(writer, ['CREATE TABLE t(a, b)']);
     const texts = [
       'INSERT INTO t(a) VALUES(1), (2), (3)',
@@ -179,17 +179,17 @@ test('a command begins with the same changes() and last_insert_rowid(), whatever
 });
 
 test('each start of a writer raises the epoch', (t) => {
-  const folder = temporaryFolder(t);
-  writerIn(t, folder).close();
-  writerIn(t, folder).close();
-  const database = new Database(databaseIn(folder), { readonly: true });
+  const directory = temporaryDirectory(t);
+  writerIn(t, directory).close();
+  writerIn(t, directory).close();
+  const database = new Database(databaseIn(directory), { readonly: true });
   const epoch = database.prepare("SELECT value FROM _stockade_values WHERE name = 'epoch'");
   assert.equal(epoch.pluck().get(), 2);
   database.close();
 });
 
 test('without a transaction a failing statement leaves an error and the later ones run', (t) => {
-  const writer = writerIn(t, temporaryFolder(t));
+  const writer = writerIn(t, temporaryDirectory(t));
   executed(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY)']);
   assert.equal(
     executed(writer, [
@@ -202,8 +202,8 @@ test('without a transaction a failing statement leaves an error and the later on
 });
 
 test('with a transaction a failing statement undoes the others, and those behind it do not run', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(id INTEGER PRIMARY KEY)', 'INSERT INTO t VALUES(1)']);
   for (const second of ['INSERT INTO t VALUES(1)', 'INSERT OR FAIL INTO t VALUES(7), (1)']) {
     assert.equal(
@@ -213,11 +213,11 @@ test('with a transaction a failing statement undoes the others, and those behind
       '[{"last_insert_id":5,"rows_affected":1},{"error":"UNIQUE constraint failed: t.id"}]',
     );
   }
-  assert.match(queried(readerIn(t, folder), ['SELECT id FROM t']), /"values":\[\[1\]\]/);
+  assert.match(queried(readerIn(t, directory), ['SELECT id FROM t']), /"values":\[\[1\]\]/);
 });
 
 test('the schema of a transaction that failed is undone, and the schema index stays', (t) => {
-  const writer = writerIn(t, temporaryFolder(t));
+  const writer = writerIn(t, temporaryDirectory(t));
   const statements = ['CREATE TABLE t(a)', 'INSERT INTO t VALUES(1)', 'nonsense'];
   assert.match(executed(writer, statements, { transaction: true }), /^\[\{\},\{"last/);
   assert.equal(writer.state.schemaIndex, 0);
@@ -225,7 +225,7 @@ test('the schema of a transaction that failed is undone, and the schema index st
 });
 
 test('a request authorized for another schema is neither executed nor logged', (t) => {
-  const writer = writerIn(t, temporaryFolder(t));
+  const writer = writerIn(t, temporaryDirectory(t));
   executed(writer, ['CREATE TABLE t(a)']);
   const stale = execute(writer, ['INSERT INTO t VALUES(1)', 'DROP TABLE t'], { schemaIndex: 0 });
   assert.deepEqual(stale, { kind: 'schema-changed', schemaIndex: 1 });
@@ -236,7 +236,7 @@ test('a request authorized for another schema is neither executed nor logged', (
 });
 
 test('a COMMIT that fails is the result of its command, which leaves nothing behind', (t) => {
-  const writer = writerIn(t, temporaryFolder(t), { foreignKeys: true });
+  const writer = writerIn(t, temporaryDirectory(t), { foreignKeys: true });
   executed(writer, [
     'CREATE TABLE p(id INTEGER PRIMARY KEY)',
     'CREATE TABLE c(p REFERENCES p(id) DEFERRABLE INITIALLY DEFERRED)',
@@ -255,7 +255,7 @@ test('a COMMIT that fails is the result of its command, which leaves nothing beh
 });
 
 test('a statement that rolls its transaction back takes nothing else along', (t) => {
-  const writer = writerIn(t, temporaryFolder(t));
+  const writer = writerIn(t, temporaryDirectory(t));
   executed(writer, [
     'CREATE TABLE t(a)',
     "CREATE TRIGGER g BEFORE INSERT ON t WHEN new.a = 7 BEGIN SELECT RAISE(ROLLBACK, 'seven'); END",
@@ -273,16 +273,16 @@ test('foreign keys are enforced only when the setting says so', (t) => {
     'CREATE TABLE p(id INTEGER PRIMARY KEY)',
     'CREATE TABLE c(p REFERENCES p(id))',
   ];
-  const off = writerIn(t, temporaryFolder(t));
+  const off = writerIn(t, temporaryDirectory(t));
   executed(off, statements);
   assert.match(executed(off, ['INSERT INTO c VALUES(9)']), /rows_affected/);
-  const on = writerIn(t, temporaryFolder(t), { foreignKeys: true });
+  const on = writerIn(t, temporaryDirectory(t), { foreignKeys: true });
   executed(on, statements);
   assert.match(executed(on, ['INSERT INTO c VALUES(9)']), /FOREIGN KEY constraint failed/);
 });
 
 test('several statements in one text run in order to the first error; the last one is the result', (t) => {
-  const writer = writerIn(t, temporaryFolder(t));
+  const writer = writerIn(t, temporaryDirectory(t));
   assert.equal(
     executed(writer, ['CREATE TABLE t(a); INSERT INTO t VALUES(1); INSERT INTO t VALUES(2),(3)']),
     '[{"last_insert_id":3,"rows_affected":2}]',
@@ -308,20 +308,20 @@ test('several statements in one text run in order to the first error; the last o
 });
 
 test('rows beyond a bound are an error in the result; the write stands', (t) => {
-  const writer = writerIn(t, temporaryFolder(t), { rowsMax: 2 });
+  const writer = writerIn(t, temporaryDirectory(t), { rowsMax: 2 });
   executed(writer, ['CREATE TABLE t(a)']);
   assert.match(
     executed(writer, ['INSERT INTO t VALUES(1),(2),(3) RETURNING a']),
     /^\[\{"error":"result too large: more than 2 rows"\}\]$/,
   );
   assert.match(executed(writer, ['SELECT count(*) FROM t'], { render: 17 }), /\[\[3\]\]/);
-  const small = writerIn(t, temporaryFolder(t), { bytesMax: 20 });
+  const small = writerIn(t, temporaryDirectory(t), { bytesMax: 20 });
   assert.equal(
     executed(small, ["SELECT 'a text of more than twenty bytes'"], { render: 17 }),
     '[{"error":"result too large: more than 20 bytes"}]',
   );
   // The bound is for the results of the command together.
-  const two = writerIn(t, temporaryFolder(t), { bytesMax: 80 });
+  const two = writerIn(t, temporaryDirectory(t), { bytesMax: 80 });
   assert.equal(
     executed(two, ["SELECT 'ü' AS a", "SELECT 'üü' AS b"], { render: 17 }),
     '[{"columns":["a"],"types":["text"],"values":[["ü"]]},{"error":"result too large: more than 28 bytes"}]',
@@ -329,7 +329,7 @@ test('rows beyond a bound are an error in the result; the write stands', (t) => 
 });
 
 test('an outcome tells the time it took, and only those are made that somebody waits for', (t) => {
-  const writer = writerIn(t, temporaryFolder(t));
+  const writer = writerIn(t, temporaryDirectory(t));
   const outcome = execute(writer, ['CREATE TABLE t(a)'], {
     render: renderBits.wanted | renderBits.timings,
   });
@@ -339,20 +339,20 @@ test('an outcome tells the time it took, and only those are made that somebody w
 });
 
 test('what durableIndex reports is in the files: a copy of them holds it', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(a)', 'INSERT INTO t VALUES(1)']);
   assert.equal(writer.durableIndex(), 1);
-  const copy = join(temporaryFolder(t), 'state.sqlite');
-  for (const suffix of ['', '-wal']) copyFileSync(databaseIn(folder) + suffix, copy + suffix);
+  const copy = join(temporaryDirectory(t), 'state.sqlite');
+  for (const suffix of ['', '-wal']) copyFileSync(databaseIn(directory) + suffix, copy + suffix);
   const database = new Database(copy);
   assert.equal(database.prepare('SELECT applied_index FROM _stockade_meta').pluck().get(), 1);
   database.close();
 });
 
 test('a batch that is rolled back leaves no trace, whatever it did', (t) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   executed(writer, [
     'CREATE TABLE t(id INTEGER PRIMARY KEY, a UNIQUE ON CONFLICT ROLLBACK)',
     'INSERT INTO t(a) VALUES(1)',
@@ -376,7 +376,7 @@ test('a batch that is rolled back leaves no trace, whatever it did', (t) => {
     }
   }
   assert.equal(
-    queried(readerIn(t, folder), [
+    queried(readerIn(t, directory), [
       'SELECT id, a FROM t',
       'SELECT count(*) AS n FROM sqlite_schema',
     ]),

@@ -1,11 +1,12 @@
-// Random requests give the same results and rows as on plain SQLite, with a new connection for each.
-// This pins the emulation of ROLLBACK and the probe for deferred keys, which rely on its internals.
+// Random requests give the same results and rows as on plain SQLite, with a new connection for
+// each. This pins the emulation of ROLLBACK and the probe for deferred keys, which rely on its
+// internals.
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { type Draw, drawFrom } from '../invariance/draw.ts';
-import { outcomeOf, temporaryFolder } from '../support.ts';
+import { outcomeOf, temporaryDirectory } from '../support.ts';
 import { Replicas } from './support.ts';
 
 const seeds = Number(process.env['STOCKADE_ORACLE_SEEDS'] ?? 20);
@@ -113,7 +114,7 @@ test('random requests in random batches do what they do on plain SQLite', (t) =>
     const draw = drawFrom(seed);
     const schema = schemaOf(draw);
     const replicas = new Replicas(t, schema);
-    const path = join(temporaryFolder(t), 'plain.sqlite');
+    const path = join(temporaryDirectory(t), 'plain.sqlite');
     const plain = new Database(path).exec(`PRAGMA synchronous = OFF; ${schema}`);
     for (let round = 0; round < 25; round++) {
       const transaction = draw.chance(30);

@@ -5,14 +5,14 @@ import { test } from 'node:test';
 import {
   executed,
   readerIn,
-  temporaryFolder,
+  temporaryDirectory,
   verdict,
   type Written,
   writerIn,
 } from '#test/db/support.ts';
 
 test('a write to an R-tree that the statement is reading is an error of the statement', (t) => {
-  const writer = writerIn(t, temporaryFolder(t));
+  const writer = writerIn(t, temporaryDirectory(t));
   executed(writer, [
     'CREATE VIRTUAL TABLE rt USING rtree(id, x0, x1)',
     'INSERT INTO rt VALUES(1, 1, 2), (2, 2, 3)',
@@ -34,14 +34,14 @@ test('a write to an R-tree that the statement is reading is an error of the stat
 });
 
 test('no command makes a full-text index run out of segments', (t) => {
-  const folder = temporaryFolder(t);
-  executed(writerIn(t, folder), [
+  const directory = temporaryDirectory(t);
+  executed(writerIn(t, directory), [
     'CREATE VIRTUAL TABLE ft USING fts5(a)',
     'CREATE TABLE early(early)',
     'CREATE TABLE t(t, rank)',
     'CREATE TRIGGER g AFTER INSERT ON t BEGIN INSERT INTO later(later, rank) VALUES(new.t, 1999); END',
   ]);
-  const reader = readerIn(t, folder);
+  const reader = readerIn(t, directory);
   for (const text of [
     "INSERT INTO ft(ft, rank) VALUES('crisismerge', 1999)",
     "INSERT INTO main.'ft' AS x (rank, [FT]) VALUES(1, 'optimize'), (0x7cf, 'CrisisMerge')",
@@ -65,16 +65,16 @@ test('no command makes a full-text index run out of segments', (t) => {
 });
 
 test('a command with a number behind thousands of signs is an error, and ends no reader', (t) => {
-  const folder = temporaryFolder(t);
-  executed(writerIn(t, folder), ['CREATE VIRTUAL TABLE ft USING fts5(a)']);
+  const directory = temporaryDirectory(t);
+  executed(writerIn(t, directory), ['CREATE VIRTUAL TABLE ft USING fts5(a)']);
   const text = `INSERT INTO ft(ft, rank) VALUES('merge', ${'- '.repeat(20_000)}1)`;
-  assert.equal(verdict(readerIn(t, folder), text).kind, 'error');
+  assert.equal(verdict(readerIn(t, directory), text).kind, 'error');
 });
 
 test('names beyond ASCII are told apart as SQLite does', (t) => {
-  const folder = temporaryFolder(t);
-  executed(writerIn(t, folder), ['CREATE VIRTUAL TABLE "É" USING fts5(a)', 'CREATE TABLE t(a)']);
-  const reader = readerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  executed(writerIn(t, directory), ['CREATE VIRTUAL TABLE "É" USING fts5(a)', 'CREATE TABLE t(a)']);
+  const reader = readerIn(t, directory);
   for (const text of [
     'INSERT INTO "É"("É", rank) VALUES(\'crisismerge\', 1999)',
     'INSERT INTO t SELECT block FROM "É_data"',
@@ -84,14 +84,14 @@ test('names beyond ASCII are told apart as SQLite does', (t) => {
 });
 
 test('no foreign key refers to what SQLite or a virtual table keeps for itself', (t) => {
-  const folder = temporaryFolder(t);
-  executed(writerIn(t, folder), [
+  const directory = temporaryDirectory(t);
+  executed(writerIn(t, directory), [
     'CREATE VIRTUAL TABLE ft USING fts5(a)',
     'CREATE VIRTUAL TABLE rt USING rtree(id, x0, x1)',
     'CREATE TABLE s(id INTEGER PRIMARY KEY AUTOINCREMENT)',
     'CREATE TABLE early(a REFERENCES later_data(id))',
   ]);
-  const reader = readerIn(t, folder);
+  const reader = readerIn(t, directory);
   for (const text of [
     // With one of these the next write to the index ended the process.
     'CREATE TABLE c(a REFERENCES ft_data(id))',
@@ -108,7 +108,7 @@ test('no foreign key refers to what SQLite or a virtual table keeps for itself',
 });
 
 test('a long text that is nearly a number costs its length, not the square of it', (t) => {
-  const writer = writerIn(t, temporaryFolder(t));
+  const writer = writerIn(t, temporaryDirectory(t));
   const digits = '1'.repeat(1_000_000);
   const statements: readonly Written[] = [
     ['SELECT sin(?), exp(?)', `${digits}x`, `${' '.repeat(500_000)}${digits}.${digits}e`],
@@ -117,7 +117,7 @@ test('a long text that is nearly a number costs its length, not the square of it
 });
 
 test('an index whose deletes can pile up segments takes no more than a thousand, until optimized', (t) => {
-  const writer = writerIn(t, temporaryFolder(t));
+  const writer = writerIn(t, temporaryDirectory(t));
   const insert = "INSERT INTO ft VALUES ('a')";
   // The guard would refuse this short way there.
   executed(writer, [

@@ -12,7 +12,7 @@ import {
   requestOf,
   resultsText,
   seedOf,
-  temporaryFolder,
+  temporaryDirectory,
   transactionIdOf,
   type Written,
   writerIn,
@@ -31,8 +31,8 @@ export class Replicas {
   readonly #followerDirectory: string;
 
   constructor(t: Ending, schema: string, foreignKeys = true) {
-    this.directory = temporaryFolder(t);
-    this.#followerDirectory = temporaryFolder(t);
+    this.directory = temporaryDirectory(t);
+    this.#followerDirectory = temporaryDirectory(t);
     this.leader = writerIn(t, this.directory, { foreignKeys, clock });
     this.follower = writerIn(t, this.#followerDirectory, { foreignKeys });
     assert.doesNotMatch(this.send([schema]), /error/);

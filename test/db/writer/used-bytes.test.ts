@@ -7,7 +7,7 @@ import {
   commandEntry,
   executed,
   interactiveOf,
-  temporaryFolder,
+  temporaryDirectory,
   writerIn,
 } from '#test/db/support.ts';
 
@@ -15,7 +15,7 @@ import {
 const slackBytes = 16_384;
 
 const opened = (t: TestContext) => {
-  const writer = writerIn(t, temporaryFolder(t));
+  const writer = writerIn(t, temporaryDirectory(t));
   executed(writer, ['CREATE TABLE t (a)']);
   const before = writer.usedBytes();
   return { writer, grownBytes: (): number => writer.usedBytes() - before };

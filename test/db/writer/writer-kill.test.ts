@@ -1,6 +1,6 @@
 // Writers as real processes that die at the worst moments: killed behind a COMMIT and before the
-// answer, left behind by a node that was killed, started twice on one folder. Every entry is in the
-// database exactly once all the same.
+// answer, left behind by a node that was killed, started twice on one directory. Every entry is in
+// the database exactly once all the same.
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -8,7 +8,7 @@ import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { CodedError } from '#errors.ts';
 import { createLogger } from '#telemetry/logger.ts';
-import { commandEntry, temporaryFolder, writerIn } from '#test/db/support.ts';
+import { commandEntry, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { WriterProcess } from '#workers/writer/writer-process.ts';
 import { appliedIn, assertEachOnce, chainIn, countedEntries, lookInto } from './counted-log.ts';
 
@@ -16,10 +16,16 @@ const log = createLogger('fatal', 'json', { node: 'n', part: 'writer' });
 
 const startWriter = (
   t: TestContext,
-  folder: string,
+  directory: string,
   onLost: () => void = () => undefined,
 ): Promise<WriterProcess> => {
-  const start = { folder, cluster: 'c', foreignKeys: false, changeBytes: 0, generation: undefined };
+  const start = {
+    directory,
+    cluster: 'c',
+    foreignKeys: false,
+    changeBytes: 0,
+    generation: undefined,
+  };
   const started = WriterProcess.start(start, log, { onLost });
   void started.then(
     (writer) => t.after(() => writer.kill()),
@@ -28,15 +34,18 @@ const startWriter = (
   return started;
 };
 
-/** A killed writer, or an orphan, may hold the folder a little longer than its pipe. */
+/** A killed writer, or an orphan, may hold the directory a little longer than its pipe. */
 const untilStarted = async (
   t: TestContext,
-  folder: string,
+  directory: string,
   onLost?: () => void,
 ): Promise<WriterProcess> => {
   for (;;) {
-    const writer = await startWriter(t, folder, onLost).catch((error: unknown) => {
-      assert.ok(error instanceof CodedError && error.code === 'data_folder_in_use', String(error));
+    const writer = await startWriter(t, directory, onLost).catch((error: unknown) => {
+      assert.ok(
+        error instanceof CodedError && error.code === 'data_directory_in_use',
+        String(error),
+      );
       return undefined;
     });
     if (writer !== undefined) return writer;
@@ -45,12 +54,12 @@ const untilStarted = async (
 
 /** The chain of a writer that nobody disturbed. */
 const undisturbedChain = (t: TestContext, through: number): string => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   for (let from = 1; from <= through; from += 100) {
     writer.apply(countedEntries(from, Math.min(through, from + 99)));
   }
-  const database = lookInto(folder);
+  const database = lookInto(directory);
   const chain = chainIn(database);
   database.close();
   return chain;
@@ -62,14 +71,14 @@ const framesPerRound = 6;
 const entriesPerFrame = 20;
 
 test('a writer killed behind a COMMIT and before its answer, again and again: each entry exactly once', async (t) => {
-  const folder = temporaryFolder(t);
-  const first = await startWriter(t, folder);
+  const directory = temporaryDirectory(t);
+  const first = await startWriter(t, directory);
   await first.stop(5000);
-  const database = lookInto(folder);
+  const database = lookInto(directory);
   t.after(() => database.close());
   for (let round = 0; round < kills; round++) {
     const { promise: lost, resolve: onLost } = Promise.withResolvers<void>();
-    const writer = await untilStarted(t, folder, onLost);
+    const writer = await untilStarted(t, directory, onLost);
     const { appliedIndex } = writer.started;
     assert.equal(appliedIndex, appliedIn(database));
     for (let frame = 0; frame < framesPerRound; frame++) {
@@ -83,7 +92,7 @@ test('a writer killed behind a COMMIT and before its answer, again and again: ea
     process.kill(writer.pid, 'SIGKILL');
     await lost;
   }
-  const last = await untilStarted(t, folder);
+  const last = await untilStarted(t, directory);
   const through = last.started.appliedIndex + 9;
   const finished = new Promise((resolve) => {
     last.apply(countedEntries(last.started.appliedIndex + 1, through), resolve);
@@ -94,8 +103,8 @@ test('a writer killed behind a COMMIT and before its answer, again and again: ea
 });
 
 test('what came along with an entry that never ends is answered before that one begins', async (t) => {
-  const folder = temporaryFolder(t);
-  const writer = await startWriter(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = await startWriter(t, directory);
   const endless =
     'WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
   const poison = commandEntry(2, [`INSERT INTO counted(entry) ${endless}`], { schemaIndex: 1 });
@@ -116,10 +125,10 @@ const nodeProgram = fileURLToPath(new URL('./counting-node-main.ts', import.meta
 /** A node whose frames are all on their way to its writer; undefined when it could not start. */
 const startNode = async (
   t: TestContext,
-  folder: string,
+  directory: string,
   option = '',
 ): Promise<CountingNode | undefined> => {
-  const child = spawn(process.execPath, [nodeProgram, folder, option], {
+  const child = spawn(process.execPath, [nodeProgram, directory, option], {
     stdio: ['ignore', 'pipe', 'ignore'],
   });
   t.after(() => child.kill('SIGKILL'));
@@ -138,37 +147,37 @@ const startNode = async (
 };
 
 test('the writer of a killed node ends by itself and leaves every entry exactly once', async (t) => {
-  const folder = temporaryFolder(t);
+  const directory = temporaryDirectory(t);
   for (let round = 0; round < 4; round++) {
-    const node = await startNode(t, folder);
+    const node = await startNode(t, directory);
     assert.ok(node !== undefined);
     node.process.kill('SIGKILL');
     // As a node that is started again would: the orphan may still be at work.
-    const writer = await untilStarted(t, folder);
+    const writer = await untilStarted(t, directory);
     await writer.stop(5000);
   }
-  const writer = await startWriter(t, folder);
+  const writer = await startWriter(t, directory);
   const { appliedIndex } = writer.started;
   await writer.stop(5000);
   assert.ok(appliedIndex > 0);
-  const database = lookInto(folder);
+  const database = lookInto(directory);
   t.after(() => database.close());
   assertEachOnce(database, appliedIndex);
 });
 
 test('while an orphan with entries in its pipe is only halted nobody else may write; once it goes on it ends, and what it applied is not applied again', async (t) => {
-  const folder = temporaryFolder(t);
-  const node = await startNode(t, folder, 'stop-writer');
+  const directory = temporaryDirectory(t);
+  const node = await startNode(t, directory, 'stop-writer');
   assert.ok(node !== undefined);
   node.process.kill('SIGKILL');
   await once(node.process, 'exit');
   await assert.rejects(
-    startWriter(t, folder),
-    (error) => error instanceof CodedError && error.code === 'data_folder_in_use',
+    startWriter(t, directory),
+    (error) => error instanceof CodedError && error.code === 'data_directory_in_use',
   );
-  assert.equal(await startNode(t, folder), undefined);
+  assert.equal(await startNode(t, directory), undefined);
   process.kill(node.writerPid, 'SIGCONT');
-  const writer = await untilStarted(t, folder);
+  const writer = await untilStarted(t, directory);
   const { appliedIndex } = writer.started;
   // It may have applied what was in its pipe, or have seen first that its node is gone.
   t.diagnostic(`the orphan applied ${appliedIndex} entries before it ended`);
@@ -176,20 +185,20 @@ test('while an orphan with entries in its pipe is only halted nobody else may wr
   await new Promise((resolve) => {
     writer.apply(countedEntries(appliedIndex + 1, through), resolve);
   });
-  const database = lookInto(folder);
+  const database = lookInto(directory);
   t.after(() => database.close());
   assertEachOnce(database, through);
   assert.equal(chainIn(database), undisturbedChain(t, through));
 });
 
-test('a second server on one folder is refused and disturbs nothing; once the first is killed it starts', async (t) => {
-  const folder = temporaryFolder(t);
-  const first = await startWriter(t, folder);
+test('a second server on one directory is refused and disturbs nothing; once the first is killed it starts', async (t) => {
+  const directory = temporaryDirectory(t);
+  const first = await startWriter(t, directory);
   await assert.rejects(
-    startWriter(t, folder),
+    startWriter(t, directory),
     (error) =>
       error instanceof CodedError &&
-      error.code === 'data_folder_in_use' &&
+      error.code === 'data_directory_in_use' &&
       error.details.hint !== '',
   );
   const batch = await new Promise((resolve) => {
@@ -197,6 +206,6 @@ test('a second server on one folder is refused and disturbs nothing; once the fi
   });
   assert.ok(batch !== undefined);
   await first.kill();
-  const second = await startWriter(t, folder);
+  const second = await startWriter(t, directory);
   assert.equal(second.started.appliedIndex, 10);
 });

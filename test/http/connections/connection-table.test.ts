@@ -4,7 +4,7 @@ import { Socket } from 'node:net';
 import { test } from 'node:test';
 import { ConnectionTable } from '#http/connections/connection-table.ts';
 import { eventually } from '#test/e2e/cluster.ts';
-import { openTestFront, testUsers } from '#test/http/test-api-server.ts';
+import { openTestApiServer, testUsers } from '#test/http/test-api-server.ts';
 import {
   credentialsOf,
   getRequest,
@@ -21,27 +21,31 @@ for (const [kind, bytes] of [
   ['unfinished handshakes', '\x16\x03\x01'],
 ] as const) {
   test(`DOS-50 a flood of ${kind} from a user's own address does not keep the user out`, async (t) => {
-    const front = await openTestFront(t, { front: { connectionsUnauthenticatedMax: 16 } });
-    const early = await openTls(t, front);
+    const apiServer = await openTestApiServer(t, {
+      apiServer: { connectionsUnauthenticatedMax: 16 },
+    });
+    const early = await openTls(t, apiServer);
     assert.equal(await early.status(getRequest('/readyz')), 200);
-    for (let count = 0; count < 100; count++) (await openTcp(t, front)).socket.write(bytes);
-    assert.equal(await (await openTls(t, front)).status(asAdmin), 200);
+    for (let count = 0; count < 100; count++) (await openTcp(t, apiServer)).socket.write(bytes);
+    assert.equal(await (await openTls(t, apiServer)).status(asAdmin), 200);
     assert.equal(await early.status(asAdmin), 200);
-    assert.ok(metricOf(front, 'connections_refused_total', 'displaced') > 0);
-    assert.deepEqual([front.denials, front.faults], [[], []]);
-    assert.ok(front.audited.every(({ event }) => event === 'login'));
+    assert.ok(metricOf(apiServer, 'connections_refused_total', 'displaced') > 0);
+    assert.deepEqual([apiServer.denials, apiServer.faults], [[], []]);
+    assert.ok(apiServer.audited.every(({ event }) => event === 'login'));
   });
 }
 
 test('DOS-50 a login in progress survives a flood of idle TLS connections from its address', async (t) => {
-  const front = await openTestFront(t, { front: { connectionsUnauthenticatedMax: 4 } });
-  const prove = front.auth.prove.bind(front.auth);
+  const apiServer = await openTestApiServer(t, { apiServer: { connectionsUnauthenticatedMax: 4 } });
+  const prove = apiServer.auth.prove.bind(apiServer.auth);
   const held = Promise.withResolvers<Parameters<typeof prove>>();
-  Object.assign(front.auth, { prove: (...args: Parameters<typeof prove>) => held.resolve(args) });
-  const status = (await openTls(t, front)).status(asAdmin);
+  Object.assign(apiServer.auth, {
+    prove: (...args: Parameters<typeof prove>) => held.resolve(args),
+  });
+  const status = (await openTls(t, apiServer)).status(asAdmin);
   const args = await held.promise;
   for (let count = 0; count < 12; count++) {
-    assert.equal(await (await openTls(t, front)).status(getRequest('/readyz')), 200);
+    assert.equal(await (await openTls(t, apiServer)).status(getRequest('/readyz')), 200);
   }
   prove(...args);
   assert.equal(await status, 200);
@@ -49,7 +53,7 @@ test('DOS-50 a login in progress survives a flood of idle TLS connections from i
 
 test('DOS-50 bodies announced without credentials use none of the memory budget', async (t) => {
   const bodyBytesMax = 16 * 1024 * 1024;
-  const front = await openTestFront(t, { front: { bodyBytesMax } });
+  const apiServer = await openTestApiServer(t, { apiServer: { bodyBytesMax } });
   for (const [line, status] of [
     ['POST /db/query', 401],
     ['POST /nowhere', 404],
@@ -57,11 +61,11 @@ test('DOS-50 bodies announced without credentials use none of the memory budget'
   ] as const) {
     for (let count = 0; count < 3; count++) {
       const head = `${line} HTTP/1.1\r\nHost: a\r\nContent-Length: ${bodyBytesMax}\r\n\r\n`;
-      assert.equal(await (await openTls(t, front)).status(head), status);
+      assert.equal(await (await openTls(t, apiServer)).status(head), status);
     }
   }
   assert.equal(
-    (await front.send('POST', '/db/query', { user: 'admin', body: '["SELECT 1"]' })).status,
+    (await apiServer.send('POST', '/db/query', { user: 'admin', body: '["SELECT 1"]' })).status,
     200,
   );
 });
@@ -83,24 +87,24 @@ test('DOS-05 under a flood from many addresses the oldest connection is evicted'
 });
 
 test('DOS-05 at the total limit the oldest unauthenticated connection is evicted, not a user', async (t) => {
-  const front = await openTestFront(t, { front: { connectionsMax: 3 } });
+  const apiServer = await openTestApiServer(t, { apiServer: { connectionsMax: 3 } });
   const [user, older, newer] = [
-    await openTls(t, front),
-    await openTls(t, front),
-    await openTls(t, front),
+    await openTls(t, apiServer),
+    await openTls(t, apiServer),
+    await openTls(t, apiServer),
   ];
   assert.equal(await user.status(asAdmin), 200);
   assert.equal(await older.status(getRequest('/whoami')), 401);
-  assert.equal(await (await openTls(t, front)).status(asAdmin), 200);
+  assert.equal(await (await openTls(t, apiServer)).status(asAdmin), 200);
   await older.closed;
   assert.equal(await newer.status(asAdmin), 200);
   assert.equal(await user.status(asAdmin), 200);
 });
 
 test('DOS-05 a user who holds every connection keeps no other user out', async (t) => {
-  const front = await openTestFront(t, { front: { connectionsMax: 8 } });
+  const apiServer = await openTestApiServer(t, { apiServer: { connectionsMax: 8 } });
   const connectWith = async (request: string): Promise<RawClient> => {
-    const client = await openTls(t, front);
+    const client = await openTls(t, apiServer);
     assert.equal(await client.status(request), 200);
     return client;
   };
@@ -114,28 +118,28 @@ test('DOS-05 a user who holds every connection keeps no other user out', async (
     'six remain',
     async () => held.filter(({ socket }) => !socket.destroyed).length === 6,
   );
-  assert.equal(metricOf(front, 'connections_refused_total', 'displaced'), 10);
+  assert.equal(metricOf(apiServer, 'connections_refused_total', 'displaced'), 10);
 });
 
 test('DOS-05 a connection of the anonymous user counts as unauthenticated', async (t) => {
-  const front = await openTestFront(t, {
+  const apiServer = await openTestApiServer(t, {
     authFile: JSON.stringify([...testUsers, { username: '*', perms: ['ready'] }]),
-    front: { connectionsUnauthenticatedMax: 1 },
+    apiServer: { connectionsUnauthenticatedMax: 1 },
   });
-  const anonymous = await openTls(t, front);
+  const anonymous = await openTls(t, apiServer);
   assert.equal(await anonymous.status(getRequest('/readyz')), 200);
-  await openTls(t, front);
+  await openTls(t, apiServer);
   assert.equal(await anonymous.status(getRequest('/readyz')), 0);
 });
 
 test('DOS-50 unauthenticated requests choose neither the number nor the text of audit lines', async (t) => {
-  const front = await openTestFront(t, { front: { nowMs: () => 0 } });
+  const apiServer = await openTestApiServer(t, { apiServer: { nowMs: () => 0 } });
   for (let count = 0; count < 100; count++) {
-    assert.equal((await front.send('GET', `/console/chosen${count}`)).status, 401);
-    assert.equal((await front.send('GET', `/chosen${count}`)).status, 404);
-    assert.equal((await front.send('GET', `/%zzchosen${count}`)).status, 400);
+    assert.equal((await apiServer.send('GET', `/console/chosen${count}`)).status, 401);
+    assert.equal((await apiServer.send('GET', `/chosen${count}`)).status, 404);
+    assert.equal((await apiServer.send('GET', `/%zzchosen${count}`)).status, 400);
   }
-  assert.equal(front.audited.length, 1);
-  assert.doesNotMatch(JSON.stringify([front.audited, front.denials]), /chosen/);
-  assert.deepEqual(front.faults, []);
+  assert.equal(apiServer.audited.length, 1);
+  assert.doesNotMatch(JSON.stringify([apiServer.audited, apiServer.denials]), /chosen/);
+  assert.deepEqual(apiServer.faults, []);
 });

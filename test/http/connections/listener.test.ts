@@ -4,45 +4,45 @@ import { Socket } from 'node:net';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { HandshakeQueue } from '#http/connections/listener.ts';
-import { openTestFront } from '#test/http/test-api-server.ts';
+import { openTestApiServer } from '#test/http/test-api-server.ts';
 import { getRequest, metricOf, openTcp, openTls, queryRequest } from '../raw-client.ts';
 
 test('DOS-01 DOS-02 a client that is silent before, during or after the handshake is closed', async (t) => {
-  const front = await openTestFront(t);
-  front.front.server.headersTimeout = 500;
+  const apiServer = await openTestApiServer(t);
+  apiServer.apiServer.server.headersTimeout = 500;
   const [before, during, after] = [
-    await openTcp(t, front),
-    await openTcp(t, front),
-    await openTls(t, front),
+    await openTcp(t, apiServer),
+    await openTcp(t, apiServer),
+    await openTls(t, apiServer),
   ];
   during.socket.write('\x16\x03\x01');
   assert.match(await after.closed, /^HTTP\/1\.1 408 /);
   await Promise.all([before.closed, during.closed]);
-  assert.ok(metricOf(front, 'connections_refused_total', 'handshake') >= 2);
+  assert.ok(metricOf(apiServer, 'connections_refused_total', 'handshake') >= 2);
 });
 
 test('DOS-01 a client that speaks plain HTTP is told to use HTTPS', async (t) => {
-  const client = await openTcp(t, await openTestFront(t));
+  const client = await openTcp(t, await openTestApiServer(t));
   assert.equal(await client.status(getRequest('/readyz')), 400);
   assert.match(await client.closed, /use https:/);
 });
 
 test('DOS-01 plain HTTP clients that reset their connections do no harm', async (t) => {
-  const front = await openTestFront(t);
+  const apiServer = await openTestApiServer(t);
   for (let count = 0; count < 50; count++) {
-    const { socket, closed } = await openTcp(t, front);
+    const { socket, closed } = await openTcp(t, apiServer);
     socket.write(getRequest('/'), () => socket.resetAndDestroy());
     await closed;
   }
-  assert.equal((await front.send('GET', '/readyz')).status, 200);
+  assert.equal((await apiServer.send('GET', '/readyz')).status, 200);
 });
 
 test('a TCP health check is closed and not counted as a refusal', async (t) => {
-  const front = await openTestFront(t);
-  const { socket, closed } = await openTcp(t, front);
+  const apiServer = await openTestApiServer(t);
+  const { socket, closed } = await openTcp(t, apiServer);
   socket.end();
   await closed;
-  assert.equal(metricOf(front, 'connections_refused_total', 'handshake'), 0);
+  assert.equal(metricOf(apiServer, 'connections_refused_total', 'handshake'), 0);
 });
 
 test('DOS-05 one handshake starts per turn, sources rotate, and closed sockets are skipped', async () => {
@@ -62,7 +62,7 @@ test('DOS-05 one handshake starts per turn, sources rotate, and closed sockets a
 test('DOS-07 a client that half-closes after its request gets the response', async (t) => {
   const { socket, closed } = await openTls(
     t,
-    await openTestFront(t, { plaintextPasswords: false }),
+    await openTestApiServer(t, { plaintextPasswords: false }),
   );
   socket.end(queryRequest('SELECT 7'));
   assert.match(await closed, /"values":\[\[7\]\]/);

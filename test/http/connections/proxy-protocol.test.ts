@@ -1,11 +1,11 @@
 // The PROXY protocol: its parser, and which address counts for allow_from, limits and the audit.
 import assert from 'node:assert/strict';
+import { parseProxyHeader } from '#http/connections/proxy-protocol.ts';
+import { basic, testUsers, openTestApiServer, type TestApiServer } from '#test/http/test-api-server.ts';
+import { credentialsOf, getRequest, metricOf, openTls, type RawClient } from '../raw-client.ts';
 import { connect } from 'node:net';
 import { Duplex } from 'node:stream';
 import { type TestContext, test } from 'node:test';
-import { parseProxyHeader } from '#http/connections/proxy-protocol.ts';
-import { basic, openTestFront, type TestFront, testUsers } from '#test/http/test-api-server.ts';
-import { credentialsOf, getRequest, metricOf, openTls, type RawClient } from '../raw-client.ts';
 
 const v1 = (text: string): Buffer => Buffer.from(`PROXY ${text}\r\n`);
 const v2 = (hex: string): Buffer =>
@@ -24,20 +24,31 @@ const valid = [
   [v2('20 11 000c c0000207 0a000001 c350 0fa1'), undefined],
 ] as const;
 
+<<<<<<< upstream
 const openBehindProxy = (t: TestContext, proxy = '127.0.0.0/8'): Promise<TestFront> =>
   openTestFront(t, {
+=======
+const openBehindProxy = (t: TestContext, proxy = '127.0.0.0/8'): Promise<TestApiServer> => {
+  const range = addressRangeFrom(proxy);
+  assert.ok(typeof range !== 'string');
+  return openTestApiServer(t, {
+>>>>>>> mine
     authNowMs: () => 0,
     authFile: JSON.stringify([
       ...testUsers,
       { ...testUsers[0], username: 'remote', allow_from: ['192.0.2.0/24', '2001:db8::/32'] },
       { ...testUsers[0], username: 'local', allow_from: ['127.0.0.1'] },
     ]),
+<<<<<<< upstream
     front: { proxies: [proxy], connectionsUnauthenticatedMax: 4 },
+=======
+    apiServer: { proxies: [range], connectionsUnauthenticatedMax: 4 },
+>>>>>>> mine
   });
 
 /** Sends the header in the same segment as the ClientHello, as proxies usually do. */
-const openVia = (t: TestContext, front: TestFront, header: Buffer): Promise<RawClient> => {
-  const tcp = connect(front.port, '127.0.0.1');
+const openVia = (t: TestContext, apiServer: TestApiServer, header: Buffer): Promise<RawClient> => {
+  const tcp = connect(apiServer.port, '127.0.0.1');
   t.after(() => tcp.destroy());
   const prefix = [header];
   const socket = new Duplex({
@@ -48,7 +59,7 @@ const openVia = (t: TestContext, front: TestFront, header: Buffer): Promise<RawC
   });
   tcp.on('data', (chunk) => socket.push(chunk));
   tcp.on('error', () => {}).on('close', () => socket.destroy());
-  return openTls(t, front, { socket });
+  return openTls(t, apiServer, { socket });
 };
 
 const as = (user: string): string => getRequest('/whoami', credentialsOf(user));
@@ -83,62 +94,62 @@ test('PROXY-02 malformed and oversized headers are invalid', () => {
 });
 
 test("PROXY-03 allow_from and the logs use the client's address, not the proxy's", async (t) => {
-  const front = await openBehindProxy(t);
+  const apiServer = await openBehindProxy(t);
   for (const [header, address] of valid) {
-    const client = await openVia(t, front, header);
+    const client = await openVia(t, apiServer, header);
     assert.equal(await client.status(as(address === undefined ? 'local' : 'remote')), 200);
   }
-  const logins = front.audited
+  const logins = apiServer.audited
     .filter(({ event }) => event === 'login')
     .map(({ address }) => address);
   assert.deepEqual(new Set(logins), new Set(['192.0.2.7', '2001:db8::7', '127.0.0.1']));
-  const outsider = await openVia(t, front, from('198.51.100.1'));
+  const outsider = await openVia(t, apiServer, from('198.51.100.1'));
   assert.equal(await outsider.status(as('remote')), 401);
   assert.equal(await outsider.status(as('local')), 401);
-  assert.equal(front.denials.at(-1)?.address, '198.51.100.1');
+  assert.equal(apiServer.denials.at(-1)?.address, '198.51.100.1');
 });
 
 test("PROXY-03 one client's flood does not evict another client of the same proxy", async (t) => {
-  const front = await openBehindProxy(t);
-  const user = await openVia(t, front, from('192.0.2.7'));
+  const apiServer = await openBehindProxy(t);
+  const user = await openVia(t, apiServer, from('192.0.2.7'));
   assert.equal(await user.status(getRequest('/readyz')), 200);
   for (let count = 0; count < 10; count++) {
-    await (await openVia(t, front, from('198.51.100.1'))).status(getRequest('/readyz'));
+    await (await openVia(t, apiServer, from('198.51.100.1'))).status(getRequest('/readyz'));
   }
   assert.equal(await user.status(as('remote')), 200);
 });
 
 test("PROXY-03 one client's failed logins do not throttle another client of the proxy", async (t) => {
-  const front = await openBehindProxy(t);
-  const guesser = await openVia(t, front, from('198.51.100.1'));
+  const apiServer = await openBehindProxy(t);
+  const guesser = await openVia(t, apiServer, from('198.51.100.1'));
   const statuses: number[] = [];
   for (let count = 0; count < 6; count++) {
     const header = `Authorization: ${basic('admin', `wrong ${count}`)}\r\n`;
     statuses.push(await guesser.status(getRequest('/whoami', header)));
   }
   assert.deepEqual(statuses, [401, 401, 401, 401, 401, 429]);
-  assert.equal(await (await openVia(t, front, from('192.0.2.7'))).status(as('admin')), 200);
+  assert.equal(await (await openVia(t, apiServer, from('192.0.2.7'))).status(as('admin')), 200);
 });
 
 test('a header may arrive byte by byte', async (t) => {
-  const front = await openBehindProxy(t);
-  const socket = connect({ port: front.port, host: '127.0.0.1', noDelay: true });
+  const apiServer = await openBehindProxy(t);
+  const socket = connect({ port: apiServer.port, host: '127.0.0.1', noDelay: true });
   for (const byte of from('192.0.2.7')) {
     await new Promise((resolve) => socket.write(Buffer.of(byte), () => setImmediate(resolve)));
   }
-  assert.equal(await (await openTls(t, front, { socket })).status(as('remote')), 200);
+  assert.equal(await (await openTls(t, apiServer, { socket })).status(as('remote')), 200);
 });
 
 test('PROXY-01 a header from an unlisted address closes the connection', async (t) => {
-  const front = await openBehindProxy(t, '10.0.0.0/8');
-  assert.equal(await (await openVia(t, front, from('192.0.2.7'))).status(as('remote')), 0);
-  assert.equal(await (await openTls(t, front)).status(as('local')), 200);
+  const apiServer = await openBehindProxy(t, '10.0.0.0/8');
+  assert.equal(await (await openVia(t, apiServer, from('192.0.2.7'))).status(as('remote')), 0);
+  assert.equal(await (await openTls(t, apiServer)).status(as('local')), 200);
 });
 
 test('PROXY-02 a listed proxy must send exactly one header', async (t) => {
-  const front = await openBehindProxy(t);
-  assert.equal(await (await openTls(t, front)).status(as('local')), 0);
+  const apiServer = await openBehindProxy(t);
+  assert.equal(await (await openTls(t, apiServer)).status(as('local')), 0);
   const forged = Buffer.concat([from('198.51.100.1'), from('192.0.2.7')]);
-  assert.equal(await (await openVia(t, front, forged)).status(as('remote')), 0);
-  assert.equal(metricOf(front, 'connections_refused_total', 'proxy'), 2);
+  assert.equal(await (await openVia(t, apiServer, forged)).status(as('remote')), 0);
+  assert.equal(metricOf(apiServer, 'connections_refused_total', 'proxy'), 2);
 });

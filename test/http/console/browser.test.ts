@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
-import { openTestFront, type TestFront, testPassword } from '#test/http/test-api-server.ts';
+import { openTestApiServer, type TestApiServer, testPassword } from '#test/http/test-api-server.ts';
 import { Browser, chromiumFile } from '../../../tools/pictures/browser.ts';
 
 const skip = existsSync(chromiumFile) ? false : `there is no ${chromiumFile}`;
@@ -16,15 +16,19 @@ const textOf = (id: string): string => `document.getElementById('${id}').innerTe
 const opened = async (
   context: TestContext,
   username: string,
-): Promise<{ readonly front: TestFront; readonly browser: Browser; readonly host: string }> => {
-  const front = await openTestFront(context);
+): Promise<{
+  readonly apiServer: TestApiServer;
+  readonly browser: Browser;
+  readonly host: string;
+}> => {
+  const apiServer = await openTestApiServer(context);
   const browser = await Browser.open({ username, password: testPassword });
   context.after(() => browser.close());
-  const host = `127.0.0.1:${front.port}`;
+  const host = `127.0.0.1:${apiServer.port}`;
   await browser.show(1000, 900, false);
   await browser.go(`https://${host}/`);
   await browser.until(`${textOf('user')} === '${username}'`);
-  return { front, browser, host };
+  return { apiServer, browser, host };
 };
 
 /** A database file of one table. */
@@ -38,22 +42,22 @@ const otherDatabase = (file: string): void => {
 test('CON-01 the page runs statements, shows schema and cluster, ends a request and restores', {
   skip,
 }, async (context) => {
-  const { front, browser, host } = await opened(context, 'admin');
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-console-'));
-  context.after(() => rmSync(folder, { recursive: true }));
+  const { apiServer, browser, host } = await opened(context, 'admin');
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-console-'));
+  context.after(() => rmSync(directory, { recursive: true }));
   const ended: string[] = [];
-  front.backend.running = () => [
-    ...front.front.queries(),
+  apiServer.backend.running = () => [
+    ...apiServer.apiServer.queries(),
     {
       ...{ id: 'test-99', user: 'app', address: '10.1.0.7', kind: 'query', text: 'SELECT <b>' },
       ...{ statements: 1, ms: 8000, state: 'reading' },
     },
   ];
-  front.backend.kill = (id) => {
+  apiServer.backend.kill = (id) => {
     ended.push(id);
     return Promise.resolve({ kind: 'done' });
   };
-  front.backend.statusPart = {
+  apiServer.backend.statusPart = {
     alarms: [{ name: 'disk_low', message: '<i>little</i> room', since: '2026-01-01T00:00:00Z' }],
   };
 
@@ -86,7 +90,7 @@ SELECT * FROM t; SELECT nonsense`);
   await browser.until(`${textOf('announcement')} === 'request test-99 was ended'`);
   assert.deepEqual(ended, ['test-99']);
 
-  const file = join(folder, 'other.sqlite');
+  const file = join(directory, 'other.sqlite');
   otherDatabase(file);
   await browser.value('location.hash = "backup"');
   await browser.choose('#restore-file', file);
@@ -99,7 +103,7 @@ SELECT * FROM t; SELECT nonsense`);
   await browser.until(pressable);
   await browser.value('document.getElementById("restore").click()');
   await browser.until(`${textOf('restore-outcome')}.includes('other.sqlite was loaded')`);
-  const there = await front.send('GET', '/db/query?q=SELECT+count(*)+FROM+came_with_the_file', {
+  const there = await apiServer.send('GET', '/db/query?q=SELECT+count(*)+FROM+came_with_the_file', {
     user: 'admin',
   });
   assert.match(there.text, /"values":\[\[0\]\]/);

@@ -7,10 +7,10 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { consoleFileNames } from '#http/routes/console.ts';
 import { consoleFileBytesMax } from '#limits.ts';
-import { jsonOf, openTestFront } from '#test/http/test-api-server.ts';
+import { jsonOf, openTestApiServer } from '#test/http/test-api-server.ts';
 
-const folder = join(import.meta.dirname, '..', '..', '..', 'src', 'http', 'console');
-const textOf = (name: string): string => readFileSync(join(folder, name), 'utf8');
+const directory = join(import.meta.dirname, '..', '..', '..', 'src', 'http', 'console');
+const textOf = (name: string): string => readFileSync(join(directory, name), 'utf8');
 const pathOf = (name: string): string => `/console/${name === 'index.html' ? '' : name}`;
 const scripts = consoleFileNames.filter((name) => name.endsWith('.js'));
 
@@ -32,14 +32,14 @@ const types = new Map([
   ['svg', 'image/svg+xml; charset=utf-8'],
 ]);
 
-test('the list of files is the folder, and each is small enough to be kept in memory', () => {
-  const there = readdirSync(folder).filter((name) => name !== 'tsconfig.json');
+test('the list of files is the directory, and each is small enough to be kept in memory', () => {
+  const there = readdirSync(directory).filter((name) => name !== 'tsconfig.json');
   assert.deepEqual([...consoleFileNames].sort(), there.sort());
   for (const name of consoleFileNames) assert.ok(textOf(name).length < consoleFileBytesMax, name);
 });
 
 test('CON-01 every file of the console comes as it is, with its type, its hash and a page’s headers', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   const tags = new Set<string>();
   for (const name of consoleFileNames) {
     const answer = await send('GET', pathOf(name), { user: 'only-ui' });
@@ -67,7 +67,7 @@ test('CON-01 every file of the console comes as it is, with its type, its hash a
 });
 
 test('the API’s own answers keep their policy, which allows nothing, and are kept by nobody', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   for (const path of ['/whoami', '/console/nothing.js', '/console']) {
     const { headers } = await send('GET', path, { user: 'admin' });
     assert.equal(headers['content-security-policy'], "default-src 'none';frame-ancestors 'none'");
@@ -76,7 +76,7 @@ test('the API’s own answers keep their policy, which allows nothing, and are k
 });
 
 test('a browser that has a file’s version is told so without its bytes, and only then', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   const ask = (match: string, method = 'GET') =>
     send(method, '/console/main.js', { user: 'only-ui', headers: { 'If-None-Match': match } });
   const { headers } = await send('GET', '/console/main.js', { user: 'only-ui' });
@@ -98,7 +98,7 @@ test('a browser that has a file’s version is told so without its bytes, and on
 });
 
 test('HEAD has the headers of GET and no body, and the connection goes on', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   for (const path of ['/console/', '/console/console.css', '/', '/console']) {
     const head = await send('HEAD', path, { user: 'only-ui' });
     const get = await send('GET', path, { user: 'only-ui' });
@@ -112,7 +112,7 @@ test('HEAD has the headers of GET and no body, and the connection goes on', asyn
 });
 
 test('`/` and `/console` lead to the console, whoever asks, and say nothing of this program', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   for (const [path, status] of [
     ['/', 302],
     ['/?pretty', 302],
@@ -130,7 +130,7 @@ test('`/` and `/console` lead to the console, whoever asks, and say nothing of t
 });
 
 test('without credentials the browser is asked for them, without `ui` it is told, other methods are none', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   for (const path of ['/console/', '/console/main.js', '/console/nothing.js']) {
     const stranger = await send('GET', path);
     assert.equal(stranger.status, 401, path);
@@ -148,7 +148,7 @@ test('without credentials the browser is asked for them, without `ui` it is told
 });
 
 test('AZ-02 no path but those of the list is a file of the console', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   for (const path of [
     '/console/index.html',
     '/console/nothing.js',
@@ -190,7 +190,7 @@ test('AZ-02 no path but those of the list is a file of the console', async (cont
 });
 
 test('who holds `ui` alone gets the page and nothing of the cluster or its data', async (context) => {
-  const { send } = await openTestFront(context);
+  const { send } = await openTestApiServer(context);
   const own = await send('GET', '/whoami', { user: 'only-ui' });
   assert.deepEqual(jsonOf(own), { user: 'only-ui', permissions: ['ui'] });
   for (const path of ['/db/query?q=SELECT+1', '/status', '/nodes', '/queries', '/db/backup']) {
@@ -203,7 +203,7 @@ test('who holds `ui` alone gets the page and nothing of the cluster or its data'
 });
 
 test('CORS-07 the page may ask and write at whatever address the browser used, other pages may not even ask', async (context) => {
-  const { send, backend } = await openTestFront(context);
+  const { send, backend } = await openTestApiServer(context);
   const ask = async (method: string, path: string, headers: Record<string, string>) => {
     const body = method === 'GET' ? {} : { body: '["SELECT 1"]' };
     return (await send(method, path, { user: 'admin', headers, ...body })).status;
@@ -282,7 +282,7 @@ test('CON-03 the scripts make no HTML and no code of texts, and keep nothing but
 test('every script parses, and imports files of the list only', () => {
   const known = new Set<string | undefined>(scripts);
   for (const name of scripts) {
-    const { status, stderr } = spawnSync(process.execPath, ['--check', join(folder, name)]);
+    const { status, stderr } = spawnSync(process.execPath, ['--check', join(directory, name)]);
     assert.equal(status, 0, stderr.toString());
     for (const [, from] of textOf(name).matchAll(/from '([^']+)'/g)) {
       assert.ok(known.has(from?.replace('./', '')), `${name} imports ${from}`);

@@ -36,11 +36,11 @@ test('whoever takes a port between its binding and the first listening makes tha
   const { port } = bound;
   assert.notEqual(port, 0);
   assert.equal(await listening(t, port), port);
-  const front = createServer();
+  const apiServer = createServer();
   await assert.rejects(
     new Promise((resolve, reject) => {
-      front.once('error', reject);
-      front.listen(handle.forChild(), () => resolve(undefined));
+      apiServer.once('error', reject);
+      apiServer.listen(handle.forChild(), () => resolve(undefined));
     }),
     { code: 'EADDRINUSE' },
   );

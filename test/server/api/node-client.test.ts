@@ -1,12 +1,12 @@
-// What a front knows of its node: how old that is counts.
+// What an API server knows of its node: how old that is counts.
 import assert from 'node:assert/strict';
 import { Duplex } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import { leaderSilentMs } from '#http/leader-silence.ts';
-import { Seam } from '#ipc/channel.ts';
+import { Channel } from '#ipc/channel.ts';
 import type { ForwardedReply } from '#protocol/backend.ts';
 import type { ForwardKind } from '#protocol/forward.ts';
-import { FrontBackend } from '#server/api/node-client.ts';
+import { ApiServerBackend } from '#server/api/node-client.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
 
@@ -28,25 +28,25 @@ const push = {
   generation: 0,
 } as const;
 
-/** A front whose node answers nothing. */
-const unanswered = (context: TestContext, nowMs: () => number): FrontBackend => {
+/** An API server whose node answers nothing. */
+const unanswered = (context: TestContext, nowMs: () => number): ApiServerBackend => {
   const stream = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
-  const seam = new Seam(stream, { frameBytesMax: 1024, onClose: () => undefined });
+  const channel = new Channel(stream, { frameBytesMax: 1024, onClose: () => undefined });
   const readers = new ReaderPool({
     residentBytes: () => 0,
-    folder: '/nowhere',
+    directory: '/nowhere',
     doubleQuotedStrings: false,
     readersMax: 1,
     now: nowMs,
-    log: createLogger('error', 'json', { node: 'n1', part: 'front' }),
+    log: createLogger('error', 'json', { node: 'n1', part: 'apiServer' }),
   });
   context.after(() => {
     readers.close();
     stream.destroy();
   });
-  return new FrontBackend(
-    { name: 'n1', dataFolder: '/nowhere', capturesChanges: false, electionMs: 600 },
-    seam,
+  return new ApiServerBackend(
+    { name: 'n1', dataDirectory: '/nowhere', capturesChanges: false, electionMs: 600 },
+    channel,
     readers,
     nowMs,
   );

@@ -1,16 +1,17 @@
-// Costly work of a node is bounded over all its fronts; a front that dies gives back what it had.
+// Costly work of a node is bounded over all its API servers; an API server that dies gives back
+// what it had.
 import assert from 'node:assert/strict';
 import { PassThrough } from 'node:stream';
 import { test } from 'node:test';
-import { Seam } from '#ipc/channel.ts';
+import { Channel } from '#ipc/channel.ts';
 import { Permits, permitsMax } from '#server/api/permits.ts';
 
-const seamOf = (): Seam =>
-  new Seam(new PassThrough(), { frameBytesMax: 1024, onClose: () => undefined });
+const channelOf = (): Channel =>
+  new Channel(new PassThrough(), { frameBytesMax: 1024, onClose: () => undefined });
 
-test('fronts share the permits of their node; kinds are counted apart', () => {
+test('API servers share the permits of their node; kinds are counted apart', () => {
   const permits = new Permits();
-  const [one, other] = [seamOf(), seamOf()];
+  const [one, other] = [channelOf(), channelOf()];
   for (let at = 0; at < permitsMax.backup; at++) {
     assert.equal(permits.take(at % 2 === 0 ? one : other, 'backup'), true);
   }
@@ -23,9 +24,9 @@ test('fronts share the permits of their node; kinds are counted apart', () => {
   assert.equal(permits.take(one, 'backup'), false);
 });
 
-test('the permits of a front that is gone are free again', () => {
+test('the permits of an API server that is gone are free again', () => {
   const permits = new Permits();
-  const [gone, next] = [seamOf(), seamOf()];
+  const [gone, next] = [channelOf(), channelOf()];
   while (permits.take(gone, 'backup'));
   assert.equal(permits.take(next, 'backup'), false);
   gone.close();

@@ -43,30 +43,30 @@ const diskOf = (space: { freeBytes: number }): FileSystem => ({
   space: () => ({ ...space, totalBytes: 200 * gib }),
 });
 
-const inFolder = async (body: (folder: string) => Promise<void> | void): Promise<void> => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-disk-'));
+const inDirectory = async (body: (directory: string) => Promise<void> | void): Promise<void> => {
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-disk-'));
   try {
-    await body(folder);
+    await body(directory);
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   }
 };
 
 test('the reserve is made in pieces, resumed where it stopped, and given back once', () =>
-  inFolder((folder) => {
+  inDirectory((directory) => {
     const files = diskOf({ freeBytes: 100 * gib });
-    const space = files.space(folder);
-    const first = new ReserveFile(files, folder);
+    const space = files.space(directory);
+    const first = new ReserveFile(files, directory);
     assert.equal(first.fillPiece(space), true);
     assert.equal(first.bytes, mib);
     first.close();
-    const second = new ReserveFile(files, folder);
+    const second = new ReserveFile(files, directory);
     let pieces = 1;
     while (second.fillPiece(space)) pieces += 1;
     assert.equal(pieces, 63);
     assert.equal(second.bytes, 64 * mib);
     // Zeros that take no room would be no reserve.
-    assert.ok(statSync(join(folder, reserveFileName)).blocks * 512 >= 64 * mib);
+    assert.ok(statSync(join(directory, reserveFileName)).blocks * 512 >= 64 * mib);
     assert.equal(second.fillPiece(space), false);
     assert.equal(second.release(), true);
     assert.equal(second.release(), false);
@@ -74,22 +74,22 @@ test('the reserve is made in pieces, resumed where it stopped, and given back on
   }));
 
 test('a start frees the reserve only when there is no room for one', () =>
-  inFolder((folder) => {
+  inDirectory((directory) => {
     const space = { freeBytes: 100 * gib };
     const files = diskOf(space);
-    const reserve = new ReserveFile(files, folder);
-    while (reserve.fillPiece(files.space(folder)));
-    assert.equal(freeReserveForStart(files, folder), false);
+    const reserve = new ReserveFile(files, directory);
+    while (reserve.fillPiece(files.space(directory)));
+    assert.equal(freeReserveForStart(files, directory), false);
     assert.equal(reserve.bytes, 64 * mib);
     space.freeBytes = 64 * mib - 1;
-    assert.equal(freeReserveForStart(files, folder), true);
+    assert.equal(freeReserveForStart(files, directory), true);
     assert.equal(reserve.bytes, 0);
-    assert.equal(freeReserveForStart(files, folder), false);
+    assert.equal(freeReserveForStart(files, directory), false);
   }));
 
 /** A guard whose log is on the disk, unless the test says otherwise. */
 const guardOf = (
-  options: Partial<DiskGuardOptions> & Pick<DiskGuardOptions, 'files' | 'folder'>,
+  options: Partial<DiskGuardOptions> & Pick<DiskGuardOptions, 'files' | 'directory'>,
 ): DiskGuard => {
   const log = createLogger('silent', 'json', { node: 'n', part: 'node' });
   return new DiskGuard({
@@ -107,13 +107,13 @@ const guardOf = (
 };
 
 test('a guard holds the log and gives up leadership while critical, frees the reserve at the end, and takes all back', () =>
-  inFolder(async (folder) => {
+  inDirectory(async (directory) => {
     const space = { freeBytes: 100 * gib };
     const held: boolean[] = [];
     let handOvers = 0;
     const guard = guardOf({
       files: diskOf(space),
-      folder,
+      directory,
       raftLog: { hold: (value) => held.push(value) },
       giveUpLeadership: () => {
         handOvers += 1;
@@ -144,7 +144,7 @@ test('a guard holds the log and gives up leadership while critical, frees the re
       guard.look();
       assert.equal(guard.state.level, 'ample');
       assert.equal(held.at(-1), false);
-      await eventually('the reserve is made anew', () =>
+      await eventually('the reserve is made again', () =>
         Promise.resolve(guard.reserveBytes === 64 * mib),
       );
     } finally {
@@ -153,14 +153,14 @@ test('a guard holds the log and gives up leadership while critical, frees the re
   }));
 
 test('a log that does not get to the disk is an alarm and gives up leadership, until it does', () =>
-  inFolder((folder) => {
+  inDirectory((directory) => {
     const log = createLogger('silent', 'json', { node: 'n', part: 'node' });
     const alarms = new Alarms(log, () => 0);
     let waitsFor: number | undefined = 1;
     let handOvers = 0;
     const guard = guardOf({
       files: diskOf({ freeBytes: 100 * gib }),
-      folder,
+      directory,
       alarms,
       waitsFor: () => waitsFor,
       giveUpLeadership: () => {
@@ -191,11 +191,11 @@ test('a log that does not get to the disk is an alarm and gives up leadership, u
   }));
 
 test('a log that is refused room on a disk with room (a quota) gives up leadership at once', () =>
-  inFolder((folder) => {
+  inDirectory((directory) => {
     let handOvers = 0;
     const guard = guardOf({
       files: diskOf({ freeBytes: 100 * gib }),
-      folder,
+      directory,
       giveUpLeadership: () => {
         handOvers += 1;
       },
@@ -212,7 +212,7 @@ test('a log that is refused room on a disk with room (a quota) gives up leadersh
   }));
 
 test('a disk that cannot be looked at leaves the last level standing', () =>
-  inFolder((folder) => {
+  inDirectory((directory) => {
     const space = { freeBytes: 500 * mib };
     const disk = diskOf(space);
     let fails = false;
@@ -223,7 +223,7 @@ test('a disk that cannot be looked at leaves the last level standing', () =>
         return disk.space(path);
       },
     };
-    const guard = guardOf({ files, folder });
+    const guard = guardOf({ files, directory });
     fails = true;
     guard.look();
     assert.equal(guard.state.level, 'low');
@@ -231,12 +231,12 @@ test('a disk that cannot be looked at leaves the last level standing', () =>
   }));
 
 test('a frozen file system is an alarm and a hand-over, although no append waits', () =>
-  inFolder((folder) => {
+  inDirectory((directory) => {
     const probes: (() => void)[] = [];
     const done: string[] = [];
     const guard = guardOf({
       files: diskOf({ freeBytes: 100 * gib }),
-      folder,
+      directory,
       whenWritable: (thaw) => probes.push(thaw),
       alarms: { raise: (name) => done.push(name), clear: () => undefined },
       giveUpLeadership: () => done.push('hand over'),
@@ -250,10 +250,10 @@ test('a frozen file system is an alarm and a hand-over, although no append waits
   }));
 
 test('a disk that is short of room is an alarm, and one that takes no appends makes not ready', () =>
-  inFolder((folder) => {
+  inDirectory((directory) => {
     const space = { freeBytes: 100 * gib };
     const alarms = new Alarms(createLogger('silent', 'json', { node: 'n', part: 'node' }), () => 0);
-    const guard = guardOf({ files: diskOf(space), folder, alarms });
+    const guard = guardOf({ files: diskOf(space), directory, alarms });
     const at = (freeBytes: number) => {
       space.freeBytes = freeBytes;
       guard.look();
@@ -265,12 +265,12 @@ test('a disk that is short of room is an alarm, and one that takes no appends ma
   }));
 
 test('free pages count on a low disk only while the logs have real room above critical', () =>
-  inFolder(async (folder) => {
+  inDirectory(async (directory) => {
     const space = { freeBytes: gib - mib };
     let reusable = 0;
     const guard = guardOf({
       files: diskOf(space),
-      folder,
+      directory,
       reusableBytes: () => Promise.resolve(reusable),
     });
     const takesWrites = async (): Promise<boolean> => {

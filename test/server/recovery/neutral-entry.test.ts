@@ -4,13 +4,13 @@ import { type TestContext, test } from 'node:test';
 import { logIndex } from '#raft/log-index.ts';
 import { term } from '#raft/term.ts';
 import { neutralEntry } from '#server/recovery/neutral-entry.ts';
-import { commandEntry, execute, executed, temporaryFolder, writerIn } from '#test/db/support.ts';
+import { commandEntry, execute, executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 const request = [1, 2, 3].map((value) => `INSERT INTO u VALUES (${value})`);
 
 /** What the second try under the same key hears, and the rows behind it. */
 const retried = (t: TestContext) => {
-  const writer = writerIn(t, temporaryFolder(t));
+  const writer = writerIn(t, temporaryDirectory(t));
   execute(writer, ['CREATE TABLE u (b)']);
   const options = { key: 'k', schemaIndex: 1 };
   const { data } = commandEntry(2, request, options);

@@ -1,4 +1,4 @@
-// Recoveries on folders of stopped nodes, made of a real log and a real database.
+// Recoveries on directories of stopped nodes, made of a real log and a real database.
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
@@ -70,19 +70,19 @@ const write = (index: number, text: string, itsTerm = 1): Entry => {
   return entry(index, 'command', data, itsTerm);
 };
 
-/** The folder of a node whose log holds these entries, of which so many are applied. */
-const folderOf = async (
+/** The directory of a node whose log holds these entries, of which so many are applied. */
+const directoryOf = async (
   t: TestContext,
   name: (typeof names)[number],
   entries: readonly Entry[],
   applied = 1,
 ): Promise<string> => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-recover-'));
-  t.after(() => rmSync(folder, { recursive: true }));
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-recover-'));
+  t.after(() => rmSync(directory, { recursive: true }));
   const identity = { name: nodeNameFrom(name), cluster, hasLog: false };
   const store = storeIdFrom(member(name).storeId);
-  writeFileSync(join(folder, 'identity.json'), identityText({ ...identity, store }));
-  const node = await openStoppedNode(folder, systemEffects);
+  writeFileSync(join(directory, 'identity.json'), identityText({ ...identity, store }));
+  const node = await openStoppedNode(directory, systemEffects);
   await node.stopped.append({
     snapshot: undefined,
     truncateFrom: undefined,
@@ -91,14 +91,14 @@ const folderOf = async (
   });
   node.writer.apply(entries.slice(0, applied).map((one) => ({ ...one, render: 0 })));
   await node.close();
-  return folder;
+  return directory;
 };
 
 const within = async <T>(
-  folders: readonly string[],
+  directories: readonly string[],
   work: (nodes: readonly StoppedNode[]) => Promise<T>,
 ): Promise<T> => {
-  const nodes = await Promise.all(folders.map((one) => openStoppedNode(one, systemEffects)));
+  const nodes = await Promise.all(directories.map((one) => openStoppedNode(one, systemEffects)));
   try {
     return await work(nodes);
   } finally {
@@ -111,13 +111,13 @@ const refused = (why: RegExp) => (error: unknown) =>
 
 test('a neutralized entry keeps place, term, time and user, and applies as an error that is recorded', async (t) => {
   const entries = [first, write(2, 'endless'), write(3, 'CREATE TABLE after (a)')];
-  const folders = [await folderOf(t, 'n1', entries), await folderOf(t, 'n2', entries)];
-  await within(folders, async (nodes) => {
+  const directories = [await directoryOf(t, 'n1', entries), await directoryOf(t, 'n2', entries)];
+  await within(directories, async (nodes) => {
     const plan = await planNeutralize(nodes, 2);
     assert.deepEqual([plan.isMajority, plan.term], [true, 1]);
     await neutralize(plan, systemEffects.files);
   });
-  const chains = await within(folders, async (nodes) => {
+  const chains = await within(directories, async (nodes) => {
     const [one] = nodes;
     const [, neutral, last] = (await one?.stopped.log.read(logIndex(1), 1 << 20)) ?? [];
     assert.deepEqual(last, entries[2]);
@@ -135,15 +135,16 @@ test('a neutralized entry keeps place, term, time and user, and applies as an er
     });
   });
   assert.equal(chains[0], chains[1]);
-  for (const folder of folders) assert.ok(existsSync(join(folder, 'raft.before-neutralize-2')));
+  for (const directory of directories)
+    assert.ok(existsSync(join(directory, 'raft.before-neutralize-2')));
 });
 
 test('an entry that is applied, is no write, is not there, or is another one elsewhere is left alone', async (t) => {
   const entries = [first, write(2, 'SELECT 1'), write(3, 'endless')];
-  const one = await folderOf(t, 'n1', entries, 2);
-  const other = await folderOf(t, 'n2', [...entries.slice(0, 2), write(3, 'another', 2)], 2);
-  const plan = (folders: readonly string[], index: number) =>
-    within(folders, (nodes) => planNeutralize(nodes, index));
+  const one = await directoryOf(t, 'n1', entries, 2);
+  const other = await directoryOf(t, 'n2', [...entries.slice(0, 2), write(3, 'another', 2)], 2);
+  const plan = (directories: readonly string[], index: number) =>
+    within(directories, (nodes) => planNeutralize(nodes, index));
   await assert.rejects(plan([one], 2), refused(/holds entry 2 already/));
   await assert.rejects(plan([one], 1), refused(/is no write: it is a configuration/));
   await assert.rejects(plan([one], 4), refused(/is not in the log/));
@@ -152,8 +153,8 @@ test('an entry that is applied, is no write, is not there, or is another one els
 });
 
 /** Applies the rest of each log; of each the chain and what a query gives. */
-const finished = async (t: TestContext, folders: readonly string[], query: string) => {
-  const chains = await within(folders, (nodes) =>
+const finished = async (t: TestContext, directories: readonly string[], query: string) => {
+  const chains = await within(directories, (nodes) =>
     Promise.all(
       nodes.map(async ({ writer, stopped, lastIndex }) => {
         const rest = await stopped.log.read(logIndex(writer.state.appliedIndex + 1), 1 << 20);
@@ -164,11 +165,11 @@ const finished = async (t: TestContext, folders: readonly string[], query: strin
     ),
   );
   assert.equal(new Set(chains).size, 1);
-  return folders.map((folder) => queried(readerIn(t, folder), [query]));
+  return directories.map((directory) => queried(readerIn(t, directory), [query]));
 };
 
-const neutralized = (folders: readonly string[], index: number): Promise<void> =>
-  within(folders, async (nodes) => {
+const neutralized = (directories: readonly string[], index: number): Promise<void> =>
+  within(directories, async (nodes) => {
     await neutralize(await planNeutralize(nodes, index), systemEffects.files);
   });
 
@@ -185,25 +186,25 @@ test('the end of a load, and maintenance, are neutralized too; nothing of them c
   ].map((command, at) =>
     entry(at + 2, 'command', encodeProposal({ timeMs: 1, seed: Buffer.alloc(16), command })),
   );
-  const folder = await folderOf(t, 'n1', [first, ...entries], 2);
-  for (const index of [3, 3, 4, 4]) await neutralized([folder], index);
-  const [tables] = await finished(t, [folder], 'SELECT count(*) FROM sqlite_schema');
+  const directory = await directoryOf(t, 'n1', [first, ...entries], 2);
+  for (const index of [3, 3, 4, 4]) await neutralized([directory], index);
+  const [tables] = await finished(t, [directory], 'SELECT count(*) FROM sqlite_schema');
   assert.match(tables ?? '', /"values":\[\[0\]\]/);
 });
 
 test('a rewrite that was cut between its two renames is finished by the next run', async (t) => {
-  const folder = await folderOf(t, 'n1', [first, write(2, 'endless')]);
-  renameSync(join(folder, 'raft'), join(folder, 'raft.ready'));
-  finishRewrite(folder, systemEffects.files);
-  await within([folder], async ([node]) => {
+  const directory = await directoryOf(t, 'n1', [first, write(2, 'endless')]);
+  renameSync(join(directory, 'raft'), join(directory, 'raft.ready'));
+  finishRewrite(directory, systemEffects.files);
+  await within([directory], async ([node]) => {
     assert.equal(node?.lastIndex, 2);
     return Promise.resolve();
   });
 });
 
 test('a new epoch ends each log with the same members, keeps the order of the logs, and buries the rest', async (t) => {
-  const short = await folderOf(t, 'n1', [first, write(2, 'SELECT 1')]);
-  const long = await folderOf(t, 'n3', [first, write(2, 'SELECT 1'), write(3, 'SELECT 2')]);
+  const short = await directoryOf(t, 'n1', [first, write(2, 'SELECT 1')]);
+  const long = await directoryOf(t, 'n3', [first, write(2, 'SELECT 1'), write(3, 'SELECT 2')]);
   const survivors = [
     { name: 'n1', voter: true },
     { name: 'n3', voter: true, peerAddress: 'elsewhere:9' },
@@ -267,23 +268,23 @@ test('a new epoch lifts what keeps its voters away: denials of their names and o
   const { membership } = configurationCodec.decode(first.data);
   const context = encodeClusterRecord({ ...noClusterRecord, members, denied });
   const shutOut = entry(1, 'configuration', configurationCodec.encode({ membership, context }));
-  const folder = await folderOf(t, 'n1', [shutOut]);
+  const directory = await directoryOf(t, 'n1', [shutOut]);
   const survivors = names.map((name) => ({ name, voter: name !== 'n2' }));
-  await within([folder], async ([node]) => {
+  await within([directory], async ([node]) => {
     assert.ok(node !== undefined);
     const plan = planEpoch(node, 'n1', survivors);
     assert.deepEqual(plan.lifted, ['n1', 'A1']);
     await beginEpoch(node.stopped, node.stopped.log.recovered, plan);
   });
-  await within([folder], ([node]) => {
+  await within([directory], ([node]) => {
     assert.deepEqual(node?.record.denied, others);
     return Promise.resolve();
   });
 });
 
 test('a new epoch without voters, without this node or with a stranger is refused', async (t) => {
-  const folder = await folderOf(t, 'n1', [first]);
-  await within([folder], ([node]) => {
+  const directory = await directoryOf(t, 'n1', [first]);
+  await within([directory], ([node]) => {
     assert.ok(node !== undefined);
     const plan = (...voters: readonly string[]) =>
       planEpoch(

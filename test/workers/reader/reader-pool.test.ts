@@ -1,5 +1,5 @@
-// A front's pool of readers, with real reader processes on a real database: deadlines kill, others
-// go on, a user never holds the last reader.
+// An API server's pool of readers, with real reader processes on a real database: deadlines kill,
+// others go on, a user never holds the last reader.
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -24,18 +24,18 @@ const patienceMs = 600_000;
 let sent = 0;
 
 const openPool = (t: TestContext, readersMax: number): ReaderPool => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-pool-'));
-  openWriter({ dataFolder: folder, ...systemEffects }).close();
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-pool-'));
+  openWriter({ dataDirectory: directory, ...systemEffects }).close();
   const pool = new ReaderPool({
-    folder,
+    directory,
     readersMax,
     now: () => performance.now(),
     residentBytes: (pid) => residentBytesOf(pid, systemEffects.files),
-    log: createLogger('error', 'json', { node: 'test', part: 'front' }),
+    log: createLogger('error', 'json', { node: 'test', part: 'apiServer' }),
   });
   t.after(() => {
     pool.close();
-    rmSync(folder, { recursive: true });
+    rmSync(directory, { recursive: true });
   });
   return pool;
 };
@@ -256,7 +256,7 @@ test('one user with many endless reads never holds the last reader', async (t) =
 
 test('a read that was moved, and is begun where it stood, counts as held and is ended there', () => {
   const job = { user: 'eve', over: false, since: 0, deadlineMs: 9000, runMs: 9000 } as Job;
-  const process = { seam: {} } as PooledReader['process'];
+  const process = { channel: {} } as PooledReader['process'];
   const idle = { ...pooled(process), ready: true };
   const busy = { ...pooled(process), ready: true, flights: [{ job, moved: true }] };
   const scheduler = new ReaderScheduler(new Set([busy, idle]), 2);
@@ -299,7 +299,7 @@ for (const how of ['timeout', 'killed']) {
 }
 
 test('READ-01 a user that keeps destroying readers waits, but only while others compete', () => {
-  const ready = () => ({ ...pooled({ seam: {} } as PooledReader['process']), ready: true });
+  const ready = () => ({ ...pooled({ channel: {} } as PooledReader['process']), ready: true });
   const scheduler = new ReaderScheduler(new Set([ready(), ready()]), 2);
   for (let kills = 0; kills < 10; kills++) scheduler.destroyed('eve', undefined, 0);
   assert.ok(scheduler.readerFor('eve', 0), 'it is the only user');

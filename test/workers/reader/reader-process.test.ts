@@ -13,17 +13,17 @@ import { eventually } from '#test/e2e/cluster.ts';
 import { type ReaderProcess, startReaderProcess } from '#workers/reader/reader-process.ts';
 import { runRead } from '#workers/reader/reader-rpc.ts';
 
-const folderWithDatabase = (t: TestContext): string => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-reader-'));
-  t.after(() => rmSync(folder, { recursive: true }));
-  openWriter({ dataFolder: folder, ...systemEffects }).close();
-  return folder;
+const directoryWithDatabase = (t: TestContext): string => {
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-reader-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  openWriter({ dataDirectory: directory, ...systemEffects }).close();
+  return directory;
 };
 
-const started = (t: TestContext, folder: string): Promise<ReaderProcess> =>
+const started = (t: TestContext, directory: string): Promise<ReaderProcess> =>
   new Promise((resolve, reject) => {
     const reader = startReaderProcess(
-      { folder, doubleQuotedStrings: false },
+      { directory, doubleQuotedStrings: false },
       {
         onReady: () => resolve(reader),
         onFailed: (reason) => reject(new Error(reason)),
@@ -34,17 +34,17 @@ const started = (t: TestContext, folder: string): Promise<ReaderProcess> =>
   });
 
 test('a reader has bounds on memory and files, and leaves no core', async (t) => {
-  const reader = await started(t, folderWithDatabase(t));
+  const reader = await started(t, directoryWithDatabase(t));
   const limits = readFileSync(`/proc/${reader.pid}/limits`, 'utf8');
   assert.match(limits, /^Max core file size +0 +0/m);
   assert.match(limits, /^Max address space +16384000000 +16384000000/m);
   assert.match(limits, /^Max file size +1073741824 +1073741824/m);
 });
 
-test('what a query cannot hold in memory goes into a folder of the server alone', async (t) => {
-  const folder = folderWithDatabase(t);
-  const reader = await started(t, folder);
-  const spill = join(folder, 'spill');
+test('what a query cannot hold in memory goes into a directory of the server alone', async (t) => {
+  const directory = directoryWithDatabase(t);
+  const reader = await started(t, directory);
+  const spill = join(directory, 'spill');
   assert.equal(statSync(spill).mode & 0o777, 0o700);
   // It never comes to its first row, so that its files are open until somebody has seen them.
   const text = `WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LIMIT 150000),
@@ -61,7 +61,7 @@ test('what a query cannot hold in memory goes into a folder of the server alone'
     requestId: 'r',
   });
   const request = { render: 1, rowsMax: 10, bytesMax: 1000, command };
-  reader.seam.call(runRead, request, () => undefined);
+  reader.channel.call(runRead, request, () => undefined);
   const descriptors = `/proc/${reader.pid}/fd`;
   const opened = (): readonly string[] =>
     readdirSync(descriptors).flatMap((name) => {
@@ -86,7 +86,7 @@ test('a query that spills more than a file may hold is an error of its own, and 
   );
   const node = `"${process.execPath}" --disable-warning=ExperimentalWarning "${program}"`;
   const run = (limit: string): string => {
-    const command = `${limit}; exec ${node} "${folderWithDatabase(t)}"`;
+    const command = `${limit}; exec ${node} "${directoryWithDatabase(t)}"`;
     const { stdout } = spawnSync('/bin/sh', ['-c', command], { encoding: 'utf8' });
     return stdout;
   };

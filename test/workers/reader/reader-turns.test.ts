@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { test } from 'node:test';
-import { bytesCodec, emptyCodec, type Method, Seam } from '#ipc/channel.ts';
+import { bytesCodec, Channel, emptyCodec, type Method } from '#ipc/channel.ts';
 import { ReaderTurns } from '#workers/reader/reader-turns.ts';
 
 const large: Method<undefined, Uint8Array> = { kind: 1, request: emptyCodec, reply: bytesCodec };
@@ -25,8 +25,8 @@ test('what may take long begins when a large answer before it has left, and noth
     server.close();
   });
   const options = { frameBytesMax: 2 * largeBytes, onClose: () => undefined };
-  const front = new Seam(socket, options);
-  const reader: Seam = new Seam(other, { ...options, onBatchEnd: () => turns.begin() });
+  const apiServer = new Channel(socket, options);
+  const reader: Channel = new Channel(other, { ...options, onBatchEnd: () => turns.begin() });
   const done: string[] = [];
   const turns = new ReaderTurns(reader, (work) => {
     work();
@@ -45,10 +45,10 @@ test('what may take long begins when a large answer before it has left, and noth
   serve(quick, 'quick', undefined);
   serve(long, 'long', undefined);
   const answers = [
-    front.ask(large, undefined),
-    front.ask(quick, undefined),
-    front.ask(long, undefined),
-    front.ask(quick, undefined),
+    apiServer.ask(large, undefined),
+    apiServer.ask(quick, undefined),
+    apiServer.ask(long, undefined),
+    apiServer.ask(quick, undefined),
   ];
   socket.pause();
   while (done.length < 2) await new Promise((resolve) => setImmediate(resolve));

@@ -13,7 +13,7 @@ import {
   executed,
   queried,
   readerIn,
-  temporaryFolder,
+  temporaryDirectory,
   writerIn,
 } from '#test/db/support.ts';
 import { writeBackAside } from '#workers/writer/background-checkpoint.ts';
@@ -23,7 +23,7 @@ const large = `INSERT INTO t VALUES(zeroblob(${8 * mib}))`;
 
 /** A writer with the real thread, whose clock is always late enough for another try. */
 const opened = (t: TestContext, options: Partial<WriterOptions> = {}) => {
-  const folder = temporaryFolder(t);
+  const directory = temporaryDirectory(t);
   const seen = { rounds: 0, settle: (): void => undefined };
   const aside: WriterOptions['aside'] = (paths): WriteBackAside => {
     const real = writeBackAside(paths);
@@ -36,17 +36,23 @@ const opened = (t: TestContext, options: Partial<WriterOptions> = {}) => {
   };
   let nowMs = 0;
   const clock = { ...effects.clock, monotonicMs: () => nowMs };
-  const writer = writerIn(t, folder, { aside, clock, ...options });
+  const writer = writerIn(t, directory, { aside, clock, ...options });
   const maintain = (): boolean => {
     nowMs += 50;
     return writer.maintain();
   };
   executed(writer, ['CREATE TABLE t(a)']);
-  return { folder, paths: currentDatabaseFiles(folder, effects.files), writer, maintain, seen };
+  return {
+    directory,
+    paths: currentDatabaseFiles(directory, effects.files),
+    writer,
+    maintain,
+    seen,
+  };
 };
 
 test('a large WAL is written back beside writes, and the writer does what is left', (t) => {
-  const { folder, paths, writer, maintain, seen } = opened(t);
+  const { directory, paths, writer, maintain, seen } = opened(t);
   executed(writer, [large]);
   assert.equal(maintain(), false);
   for (let row = 0; row < 50; row++) executed(writer, ['INSERT INTO t VALUES(1)']);
@@ -56,7 +62,7 @@ test('a large WAL is written back beside writes, and the writer does what is lef
   maintain();
   assert.ok(statSync(paths.writeAheadLog).size < mib);
   assert.equal(seen.rounds, 1);
-  assert.match(queried(readerIn(t, folder), ['SELECT count(*) FROM t']), /\[\[51\]\]/);
+  assert.match(queried(readerIn(t, directory), ['SELECT count(*) FROM t']), /\[\[51\]\]/);
 });
 
 test('a small WAL needs no thread, nor does one that is captured get one', (t) => {

@@ -50,7 +50,7 @@ test('a read is ended each half second in which there are more than 256 MiB, and
     [256 * mib, 0],
     [256 * mib + 1, 1],
     [300 * mib, 2],
-    [new Error('the folder is being replaced'), 2],
+    [new Error('the directory is being replaced'), 2],
     [32 * mib, 2],
   ] as const) {
     look(450, seen);
@@ -59,7 +59,7 @@ test('a read is ended each half second in which there are more than 256 MiB, and
   }
 });
 
-test('slow reads wait from 16 MiB on until the log has begun anew, again and again', () => {
+test('slow reads wait from 16 MiB on until the log has begun again, again and again', () => {
   const { look } = watched();
   for (let round = 0; round < 3; round++) {
     const held = [15, 16, 20, 4].map((size) => look(50, size * mib));
@@ -138,10 +138,10 @@ test('a large file to which nothing is written holds up reads once, and not for 
 });
 
 test('the size is that of the current database, and 0 before there is a log', (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'stockade-wal-'));
-  t.after(() => rmSync(folder, { recursive: true }));
-  const writer = openWriter({ dataFolder: folder, ...systemEffects });
-  assert.ok(walBytesIn(folder, systemEffects.files) > 0);
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-wal-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const writer = openWriter({ dataDirectory: directory, ...systemEffects });
+  assert.ok(walBytesIn(directory, systemEffects.files) > 0);
   writer.close();
-  assert.equal(walBytesIn(folder, systemEffects.files), 0);
+  assert.equal(walBytesIn(directory, systemEffects.files), 0);
 });

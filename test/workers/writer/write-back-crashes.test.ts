@@ -9,8 +9,8 @@ import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import type { WriterOptions } from '#db/writer/open-writer.ts';
 import type { CommittedEntry } from '#db/writer/writer.ts';
 import { createLogger } from '#telemetry/logger.ts';
-import { drawer, filesOf, folderWith, survivor } from '#test/db/storage/power-cut-files.ts';
-import { commandEntry, effects, temporaryFolder, writerIn } from '#test/db/support.ts';
+import { directoryWith, drawer, filesOf, survivor } from '#test/db/storage/power-cut-files.ts';
+import { commandEntry, effects, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { chainIn, lookInto } from '#test/db/writer/counted-log.ts';
 import { writeBackAside } from '#workers/writer/background-checkpoint.ts';
 import { WriterProcess } from '#workers/writer/writer-process.ts';
@@ -20,7 +20,7 @@ const crashes = Number(process.env['STOCKADE_WRITE_BACK_CRASHES'] ?? 4);
 /** So many entries are more than the writer would write back by itself. */
 const backlog = 40;
 
-/** Each writes 100 KB anew, and counts how often that row was written. */
+/** Each writes 100 KB again, and counts how often that row was written. */
 const entryAt = (index: number): CommittedEntry => {
   if (index === 1) return commandEntry(1, ['CREATE TABLE t(id INTEGER PRIMARY KEY, times, data)']);
   const text = `INSERT INTO t VALUES(?, 1, randomblob(100000))
@@ -31,8 +31,8 @@ const entryAt = (index: number): CommittedEntry => {
 const entriesBehind = (index: number, count: number): CommittedEntry[] =>
   Array.from({ length: count }, (_, at) => entryAt(index + 1 + at));
 
-const contentOf = (folder: string): unknown => {
-  const database = lookInto(folder);
+const contentOf = (directory: string): unknown => {
+  const database = lookInto(directory);
   assert.equal(database.pragma('integrity_check', { simple: true }), 'ok');
   const content = [chainIn(database), database.prepare('SELECT * FROM t').raw().all()];
   database.close();
@@ -41,26 +41,32 @@ const contentOf = (folder: string): unknown => {
 
 /** The content behind an index, which never falls from one call to the next. */
 const undisturbed = (t: TestContext): ((index: number) => unknown) => {
-  const folder = temporaryFolder(t);
-  const writer = writerIn(t, folder);
+  const directory = temporaryDirectory(t);
+  const writer = writerIn(t, directory);
   return (index) => {
     const { appliedIndex } = writer.state;
     if (index > appliedIndex) writer.apply(entriesBehind(appliedIndex, index - appliedIndex));
     writer.maintain();
-    return contentOf(folder);
+    return contentOf(directory);
   };
 };
 
 /** Holds up every checkpoint until the result is called. */
-const readIn = (folder: string): (() => void) => {
-  const database = lookInto(folder);
+const readIn = (directory: string): (() => void) => {
+  const database = lookInto(directory);
   database.exec('BEGIN; SELECT count(*) FROM sqlite_schema');
   return () => database.close();
 };
 
 test('a writer that is killed in the middle of a round loses nothing and repeats nothing', async (t) => {
-  const [folder, expected] = [temporaryFolder(t), undisturbed(t)];
-  const start = { folder, cluster: 'c', foreignKeys: false, changeBytes: 0, generation: undefined };
+  const [directory, expected] = [temporaryDirectory(t), undisturbed(t)];
+  const start = {
+    directory,
+    cluster: 'c',
+    foreignKeys: false,
+    changeBytes: 0,
+    generation: undefined,
+  };
   const log = createLogger('fatal', 'json', { node: 'n', part: 'writer' });
   let answered = 0;
   for (let crash = 0; crash <= crashes; crash++) {
@@ -68,14 +74,14 @@ test('a writer that is killed in the middle of a round loses nothing and repeats
     t.after(() => writer.kill());
     const { appliedIndex } = writer.started;
     assert.ok(appliedIndex >= answered);
-    if (crash > 0) assert.deepEqual(contentOf(folder), expected(appliedIndex));
+    if (crash > 0) assert.deepEqual(contentOf(directory), expected(appliedIndex));
     if (crash === crashes) break;
     // An empty log: all that follows is held up, and whatever reaches the file is the thread's.
     await writer.reap();
-    const endRead = readIn(folder);
+    const endRead = readIn(directory);
     await new Promise((done) => writer.apply(entriesBehind(appliedIndex, backlog), done));
     answered = appliedIndex + backlog;
-    const { database } = currentDatabaseFiles(folder, effects.files);
+    const { database } = currentDatabaseFiles(directory, effects.files);
     const changedNs = (): bigint => statSync(database, { bigint: true }).mtimeNs;
     const before = changedNs();
     for (const entry of entriesBehind(answered, 5)) writer.apply([entry], () => undefined);
@@ -87,7 +93,7 @@ test('a writer that is killed in the middle of a round loses nothing and repeats
 });
 
 test('a cut of power in the middle of a round, or behind it, loses nothing that was durable', (t) => {
-  const [folder, expected, draw] = [temporaryFolder(t), undisturbed(t), drawer(5)];
+  const [directory, expected, draw] = [temporaryDirectory(t), undisturbed(t), drawer(5)];
   let settle = (): void => undefined;
   const aside: WriterOptions['aside'] = (paths) => {
     const real = writeBackAside(paths);
@@ -96,12 +102,12 @@ test('a cut of power in the middle of a round, or behind it, loses nothing that 
   };
   let nowMs = 0;
   const clock = { ...effects.clock, monotonicMs: () => (nowMs += 50) };
-  const writer = writerIn(t, folder, { aside, clock });
+  const writer = writerIn(t, directory, { aside, clock });
   const write = (count: number): void => {
     writer.apply(entriesBehind(writer.state.appliedIndex, count));
   };
   const assertStarts = (files: ReturnType<typeof filesOf>, durable: number): void => {
-    const left = folderWith(t, files);
+    const left = directoryWith(t, files);
     const next = writerIn(t, left);
     const [found, last] = [next.state.appliedIndex, writer.state.appliedIndex];
     assert.ok(found >= durable, `${found} is left of ${durable}`);
@@ -113,17 +119,17 @@ test('a cut of power in the middle of a round, or behind it, loses nothing that 
   for (let crash = 0; crash < crashes; crash++) {
     write(backlog);
     // Every other round stops at a reader, where SQLite does not sync the database.
-    const endRead = crash % 2 === 0 ? readIn(folder) : undefined;
+    const endRead = crash % 2 === 0 ? readIn(directory) : undefined;
     write(1 + draw(5));
-    const [durable, before] = [writer.durableIndex(), filesOf(folder)];
+    const [durable, before] = [writer.durableIndex(), filesOf(directory)];
     assert.equal(writer.maintain(), false, 'it is left to the thread');
     settle();
-    const written = filesOf(folder).database;
+    const written = filesOf(directory).database;
     assert.ok(!written.equals(before.database));
     assertStarts({ ...before, database: survivor(before.database, written, draw) }, durable);
-    // Behind a round that has reached its end this begins the log anew, over what it had.
+    // Behind a round that has reached its end this begins the log again, over what it had.
     write(1 + draw(5));
-    const writeAheadLog = survivor(before.writeAheadLog, filesOf(folder).writeAheadLog, draw);
+    const writeAheadLog = survivor(before.writeAheadLog, filesOf(directory).writeAheadLog, draw);
     assertStarts({ database: written, writeAheadLog }, durable);
     endRead?.();
     writer.maintain();

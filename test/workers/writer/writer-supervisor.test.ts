@@ -9,18 +9,23 @@ import { systemFiles } from '#io/file-system.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { encodeProposal } from '#protocol/proposal-codec.ts';
 import { createLogger } from '#telemetry/logger.ts';
-import { seedOf, temporaryFolder, writerIn } from '#test/db/support.ts';
+import { seedOf, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { until } from '#test/transport/nodes.ts';
-import { WriterKeeper } from '#workers/writer/writer-supervisor.ts';
+import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 
 test('a writer that starts on another generation counts as an adoption, and no other', async (t) => {
-  const start = { folder: temporaryFolder(t), cluster: 'c', foreignKeys: false, changeBytes: 0 };
+  const start = {
+    directory: temporaryDirectory(t),
+    cluster: 'c',
+    foreignKeys: false,
+    changeBytes: 0,
+  };
   const log = createLogger('fatal', 'json', { node: 'n', part: 'test' });
-  const { keeper, writer } = await WriterKeeper.open(start, log);
-  t.after(() => keeper.stop(0));
+  const { supervisor, writer } = await WriterSupervisor.open(start, log);
+  t.after(() => supervisor.stop(0));
   const seen: number[] = [];
-  keeper.attach({
-    onReady: () => seen.push(keeper.adoptions),
+  supervisor.attach({
+    onReady: () => seen.push(supervisor.adoptions),
     onLost: () => undefined,
     onFatal: assert.fail,
   });
@@ -29,45 +34,50 @@ test('a writer that starts on another generation counts as an adoption, and no o
     writer.apply([{ index: 1, term: 1, kind: 'command', data, render: 0 }], resolve);
   });
   for (const writers of [2, 3]) {
-    process.kill(keeper.pid, 'SIGKILL');
+    process.kill(supervisor.pid, 'SIGKILL');
     await until('another writer runs', () => seen.length === writers);
   }
   assert.deepEqual(seen, [0, 1, 1]);
 });
 
 test('a writer that was killed on purpose is replaced without a pause, each time', async (t) => {
-  const start = { folder: temporaryFolder(t), cluster: 'c', foreignKeys: false, changeBytes: 0 };
+  const start = {
+    directory: temporaryDirectory(t),
+    cluster: 'c',
+    foreignKeys: false,
+    changeBytes: 0,
+  };
   const log = createLogger('fatal', 'json', { node: 'n', part: 'test' });
-  const { keeper } = await WriterKeeper.open(start, log);
+  const { supervisor } = await WriterSupervisor.open(start, log);
   // No pause ever ends.
   t.mock.timers.enable({ apis: ['setTimeout'] });
   await new Promise<void>((resolve) => {
-    keeper.attach({
-      onReady: (writer) => (keeper.restarts < 3 ? writer.abandon() : resolve()),
+    supervisor.attach({
+      onReady: (writer) => (supervisor.restarts < 3 ? writer.abandon() : resolve()),
       onLost: () => undefined,
       onFatal: assert.fail,
     });
   });
   t.mock.timers.reset();
-  await keeper.stop(0);
+  await supervisor.stop(0);
 });
 
 test('the damage that kept writers from starting is no trouble of the database that replaces it', async (t) => {
-  const folder = temporaryFolder(t);
-  writerIn(t, folder).close();
-  const { database } = currentDatabaseFiles(folder, systemFiles);
-  const start = { folder, cluster: 'c', foreignKeys: false, changeBytes: 0 };
-  const sound = join(folder, 'db', 'i1t1');
+  const directory = temporaryDirectory(t);
+  writerIn(t, directory).close();
+  const { database } = currentDatabaseFiles(directory, systemFiles);
+  const start = { directory, cluster: 'c', foreignKeys: false, changeBytes: 0 };
+  const sound = join(directory, 'db', 'i1t1');
   mkdirSync(sound, { mode: 0o700 });
   cpSync(dirname(database), sound, { recursive: true });
   const log = createLogger('silent', 'json', { node: 'n', part: 'test' });
-  const { keeper } = await WriterKeeper.open(start, log);
-  t.after(() => keeper.stop(0));
+  const { supervisor } = await WriterSupervisor.open(start, log);
+  t.after(() => supervisor.stop(0));
   for (const path of [`${database}-wal`, database]) writeFileSync(path, 'no database'.repeat(999));
-  process.kill(keeper.pid, 'SIGKILL');
-  await until('no writer can start', () => keeper.trouble !== '');
-  assert.ok(tellsOfDamage(keeper.trouble), keeper.trouble);
-  keeper.retire();
-  await keeper.adopt('i1t1');
-  assert.equal(keeper.trouble, '');
+  process.kill(supervisor.pid, 'SIGKILL');
+  await until('no writer can start', () => supervisor.trouble !== '');
+  assert.ok(tellsOfDamage(supervisor.trouble), supervisor.trouble);
+  supervisor.retire();
+  await supervisor.adopt('i1t1');
+  assert.equal(supervisor.trouble, '');
 });

@@ -1,11 +1,16 @@
 // The PROXY protocol: its parser, and which address counts for allow_from, limits and the audit.
 import assert from 'node:assert/strict';
-import { parseProxyHeader } from '#http/connections/proxy-protocol.ts';
-import { basic, testUsers, openTestApiServer, type TestApiServer } from '#test/http/test-api-server.ts';
-import { credentialsOf, getRequest, metricOf, openTls, type RawClient } from '../raw-client.ts';
 import { connect } from 'node:net';
 import { Duplex } from 'node:stream';
 import { type TestContext, test } from 'node:test';
+import { parseProxyHeader } from '#http/connections/proxy-protocol.ts';
+import {
+  basic,
+  openTestApiServer,
+  type TestApiServer,
+  testUsers,
+} from '#test/http/test-api-server.ts';
+import { credentialsOf, getRequest, metricOf, openTls, type RawClient } from '../raw-client.ts';
 
 const v1 = (text: string): Buffer => Buffer.from(`PROXY ${text}\r\n`);
 const v2 = (hex: string): Buffer =>
@@ -24,26 +29,15 @@ const valid = [
   [v2('20 11 000c c0000207 0a000001 c350 0fa1'), undefined],
 ] as const;
 
-<<<<<<< upstream
-const openBehindProxy = (t: TestContext, proxy = '127.0.0.0/8'): Promise<TestFront> =>
-  openTestFront(t, {
-=======
-const openBehindProxy = (t: TestContext, proxy = '127.0.0.0/8'): Promise<TestApiServer> => {
-  const range = addressRangeFrom(proxy);
-  assert.ok(typeof range !== 'string');
-  return openTestApiServer(t, {
->>>>>>> mine
+const openBehindProxy = (t: TestContext, proxy = '127.0.0.0/8'): Promise<TestApiServer> =>
+  openTestApiServer(t, {
     authNowMs: () => 0,
     authFile: JSON.stringify([
       ...testUsers,
       { ...testUsers[0], username: 'remote', allow_from: ['192.0.2.0/24', '2001:db8::/32'] },
       { ...testUsers[0], username: 'local', allow_from: ['127.0.0.1'] },
     ]),
-<<<<<<< upstream
-    front: { proxies: [proxy], connectionsUnauthenticatedMax: 4 },
-=======
-    apiServer: { proxies: [range], connectionsUnauthenticatedMax: 4 },
->>>>>>> mine
+    apiServer: { proxies: [proxy], connectionsUnauthenticatedMax: 4 },
   });
 
 /** Sends the header in the same segment as the ClientHello, as proxies usually do. */

@@ -184,7 +184,7 @@ export const exceptions: readonly Exception[] = [
     reason: 'declared in a higher layer',
   },
   {
-    file: 'src/cluster/membership/open-membership.ts',
+    file: 'src/cluster/membership/membership-maintenance.ts',
     module: '#server/node-loop-options.ts',
     reason: 'declared in a higher layer',
   },
@@ -209,7 +209,7 @@ export const exceptions: readonly Exception[] = [
     reason: 'declared in a higher layer',
   },
   {
-    file: 'src/cluster/peers/peer-vitals.ts',
+    file: 'src/cluster/peers/peer-health.ts',
     module: '#server/disk/disk-guard.ts',
     reason: 'declared in a higher layer',
   },

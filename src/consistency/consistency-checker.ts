@@ -4,8 +4,7 @@
 // serve no reads, to hand leadership over, and to take the leader's data.
 
 import { Buffer } from 'node:buffer';
-import type { Members } from '#cluster/membership/members.ts';
-import { votingNames } from '#cluster/membership/voting-names.ts';
+import { type Members, votingNames } from '#cluster/membership/members.ts';
 import type { AppliedBatch } from '#db/writer/writer.ts';
 import { isNodeName, type NodeName } from '#identity/node-name.ts';
 import type { NodeEffects } from '#io/effects.ts';

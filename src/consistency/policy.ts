@@ -2,7 +2,7 @@
 // serving its data; a leader that does gives its leadership away first. Where nobody has a majority
 // nobody stops, and people are told.
 
-import { heirOf } from '#cluster/membership/hand-over.ts';
+import { heirOf } from '#cluster/membership/step-down.ts';
 import { isNodeName } from '#identity/node-name.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Alarms } from '#telemetry/alarms.ts';

@@ -3,7 +3,7 @@
 
 import type { NodeConfig } from '#config/config.ts';
 import type { NodeEffects } from '#io/effects.ts';
-import { loadHttpsMaterial, loadPeerMaterial, type ReadFile } from '#tls/load-material.ts';
+import { loadHttpsMaterial, loadPeerMaterial, type ReadFile } from '#tls/material.ts';
 import { type ReloadableMaterial, reloadableMaterial } from '#tls/reloadable-material.ts';
 import type { HttpsMaterial, PeerMaterial } from '#tls/tls-options.ts';
 import type { DirectoryIdentity } from './identity-file.ts';

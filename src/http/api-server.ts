@@ -25,7 +25,7 @@ import { serveForwarded } from '#http/service/serve-forwarded.ts';
 import { bodyBytesMax, connectionsMax, connectionsUnauthenticatedMax } from '#limits.ts';
 import type { Backend, RunningQuery } from '#protocol/backend.ts';
 import type { Sample } from '#telemetry/exposition.ts';
-import type { CertificateEnd } from '#tls/expiry-monitor.ts';
+import type { CertificateEnd } from '#tls/certificate-expiry.ts';
 import { startApp } from './app.ts';
 import { type ClientCertificateOptions, ClientCertificates } from './client-certificates.ts';
 import { ApiServerCounters } from './counters.ts';

@@ -5,8 +5,7 @@
 import { isUtf8 } from 'node:buffer';
 import { parseStrictJson } from '#auth/strict-json.ts';
 import { jsonDepthMax, parametersMax, statementBytesMax, statementsMax } from '#limits.ts';
-import type { Statement } from '#protocol/command.ts';
-import type { Value } from '#protocol/value.ts';
+import type { Statement, Value } from '#protocol/command.ts';
 import { firstStandIn, isTooDeep, keysIn, withStandIns } from './json-scan.ts';
 
 /** Statements and the table of their texts. */

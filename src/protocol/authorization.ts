@@ -55,3 +55,11 @@ export type Verdict =
       /** As in {@link Allowed}. */
       readonly ofRequest?: boolean;
     };
+
+// Under which schema statements were judged, or rows read.
+
+/** Which schema was seen. */
+export interface SeenSchema {
+  /** The last entry that changed it. */
+  readonly schemaIndex: number;
+}

@@ -6,10 +6,9 @@ import type { ErrorCode } from '#errors.ts';
 import type { SubmittedWrite } from '#replication/write-path.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { TransactionReply, TransactionStep } from '#transactions/transactions.ts';
-import type { AuthorizationOptions, Verdict } from './authorization.ts';
+import type { AuthorizationOptions, SeenSchema, Verdict } from './authorization.ts';
 import type { BackendChanges, ChangesReply } from './backend-changes.ts';
 import type { ForwardKind, ForwardReply, ForwardRequest } from './forward.ts';
-import type { SeenSchema } from './seen-schema.ts';
 import type { WriteRefusal, WriteReply } from './write-request.ts';
 
 /**

@@ -1,11 +1,9 @@
 // Encodes the cluster record (configuration.proto): members, join grants, denials and users.
-import { tooMany } from './bounded-list.ts';
 import { membersMax } from './configuration-codec.ts';
-import { checkFormat, formatVersion } from './format.ts';
 import { ClusterRecordSchema } from './generated/configuration_pb.js';
 import type { ClusterRecord, DeniedRecord } from './member.ts';
 import { decodeProto, encodeProto } from './protobuf.ts';
-import { brokenMessage } from './wire.ts';
+import { brokenMessage, checkFormat, formatVersion, tooMany } from './wire.ts';
 
 /** Grants in one record: a token lives for minutes, and nobody pastes more than a few dozen. */
 export const grantsMax = 64;

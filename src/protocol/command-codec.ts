@@ -1,13 +1,25 @@
 // The bytes of a Command (command.proto), written and read by hand because every write takes this
 // path; a test holds them to the generated codec.
 import { statementsMax } from '#limits.ts';
-import { pushBounded } from './bounded-list.ts';
-import type { Command, Idempotency, Interactive, Statement } from './command.ts';
-import { checkFormat, formatVersion } from './format.ts';
-import { checkIdempotency, readIdempotency, writeIdempotency } from './idempotency-codec.ts';
-import { checkInteractive, readInteractive, writeInteractive } from './interactive-codec.ts';
+import {
+  type Command,
+  type Idempotency,
+  type Interactive,
+  isIdempotencyKey,
+  isTransactionId,
+  type Statement,
+} from './command.ts';
 import { checkTable, readStatement, writeStatement } from './statement-codec.ts';
-import { tagOf, WireReader, WireWriter, wireType } from './wire.ts';
+import {
+  brokenMessage,
+  checkFormat,
+  formatVersion,
+  pushBounded,
+  tagOf,
+  WireReader,
+  WireWriter,
+  wireType,
+} from './wire.ts';
 
 const { varint, bytes } = wireType;
 const writer = new WireWriter();
@@ -136,4 +148,94 @@ export const decodeCommand = (input: Uint8Array): Command => {
     command.interactive = interactive;
   }
   return command;
+};
+
+// The bytes of an Idempotency (command.proto) inside a command.
+
+const { varint, bytes } = wireType;
+const digestBytes = 32;
+const renderMax = 255;
+
+/** @throws CodedError `bad_request` for a key, digest or render that cannot be one */
+export const checkIdempotency = ({ key, digest, render }: Idempotency): void => {
+  if (!isIdempotencyKey(key)) throw brokenMessage('a key of other than printable characters');
+  if (digest.length !== digestBytes) throw brokenMessage(`a digest of ${digest.length} bytes`);
+  if (render > renderMax) throw brokenMessage(`render ${render}`);
+};
+
+/** Writes it as field number `field` of the message being written. */
+export const writeIdempotency = (
+  writer: WireWriter,
+  field: number,
+  { key, digest, render }: Idempotency,
+): void => {
+  const start = writer.begin(field);
+  writer.stringField(1, key);
+  writer.bytesField(2, digest);
+  if (render !== 0) writer.varintField(3, render);
+  writer.end(start);
+};
+
+const emptyIdempotency: Idempotency = { key: '', digest: Buffer.alloc(0), render: 0 };
+
+/** Reads one whose tag was just read; `before` is what an earlier occurrence said. */
+export const readIdempotency = (reader: WireReader, before = emptyIdempotency): Idempotency => {
+  let { key, digest, render } = before;
+  const outer = reader.enter();
+  while (!reader.done) {
+    const tag = reader.tag();
+    if (tag === tagOf(1, bytes)) key = reader.string();
+    else if (tag === tagOf(2, bytes)) digest = reader.bytes();
+    else if (tag === tagOf(3, varint)) render = reader.varint();
+    else reader.skip(tag, 3);
+  }
+  reader.leave(outer);
+  return { key, digest, render };
+};
+
+// The bytes of an Interactive (command.proto) inside a command.
+
+const { varint, bytes } = wireType;
+const seedBytes = 16;
+
+/** @throws CodedError `bad_request` for an id or a seed that cannot be one */
+export const checkInteractive = ({ id, seed }: Interactive): void => {
+  if (!isTransactionId(id)) throw brokenMessage('an id that names no transaction');
+  if (seed.length !== seedBytes) throw brokenMessage(`a seed of ${seed.length} bytes`);
+};
+
+/** Writes it as field number `field` of the message being written. */
+export const writeInteractive = (
+  writer: WireWriter,
+  field: number,
+  { id, steps, timeMs, seed }: Interactive,
+): void => {
+  const start = writer.begin(field);
+  writer.stringField(1, id);
+  if (steps !== undefined) writer.varintField(2, 1);
+  if (timeMs !== 0) writer.varintField(3, timeMs);
+  writer.bytesField(4, seed);
+  for (const step of steps ?? []) writer.bytesField(5, step);
+  writer.end(start);
+};
+
+const emptyInteractive: Interactive = { id: '', timeMs: 0, seed: Buffer.alloc(0) };
+
+/** Reads one whose tag was just read; `before` is what an earlier occurrence said. */
+export const readInteractive = (reader: WireReader, before = emptyInteractive): Interactive => {
+  let { id, timeMs, seed } = before;
+  let commits = before.steps !== undefined;
+  const steps = [...(before.steps ?? [])];
+  const outer = reader.enter();
+  while (!reader.done) {
+    const tag = reader.tag();
+    if (tag === tagOf(1, bytes)) id = reader.string();
+    else if (tag === tagOf(2, varint)) commits = reader.varint() !== 0;
+    else if (tag === tagOf(3, varint)) timeMs = reader.varint();
+    else if (tag === tagOf(4, bytes)) seed = reader.bytes();
+    else if (tag === tagOf(5, bytes)) steps.push(reader.bytes());
+    else reader.skip(tag, 5);
+  }
+  reader.leave(outer);
+  return commits ? { id, timeMs, seed, steps } : { id, timeMs, seed };
 };

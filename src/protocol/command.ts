@@ -1,6 +1,5 @@
 // What is replicated: the statements of one request. Every distinct text is carried once, so that a
 // bulk of a hundred equal INSERTs costs one text, one verdict and one prepared statement.
-import type { Value } from './value.ts';
 
 /** One statement: a text by its number in the command's table, and its parameters. */
 export interface Statement {
@@ -70,3 +69,11 @@ export interface Command {
   /** PRAGMA foreign_keys at the start of the request. Absent: the cluster's setting. */
   readonly foreignKeys?: boolean;
 }
+
+// A parameter of a statement, as SQLite will store it.
+
+/**
+ * `bigint` is INTEGER (-2^63 to 2^63 - 1), `number` is REAL, `string` is TEXT, `Uint8Array` is
+ * BLOB, `boolean` is INTEGER 1 or 0, `null` is NULL. A JavaScript number is never an INTEGER here.
+ */
+export type Value = null | bigint | number | string | Uint8Array | boolean;

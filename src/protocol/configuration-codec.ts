@@ -1,11 +1,11 @@
 // The bytes of configuration entries (configuration.proto); what their context holds is
 // cluster-record-codec.ts's part. Consensus is handed these functions; names stay plain strings
 // here.
-import { tooMany } from './bounded-list.ts';
-import { checkFormat, formatVersion } from './format.ts';
+import type { ConfigurationCodec, Membership } from '#raft/membership.ts';
+import { type NodeId, nodeId } from '#raft/node-id.ts';
 import { ConfigurationSchema } from './generated/configuration_pb.js';
 import { bufferOf, decodeProto, encodeProto } from './protobuf.ts';
-import { brokenMessage } from './wire.ts';
+import { brokenMessage, checkFormat, formatVersion, tooMany } from './wire.ts';
 
 /** Most names in one list, as in the peer protocol: a Raft group has a handful. */
 export const membersMax = 256;
@@ -62,4 +62,34 @@ export const decodeConfiguration = (input: Uint8Array): ConfigurationRecord => {
   const record = { ...membership, context: bufferOf(context) };
   checkRecord(record);
   return record;
+};
+
+// Configuration entries between the core's types and their bytes.
+
+interface PlainMembership {
+  readonly voters: readonly string[];
+  readonly votersOutgoing: readonly string[];
+  readonly learners: readonly string[];
+  readonly learnersNext: readonly string[];
+  readonly autoLeave: boolean;
+}
+
+const ids = (names: readonly string[]): readonly NodeId[] => names.map(nodeId);
+
+/** A membership of plain names as the core wants it. */
+export const membershipFrom = (plain: PlainMembership): Membership => ({
+  voters: ids(plain.voters),
+  votersOutgoing: ids(plain.votersOutgoing),
+  learners: ids(plain.learners),
+  learnersNext: ids(plain.learnersNext),
+  autoLeave: plain.autoLeave,
+});
+
+/** What the core is handed to read and write configuration entries. */
+export const configurationCodec: ConfigurationCodec = {
+  encode: ({ membership, context }) => encodeConfiguration({ ...membership, context }),
+  decode: (bytes) => {
+    const { context, ...plain } = decodeConfiguration(bytes);
+    return { membership: membershipFrom(plain), context };
+  },
 };

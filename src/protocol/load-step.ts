@@ -1,4 +1,7 @@
 // The log entries that replicate a database file; see docs/formats/load.md.
+import { LoadStepSchema } from './generated/load_pb.js';
+import { decodeProto, encodeProto } from './protobuf.ts';
+import { brokenMessage, tagOf, wireType } from './wire.ts';
 
 /** After this much log time without a step, a load loses its write lock and may be displaced. */
 export const loadExpiryMs = 30_000;
@@ -40,3 +43,48 @@ export type LoadStep = StepBase &
     | { readonly kind: 'lock' }
     | { readonly kind: 'abandon' }
   );
+
+// Encodes a LoadStep (load.proto). Its format number tells it from a command in the log.
+
+const loadFormat = 3;
+const digestBytes = 32;
+
+/** In the order of LoadStepKind, which counts from 1. */
+const kinds: readonly LoadStep['kind'][] = ['piece', 'database', 'lock', 'abandon'];
+
+/** Whether the command of a proposal is a step of a load. */
+export const isLoadStep = (input: Uint8Array): boolean =>
+  input[0] === tagOf(1, wireType.varint) && input[1] === loadFormat;
+
+export const encodeLoadStep = (step: LoadStep): Buffer =>
+  encodeProto(LoadStepSchema, {
+    ...step,
+    format: loadFormat,
+    kind: kinds.indexOf(step.kind) + 1,
+    bytes: BigInt('bytes' in step ? step.bytes : 0),
+    baseIndex: BigInt('baseIndex' in step ? step.baseIndex : 0),
+  });
+
+/** Byte fields of the result are views into `input`. @throws CodedError `bad_request` */
+export const decodeLoadStep = (input: Uint8Array): LoadStep => {
+  const message = decodeProto(LoadStepSchema, input);
+  const { format, load, user, requestId, data, digest } = message;
+  if (format !== loadFormat) throw brokenMessage(`a load of format ${format}`);
+  if (load.length !== loadIdBytes) throw brokenMessage(`a load's id of ${load.length} bytes`);
+  const kind = kinds[message.kind - 1];
+  if (kind === undefined) throw brokenMessage(`a step of kind ${message.kind}`);
+  const bytes = Number(message.bytes);
+  switch (kind) {
+    case 'piece':
+      if (data.length === 0 || data.length > loadPieceBytesMax) {
+        throw brokenMessage(`a piece of ${data.length} bytes`);
+      }
+      return { kind, load, user, requestId, bytes, data };
+    case 'database':
+      if (digest.length !== digestBytes) throw brokenMessage(`a digest of ${digest.length} bytes`);
+      return { kind, load, user, requestId, bytes, digest, baseIndex: Number(message.baseIndex) };
+    case 'lock':
+    case 'abandon':
+      return { kind, load, user, requestId };
+  }
+};

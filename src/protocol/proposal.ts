@@ -1,5 +1,17 @@
 // The data of a `command` entry: the command and what the leader adds so that every replica
 // computes the same. `timeMs` never goes back from entry to entry.
+import { invariant } from '#invariant.ts';
+import type { Allocate } from './slab-allocator.ts';
+import {
+  brokenMessage,
+  checkFormat,
+  formatVersion,
+  noBytes,
+  tagOf,
+  WireReader,
+  WireWriter,
+  wireType,
+} from './wire.ts';
 
 /** `data` of an entry of kind `command`, decoded. */
 export interface Proposal {
@@ -43,3 +55,132 @@ export interface KeptOutcome {
   /** The elements of `results`; undefined if they were too long to store. */
   readonly results: string | undefined;
 }
+
+// The bytes of a Proposal (proposal.proto): the data of every `command` entry in the log.
+
+const { varint, bytes } = wireType;
+
+/** Bytes of a seed. */
+const seedBytes = 16;
+
+const writer = new WireWriter();
+
+/** A proposal's bytes: a small header, then one copy of the command. */
+export const encodeProposal = (proposal: Proposal, allocate?: Allocate): Buffer => {
+  invariant(proposal.seed.length === seedBytes, 'a seed has 16 bytes');
+  writer.start();
+  writer.varintField(1, formatVersion);
+  if (proposal.timeMs !== 0) writer.varintField(2, proposal.timeMs);
+  writer.bytesField(3, proposal.seed);
+  if (proposal.execution !== undefined) writeExecution(proposal.execution);
+  return writer.finishWith(5, proposal.command, allocate);
+};
+
+/**
+ * The proposal that `input` holds; seed and command are views into it.
+ *
+ * @throws CodedError `bad_request` for broken input; the command inside is not looked into
+ */
+export const decodeProposal = (input: Uint8Array): Proposal => {
+  const reader = new WireReader(input);
+  let format = 0;
+  let timeMs = 0;
+  let execution: Execution | undefined;
+  let seed: Uint8Array = noBytes;
+  let command: Uint8Array = seed;
+  while (!reader.done) {
+    const tag = reader.tag();
+    switch (tag) {
+      case tagOf(1, varint):
+        format = reader.varint();
+        break;
+      case tagOf(2, varint):
+        timeMs = reader.varint();
+        break;
+      case tagOf(3, bytes):
+        seed = reader.bytes();
+        break;
+      case tagOf(5, bytes):
+        command = reader.bytes();
+        break;
+      case tagOf(4, bytes):
+        execution = readExecution(reader, execution);
+        break;
+      default:
+        reader.skip(tag, 5);
+    }
+  }
+  checkFormat('proposal', format);
+  if (seed.length !== seedBytes) throw brokenMessage(`a seed of ${seed.length} bytes`);
+  return execution === undefined ? { timeMs, seed, command } : { timeMs, seed, command, execution };
+};
+
+const writeExecution = ({ digest, cpuMs, foreignKeys, failures, kept }: Execution): void => {
+  const start = writer.begin(4);
+  if (digest.length > 0) writer.bytesField(1, digest);
+  if (cpuMs !== 0) writer.varintField(2, cpuMs);
+  if (foreignKeys) writer.varintField(3, 1);
+  for (const { statement, code, message } of failures) {
+    const failure = writer.begin(4);
+    if (statement !== 0) writer.varintField(1, statement);
+    if (code !== '') writer.stringField(2, code);
+    if (message !== '') writer.stringField(3, message);
+    writer.end(failure);
+  }
+  if (kept !== undefined) {
+    const outcome = writer.begin(5);
+    if (kept.error !== '') writer.stringField(1, kept.error);
+    if (kept.results !== undefined) writer.stringField(2, kept.results);
+    writer.end(outcome);
+  }
+  writer.end(start);
+};
+
+/** `before` is an earlier occurrence of the field: protobuf merges them. */
+const readExecution = (reader: WireReader, before: Execution | undefined): Execution => {
+  let digest = before?.digest ?? noBytes;
+  let cpuMs = before?.cpuMs ?? 0;
+  let foreignKeys = before?.foreignKeys ?? false;
+  let kept = before?.kept;
+  const failures = [...(before?.failures ?? [])];
+  const outer = reader.enter();
+  while (!reader.done) {
+    const tag = reader.tag();
+    if (tag === tagOf(1, bytes)) digest = reader.bytes();
+    else if (tag === tagOf(2, varint)) cpuMs = reader.varint();
+    else if (tag === tagOf(3, varint)) foreignKeys = reader.varint() !== 0;
+    else if (tag === tagOf(4, bytes)) failures.push(readFailure(reader));
+    else if (tag === tagOf(5, bytes)) kept = readKept(reader, kept);
+    else reader.skip(tag, 5);
+  }
+  reader.leave(outer);
+  return { digest, cpuMs, foreignKeys, failures, kept };
+};
+
+const readFailure = (reader: WireReader): RecordedFailure => {
+  const failure = { statement: 0, code: '', message: '' };
+  const outer = reader.enter();
+  while (!reader.done) {
+    const tag = reader.tag();
+    if (tag === tagOf(1, varint)) failure.statement = reader.varint() >>> 0;
+    else if (tag === tagOf(2, bytes)) failure.code = reader.string();
+    else if (tag === tagOf(3, bytes)) failure.message = reader.string();
+    else reader.skip(tag, 3);
+  }
+  reader.leave(outer);
+  return failure;
+};
+
+const readKept = (reader: WireReader, before: KeptOutcome | undefined): KeptOutcome => {
+  let error = before?.error ?? '';
+  let results = before?.results;
+  const outer = reader.enter();
+  while (!reader.done) {
+    const tag = reader.tag();
+    if (tag === tagOf(1, bytes)) error = reader.string();
+    else if (tag === tagOf(2, bytes)) results = reader.string();
+    else reader.skip(tag, 2);
+  }
+  reader.leave(outer);
+  return { error, results };
+};

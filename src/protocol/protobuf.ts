@@ -1,5 +1,6 @@
 // Strict encoding and decoding with the generated protobuf schemas. Statements, results and Raft
 // messages are too frequent for it, and have hand-written codecs on top of wire.ts.
+
 import {
   create,
   type DescMessage,
@@ -9,8 +10,7 @@ import {
   ScalarType,
   toBinary,
 } from '@bufbuild/protobuf';
-import { tooMany } from './bounded-list.ts';
-import { brokenMessage, WireReader, wireType } from './wire.ts';
+import { brokenMessage, tooMany, WireReader, wireType } from './wire.ts';
 
 /** The longest list in any of these messages. Each codec checks its own lower limits. */
 const listLengthMax = 512;

@@ -3,10 +3,16 @@
 // command that was replicated and cannot be read would stop every node.
 import { CodedError } from '#errors.ts';
 import { parametersMax, statementBytesMax, statementsMax } from '#limits.ts';
-import { pushBounded, tooMany } from './bounded-list.ts';
-import type { Statement } from './command.ts';
-import type { Value } from './value.ts';
-import { brokenMessage, tagOf, type WireReader, type WireWriter, wireType } from './wire.ts';
+import type { Statement, Value } from './command.ts';
+import {
+  brokenMessage,
+  pushBounded,
+  tagOf,
+  tooMany,
+  type WireReader,
+  type WireWriter,
+  wireType,
+} from './wire.ts';
 
 const { varint, fixed64, bytes } = wireType;
 

@@ -1,10 +1,9 @@
 // The Protocol Buffers wire format, as far as the hot messages need it: they are read and written
 // by hand, to the same bytes that the generated codec makes (a test holds them to it). Input is
 // hostile: every length is checked against what is there before anything is allocated or read.
-
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
-import type { Allocate } from './lasting-bytes.ts';
+import type { Allocate } from './slab-allocator.ts';
 
 /** Wire types of the encoding (protobuf.dev, "Encoding", message structure). */
 export const wireType = { varint: 0, fixed64: 1, bytes: 2, fixed32: 5 } as const;
@@ -375,3 +374,29 @@ export class WireReader {
     if (bytes > this.#end - this.#at) throw brokenMessage('a length beyond its end');
   }
 }
+
+// The format number that every log record and every message between nodes starts with.
+
+export const formatVersion = 1;
+
+/** @throws CodedError `bad_request` when `format` is not {@link formatVersion} */
+export const checkFormat = (what: string, format: number): void => {
+  if (format !== formatVersion) {
+    throw brokenMessage(`a ${what} of format ${format}, this version reads ${formatVersion}`);
+  }
+};
+
+// Lists that are read from hostile input: a bound is checked before an item is added, so that many
+// tiny items cannot become many large objects.
+
+/** The error for more of something than a message may hold. */
+export const tooMany = (what: string, max: number): CodedError =>
+  new CodedError('bad_request', `more than ${max} ${what} in one message`, {
+    hint: 'split it into several smaller ones',
+  });
+
+/** Adds to a list that is being read. @throws CodedError `bad_request` when it has `max` items */
+export const pushBounded = <Item>(list: Item[], item: Item, max: number, what: string): void => {
+  if (list.length >= max) throw tooMany(what, max);
+  list.push(item);
+};

@@ -15,7 +15,7 @@ import { invariant } from '#invariant.ts';
 import type { Clock } from '#io/clock.ts';
 import type { Random } from '#io/random.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
-import { encodeOutcome } from '#protocol/outcome-codec.ts';
+import { encodeOutcome } from '#protocol/outcome.ts';
 import {
   refused,
   type WriteRefusal,

@@ -3,7 +3,7 @@
 
 import { openScheduledBackups } from '#backup/scheduled/open-scheduled-backups.ts';
 import { openWebhook } from '#cdc/open-webhook.ts';
-import { PeerVitals } from '#cluster/peers/peer-vitals.ts';
+import { PeerVitals } from '#cluster/peers/peer-health.ts';
 import { ConsistencyChecker } from '#consistency/consistency-checker.ts';
 import type { TakenSnapshot } from '#db/snapshot/take-snapshot.ts';
 import { databaseSizes } from '#db/storage/database-files.ts';

@@ -2,7 +2,7 @@
 // counted where it happens; everything else is looked at here.
 
 import type { AuditState } from '#audit/audit-log.ts';
-import { votingNames } from '#cluster/membership/voting-names.ts';
+import { votingNames } from '#cluster/membership/members.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { NodeNumbers } from '#protocol/backend.ts';
 import { diskSamples } from '#server/disk/disk-metrics.ts';

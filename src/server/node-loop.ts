@@ -2,11 +2,10 @@
 // joined. Every event ends in `drain`, so that all that one turn brought leaves in one batch.
 
 import type { AuditLog } from '#audit/audit-log.ts';
-import { type HandOver, handOver } from '#cluster/membership/hand-over.ts';
-import { stepDown } from '#cluster/membership/step-down.ts';
+import { type HandOver, handOver, stepDown } from '#cluster/membership/step-down.ts';
 import { ForwardedWrites } from '#cluster/peers/forwarded-writes.ts';
 import { answerPeer, type PeerCallsContext, peerCalls } from '#cluster/peers/peer-calls.ts';
-import { askEveryMs } from '#cluster/peers/peer-vitals.ts';
+import { askEveryMs } from '#cluster/peers/peer-health.ts';
 import { addressText } from '#config/config.ts';
 import type { TakenSnapshot } from '#db/snapshot/take-snapshot.ts';
 import { tellsOfDamage } from '#db/sqlite/damage.ts';
@@ -14,7 +13,7 @@ import type { AppliedBatch } from '#db/writer/writer.ts';
 import type { NodeName } from '#identity/node-name.ts';
 import type { Channel } from '#ipc/channel.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
-import { decodeProposal } from '#protocol/proposal-codec.ts';
+import { decodeProposal } from '#protocol/proposal.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Entry } from '#raft/entry.ts';
 import { logIndex } from '#raft/log-index.ts';

@@ -7,8 +7,7 @@ import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import type { OwnKnocks } from '#transport/own-knocks.ts';
-import { type Probe, provePosture } from '#transport/prove-posture.ts';
+import { type OwnKnocks, type Probe, provePosture } from '#transport/tls-self-test.ts';
 
 const described: Readonly<Record<Probe, string>> = {
   'plain-tcp': 'plain TCP',

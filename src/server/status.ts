@@ -1,9 +1,8 @@
 // The node's part of `/status`: the keys that rqlite's clients and operators read, and our own.
 
 import type { AuditState } from '#audit/audit-log.ts';
-import type { Members } from '#cluster/membership/members.ts';
-import { votingNames } from '#cluster/membership/voting-names.ts';
-import type { Engines } from '#cluster/peers/engines.ts';
+import { type Members, votingNames } from '#cluster/membership/members.ts';
+import type { Engines } from '#cluster/peers/sqlite-versions.ts';
 import { addressText, type NodeConfig } from '#config/config.ts';
 import type { AppliedOutcomes } from '#consistency/consistency-checker.ts';
 import { databaseSizes } from '#db/storage/database-files.ts';

@@ -5,7 +5,7 @@ import { snapshotFormatVersion } from '#db/snapshot/snapshot-offer.ts';
 import type { TakenSnapshot } from '#db/snapshot/take-snapshot.ts';
 import type { NodeName } from '#identity/node-name.ts';
 import { invariant } from '#invariant.ts';
-import { membershipFrom } from '#protocol/membership-codec.ts';
+import { membershipFrom } from '#protocol/configuration-codec.ts';
 import { logIndex } from '#raft/log-index.ts';
 import type { Membership } from '#raft/membership.ts';
 import type { Message } from '#raft/message.ts';

@@ -1,7 +1,9 @@
 // What a certificate says, read strictly: the checks that OpenSSL leaves to the application. It
 // takes a client certificate without any purpose, a leaf that is a CA, and any number of names
 // (measured).
-import { hash, type X509Certificate } from 'node:crypto';
+
+import { hash, X509Certificate } from 'node:crypto';
+import { isIP } from 'node:net';
 import { type CertificateIdentity, identityFromUri } from '#identity/certificate-uri.ts';
 
 /** Extended key usages (RFC 5280, 4.2.1.12). */
@@ -103,4 +105,60 @@ export const certificateIdentityOf = (
   const [uri] = uris;
   if (uri === undefined || uris.length !== 1) return refusedFor('not_one_uri');
   return identityFromUri(uri.slice('URI:'.length)) ?? refusedFor('uri_malformed');
+};
+
+// Whether a peer that was trusted when it connected would be trusted now: authorities change while
+// connections stay. Says nothing of dates, which the sweep looks at with a grace.
+
+/** A chain longer than this was not let in. */
+const chainLengthMax = 5;
+
+/** Whether the chain of `certificate`, as its connection showed it, leads to one of `ca` (PEM). */
+export const isStillTrusted = (certificate: X509Certificate, ca: string): boolean => {
+  const authorities = certificateBlocksIn(ca).map((block) => new X509Certificate(block));
+  let link: X509Certificate | undefined = certificate;
+  for (let depth = 0; depth < chainLengthMax && link !== undefined; depth++) {
+    const current: X509Certificate = link;
+    if (authorities.some((authority) => isIssuedBy(current, authority))) return true;
+    const above: X509Certificate | undefined = current.issuerCertificate;
+    if (above === undefined || above.fingerprint256 === current.fingerprint256) return false;
+    link = isIssuedBy(current, above) ? above : undefined;
+  }
+  return false;
+};
+
+// The names that a request may have in `Host`. Whoever has verified this server's certificate has
+// one of those in it; a page that has only made its own name point here has not.
+
+/** No other site has these, and a forwarded port is reached by them. */
+const loopback = ['localhost', '127.0.0.1', '::1'];
+
+/** Names that the certificate was asked about; a wildcard has any number. */
+const rememberedMax = 1000;
+
+/**
+ * Whether a name is this server's: in lower case, without port or brackets.
+ *
+ * @param named `http.allowHosts`
+ * @param certificate the one in use, PEM
+ */
+export const knownHosts = (
+  named: readonly string[],
+  certificate: () => string,
+): ((host: string) => boolean) => {
+  const always = new Set([...loopback, ...named]);
+  let read: { pem: string; parsed: X509Certificate; found: Set<string> } | undefined;
+  return (host) => {
+    if (always.has(host)) return true;
+    const pem = certificate();
+    if (read?.pem !== pem) read = { pem, parsed: new X509Certificate(pem), found: new Set() };
+    const { parsed, found } = read;
+    if (found.has(host)) return true;
+    if (!/^[\w:][\w.:-]*$/.test(host)) return false;
+    if ((isIP(host) === 0 ? parsed.checkHost(host) : parsed.checkIP(host)) === undefined) {
+      return false;
+    }
+    if (found.size < rememberedMax) found.add(host);
+    return true;
+  };
 };

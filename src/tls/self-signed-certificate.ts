@@ -1,6 +1,13 @@
 // A certificate that signs itself: whoever shows it proves that it holds the key, and nothing more.
 // Lives in memory, for an hour.
-import { createPrivateKey, createPublicKey, randomBytes, sign } from 'node:crypto';
+
+import {
+  createPrivateKey,
+  createPublicKey,
+  generateKeyPairSync,
+  randomBytes,
+  sign,
+} from 'node:crypto';
 import { type CertificateIdentity, certificateUriOf } from '#identity/certificate-uri.ts';
 
 /** Tags of DER (X.690) that a certificate needs. */
@@ -72,4 +79,25 @@ export const selfSignedCertificate = (claim: SelfSignedClaim): string => {
   const bytes = der(tag.sequence, toBeSigned, ecdsaWithSha256, signature);
   const body = bytes.toString('base64').replace(/.{64}/g, '$&\n').trimEnd();
   return `-----BEGIN CERTIFICATE-----\n${body}\n-----END CERTIFICATE-----\n`;
+};
+
+// A certificate that claims to be a node and that no authority signed: what an attacker can always
+// make. The node shows it to its own port at start and must be refused. Signs itself, lives in
+// memory, proves nothing to anybody.
+
+/** Certificate and key as PEM. */
+export interface ForeignCertificate {
+  readonly certificate: string;
+  readonly key: string;
+}
+
+/** A self-signed certificate with this identity, valid for an hour around `nowMs`. */
+export const foreignCertificate = (
+  identity: CertificateIdentity,
+  nowMs: number,
+): ForeignCertificate => {
+  const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+  const key = privateKey.export({ type: 'pkcs8', format: 'pem' }).toString();
+  const claim = { identity, commonName: 'posture probe', key, nowMs };
+  return { certificate: selfSignedCertificate(claim), key };
 };

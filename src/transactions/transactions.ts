@@ -1,14 +1,14 @@
 // Interactive transactions on the leader. One is open at a time and holds the writer; the others
 // wait in the write queue. This module names them, binds them to their user and expires them.
 // See docs/TRANSACTIONS.md.
+
 import { createHash } from 'node:crypto';
 import { invariant, unreachable } from '#invariant.ts';
 import type { Random } from '#io/random.ts';
 import { keptMs, transactionIdleMs, transactionTotalMs } from '#limits.ts';
 import type { Command } from '#protocol/command.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
-import { renderBits } from '#protocol/outcome.ts';
-import { decodeOutcome } from '#protocol/outcome-codec.ts';
+import { decodeOutcome, renderBits } from '#protocol/outcome.ts';
 import {
   refused,
   type WriteRefusal,

@@ -4,7 +4,7 @@
 //
 // Frame: [length u32 LE, of what follows][kind u8][payload]. Kinds are in frame-kind.ts, payloads
 // in src/protocol/peer.proto.
-import { aliveAfterMs } from './bounds.ts';
+import { aliveAfterMs } from './limits.ts';
 
 /** What a link needs of a socket. */
 export interface ByteStream {

@@ -11,8 +11,8 @@ import type { Membership } from '#raft/membership.ts';
 import type { Append, AppendReply, Message, Snapshot } from '#raft/message.ts';
 import { type NodeId, nodeId } from '#raft/node-id.ts';
 import { type Term, term } from '#raft/term.ts';
-import { appendEntriesMax, membersMax } from './bounds.ts';
 import { messageFrameKind } from './frame-kind.ts';
+import { appendEntriesMax, membersMax } from './limits.ts';
 import {
   broken,
   type Decoded,

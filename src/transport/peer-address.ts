@@ -4,7 +4,7 @@
 // not consulted.
 import { promises as dns } from 'node:dns';
 import { isIP } from 'node:net';
-import { resolveTimeoutMs } from './bounds.ts';
+import { resolveTimeoutMs } from './limits.ts';
 
 /** A place to dial: a name or an address, and a port. */
 export interface HostPort {

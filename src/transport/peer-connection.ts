@@ -1,12 +1,37 @@
 // One connection to a proved node, from the end of its handshake to its close: greeting, then Raft
 // messages and calls. Which connection is used for what, and when a new one is dialled, is decided
 // outside. Nothing the other side sends may throw here: it closes the connection.
+
 import type { TLSSocket } from 'node:tls';
 import { invariant } from '#invariant.ts';
 import { frameBytesMax, helloBytesMax } from '#limits.ts';
 import type { Message } from '#raft/message.ts';
+import { isStillTrusted } from '#tls/certificate.ts';
 import type { ProvedNode } from '#tls/peer-identity.ts';
-import { isStillTrusted } from '#tls/still-trusted.ts';
+import {
+  type CallDone,
+  decodeCall,
+  decodeReply,
+  encodeCall,
+  encodeReply,
+  OutstandingCalls,
+} from './calls.ts';
+import {
+  type ConnectionKind,
+  connectionOf,
+  type FrameName,
+  frameKind,
+  messageFrameKind,
+} from './frame-kind.ts';
+import { FrameLink } from './frame-link.ts';
+import {
+  decodeHello,
+  decodeRefusal,
+  encodeHello,
+  encodeRefusal,
+  greetedBy,
+  protocolVersion,
+} from './hello.ts';
 import {
   aliveAfterMs,
   bulkUnsentBytesMax,
@@ -19,27 +44,9 @@ import {
   outstandingCallsMax,
   silenceMaxMs,
   snapshotFrameBytesMax,
-} from './bounds.ts';
-import { decodeCall, decodeReply, encodeCall, encodeReply } from './call-codec.ts';
-import {
-  type ConnectionKind,
-  connectionOf,
-  type FrameName,
-  frameKind,
-  messageFrameKind,
-} from './frame-kind.ts';
-import { FrameLink } from './frame-link.ts';
-import { greetedBy } from './greeting.ts';
-import {
-  decodeHello,
-  decodeRefusal,
-  encodeHello,
-  encodeRefusal,
-  protocolVersion,
-} from './hello-codec.ts';
+} from './limits.ts';
 import { decodeMessage, encodeMessage } from './message-codec.ts';
-import { type CallDone, OutstandingCalls } from './outstanding-calls.ts';
-import type { SnapshotFrames } from './snapshot-frames.ts';
+import type { SnapshotFrames } from './snapshot-transfer.ts';
 import type { CallAnswer, PeerIdentity, TransportOptions } from './transport.ts';
 
 /** What a connection tells its owner. */

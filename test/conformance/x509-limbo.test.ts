@@ -15,8 +15,8 @@ import {
 } from 'node:tls';
 import { gunzipSync } from 'node:zlib';
 import { nodeNameFrom } from '#identity/node-name.ts';
+import { identifyUser } from '#tls/peer-identity.ts';
 import { httpsServerOptions } from '#tls/tls-options.ts';
-import { identifyUser } from '#tls/user-identity.ts';
 import { openPeerListener } from '#transport/peer-listener.ts';
 import { cluster, materialOf, openNode, until } from '../transport/nodes.ts';
 

@@ -14,12 +14,10 @@ import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import type { Verdict } from '#protocol/authorization.ts';
-import type { Command, Idempotency, Interactive, Statement } from '#protocol/command.ts';
+import type { Command, Idempotency, Interactive, Statement, Value } from '#protocol/command.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
-import type { Outcome } from '#protocol/outcome.ts';
-import { decodeOutcome } from '#protocol/outcome-codec.ts';
-import { encodeProposal } from '#protocol/proposal-codec.ts';
-import type { Value } from '#protocol/value.ts';
+import { decodeOutcome, type Outcome } from '#protocol/outcome.ts';
+import { encodeProposal } from '#protocol/proposal.ts';
 
 /** A test, or whatever else tidies up at its end. */
 export interface Ending {

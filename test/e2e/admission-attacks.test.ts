@@ -20,7 +20,7 @@ import { authorityConstraints, subjectAltName } from '#certs-tool/x509/extension
 import { publicKeyInfo } from '#certs-tool/x509/key-pair.ts';
 import { oidExtensionRequest } from '#certs-tool/x509/oid.ts';
 import { openJoinListener } from '#cluster/join/join-listener.ts';
-import { showProbe } from '#cluster/join/reach-back.ts';
+import { showProbe } from '#cluster/join/reachability-check.ts';
 import { type JoinToken, tokenFrom, tokenText } from '#cluster/join/token.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { storeIdFrom } from '#identity/store-id.ts';
@@ -28,7 +28,7 @@ import { logIndex } from '#raft/log-index.ts';
 import { nodeId } from '#raft/node-id.ts';
 import { term } from '#raft/term.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import { openTransport } from '#transport/open-transport.ts';
+import { openTransport } from '#transport/peer-transport.ts';
 import { allowEverything } from '../transport/nodes.ts';
 import { eventually, stockade } from './cluster.ts';
 import { FormedCluster, type FormedStatus } from './formed-cluster.ts';

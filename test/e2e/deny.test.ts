@@ -12,7 +12,7 @@ import { clusterIdFrom } from '#identity/cluster-id.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { storeIdFrom } from '#identity/store-id.ts';
 import { adminDeny } from '#server/admin/admin-rpc.ts';
-import { openTransport } from '#transport/open-transport.ts';
+import { openTransport } from '#transport/peer-transport.ts';
 import type { Transport } from '#transport/transport.ts';
 import { allowEverything } from '../transport/nodes.ts';
 import { Cluster, eventually, stockade, whenLed } from './cluster.ts';

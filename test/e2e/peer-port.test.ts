@@ -12,7 +12,7 @@ import { type StoreId, storeIdFrom } from '#identity/store-id.ts';
 import { userNameFrom } from '#identity/user-name.ts';
 import { frameKind } from '#transport/frame-kind.ts';
 import { frameOf } from '#transport/frame-link.ts';
-import { encodeHello, protocolVersion } from '#transport/hello-codec.ts';
+import { encodeHello, protocolVersion } from '#transport/hello.ts';
 import { Cluster, patienceMs } from './cluster.ts';
 
 let cluster: Cluster;

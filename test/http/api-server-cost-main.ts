@@ -14,7 +14,7 @@ import { openAuth } from '#auth/open-auth.ts';
 import { createApiServer } from '#http/api-server.ts';
 import { queueStandard } from '#http/queue/write-queue.ts';
 import { resultBytesMax, rowsMax } from '#limits.ts';
-import { encodeOutcome } from '#protocol/outcome-codec.ts';
+import { encodeOutcome } from '#protocol/outcome.ts';
 import { LocalBackend } from './local-backend.ts';
 import { readConsoleFile, testCertificate } from './test-api-server.ts';
 

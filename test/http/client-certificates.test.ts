@@ -4,7 +4,7 @@ import { Agent, get } from 'node:https';
 import { type TestContext, test } from 'node:test';
 import { createAuthority, issueUser } from '#certs-tool/pki/authority.ts';
 import { userNameFrom } from '#identity/user-name.ts';
-import { identifyUser } from '#tls/user-identity.ts';
+import { identifyUser } from '#tls/peer-identity.ts';
 import {
   openTestApiServer,
   type TestApiServer,

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { errorResponse } from '#http/error-response.ts';
 import { type DataReply, resultsReply } from '#http/service/data-request.ts';
 import { LoadReplication } from '#http/service/load.ts';
-import { decodeLoadStep, isLoadStep } from '#protocol/load-step-codec.ts';
+import { decodeLoadStep, isLoadStep } from '#protocol/load-step.ts';
 import { openTestApiServer } from './test-api-server.ts';
 
 test('a text whose last step is refused leaves nothing that keeps the next load out', async (t) => {

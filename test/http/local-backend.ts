@@ -23,7 +23,7 @@ import type {
   UsersReply,
 } from '#protocol/backend.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
-import { decodeForwardReply, encodeForwardRequest } from '#protocol/forward-codec.ts';
+import { decodeForwardReply, encodeForwardRequest } from '#protocol/forward.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import { Transactions } from '#transactions/transactions.ts';
 import { capturing } from '../db/support.ts';

@@ -6,8 +6,7 @@ import {
   statementsFromJson,
   statementsFromTextBody,
 } from '#http/parse-request.ts';
-import type { Statement } from '#protocol/command.ts';
-import type { Value } from '#protocol/value.ts';
+import type { Statement, Value } from '#protocol/command.ts';
 import { fc } from '#test/steady-draws.ts';
 
 const read = (body: string | Buffer): Statements => {

@@ -1,5 +1,6 @@
 // What holds a hand-written codec and the generated one together, and the values that messages
 // share: texts, blobs, indexes, statements.
+
 import {
   create,
   type DescMessage,
@@ -7,7 +8,7 @@ import {
   type MessageShape,
   toBinary,
 } from '@bufbuild/protobuf';
-import type { Statement } from '#protocol/command.ts';
+import type { Statement, Value } from '#protocol/command.ts';
 import {
   type Statement as GeneratedStatement,
   type Value as GeneratedValue,
@@ -16,7 +17,6 @@ import {
   StatementSchema,
   ValueSchema,
 } from '#protocol/generated/command_pb.js';
-import type { Value } from '#protocol/value.ts';
 import { fc } from '#test/steady-draws.ts';
 
 /** One value with its bytes from both sides. */

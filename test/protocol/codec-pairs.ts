@@ -1,5 +1,6 @@
 // Each hand-written codec beside the generated one: values to try, and both ways to write and read
 // them. Used by the tests that hold the two together; holds no test itself.
+
 import { create } from '@bufbuild/protobuf';
 import { decodeClusterRecord, encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import type { Command } from '#protocol/command.ts';
@@ -9,13 +10,14 @@ import {
   decodeConfiguration,
   encodeConfiguration,
 } from '#protocol/configuration-codec.ts';
-import type { ForwardReply, ForwardRequest } from '#protocol/forward.ts';
 import {
   decodeForwardReply,
   decodeForwardRequest,
   encodeForwardReply,
   encodeForwardRequest,
-} from '#protocol/forward-codec.ts';
+  type ForwardReply,
+  type ForwardRequest,
+} from '#protocol/forward.ts';
 import {
   CommandSchema,
   IdempotencySchema,
@@ -33,10 +35,8 @@ import { ForwardReplySchema, ForwardRequestSchema } from '#protocol/generated/fo
 import { OutcomeSchema } from '#protocol/generated/outcome_pb.js';
 import { ProposalSchema } from '#protocol/generated/proposal_pb.js';
 import type { ClusterRecord, MemberRecord } from '#protocol/member.ts';
-import type { Outcome } from '#protocol/outcome.ts';
-import { decodeOutcome, encodeOutcome } from '#protocol/outcome-codec.ts';
-import type { Proposal } from '#protocol/proposal.ts';
-import { decodeProposal, encodeProposal } from '#protocol/proposal-codec.ts';
+import { decodeOutcome, encodeOutcome, type Outcome } from '#protocol/outcome.ts';
+import { decodeProposal, encodeProposal, type Proposal } from '#protocol/proposal.ts';
 import { fc } from '#test/steady-draws.ts';
 import {
   blob,

@@ -7,8 +7,13 @@ import { CodedError } from '#errors.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { LoadStepSchema } from '#protocol/generated/load_pb.js';
-import { type LoadStep, loadPieceBytesMax } from '#protocol/load-step.ts';
-import { decodeLoadStep, encodeLoadStep, isLoadStep } from '#protocol/load-step-codec.ts';
+import {
+  decodeLoadStep,
+  encodeLoadStep,
+  isLoadStep,
+  type LoadStep,
+  loadPieceBytesMax,
+} from '#protocol/load-step.ts';
 
 const load = Buffer.alloc(16, 7);
 const common = { load, user: 'ada', requestId: 'r1' };

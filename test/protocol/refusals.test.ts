@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { InvariantError } from '#invariant.ts';
 import { parametersMax, statementBytesMax, statementsMax } from '#limits.ts';
 import { decodeClusterRecord, encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
-import type { Command } from '#protocol/command.ts';
+import type { Command, Value } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { decodeConfiguration, encodeConfiguration } from '#protocol/configuration-codec.ts';
 import {
@@ -13,10 +13,9 @@ import {
   decodeForwardRequest,
   encodeForwardReply,
   encodeForwardRequest,
-} from '#protocol/forward-codec.ts';
-import { decodeOutcome } from '#protocol/outcome-codec.ts';
-import { decodeProposal, encodeProposal } from '#protocol/proposal-codec.ts';
-import type { Value } from '#protocol/value.ts';
+} from '#protocol/forward.ts';
+import { decodeOutcome } from '#protocol/outcome.ts';
+import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 import { WireWriter } from '#protocol/wire.ts';
 
 const badRequest = { name: 'CodedError', code: 'bad_request' };

@@ -2,20 +2,18 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decodeClusterRecord, encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
-import type { Command } from '#protocol/command.ts';
+import type { Command, Value } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { decodeConfiguration, encodeConfiguration } from '#protocol/configuration-codec.ts';
-import type { ForwardRequest } from '#protocol/forward.ts';
 import {
   decodeForwardReply,
   decodeForwardRequest,
   encodeForwardReply,
   encodeForwardRequest,
-} from '#protocol/forward-codec.ts';
-import type { Outcome } from '#protocol/outcome.ts';
-import { decodeOutcome, encodeOutcome } from '#protocol/outcome-codec.ts';
-import { decodeProposal, encodeProposal } from '#protocol/proposal-codec.ts';
-import type { Value } from '#protocol/value.ts';
+  type ForwardRequest,
+} from '#protocol/forward.ts';
+import { decodeOutcome, encodeOutcome, type Outcome } from '#protocol/outcome.ts';
+import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 
 const values: readonly Value[] = [
   null,

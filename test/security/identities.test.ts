@@ -19,7 +19,7 @@ import {
   testCluster,
   testUsers,
 } from '#test/http/test-api-server.ts';
-import { identifyUser } from '#tls/user-identity.ts';
+import { identifyUser } from '#tls/peer-identity.ts';
 
 interface Identity {
   readonly kind: string;

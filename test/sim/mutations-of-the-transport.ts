@@ -7,19 +7,19 @@ import type { Mutation } from './mutation.ts';
 export const mutationsOfTheTransport: readonly Mutation[] = [
   {
     name: 'transport: a former connection is heard beside the one that took its place',
-    file: 'transport/peer-links.ts',
+    file: 'transport/peer-transport.ts',
     find: "    if (older.boot === connection.boot) older.close('a newer connection took its place');\n    else older",
     replace: '    if (older.boot !== connection.boot) older',
   },
   {
     name: 'transport: an earlier run of a node is heard beside the present one',
-    file: 'transport/peer-links.ts',
+    file: 'transport/peer-transport.ts',
     find: "    else older.refuse('another run of this node took its place');\n",
     replace: '',
   },
   {
     name: 'transport: messages of one kind take turns between two connections',
-    file: 'transport/peer-links.ts',
+    file: 'transport/peer-transport.ts',
     find: 'pick(kind: ConnectionKind): PeerConnection | undefined {\n',
     replace:
       'pick(kind: ConnectionKind): PeerConnection | undefined {\n' +
@@ -53,7 +53,7 @@ export const mutationsOfTheTransport: readonly Mutation[] = [
   },
   {
     name: 'transport: a reply ends the call that waits longest',
-    file: 'transport/outstanding-calls.ts',
+    file: 'transport/calls.ts',
     find: '    const call = this.#calls.get(reply.id);\n    if (call === undefined) return;\n    this.#calls.delete(reply.id);',
     replace:
       '    const [oldest] = this.#calls;\n    if (oldest === undefined) return;\n    const [id, call] = oldest;\n    this.#calls.delete(id);',

@@ -3,7 +3,7 @@
 // applies.
 import { CodedError } from '#errors.ts';
 import { systemErrorCode } from '#io/file-system.ts';
-import { configurationCodec } from '#protocol/membership-codec.ts';
+import { configurationCodec } from '#protocol/configuration-codec.ts';
 import type { Alarm } from '#raft/alarm.ts';
 import { describeMessage } from '#raft/describe.ts';
 import type { Entry } from '#raft/entry.ts';

@@ -1,7 +1,7 @@
 // One run: a cluster of real cores in a simulated world, everything following from one seed. First
 // trouble for a number of steps, then fair weather, in which the cluster has to recover.
 import { InvariantError } from '#invariant.ts';
-import { configurationCodec, membershipFrom } from '#protocol/membership-codec.ts';
+import { configurationCodec, membershipFrom } from '#protocol/configuration-codec.ts';
 import { logIndex } from '#raft/log-index.ts';
 import { nodeId } from '#raft/node-id.ts';
 import { term } from '#raft/term.ts';

@@ -8,9 +8,8 @@ import { watchPeerCertificates } from '#cluster/peers/peer-certificates.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom } from '#identity/cluster-id.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
-import { CertificateCountdown } from '#tls/certificate-countdown.ts';
-import { MaterialWatch } from '#tls/material-watch.ts';
-import { reloadableMaterial } from '#tls/reloadable-material.ts';
+import { CertificateCountdown } from '#tls/certificate-expiry.ts';
+import { MaterialWatch, reloadableMaterial } from '#tls/reloadable-material.ts';
 
 const dayMs = 86_400_000;
 

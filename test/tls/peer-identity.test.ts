@@ -5,8 +5,7 @@ import { test } from 'node:test';
 import { leafKeyUsage } from '#certs-tool/x509/extensions.ts';
 import { oidClientAuth, oidServerAuth } from '#certs-tool/x509/oid.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
-import { peerIdentityOf } from '#tls/peer-identity.ts';
-import { userIdentityOf } from '#tls/user-identity.ts';
+import { peerIdentityOf, userIdentityOf } from '#tls/peer-identity.ts';
 import {
   type Changes,
   cluster,

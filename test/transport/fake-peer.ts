@@ -4,7 +4,7 @@ import { nodeNameFrom } from '#identity/node-name.ts';
 import { type PeerMaterial, peerDialOptions } from '#tls/tls-options.ts';
 import { frameKind } from '#transport/frame-kind.ts';
 import { FrameLink, frameOf } from '#transport/frame-link.ts';
-import { decodeRefusal, encodeHello, type Hello } from '#transport/hello-codec.ts';
+import { decodeRefusal, encodeHello, type Hello } from '#transport/hello.ts';
 import { cluster, materialOf, storeIdOf, type TestNode, until } from './nodes.ts';
 
 export interface ReceivedFrame {

@@ -3,12 +3,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { StoreId } from '#identity/store-id.ts';
-import { aliveAfterMs, silenceMaxMs } from '#transport/bounds.ts';
-import { encodeCall } from '#transport/call-codec.ts';
+import { encodeCall } from '#transport/calls.ts';
 import { frameKind, messageFrameKind } from '#transport/frame-kind.ts';
 import { frameOf } from '#transport/frame-link.ts';
 import { authenticatingMax } from '#transport/handshake-queue.ts';
-import { decodeHello, encodeHello } from '#transport/hello-codec.ts';
+import { decodeHello, encodeHello } from '#transport/hello.ts';
+import { aliveAfterMs, silenceMaxMs } from '#transport/limits.ts';
 import { encodeMessage } from '#transport/message-codec.ts';
 import type { TransportOptions } from '#transport/transport.ts';
 import { dialAs, type FakePeer, helloOf, linkedAs } from './fake-peer.ts';

@@ -11,7 +11,7 @@ import type { Append, Heartbeat, Message } from '#raft/message.ts';
 import { nodeId } from '#raft/node-id.ts';
 import { term } from '#raft/term.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import { openTransport } from '#transport/open-transport.ts';
+import { openTransport } from '#transport/peer-transport.ts';
 import type { CallReply, PeerPolicy, Transport, TransportOptions } from '#transport/transport.ts';
 
 export const cluster = clusterIdFrom('0123456789abcdef0123456789abcdef');

@@ -8,15 +8,15 @@ import { logIndex } from '#raft/log-index.ts';
 import type { Snapshot } from '#raft/message.ts';
 import { nodeId } from '#raft/node-id.ts';
 import { term } from '#raft/term.ts';
-import { snapshotChunkBytes, snapshotWindowBytes } from '#transport/bounds.ts';
 import { frameKind, messageFrameKind } from '#transport/frame-kind.ts';
+import { snapshotChunkBytes, snapshotWindowBytes } from '#transport/limits.ts';
 import { encodeMessage } from '#transport/message-codec.ts';
 import {
   decodeSnapshotProgress,
   encodeSnapshotOffer,
   encodeSnapshotProgress,
-} from '#transport/snapshot-codec.ts';
-import { snapshotDeadlineMs } from '#transport/snapshot-frames.ts';
+  snapshotDeadlineMs,
+} from '#transport/snapshot-transfer.ts';
 import type {
   IncomingSnapshot,
   SnapshotAnnouncement,

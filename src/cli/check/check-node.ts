@@ -15,8 +15,7 @@ import type { NodeEffects } from '#io/effects.ts';
 import { requirePrivate } from '#io/private-path.ts';
 import { refuseAuthorityKeys } from '#server/authority-keys.ts';
 import { refuseWeakening } from '#server/environment.ts';
-import { endsOfHttps, endsOfPeer, type FileEnd } from '#tls/certificate-ends.ts';
-import { ageOf, endText } from '#tls/expiry-monitor.ts';
+import { ageOf, endsOfHttps, endsOfPeer, endText, type FileEnd } from '#tls/certificate-expiry.ts';
 import { describeStored } from './stored-data.ts';
 
 /** One line: what was looked at and what came of it. */

@@ -5,7 +5,7 @@ import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { say } from '#cli/progress.ts';
 import { stopRequest } from '#cli/stop-request.ts';
-import { tokenTtlMsMax, tokenTtlMsMin } from '#cluster/bounds.ts';
+import { tokenTtlMsMax, tokenTtlMsMin } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { admitJoiningNodes } from './admit-joining-nodes.ts';

@@ -1,5 +1,5 @@
 // Standard input as a text: a token is one short line.
-import { tokenTextBytesMax } from '#cluster/bounds.ts';
+import { tokenTextBytesMax } from '#cluster/limits.ts';
 
 /** All of it, or as much as a token can have. */
 export const standardInput = async (): Promise<string> => {

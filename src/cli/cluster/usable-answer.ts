@@ -1,7 +1,7 @@
 // What a joining node was given must be what its node can serve with: better now than at its start.
 import type { JoinAnswer } from '#cluster/join/join-messages.ts';
 import { systemClock } from '#io/clock.ts';
-import { checkHttpsMaterial, checkPeerMaterial } from '#tls/check-material.ts';
+import { checkHttpsMaterial, checkPeerMaterial } from '#tls/material.ts';
 import type { JoiningDirectory } from './joining-directory.ts';
 import type { JoiningNodeName } from './joining-node-requests.ts';
 

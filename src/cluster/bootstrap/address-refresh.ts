@@ -13,10 +13,8 @@ import type { Random } from '#io/random.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { ProvedNode } from '#tls/peer-identity.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import type { Introduction } from './introduction.ts';
-import { answerMeeting, type MeetingSocket, type Met } from './meet.ts';
-import { meetAll } from './meet-all.ts';
-import { ownInitialMember } from './own-initial-member.ts';
+import { type Introduction, ownInitialMember } from './introduction.ts';
+import { answerMeeting, type MeetingSocket, type Met, meetAll } from './introduction-exchange.ts';
 
 /** How often it is looked; a registration in a store is kept alive with it. */
 const lookEveryMs = 5000;

@@ -21,10 +21,8 @@ import {
   type Pledge,
   type View,
 } from './initial-configuration.ts';
-import type { InitialMember, Introduction } from './introduction.ts';
-import { answerMeeting, type Met, meetAt } from './meet.ts';
-import { meetAll } from './meet-all.ts';
-import { ownInitialMember } from './own-initial-member.ts';
+import { type InitialMember, type Introduction, ownInitialMember } from './introduction.ts';
+import { answerMeeting, type Met, meetAll, meetAt } from './introduction-exchange.ts';
 
 /** Between two rounds. */
 const roundEveryMs = 500;

@@ -4,7 +4,7 @@
 // promised, on its disk, to be part of this founding and of no other.
 import type { HostPort } from '#transport/peer-address.ts';
 import { foundingDigest, type InitialMember } from './introduction.ts';
-import type { Met } from './meet.ts';
+import type { Met } from './introduction-exchange.ts';
 
 /** A promise on this node's disk. */
 export interface Pledge {

@@ -1,6 +1,11 @@
 // What nodes that meet say to each other: one message each way, JSON in one frame. The certificate
 // names who says it; everything in it is a claim. Strict: what is not as described is not read.
-import { hash } from 'node:crypto';
+
+import { hash, X509Certificate } from 'node:crypto';
+import { addressText, type NodeConfig } from '#config/config.ts';
+import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
+import { keyPinOf } from '#tls/certificate.ts';
+import type { PeerMaterial } from '#tls/tls-options.ts';
 import { hostPortFrom } from '#transport/peer-address.ts';
 
 /** Version of the message. */
@@ -122,3 +127,18 @@ const initialMemberFrom = (value: unknown): InitialMember | undefined => {
     isText(name) && isStoreId(storeId) && isText(keyPin) && isAddress(peerAddress) && isUrl(apiUrl);
   return sound ? { name, storeId, keyPin, peerAddress, apiUrl } : undefined;
 };
+
+// This node as it wants to be recorded by its cluster.
+
+/** Name and disk of its directory, key of its certificate, addresses of its configuration. */
+export const ownInitialMember = (
+  { peer, http }: NodeConfig,
+  { name, store }: DirectoryIdentity,
+  { certificate }: PeerMaterial,
+): InitialMember => ({
+  name,
+  storeId: store,
+  keyPin: keyPinOf(new X509Certificate(certificate)),
+  peerAddress: addressText(peer.advertise),
+  apiUrl: `https://${addressText(http.advertise)}`,
+});

@@ -1,16 +1,18 @@
 // Places from Consul's keys: each node keeps its address there under a session, which deletes the
 // key when the node says no longer that it lives. A session that is lost is made again.
-import { type Discovery, placeOf, placesMax } from './discovery.ts';
-import { askStore, type StoreAccess, type StoreRequest } from './json-request.ts';
 import {
+  type Discovery,
   foundingKey,
   fromBase64,
   nodeKey,
   nodesPrefix,
+  placeOf,
+  placesMax,
   type Registration,
   registrationTtlSeconds,
   valueAt,
-} from './registration.ts';
+} from './discovery.ts';
+import { askStore, type StoreAccess, type StoreRequest } from './json-request.ts';
 
 /** Which Consul, and who asks. */
 export interface ConsulSettings extends Registration {

@@ -2,7 +2,7 @@
 // again each time, with c-ares and so without the hosts file.
 import { promises as dns } from 'node:dns';
 import { isIP } from 'node:net';
-import { resolveTimeoutMs } from '#transport/bounds.ts';
+import { resolveTimeoutMs } from '#transport/limits.ts';
 import { type Discovery, type Place, placesAt, placesMax } from './discovery.ts';
 
 /** Which name, asked how. */

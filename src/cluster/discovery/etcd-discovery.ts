@@ -1,18 +1,20 @@
 // Places from etcd (3.4 or newer), by its JSON gateway: each node keeps its address there under a
 // lease. A lease that is lost is taken again.
-import { type Discovery, placeOf, placesMax } from './discovery.ts';
-import { askStore, type StoreAccess } from './json-request.ts';
 import {
+  type Discovery,
   foundingKey,
   fromBase64,
   listAt,
   nodeKey,
   nodesPrefix,
+  placeOf,
+  placesMax,
   type Registration,
   registrationTtlSeconds,
   toBase64,
   valueAt,
-} from './registration.ts';
+} from './discovery.ts';
+import { askStore, type StoreAccess } from './json-request.ts';
 
 /** Which etcd, and who asks. */
 export interface EtcdSettings extends Registration {

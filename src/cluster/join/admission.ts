@@ -1,15 +1,16 @@
 // Lets joining nodes in (admission.md): keeps the join listener open while somebody signs for a
 // grant, judges who applies, has the certificates made and the entry committed, in this order:
 // whoever dies on the way leaves either nothing or a member. This process never sees a CA's key.
+
 import { X509Certificate } from 'node:crypto';
-import { probeBytes, tokenTtlMsMax, tokenTtlMsMin } from '#cluster/bounds.ts';
+import { probeBytes, tokenTtlMsMax, tokenTtlMsMin } from '#cluster/limits.ts';
 import type { Members } from '#cluster/membership/members.ts';
 import type { MembershipChanges } from '#cluster/membership/membership-changes.ts';
 import { withMember } from '#cluster/membership/membership-records.ts';
 import { addressText, type NodeConfig } from '#config/config.ts';
 import { CodedError } from '#errors.ts';
 import type { ClusterId } from '#identity/cluster-id.ts';
-import { isNodeName, nodeNameFrom } from '#identity/node-name.ts';
+import { isNodeName, type NodeName, nodeNameFrom } from '#identity/node-name.ts';
 import { storeIdFrom } from '#identity/store-id.ts';
 import type { Channel } from '#ipc/channel.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
@@ -24,14 +25,13 @@ import {
 } from '#server/admin/admin-rpc.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { ThrottledLog } from '#telemetry/throttled-log.ts';
-import { keyPinOf } from '#tls/certificate.ts';
+import { certificateIdentityOf, keyPinOf, purpose } from '#tls/certificate.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { hostPortFrom } from '#transport/peer-address.ts';
 import { grantSigned } from './grant-key.ts';
 import { type Application, type JoinListener, openJoinListener } from './join-listener.ts';
 import { type JoinAnswer, proofOf } from './join-messages.ts';
-import { requireReachable } from './reach-back.ts';
-import { requireSigned } from './signed-certificate.ts';
+import { requireReachable } from './reachability-check.ts';
 
 /** How often the listener is asked whether it is still needed. */
 const reviewEveryMs = 1000;
@@ -301,4 +301,39 @@ const certificateFrom = (pem: string): X509Certificate => {
       },
     );
   }
+};
+
+// Whether what a signer made is what a joining node needs: a certificate that every member will
+// accept. A mistake there (another CA, another name) must show before anything is committed.
+
+/** What it must be. */
+export interface WantedCertificate {
+  readonly cluster: ClusterId;
+  readonly name: NodeName;
+  readonly keyPin: string;
+  /** What this node trusts, PEM, one certificate or several. */
+  readonly ca: string;
+}
+
+const certificateBlock = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
+
+/** @throws CodedError `certificate_invalid` when members would refuse it */
+export const requireSigned = (pem: string, wanted: WantedCertificate): void => {
+  const certificate = new X509Certificate(pem);
+  const identity = certificateIdentityOf(certificate, [purpose.serverAuth, purpose.clientAuth]);
+  const ours = (wanted.ca.match(certificateBlock) ?? [])
+    .map((block) => new X509Certificate(block))
+    .some((ca) => certificate.checkIssued(ca) && certificate.verify(ca.publicKey));
+  const right =
+    ours &&
+    identity.kind === 'node' &&
+    identity.cluster === wanted.cluster &&
+    identity.name === wanted.name &&
+    keyPinOf(certificate) === wanted.keyPin;
+  if (right) return;
+  throw new CodedError(
+    'certificate_invalid',
+    `what was signed for ${wanted.name} is no certificate that this cluster accepts`,
+    { hint: 'See that `stockade admit` uses the authority directory of this cluster.' },
+  );
 };

@@ -2,11 +2,11 @@
 // prove key and token to a node of that authority. Sends nothing before it knows to whom.
 import { X509Certificate } from 'node:crypto';
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
-import { joinAnswerBytesMax, joinFirstWordTimeoutMs, joinTimeoutMs } from '#cluster/bounds.ts';
+import { joinAnswerBytesMax, joinFirstWordTimeoutMs, joinTimeoutMs } from '#cluster/limits.ts';
 import { CodedError, type ErrorCode, errorMeanings } from '#errors.ts';
 import { awakeTimeout } from '#io/awake-timeout.ts';
 import { keyPinOf } from '#tls/certificate.ts';
-import { identifyJoinServer } from '#tls/join-identity.ts';
+import { identifyJoinServer } from '#tls/peer-identity.ts';
 import { joinDialOptions, joinFetchOptions } from '#tls/tls-options.ts';
 import { FrameLink, frameOf } from '#transport/frame-link.ts';
 import { priorityName } from '#transport/handshake-queue.ts';

@@ -3,10 +3,10 @@
 // It frames, bounds and identifies; who becomes a member is decided elsewhere.
 import { type AddressInfo, createServer, type Server } from 'node:net';
 import { createServer as createSecureServer, type TLSSocket } from 'node:tls';
-import { joinRequestBytesMax, joinRequestTimeoutMs, joinTimeoutMs } from '#cluster/bounds.ts';
+import { joinRequestBytesMax, joinRequestTimeoutMs, joinTimeoutMs } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
 import { awakeTimeout } from '#io/awake-timeout.ts';
-import { identifyApplicant } from '#tls/join-identity.ts';
+import { identifyApplicant } from '#tls/peer-identity.ts';
 import { joinServerOptions, type PeerMaterial } from '#tls/tls-options.ts';
 import { FrameLink, frameOf } from '#transport/frame-link.ts';
 import { HandshakeQueue, listenBacklog, priorityName } from '#transport/handshake-queue.ts';

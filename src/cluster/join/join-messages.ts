@@ -1,8 +1,7 @@
 // The messages of the join listener (src/protocol/join.proto). Input is hostile on both sides: a
 // node hears strangers, a joining node hears whoever answers.
 import { hash } from 'node:crypto';
-import { joinRequestBytesMax } from '#cluster/bounds.ts';
-import { checkFormat, formatVersion } from '#protocol/format.ts';
+import { joinRequestBytesMax } from '#cluster/limits.ts';
 import {
   JoinAnswerSchema,
   JoinOfferSchema,
@@ -10,6 +9,7 @@ import {
   JoinRequestSchema,
 } from '#protocol/generated/join_pb.js';
 import { decodeProto, encodeProto } from '#protocol/protobuf.ts';
+import { checkFormat, formatVersion } from '#protocol/wire.ts';
 import { type Decoded, decoded, printableText } from '#transport/wire-fields.ts';
 
 /** Kinds of frames, in the order in which they are said. */

@@ -1,14 +1,14 @@
 // A join token: all that a joining node must know to trust a cluster and to be trusted, in one line
 // that is pasted once. `STK1-<name>-<base32>`; the fixed first word lets scanners for secrets find
 // it. Layout in docs/formats/join-token.md.
+
 import { hash } from 'node:crypto';
-import { tokenAddressesMax, tokenTextBytesMax, tokenTtlMsMax } from '#cluster/bounds.ts';
+import { tokenAddressesMax, tokenTextBytesMax, tokenTtlMsMax } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
 import { type ClusterId, clusterIdFromBytes } from '#identity/cluster-id.ts';
 import { isNodeName, type NodeName } from '#identity/node-name.ts';
 import { invariant } from '#invariant.ts';
 import { hostPortFrom } from '#transport/peer-address.ts';
-import { base32From, base32Of } from './base32.ts';
 
 /** What a token says. */
 export interface JoinToken {
@@ -146,3 +146,41 @@ export const requireUnexpired = (token: JoinToken, nowMs: number): void => {
 
 /** Clocks that differ by less than this are as good as equal. */
 const clockSlackMs = 60_000;
+
+// Base32 (RFC 4648, 6) without padding: survives being read aloud, typed, and pasted by a double
+// click.
+const alphabet = 'ABCDEFGHIJKLMNOPQRSTUVWXYZ234567';
+
+/** The text of bytes. */
+export const base32Of = (bytes: Uint8Array): string => {
+  let text = '';
+  let bits = 0;
+  let value = 0;
+  for (const byte of bytes) {
+    value = ((value << 8) | byte) & 0xfff;
+    bits += 8;
+    while (bits >= 5) {
+      bits -= 5;
+      text += alphabet.charAt((value >> bits) & 31);
+    }
+  }
+  return bits === 0 ? text : text + alphabet.charAt((value << (5 - bits)) & 31);
+};
+
+/** The bytes of a text; undefined when it is none that {@link base32Of} makes. */
+export const base32From = (text: string): Buffer | undefined => {
+  const bytes = Buffer.alloc(Math.floor((text.length * 5) / 8));
+  let at = 0;
+  let bits = 0;
+  let value = 0;
+  for (const character of text) {
+    const digit = alphabet.indexOf(character);
+    if (digit < 0) return undefined;
+    value = ((value << 5) | digit) & 0xfff;
+    bits += 5;
+    if (bits < 8) continue;
+    bits -= 8;
+    bytes[at++] = (value >> bits) & 0xff;
+  }
+  return base32Of(bytes) === text ? bytes : undefined;
+};

@@ -1,6 +1,5 @@
 // Who the members are and where: the replicated records, and addresses that nodes told of
 // themselves in the hello of a link. Decides whether a node whose certificate is in order is heard.
-
 import type { PeerRole } from '#cluster/peers/peer-permissions.ts';
 import { epochOf, isRecoveryTerm } from '#data-directory/epoch.ts';
 import { isNodeName, type NodeName, nodeNameFrom } from '#identity/node-name.ts';
@@ -12,6 +11,7 @@ import type {
 } from '#protocol/member.ts';
 import type { Entry } from '#raft/entry.ts';
 import type { LogIndex } from '#raft/log-index.ts';
+import type { Membership } from '#raft/membership.ts';
 import { ClusterRecords, type PlacedRecord } from '#replication/cluster-records.ts';
 import { type CertificateMarks, denialOf } from '#tls/deny-list.ts';
 import type { Admission, PeerIdentity, PeerKey } from '#transport/transport.ts';
@@ -248,3 +248,9 @@ export class Members {
     }
   }
 }
+
+// Who has a vote, of either half of a joint configuration.
+
+/** The names of all voters; in a joint configuration those of both halves. */
+export const votingNames = ({ voters, votersOutgoing }: Membership): ReadonlySet<string> =>
+  new Set<string>([...voters, ...votersOutgoing]);

@@ -11,9 +11,8 @@ import type { LogIndex } from '#raft/log-index.ts';
 import { nodeId } from '#raft/node-id.ts';
 import type { CertificateMarks } from '#tls/deny-list.ts';
 import type { Transport } from '#transport/transport.ts';
-import { judgedDenials, ownNode, refuseOwnDenial, type Sight } from './denial-guard.ts';
 import { Leadership, type LeadershipContext } from './leadership.ts';
-import type { Members } from './members.ts';
+import { type Members, votingNames } from './members.ts';
 import {
   asVoter,
   type Deniable,
@@ -24,9 +23,16 @@ import {
   withoutDenied,
   withoutMember,
 } from './membership-records.ts';
-import { promotionProblem, removalProblem, type VotersSeen } from './quorum-guard.ts';
 import { changeMsMax, type MakeChange, type Means, RecordChanges } from './record-changes.ts';
-import { votingNames } from './voting-names.ts';
+import {
+  judgedDenials,
+  ownNode,
+  promotionProblem,
+  refuseOwnDenial,
+  removalProblem,
+  type Sight,
+  type VotersSeen,
+} from './safety-checks.ts';
 
 /** A learner this close to the end of the log is as good as the rest of the voters. */
 const closeEntries = 256;

@@ -5,8 +5,7 @@ import type { AuditLog } from '#audit/audit-log.ts';
 import type { Members } from '#cluster/membership/members.ts';
 import { codedBody, errorResponse } from '#http/error-response.ts';
 import type { NodeName } from '#identity/node-name.ts';
-import { forwardKinds } from '#protocol/forward.ts';
-import { encodeForwardReply } from '#protocol/forward-codec.ts';
+import { encodeForwardReply, forwardKinds } from '#protocol/forward.ts';
 import type { CallAnswer } from '#transport/transport.ts';
 import { decoded, WireFields } from '#transport/wire-fields.ts';
 

@@ -1,7 +1,6 @@
 // What nodes ask each other besides Raft: to answer a client's data request, and how they are.
 
-import type { Members } from '#cluster/membership/members.ts';
-import { votingNames } from '#cluster/membership/voting-names.ts';
+import { type Members, votingNames } from '#cluster/membership/members.ts';
 import { isNodeName, nodeNameFrom } from '#identity/node-name.ts';
 import type { BackendRefusal, ClusterNode, ReadIndexReply } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';

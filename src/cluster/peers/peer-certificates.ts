@@ -1,15 +1,23 @@
 // The peer port's certificates while the node runs: files that change are taken up, links that are
 // trusted no more are cut, the end is counted down, and the API servers are told of it. A key that
 // the cluster does not have on record is not taken up: with it this node would be a stranger.
+
 import { X509Certificate } from 'node:crypto';
 import { CodedError } from '#errors.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { keyPinOf } from '#tls/certificate.ts';
-import { CertificateCountdown, countdownEveryMs } from '#tls/certificate-countdown.ts';
-import { endsOfPeer } from '#tls/certificate-ends.ts';
-import type { CertificateEnd } from '#tls/expiry-monitor.ts';
-import { MaterialWatch, materialLookEveryMs } from '#tls/material-watch.ts';
-import type { Reload, ReloadableMaterial } from '#tls/reloadable-material.ts';
+import {
+  CertificateCountdown,
+  type CertificateEnd,
+  countdownEveryMs,
+  endsOfPeer,
+} from '#tls/certificate-expiry.ts';
+import {
+  MaterialWatch,
+  materialLookEveryMs,
+  type Reload,
+  type ReloadableMaterial,
+} from '#tls/reloadable-material.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 
 /** What it works with. */

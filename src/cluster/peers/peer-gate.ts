@@ -17,11 +17,11 @@ import type {
   PeerPolicy,
   Transport,
 } from '#transport/transport.ts';
-import type { Engines } from './engines.ts';
 import type { Introductions } from './introductions.ts';
 import { peerCalls } from './peer-calls.ts';
 import { framesWhileIsolated, type PeerRole, peerPermissions } from './peer-permissions.ts';
 import { RemovalWord } from './removal-notice.ts';
+import type { Engines } from './sqlite-versions.ts';
 
 /** Several redial intervals, so that a restart or a dropped connection is not isolation. */
 export const isolatedAfterMs = 10_000;

@@ -1,7 +1,7 @@
 // What a peer may send, by its role. PeerGate enforces this table, and anything that is not listed
 // is dropped. The types require a row for every frame, call and handshake field.
 import type { FrameName } from '#transport/frame-kind.ts';
-import type { Hello } from '#transport/hello-codec.ts';
+import type { Hello } from '#transport/hello.ts';
 import type { peerCalls } from './peer-calls.ts';
 
 /**

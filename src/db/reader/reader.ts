@@ -1,9 +1,8 @@
 // The interface of a reader: judges statements and runs reads, in a process that is killed when a
 // deadline passes. Every method is synchronous.
 
-import type { AuthorizationOptions, Verdict } from '#protocol/authorization.ts';
+import type { AuthorizationOptions, SeenSchema, Verdict } from '#protocol/authorization.ts';
 import type { Statement } from '#protocol/command.ts';
-import type { SeenSchema } from '#protocol/seen-schema.ts';
 import type { Content } from './content-hash.ts';
 
 /** Texts to judge together: DDL of an earlier one is in force for the later ones. */

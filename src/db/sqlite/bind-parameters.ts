@@ -1,8 +1,7 @@
 // Parameters of a request to the bindings of one statement, by the rules of rqlite's driver: too
 // few are an error, extra ones are ignored, a name that matches nothing is ignored, a place that no
 // name fills is NULL.
-import type { Statement } from '#protocol/command.ts';
-import type { Value } from '#protocol/value.ts';
+import type { Statement, Value } from '#protocol/command.ts';
 import type { Piece } from '#sql/statement-text.ts';
 import { type Bindings, noBindings, type SqlValue } from './connection.ts';
 

@@ -13,12 +13,10 @@ import { configurationKey, type Position, type PositionStore } from '#db/storage
 import { invariant } from '#invariant.ts';
 import { batchOutcomesBytesMax } from '#limits.ts';
 import { decodeConfiguration, encodeConfiguration } from '#protocol/configuration-codec.ts';
-import { isLoadStep } from '#protocol/load-step-codec.ts';
+import { isLoadStep } from '#protocol/load-step.ts';
 import { isMaintenance, maintenanceFrom } from '#protocol/maintenance-codec.ts';
-import type { Outcome } from '#protocol/outcome.ts';
-import { encodeOutcome } from '#protocol/outcome-codec.ts';
-import type { Proposal } from '#protocol/proposal.ts';
-import { decodeProposal } from '#protocol/proposal-codec.ts';
+import { encodeOutcome, type Outcome } from '#protocol/outcome.ts';
+import { decodeProposal, type Proposal } from '#protocol/proposal.ts';
 import { brokenMessage, noBytes } from '#protocol/wire.ts';
 import { asMachine, LoadApplier, type LoadEffects, takeIntoUse } from './apply-load.ts';
 import { Commands, type Job } from './commands.ts';

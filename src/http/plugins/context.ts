@@ -14,7 +14,7 @@ import type { ChangeStreams } from '#http/service/change-streams.ts';
 import type { DataService } from '#http/service/data-service.ts';
 import { invariant } from '#invariant.ts';
 import type { Backend } from '#protocol/backend.ts';
-import type { CertificateEnd } from '#tls/expiry-monitor.ts';
+import type { CertificateEnd } from '#tls/certificate-expiry.ts';
 import type { RequestAudit } from './audit.ts';
 import type { RequestBodies } from './bodies.ts';
 import type { UnsentResponses } from './responses.ts';

@@ -4,7 +4,7 @@ import { leaderSilentMs } from '#http/leader-silence.ts';
 import type { NodeNumbers, NodeView } from '#protocol/backend.ts';
 import { exposition, expositionType, type Sample, summed } from '#telemetry/exposition.ts';
 import { families } from '#telemetry/families.ts';
-import { samplesOfEnds } from '#tls/expiry-monitor.ts';
+import { samplesOfEnds } from '#tls/certificate-expiry.ts';
 
 export const metricsRoutes = async (app: FastifyInstance): Promise<void> => {
   app.route({

@@ -9,7 +9,7 @@ import { contactElections, contactMsMin } from '#http/limits.ts';
 import { principalOf } from '#http/plugins/auth.ts';
 import type { Services } from '#http/plugins/context.ts';
 import type { WriteQueue } from '#http/queue/write-queue.ts';
-import { readyLines, statusOfEnds } from '#tls/expiry-monitor.ts';
+import { readyLines, statusOfEnds } from '#tls/certificate-expiry.ts';
 import { catchUp, sendJson, toJson } from './replies.ts';
 
 export const statusRoutes = async (app: FastifyInstance): Promise<void> => {

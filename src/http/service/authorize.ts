@@ -12,11 +12,10 @@ import {
   verdictsMax,
   verdictTextCharactersMax,
 } from '#http/limits.ts';
-import type { AuthorizationOptions, Verdict } from '#protocol/authorization.ts';
+import type { AuthorizationOptions, SeenSchema, Verdict } from '#protocol/authorization.ts';
 import type { Backend, BackendRefusal, BackendVerdicts } from '#protocol/backend.ts';
 import type { Statement } from '#protocol/command.ts';
 import type { ForwardKind } from '#protocol/forward.ts';
-import type { SeenSchema } from '#protocol/seen-schema.ts';
 import { caught, type OnFault } from './guarded.ts';
 
 /** The authorization result for a whole request. */

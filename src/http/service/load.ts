@@ -1,6 +1,7 @@
 // Loads a database file or SQL text, on whichever node received it. Short text becomes one ordinary
 // write. Everything else becomes a database file, which is replicated in chunks and then replaces
 // the database. See docs/formats/load.md.
+
 import { randomBytes } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import { CodedError, type ErrorCode } from '#errors.ts';
@@ -9,12 +10,12 @@ import { loadRetryMs, loadRetryMsMax, loadStepDeadlineMs, socketIdleMsMin } from
 import { loadBytesPerMsMin, requestTimeoutMs } from '#limits.ts';
 import type { Backend, LoadableFile, LoadJob } from '#protocol/backend.ts';
 import {
+  encodeLoadStep,
   type LoadStep,
   loadExpiryMs,
   loadIdBytes,
   loadPieceBytesMax,
 } from '#protocol/load-step.ts';
-import { encodeLoadStep } from '#protocol/load-step-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import type { DataDone, DataReply, DataRequest } from './data-request.ts';
 

@@ -4,10 +4,8 @@ import { CodedError } from '#errors.ts';
 import { errorResponse } from '#http/error-response.ts';
 import { loadStepDeadlineMs } from '#http/limits.ts';
 import type { Backend, ProposeReply } from '#protocol/backend.ts';
-import type { LoadStep } from '#protocol/load-step.ts';
-import { decodeLoadStep, encodeLoadStep } from '#protocol/load-step-codec.ts';
-import { type Outcome, renderBits } from '#protocol/outcome.ts';
-import { decodeOutcome } from '#protocol/outcome-codec.ts';
+import { decodeLoadStep, encodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
+import { decodeOutcome, type Outcome, renderBits } from '#protocol/outcome.ts';
 import { type DataReply, type DataRequest, resultsReply } from './data-request.ts';
 
 /** What a proposal came to. */

@@ -11,8 +11,12 @@ import {
   errorResponse,
 } from '#http/error-response.ts';
 import { carriedBytesMax } from '#limits.ts';
-import type { ForwardReply, ForwardRequest } from '#protocol/forward.ts';
-import { decodeForwardRequest, encodeForwardReply } from '#protocol/forward-codec.ts';
+import {
+  decodeForwardRequest,
+  encodeForwardReply,
+  type ForwardReply,
+  type ForwardRequest,
+} from '#protocol/forward.ts';
 import { type DataReply, saidWithKey } from './data-request.ts';
 import type { DataService } from './data-service.ts';
 

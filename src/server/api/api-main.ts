@@ -23,14 +23,17 @@ import type { DeniedRecord } from '#protocol/member.ts';
 import { createLogger, type Logger } from '#telemetry/logger.ts';
 import { ProcessNumbers, residentBytesOf, residentSamples } from '#telemetry/process-metrics.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
-import { CertificateCountdown, countdownEveryMs } from '#tls/certificate-countdown.ts';
-import { endsOfHttps } from '#tls/certificate-ends.ts';
+import { knownHosts } from '#tls/certificate.ts';
+import {
+  CertificateCountdown,
+  type CertificateEnd,
+  countdownEveryMs,
+  endsOfHttps,
+} from '#tls/certificate-expiry.ts';
 import { denialOf } from '#tls/deny-list.ts';
-import type { CertificateEnd } from '#tls/expiry-monitor.ts';
-import { knownHosts } from '#tls/known-hosts.ts';
-import { MaterialWatch, materialLookEveryMs } from '#tls/material-watch.ts';
+import { identifyUser } from '#tls/peer-identity.ts';
+import { MaterialWatch, materialLookEveryMs } from '#tls/reloadable-material.ts';
 import { httpsServerOptions } from '#tls/tls-options.ts';
-import { identifyUser } from '#tls/user-identity.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
 import { spawnReader } from '#workers/reader/reader-process.ts';
 import { WalWatch, walBytesIn } from '#workers/writer/wal-watch.ts';

@@ -9,7 +9,7 @@ import { watchAnswers } from '#ipc/watch-responses.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import type { UsersReply } from '#protocol/backend.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
-import type { CertificateEnd } from '#tls/expiry-monitor.ts';
+import type { CertificateEnd } from '#tls/certificate-expiry.ts';
 import type { ListeningHandle } from './listening-handle.ts';
 import {
   type ApiServerStart,

@@ -16,8 +16,11 @@ import type {
   ProposeReply,
   ReadIndexReply,
 } from '#protocol/backend.ts';
-import type { ForwardRequest } from '#protocol/forward.ts';
-import { decodeForwardReply, encodeForwardRequest } from '#protocol/forward-codec.ts';
+import {
+  decodeForwardReply,
+  encodeForwardRequest,
+  type ForwardRequest,
+} from '#protocol/forward.ts';
 import { refused } from '#protocol/write-request.ts';
 import { ReadGate } from '#replication/read-gate.ts';
 import type { TransactionReply } from '#transactions/transactions.ts';

@@ -21,7 +21,7 @@ import type {
 import type { DeniedRecord } from '#protocol/member.ts';
 import { noBytes, WireReader, WireWriter, wireType } from '#protocol/wire.ts';
 import type { Sample } from '#telemetry/exposition.ts';
-import type { CertificateEnd } from '#tls/expiry-monitor.ts';
+import type { CertificateEnd } from '#tls/certificate-expiry.ts';
 import type { TransactionReply, TransactionStep } from '#transactions/transactions.ts';
 import type { UsersStart } from './users-rpc.ts';
 

@@ -1,8 +1,7 @@
 // What an API server may ask of its node, method by method.
 
-import type { HandOver } from '#cluster/membership/hand-over.ts';
 import type { MembershipChanges } from '#cluster/membership/membership-changes.ts';
-import { stepDown } from '#cluster/membership/step-down.ts';
+import { type HandOver, stepDown } from '#cluster/membership/step-down.ts';
 import {
   abandonAtLeader,
   forwardToLeader,

@@ -1,7 +1,6 @@
 // How the node stands, as its API servers are told.
 
-import type { Members } from '#cluster/membership/members.ts';
-import { votingNames } from '#cluster/membership/voting-names.ts';
+import { type Members, votingNames } from '#cluster/membership/members.ts';
 import type { LeaderView } from '#protocol/backend.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { LeaderContact } from '#replication/leader-contact.ts';

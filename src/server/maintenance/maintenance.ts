@@ -4,8 +4,7 @@
 
 import type { ProposeReply } from '#protocol/backend.ts';
 import { encodeMaintenance, type MaintenanceKind } from '#protocol/maintenance-codec.ts';
-import { renderBits } from '#protocol/outcome.ts';
-import { decodeOutcome } from '#protocol/outcome-codec.ts';
+import { decodeOutcome, renderBits } from '#protocol/outcome.ts';
 import type { SubmittedWrite } from '#replication/write-path.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';

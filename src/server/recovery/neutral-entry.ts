@@ -1,9 +1,9 @@
 // What takes the place of an entry that no writer can finish: same place, time, seed and user.
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
-import { decodeLoadStep, encodeLoadStep, isLoadStep } from '#protocol/load-step-codec.ts';
+import { decodeLoadStep, encodeLoadStep, isLoadStep } from '#protocol/load-step.ts';
 import { isMaintenance } from '#protocol/maintenance-codec.ts';
-import { decodeProposal, encodeProposal } from '#protocol/proposal-codec.ts';
+import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 import type { Entry } from '#raft/entry.ts';
 import { recordedError } from '#sql/statement-text.ts';
 

@@ -1,7 +1,7 @@
 // Replaces a committed entry that no writer can finish, on a majority of the nodes, by one that
 // only records an error. The other nodes notice that their log differs, and install a snapshot.
 
-import { votingNames } from '#cluster/membership/voting-names.ts';
+import { votingNames } from '#cluster/membership/members.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { entryDigest } from '#log/entry-digest.ts';

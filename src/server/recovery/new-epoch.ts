@@ -8,8 +8,8 @@ import { epochOf, firstTermOf, recoveryTermAfter } from '#data-directory/epoch.t
 import { CodedError } from '#errors.ts';
 import type { RecoveredLog } from '#log/durable-log.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
+import { configurationCodec, membershipFrom } from '#protocol/configuration-codec.ts';
 import type { ClusterRecord, DeniedRecord, MemberRecord } from '#protocol/member.ts';
-import { configurationCodec, membershipFrom } from '#protocol/membership-codec.ts';
 import type { Entry } from '#raft/entry.ts';
 import { indexAfter } from '#raft/log-index.ts';
 import type { StoppedLog, StoppedNode } from './stopped-node.ts';

@@ -9,7 +9,7 @@ import {
   jsonCodec,
   type Method,
 } from '#ipc/channel.ts';
-import type { SeenSchema } from '#protocol/seen-schema.ts';
+import type { SeenSchema } from '#protocol/authorization.ts';
 import { noBytes, WireReader, WireWriter, wireType } from '#protocol/wire.ts';
 
 /** One writer for all: the link copies what it is lent, and no encoding calls another one. */

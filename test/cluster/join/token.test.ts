@@ -1,8 +1,14 @@
 // Join tokens: one line that survives pasting, and one sentence for everything that is no token.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { base32From, base32Of } from '#cluster/join/base32.ts';
-import { type JoinToken, requireUnexpired, tokenFrom, tokenText } from '#cluster/join/token.ts';
+import {
+  base32From,
+  base32Of,
+  type JoinToken,
+  requireUnexpired,
+  tokenFrom,
+  tokenText,
+} from '#cluster/join/token.ts';
 import { clusterIdFrom } from '#identity/cluster-id.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { fc } from '#test/steady-draws.ts';

@@ -11,7 +11,7 @@ import type { CommittedEntry } from '#db/writer/writer.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
 import { frameBytesMax } from '#limits.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
-import { encodeProposal } from '#protocol/proposal-codec.ts';
+import { encodeProposal } from '#protocol/proposal.ts';
 import { applySteps, converted, fileOf, stepsOf } from '../load/support.ts';
 import {
   capturing,

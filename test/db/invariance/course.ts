@@ -8,7 +8,7 @@ import type { AppliedBatch, CommittedEntry, Writer } from '#db/writer/writer.ts'
 import type { Clock } from '#io/clock.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
-import { decodeProposal } from '#protocol/proposal-codec.ts';
+import { decodeProposal } from '#protocol/proposal.ts';
 import { effects, interactiveOf } from '../support.ts';
 import type { Draw } from './draw.ts';
 import type { JudgedLog } from './judged-log.ts';

@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { decodeOutcome } from '#protocol/outcome-codec.ts';
+import { decodeOutcome } from '#protocol/outcome.ts';
 import { drawFrom } from './draw.ts';
 import { drawLog } from './hostile-log.ts';
 import { runSeed } from './invariance.ts';

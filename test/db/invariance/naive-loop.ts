@@ -7,7 +7,7 @@ import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts'
 import { TextCache } from '#db/sqlite/text-cache.ts';
 import { planOf } from '#db/writer/plan.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
-import { decodeProposal } from '#protocol/proposal-codec.ts';
+import { decodeProposal } from '#protocol/proposal.ts';
 import { contentOn } from './database-content.ts';
 import type { JudgedLog } from './judged-log.ts';
 

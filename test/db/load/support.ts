@@ -10,10 +10,9 @@ import { readScript } from '#db/load/read-script.ts';
 import { runScript } from '#db/load/run-script.ts';
 import type { CommittedEntry, Writer } from '#db/writer/writer.ts';
 import { systemFiles } from '#io/file-system.ts';
-import type { LoadStep } from '#protocol/load-step.ts';
-import { encodeLoadStep } from '#protocol/load-step-codec.ts';
-import { decodeOutcome } from '#protocol/outcome-codec.ts';
-import { encodeProposal } from '#protocol/proposal-codec.ts';
+import { encodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
+import { decodeOutcome } from '#protocol/outcome.ts';
+import { encodeProposal } from '#protocol/proposal.ts';
 import { type Ending, entryTimeMs, resultsText, seedOf, temporaryDirectory } from '../support.ts';
 
 /** A database file made by these statements, in a directory that is removed when the test ends. */

@@ -8,7 +8,7 @@ import { openReader } from '#db/reader/open-reader.ts';
 import { currentDatabaseFiles, generationsDirectory } from '#db/storage/database-files.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
-import { encodeProposal } from '#protocol/proposal-codec.ts';
+import { encodeProposal } from '#protocol/proposal.ts';
 import {
   effects,
   executed,

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { Marker } from '#db/writer/marker.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
-import { decodeProposal } from '#protocol/proposal-codec.ts';
+import { decodeProposal } from '#protocol/proposal.ts';
 import { contentIn } from '../invariance/database-content.ts';
 import {
   effects,

@@ -13,7 +13,7 @@ import { readQuarantine, writeQuarantine } from '#db/storage/quarantine-mark.ts'
 import type { Writer } from '#db/writer/writer.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { encodeMaintenance, type MaintenanceKind } from '#protocol/maintenance-codec.ts';
-import { encodeProposal } from '#protocol/proposal-codec.ts';
+import { encodeProposal } from '#protocol/proposal.ts';
 import { writerWithEverything } from '#test/db/backup/support.ts';
 import { effects, executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
 

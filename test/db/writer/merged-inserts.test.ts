@@ -5,8 +5,8 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
+import type { Value } from '#protocol/command.ts';
 import { renderBits } from '#protocol/outcome.ts';
-import type { Value } from '#protocol/value.ts';
 import { contentIn } from '#test/db/invariance/database-content.ts';
 import { type Draw, drawFrom } from '#test/db/invariance/draw.ts';
 import { executed, temporaryDirectory, type Written, writerIn } from '#test/db/support.ts';

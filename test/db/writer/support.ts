@@ -1,7 +1,7 @@
 // A leader's writer and a follower's, which sees only the log.
 import assert from 'node:assert/strict';
 import type { HeldFinish, RequestResult, StepResult, Writer } from '#db/writer/writer.ts';
-import { decodeOutcome } from '#protocol/outcome-codec.ts';
+import { decodeOutcome } from '#protocol/outcome.ts';
 import { contentIn } from '../invariance/database-content.ts';
 import {
   type CommandOptions,

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { MaintenanceKind } from '#protocol/maintenance-codec.ts';
-import { encodeOutcome } from '#protocol/outcome-codec.ts';
+import { encodeOutcome } from '#protocol/outcome.ts';
 import { againMs, maintainedBytesMax } from '#server/maintenance/bounds.ts';
 import { Maintenance } from '#server/maintenance/maintenance.ts';
 import type { Sample } from '#telemetry/exposition.ts';

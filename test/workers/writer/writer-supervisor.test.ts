@@ -7,7 +7,7 @@ import { tellsOfDamage } from '#db/sqlite/damage.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
-import { encodeProposal } from '#protocol/proposal-codec.ts';
+import { encodeProposal } from '#protocol/proposal.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { seedOf, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { until } from '#test/transport/nodes.ts';

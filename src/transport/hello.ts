@@ -1,0 +1,130 @@
+// The first frame of either side of a connection, and the last one when it is refused. A hello
+// never proves anything: the name in it must be the certificate's.
+import { type ClusterId, clusterIdFrom } from '#identity/cluster-id.ts';
+import type { NodeName } from '#identity/node-name.ts';
+import { type StoreId, storeIdFrom } from '#identity/store-id.ts';
+import { HelloSchema, RefusalSchema } from '#protocol/generated/peer_pb.js';
+import { bufferOf, decodeProto, encodeProto } from '#protocol/protobuf.ts';
+import type { ProvedNode } from '#tls/peer-identity.ts';
+import type { ConnectionKind } from './frame-kind.ts';
+import { addressBytesMax, engineBytesMax, reasonBytesMax } from './limits.ts';
+import type { Admission, PeerIdentity } from './transport.ts';
+import {
+  broken,
+  type Decoded,
+  decoded,
+  nodeNameOf,
+  printableText,
+  WireFields,
+} from './wire-fields.ts';
+
+/** Version of everything that nodes exchange, log entries included. Peers must have the same. */
+export const protocolVersion = 2;
+
+/** What a node says of itself. */
+export interface Hello {
+  readonly version: number;
+  readonly cluster: ClusterId;
+  readonly name: NodeName;
+  readonly storeId: StoreId;
+  /** 16 random bytes of this run of the node, hexadecimal. */
+  readonly boot: string;
+  readonly connection: ConnectionKind;
+  readonly engine: string;
+  /** host:port under which the node's peer port is reached; may be empty. */
+  readonly address: string;
+}
+
+const idBytes = 16;
+
+/** In the order of ConnectionKind in peer.proto, which counts from 1. */
+const connectionKinds: readonly ConnectionKind[] = ['heartbeat', 'bulk', 'snapshot'];
+
+export const encodeHello = (hello: Hello): Buffer =>
+  encodeProto(HelloSchema, {
+    ...hello,
+    cluster: Buffer.from(hello.cluster, 'hex'),
+    storeId: Buffer.from(hello.storeId, 'hex'),
+    boot: Buffer.from(hello.boot, 'hex'),
+    connection: connectionKinds.indexOf(hello.connection) + 1,
+  });
+
+const idOf = (bytes: Uint8Array): string => {
+  if (bytes.length !== idBytes) throw broken(`an id of ${bytes.length} bytes, not ${idBytes}`);
+  return bufferOf(bytes).toString('hex');
+};
+
+/** Reads the version first, because another version may give the fields other types. */
+export const decodeHello = (payload: Buffer): Decoded<Hello> =>
+  decoded(() => {
+    const version = new WireFields(payload, { 1: 'varint' }, 1).varint(1);
+    if (version !== protocolVersion) {
+      throw broken(`it speaks version ${version} of the protocol, this node ${protocolVersion}`);
+    }
+    const hello = decodeProto(HelloSchema, payload);
+    const connection = connectionKinds[hello.connection - 1];
+    if (connection === undefined) throw broken(`connection kind ${hello.connection}`);
+    return {
+      version,
+      cluster: clusterIdFrom(idOf(hello.cluster)),
+      name: nodeNameOf(Buffer.from(hello.name)),
+      storeId: storeIdFrom(idOf(hello.storeId)),
+      boot: idOf(hello.boot),
+      connection,
+      engine: printableText(hello.engine, engineBytesMax),
+      address: printableText(hello.address, addressBytesMax),
+    };
+  });
+
+/** Characters other than printable ASCII become `?`. */
+export const encodeRefusal = (reason: string): Buffer =>
+  encodeProto(RefusalSchema, {
+    reason: reason.replace(/[^\x20-\x7e]/g, '?').slice(0, reasonBytesMax),
+  });
+
+export const decodeRefusal = (payload: Buffer): Decoded<string> =>
+  decoded(() => printableText(decodeProto(RefusalSchema, payload).reason, reasonBytesMax));
+
+// What a hello must say before its sender is heard. Pure: the certificate's word is in `proved`,
+// the rest is the other side's claim and compared with it.
+
+/** What this side knows when a hello arrives. */
+export interface GreetingContext {
+  readonly cluster: ClusterId;
+  readonly self: NodeName;
+  readonly proved: ProvedNode;
+  /** What the connection was dialled for; undefined on the accepting side. */
+  readonly dialledFor: ConnectionKind | undefined;
+  readonly admit: (peer: PeerIdentity) => Admission;
+}
+
+/** What becomes of the connection. */
+export type Greeted =
+  | { readonly kind: 'heard'; readonly peer: PeerIdentity; readonly connection: ConnectionKind }
+  | { readonly kind: 'refused'; readonly reason: string };
+
+const refused = (reason: string): Greeted => ({ kind: 'refused', reason });
+
+/** The peer of a hello, or the reason that it is told. */
+export const greetedBy = (hello: Hello, context: GreetingContext): Greeted => {
+  const { proved } = context;
+  if (hello.cluster !== context.cluster) return refused('other_cluster');
+  if (hello.name !== proved.name) return refused('identity_mismatch');
+  if (hello.name === context.self) return refused('own_name');
+  if (context.dialledFor !== undefined && hello.connection !== context.dialledFor) {
+    return refused('other_connection_kind');
+  }
+  const peer: PeerIdentity = {
+    name: proved.name,
+    keyPin: proved.keyPin,
+    serial: proved.serial,
+    issuer: proved.issuer,
+    notAfterMs: proved.notAfterMs,
+    storeId: hello.storeId,
+    engine: hello.engine,
+    address: hello.address,
+  };
+  const admission = context.admit(peer);
+  if (admission.kind === 'refused') return refused(admission.reason);
+  return { kind: 'heard', peer, connection: hello.connection };
+};

@@ -1,0 +1,127 @@
+// Which changes of the voters are refused because they would leave the cluster without a quorum.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { type Deniable, withDenied } from '#cluster/membership/membership-records.ts';
+import {
+  denialProblem,
+  judgedDenials,
+  promotionProblem,
+  reapProblem,
+  removalProblem,
+  type Sight,
+} from '#cluster/membership/safety-checks.ts';
+import { type ClusterRecord, noClusterRecord } from '#protocol/member.ts';
+
+test('the last voter is not removed, a learner always may be', () => {
+  assert.match(removalProblem({ voters: ['a'], up: ['a'] }, 'a') ?? '', /last voter/);
+  assert.equal(removalProblem({ voters: ['a'], up: ['a'] }, 'learner'), undefined);
+});
+
+test('a dead voter may be removed, a living one not when only the dead would be left beside one', () => {
+  const seen = { voters: ['a', 'b', 'c'], up: ['a', 'b'] };
+  assert.equal(removalProblem(seen, 'c'), undefined);
+  assert.match(removalProblem(seen, 'b') ?? '', /2 must answer and c does not/);
+  assert.equal(removalProblem({ voters: ['a', 'b'], up: ['a'] }, 'b'), undefined);
+});
+
+test('a voter is added only when the cluster lives on without it; the second one is the exception', () => {
+  assert.equal(promotionProblem({ voters: ['a'], up: ['a'] }), undefined);
+  assert.equal(promotionProblem({ voters: ['a', 'b'], up: ['a', 'b'] }), undefined);
+  assert.notEqual(promotionProblem({ voters: ['a', 'b'], up: ['a'] }), undefined);
+  assert.equal(promotionProblem({ voters: ['a', 'b', 'c'], up: ['a', 'b', 'c'] }), undefined);
+  assert.notEqual(promotionProblem({ voters: ['a', 'b', 'c'], up: ['a', 'b'] }), undefined);
+});
+
+test('a silent voter is removed without an operator only while three others stay and a majority of them answers', () => {
+  const voters = ['a', 'b', 'c', 'd'];
+  assert.equal(reapProblem({ voters, up: ['a', 'b', 'c'] }, 'd'), undefined);
+  assert.match(reapProblem({ voters, up: ['a'] }, 'd') ?? '', /2 must answer/);
+  const three = { voters: ['a', 'b', 'c'], up: ['a', 'b'] };
+  assert.match(reapProblem(three, 'c') ?? '', /fewer than 3 voters would be left/);
+  assert.equal(reapProblem(three, 'a replica'), undefined);
+});
+
+test('voters are denied only when a majority of all voters answers without them and those denied before; they stay voters', () => {
+  const three = ['a', 'b', 'c'];
+  const seen = { voters: three, up: three };
+  assert.equal(denialProblem(seen, ['c'], []), undefined);
+  assert.equal(denialProblem({ voters: three, up: ['a', 'b'] }, ['c'], []), undefined);
+  const two = { voters: three, up: ['a', 'b'] };
+  assert.match(denialProblem(two, ['b'], []) ?? '', /without it 1 would/);
+  const pair = { voters: ['a', 'b'], up: ['a', 'b'] };
+  assert.match(denialProblem(pair, ['b'], []) ?? '', /2 must answer/);
+  assert.equal(denialProblem({ voters: three, up: ['a'] }, ['learner'], []), undefined);
+  // All of one call together, and what is in force although it still answers.
+  assert.match(denialProblem(seen, ['b', 'c'], []) ?? '', /without them 1 would/);
+  assert.match(denialProblem(seen, ['b'], ['c']) ?? '', /without it 1 would/);
+  assert.equal(denialProblem(seen, ['c', 'learner'], ['c']), undefined);
+});
+
+// Whom denials would cut off, however they name them: by name, certificate or serial number.
+
+const names = ['n1', 'n2', 'n3'];
+const record: ClusterRecord = {
+  ...noClusterRecord,
+  members: names.map((name) => ({
+    name,
+    storeId: `store of ${name}`,
+    keyPin: `pin of ${name}`,
+    peerAddress: '',
+    apiUrl: '',
+  })),
+};
+const sight: Sight = {
+  self: 'n1',
+  voters: { voters: names, up: names },
+  shownBy: (name) => [{ serial: `SERIAL ${name}`, issuer: 'ca' }],
+};
+const byName = (name: string): Deniable => ({ name, serial: '', issuer: '' });
+const bySerial = (serial: string): Deniable => ({ name: '', serial, issuer: '' });
+/** A certificate that nobody shows now, with a member's key. */
+const byKey = (name: string): Deniable => ({ ...bySerial('OTHER'), keyPin: `pin of ${name}` });
+const ways = [byName, byKey, (name: string) => bySerial(`SERIAL ${name}`)];
+const when = { reason: '', nowMs: 1 };
+const lost = { code: 'not_ready', message: /would lose the quorum/ };
+
+test('REV-01 two of three voters are not denied, in one call or one after the other, however each is named', () => {
+  for (const second of ways) {
+    for (const third of ways) {
+      assert.throws(() => judgedDenials(record, [second('n2'), third('n3')], sight), {
+        ...lost,
+        message: /denying n2 and n3 would lose the quorum/,
+      });
+      const denials = judgedDenials(record, [second('n2')], sight);
+      const before = withDenied(record, denials, when);
+      // Its links are cut, as soon as this node comes to it.
+      for (const up of second === byKey ? [['n1', 'n3']] : [names, ['n1', 'n3']]) {
+        const seen = { ...sight, voters: { voters: names, up } };
+        assert.throws(() => judgedDenials(before, [third('n3')], seen), lost);
+        assert.doesNotThrow(() => judgedDenials(before, [third('n2'), bySerial('A1')], seen));
+      }
+    }
+  }
+});
+
+test('a node does not deny itself, whether by its name, its certificate or its serial number', () => {
+  for (const way of ways) {
+    assert.throws(() => judgedDenials(record, [way('n1')], sight), { code: 'bad_request' });
+  }
+  assert.doesNotThrow(() => judgedDenials(record, [byKey('n4'), bySerial('A1')], sight));
+});
+
+test("a serial number of another authority is no member's, and a member with a new certificate counts again", () => {
+  const foreign = { ...bySerial('SERIAL n1'), issuer: 'other ca' };
+  assert.deepEqual(judgedDenials(record, [foreign], sight), [foreign]);
+  const before = withDenied(record, judgedDenials(record, [byKey('n2')], sight), when);
+  assert.doesNotThrow(() => judgedDenials(before, [byName('n3')], sight));
+});
+
+test("a denial of a member's certificate is recorded with its key pin, another one without any", () => {
+  const wanted = [bySerial('SERIAL n2'), byKey('n2'), byKey('n4'), byName('n2')];
+  assert.deepEqual(judgedDenials(record, wanted, sight), [
+    { ...bySerial('SERIAL n2'), keyPin: 'pin of n2' },
+    byKey('n2'),
+    bySerial('OTHER'),
+    byName('n2'),
+  ]);
+});

@@ -1,0 +1,21 @@
+// Which names a node answers to.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
+import { nodeNameFrom } from '#identity/node-name.ts';
+import { testCluster as cluster } from '#test/http/test-api-server.ts';
+import { knownHosts } from '#tls/certificate.ts';
+
+const authority = createAuthority({ kind: 'peer', cluster });
+const certificateFor = (...hosts: readonly string[]): string =>
+  issueNode({ authority, cluster, name: nodeNameFrom('n1'), hosts }).certificate;
+
+test('HOST-01 names of the certificate in use, of the list and of loopback, and no others', () => {
+  let certificate = certificateFor('db.example.com', '10.0.0.1');
+  const isKnown = knownHosts(['proxy.example'], () => certificate);
+  const known = ['db.example.com', '10.0.0.1', 'proxy.example', 'localhost', '::1'];
+  const others = ['evil.example', '.example.com', 'x.db.example.com', '10.0.0.2', '', 'a b', ':'];
+  assert.deepEqual([...known, ...others].filter(isKnown), known);
+  certificate = certificateFor('new.example.com');
+  assert.deepEqual(['db.example.com', 'new.example.com'].filter(isKnown), ['new.example.com']);
+});

@@ -159,21 +159,6 @@ export interface Exception {
 /** Each must be in use: one that no file needs any more fails the test. */
 export const exceptions: readonly Exception[] = [
   {
-    file: 'src/backup/restore/restore-at-start.ts',
-    module: '#http/service/data-request.ts',
-    reason: 'declared in a higher layer',
-  },
-  {
-    file: 'src/backup/restore/restore-at-start.ts',
-    module: '#http/service/load.ts',
-    reason: 'declared in a higher layer',
-  },
-  {
-    file: 'src/backup/restore/restore-at-start.ts',
-    module: '#http/service/propose-step.ts',
-    reason: 'declared in a higher layer',
-  },
-  {
     file: 'src/cluster/bootstrap/bootstrap.ts',
     module: '#server/node-loop-options.ts',
     reason: 'declared in a higher layer',
@@ -241,26 +226,6 @@ export const exceptions: readonly Exception[] = [
   {
     file: 'src/db/changes/open-capture.ts',
     module: '#db/writer/vacuum.ts',
-    reason: 'declared in a higher layer',
-  },
-  {
-    file: 'src/protocol/backend.ts',
-    module: '#auth/auth-file.ts',
-    reason: 'declared in a higher layer',
-  },
-  {
-    file: 'src/protocol/backend.ts',
-    module: '#replication/write-path.ts',
-    reason: 'declared in a higher layer',
-  },
-  {
-    file: 'src/protocol/backend.ts',
-    module: '#telemetry/exposition.ts',
-    reason: 'declared in a higher layer',
-  },
-  {
-    file: 'src/protocol/backend.ts',
-    module: '#transactions/transactions.ts',
     reason: 'declared in a higher layer',
   },
   {

@@ -1,8 +1,15 @@
 // Watches the auth file and keeps its last accepted text. It compares contents, not timestamps, so
 // it also notices renames and copies that preserve times.
+
+import type { ErrorCode } from '#errors.ts';
 import { CodedError } from '#errors.ts';
-import type { UsersReply } from '#protocol/backend.ts';
 import type { Logger } from '#telemetry/logger.ts';
+import type { AuthReload } from './auth-file.ts';
+
+/** The result of reloading the auth file. */
+export type UsersReply =
+  | { readonly kind: 'reloaded'; readonly reload: AuthReload; readonly cutOff: number }
+  | { readonly kind: 'kept'; readonly code: ErrorCode; readonly message: string };
 
 /** How often the file is looked at; a change counts when it was the same twice. */
 const lookMs = 1000;

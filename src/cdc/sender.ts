@@ -3,7 +3,7 @@
 import { isGap } from '#db/changes/change-event.ts';
 import type { ChangesFound, ReadEntry, ReadEvent } from '#db/changes/read-changes.ts';
 import { jsonString } from '#db/sqlite/json-text.ts';
-import { aheadBytesMax } from './bounds.ts';
+import { aheadBytesMax } from './limits.ts';
 import type { SenderState } from './sender-rpc.ts';
 import type { WebhookSettings } from './webhook-settings.ts';
 

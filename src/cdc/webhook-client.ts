@@ -7,7 +7,7 @@ import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { plainHttp } from '#io/plain-http.ts';
 import { readPrivateFile } from '#io/private-path.ts';
-import { answerBytesMax, secretBytesMax } from './bounds.ts';
+import { answerBytesMax, secretBytesMax } from './limits.ts';
 import type { WebhookSettings } from './webhook-settings.ts';
 
 /** Shorter ones can be guessed. */

@@ -1,8 +1,10 @@
 // Posting captured changes, seen from the node: on the leader only, by a process of its own. What
 // the receiver has taken (the high-water mark) is told to all members over their links, so that
 // the next leader goes on there; a mark counts from the present leader only.
+
 import { fileURLToPath } from 'node:url';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
+import type { NodeConfig } from '#config/config.ts';
 import { isNodeName, type NodeName } from '#identity/node-name.ts';
 import { Channel } from '#ipc/channel.ts';
 import { spawnChild } from '#ipc/child.ts';
@@ -12,7 +14,8 @@ import type { Alarms } from '#telemetry/alarms.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { Transport } from '#transport/transport.ts';
-import { failuresBeforeAlarm, restartPauseMs, senderGraceMs } from './bounds.ts';
+import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
+import { failuresBeforeAlarm, restartPauseMs, senderGraceMs } from './limits.ts';
 import { type SenderState, senderState, startSender } from './sender-rpc.ts';
 import type { WebhookSettings } from './webhook-settings.ts';
 
@@ -207,3 +210,26 @@ export class Webhook {
     sender.release();
   }
 }
+
+// From settings to the posting of captured changes.
+
+/** What it is opened with. */
+export interface OpenWebhookOptions
+  extends Omit<WebhookOptions, 'directory' | 'webhook' | 'keep' | 'transport'> {
+  readonly config: NodeConfig;
+  readonly supervisor: Pick<WriterSupervisor, 'noteHighWater'>;
+  readonly transport: ReturnType<WebhookOptions['transport']>;
+}
+
+/** Undefined: changes are not captured here. */
+export const openWebhook = (options: OpenWebhookOptions): Webhook | undefined => {
+  const { config, supervisor, transport, ...others } = options;
+  if (config.cdc === undefined) return undefined;
+  return new Webhook({
+    ...others,
+    directory: config.node.data,
+    webhook: config.cdc.webhook,
+    keep: (index) => supervisor.noteHighWater(index),
+    transport: () => transport,
+  });
+};

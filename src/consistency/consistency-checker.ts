@@ -19,7 +19,6 @@ import type { Consensus } from '#replication/consensus.ts';
 import { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { CallAnswer, Transport } from '#transport/transport.ts';
-import { answerMsMax, digestEntriesMax, hashMsMax, lookEveryMs } from './bounds.ts';
 import {
   answerCall,
   askForDigests,
@@ -33,8 +32,9 @@ import {
 import { Comparison } from './comparison.ts';
 import { type CheckReport, checkContent } from './content-check.ts';
 import { ContentHasher } from './content-hasher.ts';
+import { answerMsMax, digestEntriesMax, hashMsMax, lookEveryMs } from './limits.ts';
 import { LostHistory } from './lost-history.ts';
-import { decodeNote, encodeNote } from './note-codec.ts';
+import { decodeNote, encodeNote } from './outcome-chain.ts';
 import { Policy } from './policy.ts';
 import { Quarantine } from './quarantine.ts';
 import { reportText } from './report.ts';

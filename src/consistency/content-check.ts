@@ -6,10 +6,10 @@ import { isNodeName } from '#identity/node-name.ts';
 import type { Random } from '#io/random.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Transport } from '#transport/transport.ts';
-import { hashMsMax, prepareMsMax, tablesToldMax } from './bounds.ts';
 import { askPeer, collectCheck, type HashedPart, prepareCheck } from './calls.ts';
+import { type Verdict, verdictOf } from './comparison.ts';
 import type { ContentHasher } from './content-hasher.ts';
-import { type Verdict, verdictOf } from './majority.ts';
+import { hashMsMax, prepareMsMax, tablesToldMax } from './limits.ts';
 
 /** What it needs of the node. */
 export interface ContentCheckOptions {

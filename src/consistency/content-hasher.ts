@@ -5,8 +5,8 @@ import { databaseSizes } from '#db/storage/database-files.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { type ReaderProcess, startReaderProcess } from '#workers/reader/reader-process.ts';
 import { hashContent, type ReaderStart, snapshotOpen } from '#workers/reader/reader-rpc.ts';
-import { hashedLogBytesMax, hashMsMax, lookEveryMs, pauseMsMax, preparedMsMax } from './bounds.ts';
 import type { HashedPart } from './calls.ts';
+import { hashedLogBytesMax, hashMsMax, lookEveryMs, pauseMsMax, preparedMsMax } from './limits.ts';
 
 /** One check that this node takes part in. */
 interface Check {

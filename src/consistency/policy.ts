@@ -7,10 +7,9 @@ import { isNodeName } from '#identity/node-name.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Transport } from '#transport/transport.ts';
-import { answerMsMax, looksUntilBelieved, looksUntilLeaderStops } from './bounds.ts';
 import { askPeer, orderQuarantine } from './calls.ts';
-import type { Comparison } from './comparison.ts';
-import type { Verdict } from './majority.ts';
+import type { Comparison, Verdict } from './comparison.ts';
+import { answerMsMax, looksUntilBelieved, looksUntilLeaderStops } from './limits.ts';
 import type { Quarantine } from './quarantine.ts';
 
 /** What it needs of the node. */

@@ -13,8 +13,8 @@ import type { Random } from '#io/random.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import { askSnapshotEveryMs, reimagePauseMs } from './bounds.ts';
-import { JsonFields } from './json-fields.ts';
+import { JsonFields } from './calls.ts';
+import { askSnapshotEveryMs, reimagePauseMs } from './limits.ts';
 
 /** What it works with. */
 export interface QuarantineOptions {

@@ -1,8 +1,7 @@
 // What `/consistency` answers, as docs/HTTP.md describes it.
 
-import type { ComparedNode } from './comparison.ts';
+import type { ComparedNode, Verdict } from './comparison.ts';
 import type { CheckedNode, CheckReport } from './content-check.ts';
-import type { Verdict } from './majority.ts';
 
 /** What a report is made of. */
 export interface ReportSources {

@@ -11,8 +11,8 @@ import { type LogIndex, logIndex } from '#raft/log-index.ts';
 import type { ApplyFeed, StuckEntries } from '#replication/apply-feed.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Transport } from '#transport/transport.ts';
-import { answerMsMax, digestEntriesMax, stallMs } from './bounds.ts';
 import { askForDigests, askPeer, type EntryDigest } from './calls.ts';
+import { answerMsMax, digestEntriesMax, stallMs } from './limits.ts';
 import type { Quarantine } from './quarantine.ts';
 
 /** What it needs of the node. */

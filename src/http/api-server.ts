@@ -4,6 +4,7 @@
 import type { Server, ServerOptions } from 'node:https';
 import type { AuthReload } from '#auth/auth-file.ts';
 import type { Auth } from '#auth/open-auth.ts';
+import type { Backend, RunningQuery } from '#http/backend.ts';
 import { ConnectionTable } from '#http/connections/connection-table.ts';
 import { Listener, type ListenTarget } from '#http/connections/listener.ts';
 import { type AuditOptions, RequestAudit } from '#http/plugins/audit.ts';
@@ -23,7 +24,6 @@ import {
 } from '#http/service/running-requests.ts';
 import { serveForwarded } from '#http/service/serve-forwarded.ts';
 import { bodyBytesMax, connectionsMax, connectionsUnauthenticatedMax } from '#limits.ts';
-import type { Backend, RunningQuery } from '#protocol/backend.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { CertificateEnd } from '#tls/certificate-expiry.ts';
 import { startApp } from './app.ts';

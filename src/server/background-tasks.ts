@@ -1,12 +1,12 @@
 // What a node does by itself beside serving: backups, maintenance, and the restore that a cluster
 // begins with. One place for the loop to start, ask and stop them.
 
-import type { RestoreAtStart, RestoreLoop } from '#backup/restore/restore-at-start.ts';
 import type { ScheduledBackups } from '#backup/scheduled/scheduled-backups.ts';
 import type { Webhook } from '#cdc/webhook.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Maintenance } from '#server/maintenance/maintenance.ts';
+import type { RestoreAtStart, RestoreLoop } from '#server/recovery/restore-at-start.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 
 /** What there is of it. */

@@ -1,8 +1,8 @@
 // The parts of a node's loop, made and joined: who tells whom what. Nothing runs yet; what an event
 // means for the whole node is the loop's own business (node-loop.ts), reached through the hooks.
 
-import { openScheduledBackups } from '#backup/scheduled/open-scheduled-backups.ts';
-import { openWebhook } from '#cdc/open-webhook.ts';
+import { openScheduledBackups } from '#backup/scheduled/scheduled-backups.ts';
+import { openWebhook } from '#cdc/webhook.ts';
 import { PeerVitals } from '#cluster/peers/peer-health.ts';
 import { ConsistencyChecker } from '#consistency/consistency-checker.ts';
 import type { TakenSnapshot } from '#db/snapshot/take-snapshot.ts';

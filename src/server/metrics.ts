@@ -3,8 +3,8 @@
 
 import type { AuditState } from '#audit/audit-log.ts';
 import { votingNames } from '#cluster/membership/members.ts';
+import type { NodeNumbers } from '#http/backend.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import type { NodeNumbers } from '#protocol/backend.ts';
 import { diskSamples } from '#server/disk/disk-metrics.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { ProcessNumbers } from '#telemetry/process-metrics.ts';

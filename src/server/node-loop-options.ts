@@ -1,6 +1,5 @@
 // What the loop of a node is opened with, and what is open before it runs.
 
-import type { RestoreAtStart } from '#backup/restore/restore-at-start.ts';
 import type { Acquaintances } from '#cluster/bootstrap/address-refresh.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
 import type { Members } from '#cluster/membership/members.ts';
@@ -14,6 +13,7 @@ import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 import type { Consensus } from '#replication/consensus.ts';
+import type { RestoreAtStart } from '#server/recovery/restore-at-start.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import type { OwnKnocks } from '#transport/tls-self-test.ts';

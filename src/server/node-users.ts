@@ -13,6 +13,7 @@ import {
   restrictAnonymous,
   usersDigest,
 } from '#auth/auth-file.ts';
+import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import { AuthFileWatcher, keptFor } from '#auth/auth-file-watcher.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { NodeConfig } from '#config/config.ts';
@@ -22,7 +23,6 @@ import { nodeNameFrom } from '#identity/node-name.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import type { Channel } from '#ipc/channel.ts';
-import type { UsersReply } from '#protocol/backend.ts';
 import {
   adminGetUsers,
   adminSetUsers,

@@ -4,7 +4,6 @@
 
 import { AuditLog } from '#audit/audit-log.ts';
 import { anonymousPermissionsDefault, authFileFrom } from '#auth/auth-file.ts';
-import { prepareRestore } from '#backup/restore/restore-at-start.ts';
 import { formCluster } from '#cluster/bootstrap/bootstrap.ts';
 import { forgetPledge } from '#cluster/bootstrap/commitment-file.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
@@ -29,6 +28,7 @@ import { ApiServers } from '#server/api/api-servers.ts';
 import { bindAddress, type ListeningHandle } from '#server/api/listening-handle.ts';
 import { type ApiServerStart, pushCertificates, pushDenied } from '#server/api/node-rpc.ts';
 import { freeReserveForStart } from '#server/disk/disk-guard.ts';
+import { prepareRestore } from '#server/recovery/restore-at-start.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { endsOfPeer } from '#tls/certificate-expiry.ts';
 import type { ReloadableMaterial } from '#tls/reloadable-material.ts';

@@ -4,11 +4,11 @@ import { chmodSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import { AuthFileWatcher, keptFor } from '#auth/auth-file-watcher.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import type { UsersReply } from '#protocol/backend.ts';
 import { createLogger } from '#telemetry/logger.ts';
 
 const taken: UsersReply = {

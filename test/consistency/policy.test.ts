@@ -1,7 +1,7 @@
 // What a leader does whose data is not right, and to whom it gives its leadership.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { looksUntilLeaderStops } from '#consistency/bounds.ts';
+import { looksUntilLeaderStops } from '#consistency/limits.ts';
 import { Policy, type PolicyOptions } from '#consistency/policy.ts';
 import { logIndex } from '#raft/log-index.ts';
 import { nodeId } from '#raft/node-id.ts';

@@ -4,8 +4,8 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { askSnapshotEveryMs, reimagePauseMs } from '#consistency/bounds.ts';
 import { checkIsDue } from '#consistency/consistency-checker.ts';
+import { askSnapshotEveryMs, reimagePauseMs } from '#consistency/limits.ts';
 import { Quarantine } from '#consistency/quarantine.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import { systemClock } from '#io/clock.ts';

@@ -2,9 +2,9 @@
 // checkpoint.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { openLoad } from '#backup/load/open-load.ts';
-import { hashedLogBytesMax, lookEveryMs } from '#consistency/bounds.ts';
+import { openLoad } from '#backup/load/load-process.ts';
 import { ContentHasher } from '#consistency/content-hasher.ts';
+import { hashedLogBytesMax, lookEveryMs } from '#consistency/limits.ts';
 import { uploadsDirectory } from '#db/storage/generations.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { intakeStartMs } from '#snapshot/bounds.ts';

@@ -1,7 +1,7 @@
 // When an entry counts as one that is never applied.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { lookEveryMs, stallMs } from '#consistency/bounds.ts';
+import { lookEveryMs, stallMs } from '#consistency/limits.ts';
 import { Stall, type StallOptions } from '#consistency/stall.ts';
 import { logIndex } from '#raft/log-index.ts';
 import { Alarms } from '#telemetry/alarms.ts';

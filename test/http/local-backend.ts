@@ -2,26 +2,20 @@
 // Writes and transactions go through the real sequencer. What a test
 // wants to be otherwise (no leader, a follower, a refusal) it sets on the object.
 
-import { openLoad } from '#backup/load/open-load.ts';
-import { openBackup } from '#backup/open-backup.ts';
+import type { UsersReply } from '#auth/auth-file-watcher.ts';
+import { openBackup } from '#backup/backup-process.ts';
+import { openLoad } from '#backup/load/load-process.ts';
 import { ChangeReader } from '#db/changes/read-changes.ts';
 import { openReader } from '#db/reader/open-reader.ts';
 import type { Reader } from '#db/reader/reader.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
+import type { Backend, BackendRead, NodeView, RunningQuery } from '#http/backend.ts';
 import type { KillVerdict } from '#http/service/running-requests.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
-import type {
-  Backend,
-  BackendRead,
-  BackendRefusal,
-  ClusterNode,
-  NodeView,
-  RunningQuery,
-  UsersReply,
-} from '#protocol/backend.ts';
+import type { BackendRefusal, ClusterNode } from '#protocol/backend.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { decodeForwardReply, encodeForwardRequest } from '#protocol/forward.ts';
 import type { Sample } from '#telemetry/exposition.ts';

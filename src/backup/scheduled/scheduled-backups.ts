@@ -1,17 +1,31 @@
-// When backups are taken: on the leader only, at intervals that the store remembers, one at a time.
-// The work is another process's; here are the clock, the alarm and the numbers.
-
+// How scheduled backups pace themselves; docs/LIMITS.md has the numbers too.
 import { describeStore, type StoreSettings } from '#backup/store/backup-store.ts';
-import { credentialEnvironment } from '#backup/store/open-store.ts';
+import { credentialEnvironment, readStoreSettings } from '#backup/store/open-store.ts';
+import type { NodeConfig } from '#config/config.ts';
 import { processEnvironment } from '#config/process-environment.ts';
+import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { CodedError } from '#errors.ts';
+import type { NodeEffects } from '#io/effects.ts';
 import { errorOf, type Job, startJob } from '#ipc/job.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import { backupMsMax, lookEveryMs, retryMsMax, retryMsMin, settleMs } from './bounds.ts';
+import { version } from '#version.ts';
 import { scheduledProgress, takeScheduled } from './scheduled-rpc.ts';
 import type { BackupEnd, BackupProgress, BackupTask } from './take-backup.ts';
+
+/** A new leader lets its cluster settle first. */
+export const settleMs = 2000;
+/** Behind a failure: doubled each time, up to the second or the interval. */
+export const retryMsMin = 60_000;
+export const retryMsMax = 3_600_000;
+/** Whether it is time is looked at this often. */
+export const lookEveryMs = 1000;
+/** A backup that takes longer is given up: 100 GB at 3 MB/s. */
+export const backupMsMax = 12 * 3_600_000;
+
+// When backups are taken: on the leader only, at intervals that the store remembers, one at a time.
+// The work is another process's; here are the clock, the alarm and the numbers.
 
 /** What they need of the node. */
 export interface ScheduledBackupsOptions {
@@ -200,3 +214,36 @@ const storedText = ({ kind: _kind, lastMs, ...rest }: LastStored): Record<string
   ...rest,
   at: timeText(lastMs),
 });
+
+// From settings to scheduled backups.
+
+/** What they are opened with. */
+export interface OpenScheduledOptions {
+  readonly config: NodeConfig;
+  readonly effects: NodeEffects;
+  readonly identity: DirectoryIdentity;
+  readonly log: Logger;
+  readonly alarms: Alarms;
+  readonly mayRun: () => boolean;
+  readonly monotonicMs: () => number;
+}
+
+/** Undefined: none are configured. @throws CodedError `config_invalid`, `file_permissions` */
+export const openScheduledBackups = (
+  options: OpenScheduledOptions,
+): ScheduledBackups | undefined => {
+  const { config, effects, identity, log, alarms, mayRun, monotonicMs } = options;
+  if (config.backup === undefined) return undefined;
+  const { storeFile, intervalMs, compress, vacuum, readBack, keep } = config.backup;
+  const store = (): StoreSettings => readStoreSettings(storeFile, effects.files);
+  const { name: node, cluster } = identity;
+  return new ScheduledBackups({
+    store,
+    task: {
+      directory: config.node.data,
+      ...{ cluster, node, version, compress, vacuum, readBack, keep, intervalMs },
+    },
+    ...{ alarms, log, mayRun, monotonicMs },
+    wallMs: () => effects.clock.wallMs(),
+  });
+};

@@ -4,6 +4,7 @@
 import type { FastifyContextConfig, FastifyInstance } from 'fastify';
 import type { Login, Permission } from '#auth/principal.ts';
 import type { ErrorCode } from '#errors.ts';
+import type { Backend } from '#http/backend.ts';
 import type { Connection, ConnectionTable } from '#http/connections/connection-table.ts';
 import type { Listener } from '#http/connections/listener.ts';
 import type { ApiServerCounters } from '#http/counters.ts';
@@ -13,7 +14,6 @@ import type { ConsoleFiles } from '#http/routes/console.ts';
 import type { ChangeStreams } from '#http/service/change-streams.ts';
 import type { DataService } from '#http/service/data-service.ts';
 import { invariant } from '#invariant.ts';
-import type { Backend } from '#protocol/backend.ts';
 import type { CertificateEnd } from '#tls/certificate-expiry.ts';
 import type { RequestAudit } from './audit.ts';
 import type { RequestBodies } from './bodies.ts';

@@ -4,6 +4,7 @@ import type { ServerResponse } from 'node:http';
 import { PassThrough, Readable } from 'node:stream';
 import type { FastifyInstance, FastifyReply } from 'fastify';
 import { CodedError } from '#errors.ts';
+import type { ByteSource } from '#http/backend.ts';
 import {
   connectionCheckMs,
   largeResponseBytes,
@@ -13,7 +14,6 @@ import {
 } from '#http/limits.ts';
 import { MemoryBudget } from '#http/memory-budget.ts';
 import { resultBytesInFlightMax } from '#limits.ts';
-import type { ByteSource } from '#protocol/backend.ts';
 import { BodyDiscarder, isBodyless } from './bodies.ts';
 
 export const registerResponseHooks = (app: FastifyInstance): void => {

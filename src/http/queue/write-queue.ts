@@ -12,7 +12,7 @@ import {
   queueWaitersMax,
 } from '#http/limits.ts';
 import type { DataDone, DataRequest } from '#http/service/data-request.ts';
-import { type BatchEnd, batchEndFrom, isOfOneStatement } from './batch-end.ts';
+import { type BatchEnd, batchEndFrom, isOfOneStatement, Tries } from './batch-outcome.ts';
 import {
   batchLength,
   type NumberedWrite,
@@ -21,7 +21,6 @@ import {
   type QueueFault,
   requestFrom,
 } from './queued-write.ts';
-import { Tries } from './tries.ts';
 
 /** The settings `queue.*`. */
 export interface QueueSettings {

@@ -1,6 +1,7 @@
 // /db/execute, /db/query and /db/request run SQL. /db/sql only checks it.
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
+import type { BackendVerdicts } from '#http/backend.ts';
 import { goJsonString } from '#http/go-json.ts';
 import { judgeDeadlineMs } from '#http/limits.ts';
 import { readParameters, resultParameters } from '#http/openapi/parameters.ts';
@@ -13,7 +14,7 @@ import {
 } from '#http/parse-request.ts';
 import { bodyOf } from '#http/plugins/bodies.ts';
 import type { Verdict } from '#protocol/authorization.ts';
-import type { BackendRefusal, BackendVerdicts } from '#protocol/backend.ts';
+import type { BackendRefusal } from '#protocol/backend.ts';
 import {
   parseBody,
   queueStatements,

@@ -1,7 +1,7 @@
 // GET /metrics: the metrics of this node and all its API servers, for Prometheus.
 import type { FastifyInstance } from 'fastify';
-import { leaderSilentMs } from '#http/leader-silence.ts';
-import type { NodeNumbers, NodeView } from '#protocol/backend.ts';
+import type { NodeNumbers, NodeView } from '#http/backend.ts';
+import { leaderSilentMs } from '#http/backend.ts';
 import { exposition, expositionType, type Sample, summed } from '#telemetry/exposition.ts';
 import { families } from '#telemetry/families.ts';
 import { samplesOfEnds } from '#tls/certificate-expiry.ts';

@@ -1,9 +1,10 @@
 // Carries statements from an HTTP request to the data service or the write queue, and the result
 // back. This is the hot path, so results come through callbacks, a batch at a time.
+
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
 import { appliedSaid, codedBody, type ErrorResponse, errorResponse } from '#http/error-response.ts';
-import { jsonType } from '#http/go-json.ts';
+import { goJsonString, jsonType, prettyParts } from '#http/go-json.ts';
 import {
   type BodyFault,
   noStatements,
@@ -17,7 +18,6 @@ import { HttpError } from '#http/plugins/errors.ts';
 import type { Parameters } from '#http/query-parameters.ts';
 import type { QueueFault } from '#http/queue/queued-write.ts';
 import { type DataReply, type DataRequest, saidWithKey } from '#http/service/data-request.ts';
-import { resultsBody } from '#http/service/results-body.ts';
 import { unreachable } from '#invariant.ts';
 import { isIdempotencyKey } from '#protocol/command.ts';
 import { renderBits } from '#protocol/outcome.ts';
@@ -251,3 +251,40 @@ const enqueue = (request: FastifyRequest, statements: Statements): Promise<Queue
 /** Some clients always ask for a transaction. One statement needs none, unless it has OR FAIL. */
 const mayStopMidway = ({ texts, statements }: Statements): boolean =>
   statements.length > 1 || /;\s*\S|\bfail\b/i.test(texts[0] ?? '');
+
+// The body of an answer with results: rqlite's keys in rqlite's order, those that are empty left
+// out. The elements of `results` come as bytes from reader or writer; they are not copied.
+
+const head = Buffer.from('{"results":[');
+const plainEnd = Buffer.from(']}');
+
+/** What stands beside the results. */
+export interface BodyTail {
+  /** Empty: left out. */
+  readonly error: string;
+  /** Undefined: left out. */
+  readonly seconds: number | undefined;
+  /** Of a queued write; undefined: left out. */
+  readonly sequence?: bigint;
+  /** 0: left out. */
+  readonly raftIndex: number;
+}
+
+/** The whole body, in parts that follow each other. */
+export const resultsBody = (
+  json: Uint8Array,
+  tail: BodyTail,
+  pretty: boolean,
+): readonly Buffer[] => {
+  const error = tail.error === '' ? '' : `,"error":${goJsonString(tail.error)}`;
+  const time = tail.seconds === undefined || tail.seconds === 0 ? '' : `,"time":${tail.seconds}`;
+  const index = tail.raftIndex === 0 ? '' : `,"raft_index":${tail.raftIndex}`;
+  const sequence = tail.sequence === undefined ? '' : `,"sequence_number":${tail.sequence}`;
+  const more = `${error}${time}${sequence}${index}`;
+  const parts = [
+    head,
+    Buffer.isBuffer(json) ? json : Buffer.from(json.buffer, json.byteOffset, json.byteLength),
+    more === '' ? plainEnd : Buffer.from(`]${more}}`),
+  ];
+  return pretty ? prettyParts(parts) : parts;
+};

@@ -3,8 +3,8 @@
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { goDurationText } from '#duration.ts';
 import { CodedError } from '#errors.ts';
+import { leaderSilentMs } from '#http/backend.ts';
 import { jsonType } from '#http/go-json.ts';
-import { leaderSilentMs } from '#http/leader-silence.ts';
 import { contactElections, contactMsMin } from '#http/limits.ts';
 import { principalOf } from '#http/plugins/auth.ts';
 import type { Services } from '#http/plugins/context.ts';

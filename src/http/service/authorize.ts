@@ -4,6 +4,7 @@
 import { LRUCache } from 'lru-cache';
 import type { TableRules } from '#auth/principal.ts';
 import type { ErrorCode } from '#errors.ts';
+import type { Backend, BackendVerdicts } from '#http/backend.ts';
 import { type ErrorResponse, errorResponse } from '#http/error-response.ts';
 import {
   judgeDeadlineMs,
@@ -13,10 +14,10 @@ import {
   verdictTextCharactersMax,
 } from '#http/limits.ts';
 import type { AuthorizationOptions, SeenSchema, Verdict } from '#protocol/authorization.ts';
-import type { Backend, BackendRefusal, BackendVerdicts } from '#protocol/backend.ts';
+import type { BackendRefusal } from '#protocol/backend.ts';
 import type { Statement } from '#protocol/command.ts';
 import type { ForwardKind } from '#protocol/forward.ts';
-import { caught, type OnFault } from './guarded.ts';
+import { caught, type OnFault } from './data-request.ts';
 
 /** The authorization result for a whole request. */
 export type Judgement =

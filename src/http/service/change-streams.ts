@@ -2,6 +2,7 @@
 // applied more entries, and only after the client has read the previous batch.
 import type { Principal } from '#auth/principal.ts';
 import { CodedError } from '#errors.ts';
+import type { Backend, ByteSource, ChangesReply, EntryChanges } from '#http/backend.ts';
 import {
   changeStreamsMax,
   changeStreamsPerUserMax,
@@ -9,8 +10,6 @@ import {
   changesKeepAliveMs,
   changesPollMs,
 } from '#http/limits.ts';
-import type { Backend, ByteSource } from '#protocol/backend.ts';
-import type { ChangesReply, EntryChanges } from '#protocol/backend-changes.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 
 export interface StreamRequest {

@@ -1,17 +1,22 @@
 // Decides where a request for data is served (here, at the leader, nowhere) and hands it to whoever
 // does it: reads to `ReadRunner`, writes to `WriteRunner`, the rest to the leader.
 import type { Auth } from '#auth/open-auth.ts';
+import type { Backend, ForwardedReply } from '#http/backend.ts';
 import { errorResponse } from '#http/error-response.ts';
 import { leaderWaitMs, lockedRetryMs, schemaAttemptsMax } from '#http/limits.ts';
-import type { Backend, ForwardedReply } from '#protocol/backend.ts';
 import { Judge, type Judgement } from './authorize.ts';
-import { type DataDone, type DataRequest, resultsReply } from './data-request.ts';
-import { guarded, type OnFault } from './guarded.ts';
+import {
+  type DataDone,
+  type DataReply,
+  type DataRequest,
+  failedReply,
+  guarded,
+  type OnFault,
+  resultsReply,
+} from './data-request.ts';
 import { LeaderWait } from './leader-wait.ts';
-import { isLockedOut, nothingDone } from './nothing-done.ts';
-import { proposeFileStep } from './propose-step.ts';
+import { proposeFileStep } from './load.ts';
 import { type JudgedDone, ReadRunner } from './read-runner.ts';
-import { replyAtOnce } from './reply-at-once.ts';
 import type { RunningRequests } from './running-requests.ts';
 import { isStep, TransactionRunner } from './transaction-runner.ts';
 import { WriteRunner } from './write-runner.ts';
@@ -304,3 +309,55 @@ const asAllowed = (
   request: DataRequest,
   { texts, statements }: Extract<Judgement, { kind: 'judged' }>,
 ): DataRequest => (texts !== request.texts ? { ...request, texts, statements } : request);
+
+// Whether a reply says that nothing was done and that another node, or the same a moment later,
+// takes the request: leadership changes hands, and the client need not hear of it.
+
+/** They concern who leads, not what was asked. */
+const aboutLeadership: ReadonlySet<string> = new Set([
+  'no_leader',
+  'not_leader',
+  'leadership_lost',
+  'unreachable',
+]);
+
+/** The status of all of them. */
+const unavailable = 503;
+
+interface Said {
+  readonly code: string;
+  readonly applied: string | undefined;
+}
+
+const saidIn = (reply: DataReply): Said | undefined => {
+  if (reply.kind === 'error') return reply.answer;
+  if (reply.kind !== 'relayed' || reply.status !== unavailable) return undefined;
+  try {
+    return JSON.parse(Buffer.from(reply.json).toString('utf8')) as Said;
+  } catch {
+    return undefined;
+  }
+};
+
+/** A read can be asked again whatever became of it; a write only when it was not applied. */
+export const nothingDone = (reply: DataReply, isRead: boolean): boolean => {
+  const said = saidIn(reply);
+  if (said === undefined || !aboutLeadership.has(said.code)) return false;
+  return isRead || said.applied === 'no';
+};
+
+/** Whether a write was refused because a load holds the write lock. */
+export const isLockedOut = (reply: DataReply): boolean => saidIn(reply)?.code === 'database_locked';
+
+// Requests that rqlite answers with a success that holds an error, wherever they arrive and before
+// anybody looks who leads. Its clients know these answers; nothing of such a request is done.
+
+/** No statement ever began within so short a time. */
+const overAtOnceMs = 0.001;
+
+/** The reply to a request that need not be tried; undefined for the rest. */
+export const replyAtOnce = ({ kind, dbTimeoutMs }: DataRequest): DataReply | undefined => {
+  if (kind !== 'execute' && kind !== 'query' && kind !== 'request') return undefined;
+  if (dbTimeoutMs === undefined || dbTimeoutMs > overAtOnceMs) return undefined;
+  return failedReply('context deadline exceeded');
+};

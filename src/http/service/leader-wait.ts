@@ -2,8 +2,8 @@
 // about a second, and a client that is told `no leader` would only ask again. One timer looks for
 // all.
 
+import type { Backend } from '#http/backend.ts';
 import { leaderAgainMs, leaderLookMs, leaderWaitersMax, leaderWaitMs } from '#http/limits.ts';
-import type { Backend } from '#protocol/backend.ts';
 
 interface Waiter {
   readonly untilMs: number;

@@ -5,19 +5,21 @@
 import { randomBytes } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import { CodedError, type ErrorCode } from '#errors.ts';
-import type { ErrorResponse } from '#http/error-response.ts';
+import type { Backend } from '#http/backend.ts';
+import { type ErrorResponse, errorResponse } from '#http/error-response.ts';
 import { loadRetryMs, loadRetryMsMax, loadStepDeadlineMs, socketIdleMsMin } from '#http/limits.ts';
 import { loadBytesPerMsMin, requestTimeoutMs } from '#limits.ts';
-import type { Backend, LoadableFile, LoadJob } from '#protocol/backend.ts';
+import type { LoadableFile, LoadJob, ProposeReply } from '#protocol/backend.ts';
 import {
+  decodeLoadStep,
   encodeLoadStep,
   type LoadStep,
   loadExpiryMs,
   loadIdBytes,
   loadPieceBytesMax,
 } from '#protocol/load-step.ts';
-import { renderBits } from '#protocol/outcome.ts';
-import type { DataDone, DataReply, DataRequest } from './data-request.ts';
+import { decodeOutcome, type Outcome, renderBits } from '#protocol/outcome.ts';
+import { type DataDone, type DataReply, type DataRequest, resultsReply } from './data-request.ts';
 
 /** Who loads, for the leader's permission check and the audit log. */
 export type LoadClient = Pick<DataRequest, 'user' | 'requestId' | 'clientAddress'>;
@@ -298,4 +300,67 @@ const refusalOf = (reason: string, mayHaveFinished: boolean): CodedError => {
   // Replicas remember only the latest load, and this one may have been the one before.
   const message = 'The response to the last step of the load was lost; check the database';
   return new CodedError('result_lost', message, { applied: 'unknown' });
+};
+
+// Proposes one step of a load on the leader, for this node or for the one that forwarded it.
+
+/** What a proposal came to. */
+const dataReplyOf = (reply: ProposeReply): DataReply => {
+  if (reply.kind === 'refused') {
+    return { kind: 'error', answer: errorResponse(reply.code, reply.message, reply.applied) };
+  }
+  const outcome = outcomeFrom(reply.outcome);
+  if (outcome?.kind !== 'results') {
+    const message = 'It was applied, but its result cannot be read';
+    return { kind: 'error', answer: errorResponse('result_lost', message, 'yes') };
+  }
+  const { json, error } = outcome;
+  return resultsReply(json, reply.index, error);
+};
+
+const outcomeFrom = (bytes: Uint8Array): Outcome | undefined => {
+  try {
+    return decodeOutcome(bytes);
+  } catch {
+    return undefined;
+  }
+};
+
+/**
+ * Proposes a step of a file, this API server's own or one that another node's API server has sent.
+ */
+export const proposeFileStep = (
+  backend: Pick<Backend, 'propose'>,
+  request: DataRequest,
+): Promise<DataReply> => {
+  const step = stepOf(request);
+  if (step === undefined) {
+    const message = 'this step of a load cannot be read';
+    const answer = errorResponse('bad_request', message, 'no');
+    return Promise.resolve({ kind: 'error', answer });
+  }
+  const proposal = {
+    command: encodeLoadStep(step),
+    render: renderBits.wanted,
+    user: request.user,
+    requestId: request.requestId,
+    long: true,
+    frees: false,
+    deadlineMs: loadStepDeadlineMs,
+  };
+  return new Promise((resolve) =>
+    backend.propose(proposal, (reply) => resolve(dataReplyOf(reply))),
+  );
+};
+
+const stepOf = (request: DataRequest): LoadStep | undefined => {
+  const bytes = request.statements[0]?.positional[0];
+  if (!(bytes instanceof Uint8Array)) return undefined;
+  try {
+    const step = decodeLoadStep(bytes);
+    return step.user !== request.user ? undefined : step;
+  } catch (error) {
+    if (error instanceof CodedError) return undefined;
+    throw error;
+  }
 };

@@ -1,16 +1,22 @@
 // Reads at each level of consistency: what has to be known before a reader may answer, and what its
 // answer becomes. Statements are judged before they come here.
 import type { Auth } from '#auth/open-auth.ts';
+import { type Backend, leaderSilentMs, type ReadReply } from '#http/backend.ts';
 import { codedAnswerFrom, errorResponse } from '#http/error-response.ts';
-import { leaderSilentMs } from '#http/leader-silence.ts';
 import { takingLeadershipMs } from '#limits.ts';
 import type { SeenSchema } from '#protocol/authorization.ts';
-import type { Backend, BackendRefusal, ReadIndexReply, ReadReply } from '#protocol/backend.ts';
+import type { BackendRefusal, ReadIndexReply } from '#protocol/backend.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
-import { type DataReply, type DataRequest, failedReply, resultsReply } from './data-request.ts';
+import {
+  type DataReply,
+  type DataRequest,
+  failedReply,
+  guarded,
+  type OnFault,
+  resultsReply,
+} from './data-request.ts';
 import type { ReadLimits } from './data-service.ts';
-import { guarded, type OnFault } from './guarded.ts';
 import type { RunningRequests } from './running-requests.ts';
 
 /** Takes the reply, and the schema of the snapshot when something was read. */

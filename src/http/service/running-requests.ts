@@ -1,12 +1,11 @@
 // The requests for data that are under way in this API server: who sent them, how far they are, for
 // how long. From here one is ended before it is done, and here it shows which were slow.
 
+import type { RunningQuery } from '#http/backend.ts';
 import { errorResponse } from '#http/error-response.ts';
 import { runningShownMax } from '#http/limits.ts';
 import { Places } from '#places.ts';
-import type { RunningQuery } from '#protocol/backend.ts';
 import type { DataDone, DataReply, DataRequest } from './data-request.ts';
-import { shownText } from './shown-text.ts';
 
 /** How far a request is: from `proposed` on the node has it, from `forwarded` on the leader. */
 export type RunningState = RunningQuery['state'];
@@ -167,3 +166,39 @@ const killedReply = ({ kind }: DataRequest, message = killedMessage): DataReply 
 /** For whoever sent a request that was ended. */
 export const killedMessage =
   'Somebody who may (permission kill) ended this request; ask them before you send it again';
+
+// Formats a statement for logs and `/queries`: one short line, with its literals redacted.
+
+/** Longer texts are cut, in characters. */
+export const shownCharactersMax = 200;
+
+/** Only this much is scanned. Whitespace and comments in it are dropped. */
+const readCharactersMax = 2000;
+
+/** Literals, quoted names, comments, numbers that are no part of a name or a parameter. */
+const pieces =
+  /[xX]?'(?:[^']|'')*'?|"(?:[^"]|"")*"?|`(?:[^`]|``)*`?|\[[^\]]*\]?|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$)|(?<![\w?:@$])\.?\d[\w.]*(?:(?<=[eE])[+-]\d+)?/g;
+
+const shownPiece = (piece: string, hidesDoubleQuoted: boolean): string => {
+  if (piece.startsWith('-') || piece.startsWith('/')) return ' ';
+  if (piece.startsWith('"')) return hidesDoubleQuoted ? '?' : piece;
+  return piece.startsWith('`') || piece.startsWith('[') ? piece : '?';
+};
+
+/** White space and control characters. */
+const blanks = /[\s\p{Cc}]+/gu;
+
+/**
+ * The text with a question mark for each value in it.
+ *
+ * @param hidesDoubleQuoted `"text"` may be a string here (`compat.doubleQuotedStrings`)
+ */
+export const shownText = (text: string, hidesDoubleQuoted: boolean): string => {
+  const read = text.slice(0, readCharactersMax);
+  const line = read
+    .replace(pieces, (piece) => shownPiece(piece, hidesDoubleQuoted))
+    .replace(blanks, ' ')
+    .trim();
+  const isWhole = line.length <= shownCharactersMax && read.length === text.length;
+  return isWhole ? line : `${line.slice(0, shownCharactersMax)}…`;
+};

@@ -1,11 +1,11 @@
 // The API server's part of an interactive transaction, on the leader. Statements are authorized
 // against the schema as the transaction has changed it, then run by the node that holds it.
 import type { Auth } from '#auth/open-auth.ts';
+import type { Backend } from '#http/backend.ts';
 import { codedAnswerFrom, type ErrorResponse, errorResponse } from '#http/error-response.ts';
 import { proposeDeadlineMs, schemaAttemptsMax } from '#http/limits.ts';
 import { unreachable } from '#invariant.ts';
 import { transactionIdleMs, transactionTotalMs } from '#limits.ts';
-import type { Backend } from '#protocol/backend.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import type { ForwardKind } from '#protocol/forward.ts';
 import { refused } from '#protocol/write-request.ts';

@@ -1,18 +1,25 @@
 // The API server's part of a write on the leader: authorizes it, submits it to the sequencer, and
 // authorizes it again if the schema has changed in between.
 
+import { createHash } from 'node:crypto';
 import type { Auth } from '#auth/open-auth.ts';
+import type { Backend } from '#http/backend.ts';
 import { codedAnswerFrom, errorResponse } from '#http/error-response.ts';
 import { proposeDeadlineMs, schemaAttemptsMax } from '#http/limits.ts';
-import type { Backend, ProposeReply } from '#protocol/backend.ts';
+import type { ProposeReply } from '#protocol/backend.ts';
+import type { Idempotency } from '#protocol/command.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
-import { decodeOutcome, type Outcome } from '#protocol/outcome.ts';
+import { decodeOutcome, type Outcome, renderBits } from '#protocol/outcome.ts';
 import type { WriteTimeouts } from '#replication/write-path.ts';
 import type { Judge, Judgement } from './authorize.ts';
-import type { DataDone, DataReply, DataRequest } from './data-request.ts';
-import { guarded, type OnFault } from './guarded.ts';
-import { idempotencyOf } from './idempotency-of.ts';
+import {
+  type DataDone,
+  type DataReply,
+  type DataRequest,
+  guarded,
+  type OnFault,
+} from './data-request.ts';
 import type { RunningRequests } from './running-requests.ts';
 
 /** What the node needs to choose the time limit. The leader's record of the user counts. */
@@ -199,4 +206,29 @@ const outcomeFrom = (bytes: Uint8Array): Outcome | undefined => {
   } catch {
     return undefined;
   }
+};
+
+// What a request that may be sent again is recognised by, besides its key: a digest of what it
+// asks. How long it may take and at which node it was sent are no part of it.
+
+/**
+ * Key and digest. Results are kept as they are first written, so how they are written is a part of
+ * the digest too, but for the times in them, which are never kept.
+ *
+ * @throws CodedError `bad_request` as `encodeCommand` does
+ */
+export const idempotencyOf = (request: DataRequest): Idempotency => {
+  const { idempotencyKey: key, kind, texts, statements, transaction } = request;
+  const render = request.render & ~renderBits.timings;
+  const asked = encodeCommand({
+    texts,
+    statements,
+    transaction,
+    schemaIndex: 0,
+    changesSchema: false,
+    user: '',
+    requestId: '',
+  });
+  const digest = createHash('sha256').update(`${kind} ${render} `).update(asked).digest();
+  return { key, digest, render };
 };

@@ -3,6 +3,7 @@
 
 import { randomBytes, randomInt } from 'node:crypto';
 import { availableParallelism } from 'node:os';
+import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import { keptFor } from '#auth/auth-file-watcher.ts';
 import { openAuth } from '#auth/open-auth.ts';
 import { openHttpsMaterial } from '#data-directory/tls-material.ts';
@@ -18,7 +19,6 @@ import { Channel } from '#ipc/channel.ts';
 import { handleFromParent, pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/exit.ts';
 import { consoleFileBytesMax, resultFrameBytesMax } from '#limits.ts';
-import type { UsersReply } from '#protocol/backend.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
 import { createLogger, type Logger } from '#telemetry/logger.ts';
 import { ProcessNumbers, residentBytesOf, residentSamples } from '#telemetry/process-metrics.ts';

@@ -2,12 +2,12 @@
 // handle, told how the node stands, answered when it asks, replaced when it ends.
 
 import { fileURLToPath } from 'node:url';
+import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import { CodedError } from '#errors.ts';
 import { Channel } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
 import { watchAnswers } from '#ipc/watch-responses.ts';
 import { resultFrameBytesMax } from '#limits.ts';
-import type { UsersReply } from '#protocol/backend.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
 import type { CertificateEnd } from '#tls/certificate-expiry.ts';
 import type { ListeningHandle } from './listening-handle.ts';

@@ -3,13 +3,14 @@
 // gives.
 
 import { cpus } from 'node:os';
+import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import { CodedError } from '#errors.ts';
+import type { RunningQuery } from '#http/backend.ts';
 import type { KillVerdict } from '#http/service/running-requests.ts';
 import { invariant } from '#invariant.ts';
 import { closingOnFailure } from '#io/closing-on-failure.ts';
 import type { Channel, ChannelEvent } from '#ipc/channel.ts';
 import type { Child } from '#ipc/child.ts';
-import type { RunningQuery, UsersReply } from '#protocol/backend.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { CallAnswer } from '#transport/transport.ts';

@@ -2,15 +2,9 @@
 // work of which a node does little at once. Kinds of messages are shared with
 // api-server-channel.ts: 13 to 18 and from 21 on are here.
 
+import type { NodeNumbers, ReapReply, SnapshotReply } from '#http/backend.ts';
 import { type ChannelEvent, emptyCodec, jsonCodec, type Method } from '#ipc/channel.ts';
-import type {
-  ClusterNode,
-  DoneReply,
-  NodeNumbers,
-  ReapReply,
-  ReportReply,
-  SnapshotReply,
-} from '#protocol/backend.ts';
+import type { ClusterNode, DoneReply, ReportReply } from '#protocol/backend.ts';
 
 /** API server to node: probe all members. */
 export const probeNodes: Method<

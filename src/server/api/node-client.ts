@@ -1,21 +1,15 @@
 // The API server's view of its node: implements the interface that `http` declares, over the IPC
 // channel to the node and the pool of readers.
 
-import { openLoad } from '#backup/load/open-load.ts';
-import { openBackup } from '#backup/open-backup.ts';
+import { openBackup } from '#backup/backup-process.ts';
+import { openLoad } from '#backup/load/load-process.ts';
 import { CodedError } from '#errors.ts';
+import type { Backend, ForwardedReply, NodeView } from '#http/backend.ts';
 import { Deadlines } from '#io/deadlines.ts';
 import { oneAtATime } from '#io/one-at-a-time.ts';
 import type { Answer, Channel } from '#ipc/channel.ts';
 import { carriedBytesMax } from '#limits.ts';
-import type {
-  Backend,
-  BackendRefusal,
-  ForwardedReply,
-  NodeView,
-  ProposeReply,
-  ReadIndexReply,
-} from '#protocol/backend.ts';
+import type { BackendRefusal, ProposeReply, ReadIndexReply } from '#protocol/backend.ts';
 import {
   decodeForwardReply,
   encodeForwardRequest,

@@ -1,5 +1,6 @@
 // What the node and its API servers say to each other.
 import type { Applied, ErrorCode } from '#errors.ts';
+import type { BackendProposal, LeaderView, NodeView } from '#http/backend.ts';
 import type { QueueSettings } from '#http/queue/write-queue.ts';
 import {
   bytesCodec,
@@ -10,14 +11,7 @@ import {
   jsonCodec,
   type Method,
 } from '#ipc/channel.ts';
-import type {
-  BackendProposal,
-  BackendRefusal,
-  LeaderView,
-  NodeView,
-  ProposeReply,
-  ReadIndexReply,
-} from '#protocol/backend.ts';
+import type { BackendRefusal, ProposeReply, ReadIndexReply } from '#protocol/backend.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
 import { noBytes, WireReader, WireWriter, wireType } from '#protocol/wire.ts';
 import type { Sample } from '#telemetry/exposition.ts';

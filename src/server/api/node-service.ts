@@ -10,13 +10,9 @@ import {
   probeMembers,
 } from '#cluster/peers/peer-calls.ts';
 import { CodedError } from '#errors.ts';
+import type { NodeNumbers } from '#http/backend.ts';
 import type { Channel } from '#ipc/channel.ts';
-import type {
-  BackendRefusal,
-  NodeNumbers,
-  ReadIndexReply,
-  ReportReply,
-} from '#protocol/backend.ts';
+import type { BackendRefusal, ReadIndexReply, ReportReply } from '#protocol/backend.ts';
 import { notLeader, refused, type WriteReply } from '#protocol/write-request.ts';
 import type { LogCompactor } from '#replication/log-compactor.ts';
 import type { ReadRounds } from '#replication/read-rounds.ts';

@@ -1,9 +1,10 @@
 // What node and API servers say to each other about requests that are under way. Goes over the same
 // pipe as the rest: its numbers start at 50.
 
+import type { RunningQuery } from '#http/backend.ts';
 import type { KillVerdict } from '#http/service/running-requests.ts';
 import { type ChannelEvent, emptyCodec, jsonCodec, type Method } from '#ipc/channel.ts';
-import type { DoneReply, RunningQuery } from '#protocol/backend.ts';
+import type { DoneReply } from '#protocol/backend.ts';
 
 /** API server to node: what all API servers have under way. */
 export const listQueries: Method<undefined, readonly RunningQuery[]> = {

@@ -1,6 +1,8 @@
 // What a node's API servers have under way, and how one of it is ended: by the API server that has
 // it, or here, when it is queued or executing. What is in the log is not ended by anybody.
-import type { BackendRefusal, DoneReply, RunningQuery } from '#protocol/backend.ts';
+
+import type { RunningQuery } from '#http/backend.ts';
+import type { BackendRefusal, DoneReply } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Sequencer } from '#replication/sequencer.ts';
 import type { ApiServers } from './api-servers.ts';

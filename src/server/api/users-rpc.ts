@@ -1,9 +1,9 @@
 // What the node and its API servers say to each other about users and what they did. Goes over the
 // same pipe as the rest: its numbers start at 40.
 import type { AuditEvent } from '#audit/audit-event.ts';
+import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import type { Permission } from '#auth/principal.ts';
 import { jsonCodec, type Method } from '#ipc/channel.ts';
-import type { UsersReply } from '#protocol/backend.ts';
 
 /** What an API server needs to know users by. */
 export interface UsersStart {

@@ -1,7 +1,7 @@
 // How the node stands, as its API servers are told.
 
 import { type Members, votingNames } from '#cluster/membership/members.ts';
-import type { LeaderView } from '#protocol/backend.ts';
+import type { LeaderView } from '#http/backend.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { LeaderContact } from '#replication/leader-contact.ts';
 import type { ViewPush } from './node-rpc.ts';

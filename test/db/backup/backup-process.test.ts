@@ -5,7 +5,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
-import { openBackup } from '#backup/open-backup.ts';
+import { openBackup } from '#backup/backup-process.ts';
 import { CodedError } from '#errors.ts';
 import { execute, executed, temporaryDirectory, writerIn } from '../support.ts';
 import { assertSameContent, writerWithEverything } from './support.ts';

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { Duplex } from 'node:stream';
 import { type TestContext, test } from 'node:test';
-import { leaderSilentMs } from '#http/leader-silence.ts';
+import type { ForwardedReply } from '#http/backend.ts';
+import { leaderSilentMs } from '#http/backend.ts';
 import { Channel } from '#ipc/channel.ts';
-import type { ForwardedReply } from '#protocol/backend.ts';
 import type { ForwardKind } from '#protocol/forward.ts';
 import { ApiServerBackend } from '#server/api/node-client.ts';
 import { createLogger } from '#telemetry/logger.ts';

@@ -1,0 +1,37 @@
+// An API server that stops: who is about to ask on an open connection is answered, and told to go.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { idleConnectionMs } from '#http/limits.ts';
+import { openTestApiServer } from '#test/http/test-api-server.ts';
+
+test('a request on a connection that was idle when the API server began to stop is answered, as the last one', async (context) => {
+  const { apiServer, send } = await openTestApiServer(context);
+  const user = 'admin';
+  const before = await send('GET', '/db/query?q=SELECT+1', { user });
+  assert.equal(before.headers.connection, 'keep-alive');
+  const closed = apiServer.close(60_000);
+  const last = await send('GET', '/db/query?q=SELECT+1', { user });
+  assert.deepEqual([last.status, last.headers.connection], [200, 'close']);
+  await closed;
+  await assert.rejects(send('GET', '/readyz'), { code: 'ECONNREFUSED' });
+});
+
+test('a request that lies unread because the process was held up is answered, not cut off', async (context) => {
+  const { apiServer, send } = await openTestApiServer(context);
+  const user = 'admin';
+  await send('GET', '/db/query?q=SELECT+1', { user });
+  const closed = apiServer.close(60_000);
+  const last = send('GET', '/db/query?q=SELECT+1', { user });
+  // It has left with this; nothing is read meanwhile, for longer than idle connections have.
+  await new Promise<void>((resolve) => process.nextTick(resolve));
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2 * idleConnectionMs);
+  assert.equal((await last).status, 200);
+  await closed;
+});
+
+test('an API server whose connections are idle stops long before its grace is over', async (context) => {
+  const { apiServer, send } = await openTestApiServer(context);
+  await send('GET', '/readyz');
+  // The grace is longer than any test may take.
+  await apiServer.close(1_000_000);
+});

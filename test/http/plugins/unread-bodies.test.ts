@@ -1,0 +1,93 @@
+// Who is refused while a body is still being sent learns why, and is not listened to for ever.
+import assert from 'node:assert/strict';
+import { IncomingMessage } from 'node:http';
+import { Socket } from 'node:net';
+import { type TestContext, test } from 'node:test';
+import { connect, type TLSSocket } from 'node:tls';
+import {
+  unreadBodyMsMax,
+  unreadBurstBytes,
+  unreadBytesPerMs,
+  unreadRefillBytesPerMs,
+} from '#http/limits.ts';
+import { BodyDiscarder } from '#http/plugins/bodies.ts';
+import { eventually } from '#test/e2e/cluster.ts';
+import { basic, openTestApiServer, testPassword } from '#test/http/test-api-server.ts';
+
+/** A client that announced a body beyond the bound, and has its answer before it sent any of it. */
+const refused = async (
+  t: TestContext,
+  bytes: number,
+): Promise<{ readonly socket: TLSSocket; readonly sinceMs: number }> => {
+  const apiServer = await openTestApiServer(t, { apiServer: { bodyBytesMax: 1024 * 1024 } });
+  const socket = connect({ host: '127.0.0.1', port: apiServer.port, ca: apiServer.certificate.ca });
+  t.after(() => socket.destroy());
+  let said = '';
+  socket.on('data', (chunk: Buffer) => {
+    said += chunk.toString();
+  });
+  const sinceMs = performance.now();
+  socket.write(
+    `POST /db/execute HTTP/1.1\r\nHost: a\r\nAuthorization: ${basic('admin', testPassword)}\r\n` +
+      `Content-Length: ${bytes}\r\n\r\n`,
+  );
+  await eventually('it is refused', async () => said.includes('body_too_large'));
+  return { socket, sinceMs };
+};
+
+test('the rest of a refused body is taken: a reset would reach clients before the answer', async (t) => {
+  const body = Buffer.alloc(3 * 1024 * 1024, 0x20);
+  for (;;) {
+    const { socket, sinceMs } = await refused(t, body.length);
+    const fault = await new Promise<Error | null | undefined>((resolve) => {
+      socket.on('error', resolve);
+      socket.write(body, resolve);
+    });
+    // This process stood still for longer than anybody is listened to: that shows nothing.
+    if (fault && performance.now() - sinceMs >= unreadBodyMsMax) continue;
+    assert.equal(fault ?? undefined, undefined);
+    return;
+  }
+});
+
+test('DOS-04 who goes on and on sending is disconnected', async (t) => {
+  const { socket } = await refused(t, 999_999_999);
+  socket.on('error', () => undefined);
+  await eventually('it is disconnected', async () => {
+    if (!socket.destroyed) socket.write(' ');
+    return socket.destroyed;
+  });
+});
+
+test('BIG-01 a refused body is taken piece by piece, with turns of the loop between', async () => {
+  const message = new IncomingMessage(new Socket());
+  for (let piece = 0; piece < 10; piece++) message.push(Buffer.alloc(unreadBytesPerMs));
+  message.complete = true;
+  message.push(null);
+  const passed = new Promise<void>((resolve) =>
+    new BodyDiscarder(() => 0).discard(message, 'eve', resolve),
+  );
+  await new Promise((resolve) => setImmediate(resolve));
+  assert.ok(message.readableLength >= 7 * unreadBytesPerMs);
+  await passed;
+});
+
+test('behind a flood its sender has bodies pass slowly, and quickly again later', (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  let now = 0;
+  const unread = new BodyDiscarder(() => now);
+  const pauseMsBehind = (bytes: number, user = 'eve'): number => {
+    const message = new IncomingMessage(new Socket());
+    unread.discard(message, user, () => undefined);
+    message.emit('data', Buffer.allocUnsafe(bytes));
+    let ms = 0;
+    for (; message.isPaused(); ms++) t.mock.timers.tick(1);
+    message.emit('close');
+    return ms;
+  };
+  assert.equal(pauseMsBehind(unreadBurstBytes), 1);
+  assert.equal(pauseMsBehind(unreadBytesPerMs), unreadBytesPerMs / unreadRefillBytesPerMs);
+  assert.equal(pauseMsBehind(unreadBytesPerMs, 'ada'), 1);
+  now += 1000;
+  assert.equal(pauseMsBehind(unreadBytesPerMs), 1);
+});

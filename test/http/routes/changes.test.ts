@@ -1,0 +1,246 @@
+// GET /db/changes: what comes, from where on, to whom, and how a stream ends.
+
+import assert from 'node:assert/strict';
+import { request as httpsRequest } from 'node:https';
+import { type TestContext, test } from 'node:test';
+import { newToken } from '#auth/credentials.ts';
+import { hashPassword } from '#auth/hash-password.ts';
+import { cryptoRandom } from '#io/random.ts';
+import { eventually } from '#test/e2e/cluster.ts';
+import {
+  basic,
+  openTestApiServer,
+  type TestApiServer,
+  testPassword,
+  testUsers,
+} from '#test/http/test-api-server.ts';
+
+/** An open stream: what came of it so far. */
+interface Stream {
+  readonly status: () => number;
+  readonly text: () => string;
+  readonly ended: () => boolean;
+  readonly close: () => void;
+}
+
+const open = (
+  context: TestContext,
+  apiServer: TestApiServer,
+  path: string,
+  { user = 'only-changes', headers = {} }: { user?: string; headers?: Record<string, string> } = {},
+): Stream => {
+  let status = 0;
+  let text = '';
+  let ended = false;
+  const outgoing = httpsRequest(
+    {
+      host: '127.0.0.1',
+      servername: 'localhost',
+      port: apiServer.port,
+      ca: apiServer.certificate.ca,
+      path,
+      headers: { Authorization: basic(user, testPassword), ...headers },
+    },
+    (incoming) => {
+      status = incoming.statusCode ?? 0;
+      incoming.setEncoding('utf8').on('data', (chunk: string) => {
+        text += chunk;
+      });
+      incoming
+        .on('error', () => undefined)
+        .on('close', () => {
+          ended = true;
+        });
+    },
+  );
+  outgoing.on('error', () => undefined).end();
+  context.after(() => outgoing.destroy());
+  return {
+    status: () => status,
+    text: () => text,
+    ended: () => ended,
+    close: () => outgoing.destroy(),
+  };
+};
+
+const until = (condition: () => boolean): Promise<unknown> =>
+  eventually(String(condition), () => Promise.resolve(condition()));
+
+const events = (stream: Stream): readonly string[] =>
+  [...stream.text().matchAll(/^data: (.*)$/gm)].map(([, data]) => data ?? '');
+
+const write = async (apiServer: TestApiServer, ...statements: readonly string[]): Promise<void> => {
+  const answer = await apiServer.send('POST', '/db/execute', {
+    user: 'admin',
+    body: JSON.stringify(statements),
+  });
+  assert.equal(answer.status, 200, answer.text);
+};
+
+const capturing = (context: TestContext, authFile?: string): Promise<TestApiServer> =>
+  openTestApiServer(context, { captures: true, ...(authFile === undefined ? {} : { authFile }) });
+
+test('a stream tells of what was written before and after it began, and goes on where its client was', async (t) => {
+  const apiServer = await capturing(t);
+  await write(
+    apiServer,
+    'CREATE TABLE t(id INTEGER PRIMARY KEY, a)',
+    'INSERT INTO t VALUES (1, 2)',
+  );
+  const stream = open(t, apiServer, '/db/changes?from=1');
+  await until(() => events(stream).length === 1);
+  await write(apiServer, 'UPDATE t SET a = 3');
+  await until(() => events(stream).length === 2);
+  const [first, second] = events(stream).map((text) => JSON.parse(text) as { index: number });
+  assert.deepEqual(
+    { ...second, commit_timestamp: 0 },
+    {
+      index: second?.index,
+      commit_timestamp: 0,
+      events: [
+        {
+          op: 'UPDATE',
+          table: 't',
+          new_row_id: 1,
+          old_row_id: 1,
+          before: { id: 1, a: 2 },
+          after: { id: 1, a: 3 },
+        },
+      ],
+    },
+  );
+  const seen = { 'Last-Event-ID': String(first?.index) };
+  const again = open(t, apiServer, '/db/changes?from=1', { headers: seen });
+  await until(() => events(again).length === 1);
+  assert.deepEqual(events(again), events(stream).slice(1));
+  const fresh = open(t, apiServer, '/db/changes');
+  await until(() => fresh.text().startsWith(': changes behind entry'));
+  await write(apiServer, 'DELETE FROM t');
+  await until(() => events(fresh).length === 1);
+  assert.match(events(fresh)[0] ?? '', /"op":"DELETE"/);
+});
+
+test('AZ-01 a stream holds only the tables that are asked for and that its user may read', async (t) => {
+  const tables = { read: ['open', 'other'], write: [] };
+  const user = {
+    username: 'narrow',
+    password: hashPassword(testPassword, 10),
+    perms: ['changes'],
+    tables,
+  };
+  const apiServer = await capturing(t, JSON.stringify([...testUsers, user]));
+  await write(apiServer, 'CREATE TABLE open(a)', 'CREATE TABLE other(a)', 'CREATE TABLE secret(a)');
+  const narrow = open(t, apiServer, '/db/changes?from=1', { user: 'narrow' });
+  const asked = open(t, apiServer, '/db/changes?from=1&tables=OTHER,%20secret', { user: 'narrow' });
+  const all = open(t, apiServer, '/db/changes?from=1');
+  await write(apiServer, 'INSERT INTO secret VALUES (1)', 'INSERT INTO open VALUES (2)');
+  await write(apiServer, 'INSERT INTO secret VALUES (3)');
+  await write(apiServer, 'INSERT INTO other VALUES (4)');
+  await until(() => all.text().includes('"a":4'));
+  await until(() => narrow.text().includes('"a":4') && asked.text().includes('"a":4'));
+  assert.deepEqual(
+    all
+      .text()
+      .match(/"a":\d/g)
+      ?.toSorted(),
+    ['"a":1', '"a":2', '"a":3', '"a":4'],
+  );
+  assert.deepEqual(narrow.text().match(/"a":\d/g), ['"a":2', '"a":4']);
+  assert.deepEqual(asked.text().match(/"a":\d/g), ['"a":4']);
+  assert.ok(!narrow.text().includes('secret'));
+});
+
+test('where nothing is captured, and from an index that is gone, a stream is refused with its code', async (t) => {
+  const off = await openTestApiServer(t);
+  const refused = await off.send('GET', '/db/changes', { user: 'only-changes' });
+  assert.equal(refused.status, 404);
+  assert.match(refused.text, /"code":"changes_off"/);
+  const apiServer = await capturing(t);
+  for (const seen of ['x', '-1', '1e3', '9'.repeat(16)]) {
+    const headers = { 'Last-Event-ID': seen };
+    const answer = await apiServer.send('GET', '/db/changes', { user: 'only-changes', headers });
+    assert.equal(answer.status, 400, seen);
+  }
+});
+
+test('ID-02 a stream ends when its user is removed, and all end with the API server', async (t) => {
+  const apiServer = await capturing(t);
+  const one = open(t, apiServer, '/db/changes');
+  const other = open(t, apiServer, '/db/changes', { user: 'admin' });
+  await until(() => one.status() === 200 && other.status() === 200);
+  apiServer.writeAuthFile(
+    JSON.stringify(testUsers.filter(({ username }) => username !== 'only-changes')),
+  );
+  apiServer.apiServer.cutOff(apiServer.auth.reload());
+  await until(() => one.ended());
+  assert.ok(!other.ended());
+  await apiServer.apiServer.close(60_000);
+  await until(() => other.ended());
+  assert.match(other.text(), /event: error\ndata: .*"code":"shutting_down"/);
+});
+
+test('DOS-08 one user opens so many streams of changes and no more, and what is closed makes room', async (t) => {
+  const apiServer = await capturing(t);
+  const streams = Array.from({ length: 16 }, () => open(t, apiServer, '/db/changes'));
+  await until(() => streams.every((stream) => stream.status() === 200));
+  const refused = await apiServer.send('GET', '/db/changes', { user: 'only-changes' });
+  assert.equal(refused.status, 429);
+  const other = open(t, apiServer, '/db/changes', { user: 'admin' });
+  await until(() => other.status() === 200);
+  for (const stream of streams) stream.close();
+  await eventually('a place for another stream', async () => {
+    const again = open(t, apiServer, '/db/changes');
+    await until(() => again.status() !== 0);
+    if (again.status() === 200) return true;
+    again.close();
+    return false;
+  });
+});
+
+for (const end of ['its rights are taken away', 'its token expires']) {
+  test(`a stream ends when ${end}`, async (t) => {
+    const { id, token, digest } = newToken(cryptoRandom);
+    const tokens = [{ id, sha256: digest, expires: '2099-01-01T00:00:00Z' }];
+    const fileOf = (...perms: readonly string[]): string =>
+      JSON.stringify([...testUsers, { username: 'eve', password: null, perms, tokens }]);
+    let wallMs = 0;
+    const apiServer = await openTestApiServer(t, {
+      captures: true,
+      authFile: fileOf('changes'),
+      authWallMs: () => wallMs,
+    });
+    await write(apiServer, 'CREATE TABLE t(a)');
+    const stream = open(t, apiServer, '/db/changes', {
+      headers: { Authorization: `Bearer ${token}` },
+    });
+    await until(() => stream.text().startsWith(': changes behind entry'));
+    if (end === 'its token expires') wallMs = Date.UTC(2100, 0);
+    else {
+      apiServer.writeAuthFile(fileOf('ready'));
+      apiServer.apiServer.cutOff(apiServer.auth.reload());
+    }
+    await write(apiServer, 'INSERT INTO t VALUES (1)');
+    await until(() => events(stream).length > 0);
+    assert.match(events(stream)[0] ?? '', /"code":"unauthenticated"/);
+    await until(stream.ended);
+  });
+}
+
+test('a stream of a quiet table beside busy ones says that it lives, and ends with its client', async (t) => {
+  let laterMs = 0;
+  const apiServer = await openTestApiServer(t, {
+    captures: true,
+    apiServer: { nowMs: () => performance.now() + laterMs },
+  });
+  // As if other tables were written all the time.
+  apiServer.backend.whenApplied = (_index, _deadlineMs, done) => void setTimeout(done, 5, true);
+  const stream = open(t, apiServer, '/db/changes?tables=quiet');
+  await until(() => stream.status() === 200 && stream.text() !== '');
+  laterMs += 15_000;
+  await until(() => stream.text().includes(': nothing new'));
+  apiServer.backend.changes = () => undefined;
+  stream.close();
+  const streams = () =>
+    apiServer.apiServer.samples().find(({ name }) => name === 'stockade_change_streams');
+  await until(() => streams()?.value === 0);
+});

@@ -1,0 +1,150 @@
+// Judging: what is remembered, what is asked again, and what may go into the log.
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { Judge, type Judged, type Judgement } from '#http/service/authorize.ts';
+import { LocalBackend } from '#test/http/local-backend.ts';
+import { openTestApiServer, proposedTo } from '#test/http/test-api-server.ts';
+
+const openBackend = (context: TestContext): LocalBackend => {
+  const directory = mkdtempSync(join(tmpdir(), 'stockade-judge-'));
+  const backend = new LocalBackend(directory);
+  context.after(() => {
+    backend.close();
+    rmSync(directory, { recursive: true, force: true });
+  });
+  return backend;
+};
+
+/** A request of these texts, in this order. */
+const requestOf = (...ordered: readonly string[]): Judged => {
+  const texts = [...new Set(ordered)];
+  const statements = ordered.map((text) => ({
+    text: texts.indexOf(text),
+    positional: [],
+    named: [],
+  }));
+  return { user: 'ada', tables: undefined, requestId: 'r', texts, statements };
+};
+
+const judged = async (judge: Judge, request: Judged) => {
+  const judgement = await new Promise<Judgement>((resolve) => judge.judge(request, resolve));
+  return judgement.kind === 'judged' ? judgement : assert.fail(judgement.answer.message);
+};
+
+test('a text that cannot be prepared goes into the log as its stand-in only', async (context) => {
+  const judge = new Judge(openBackend(context), () => {});
+  const { texts, faulty } = await judged(judge, requestOf('SELECT 1', 'SELECT * FROM nope'));
+  assert.equal(faulty, true);
+  assert.equal(texts[0], 'SELECT 1');
+  assert.ok(!texts.includes('SELECT * FROM nope'));
+});
+
+test('a text that cannot be prepared now is not run when it can be at apply', async (context) => {
+  const { send, backend } = await openTestApiServer(context);
+  const commands = proposedTo(backend);
+  const body = '["INSERT INTO later VALUES(1)"]';
+  const answer = await send('POST', '/db/execute', { user: 'admin', body });
+  assert.equal(answer.text, '{"results":[{"error":"no such table: later"}]}');
+  const proposed = commands.flatMap(({ texts }) => texts);
+  assert.equal(proposed.length, 1);
+  assert.ok(!proposed.includes('INSERT INTO later VALUES(1)'));
+});
+
+test('a text used before and behind a change of the schema is judged at each place', async (context) => {
+  const backend = openBackend(context);
+  const judge = new Judge(backend, () => {});
+  const insert = 'INSERT INTO t VALUES(1)';
+  const { texts, statements, access } = await judged(
+    judge,
+    requestOf(insert, 'CREATE TABLE t(a)', insert),
+  );
+  assert.equal(access, 'schema');
+  assert.equal(backend.calls.judge, 2);
+  const run = statements.map((statement) => texts[statement.text]);
+  assert.notEqual(run[0], insert);
+  assert.deepEqual(run.slice(1), ['CREATE TABLE t(a)', insert]);
+});
+
+test('a trigger made in the request cannot hide behind a verdict from before it', async (context) => {
+  const backend = openBackend(context);
+  const judge = new Judge(backend, () => {});
+  const request = requestOf(
+    'CREATE TABLE t(a)',
+    'INSERT INTO t VALUES(1)',
+    `CREATE TRIGGER g AFTER INSERT ON t BEGIN
+       INSERT INTO t SELECT a FROM t, t AS u, t AS v, t AS w; END`,
+    'INSERT INTO t VALUES(1)',
+  );
+  await new Promise((resolve) => judge.judge(request, resolve));
+  assert.equal(backend.calls.judge, 2);
+});
+
+test('verdicts behind a change of the schema are not remembered for requests without it', async (context) => {
+  const backend = openBackend(context);
+  const judge = new Judge(backend, () => {});
+  await judged(judge, requestOf('CREATE TABLE t(a)', 'SELECT a FROM t'));
+  const { faulty } = await judged(judge, requestOf('SELECT a FROM t'));
+  assert.equal(faulty, true);
+});
+
+test('a value behind names is bound at its place', async (context) => {
+  const { send } = await openTestApiServer(context);
+  const write = async (body: string): Promise<string> =>
+    (await send('POST', '/db/execute', { user: 'admin', body })).text;
+  await write('["CREATE TABLE t(a, b, c, d)"]');
+  const insert = 'INSERT INTO t VALUES(?, :x, ?, :y)';
+  await write(
+    `[["${insert}", {"y": 1}, 2, 3, {"x": 4}], ["${insert}", 5, {"x": 6, "y": 7}, 8, 9]]`,
+  );
+  const found = await send('POST', '/db/query', { user: 'admin', body: '["SELECT * FROM t"]' });
+  // By rqlite's driver: values count from the place where they stand, names go where they are.
+  assert.match(found.text, /"values":\[\[null,4,3,1\],\[5,6,null,7\]\]/);
+  const short = await write(`[["${insert}", {"x": 1}, 2]]`);
+  assert.match(short, /not enough args to execute query: want 4 got 2/);
+});
+
+test('a queued change of the schema that fails takes no later write with it', async (context) => {
+  const { send } = await openTestApiServer(context);
+  const write = (query: string, text: string) =>
+    send('POST', `/db/execute${query}`, { user: 'admin', body: JSON.stringify([text]) });
+  await write('', 'CREATE TABLE twice(a); INSERT INTO twice VALUES (1), (1)');
+  await write('?queue', 'CREATE UNIQUE INDEX once ON twice(a)');
+  await write('?queue&wait', 'INSERT INTO twice VALUES (2)');
+  assert.match((await write('', 'DELETE FROM twice')).text, /"rows_affected":3/);
+});
+
+test('odd parameters are errors, not the end of a writer', async (context) => {
+  const { send } = await openTestApiServer(context);
+  for (const [body, answer] of [
+    ['[["SELECT :a, @a", 1, 2]]', /different values/],
+    ['["PRAGMA table_info(?32766)"]', /leave too many out/],
+  ] as const) {
+    assert.match((await send('POST', '/db/execute', { user: 'admin', body })).text, answer);
+  }
+});
+
+test('a result is cached for its schema and its options only', async (context) => {
+  const backend = openBackend(context);
+  const judge = new Judge(backend, () => {});
+  const lenient = { ...requestOf('BEGIN', 'SELECT "text"', 'COMMIT'), doubleQuotedStrings: true };
+  await judged(judge, lenient);
+  assert.equal((await judged(judge, lenient)).faulty, false);
+  assert.equal(backend.calls.judge, 1);
+  assert.equal((await judged(judge, { ...lenient, doubleQuotedStrings: false })).faulty, true);
+  // The reader still has the older schema, so its results are not kept either.
+  judge.advance(100);
+  await judged(judge, lenient);
+  await judged(judge, lenient);
+  assert.equal(backend.calls.judge, 4);
+});
+
+test('a step of a held transaction sees its earlier DDL, and bypasses the cache', async (context) => {
+  const judge = new Judge(openBackend(context), () => {});
+  const request = requestOf('SELECT a FROM t');
+  assert.equal((await judged(judge, request)).faulty, true);
+  assert.equal((await judged(judge, { ...request, prefix: ['CREATE TABLE t(a)'] })).faulty, false);
+  assert.equal((await judged(judge, request)).faulty, true);
+});

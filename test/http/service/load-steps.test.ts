@@ -1,0 +1,53 @@
+// The last step of a load that comes in pieces: when it is refused, and when its answer is lost.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { errorResponse } from '#http/error-response.ts';
+import { type DataReply, resultsReply } from '#http/service/data-request.ts';
+import { LoadReplication } from '#http/service/load.ts';
+import { decodeLoadStep, isLoadStep } from '#protocol/load-step.ts';
+import { openTestApiServer } from '#test/http/test-api-server.ts';
+
+test('a text whose last step is refused leaves nothing that keeps the next load out', async (t) => {
+  const apiServer = await openTestApiServer(t);
+  const { backend } = apiServer;
+  const propose = backend.propose.bind(backend);
+  let refusals = 1;
+  t.mock.method(backend, 'propose', (...[proposal, done]: Parameters<typeof propose>) => {
+    const { command } = proposal;
+    if (isLoadStep(command) && decodeLoadStep(command).kind === 'database' && refusals-- > 0) {
+      done({ kind: 'refused', code: 'disk_full', message: 'not now', applied: 'no' });
+    } else propose(proposal, done);
+  });
+  const body = `BEGIN; CREATE TABLE t(a); INSERT INTO t VALUES('${'x'.repeat(5_000_000)}'); COMMIT`;
+  const load = () => apiServer.send('POST', '/db/load', { user: 'admin', body });
+  assert.match((await load()).text, /not now/);
+  const again = await load();
+  assert.equal(again.status, 200, again.text);
+});
+
+test('a file whose last answer was lost, and that replicas have forgotten, may be loaded', async () => {
+  const replies: DataReply[] = [
+    resultsReply(Buffer.alloc(0), 1),
+    { kind: 'error', answer: errorResponse('leadership_lost', 'lost', 'unknown') },
+    resultsReply(Buffer.alloc(0), 9, 'another load took its place; load it again'),
+    resultsReply(Buffer.alloc(0), 10),
+  ];
+  const sending = new LoadReplication(
+    { data: { run: (_request, done) => done(replies.shift() ?? assert.fail()) }, nowMs: () => 0 },
+    { user: 'ada', requestId: 'r', clientAddress: '' },
+  ).send({
+    baseIndex: 0,
+    bytes: 1,
+    digest: Buffer.alloc(32),
+    read: () => Promise.resolve(Buffer.alloc(1)),
+  });
+  await assert.rejects(sending, { code: 'result_lost', details: { applied: 'unknown' } });
+});
+
+test('a text whose result was lost is not called applied: a statement may have ended it', async (t) => {
+  const { send, backend } = await openTestApiServer(t);
+  const lost = { code: 'result_lost', message: 'it was applied', applied: 'yes' } as const;
+  backend.refuseProposals = { kind: 'refused', ...lost };
+  const { text } = await send('POST', '/db/load', { user: 'admin', body: 'CREATE TABLE t(a);' });
+  assert.match(text, /whether a statement failed.*"code":"result_lost".*"applied":"unknown"/);
+});

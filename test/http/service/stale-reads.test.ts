@@ -1,0 +1,67 @@
+// How old what is read may be: `freshness`, and weak reads around a change of the leader.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { openTestApiServer } from '#test/http/test-api-server.ts';
+
+const leader = { name: 'n2', apiUrl: 'https://127.0.0.1:4003', peerAddress: '127.0.0.1:4004' };
+const user = 'admin';
+const one = '/db/query?q=SELECT+1';
+const oneResult = '{"results":[{"columns":["1"],"types":["integer"],"values":[[1]]}]}';
+
+test('data older than freshness allows is refused at level none, except at the leader', async (context) => {
+  const { send, backend } = await openTestApiServer(context);
+  backend.assumed = { role: 'follower', leader, leaderContactMs: 15 };
+  const stale = '{"results":[],"error":"stale read"}';
+  const asked = async (query: string): Promise<string> =>
+    (await send('GET', `${one}&level=none&${query}`, { user })).text;
+  assert.equal(await asked('freshness=10ms'), stale);
+  assert.equal(await asked('freshness=1s'), oneResult);
+  assert.equal(await asked('freshness=0s'), oneResult);
+  backend.assumed = { ...backend.assumed, commitIndex: 7, dataAgeMs: 1500 };
+  assert.equal(await asked('freshness=1s'), oneResult);
+  assert.equal(await asked('freshness=1s&freshness_strict'), stale);
+  assert.equal(await asked('freshness=2s&freshness_strict'), oneResult);
+  backend.assumed = { dataAgeMs: 1500 };
+  assert.equal(await asked('freshness=1s&freshness_strict'), stale, 'its writer is behind');
+  backend.assumed = { dataAgeMs: 50 };
+  backend.unheardMs = 500;
+  assert.equal(await asked('freshness=10ms&freshness_strict'), oneResult);
+  backend.unheardMs = 700;
+  assert.equal(await asked('freshness=10ms'), stale, 'a leader whose process stands still');
+});
+
+test('a weak read asks a majority once its leader has stood still for an election', async (context) => {
+  const { send, backend } = await openTestApiServer(context);
+  assert.equal((await send('GET', one, { user })).text, oneResult);
+  assert.equal(backend.calls.readIndex, 0);
+  backend.unheardMs = 601;
+  assert.equal((await send('GET', one, { user })).text, oneResult);
+  assert.equal(backend.calls.readIndex, 1);
+});
+
+test('a weak read of a new leader waits for what it has inherited, and reads when that is overdue', async (context) => {
+  const { send, backend } = await openTestApiServer(context);
+  backend.assumed = { inheritedIndex: 9 };
+  const waited = new Promise<readonly [number, (applied: boolean) => void]>((resolve) => {
+    backend.whenApplied = (index, _deadlineMs, done) => resolve([index, done]);
+  });
+  const answer = send('GET', one, { user });
+  const [index, done] = await waited;
+  assert.deepEqual([index, backend.calls.read], [9, 0]);
+  done(false);
+  assert.equal((await answer).text, oneResult);
+});
+
+test('a read that its leader leaves without an answer for seconds is sent to the next', async (context) => {
+  let laterMs = 0;
+  const { send, backend } = await openTestApiServer(context, {
+    apiServer: { nowMs: () => performance.now() / 10 + laterMs },
+  });
+  backend.assumed = { role: 'follower', leader };
+  backend.forward = (_request, done) => {
+    laterMs += 5000;
+    backend.assumed = {};
+    done({ kind: 'refused', code: 'unreachable', message: 'silent', applied: 'unknown' });
+  };
+  assert.equal((await send('GET', one, { user })).text, oneResult);
+});

@@ -4,9 +4,9 @@ import { join, resolve } from 'node:path';
 import { auditFiles, changedFiles, firstOf } from '#audit/audit-writer.ts';
 import { type ChainHead, verifyAudit } from '#audit/chain.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
+import { dataOption } from '#cli/cluster/options.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { dataOption } from './cluster/options.ts';
 import type { Command, CommandInput } from './command.ts';
 import { exitCodes } from './exit-code.ts';
 

@@ -1,9 +1,9 @@
 // `stockade import`: imports rqlite's users into the auth file and its backup into a running
 // cluster.
 import { resolve } from 'node:path';
-import { placeOptions } from '#cli/client/server-place.ts';
+import { withClient } from '#cli/client/api-client.ts';
+import { placeOptions } from '#cli/client/connection-options.ts';
 import { loadFile } from '#cli/client/transfer.ts';
-import { withClient } from '#cli/client/with-client.ts';
 import { fileOptions } from '#cli/users/auth-file-edit.ts';
 import { importUsersFrom } from '#cli/users/import-command.ts';
 import { CodedError } from '#errors.ts';

@@ -6,7 +6,7 @@ import { CodedError } from '#errors.ts';
 import { version } from '#version.ts';
 import type { Command, CommandInput, CommandOption } from './command.ts';
 import { exitCodeOf, exitCodes } from './exit-code.ts';
-import { surviveEndsOfOutput } from './output-ends.ts';
+import { surviveEndsOfOutput } from './process-io.ts';
 
 /** Runs the command line and resolves to the exit code. */
 export const runProgram = async (args: readonly string[]): Promise<number> => {

@@ -13,8 +13,7 @@ import { startNode } from '#server/server.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import type { CommandInput } from './command.ts';
 import { exitCodes } from './exit-code.ts';
-import { notifySystemd, type Word } from './notify-systemd.ts';
-import { startWatchdog } from './watchdog.ts';
+import { notifySystemd, startWatchdog, type Word } from './systemd.ts';
 
 /** Runs a node until it is asked to stop. */
 export const runNode = async (input: CommandInput): Promise<number> => {

@@ -13,7 +13,7 @@ import { ChangeReader } from '#db/changes/read-changes.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { capturing, executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
-import { eventually } from '#test/e2e/cluster.ts';
+import { eventually } from '#test/e2e/support/cluster.ts';
 import { openSink, type Sink } from './sink.ts';
 
 const settingsFrom = (values: Readonly<Record<string, string>>): WebhookSettings | undefined => {

@@ -16,7 +16,7 @@ import { userImportCommand } from '#cli/users/import-command.ts';
 import { userListCommands } from '#cli/users/list-commands.ts';
 import { userTokenCommands } from '#cli/users/token-commands.ts';
 import { CodedError } from '#errors.ts';
-import { patienceMs } from '../e2e/cluster.ts';
+import { patienceMs } from '#test/e2e/support/cluster.ts';
 
 const userCommands = [
   ...userEditCommands,

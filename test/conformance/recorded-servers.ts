@@ -5,10 +5,10 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
 import { join } from 'node:path';
 import { hashPassword } from '#auth/hash-password.ts';
-import { type Answer, type AskOptions, askNode } from '../e2e/ask.ts';
-import { Cluster, eventually } from '../e2e/cluster.ts';
-import { FormedCluster } from '../e2e/formed-cluster.ts';
-import { Running } from '../e2e/running.ts';
+import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+import { type Answer, type AskOptions, askNode } from '#test/e2e/support/request.ts';
+import { Running } from '#test/e2e/support/running.ts';
 
 /** Nodes that run. */
 export interface RecordedServer {

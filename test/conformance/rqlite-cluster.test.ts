@@ -7,8 +7,8 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
-import type { Answer, AskOptions } from '../e2e/ask.ts';
-import { eventually, patienceMs } from '../e2e/cluster.ts';
+import { eventually, patienceMs } from '#test/e2e/support/cluster.ts';
+import type { Answer, AskOptions } from '#test/e2e/support/request.ts';
 import { type RecordedServer, startRecorded, usersOf } from './recorded-servers.ts';
 import { type VolatileRules, withoutVolatile } from './volatile-values.ts';
 

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { connect } from 'node:tls';
 import { apiServerInFlightBytesMax, headerBytesMax } from '#limits.ts';
-import { eventually, patienceMs } from '../e2e/cluster.ts';
+import { eventually, patienceMs } from '#test/e2e/support/cluster.ts';
 import { metricOf } from './raw-client.ts';
 import {
   basic,

@@ -1,13 +1,13 @@
 // What of requests is in the audit log, and what happens while it cannot be written.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { eventually } from '#test/e2e/support/cluster.ts';
 import {
   openTestApiServer,
   type TestApiServer,
   type TestApiServerOptions,
   testUsers,
 } from '#test/http/test-api-server.ts';
-import { eventually } from '../e2e/cluster.ts';
 
 /**
  * An API server whose time stands still: what comes again is one line, however slow the machine is.

@@ -20,7 +20,7 @@ import { propose } from '#server/api/node-rpc.ts';
 import { openNodeLoop } from '#server/open-node-loop.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { commandEntry, temporaryDirectory } from '#test/db/support.ts';
-import { eventually, freePortBase } from '#test/e2e/cluster.ts';
+import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
 import { OwnKnocks } from '#transport/tls-self-test.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 

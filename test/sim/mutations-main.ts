@@ -157,7 +157,7 @@ ${present.join('\n')}
 ## Against real processes
 
 The reads of three real nodes were tried the same way, by hand: with every read-index round ended at once (the fault
-\`a read is answered without the round\`), \`test/e2e/partitions.test.ts\` failed in each of two runs: the leader that
+\`a read is answered without the round\`), \`test/e2e/faults/partitions.test.ts\` failed in each of two runs: the leader that
 stood still, parted, and went on answered a linearizable read with 200 and the row from before the write that
 another leader had acknowledged. As the source stands it answers 503.
 `;

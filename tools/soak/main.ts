@@ -14,7 +14,7 @@ import { ProcessFigures } from './figures.ts';
 import { Load } from './load.ts';
 import { Nodes, pause, until } from './nodes.ts';
 import { seededRandom } from './seeded-random.ts';
-import { judge } from './verdict.ts';
+import { judge } from './verify.ts';
 
 const straceFile = '/usr/bin/strace';
 const mountFile = '/bin/mount';

@@ -1,13 +1,24 @@
 // `stockade backups`: which backups a store holds, the newest first.
 
+import { resolve } from 'node:path';
+import type { BackupStore } from '#backup/store/backup-store.ts';
 import { completeBackups, type ListedBackup } from '#backup/store/catalog.ts';
-import type { Command, CommandInput } from '#cli/command.ts';
+import { openStore, readStoreSettings } from '#backup/store/open-store.ts';
+import type { Command, CommandInput, CommandOption } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError } from '#errors.ts';
+import { systemFiles } from '#io/file-system.ts';
 import { tableText } from '#table.ts';
-import { storeOption, withStore } from './open-store-file.ts';
 
 const example = 'stockade backups --store backups.json';
+
+export const storeOption: CommandOption = {
+  name: 'store',
+  kind: 'text',
+  value: 'FILE',
+  standard: '',
+  meaning: 'file that says where backups are (docs/BACKUPS.md)',
+};
 
 const heads = ['TAKEN', 'CLUSTER', 'ENTRY', 'BYTES', 'NAME'] as const;
 
@@ -45,4 +56,19 @@ export const backupsCommand: Command = {
     { name: 'json', kind: 'switch', value: '', standard: 'false', meaning: 'for programs' },
   ],
   run,
+};
+
+/** Works with the store and closes it. @throws CodedError `config_invalid`, `store_failed` */
+export const withStore = async <Value>(
+  input: CommandInput,
+  work: (store: BackupStore) => Promise<Value>,
+): Promise<Value> => {
+  const path = resolve(input.text('store'));
+  const settings = readStoreSettings(path, systemFiles);
+  const store = await openStore(settings, systemFiles, new AbortController().signal);
+  try {
+    return await work(store);
+  } finally {
+    store.close();
+  }
 };

@@ -4,9 +4,11 @@
 import type { Agent as HttpAgent, IncomingMessage } from 'node:http';
 import { Agent, request as httpsRequest, type RequestOptions } from 'node:https';
 import type { Readable } from 'node:stream';
+import type { CommandInput } from '#cli/command.ts';
+import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError, type ErrorCode, isErrorCode } from '#errors.ts';
 import { plainHttp } from '#io/plain-http.ts';
-import type { ServerPlace } from './server-place.ts';
+import { type ServerPlace, serverPlaceFrom } from './connection-options.ts';
 
 /** An answer whose body is still to be read. */
 export interface OpenAnswer {
@@ -154,4 +156,24 @@ const refusedBy = (status: number, text: string): CodedError => {
   return new CodedError(code, message === '' ? `the server answers ${status}` : message, {
     ...(typeof said.hint === 'string' ? { hint: said.hint } : {}),
   });
+};
+
+// A client of the server that the options of a command name, for as long as the command works.
+
+/** Works with a client, closes it; the exit code of what is done. @throws CodedError */
+export const withClient = async (
+  input: CommandInput,
+  work: (client: ApiClient) => Promise<void>,
+): Promise<number> => {
+  const place = await serverPlaceFrom(input);
+  const client = new ApiClient(place);
+  try {
+    await work(client);
+    return exitCodes.done;
+  } catch (error) {
+    if (!(error instanceof CodedError) || error.code !== 'unauthenticated') throw error;
+    throw new CodedError(error.code, error.message, { hint: place.whose, cause: error });
+  } finally {
+    client.close();
+  }
 };

@@ -1,13 +1,12 @@
 // `stockade backup`, `dump`, `restore`: a database to a file and back, over the API like any
 // client.
-import { contentOfBackup, withFetched } from '#cli/backups/checked-file.ts';
-import { storeOption, withStore } from '#cli/backups/open-store-file.ts';
+import { storeOption, withStore } from '#cli/backups/backups-command.ts';
+import { contentOfBackup, withFetched } from '#cli/backups/verified-download.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
-import type { ApiClient } from './api-client.ts';
-import { placeOptions } from './server-place.ts';
+import { type ApiClient, withClient } from './api-client.ts';
+import { placeOptions } from './connection-options.ts';
 import { loadFile, saveBackup } from './transfer.ts';
-import { withClient } from './with-client.ts';
 
 const say = (text: string): void => {
   process.stderr.write(text);

@@ -1,10 +1,15 @@
 // A command's line to the node of this machine: its own socket in the data directory.
+
 import { connect } from 'node:net';
-import { join, relative } from 'node:path';
+import { join, relative, resolve } from 'node:path';
+import type { CommandInput } from '#cli/command.ts';
 import { CodedError, type ErrorCode, errorMeanings } from '#errors.ts';
+import type { NodeName } from '#identity/node-name.ts';
 import { systemErrorCode } from '#io/file-system.ts';
 import { Channel, type Method } from '#ipc/channel.ts';
 import { type AdminReply, adminFrameBytesMax, adminSocketName } from '#server/admin/admin-rpc.ts';
+import { nodeDirectory } from './node-directory.ts';
+import { typedName } from './options.ts';
 
 /** An open line. */
 export interface AdminClient {
@@ -71,3 +76,28 @@ const ask = async <Request, Value>(
 };
 
 const isErrorCode = (code: string): code is ErrorCode => Object.hasOwn(errorMeanings, code);
+
+// One question to the node of this machine, over its own socket.
+
+/** Asks the node of `--data`. @throws CodedError what it refused, `unreachable` */
+export const askNode = async <Request, Value>(
+  input: CommandInput,
+  method: Method<Request, AdminReply<Value>>,
+  request: Request,
+): Promise<Value> => {
+  const client = await openAdminClient(nodeDirectory(resolve(input.text('data'))).data);
+  try {
+    return await client.ask(method, request);
+  } finally {
+    client.close();
+  }
+};
+
+/** The one name among the words. @throws CodedError `usage` */
+export const oneNameOf = (input: CommandInput, what: string, example: string): NodeName => {
+  const [word, ...more] = input.words;
+  if (word !== undefined && more.length === 0) return typedName(word);
+  throw new CodedError('usage', `name the one member to ${what}`, {
+    hint: `For example: ${example}`,
+  });
+};

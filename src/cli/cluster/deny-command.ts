@@ -1,5 +1,6 @@
 // `stockade deny`: shuts out a node or one certificate, at once and until it is lifted. Asks the
 // node of this machine, which takes over the leadership if it has to; no CA key is needed.
+
 import { X509Certificate } from 'node:crypto';
 import { resolve } from 'node:path';
 import type { Command, CommandInput } from '#cli/command.ts';
@@ -14,8 +15,7 @@ import { certificateIdentityOf, keyPinOf, purpose } from '#tls/certificate.ts';
 import { canonicalSerial, marksOf } from '#tls/deny-list.ts';
 import { openAdminClient } from './admin-client.ts';
 import { nodeDirectory } from './node-directory.ts';
-import { dataOption } from './options.ts';
-import { typedName } from './typed-name.ts';
+import { dataOption, typedName } from './options.ts';
 
 /** Bytes of a reason: it is in every configuration entry from then on. */
 const reasonBytesMax = 200;

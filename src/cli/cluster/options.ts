@@ -1,5 +1,8 @@
 // Options that several of the cluster's commands share.
 import type { CommandOption } from '#cli/command.ts';
+import { durationMsOf } from '#duration.ts';
+import { CodedError } from '#errors.ts';
+import { type NodeName, nodeNameFrom } from '#identity/node-name.ts';
 import { standardDirectory } from './node-directory.ts';
 
 const port = (name: string, standard: string, meaning: string): CommandOption => ({
@@ -64,4 +67,32 @@ export const watchOption: CommandOption = {
   value: '',
   standard: 'false',
   meaning: 'show it again every second, until Ctrl-C',
+};
+
+// Node names that somebody types: a wrong one is wrong usage, not a bad configuration.
+
+/** @throws CodedError `usage` with the rule when the word is not a node name */
+export const typedName = (word: string): NodeName => {
+  try {
+    return nodeNameFrom(word);
+  } catch (error) {
+    if (!(error instanceof CodedError)) throw error;
+    throw new CodedError('usage', error.message, error.details);
+  }
+};
+
+// Command-line options that take a duration.
+
+/** Milliseconds within the bounds. @throws CodedError `usage` */
+export const durationMsFrom = (
+  option: string,
+  text: string,
+  minMs: number,
+  maxMs: number,
+): number => {
+  const ms = durationMsOf(text);
+  if (ms !== undefined && ms >= minMs && ms <= maxMs) return ms;
+  throw new CodedError('usage', `--${option} is ${JSON.stringify(text)}`, {
+    hint: `Use ${minMs / 1000}s to ${maxMs / 60_000}m, for example 15m.`,
+  });
 };

@@ -2,13 +2,12 @@
 // cluster; a table for people, JSON for programs, once or again and again.
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
-import { hasNoReader } from '#cli/output-ends.ts';
-import { type StopRequest, stopRequest } from '#cli/stop-request.ts';
+import { hasNoReader, type StopRequest, stopRequest } from '#cli/process-io.ts';
 import { CodedError } from '#errors.ts';
-import { type AdminStatus, adminStatus } from '#server/admin/admin-rpc.ts';
-import { askNode } from './ask-node.ts';
+import { type AdminMember, type AdminStatus, adminStatus } from '#server/admin/admin-rpc.ts';
+import { tableText } from '#table.ts';
+import { askNode } from './admin-client.ts';
 import { dataOption, jsonOption, watchOption } from './options.ts';
-import { nodesText, statusText } from './status-text.ts';
 
 /** Between two looks of `--watch`. */
 const watchEveryMs = 1000;
@@ -118,3 +117,52 @@ export const readyCommand: Command = {
     return ready ? exitCodes.done : exitCodes.unreachable;
   },
 };
+
+// How a node and its cluster stand, as people read it.
+
+const heads = ['NAME', 'ROLE', 'STATE', 'BEHIND', 'PEER', 'API'] as const;
+
+const stateOf = ({ name, up, denied, silentMs }: AdminMember, leader: string): string => {
+  if (denied === true) return 'denied';
+  if (name === leader) return 'leads';
+  if (up) return 'up';
+  return silentMs === undefined ? 'down' : `down for ${secondsText(silentMs)}`;
+};
+
+const secondsText = (ms: number): string => {
+  const seconds = Math.round(ms / 1000);
+  if (seconds < 120) return `${seconds}s`;
+  const minutes = Math.round(seconds / 60);
+  return minutes < 120 ? `${minutes}m` : `${Math.round(minutes / 60)}h`;
+};
+
+/** The members as one node sees them. How far they are behind only the leader knows. */
+export const nodesText = ({ members, leader }: AdminStatus): string =>
+  tableText([
+    heads,
+    ...members.map((member) => [
+      member.name,
+      member.role,
+      stateOf(member, leader),
+      member.name === leader ? '0' : String(member.entriesBehind ?? '-'),
+      member.peerAddress,
+      member.apiUrl,
+    ]),
+  ]);
+
+/** What a node says of itself. */
+export const statusText = (status: AdminStatus): string => {
+  const { name, role, voter, ready, leader, appliedIndex, commitIndex } = status;
+  const behind = commitIndex - appliedIndex;
+  const facts: readonly (readonly [string, string])[] = [
+    ['node', `${name}: ${role}, ${voter ? 'votes' : 'does not vote'}, ${readyText(ready)}`],
+    ['leader', leader === '' ? 'none' : `${leader} in term ${status.term}`],
+    ['applied', `${appliedIndex}${behind > 0 ? `, ${behind} behind` : ''}`],
+    ['cluster', status.cluster],
+    ['version', status.version],
+    ...(status.alarms ?? []).map((alarm) => ['ALARM', alarm] as const),
+  ];
+  return `${tableText(facts)}\n${nodesText(status)}`;
+};
+
+const readyText = (ready: boolean): string => (ready ? 'ready' : 'not ready');

@@ -1,17 +1,16 @@
 // The shell's own commands: a table of names, words and work, from which `.help` is made.
 
 import { resolve } from 'node:path';
-import { reap, takeSnapshot } from '#cli/client/disk-commands.ts';
+import { reap, takeSnapshot } from '#cli/client/maintenance-commands.ts';
 import { loadFile, saveBackup } from '#cli/client/transfer.ts';
 import { nearestOf } from '#config/nearest.ts';
 import { CodedError } from '#errors.ts';
 import { openStream } from '#io/file-streams.ts';
 import { appendText } from '#io/text-files.ts';
 import { tableText } from '#table.ts';
-import { levels } from './levels.ts';
 import { modes, safeText } from './render.ts';
-import { scriptLines } from './script-lines.ts';
-import type { RunCommand, Session } from './session.ts';
+import { scriptLines } from './script.ts';
+import { levels, type RunCommand, type Session } from './session.ts';
 
 /** One command. */
 interface DotCommand {

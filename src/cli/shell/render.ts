@@ -1,7 +1,6 @@
 // Rows as text: columns for people, CSV and JSON for programs. What comes out of a database may
 // hold anything: where people look, control characters are shown, never obeyed.
-import { type Cell, NumberText } from './exact-json.ts';
-import type { RowsResult } from './results.ts';
+import { type Cell, NumberText, type RowsResult } from './results.ts';
 
 /** How rows are shown. */
 export const modes = ['column', 'csv', 'json', 'line'] as const;

@@ -2,11 +2,9 @@
 // texts. The same for a person who types and for a file that is piped in.
 import type { ApiClient } from '#cli/client/api-client.ts';
 import { CodedError } from '#errors.ts';
-import type { DataPath } from './data-path.ts';
-import type { Level } from './levels.ts';
 import { type Mode, rowsText, safeText } from './render.ts';
 import { resultsFrom, type StatementResult } from './results.ts';
-import { createsTemporary, isReliedOn, looksBack } from './script-hazards.ts';
+import { createsTemporary, isReliedOn, looksBack } from './script.ts';
 import { isComplete, splitSql } from './split-sql.ts';
 
 /** What a session can be told to do otherwise. */
@@ -225,3 +223,25 @@ const wordsOf = (line: string): readonly string[] =>
   [...line.matchAll(/"([^"]*)"|'([^']*)'|(\S+)/g)].map(
     (match) => match[1] ?? match[2] ?? match[3] ?? '',
   );
+
+// How fresh a read must be, by the names of the API.
+
+/** Read levels of the API. */
+export const levels = ['none', 'weak', 'linearizable', 'strong', 'auto'] as const;
+/** One of them. */
+export type Level = (typeof levels)[number];
+
+// Which route runs what is typed: the one that the user may use.
+
+/** A route for statements. */
+export type DataPath = '/db/request' | '/db/query' | '/db/execute';
+
+/**
+ * The route for a user with these permissions. Who may neither read nor write gets the one for
+ * both: its refusal names what is missing.
+ */
+export const dataPathFor = (permissions: readonly string[]): DataPath => {
+  const may = (name: string): boolean => permissions.includes(name) || permissions.includes('all');
+  if (may('query') === may('execute')) return '/db/request';
+  return may('query') ? '/db/query' : '/db/execute';
+};

@@ -1,17 +1,14 @@
 // `stockade shell`: SQL at the terminal, or from a pipe for programs.
 import { ApiClient } from '#cli/client/api-client.ts';
-import { placeOptions, serverPlaceFrom } from '#cli/client/server-place.ts';
+import { placeOptions, serverPlaceFrom } from '#cli/client/connection-options.ts';
 import type { Command, CommandInput, CommandOption } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError } from '#errors.ts';
-import { type DataPath, dataPathFor } from './data-path.ts';
 import { runDotCommand } from './dot-commands.ts';
-import { historyPath } from './history.ts';
-import { type Level, levels } from './levels.ts';
 import { type Mode, modes } from './render.ts';
-import { scriptLines } from './script-lines.ts';
-import { Session } from './session.ts';
-import { runTerminal } from './terminal.ts';
+import { scriptLines } from './script.ts';
+import { type DataPath, dataPathFor, type Level, levels, Session } from './session.ts';
+import { historyPath, runTerminal } from './terminal.ts';
 
 const chosen = (name: string, choices: readonly string[], meaning: string): CommandOption => ({
   name,

@@ -1,5 +1,11 @@
 // Where things are in the directory of `stockade up`.
+
+import { createServer } from 'node:net';
 import { join } from 'node:path';
+import { adminName } from '#cli/initial-files.ts';
+import { CodedError } from '#errors.ts';
+import { systemErrorCode } from '#io/file-system.ts';
+import type { SupervisedNode } from './supervise.ts';
 
 /** Paths of one node in the directory. */
 export interface NodeLayout {
@@ -58,3 +64,101 @@ export const upLayout = (root: string, count: number, portBase: number): UpLayou
     };
   }),
 });
+
+// `up.json`: the mark that a directory was made by `stockade up`, and how. A directory without it
+// that is not empty is somebody else's and is left alone.
+
+const formatVersion = 1;
+
+/** How the cluster in the directory was made. */
+export interface UpMark {
+  readonly nodes: number;
+  readonly portBase: number;
+}
+
+/** The text of up.json. */
+export const markText = (mark: UpMark): string =>
+  `${JSON.stringify({ version: formatVersion, ...mark }, null, 2)}\n`;
+
+/** @throws CodedError `data_directory_foreign` when the text is not a mark of this version */
+export const markFrom = (path: string, text: string): UpMark => {
+  let fields: Record<string, unknown> = {};
+  try {
+    fields = { ...(JSON.parse(text) as object) };
+  } catch {
+    // Falls through to the refusal below.
+  }
+  const { version, nodes, portBase } = fields;
+  if (version !== formatVersion || typeof nodes !== 'number' || typeof portBase !== 'number') {
+    throw new CodedError(
+      'data_directory_foreign',
+      `${path} is not of this version of stockade up`,
+      {
+        hint: 'Use the version that made the directory, or another directory: --data DIR.',
+      },
+    );
+  }
+  return { nodes, portBase };
+};
+
+// `cluster.json`: where a running cluster of `stockade up` is found. Written when every node
+// serves, rewritten when a process id changes, removed at a clean stop.
+
+/** The text of cluster.json; all paths are absolute. */
+export const clusterFileText = (
+  layout: UpLayout,
+  nodes: readonly SupervisedNode<NodeLayout>[],
+): string =>
+  `${JSON.stringify(
+    {
+      ca: layout.httpsCa,
+      peerCa: layout.peerCa,
+      clientCa: layout.httpsCa,
+      authority: layout.authority,
+      admin: {
+        user: adminName,
+        passwordFile: layout.adminPassword,
+        certificate: layout.adminCertificate,
+        key: layout.adminKey,
+      },
+      auth: layout.auth,
+      nodes: nodes.map(({ layout: node, pid }) => ({
+        name: node.name,
+        url: `https://127.0.0.1:${node.httpPort}`,
+        peer: `127.0.0.1:${node.peerPort}`,
+        // Never 0 for a node that is down: a signal to that reaches the sender's whole group.
+        pid: pid === 0 ? null : pid,
+        data: node.data,
+        config: node.config,
+      })),
+    },
+    null,
+    2,
+  )}\n`;
+
+// Whether the ports of a cluster are free, asked before anything is made or started.
+
+/** The error code of listening on a port of loopback, undefined when it works. */
+const listenFault = (port: number): Promise<string | undefined> =>
+  new Promise((resolve) => {
+    const server = createServer();
+    server.once('error', (error) => resolve(systemErrorCode(error) ?? error.message));
+    server.listen(port, '127.0.0.1', () => server.close(() => resolve(undefined)));
+  });
+
+/** @throws CodedError `address_in_use` that names the first port that is taken */
+export const requireFreePorts = async (layout: UpLayout): Promise<void> => {
+  for (const { name, httpPort, peerPort } of layout.nodes) {
+    for (const port of [httpPort, peerPort]) {
+      const fault = await listenFault(port);
+      if (fault === undefined) continue;
+      const why =
+        fault === 'EADDRINUSE' ? 'is in use by another program' : `cannot be used: ${fault}`;
+      throw new CodedError('address_in_use', `port ${port} (node ${name}) ${why}`, {
+        hint:
+          'If this cluster runs already, use it; else choose other ports and another directory: ' +
+          '--port-base 5001 --data DIR.',
+      });
+    }
+  }
+};

@@ -1,20 +1,20 @@
 // Makes the directory of `stockade up`: two CAs, certificates, an administrator, one configuration
 // a node. An interrupted run leaves nothing half done (whole-directory.ts).
+
 import { join } from 'node:path';
 import { type AuthorityDirectory, signingAuthority, trustText } from '#certs-tool/ca/directory.ts';
 import { createAuthorityDirectory } from '#certs-tool/ca/generations.ts';
 import { type IssuedFor, issueFor } from '#certs-tool/ca/issuance.ts';
 import type { Holder } from '#certs-tool/pki/holder.ts';
-import { adminName, newAdministrator } from '#cli/administrator.ts';
-import { authorityMachine, noPassphrase } from '#cli/cluster/authority.ts';
-import { nodeConfigText } from '#cli/node-config-text.ts';
+import { authorityMachine, noPassphrase } from '#cli/admission/authority.ts';
 import {
   authorityMode,
   makeWholeDirectory,
   publicMode,
   textWriter,
   type WriteText,
-} from '#cli/whole-directory.ts';
+} from '#cli/atomic-directory.ts';
+import { adminName, newAdministrator, nodeConfigText } from '#cli/initial-files.ts';
 import {
   bootstrapFileName,
   bootstrapText,
@@ -28,8 +28,7 @@ import { invariant } from '#invariant.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import type { MemberRecord } from '#protocol/member.ts';
-import { type NodeLayout, type UpLayout, upLayout } from './layout.ts';
-import { markText } from './mark.ts';
+import { markText, type NodeLayout, type UpLayout, upLayout } from './layout.ts';
 
 const hosts: readonly string[] = ['127.0.0.1', 'localhost'];
 

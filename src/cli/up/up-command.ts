@@ -1,23 +1,27 @@
 // `stockade up`: a whole secure cluster on loopback, for trying and testing. The first run makes
 // the directory, every run starts its nodes, watches them and stops them together.
+
+import { request } from 'node:https';
 import { resolve } from 'node:path';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
-import { type StopRequest, stopRequest } from '#cli/stop-request.ts';
+import { type StopRequest, stopRequest } from '#cli/process-io.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemErrorCode, systemFiles } from '#io/file-system.ts';
 import { openAppend } from '#io/open-append.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
-import { clusterFileText } from './cluster-file.ts';
-import { requireFreePorts } from './free-ports.ts';
-import { type NodeLayout, type UpLayout, upLayout } from './layout.ts';
-import { markFrom } from './mark.ts';
+import {
+  clusterFileText,
+  markFrom,
+  type NodeLayout,
+  requireFreePorts,
+  type UpLayout,
+  upLayout,
+} from './layout.ts';
 import { prepareDirectory } from './prepare.ts';
 import { type SupervisedNode, superviseNode } from './supervise.ts';
-import { waitUntilReady } from './wait-until-ready.ts';
-import { welcomeText } from './welcome.ts';
 
 const nodesMax = 9;
 const stopGraceMs = 15_000;
@@ -218,4 +222,66 @@ export const upCommand: Command = {
     },
   ],
   run,
+};
+
+// Waits until a node of `stockade up` serves: asks its /readyz over HTTPS, trusting its CA only.
+
+/** One question; false for every answer but 200 and for every error. */
+const askReady = (port: number, ca: string): Promise<boolean> =>
+  new Promise((resolve) => {
+    const asked = request(
+      { host: '127.0.0.1', port, path: '/readyz', method: 'GET', ca, timeout: 2000, agent: false },
+      (response) => {
+        response.resume();
+        resolve(response.statusCode === 200);
+      },
+    );
+    asked.on('timeout', () => asked.destroy());
+    asked.on('error', () => resolve(false));
+    asked.end();
+  });
+
+const askEveryMs = 50;
+
+/** Resolves true when the node serves, false when `given up` says so first. */
+export const waitUntilReady = async (
+  port: number,
+  ca: string,
+  givenUp: () => boolean,
+): Promise<boolean> => {
+  while (!givenUp()) {
+    if (await askReady(port, ca)) return true;
+    await new Promise((resolve) => setTimeout(resolve, askEveryMs));
+  }
+  return false;
+};
+
+// What `stockade up` prints when all nodes serve: commands that can be pasted.
+
+const quoted = (path: string): string =>
+  /^[A-Za-z0-9_./-]+$/.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`;
+
+/** The text for standard output. */
+export const welcomeText = (layout: UpLayout, resumed: boolean): string => {
+  const [first, second = first] = layout.nodes;
+  if (first === undefined || second === undefined) return '';
+  const count = layout.nodes.length;
+  const curl = (port: number, path: string, rest: string): string =>
+    `  curl --cacert ${quoted(layout.httpsCa)} -u "admin:$(cat ${quoted(layout.adminPassword)})" \\\n` +
+    `    https://127.0.0.1:${port}${path}${rest}\n`;
+  const body = (json: string): string =>
+    ` \\\n    -H 'Content-Type: application/json' -d '${json}'`;
+  const nodes = layout.nodes
+    .map(({ name, httpPort }) => `  ${name}  https://127.0.0.1:${httpPort}\n`)
+    .join('');
+  return (
+    `\nStockade ${resumed ? 'is running again' : 'is running'}: ` +
+    `${count} ${count === 1 ? 'node' : 'nodes'}, HTTPS, ` +
+    `mutual TLS 1.3 between nodes, one administrator.\n\n${nodes}\n` +
+    `Everything is in ${layout.root}\n\n` +
+    `Create a table:\n\n${curl(first.httpPort, '/db/execute', body('["CREATE TABLE IF NOT EXISTS greeting (id INTEGER PRIMARY KEY, text TEXT)"]'))}\n` +
+    `Insert a row:\n\n${curl(first.httpPort, '/db/execute', body('[["INSERT INTO greeting (text) VALUES (?)", "hello"]]'))}\n` +
+    `Read it ${count === 1 ? 'back' : 'from another node'}:\n\n${curl(second.httpPort, "/db/query -G --data-urlencode 'q=SELECT * FROM greeting'", '')}\n` +
+    'Ctrl-C stops everything cleanly; the same command resumes it with its data.\n'
+  );
 };

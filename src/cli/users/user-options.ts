@@ -1,6 +1,6 @@
 // Options and words that several of the commands for users share.
 import { isPermission, permissionNames } from '#auth/principal.ts';
-import { durationMsFrom } from '#cli/cluster/duration.ts';
+import { durationMsFrom } from '#cli/cluster/options.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { nearestOf } from '#config/nearest.ts';
 import { CodedError } from '#errors.ts';

@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createAuthority, issueHttps } from '#certs-tool/pki/authority.ts';
 import { clusterIdFromBytes } from '#identity/cluster-id.ts';
-import { eventually } from '#test/e2e/cluster.ts';
+import { eventually } from '#test/e2e/support/cluster.ts';
 
 const program = '/usr/bin/etcd';
 

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { connect } from 'node:tls';
 import { pipelinedRequestsMax } from '#http/limits.ts';
+import { eventually } from '#test/e2e/support/cluster.ts';
 import {
   basic,
   openTestApiServer,
@@ -10,7 +11,6 @@ import {
   testPassword,
   testUsers,
 } from '#test/http/test-api-server.ts';
-import { eventually } from '../../e2e/cluster.ts';
 import { getRequest, metricOf, openTls, queryRequest } from '../raw-client.ts';
 
 const headOf = (line: string, user = 'admin'): string =>

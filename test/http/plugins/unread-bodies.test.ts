@@ -12,6 +12,7 @@ import {
 } from '#http/limits.ts';
 import { BodyDiscarder } from '#http/plugins/bodies.ts';
 import { eventually } from '#test/e2e/cluster.ts';
+import { eventually } from '#test/e2e/support/cluster.ts';
 import { basic, openTestApiServer, testPassword } from '#test/http/test-api-server.ts';
 
 /** A client that announced a body beyond the bound, and has its answer before it sent any of it. */

@@ -7,6 +7,7 @@ import { newToken } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { eventually } from '#test/e2e/cluster.ts';
+import { eventually } from '#test/e2e/support/cluster.ts';
 import {
   basic,
   openTestApiServer,

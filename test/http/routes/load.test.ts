@@ -9,6 +9,7 @@ import { gzipSync } from 'node:zlib';
 import { CodedError } from '#errors.ts';
 import { fileOf } from '#test/db/load/support.ts';
 import { eventually } from '#test/e2e/cluster.ts';
+import { eventually } from '#test/e2e/support/cluster.ts';
 import {
   type Answer,
   basic,

@@ -11,7 +11,7 @@ import { Quota } from '#server/disk/quota.ts';
 import { ReserveFile, reserveFileName } from '#server/disk/reserve-file.ts';
 import { Alarms } from '#telemetry/alarms.ts';
 import { createLogger } from '#telemetry/logger.ts';
-import { eventually } from '#test/e2e/cluster.ts';
+import { eventually } from '#test/e2e/support/cluster.ts';
 
 const mib = 1024 * 1024;
 const gib = 1024 * mib;

@@ -9,7 +9,7 @@ import { fileURLToPath } from 'node:url';
 import { openWriter } from '#db/writer/open-writer.ts';
 import { systemEffects } from '#io/effects.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
-import { eventually } from '#test/e2e/cluster.ts';
+import { eventually } from '#test/e2e/support/cluster.ts';
 import { type ReaderProcess, startReaderProcess } from '#workers/reader/reader-process.ts';
 import { runRead } from '#workers/reader/reader-rpc.ts';
 

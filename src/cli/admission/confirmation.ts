@@ -1,0 +1,46 @@
+// Asks the person at the terminal whether two screens show the same words.
+
+import { createInterface } from 'node:readline/promises';
+import { CodedError } from '#errors.ts';
+
+/** @throws CodedError `permission_denied` unless the person says yes */
+export const confirmed = async ({
+  name,
+  keyPin,
+}: {
+  readonly name: string;
+  /** SHA-256 of the key, hexadecimal. */
+  readonly keyPin: string;
+}): Promise<void> => {
+  const terminal = createInterface({ input: process.stdin, output: process.stderr });
+  const question = `Does the screen of ${name} show these words?\n  ${keyWordsOf(keyPin)}\nyes or no: `;
+  // The end of the input is no yes.
+  const ended = new Promise<string>((resolve) => terminal.once('close', () => resolve('no')));
+  const said = await Promise.race([terminal.question(question), ended]);
+  terminal.close();
+  if (said.trim().toLowerCase() === 'yes') return;
+  throw new CodedError('permission_denied', `the words of ${name} were not confirmed`, {
+    hint: 'Somebody else may hold the token; make a new one.',
+  });
+};
+
+// Six words of a key's hash, for two people to compare by voice. Each holds 16 bits as a
+// pronounceable row of consonants and vowels (Wilkerson, "Proquints", 2009): 96 bits in all.
+const consonants = 'bdfghjklmnprstvz';
+const vowels = 'aiou';
+const words = 6;
+
+const wordOf = (bits: number): string =>
+  [
+    consonants.charAt((bits >> 12) & 15),
+    vowels.charAt((bits >> 10) & 3),
+    consonants.charAt((bits >> 6) & 15),
+    vowels.charAt((bits >> 4) & 3),
+    consonants.charAt(bits & 15),
+  ].join('');
+
+/** The words of a pin (hexadecimal, at least 24 digits). */
+export const keyWordsOf = (pin: string): string =>
+  Array.from({ length: words }, (_, at) =>
+    wordOf(Number.parseInt(pin.slice(at * 4, at * 4 + 4), 16)),
+  ).join(' ');

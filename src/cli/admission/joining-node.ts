@@ -1,0 +1,168 @@
+// The directory of a node that joins: keys and disk identity are made before first contact and kept
+// when something goes wrong on the way, so that the same command can be run again and is the same
+// node. Configuration comes last: with it the directory is done.
+
+import { join } from 'node:path';
+import { createRequest } from '#certs-tool/pki/csr.ts';
+import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
+import {
+  type DirectoryEffects,
+  makeWholeDirectory,
+  publicMode,
+  textWriter,
+} from '#cli/atomic-directory.ts';
+import { type NodeDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
+import type { JoinAnswer } from '#cluster/join/join-messages.ts';
+import { foreignKeysIn } from '#config/joined-settings.ts';
+import { identityFileName, identityFrom, identityText } from '#data-directory/identity-file.ts';
+import { readPrivateText } from '#data-directory/node-files.ts';
+import { CodedError } from '#errors.ts';
+import type { ClusterId } from '#identity/cluster-id.ts';
+import type { NodeName } from '#identity/node-name.ts';
+import { type StoreId, storeIdFrom } from '#identity/store-id.ts';
+import { systemClock } from '#io/clock.ts';
+import { systemErrorCode } from '#io/file-system.ts';
+import { writeFileAtomically } from '#io/write-file-atomically.ts';
+import { checkHttpsMaterial, checkPeerMaterial } from '#tls/material.ts';
+import { namesIn, type Places, requireFreeDirectory } from './node-location.ts';
+import { configText } from './prepare-first-node.ts';
+
+const storeIdBytes = 16;
+
+/** What is in it before first contact. */
+export interface JoiningDirectory {
+  readonly directory: NodeDirectory;
+  readonly store: StoreId;
+  /** PKCS#8 PEM. */
+  readonly peerKey: string;
+  readonly httpsKey: string;
+}
+
+const keyPath = (directory: NodeDirectory, name: 'peer' | 'https'): string =>
+  join(directory.certs, `${name}.key`);
+
+/**
+ * Makes the directory, or goes on with one that an interrupted join of the same node left.
+ *
+ * @throws CodedError `already_exists` when something else is there
+ */
+export const openJoiningDirectory = (
+  root: string,
+  joiningNode: JoiningNodeName,
+  effects: DirectoryEffects,
+): JoiningDirectory => {
+  const names = namesIn(root, effects.files);
+  const begun = names.includes('data') && !names.includes('node.yaml');
+  if (!begun) {
+    requireFreeDirectory(root, effects.files);
+    makeWholeDirectory(root, effects, (temporary) =>
+      fill(nodeDirectory(temporary), joiningNode, effects),
+    );
+  }
+  const directory = nodeDirectory(root);
+  const path = join(directory.data, identityFileName);
+  const identity = identityFrom(path, readPrivateText(path, effects.files));
+  if (identity.cluster !== joiningNode.cluster || identity.name !== joiningNode.name) {
+    throw new CodedError(
+      'already_exists',
+      `${root} was made by an unfinished join of ${identity.name}, not of ${joiningNode.name} in this cluster`,
+      { hint: 'Choose another directory with --data DIR, or remove this one.' },
+    );
+  }
+  return {
+    directory,
+    store: identity.store,
+    peerKey: readPrivateText(keyPath(directory, 'peer'), effects.files),
+    httpsKey: readPrivateText(keyPath(directory, 'https'), effects.files),
+  };
+};
+
+const fill = (
+  directory: NodeDirectory,
+  joiningNode: JoiningNodeName,
+  effects: DirectoryEffects,
+): void => {
+  const { files, random } = effects;
+  const write = textWriter(effects);
+  for (const path of [directory.certs, directory.data]) files.createDirectory(path);
+  write(keyPath(directory, 'peer'), newKeyPair().key);
+  write(keyPath(directory, 'https'), newKeyPair().key);
+  const store = storeIdFrom(Buffer.from(random.bytes(storeIdBytes)).toString('hex'));
+  const { name, cluster } = joiningNode;
+  write(
+    join(directory.data, identityFileName),
+    identityText({ name, cluster, store, hasLog: false }),
+  );
+};
+
+/** Puts the answer's files into the directory, the configuration last. */
+export const completeJoiningDirectory = (
+  directory: NodeDirectory,
+  joiningNode: JoiningNodeName,
+  places: Places,
+  answer: JoinAnswer,
+  effects: DirectoryEffects,
+): void => {
+  const put = (path: string, text: string, mode?: number): void =>
+    writeFileAtomically(
+      { path, content: Buffer.from(text), ...(mode === undefined ? {} : { mode }) },
+      effects,
+    );
+  try {
+    put(join(directory.certs, 'peer.crt'), answer.peerCertificate, publicMode);
+    put(join(directory.certs, 'peer-ca.crt'), answer.peerCa, publicMode);
+    put(join(directory.certs, 'https.crt'), answer.httpsCertificate, publicMode);
+    put(join(directory.certs, 'client-ca.crt'), answer.clientCa, publicMode);
+    put(directory.auth, answer.authFile);
+    const foreignKeys = foreignKeysIn(answer.clusterRecord);
+    put(directory.config, configText('stockade join', joiningNode.name, places, foreignKeys));
+  } catch (cause) {
+    throw new CodedError('storage_failed', `${directory.root} could not be completed`, {
+      cause,
+      hint: `The disk says ${systemErrorCode(cause) ?? 'no'}; mend it and run the same command again.`,
+    });
+  }
+};
+
+// The two certificate requests of a joining node: for its peer port and for its API.
+
+/** Who a joining node will be. */
+export interface JoiningNodeName {
+  readonly name: NodeName;
+  readonly cluster: ClusterId;
+}
+
+/** PKCS#10, PEM. */
+export const joiningNodeRequests = (
+  { name, cluster }: JoiningNodeName,
+  { host, peerHosts, httpsHosts }: Places,
+  { peerKey, httpsKey }: Pick<JoiningDirectory, 'peerKey' | 'httpsKey'>,
+): { readonly peerRequest: string; readonly httpsRequest: string } => ({
+  peerRequest: createRequest({
+    cluster,
+    holder: { kind: 'node', name },
+    hosts: peerHosts,
+    key: peerKey,
+  }).request,
+  httpsRequest: createRequest({
+    cluster,
+    holder: { kind: 'https', name: host },
+    hosts: httpsHosts,
+    key: httpsKey,
+  }).request,
+});
+
+// What a joining node was given must be what its node can serve with: better now than at its start.
+
+/** @throws CodedError `certificate_invalid`, `certificate_expired` with what is wrong */
+export const requireUsable = (
+  answer: Omit<JoinAnswer, 'authFile' | 'clusterRecord'>,
+  expected: JoiningNodeName,
+  { peerKey, httpsKey }: Pick<JoiningDirectory, 'peerKey' | 'httpsKey'>,
+): void => {
+  const nowMs = systemClock.wallMs();
+  const peer = { certificate: answer.peerCertificate, key: peerKey, ca: answer.peerCa };
+  checkPeerMaterial(peer, expected, nowMs);
+  const { httpsCertificate, clientCa } = answer;
+  checkHttpsMaterial({ certificate: httpsCertificate, key: httpsKey, clientCa }, nowMs);
+};

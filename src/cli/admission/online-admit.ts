@@ -1,0 +1,194 @@
+// The signer: opens grants at the node of this machine, prints the line for each joining node,
+// signs as they come, and ends when all are members or the time is up. It holds the CA's key; the
+// node asks it over the node's own socket.
+
+import { randomBytes } from 'node:crypto';
+import type { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
+import { type AdminClient, openAdminClient } from '#cli/cluster/admin-client.ts';
+import { type StopRequest, say } from '#cli/process-io.ts';
+import { grantKeyFrom } from '#cluster/join/grant-key.ts';
+import { tokenText } from '#cluster/join/token.ts';
+import { CodedError } from '#errors.ts';
+import type { NodeName } from '#identity/node-name.ts';
+import {
+  type AdminMember,
+  adminGrant,
+  adminSignFor,
+  adminStatus,
+  type SignedCertificates,
+  type SignRequest,
+  signCertificates,
+} from '#server/admin/admin-rpc.ts';
+import {
+  authorityPin,
+  type Passphrase,
+  requireKeys,
+  requireSettled,
+  signJoiningNode,
+} from './authority.ts';
+import { certifiedHosts } from './certified-hosts.ts';
+import { confirmed } from './confirmation.ts';
+
+const seedBytes = 32;
+const lookEveryMs = 300;
+
+/** Whom to let in, and how. */
+export interface Admittance {
+  /** The data directory of the node of this machine. */
+  readonly data: string;
+  readonly authority: AuthorityDirectory;
+  readonly names: readonly NodeName[];
+  /** Hosts that the operator named for their certificates. */
+  readonly hosts: readonly string[];
+  readonly readReplica: boolean;
+  readonly ttlMs: number;
+  /** Asks the person at the terminal to compare words before each signature. */
+  readonly confirm: boolean;
+  /** Opens CA keys that are sealed. */
+  readonly passphrase: Passphrase | undefined;
+  readonly stop: StopRequest;
+}
+
+/**
+ * Resolves to the names that did not join in time: none when all did.
+ *
+ * @throws CodedError what the node refused, `unreachable` when it does not run
+ */
+export const admitJoiningNodes = async (options: Admittance): Promise<readonly string[]> => {
+  const { data, authority, names, passphrase } = options;
+  requireSettled(authority);
+  requireKeys(authority, passphrase);
+  const signer = new Signer(options);
+  let client = await openAdminClient(data);
+  try {
+    await requireSameCluster(client, authority);
+    const expiresMs = await openGrants(client, signer, options);
+    const left = new Set<string>(names);
+    while (left.size > 0 && !options.stop.isAsked() && Date.now() < expiresMs) {
+      await Promise.race([pause(), options.stop.asked]);
+      client = await lineTo(client, signer, options);
+      for (const member of await membersOf(client)) {
+        if (!isThere(member) || !left.delete(member.name)) continue;
+        say(`${member.name} is a member (${member.role})`);
+      }
+    }
+    return [...left];
+  } finally {
+    client.close();
+  }
+};
+
+const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, lookEveryMs));
+
+/** It votes, or will never have to, and this node hears it. */
+const isThere = ({ role, up }: AdminMember): boolean => up && role !== 'learner';
+
+const requireSameCluster = async (
+  client: AdminClient,
+  authority: AuthorityDirectory,
+): Promise<void> => {
+  const { cluster } = await client.ask(adminStatus, undefined);
+  if (cluster === authority.cluster) return;
+  throw new CodedError(
+    'config_invalid',
+    `the authority in ${authority.path} is of cluster ${authority.cluster}, this node is of ${cluster}`,
+    { hint: "Name the authority directory of this node's cluster with --authority DIR." },
+  );
+};
+
+/** Opens the grants and prints the lines; gives the moment when they end. */
+const openGrants = async (
+  client: AdminClient,
+  signer: Signer,
+  { names, authority, ttlMs, readReplica }: Admittance,
+): Promise<number> => {
+  const seeds = names.map((name) => ({ name, seed: randomBytes(seedBytes) }));
+  signer.serve(client);
+  const { expiresMs, address } = await client.ask(adminGrant, {
+    ttlMs,
+    grants: seeds.map(({ name, seed }) => ({
+      name,
+      publicKey: grantKeyFrom(seed).publicKey,
+      readReplica,
+    })),
+  });
+  const caPin = authorityPin(authority);
+  for (const { name, seed } of seeds) {
+    const { cluster } = authority;
+    const token = tokenText({ name, cluster, caPin, seed, expiresMs, addresses: [address] });
+    process.stdout.write(`stockade join ${token}\n`);
+  }
+  say(
+    `waiting for ${names.join(' and ')} until ${new Date(expiresMs).toISOString()}; ` +
+      'paste each line on its machine, each works once',
+  );
+  return expiresMs;
+};
+
+/** The line to the node, opened again when it was restarted. */
+const lineTo = async (
+  client: AdminClient,
+  signer: Signer,
+  { data, names }: Admittance,
+): Promise<AdminClient> => {
+  if (!client.channel.closed) return client;
+  try {
+    const again = await openAdminClient(data);
+    signer.serve(again);
+    await again.ask(adminSignFor, { names }).catch((error: unknown) => {
+      again.close();
+      throw error;
+    });
+    return again;
+  } catch (error) {
+    if (error instanceof CodedError && error.code === 'unreachable') return client;
+    throw error;
+  }
+};
+
+const membersOf = async (client: AdminClient): Promise<readonly AdminMember[]> => {
+  try {
+    return (await client.ask(adminStatus, undefined)).members;
+  } catch (error) {
+    if (error instanceof CodedError && error.code === 'unreachable') return [];
+    throw error;
+  }
+};
+
+/** Signs what the node asks for, one joining node after the other. */
+class Signer {
+  readonly #options: Admittance;
+  #turn: Promise<unknown> = Promise.resolve();
+
+  constructor(options: Admittance) {
+    this.#options = options;
+  }
+
+  /** Answers over this line. */
+  serve(client: AdminClient): void {
+    client.channel.serve(signCertificates, (wanted, reply) => {
+      this.#turn = this.#turn.then(async () => {
+        try {
+          reply({ kind: 'done', value: await this.#sign(wanted, client) });
+        } catch (error) {
+          if (!(error instanceof CodedError)) throw error;
+          say(`${wanted.name} from ${wanted.from} is refused: ${error.message}`);
+          const { code, message, details } = error;
+          reply({ kind: 'failed', code, message, hint: details.hint ?? '' });
+        }
+      });
+    });
+  }
+
+  async #sign(wanted: SignRequest, client: AdminClient): Promise<SignedCertificates> {
+    const { names, authority, confirm, passphrase } = this.#options;
+    if (!names.some((name) => name === wanted.name)) {
+      throw new CodedError('permission_denied', `nobody here signs for ${wanted.name}`);
+    }
+    const { members } = await client.ask(adminStatus, undefined);
+    const hosts = certifiedHosts(wanted, { named: this.#options.hosts, wasReached: true, members });
+    say(`${wanted.name} asks to join from ${wanted.from}, as ${hosts.join(', ')}`);
+    if (confirm) await confirmed(wanted);
+    return signJoiningNode(authority, wanted, hosts, passphrase);
+  }
+}

@@ -1,0 +1,111 @@
+// A backup on this machine, uncompressed and checked, in a directory of its own that is gone
+// afterwards.
+
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
+import {
+  contentInPlace,
+  type FetchedContent,
+  fetchBackup,
+  fetchChunks,
+} from '#backup/fetch-backup.ts';
+import type { BackupStore } from '#backup/store/backup-store.ts';
+import { CodedError } from '#errors.ts';
+import { openStream } from '#io/file-streams.ts';
+import { systemErrorCode, systemFiles } from '#io/file-system.ts';
+import { cryptoRandom } from '#io/random.ts';
+import { removeAll } from '#io/remove-all.ts';
+
+const gzipStart = Buffer.from([0x1f, 0x8b]);
+
+/** Whether a file is compressed; false for what cannot be read: whoever reads it says so. */
+const isGzipFile = (path: string): boolean => {
+  if (path === '-' || systemFiles.status(resolve(path))?.kind !== 'file') return false;
+  const file = systemFiles.open(resolve(path), 'read');
+  try {
+    const start = Buffer.alloc(gzipStart.length);
+    return file.read(start, 0) === gzipStart.length && start.equals(gzipStart);
+  } finally {
+    file.close();
+  }
+};
+
+/**
+ * Works with a copy of a database file, uncompressed and sound. @throws CodedError `backup_invalid`
+ */
+const withUncompressed = <Value>(
+  file: string,
+  work: (path: string, content: FetchedContent) => Promise<Value>,
+): Promise<Value> =>
+  withTemporaryFile(async (path) => {
+    const { stream } = await openStream(resolve(file));
+    const content = await fetchChunks(stream, undefined, path, systemFiles);
+    return work(path, content);
+  });
+
+/** What a backup holds, compressed or not, as it lies there. @throws CodedError `backup_invalid` */
+export const contentOfBackup = (file: string): Promise<Pick<FetchedContent, 'rows' | 'digest'>> =>
+  isGzipFile(file)
+    ? withUncompressed(file, (_path, content) => Promise.resolve(content))
+    : Promise.resolve().then(() => contentInPlace(resolve(file)));
+
+/** Works with a backup out of a store. @throws CodedError `backup_invalid`, `not_found` */
+export const withFetched = <Value>(
+  store: BackupStore,
+  wanted: string | undefined,
+  work: (path: string, name: string) => Promise<Value>,
+): Promise<Value> =>
+  withTemporaryFile(async (path) => {
+    const { name } = await fetchBackup(store, wanted, path, systemFiles);
+    return work(path, name);
+  });
+
+// A place for one file that nobody else may read, gone when the work ends, fails or is interrupted.
+
+const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+
+const create = (directory: string): void => {
+  try {
+    systemFiles.createDirectory(directory);
+  } catch (cause) {
+    throw new CodedError(
+      'storage_failed',
+      `${directory} cannot be made: ${systemErrorCode(cause)}`,
+      {
+        hint: 'Name a directory with room for the database in TMPDIR.',
+        cause,
+      },
+    );
+  }
+};
+
+/**
+ * Works with a path where nothing is yet, in a new directory of mode 0700. A signal removes the
+ * directory and then acts as it would have.
+ *
+ * @throws CodedError `storage_failed`, and what `work` throws
+ */
+export const withTemporaryFile = async <Value>(
+  work: (path: string) => Promise<Value>,
+): Promise<Value> => {
+  const name = `stockade-restore-${Buffer.from(cryptoRandom.bytes(8)).toString('hex')}`;
+  const directory = join(tmpdir(), name);
+  const clear = (): void => {
+    try {
+      removeAll(directory, systemFiles);
+    } finally {
+      for (const signal of signals) process.removeListener(signal, interrupted);
+    }
+  };
+  const interrupted = (signal: NodeJS.Signals): void => {
+    clear();
+    if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
+  };
+  for (const signal of signals) process.on(signal, interrupted);
+  try {
+    create(directory);
+    return await work(join(directory, 'backup.sqlite'));
+  } finally {
+    clear();
+  }
+};

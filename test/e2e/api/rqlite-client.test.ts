@@ -1,0 +1,134 @@
+// A published client of rqlite works unchanged, over HTTPS with Basic auth and our CA, and knows of
+// a follower only. docs/RQLITE.md has the table of what each client can do.
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { Agent } from 'node:https';
+import { text } from 'node:stream/consumers';
+import { test } from 'node:test';
+import { DataApiClient } from 'rqlite-js';
+import { Cluster } from '#test/e2e/support/cluster.ts';
+
+const rows = async (client: DataApiClient, sql: unknown, level = 'weak'): Promise<unknown[]> => {
+  const read = await client.query(sql, { level });
+  assert.equal(read.hasError(), false, read.toString());
+  return read.toArray();
+};
+
+/** Gives the number of rows that the statement changed. */
+const write = async (client: DataApiClient, ...statement: unknown[]): Promise<unknown> => {
+  const written = await client.execute([statement]);
+  assert.equal(written.hasError(), false, written.toString());
+  return written.get(0)?.getRowsAffected();
+};
+
+const crud = async (client: DataApiClient): Promise<void> => {
+  await write(client, 'CREATE TABLE foo (id INTEGER PRIMARY KEY, name TEXT UNIQUE)');
+  const inserted = await client.execute([
+    ['INSERT INTO foo(name) VALUES(?)', 'fiona'],
+    ['INSERT INTO foo(name) VALUES(:name)', { name: 'žofie 🚀' }],
+  ]);
+  assert.equal(inserted.hasError(), false, inserted.toString());
+  assert.equal(inserted.get(1)?.getLastInsertId(), 2);
+  assert.equal(await write(client, 'UPDATE foo SET name = ? WHERE id = ?', "it's", 1), 1);
+  assert.deepEqual(await rows(client, 'SELECT id, name FROM foo ORDER BY id', 'strong'), [
+    { id: 1, name: "it's" },
+    { id: 2, name: 'žofie 🚀' },
+  ]);
+  assert.equal(await write(client, 'DELETE FROM foo WHERE id = ?', 1), 1);
+  assert.deepEqual(await rows(client, [['SELECT id FROM foo WHERE id > ?', 0]]), [{ id: 2 }]);
+};
+
+const transactions = async (client: DataApiClient): Promise<void> => {
+  await write(client, 'CREATE TABLE once (n UNIQUE)');
+  const insert = (...numbers: number[]): ReturnType<DataApiClient['execute']> =>
+    client.execute(
+      numbers.map((n) => ['INSERT INTO once VALUES(?)', n]),
+      { transaction: true },
+    );
+  assert.equal((await insert(1, 2)).hasError(), false);
+  assert.match(String((await insert(3, 1)).getFirstError()), /UNIQUE constraint failed: once\.n/);
+  const kept = await rows(client, 'SELECT n FROM once ORDER BY n', 'linearizable');
+  assert.deepEqual(kept, [{ n: 1 }, { n: 2 }]);
+};
+
+const errors = async (client: DataApiClient): Promise<void> => {
+  const read = await client.query('SELECT * FROM nothing_here');
+  assert.match(String(read.getFirstError()), /no such table: nothing_here/);
+  assert.match(String((await client.execute('INSERT nonsense')).getFirstError()), /syntax error/);
+};
+
+const blobs = async (client: DataApiClient): Promise<void> => {
+  const bytes = Buffer.from(Array.from({ length: 256 }, (_none, at) => at));
+  await write(client, 'CREATE TABLE blobs (b BLOB)');
+  await write(
+    client,
+    'INSERT INTO blobs VALUES(?), (?)',
+    [...bytes],
+    `x'${bytes.toString('hex')}'`,
+  );
+  const row = { kind: 'blob', b: bytes.toString('base64') };
+  assert.deepEqual(await rows(client, 'SELECT typeof(b) AS kind, b FROM blobs'), [row, row]);
+};
+
+/** The client's JSON has doubles only: beyond 2^53 it takes text, or the answer as a stream. */
+const integers = async (client: DataApiClient): Promise<void> => {
+  const [least, most] = [String(-(2n ** 63n)), String(2n ** 63n - 1n)];
+  await write(client, 'CREATE TABLE wide (n INTEGER)');
+  await write(client, 'INSERT INTO wide VALUES(?), (?)', least, most);
+  assert.deepEqual(await rows(client, 'SELECT CAST(n AS TEXT) AS n FROM wide'), [
+    { n: least },
+    { n: most },
+  ]);
+  const query = { q: 'SELECT n FROM wide' };
+  const answer = await text(await client.fetch({ uri: '/db/query', query, stream: true }));
+  assert.ok(answer.includes(`"values":[[${least}],[${most}]]`), answer);
+};
+
+/** `execute` and `query` cannot ask for a redirect; `fetch`, on which they are built, can. */
+const redirects = async (client: DataApiClient): Promise<void> => {
+  await write(client, 'CREATE TABLE led (n)');
+  const body = ['INSERT INTO led VALUES(1)'];
+  const request = { uri: '/db/execute?redirect', httpMethod: 'post', body };
+  // The client trips over making its own error, whose name is all that is left of it.
+  await assert.rejects(client.fetch({ ...request, maxRedirects: 0 }), /MAX_REDIRECTS/);
+  const followed = await client.fetch({ ...request, maxRedirects: 1 });
+  assert.deepEqual(followed.body, { results: [{ last_insert_id: 1, rows_affected: 1 }] });
+  assert.deepEqual(await rows(client, 'SELECT n FROM led'), [{ n: 1 }]);
+};
+
+test('rqlite-js at a follower', async (t) => {
+  const cluster = await Cluster.startSteady();
+  t.after(() => cluster.remove());
+  const agent = new Agent({ ca: readFileSync(cluster.file.ca), keepAlive: true });
+  t.after(() => agent.destroy());
+  const leadership = await cluster.leading();
+  const follower = (leadership.at + 1) % cluster.nodeCount;
+  const client = new DataApiClient(cluster.file.nodes[follower]?.url ?? '', {
+    authentication: { username: 'admin', password: cluster.password },
+    httpsAgent: agent,
+  });
+
+  await t.test('creates, reads, updates and deletes with parameters', () => crud(client));
+  await t.test('has a transaction applied whole or not at all', () => transactions(client));
+  await t.test('sees the errors of SQLite', () => errors(client));
+  await t.test('gets back every byte of a BLOB', () => blobs(client));
+  await t.test('gets back every digit of 64-bit integers', () => integers(client));
+  await t.test('follows a 301 to the leader, with body and password', () => redirects(client));
+  assert.deepEqual(
+    await cluster.leadership(follower),
+    leadership,
+    'it was a follower all the time',
+  );
+});
+
+test('rqlite-js without the right password gets an error, not data', async (t) => {
+  const cluster = await Cluster.start(1);
+  t.after(() => cluster.remove());
+  const agent = new Agent({ ca: readFileSync(cluster.file.ca) });
+  const client = new DataApiClient(cluster.file.nodes[0]?.url ?? '', {
+    authentication: { username: 'admin', password: 'guess' },
+    httpsAgent: agent,
+    retries: 0,
+  });
+  await assert.rejects(client.query('SELECT 1'), /401|Unauthorized/);
+});

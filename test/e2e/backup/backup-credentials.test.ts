@@ -1,0 +1,66 @@
+// Scheduled backups use the AWS credential chain when the store file has no keys.
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { credentialEnvironment } from '#backup/store/open-store.ts';
+import { S3Server } from '#test/backup/store/s3-server.ts';
+import { temporaryDirectory } from '#test/db/support.ts';
+import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { ended } from '#test/e2e/support/run-node.ts';
+import { stockadeProgram } from '#test/programs.ts';
+
+test('backup processes inherit only the variables of the credential chain', () => {
+  const inherited = { AWS_PROFILE: 'backup', HOME: '/home/stockade', PATH: '/bin' };
+  assert.deepEqual(
+    credentialEnvironment({ ...inherited, NODE_OPTIONS: '--inspect', API_KEY: 'x' }),
+    inherited,
+  );
+});
+
+test('a node uploads a backup with role credentials from a container endpoint', async (t) => {
+  const s3 = await S3Server.start(t, { sessionToken: 'temporary' });
+  const { accessKeyId, secretAccessKey, ...keyless } = s3.settings({ ca: 'ca.pem' });
+  const credentials = JSON.stringify({
+    AccessKeyId: accessKeyId,
+    SecretAccessKey: secretAccessKey,
+    Token: 'temporary',
+    Expiration: new Date(Date.now() + 3_600_000),
+  });
+  const provider = createServer((_request, response) => response.end(credentials));
+  await once(provider.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => provider.close());
+  const { port } = provider.address() as AddressInfo;
+
+  const directory = temporaryDirectory(t);
+  const storeFile = join(directory, 'store.json');
+  writeFileSync(join(directory, 'ca.pem'), s3.ca);
+  writeFileSync(storeFile, JSON.stringify(keyless), { mode: 0o600 });
+
+  const cluster = await Cluster.start(1);
+  t.after(() => cluster.remove());
+  await cluster.execute(0, ['CREATE TABLE t(a)']);
+  const { config } = cluster.file.nodes[0] ?? assert.fail('the cluster has no node');
+  await cluster.stop();
+  const node = spawn(process.execPath, [stockadeProgram, 'run', '--config', config], {
+    stdio: 'ignore',
+    env: {
+      HOME: directory,
+      AWS_CONTAINER_CREDENTIALS_FULL_URI: `http://127.0.0.1:${port}/`,
+      AWS_EC2_METADATA_DISABLED: 'true',
+      STOCKADE_BACKUP_AUTO_STORE: storeFile,
+      STOCKADE_BACKUP_AUTO_INTERVAL: '1h',
+    },
+  });
+  try {
+    await eventually('a manifest is uploaded', async () =>
+      [...s3.objects.keys()].some((name) => name.endsWith('.json')),
+    );
+  } finally {
+    await ended(node, 'SIGTERM');
+  }
+});

@@ -1,0 +1,269 @@
+// Loads and backups of a real cluster: what goes in at a follower comes out the same at every node,
+// while others write, over a change of the leader, and at a node that was away.
+import assert from 'node:assert/strict';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { Agent, request } from 'node:https';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import Database from 'better-sqlite3';
+import { hashContent } from '#db/reader/content-hash.ts';
+import { openEngine } from '#db/sqlite/connection.ts';
+import { temporaryDirectory } from '#test/db/support.ts';
+import { Cluster, eventually, whenLed } from '#test/e2e/support/cluster.ts';
+import { endedPid, startNode } from '#test/e2e/support/run-node.ts';
+
+const script = fileURLToPath(new URL('../../data/chinook/Chinook_Sqlite.sql', import.meta.url));
+
+/** The Chinook database as a file, with one more table of this many rows of a kibibyte. */
+const chinookFile = (t: TestContext, rows: number): Buffer => {
+  const path = join(temporaryDirectory(t), 'chinook.sqlite');
+  const database = new Database(path);
+  database.exec(readFileSync(script, 'utf8'));
+  database.exec(`CREATE TABLE ballast(id INTEGER PRIMARY KEY, b BLOB);
+    WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c WHERE x < ${rows})
+    INSERT INTO ballast SELECT x, randomblob(1024) FROM c`);
+  database.close();
+  return readFileSync(path);
+};
+
+interface Sent {
+  readonly status: number;
+  readonly bytes: Buffer;
+  readonly text: string;
+}
+
+/** One request with a body or an answer of bytes, on a connection of its own. */
+const send = (
+  cluster: Cluster,
+  at: number,
+  method: string,
+  path: string,
+  body?: Buffer,
+): Promise<Sent> =>
+  new Promise((resolve, reject) => {
+    const agent = new Agent({ ca: readFileSync(cluster.file.ca, 'utf8') });
+    const asked = request(
+      {
+        host: '127.0.0.1',
+        port: cluster.portBase + 10 * at,
+        method,
+        path,
+        agent,
+        auth: `admin:${cluster.password}`,
+        ...(body === undefined ? {} : { headers: { 'content-length': String(body.length) } }),
+      },
+      (response) => {
+        const chunks: Buffer[] = [];
+        response.on('data', (chunk: Buffer) => chunks.push(chunk));
+        response.on('error', reject);
+        response.on('end', () => {
+          agent.destroy();
+          const bytes = Buffer.concat(chunks);
+          const text = bytes.toString('latin1', 0, 1000);
+          resolve({ status: response.statusCode ?? 0, bytes, text });
+        });
+      },
+    );
+    asked.on('error', reject);
+    asked.end(body);
+  });
+
+/** A backup from a node, when somebody leads. */
+const backupOf = async (cluster: Cluster, at: number, query = ''): Promise<Buffer> => {
+  const sent = await whenLed(() => send(cluster, at, 'GET', `/db/backup?timeout=60s${query}`));
+  assert.equal(sent.status, 200, sent.text);
+  return sent.bytes;
+};
+
+/** A digest of all that a database file holds. */
+const digestOf = (t: TestContext, bytes: Buffer): string => {
+  const path = join(temporaryDirectory(t), 'backup.sqlite');
+  writeFileSync(path, bytes);
+  const engine = openEngine(path, { readonly: true, busyTimeoutMs: 0 });
+  try {
+    assert.equal(engine.value('PRAGMA integrity_check'), 'ok');
+    return hashContent(engine).digest;
+  } finally {
+    engine.close();
+  }
+};
+
+const ready = async (
+  t: TestContext,
+  starting: Promise<Cluster>,
+): Promise<{ cluster: Cluster; leader: number }> => {
+  const cluster = await starting;
+  t.after(() => cluster.remove());
+  return { cluster, leader: (await cluster.leading()).at };
+};
+
+const count = async (cluster: Cluster, at: number, table: string): Promise<unknown> =>
+  (
+    await cluster.query(at, `SELECT count(*) FROM ${table}`, 'none').catch(() => undefined)
+  )?.[0]?.[0];
+
+test('Chinook goes in as a file at a follower while others write, and every backup holds the same', async (t) => {
+  // Of writes that a leader had under way when it lost its leadership nobody could say what became.
+  const { cluster, leader } = await ready(t, Cluster.startSteady());
+  const [follower, other] = [(leader + 1) % 3, (leader + 2) % 3];
+  await cluster.execute(leader, ['CREATE TABLE old(x)', 'INSERT INTO old VALUES (1)']);
+  const bytes = chinookFile(t, 3000);
+  const expected = digestOf(t, bytes);
+
+  let writing = true;
+  const failures: string[] = [];
+  const written = { old: 0, refused: 0 };
+  const writer = (async (): Promise<void> => {
+    while (writing) {
+      const body = '["INSERT INTO old VALUES (2)"]';
+      const answer = await whenLed(() => cluster.ask(other, '/db/execute', { body }));
+      if (answer.text.includes('no such table: old')) written.refused += 1;
+      else if (answer.status === 200 && !answer.text.includes('"error"')) written.old += 1;
+      else failures.push(answer.text);
+    }
+  })();
+  await eventually('writes are done', async () => written.old > 0);
+  const loaded = await send(cluster, follower, 'POST', '/db/load', bytes);
+  assert.equal(loaded.status, 200, loaded.bytes.toString());
+  assert.equal(loaded.bytes.toString(), '{"results":[]}');
+  await eventually('writes meet the new database', async () => written.refused > 0);
+  writing = false;
+  await writer;
+  assert.deepEqual(failures, []);
+
+  for (const at of [0, 1, 2]) {
+    assert.equal(digestOf(t, await backupOf(cluster, at)), expected, `node ${at}`);
+    const { data } = cluster.file.nodes[at] ?? { data: '' };
+    await eventually(
+      'the old database is gone',
+      async () => readdirSync(join(data, 'db')).length === 2,
+    );
+  }
+  await cluster.execute(follower, ["INSERT INTO Artist VALUES (9999, 'new')"]);
+  for (const at of [0, 1, 2]) {
+    await eventually('it arrives', async () => (await count(cluster, at, 'Artist')) === 276);
+  }
+  // A dump of it goes in again, at another follower, beside what is there.
+  const dump = await backupOf(cluster, other, '&fmt=sql&tables=Genre,Artist');
+  await cluster.execute(leader, [
+    'DROP TABLE ballast',
+    'ALTER TABLE Genre RENAME TO g',
+    'ALTER TABLE Artist RENAME TO a',
+  ]);
+  const again = await send(cluster, other, 'POST', '/db/load', dump);
+  assert.match(again.bytes.toString(), /^\{"results":\[\{\}\]\}$/);
+  const [[artists] = []] = await cluster.query(leader, 'SELECT count(*) FROM Artist');
+  assert.equal(artists, 276);
+});
+
+test('a load goes on over the death of the leader, and a node that was away has it afterwards', async (t) => {
+  const { cluster, leader } = await ready(t, Cluster.start(3, ['--no-restart']));
+  const [follower, other] = [(leader + 1) % 3, (leader + 2) % 3];
+  const { nodes } = cluster.file;
+  const dead = nodes[leader];
+  assert.ok(dead !== undefined);
+  await cluster.execute(leader, ['CREATE TABLE old(x)']);
+  const bytes = chinookFile(t, 8000);
+  const expected = digestOf(t, bytes);
+  const isUnderWay = (): boolean => {
+    const { data } = nodes[other] ?? { data: '' };
+    let database: Database.Database | undefined;
+    try {
+      const path = join(data, 'db', readFileSync(join(data, 'db', 'CURRENT'), 'utf8').trim());
+      database = new Database(join(path, 'state.sqlite'), { readonly: true });
+      return Number(database.prepare('SELECT count(*) FROM _stockade_load').pluck().get()) > 2;
+    } catch {
+      // A load that ends takes this database away.
+      return false;
+    } finally {
+      database?.close();
+    }
+  };
+  const begin = () => {
+    const load = { isOver: false, sent: send(cluster, follower, 'POST', '/db/load', bytes) };
+    const over = (): void => {
+      load.isOver = true;
+    };
+    load.sent.then(over, over);
+    return load;
+  };
+  let loading = begin();
+  await eventually('a load is under way', async () => {
+    if (isUnderWay()) return true;
+    // It was over before this process looked.
+    if (loading.isOver) loading = begin();
+    return false;
+  });
+  await endedPid(dead.pid, 'SIGKILL');
+  const loaded = await loading.sent;
+  assert.equal(loaded.status, 200, loaded.bytes.toString());
+  for (const at of [follower, other]) {
+    assert.equal(digestOf(t, await backupOf(cluster, at)), expected, `node ${at}`);
+  }
+
+  startNode(t, dead.config);
+  await eventually(
+    'the node that was away holds it',
+    async () => (await count(cluster, leader, 'ballast')) === 8000,
+  );
+  assert.equal(digestOf(t, await backupOf(cluster, leader)), expected);
+});
+
+test('a node that is alone is booted with a file; a snapshot makes it durable; a cluster is not booted', async (t) => {
+  const cluster = await Cluster.start(1);
+  t.after(() => cluster.remove());
+  const bytes = chinookFile(t, 10);
+  assert.equal((await send(cluster, 0, 'POST', '/boot', Buffer.from('x'.repeat(100)))).status, 400);
+  // The next file may come as soon as the one before it is answered.
+  const noDatabase = Buffer.from('SQLite format 2, which nobody reads');
+  assert.equal((await send(cluster, 0, 'POST', '/db/load', noDatabase)).status, 400);
+  const booted = await send(cluster, 0, 'POST', '/boot', bytes);
+  assert.equal(booted.status, 200, booted.bytes.toString());
+  assert.equal(booted.bytes.length, 0);
+  assert.equal(await count(cluster, 0, 'Track'), 3503);
+  assert.equal((await send(cluster, 0, 'POST', '/snapshot')).status, 200);
+  assert.equal((await send(cluster, 0, 'POST', '/snapshot')).status, 204);
+});
+
+test('a dump loads where foreign keys are enforced, and they are behind it', async (t) => {
+  const cluster = await Cluster.startWith('db:\n  foreignKeys: true\n');
+  t.after(() => cluster.remove());
+  await cluster.execute(0, [
+    'CREATE TABLE parent(a PRIMARY KEY); CREATE TABLE child(a REFERENCES parent)',
+    'INSERT INTO parent VALUES (1); INSERT INTO child VALUES (1)',
+  ]);
+  const dump = await cluster.ask(0, '/db/backup?fmt=sql');
+  await cluster.execute(0, ['DROP TABLE child', 'DROP TABLE parent']);
+  const headers = { 'content-type': 'text/plain' };
+  const loaded = await cluster.ask(1, '/db/load', { body: dump.text, headers });
+  assert.doesNotMatch(loaded.text, /error/);
+  assert.deepEqual(await cluster.query(2, 'SELECT a FROM child'), [[1]]);
+  const orphan = await cluster.ask(0, '/db/execute', { body: '["INSERT INTO child VALUES (2)"]' });
+  assert.match(orphan.text, /FOREIGN KEY constraint failed/);
+  // As migrations make a table again, without BEGIN: its DROP must not cascade.
+  await cluster.execute(0, [
+    'DROP TABLE child; CREATE TABLE child(a REFERENCES parent ON DELETE CASCADE)',
+    'INSERT INTO child VALUES (1)',
+  ]);
+  const body = `PRAGMA foreign_keys=OFF; CREATE TABLE p(a PRIMARY KEY, b);
+    INSERT INTO p(a) SELECT a FROM parent; DROP TABLE parent; ALTER TABLE p RENAME TO parent;
+    PRAGMA foreign_keys=ON; INSERT INTO child VALUES (2)`;
+  const migrated = await cluster.ask(1, '/db/load', { body, headers });
+  assert.match(migrated.text, /FOREIGN KEY constraint failed/);
+  assert.deepEqual(await cluster.query(2, 'SELECT a, b FROM child JOIN parent USING (a)'), [
+    [1, null],
+  ]);
+});
+
+test('a dump of very many rows loads', async (t) => {
+  const cluster = await Cluster.start(1);
+  t.after(() => cluster.remove());
+  const body = `BEGIN; CREATE TABLE s(a); ${'INSERT INTO s VALUES(1);'.repeat(70_000)} COMMIT`;
+  const loaded = await cluster.ask(0, '/db/load', {
+    body,
+    headers: { 'content-type': 'text/plain' },
+  });
+  assert.doesNotMatch(loaded.text, /error/);
+  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM s'), [[70_000]]);
+});

@@ -1,0 +1,285 @@
+// Files and dumps as other programs write them load unedited on three nodes. The replicas are equal
+// afterwards, after a restart, and on a node that joins later. The tests share one cluster, in
+// order.
+import assert from 'node:assert/strict';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { after, before, test } from 'node:test';
+import { gzipSync } from 'node:zlib';
+import { hashContent } from '#db/reader/content-hash.ts';
+import { openEngine } from '#db/sqlite/connection.ts';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import { systemFiles } from '#io/file-system.ts';
+import { loadRequestStatementsMax } from '#limits.ts';
+import {
+  Cluster,
+  eventually,
+  freePortBase,
+  steadyElectionMs,
+  stockade,
+  whenLed,
+} from '#test/e2e/support/cluster.ts';
+import { Running } from '#test/e2e/support/running.ts';
+
+let cluster: Cluster;
+let follower: number;
+
+before(async () => {
+  cluster = await Cluster.startWith(
+    `raft:\n  electionMs: ${steadyElectionMs}\ndb:\n  foreignKeys: true\n`,
+  );
+  follower = ((await cluster.leading()).at + 1) % 3;
+});
+after(() => cluster.remove());
+
+const scratch = (name: string): string => join(cluster.directory, '..', name);
+
+const send = (body: string | Buffer, query = '') => {
+  const headers = {
+    'content-type': typeof body === 'string' ? 'text/plain' : 'application/octet-stream',
+  };
+  return whenLed(() => cluster.ask(follower, `/db/load${query}`, { body, headers }));
+};
+
+const load = async (body: string | Buffer, query = ''): Promise<void> => {
+  const { status, text } = await send(body, query);
+  assert.equal(status, 200, text);
+  assert.doesNotMatch(text, /"error"/);
+};
+
+const values = async (sql: string): Promise<unknown[]> =>
+  (await cluster.query(follower, sql)).flat();
+
+const hashOf = (dataDirectory: string): string => {
+  const { database } = currentDatabaseFiles(dataDirectory, systemFiles);
+  const engine = openEngine(database, { readonly: true, busyTimeoutMs: 5000 });
+  try {
+    engine.execute('BEGIN');
+    return hashContent(engine).digest;
+  } finally {
+    engine.close();
+  }
+};
+
+/** The content hash, once all replicas have the same. */
+const commonHash = (...others: string[]): Promise<string> =>
+  eventually('the replicas are equal', async () => {
+    const directories = [...cluster.file.nodes.map(({ data }) => data), ...others];
+    // A load that finishes removes the file that is being opened.
+    const hashes = await Promise.all(directories.map(async (one) => hashOf(one))).catch(() => []);
+    return new Set(hashes).size === 1 ? hashes[0] : undefined;
+  });
+
+const dump = (body: string): string =>
+  `PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n${body}\nCOMMIT;\n`;
+
+const legacySchema = `
+  CREATE VIRTUAL TABLE note_search USING fts4(body);
+  INSERT INTO note_search VALUES('red kite');
+  CREATE TABLE job(id INTEGER PRIMARY KEY AUTOINCREMENT, state TEXT CHECK (state <> "lost"));
+  CREATE TABLE trail(what TEXT);
+  INSERT INTO job VALUES(1, 'open');
+  CREATE INDEX job_open ON job(id) WHERE state = "open";
+  CREATE TRIGGER job_added AFTER INSERT ON job BEGIN INSERT INTO trail VALUES("added"); END;
+  CREATE VIEW open_job AS SELECT id FROM job WHERE state = "open";`;
+
+let files = 0;
+const legacyFile = (pragmas = ''): Buffer => {
+  const path = scratch(`legacy-${files++}.db`);
+  const database = new DatabaseSync(path, { enableDoubleQuotedStringLiterals: true });
+  database.exec(pragmas + legacySchema);
+  database.close();
+  return readFileSync(path);
+};
+
+const legacyInputs: Readonly<Record<string, () => string | Buffer>> = {
+  'a database file': legacyFile,
+  'a file with zeros after its last page': () =>
+    Buffer.concat([legacyFile(), Buffer.alloc(3_000_001)]),
+  'a gzipped UTF-16 file in WAL mode with small pages': () =>
+    gzipSync(
+      legacyFile("PRAGMA encoding='UTF-16le'; PRAGMA page_size=512; PRAGMA journal_mode=WAL;"),
+    ),
+  'a dump that replaces the database': () => dump(legacySchema),
+};
+
+for (const [name, input] of Object.entries(legacyInputs)) {
+  test(`FTS4 and double-quoted strings work after loading ${name}`, async () => {
+    const body = input();
+    await load(body, typeof body === 'string' ? '?replace' : '');
+    assert.deepEqual(await values("SELECT body FROM note_search WHERE note_search MATCH 'kite'"), [
+      'red kite',
+    ]);
+    await cluster.execute(follower, ["INSERT INTO job VALUES(2, 'open')"]);
+    assert.deepEqual(await values('SELECT id FROM open_job'), [1, 2]);
+    assert.deepEqual(await values('SELECT what FROM trail'), ['added']);
+    await commonHash();
+  });
+}
+
+test("sqlite3's escapes for line breaks load, and the counters of other tables stay", async () => {
+  await load(
+    dump(`CREATE TABLE letter(id INTEGER PRIMARY KEY AUTOINCREMENT, body TEXT);
+    ${`INSERT INTO letter VALUES(NULL,'${'x'.repeat(1000)}');\n`.repeat(300)}
+    INSERT INTO letter VALUES(1000,replace('Dear reader,\\nhello','\\n',char(10)));
+    INSERT INTO letter VALUES(1001,unistr('a\\u000ab'));
+    DELETE FROM sqlite_sequence;
+    INSERT INTO sqlite_sequence VALUES('letter',2000);
+    ANALYZE sqlite_schema;
+    INSERT INTO sqlite_stat1 VALUES('letter',NULL,'302');`),
+  );
+  assert.deepEqual(await values('SELECT body FROM letter WHERE id >= 1000'), [
+    'Dear reader,\nhello',
+    'a\nb',
+  ]);
+  assert.deepEqual(await values('SELECT * FROM sqlite_sequence ORDER BY name'), [
+    'job',
+    2,
+    'letter',
+    2000,
+  ]);
+});
+
+test('text with a byte order mark and CRLF line endings loads', async () => {
+  await load('\ufeffCREATE TABLE t(a);\r\nINSERT INTO t VALUES(1);\r\n');
+  assert.deepEqual(await values('SELECT a FROM t'), [1]);
+});
+
+test("sqlite3's dump of an FTS5 table is added to the database", async () => {
+  await load(`PRAGMA foreign_keys=OFF;
+BEGIN TRANSACTION;
+PRAGMA writable_schema=ON;
+INSERT INTO sqlite_schema(type,name,tbl_name,rootpage,sql)VALUES('table','f','f',0,'CREATE VIRTUAL TABLE f USING fts5(body)');
+CREATE TABLE IF NOT EXISTS 'f_data'(id INTEGER PRIMARY KEY, block BLOB);
+INSERT INTO f_data VALUES(1,X'0102');
+INSERT INTO f_data VALUES(10,X'000000000101010001010101');
+INSERT INTO f_data VALUES(137438953473,X'0000001705306772657907020201056865726f6e0702030409');
+CREATE TABLE IF NOT EXISTS 'f_idx'(segid, term, pgno, PRIMARY KEY(segid, term)) WITHOUT ROWID;
+INSERT INTO f_idx VALUES(1,X'',2);
+CREATE TABLE IF NOT EXISTS 'f_content'(id INTEGER PRIMARY KEY, c0);
+INSERT INTO f_content VALUES(7,'grey heron');
+CREATE TABLE IF NOT EXISTS 'f_docsize'(id INTEGER PRIMARY KEY, sz BLOB);
+INSERT INTO f_docsize VALUES(7,X'02');
+CREATE TABLE IF NOT EXISTS 'f_config'(k PRIMARY KEY, v) WITHOUT ROWID;
+INSERT INTO f_config VALUES('version',4);
+PRAGMA writable_schema=OFF;
+COMMIT;
+`);
+  assert.deepEqual(await values("SELECT rowid, body FROM f WHERE f MATCH 'heron'"), [
+    7,
+    'grey heron',
+  ]);
+  assert.deepEqual(await values('SELECT count(*) FROM job'), [2]);
+});
+
+test('a BLOB from an expression arrives unchanged', async () => {
+  await cluster.execute(follower, [
+    'CREATE TABLE picture(small BLOB, large BLOB)',
+    "INSERT INTO picture VALUES(NULL, x'ff00fe')",
+  ]);
+  const sql = 'SELECT coalesce(small, large) FROM picture';
+  const { text } = await cluster.ask(follower, '/db/query?blob_array', {
+    body: JSON.stringify([sql]),
+  });
+  assert.match(text, /"values":\[\[\[255,0,254\]\]\]/);
+  assert.deepEqual(await values(sql), ['/wD+']);
+});
+
+test('a 6 MB statement and a request of 20,000 statements pass the default limits', async () => {
+  await cluster.execute(follower, [
+    'CREATE TABLE bulk(a)',
+    `INSERT INTO bulk VALUES('${'x'.repeat(6_000_000)}')`,
+  ]);
+  await cluster.execute(
+    follower,
+    Array(20_000).fill(['INSERT INTO bulk VALUES(?)', 'y']),
+    '?transaction',
+  );
+  assert.deepEqual(await values('SELECT sum(length(a)) FROM bulk'), [6_020_000]);
+  await cluster.execute(follower, ['DROP TABLE bulk']);
+});
+
+const manyRows = 'INSERT INTO busy VALUES(0);\n'.repeat(loadRequestStatementsMax);
+
+test('writes to the same table during a long dump all succeed, and none is lost', async () => {
+  await cluster.execute(follower, ['CREATE TABLE busy(n)']);
+  let isLoading = true;
+  let written = 0;
+  const write = async (node: number): Promise<void> => {
+    while (isLoading) {
+      await cluster.execute(node, ['INSERT INTO busy VALUES(1)']);
+      written += 1;
+    }
+  };
+  const loading = load(dump(manyRows)).finally(() => {
+    isLoading = false;
+  });
+  await Promise.all([loading, ...[0, 1, 2].map(write)]);
+  assert.deepEqual(await values('SELECT sum(n), sum(n = 0) FROM busy'), [
+    written,
+    loadRequestStatementsMax,
+  ]);
+});
+
+test('truncated, corrupt and failing input changes nothing', async () => {
+  const hash = await commonHash();
+  for (const [body, query, reason] of [
+    [dump(manyRows).slice(0, -8), '', /truncated/],
+    [dump(`${manyRows}INSERT INTO nope VALUES(1);`), '', /line 20003 .*no such table: nope/],
+    [gzipSync(manyRows).subarray(0, -10), '', /truncated/],
+    [legacyFile().subarray(0, -4096), '', /truncated/],
+    [legacyFile().fill(7, 8192, 12_288), '', /file is refused/],
+    ['PRAGMA foreign_keys=OFF;\n', '?replace', /invalid SQLite data/],
+  ] as const) {
+    const { status, text } = await send(body, query);
+    assert.equal(status, 400, text);
+    assert.match(text, reason);
+    assert.match(text, /"applied":"no"/);
+  }
+  assert.equal(await commonHash(), hash);
+  await cluster.execute(follower, ['DROP TABLE busy']);
+});
+
+test('a dump and a gzipped backup of all this restore to the same content', async () => {
+  const run = async (...words: string[]): Promise<void> => {
+    const { code, stderr } = await stockade([...words, '--server', cluster.directory]);
+    assert.equal(code, 0, stderr);
+  };
+  const dumped = async () => (await cluster.ask(follower, '/db/backup?fmt=sql')).text;
+  const [hash, text] = [await commonHash(), await dumped()];
+  writeFileSync(scratch('dump.sql'), text);
+  await run('backup', scratch('backup.gz'), '--gzip');
+  await cluster.execute(follower, ['DROP TABLE t', 'CREATE TABLE extra(a)']);
+  await run('restore', scratch('dump.sql'), '--force', '--replace');
+  assert.deepEqual((await dumped()).split('\n').sort(), text.split('\n').sort());
+  await cluster.execute(follower, ['DROP TABLE t']);
+  await run('restore', scratch('backup.gz'), '--force');
+  assert.equal(await commonHash(), hash);
+});
+
+test('the content is the same after a restart, and on a node that joins later', async (t) => {
+  const hash = await commonHash();
+  await cluster.stop();
+  cluster = await Cluster.resume(cluster.directory, cluster.portBase, 3);
+  const admitting = new Running(['admit', 'n4', '--data', cluster.directory]);
+  t.after(() => admitting.stop());
+  const [, token = ''] = await admitting.says(/^stockade join (STK1-n4-\S+)$/m);
+  const port = await freePortBase(1);
+  const joining = new Running(
+    [
+      'join',
+      '-',
+      '--data',
+      scratch('n4'),
+      '--http-port',
+      String(port),
+      '--peer-port',
+      String(port + 1),
+    ],
+    { input: `${token}\n` },
+  );
+  t.after(() => joining.stop());
+  await joining.says(/^n4 is a member/m);
+  assert.equal(await commonHash(scratch('n4/data')), hash);
+});

@@ -1,0 +1,136 @@
+// Forming a cluster of nodes that meet: one cluster or a clear refusal, never two.
+import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { MeetingNodes } from '#test/e2e/support/bootstrap-nodes.ts';
+import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
+import type { Running } from '#test/e2e/support/running.ts';
+
+const prepared = async (context: TestContext, count: number): Promise<MeetingNodes> => {
+  const nodes = await MeetingNodes.prepare(count);
+  context.after(() => nodes.remove());
+  return nodes;
+};
+
+const serving = /"msg":"serving"/;
+
+/** The names that a node has on record. */
+const membersAt = async (nodes: MeetingNodes, at: number, port?: number): Promise<string> => {
+  const { store } = JSON.parse(await nodes.ask(at, '/status', undefined, port)) as {
+    store: { nodes: { id: string; suffrage: string }[] };
+  };
+  return store.nodes.map(({ id, suffrage }) => `${id} ${suffrage.toLowerCase()}`).join(', ');
+};
+
+const creators = (runs: readonly Running[]): number =>
+  runs.filter(({ stderr, stdout }) => (stdout + stderr).includes('this node creates the cluster'))
+    .length;
+
+const hasLog = (nodes: MeetingNodes, at: number): boolean =>
+  existsSync(join(nodes.data(at), 'raft'));
+
+/** Refused at the start, with this sentence. */
+const assertRefused = async (run: Running, why: RegExp): Promise<void> => {
+  assert.equal(await run.ended(), 78, run.stdout + run.stderr);
+  assert.match(run.stderr, why);
+};
+
+test('three nodes, the creator last: two wait and touch nothing, then all three are one cluster', async (context) => {
+  const nodes = await prepared(context, 3);
+  const all = nodes.join([0, 1, 2]);
+  const third = nodes.run(2, 3, all);
+  const second = nodes.run(1, 3, all);
+  await second.says(/"why":"1 of 3 nodes missing, met: n2, n3; 127\.0\.0\.1:\d+: ECONNREFUSED"/);
+  assert.deepEqual(
+    [1, 2].map((at) => hasLog(nodes, at)),
+    [false, false],
+  );
+  const first = nodes.run(0, 3, all);
+  const runs = [first, second, third];
+  for (const run of runs) await run.says(serving);
+  assert.equal(creators(runs), 1);
+  await nodes.ask(2, '/db/execute', '["CREATE TABLE t (a)","INSERT INTO t VALUES (7)"]');
+  for (const at of [0, 1, 2]) {
+    await eventually('it has the record', async () => {
+      return (await membersAt(nodes, at)) === 'n1 voter, n2 voter, n3 voter';
+    });
+    const path = '/db/query?level=linearizable&q=SELECT%20a%20FROM%20t';
+    assert.match(await nodes.ask(at, path), /\[\[7\]\]/);
+    await eventually('its promise is kept', () =>
+      Promise.resolve(!existsSync(join(nodes.data(at), 'pledge.json'))),
+    );
+  }
+  // An empty disk of n3 is not let in by meeting: it has forgotten its votes.
+  await nodes.stop();
+  for (const at of [0, 1]) nodes.run(at, 3, all);
+  nodes.emptyDisk(2);
+  await assertRefused(
+    nodes.run(2, 3, all),
+    /n[12] at \S+ is a member of a cluster already, and not with this node: n3 has another disk than the cluster has on record.*\n {2}Let n3 in with a token \(stockade admit n3\)/,
+  );
+});
+
+test('nodes that all moved to other ports find each other again, and their new addresses are recorded', async (context) => {
+  const nodes = await prepared(context, 3);
+  const runs = [0, 1, 2].map((at) => nodes.run(at, 3, nodes.join([0, 1, 2])));
+  for (const run of runs) await run.says(serving);
+  await nodes.stop();
+  const base = await freePortBase(3);
+  const peers = [0, 1, 2].map((at) => `127.0.0.1:${base + 10 * at + 1}`);
+  const moved = [0, 1, 2].map((at) => {
+    const listen = [
+      '--http.listen',
+      `127.0.0.1:${base + 10 * at}`,
+      '--peer.listen',
+      `${peers[at]}`,
+    ];
+    return nodes.run(at, 3, [...listen, '--cluster.join', peers.join(',')]);
+  });
+  for (const run of moved) await run.says(serving);
+  await eventually('the record names the new addresses', async () => {
+    const text = await nodes.ask(0, '/nodes', undefined, base);
+    const urls = [0, 1, 2].map((at) => `https://127.0.0.1:${base + 10 * at}`);
+    return [...peers, ...urls].every((address) => text.includes(address));
+  });
+});
+
+// A quarter of an hour of starts: STOCKADE_TEST_FIVE=ROUNDS runs it, recorded in docs/FORMING.md.
+const rounds = Number(process.env['STOCKADE_TEST_FIVE'] ?? 0);
+const skip = rounds > 0 ? false : 'long; set STOCKADE_TEST_FIVE=ROUNDS';
+
+test('five nodes in any order, one of them ended and started again on the way, are one cluster', {
+  skip,
+}, async (context) => {
+  for (let round = 0; round < rounds; round++) {
+    const nodes = await prepared(context, 5);
+    const all = nodes.join([0, 1, 2, 3, 4]);
+    const order = [0, 1, 2, 3, 4].sort(() => Math.random() - 0.5);
+    const runs = new Map<number, Running>();
+    for (const at of order) {
+      runs.set(at, nodes.run(at, 5, all));
+      await new Promise((resolve) => setTimeout(resolve, Math.random() * 3000));
+    }
+    const victim = order[Math.floor(Math.random() * 5)] ?? 0;
+    await runs.get(victim)?.stop('SIGKILL');
+    runs.set(victim, nodes.run(victim, 5, all));
+    for (const run of runs.values()) await run.says(serving);
+    const records = new Set<string>();
+    for (const at of order) {
+      records.add(
+        await eventually('it has the record', async () => {
+          const record = await membersAt(nodes, at).catch(() => '');
+          return record.split(',').length === 5 ? record : undefined;
+        }),
+      );
+    }
+    assert.deepEqual([...records], ['n1 voter, n2 voter, n3 voter, n4 voter, n5 voter']);
+    await nodes.ask(order[0] ?? 0, '/db/execute', '["CREATE TABLE t (a)"]');
+    const read = '/db/query?level=linearizable&q=SELECT%20count(*)%20FROM%20t';
+    assert.match(await nodes.ask(victim, read), /\[\[0\]\]/);
+    context.diagnostic(
+      `round ${round + 1}: order ${order.map((at) => `n${at + 1}`).join(' ')}, n${victim + 1} killed`,
+    );
+    await nodes.remove();
+  }
+});

@@ -1,0 +1,408 @@
+// The shell and the file commands as a person and as a script use them, on a real node; where there
+// is a pseudo-terminal also with keys pressed.
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { after, before, test } from 'node:test';
+import { gzipSync } from 'node:zlib';
+import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { stockadeProgram } from '#test/programs.ts';
+
+let cluster: Cluster;
+let directory: string;
+
+before(async () => {
+  directory = mkdtempSync(join(tmpdir(), 'stockade-shell-'));
+  cluster = await Cluster.start(1);
+  await cluster.execute(0, [
+    'CREATE TABLE greeting(id INTEGER PRIMARY KEY, text TEXT)',
+    "INSERT INTO greeting(text) VALUES('hello'),('it''s me')",
+  ]);
+});
+after(async () => {
+  await cluster.remove();
+  rmSync(directory, { recursive: true });
+});
+
+const shell = (words: readonly string[], input: string | Buffer = '') =>
+  new Promise<{ code: number | null; stdout: string; stderr: string }>((resolve) => {
+    const child = spawn(process.execPath, [
+      stockadeProgram,
+      'shell',
+      '--server',
+      cluster.directory,
+      ...words,
+    ]);
+    let stdout = '';
+    let stderr = '';
+    child.stdout.on('data', (chunk: Buffer) => {
+      stdout += chunk.toString();
+    });
+    child.stderr.on('data', (chunk: Buffer) => {
+      stderr += chunk.toString();
+    });
+    child.on('close', (code) => resolve({ code, stdout, stderr }));
+    child.stdin.on('error', () => undefined);
+    child.stdin.end(input);
+  });
+
+test('nothing is run behind a BEGIN or a PRAGMA foreign_keys=OFF that was refused', async () => {
+  const script = join(directory, 'held.sql');
+  for (const first of [
+    '-- undo\nbegin;\n',
+    'SELECT 1; SAVEPOINT s; ',
+    'PRAGMA other.foreign_keys /* y */ = OFF;\n',
+    'INSERT INTO greeting VALUES (9, last_insert_rowid());\n',
+    'PRAGMA foreign_keys=ON; BEGIN;\n',
+    `SELECT '${'x'.repeat(2 ** 20)}\n`,
+  ]) {
+    const text = `.bail off\n${first}DELETE FROM greeting;\nROLLBACK;\n`;
+    writeFileSync(script, text);
+    for (const ended of [
+      await shell([], text),
+      await shell([`.read ${script}`, 'DELETE FROM greeting']),
+    ]) {
+      assert.equal(ended.code, 1);
+      assert.match(ended.stderr, /nothing more is run/);
+    }
+  }
+  const counted = await shell(
+    ['--mode', 'csv'],
+    '.bail off\nPRAGMA foreign_keys=ON;\nSELECT count(*) n FROM greeting',
+  );
+  assert.match(counted.stdout, /^n\s+2\s*$/);
+});
+
+test('a script ends at its first error: a copy that was refused is followed by no DROP', async () => {
+  const copy = 'CREATE TEMP TABLE kept AS SELECT * FROM greeting;';
+  for (const between of ['\n', ' ']) {
+    const { code, stderr } = await shell([], `${copy}${between}DROP TABLE greeting;\n`);
+    assert.equal(code, 1);
+    assert.match(stderr, /temporary objects.*nothing more is run behind that error/s);
+  }
+  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM greeting'), [[2]]);
+});
+
+test('a script keeps every character of its strings, and ends at what is no UTF-8', async () => {
+  const kept = await shell(['--mode', 'csv'], "SELECT hex('a\rb\u2028\r\n') h;\r\n.timer off\r\n");
+  assert.deepEqual([kept.code, kept.stdout.split(/\s+/)[1]], [0, '610D62E280A80D0A']);
+  const latin = Buffer.from("INSERT INTO greeting(text) VALUES ('M\xfcller');", 'latin1');
+  writeFileSync(join(directory, 'latin.sql'), latin);
+  for (const { stderr } of [
+    await shell([], latin),
+    await shell([`.read ${directory}/latin.sql`]),
+  ]) {
+    assert.match(stderr, /line 1 is no UTF-8/);
+  }
+  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM greeting'), [[2]]);
+});
+
+test('a database file whose write-ahead log lies beside it is not restored without that', async (t) => {
+  const file = join(directory, 'running.db');
+  const database = new DatabaseSync(file);
+  t.after(() => database.close());
+  database.exec('PRAGMA journal_mode = WAL; CREATE TABLE t(a); INSERT INTO t VALUES (1)');
+  const { code, stderr } = await stockade([
+    'restore',
+    file,
+    '--force',
+    '--server',
+    cluster.directory,
+  ]);
+  assert.notEqual(code, 0);
+  assert.match(stderr, /running\.db-wal.*VACUUM INTO/s);
+  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM greeting'), [[2]]);
+});
+
+test('queries lists a read that runs, without its values; kill ends it for its client', async () => {
+  const endless =
+    'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
+  // It has a deadline, and the commands that find and end it may take longer to start.
+  const read = eventually('the read is killed', async () => {
+    const answer = await cluster.ask(0, '/db/query', { body: JSON.stringify([endless]) });
+    return answer.status === 409 && answer;
+  });
+  const words = ['--server', cluster.directory];
+  let [line, id] = ['', ''];
+  await eventually('it is found and killed', async () => {
+    const { stdout } = await stockade(['queries', ...words]);
+    line = stdout.split('\n').find((one) => / reading /.test(one)) ?? '';
+    id = line.split(' ')[0] ?? '';
+    return id !== '' && (await stockade(['kill', id, ...words])).code === 0;
+  });
+  assert.match(line, /WITH RECURSIVE c\(x\) AS \(VALUES\(\?\) UNION ALL SELECT x \+ \? FROM c\)/);
+  const answer = await read;
+  assert.match(answer.text, new RegExp(`"code":"killed","requestId":"${id}"`));
+  const again = await stockade(['kill', id, ...words]);
+  assert.equal(again.code, 1);
+  assert.match(again.stderr, /No request of this id is under way/);
+  const none = await stockade(['queries', '--json', ...words]);
+  assert.deepEqual(JSON.parse(none.stdout), { queries: [] });
+});
+
+test('words are run and answered, in the mode that was asked for; a failed one is exit code 1', async () => {
+  const good = await shell(['--mode', 'csv', 'SELECT id, text FROM greeting ORDER BY id']);
+  assert.deepEqual(good, { code: 0, stdout: "id,text\r\n1,hello\r\n2,it's me\r\n", stderr: '' });
+  const bad = await shell(['.bail off', 'SELECT nope', 'SELECT 1']);
+  assert.equal(bad.code, 1);
+  assert.match(bad.stderr, /Error: no such column: nope/);
+  assert.equal(bad.stdout, '1\n-\n1\n');
+});
+
+test('a pipe may hold statements over several lines, triggers and commands', async () => {
+  const script = [
+    'CREATE TABLE log(text TEXT);',
+    'CREATE TRIGGER noted AFTER INSERT ON greeting BEGIN',
+    "  INSERT INTO log VALUES('; not the end');",
+    'END;',
+    'INSERT INTO greeting(text)',
+    "  VALUES('third'); SELECT text FROM log;",
+    '.mode line',
+    'SELECT count(*) AS n FROM greeting',
+  ].join('\n');
+  const ran = await shell([], script);
+  assert.deepEqual(ran, {
+    code: 0,
+    stdout: 'text\n-------------\n; not the end\nn = 3\n',
+    stderr: '',
+  });
+  const listed = await shell([], '.tables\n.schema log\n.exit\nSELECT 1;');
+  assert.equal(listed.stdout, 'greeting\nlog\nCREATE TABLE log(text TEXT);\n');
+});
+
+test('who may only read, or only write, has a shell all the same', async () => {
+  const passwordFile = join(directory, 'password');
+  const password = 'seven words that nobody else would say';
+  writeFileSync(passwordFile, `${password}\n`, { mode: 0o600 });
+  const runAs = async (name: string, permission: string, statement: string) => {
+    const to = ['--file', cluster.file.auth, '--password-file', passwordFile];
+    const added = await stockade(['user', 'add', name, '--perms', permission, ...to]);
+    assert.equal(added.code, 0, added.stderr);
+    // Asked for before it is known it would fail, and whoever fails too often waits.
+    const reloaded = await cluster.ask(0, '/auth/reload', { method: 'POST' });
+    assert.equal(reloaded.status, 200, reloaded.text);
+    return shell(['--user', name, '--password-file', passwordFile, statement]);
+  };
+  const read = await runAs('reader', 'query', 'SELECT text FROM greeting WHERE id = 1');
+  assert.deepEqual(read, { code: 0, stdout: 'text\n-----\nhello\n', stderr: '' });
+  const written = await runAs('writer', 'execute', 'CREATE TABLE written(a)');
+  assert.deepEqual(written, { code: 0, stdout: '', stderr: '' });
+  const neither = await runAs('looker', 'status', 'SELECT 1');
+  assert.match(neither.stderr, /lacks the permission query and execute/);
+});
+
+test("commands of rqlite's shell are there, or say what to do in their place", async () => {
+  const done = await shell([], '.snapshot 10\n.reap\n');
+  assert.equal(done.code, 0, done.stderr);
+  assert.match(done.stderr, /^(?:what was applied is durable|nothing was applied since)/);
+  assert.match(done.stdout, /^\{"snapshots_reaped":\d+,"wals_checkpointed":\d+\}\n$/);
+  const elsewhere = await shell([], '.bail off\n.boot file\n.snapshot many\n');
+  assert.match(elsewhere.stderr, /no command \.boot\n {2}\.restore FILE does it/);
+  assert.match(elsewhere.stderr, /usage: \.snapshot \[N\]/);
+});
+
+test('mistakes are one sentence with what to do, and tell themselves apart by the exit code', async () => {
+  const unknown = await shell([], '.bail off\n.tabels\n.mode tabular\n.read nowhere.sql\n');
+  assert.equal(unknown.code, 1);
+  assert.match(unknown.stderr, /there is no command \.tabels\n {2}Did you mean \.tables\?/);
+  assert.match(unknown.stderr, /usage: \.mode column\|csv\|json\|line/);
+  assert.match(unknown.stderr, /nowhere\.sql cannot be read/);
+  const url = `https://127.0.0.1:${cluster.portBase}`;
+  const password = cluster.file.admin.passwordFile;
+  const untrusted = await stockade([
+    'shell',
+    '--server',
+    url,
+    '--user',
+    'admin',
+    '--password-file',
+    password,
+    'SELECT 1',
+  ]);
+  assert.equal(untrusted.code, 78);
+  assert.match(untrusted.stderr, /is not to be trusted.*\n.*--ca FILE; nothing was sent/);
+  const wrong = join(directory, 'wrong');
+  writeFileSync(wrong, 'not the password\n', { mode: 0o600 });
+  const refused = await stockade([
+    'shell',
+    '--server',
+    cluster.directory,
+    '--password-file',
+    wrong,
+    'SELECT 1',
+  ]);
+  assert.equal(refused.code, 3);
+  const nobody = await stockade([
+    'shell',
+    '--server',
+    'https://127.0.0.1:1',
+    '--user',
+    'a',
+    '--password-file',
+    wrong,
+    'SELECT 1',
+  ]);
+  assert.equal(nobody.code, 4);
+  const plain = await stockade(['shell', '--server', 'http://192.0.2.1:4001', 'SELECT 1']);
+  assert.equal(plain.code, 2);
+  assert.match(plain.stderr, /not sent over plain HTTP/);
+});
+
+test('a backup is a database that opens, private, and in place only when it is whole', async () => {
+  const file = join(directory, 'backup.sqlite');
+  const saved = await stockade(['backup', file, '--server', cluster.directory]);
+  assert.equal(saved.code, 0, saved.stderr);
+  assert.equal(statSync(file).mode & 0o777, 0o600);
+  const hash = /it opens and is sound: \d+ rows, content hash ([0-9a-f]{64})\n/.exec(saved.stderr);
+  const digest = await eventually('the node tells what it holds', async () => {
+    const { json } = await cluster.ask(0, '/consistency', { body: '' });
+    const { content } = json as {
+      readonly content?: { readonly nodes: readonly { readonly digest: string }[] } | null;
+    };
+    return content?.nodes[0]?.digest || undefined;
+  });
+  assert.equal(hash?.[1], digest);
+  const small = `${file}.gz`;
+  const compressed = await stockade(['backup', small, '--gzip', '--server', cluster.directory]);
+  assert.match(compressed.stderr, new RegExp(`content hash ${hash?.[1]}\n`));
+  const restored = await shell([], `.restore ${small}\n`);
+  assert.equal(restored.code, 0, restored.stderr);
+  const database = new DatabaseSync(file, { readOnly: true });
+  assert.deepEqual(
+    { ...database.prepare('SELECT text FROM greeting WHERE id = 2').get() },
+    { text: "it's me" },
+  );
+  database.close();
+  const nowhere = await stockade([
+    'backup',
+    join(directory, 'no', 'such'),
+    '--server',
+    cluster.directory,
+  ]);
+  assert.equal(nowhere.code, 1);
+  assert.match(nowhere.stderr, /ENOENT/);
+  const dumped = await stockade([
+    'dump',
+    '-',
+    '--tables',
+    'greeting',
+    '--server',
+    cluster.directory,
+  ]);
+  assert.equal(dumped.code, 0, dumped.stderr);
+  assert.match(dumped.stdout, /^CREATE TABLE greeting/m);
+  const text = join(directory, 'dump.sql.gz');
+  writeFileSync(text, gzipSync(dumped.stdout));
+  const unpacked = await shell([], `.restore ${text}\n`);
+  assert.match(unpacked.stderr, /not loaded in whole: table greeting already exists/);
+  const careful = await stockade(['restore', file, '--server', cluster.directory]);
+  assert.equal(careful.code, 5);
+  assert.match(careful.stderr, /stockade backup before-restore\.sqlite\), then give --force/);
+  const nobody = await stockade([
+    'backup',
+    file,
+    '--server',
+    cluster.file.nodes[0]?.url ?? '',
+    '--ca',
+    cluster.file.ca,
+  ]);
+  assert.equal(nobody.code, 3);
+  assert.match(
+    nobody.stderr,
+    /Valid credentials are needed .*\n {2}Nobody was named: give --user NAME/,
+  );
+});
+
+test('a text that is loaded in whole is told from one that is not, by restore and by .restore alike', async () => {
+  const good = join(directory, 'good.sql');
+  const bad = join(directory, 'bad.sql');
+  const empty = join(directory, 'empty.sqlite');
+  writeFileSync(empty, '');
+  writeFileSync(good, `CREATE TABLE IF NOT EXISTS fine("error"); SELECT 1 AS "error";`);
+  writeFileSync(bad, "INSERT INTO fine VALUES ('x'); INSERT INTO nowhere VALUES (1);");
+  const ways: ((file: string) => ReturnType<typeof stockade>)[] = [
+    (file) => stockade(['restore', file, '--force', '--server', cluster.directory]),
+    (file) => shell([], `.restore ${file}\n`),
+  ];
+  for (const way of ways) {
+    const loaded = await way(good);
+    assert.equal(loaded.code, 0, loaded.stderr);
+    const refused = await way(bad);
+    assert.notEqual(refused.code, 0);
+    assert.match(refused.stderr, /not loaded in whole: no such table: nowhere/);
+    const nothing = await way(empty);
+    assert.notEqual(nothing.code, 0);
+    assert.match(nothing.stderr, /empty\.sqlite is empty: there is nothing in it/);
+  }
+});
+
+const scriptProgram = '/usr/bin/script';
+
+test('at a terminal: prompt, completion, continued lines, Ctrl-C, history, Ctrl-D', async (t) => {
+  if (!existsSync(scriptProgram)) return t.skip('script (util-linux) makes the terminal');
+  const command = [process.execPath, stockadeProgram, 'shell', '--server', cluster.directory].join(
+    ' ',
+  );
+  const home = join(directory, 'home');
+  const env = { ...process.env, HOME: directory, TERM: 'xterm' };
+  const terminal = spawn(scriptProgram, ['-qfec', command, '/dev/null'], { env });
+  t.after(() => terminal.kill('SIGKILL'));
+  let said = '';
+  terminal.stdout.on('data', (chunk: Buffer) => {
+    said += chunk.toString();
+  });
+  const says = (pattern: RegExp): Promise<boolean> =>
+    eventually(`the shell says ${pattern} in ${JSON.stringify(said)}`, () =>
+      Promise.resolve(pattern.test(said)),
+    );
+  await says(/stockade> /);
+  terminal.stdin.write('SELECT count(*) FROM gree\t');
+  await says(/FROM greeting/);
+  terminal.stdin.write('\n');
+  await says(/ {5}\.\.\.> /);
+  said = '';
+  terminal.stdin.write('\x03');
+  await says(/stockade> /);
+  said = '';
+  terminal.stdin.write("SELECT 'two ' ||\n");
+  await says(/\.\.\.> /);
+  terminal.stdin.write("'lines' AS v;\n");
+  await says(/two lines[\s\S]*stockade> /);
+  // What is pasted ends at its error; what is typed then is run, also with Ctrl-D right behind it.
+  terminal.stdin.write('SELECT nope; DROP TABLE greeting;\n');
+  await says(/nothing more is run[\s\S]*stockade> /);
+  said = '';
+  const ended = new Promise<number | null>((resolve) => terminal.once('close', resolve));
+  terminal.stdin.write("SELECT 1;\nINSERT INTO greeting(text) VALUES('typed');\n\x04");
+  assert.equal(await ended, 0);
+  assert.match(said, /1 row changed/);
+  const history = join(directory, '.stockade_history');
+  assert.equal(statSync(history).mode & 0o777, 0o600);
+  assert.match(readFileSync(history, 'utf8'), /VALUES\('typed'\);\n$/);
+  assert.ok(!existsSync(home));
+});
+
+// The last one: it replaces the database.
+test('a dump with a row that is too long for a text replaces the database, by restore only and only whole', async () => {
+  const row = `INSERT INTO big VALUES(9007199254740993,X'${'AB'.repeat(600_000)}');`;
+  const start = `BEGIN;\nCREATE TABLE big(id INTEGER PRIMARY KEY, b);\n${row}\n`;
+  const [cut, whole] = [join(directory, 'cut.sql'), join(directory, 'large.sql.gz')];
+  writeFileSync(cut, start);
+  writeFileSync(whole, gzipSync(`${start}COMMIT;\n`));
+  const asText = await cluster.ask(0, '/db/load', { body: `${start}COMMIT;` });
+  assert.equal(asText.status, 400);
+  assert.match(asText.text, /stockade restore FILE --force/);
+  const to = ['--force', '--server', cluster.directory];
+  const refused = await stockade(['import', '--database', cut, ...to]);
+  assert.equal(refused.code, 1);
+  assert.match(refused.stderr, /line \d of the SQL text: .*truncated/);
+  const asked = await shell([], `.bail off\n.restore ${whole}\n.tables\n`);
+  assert.match(asked.stdout, /big.*greeting/s);
+  const restored = await stockade(['restore', whole, '--replace', ...to]);
+  assert.equal(restored.code, 0, restored.stderr);
+  const found = await shell(['--mode', 'csv'], 'SELECT id, length(b) AS n FROM big;\n.tables\n');
+  assert.equal(found.stdout, 'id,n\r\n9007199254740993,600000\r\nbig\n');
+});

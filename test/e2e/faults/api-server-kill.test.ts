@@ -1,0 +1,33 @@
+// The leader's API server is killed: what followers forward is answered, and not left to its
+// deadline.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { familyOf, titleIs } from '#test/e2e/support/process-tree.ts';
+
+test('a forwarded write is told that its answer was lost, or that nothing was done', async (t) => {
+  const cluster = await Cluster.startSteady();
+  t.after(() => cluster.remove());
+  const { at } = await cluster.leading();
+  const follower = (at + 1) % 3;
+  await cluster.execute(follower, ['CREATE TABLE t (a)']);
+  const insert = () =>
+    cluster.ask(follower, '/db/execute?timeout=150s', { body: '["INSERT INTO t VALUES (1)"]' });
+  const family = familyOf(cluster.file.nodes[at]?.pid ?? -1);
+  const apiServers = family.filter((pid) => titleIs(pid, 'stockade-api-server'));
+  for (const pid of apiServers) process.kill(pid, 'SIGSTOP');
+  const caught = insert();
+  await eventually('it is forwarded', async () =>
+    (await cluster.ask(follower, '/queries')).text.includes('forwarded'),
+  );
+  // Calls keep their order: when this one is answered, the leader has passed the write on.
+  await cluster.ask(follower, '/nodes?timeout=60s');
+  for (const pid of apiServers) process.kill(pid, 'SIGKILL');
+  assert.match((await caught).text, /reply was lost.*"applied":"unknown"/);
+  await eventually('a new API server takes a write', async () => {
+    const { status, text } = await insert();
+    assert.doesNotMatch(text, /in time/);
+    return status === 200;
+  });
+  assert.deepEqual(await cluster.query(follower, 'SELECT count(*) FROM t'), [[1]]);
+});

@@ -1,0 +1,101 @@
+// The leader is killed with SIGKILL under a running write load, ten times in a row, on real
+// processes: nothing acknowledged is lost, nothing is there twice, the killed node catches up.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+
+const rounds = 10;
+const writersCount = 8;
+
+interface Load {
+  readonly acknowledged: Set<string>;
+  /** Sent, but nobody said what became of them: may be there once or not at all. */
+  readonly unknown: Set<string>;
+  stop(): Promise<void>;
+}
+
+const notSent = { status: 0, text: '"applied":"no"' };
+
+/** Writers that send each id once, to any node in turn, and keep count of what they were told. */
+const startLoad = (cluster: Cluster): Load => {
+  const acknowledged = new Set<string>();
+  const unknown = new Set<string>();
+  let running = true;
+  let next = 0;
+  const writer = async (at: number): Promise<void> => {
+    while (running) {
+      const id = `w${next++}`;
+      const body = JSON.stringify([['INSERT INTO writes (id) VALUES (?)', id]]);
+      const node = (at + next) % cluster.nodeCount;
+      const answer = await cluster.ask(node, '/db/execute', { body }).catch((error: unknown) => {
+        // Nobody listened: nothing was sent.
+        const code = error instanceof Error && 'code' in error ? error.code : undefined;
+        return code === 'ECONNREFUSED' ? notSent : undefined;
+      });
+      if (answer?.status === 200 && !answer.text.includes('"error"')) acknowledged.add(id);
+      else if (!answer?.text.includes('"applied":"no"')) unknown.add(id);
+      if (answer?.status !== 200) await new Promise((resolve) => setTimeout(resolve, 20));
+    }
+  };
+  const writers = Array.from({ length: writersCount }, (_, at) => writer(at));
+  return {
+    acknowledged,
+    unknown,
+    stop: async () => {
+      running = false;
+      await Promise.all(writers);
+    },
+  };
+};
+
+test('ten killed leaders under load: no acknowledged row is missing, none is twice', async (t) => {
+  const cluster = await Cluster.start(3);
+  t.after(() => cluster.remove());
+  await cluster.execute(0, ['CREATE TABLE writes (id TEXT)']);
+  const load = startLoad(cluster);
+  const gaps: number[] = [];
+  for (let round = 0; round < rounds; round++) {
+    const before = load.acknowledged.size;
+    await eventually('writes are acknowledged', () =>
+      Promise.resolve(load.acknowledged.size > before + 20),
+    );
+    const leader = await cluster.leading(round % 3);
+    const { pid, name } = cluster.file.nodes[leader.at] ?? { pid: 0, name: '' };
+    assert.notEqual(pid, 0);
+    const other = (leader.at + 1) % 3;
+    process.kill(pid, 'SIGKILL');
+    const killed = performance.now();
+    // Perhaps the same one, if it was started again before the others had elected.
+    await cluster.leading(other, leader.term);
+    gaps.push(performance.now() - killed);
+    await eventually(`${name} is started again and serves`, async () => {
+      const answer = await cluster.ask(leader.at, '/readyz').catch(() => undefined);
+      return answer?.status === 200;
+    });
+  }
+  await load.stop();
+  t.diagnostic(`milliseconds from the kill to a new leader: ${gaps.map(Math.round).join(' ')}`);
+  const [[rowsCount] = []] = await cluster.query(0, 'SELECT count(*) FROM writes', 'strong');
+  assert.ok(Number(rowsCount) >= load.acknowledged.size);
+  const rows = await cluster.query(
+    0,
+    'SELECT id, count(*) FROM writes GROUP BY id',
+    'linearizable',
+  );
+  const found = new Map(rows.map(([id, count]) => [String(id), Number(count)]));
+  const missing = [...load.acknowledged].filter((id) => !found.has(id));
+  const twice = [...found].filter(([, count]) => count !== 1).map(([id]) => id);
+  const invented = [...found.keys()].filter(
+    (id) => !load.acknowledged.has(id) && !load.unknown.has(id),
+  );
+  assert.deepEqual({ missing, twice, invented }, { missing: [], twice: [], invented: [] });
+  // A busy machine makes some elections late, a fault all of them.
+  assert.ok(Math.min(...gaps) < 2000, 'no new leader within two seconds, ten times');
+  for (let at = 0; at < 3; at++) {
+    await eventually(`node ${at} holds all rows`, async () => {
+      const [[count] = []] = await cluster.query(at, 'SELECT count(*) FROM writes', 'none');
+      return count === rowsCount;
+    });
+  }
+  t.diagnostic(`acknowledged ${load.acknowledged.size}, not known ${load.unknown.size}`);
+});

@@ -1,0 +1,53 @@
+// A leader that stands still for five seconds (SIGSTOP) while clients write and read on every node,
+// its own API server among them: what they saw is the history of one copy.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setTimeout as pause } from 'node:timers/promises';
+import { Cluster } from '#test/e2e/support/cluster.ts';
+import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
+import { treeOf } from '../../../tools/bench/process-tree.ts';
+
+/** How long the leader stands still: many election time-outs. */
+const pauseMs = 5000;
+
+/** A node's child may end and be replaced meanwhile. */
+const send = (pid: number, signal: NodeJS.Signals): void => {
+  try {
+    process.kill(pid, signal);
+  } catch {}
+};
+
+/** Stops these processes, then lets them go on, whatever happens in between. */
+const whileStopped = async (pids: readonly number[], action: () => Promise<void>) => {
+  for (const pid of pids) send(pid, 'SIGSTOP');
+  try {
+    await action();
+  } finally {
+    for (const pid of pids) send(pid, 'SIGCONT');
+  }
+};
+
+test('a leader that stands still for five seconds under load: one history, nothing acknowledged is lost', async (t) => {
+  const cluster = await Cluster.start(3);
+  t.after(() => cluster.remove());
+  const load = await RecordedLoad.start(cluster, 6);
+  t.after(() => load.stop());
+  // The node's process alone, while its API server takes requests for it; then all its processes.
+  for (const whole of [false, true]) {
+    await load.goesOn('all nodes run', 20);
+    const { at, term } = await cluster.leading();
+    const { pid } = cluster.file.nodes[at] ?? { pid: 0 };
+    assert.notEqual(pid, 0);
+    await whileStopped(whole ? treeOf([pid]) : [pid], async () => {
+      const wakesUp = pause(whole ? 0 : pauseMs);
+      await cluster.leading((at + 1) % 3, term);
+      await load.goesOn('the leader stands still', 20);
+      await wakesUp;
+    });
+    // The old leader hears of it.
+    await cluster.leading(at, term);
+  }
+  await load.goesOn('all nodes run', 20);
+  await load.judge();
+  t.diagnostic(JSON.stringify(load.counts));
+});

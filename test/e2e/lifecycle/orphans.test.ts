@@ -1,0 +1,42 @@
+// A node that dies without a word leaves no process behind, not even one that is stuck.
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
+import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { familyOf, titleIs } from '#test/e2e/support/process-tree.ts';
+
+const endless =
+  'WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
+
+/** What has ended may stay in the list of processes: not everywhere does the first one clear up. */
+const runs = (pid: number): boolean => {
+  try {
+    return !/\) Z [^)]*$/.test(readFileSync(`/proc/${pid}/stat`, 'latin1'));
+  } catch {
+    return false;
+  }
+};
+
+for (const killed of ['node', 'apiServer']) {
+  test(`a reader that is busy for ever ends with its ${killed}`, {
+    skip: process.platform !== 'linux',
+  }, async (t) => {
+    const cluster = await Cluster.start(1);
+    t.after(() => cluster.remove());
+    const node = cluster.file.nodes[0]?.pid ?? 0;
+    const path = `/db/query?db_timeout=100s&timeout=100s&q=${encodeURIComponent(endless)}`;
+    const read = cluster.ask(0, path, { timeoutMs: 100_000 }).catch(() => undefined);
+    await eventually('the read is under way', async () =>
+      /"state":"reading"/.test((await cluster.ask(0, '/queries')).text),
+    );
+    const victims =
+      killed === 'node'
+        ? [node]
+        : familyOf(node).filter((pid) => titleIs(pid, 'stockade-api-server'));
+    const family = victims.flatMap(familyOf);
+    assert.ok(family.some((pid) => titleIs(pid, 'stockade-reader')));
+    for (const pid of victims) process.kill(pid, 'SIGKILL');
+    await read;
+    await eventually('none of them is left', () => Promise.resolve(!family.some(runs)));
+  });
+}

@@ -1,0 +1,162 @@
+// A cluster of two voters and a read replica, as an operator grows and shrinks it.
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { isDeepStrictEqual } from 'node:util';
+import { eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+import type { Running } from '#test/e2e/support/running.ts';
+
+let cluster: FormedCluster;
+let second: Running;
+let replica: Running;
+
+before(async () => {
+  cluster = await FormedCluster.prepare();
+  const [token = ''] = await cluster.init(['n2']);
+  second = cluster.join(1, token);
+  await second.says(/^n2 is a member/m);
+  const { run, tokens } = await cluster.admit(0, ['r1'], ['--read-replica']);
+  replica = cluster.join(2, tokens[0] ?? '');
+  await replica.says(/^r1 is a member: .*r1 \(read-replica\)/m);
+  assert.equal(await run.ended(), 0);
+  await cluster.execute(0, 'CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)');
+});
+after(() => cluster.remove());
+
+const asked = (at: number, words: readonly string[]) =>
+  stockade([...words, '--data', cluster.data(at)]);
+
+/** The members as one node tells them to programs. */
+const nodesAt = async (at: number) => {
+  const { code, stdout, stderr } = await asked(at, ['nodes', '--json']);
+  assert.equal(code, 0, stderr);
+  return JSON.parse(stdout) as readonly {
+    readonly name: string;
+    readonly role: string;
+    readonly up: boolean;
+    readonly leader: boolean;
+    readonly apiUrl: string;
+  }[];
+};
+
+/** Waits until a node knows of these members and no others. */
+const hasRoles = (at: number, roles: Readonly<Record<string, string>>): Promise<unknown> =>
+  eventually(`n${at + 1} knows of ${Object.keys(roles).join()}`, async () => {
+    const found = Object.fromEntries((await nodesAt(at)).map(({ name, role }) => [name, role]));
+    return isDeepStrictEqual(found, roles);
+  });
+
+test('a read replica forwards writes, and reads from its own data without asking', async () => {
+  assert.doesNotMatch(await cluster.execute(2, 'INSERT INTO t VALUES (2)'), /error/);
+  await eventually('the replica has both rows', async () =>
+    /\[\[2\]\]/.test(await cluster.query(2, 'SELECT count(*) FROM t', 'auto')),
+  );
+  const [weak, none] = await Promise.all([
+    cluster.ask(2, '/nodes'),
+    cluster.ask(2, '/nodes?nonvoters'),
+  ]);
+  assert.doesNotMatch(weak.text, /"r1"/);
+  assert.match(none.text, /"r1":\{[^}]*"voter":false/);
+  assert.match((await cluster.ask(0, '/status')).text, /"id":"r1",[^}]*"suffrage":"nonvoter"/i);
+});
+
+test('without voters a read replica answers `auto`, but not what must be fresh or come from a leader', async () => {
+  await second.stop('SIGTERM');
+  await eventually('nobody leads', async () =>
+    /error/.test((await cluster.ask(2, '/db/query?level=weak&q=SELECT%201')).text),
+  );
+  assert.match(await cluster.query(2, 'SELECT count(*) FROM t', 'auto'), /\[\[2\]\]/);
+  const fresh = '/db/query?level=none&freshness=1ms&q=SELECT%201';
+  await eventually('the data is older than a millisecond', async () =>
+    (await cluster.ask(2, fresh)).text.includes('stale read'),
+  );
+  second = cluster.start(['run', '--config', join(cluster.data(1), 'node.yaml')]);
+  await second.says(/"msg":"serving"/);
+  await eventually('somebody leads again', async () =>
+    /\[\[2\]\]/.test(await cluster.query(2, 'SELECT count(*) FROM t', 'weak')),
+  );
+});
+
+test('status and nodes are tables for people, ready is an exit code', async () => {
+  const status = await eventually('the node is ready', async () => {
+    const told = await asked(0, ['status']);
+    return /^node {5}n1: (leader|follower), votes, ready$/m.test(told.stdout) && told;
+  });
+  assert.match(status.stdout, /^r1 {4}read-replica {2}up +\d+|-/m);
+  const nodes = await asked(2, ['nodes']);
+  assert.match(nodes.stdout, /^NAME {2}ROLE +STATE +BEHIND {2}PEER +API$/m);
+  await eventually(
+    'the replica is ready',
+    async () => (await asked(2, ['ready'])).stdout === 'r1 serves\n',
+  );
+  const away = await stockade(['ready', '--data', join(cluster.directory, 'nothing')]);
+  assert.equal(away.code, 4);
+});
+
+test('status --watch shows it again and again, and Ctrl-C ends it with 0', async () => {
+  const watching = cluster.start(['status', '--watch', '--data', cluster.data(0)]);
+  await watching.says(/node {5}n1[\s\S]*node {5}n1/);
+  assert.equal(await watching.stop('SIGINT'), 0);
+});
+
+/** Gives the leadership until it is taken: who is to have it may stand still when it is asked. */
+const transfer = (from: number, to: string, ...words: readonly string[]): Promise<unknown> =>
+  eventually(`${to} leads`, async () => {
+    const { code, stdout } = await asked(from, ['transfer', ...words]);
+    return code === 0 && stdout === `${to} leads\n`;
+  });
+
+test('leadership goes to whom it is given, and never to a read replica', async () => {
+  for (const to of ['n1', 'n2', 'n1']) await transfer(1, to, to);
+  assert.match((await asked(2, ['transfer', 'n2'])).stderr, /Run the command on a voter/);
+  await transfer(0, 'n2');
+  await eventually('the leader refuses', async () => {
+    const { code, stderr } = await asked(0, ['transfer', 'r1']);
+    assert.notEqual(code, 0);
+    return /no voter/.test(stderr);
+  });
+});
+
+test('a promotion is made by a voter, once; the replica votes then, and can lead', async () => {
+  const itself = await asked(2, ['promote', 'r1']);
+  assert.equal(itself.code, 4);
+  assert.match(
+    itself.stderr,
+    /r1 is no voter and cannot change the cluster\n {2}Run the command on a voter/,
+  );
+  const unknown = await asked(0, ['promote', 'r9']);
+  assert.match(unknown.stderr, /there is no member r9/);
+  const done = await asked(0, ['promote', 'r1']);
+  assert.deepEqual([done.code, done.stdout], [0, 'r1 votes from now on\n'], done.stderr);
+  await hasRoles(0, { n1: 'voter', n2: 'voter', r1: 'voter' });
+  const again = await asked(0, ['promote', 'r1']);
+  assert.equal(again.code, 5);
+  assert.match(again.stderr, /r1 votes already/);
+  await transfer(2, 'r1', 'r1');
+});
+
+test('a node that is told to leave when it stops is no member afterwards, even if it led', async () => {
+  const config = join(cluster.data(2), 'node.yaml');
+  await replica.stop();
+  const leaving = cluster.start(['run', '--config', config, '--cluster.leaveOnStop', 'true']);
+  await leaving.says(/"msg":"serving"/);
+  await transfer(2, 'r1', 'r1');
+  assert.equal(await leaving.stop(), 0);
+  assert.match(leaving.stdout + leaving.stderr, /this node left the cluster for good/);
+  await hasRoles(0, { n1: 'voter', n2: 'voter' });
+  const back = cluster.start(['run', '--config', config]);
+  await back.says(/removed_from_cluster: r1 was removed/);
+  await back.stop();
+});
+
+test('of two voters one may leave; the last one stays a member', async () => {
+  await second.stop();
+  const config = (at: number): string => join(cluster.data(at), 'node.yaml');
+  const leaves = ['--cluster.leaveOnStop', 'true'];
+  const leaving = cluster.start(['run', '--config', config(1), ...leaves]);
+  await leaving.says(/"msg":"serving"/);
+  assert.equal(await leaving.stop(), 0);
+  await hasRoles(0, { n1: 'voter' });
+  assert.match(await cluster.query(0, 'SELECT count(*) FROM t'), /\[\[2\]\]/);
+});

@@ -1,0 +1,162 @@
+// Three nodes are restarted one after the other while clients write: each client stays with a node
+// until a write fails there, then goes to the next one and sends the same write once more, a
+// quarter of a second later.
+// STOCKADE_TEST_ROLLING=SECONDS lets that much time pass between two restarts (2 by default).
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { Agent, request } from 'node:https';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { MeetingNodes } from '#test/e2e/support/bootstrap-nodes.ts';
+import { eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
+
+const clientsCount = 4;
+const retryMs = 250;
+const pauseMs = Number(process.env['STOCKADE_TEST_ROLLING'] ?? 2) * 1000;
+
+/** Its timer comes ten times a second; one that is so late tells that the machine stood still. */
+const standstillMsMin = 1000;
+
+/** Notes when this machine last stood still. */
+class Standstill {
+  endedMs = Number.NEGATIVE_INFINITY;
+  #lookedMs = performance.now();
+  readonly #timer = setInterval(() => {
+    const nowMs = performance.now();
+    if (nowMs - this.#lookedMs > standstillMsMin) this.endedMs = nowMs;
+    this.#lookedMs = nowMs;
+  }, 100);
+
+  stop(): void {
+    clearInterval(this.#timer);
+  }
+}
+
+/** A client that writes numbered rows until it is told to stop. */
+class Writer {
+  readonly #nodes: MeetingNodes;
+  readonly #agent: Agent;
+  readonly #auth: string;
+  readonly #client: number;
+  readonly #standstill: Standstill;
+  #at: number;
+  #stopped = false;
+  /** Milliseconds from the first attempt to success of every write. */
+  readonly latenciesMs: number[] = [];
+  readonly failures: string[] = [];
+  /**
+   * How often each write failed. When the machine stood still meanwhile it says nothing of
+   * restarts: connections end for that, and the next node may be stopping by then.
+   */
+  readonly failuresOfEach: number[] = [];
+
+  constructor(nodes: MeetingNodes, client: number, standstill: Standstill) {
+    this.#nodes = nodes;
+    this.#standstill = standstill;
+    this.#client = client;
+    this.#at = client % 3;
+    const ca = readFileSync(join(nodes.directoryOf(0), 'certs', 'client-ca.crt'));
+    this.#agent = new Agent({ ca, keepAlive: true });
+    const password = readFileSync(join(nodes.directory, 'admin.password'), 'utf8').trim();
+    this.#auth = `admin:${password}`;
+  }
+
+  stop(): void {
+    this.#stopped = true;
+  }
+
+  async run(): Promise<void> {
+    for (let row = 0; !this.#stopped; row++) {
+      const since = performance.now();
+      let attempts = 0;
+      for (;;) {
+        attempts += 1;
+        const failure = await this.#write(`${this.#client}-${row}`);
+        if (failure === '') break;
+        this.failures.push(failure);
+        this.#at = (this.#at + 1) % 3;
+        await pause(retryMs);
+        assert.ok(attempts < 20, `a write is never taken: ${failure}`);
+      }
+      if (this.#standstill.endedMs < since) this.failuresOfEach.push(attempts - 1);
+      this.latenciesMs.push(performance.now() - since);
+    }
+    this.#agent.destroy();
+  }
+
+  /** Empty when it is acknowledged. Sent twice, it is written once. */
+  #write(key: string): Promise<string> {
+    const at = this.#at;
+    return new Promise((resolve) => {
+      const asked = request(
+        {
+          ...{ host: '127.0.0.1', port: this.#nodes.portBase + 10 * at, agent: this.#agent },
+          ...{ path: '/db/execute', method: 'POST', auth: this.#auth, timeout: 20_000 },
+          headers: { 'content-type': 'application/json' },
+        },
+        (response) => {
+          let text = '';
+          response.on('data', (chunk: Buffer) => {
+            text += chunk.toString();
+          });
+          response.on('end', () => {
+            const good = response.statusCode === 200 && !text.includes('"error"');
+            resolve(good ? '' : `n${at + 1}: ${response.statusCode} ${text.slice(0, 120)}`);
+          });
+        },
+      );
+      asked.on('timeout', () => asked.destroy(new Error('no answer in time')));
+      asked.on('error', (error) => resolve(`n${at + 1}: ${error.message}`));
+      asked.end(JSON.stringify([['INSERT OR IGNORE INTO t VALUES (?)', key]]));
+    });
+  }
+}
+
+const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
+
+test('a rolling restart of three nodes under load: no write is tried more than twice, nothing that was acknowledged is lost or there twice', async (context) => {
+  const nodes = await MeetingNodes.prepare(3);
+  context.after(() => nodes.remove());
+  // Leaders change because they stop. A busy machine would have more of them elected by itself.
+  const all = [...nodes.join([0, 1, 2]), '--raft.electionMs', String(steadyElectionMs)];
+  const runs = [0, 1, 2].map((at) => nodes.run(at, 3, all));
+  for (const run of runs) await run.says(/"msg":"serving"/);
+  await nodes.ask(0, '/db/execute', '["CREATE TABLE t (a TEXT PRIMARY KEY)"]');
+  const standstill = new Standstill();
+  context.after(() => standstill.stop());
+  const writers = Array.from(
+    { length: clientsCount },
+    (_, client) => new Writer(nodes, client, standstill),
+  );
+  const writing = Promise.all(writers.map((writer) => writer.run()));
+  await pause(pauseMs);
+  for (const [at, run] of runs.entries()) {
+    assert.equal(await run.stop(), 0);
+    const again = nodes.run(at, 3, all);
+    await again.says(/"msg":"serving"/);
+    await pause(pauseMs);
+  }
+  for (const writer of writers) writer.stop();
+  await writing;
+  const latencies = writers.flatMap(({ latenciesMs }) => latenciesMs).sort((a, b) => a - b);
+  const at = (share: number): string =>
+    (latencies[Math.floor(latencies.length * share)] ?? 0).toFixed(1);
+  const failures = writers.flatMap((writer) => writer.failures);
+  context.diagnostic(
+    `${latencies.length} writes by ${clientsCount} clients, ${failures.length} sent again; ` +
+      `ms: p50 ${at(0.5)}, p99 ${at(0.99)}, p99.9 ${at(0.999)}, longest ${(latencies.at(-1) ?? 0).toFixed(0)}`,
+  );
+  for (const failure of failures) context.diagnostic(failure);
+  // A node that is gone refuses the connection. Whoever is connected is answered until then, with
+  // `Connection: close`, and who leads meanwhile is no concern of a client.
+  const ofEach = writers.flatMap(({ failuresOfEach }) => failuresOfEach);
+  assert.ok(ofEach.length > 0, 'the machine went on while something was written');
+  assert.ok(!ofEach.some((count) => count > 1), failures.join('\n'));
+  assert.ok(ofEach.filter((count) => count > 0).length <= 3 * clientsCount, failures.join('\n'));
+  for (const node of [0, 1, 2]) {
+    await eventually(`n${node + 1} has every acknowledged row`, async () => {
+      const answer = await nodes.ask(node, '/db/query?level=none&q=SELECT%20count(*)%20FROM%20t');
+      return answer.includes(`[[${latencies.length}]]`);
+    });
+  }
+});

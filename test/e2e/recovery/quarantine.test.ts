@@ -1,0 +1,170 @@
+// A replica whose data was changed behind its back, on real processes: it is found, serves no
+// reads, votes, gets the leader's data at most once an hour, and agrees again.
+import assert from 'node:assert/strict';
+import type { ChildProcess } from 'node:child_process';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { test } from 'node:test';
+import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { ended, endedPid, startNode } from '#test/e2e/support/run-node.ts';
+
+interface Report {
+  readonly leader: string;
+  readonly outcomes: {
+    readonly verdict: string;
+    readonly nodes: readonly {
+      readonly id: string;
+      readonly agrees: boolean | null;
+      readonly quarantined: boolean;
+    }[];
+  };
+  readonly content: {
+    readonly index: number;
+    readonly verdict: string;
+    readonly nodes: readonly {
+      readonly id: string;
+      readonly digest: string;
+      readonly agrees: boolean | null;
+      readonly differing_tables: readonly string[];
+    }[];
+  } | null;
+}
+
+/** Changes the database of a node that does not run. */
+const edit = (data: string, sql: string): void => {
+  const generation = readFileSync(join(data, 'db', 'CURRENT'), 'utf8').trim();
+  const database = new DatabaseSync(join(data, 'db', generation, 'state.sqlite'));
+  database.exec(sql);
+  database.close();
+};
+
+test('CONSISTENCY: a replica that was changed behind its back is found, quarantined and re-imaged', async (t) => {
+  const cluster = await Cluster.startSteady(['--no-restart']);
+  t.after(() => cluster.remove());
+  await cluster.execute(0, [
+    'CREATE TABLE t (id INTEGER PRIMARY KEY, a)',
+    'CREATE TABLE other (x)',
+    "INSERT INTO t (a) VALUES ('one'), ('two')",
+  ]);
+  const { at: leader } = await cluster.leading();
+  const wrong = (leader + 1) % 3;
+  const third = (leader + 2) % 3;
+  const name = `n${wrong + 1}`;
+  const { pid, config, data } = cluster.file.nodes[wrong] ?? { pid: 0, config: '', data: '' };
+  let running: ChildProcess | undefined;
+
+  const report = async (at: number, method: 'GET' | 'POST'): Promise<Report> => {
+    const answer = await cluster.ask(at, '/consistency?timeout=25s', { method });
+    assert.equal(answer.status, 200, answer.text);
+    return answer.json as Report;
+  };
+  /** A check of all content, again until every node has told its own. */
+  const checked = (at: number): Promise<NonNullable<Report['content']>> =>
+    eventually('the content of all is compared', async () => {
+      const { content } = await report(at, 'POST');
+      return content?.nodes.every(({ agrees }) => agrees !== null) === true && content;
+    });
+  const read = () => cluster.ask(wrong, '/db/query?level=none&q=SELECT%20a%20FROM%20t');
+  const isReady = async (): Promise<boolean> =>
+    (await cluster.ask(wrong, '/readyz').catch(() => undefined))?.status === 200;
+  const ready = () => eventually('it is ready', isReady);
+  const alarms = async (): Promise<readonly string[]> => {
+    const status = (await cluster.ask(wrong, '/status')).json as {
+      readonly alarms: readonly { readonly name: string }[];
+    };
+    return status.alarms.map((alarm) => alarm.name);
+  };
+  const restart = async (sql: string): Promise<void> => {
+    if (running === undefined) await endedPid(pid, 'SIGTERM');
+    else await ended(running, 'SIGTERM');
+    if (sql !== '') edit(data, sql);
+    running = startNode(t, config);
+  };
+
+  await t.test('equal replicas have one digest at one index, whichever node is asked', async () => {
+    const content = await checked(third);
+    assert.equal(content.verdict, 'agree');
+    assert.equal(content.nodes.length, 3);
+    assert.equal(new Set(content.nodes.map(({ digest }) => digest)).size, 1);
+    assert.ok(content.nodes.every(({ agrees }) => agrees === true));
+    const again = await eventually('all chains are compared', async () => {
+      const now = await report(wrong, 'GET');
+      return now.outcomes.nodes.every(({ agrees }) => agrees === true) ? now : undefined;
+    });
+    assert.equal(again.outcomes.verdict, 'agree');
+    assert.deepEqual(again.content, content);
+  });
+
+  await t.test(
+    'other data: a content check names node and table, a snapshot repairs it',
+    async () => {
+      await restart("UPDATE t SET a = 'edited' WHERE id = 2");
+      await ready();
+      // What is on its disk is what it says, until somebody compares.
+      assert.match((await read()).text, /edited/);
+      const content = await checked(leader);
+      assert.equal(content.verdict, 'followers_differ');
+      const node = content.nodes.find(({ id }) => id === name);
+      assert.equal(node?.agrees, false);
+      assert.deepEqual(node?.differing_tables, ['t']);
+      await cluster.execute(leader, ["INSERT INTO t (a) VALUES ('three')"]);
+      // It serves no reads until the snapshot is there, which may take no longer than a look at it.
+      await eventually('it has the data of the leader', async () =>
+        /\["one"\],\["two"\],\["three"\]/.test((await read()).text),
+      );
+      await ready();
+      const healed = await checked(leader);
+      assert.equal(healed.verdict, 'agree', JSON.stringify(healed));
+    },
+  );
+
+  await t.test(
+    'another history: heartbeats find it; a second snapshot waits for its hour',
+    async () => {
+      await restart('UPDATE _stockade_meta SET chain = zeroblob(32)');
+      await eventually('it is quarantined', async () =>
+        (await alarms().catch((): readonly string[] => [])).includes('quarantined'),
+      );
+      const refusal = await read();
+      assert.equal(refusal.status, 503);
+      assert.match(refusal.text, /replica_differs/);
+      await eventually('the leader knows of it', async () => {
+        const { outcomes } = await report(leader, 'GET');
+        return outcomes.nodes.find(({ id }) => id === name)?.quarantined;
+      });
+      // Its vote still counts: with the third node halted it is the one that makes the quorum.
+      const paused = cluster.file.nodes[third]?.pid ?? 0;
+      process.kill(paused, 'SIGSTOP');
+      try {
+        await cluster.execute(leader, ["INSERT INTO t (a) VALUES ('by two')"]);
+      } finally {
+        process.kill(paused, 'SIGCONT');
+      }
+      // A restart does not let it off.
+      await restart('');
+      await eventually('it is quarantined again', async () =>
+        (await alarms().catch((): readonly string[] => [])).includes('quarantined'),
+      );
+      assert.equal((await read()).status, 503);
+    },
+  );
+
+  await t.test('an hour later it gets one, and all agree', async () => {
+    if (running !== undefined) await ended(running, 'SIGTERM');
+    const path = join(data, 'agreement.json');
+    const remembered = JSON.parse(readFileSync(path, 'utf8')) as { imagedMs: number };
+    remembered.imagedMs -= 3_600_000;
+    writeFileSync(path, JSON.stringify(remembered));
+    running = startNode(t, config);
+    await ready();
+    await eventually('no alarm stands', async () => (await alarms()).length === 0);
+    await cluster.execute(wrong, ["INSERT INTO t (a) VALUES ('four')"]);
+    assert.equal((await checked(wrong)).verdict, 'agree');
+    const { outcomes } = await eventually('the chains are compared', async () => {
+      const now = await report(third, 'GET');
+      return now.outcomes.nodes.every(({ agrees }) => agrees === true) ? now : undefined;
+    });
+    assert.equal(outcomes.verdict, 'agree');
+  });
+});

@@ -1,0 +1,100 @@
+// A data directory that is put back from an older copy while the cluster goes on: the node and its
+// leader say so, in the commands that somebody types first.
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { renameSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { termFloorAt } from '#data-directory/epoch.ts';
+import { term } from '#raft/term.ts';
+import { eventually, removeDirectory, stockade } from '#test/e2e/support/cluster.ts';
+import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+
+test('a node whose directory was put back is not ready, and both it and its leader say why', async (t) => {
+  const cluster = await FormedCluster.prepare();
+  t.after(() => cluster.remove());
+  const [second = '', third = ''] = await cluster.init(['n2', 'n3']);
+  const joining = [cluster.join(1, second), cluster.join(2, third)] as const;
+  for (const run of joining) await run.says(/^n\d is a member/m);
+  const directory = cluster.data(2);
+  const config = join(directory, 'node.yaml');
+  await joining[1].stop();
+  execFileSync('cp', ['-a', directory, `${directory}.copy`]);
+
+  const run = cluster.start(['run', '--config', config]);
+  await run.says(/"msg":"serving"/);
+  await cluster.execute(0, 'CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)');
+  assert.match(await cluster.query(2, 'SELECT count(*) FROM t'), /\[\[1\]\]/);
+  const before = (await cluster.status(0)).store;
+  await run.stop();
+  rmSync(directory, { recursive: true });
+  execFileSync('cp', ['-a', `${directory}.copy`, directory]);
+  cluster.start(['run', '--config', config]);
+
+  const said = await eventually('the node says what it lost', async () => {
+    const { stdout } = await stockade(['status', '--data', directory]);
+    return stdout.includes('ALARM') && stdout;
+  });
+  assert.match(said, /^node +n3: follower, votes, not ready$/m);
+  assert.match(said, /^ALARM +history_lost: this node acknowledged entries up to \d+ and has/m);
+  const ready = await stockade(['ready', '--data', directory]);
+  assert.equal(ready.code, 4);
+  assert.match(ready.stderr, /history_lost: .*docs\/DISASTERS\.md$/m);
+  const leader = Number(before.leader.node_id.slice(1)) - 1;
+  const told = await stockade(['status', '--data', cluster.data(leader)]);
+  assert.match(told.stdout, /^ALARM +history_lost: n3 acknowledged/m);
+  assert.doesNotMatch(await cluster.execute(0, 'INSERT INTO t VALUES (2)'), /error/);
+});
+
+test('a node that alone has what the others forgot is not overwritten by their longer log', async (t) => {
+  const cluster = await FormedCluster.prepare();
+  t.after(() => cluster.remove());
+  const [second = '', third = ''] = await cluster.init(['n2', 'n3']);
+  const joining = [cluster.join(1, second), cluster.join(2, third)];
+  for (const run of joining) await run.says(/^n\d is a member/m);
+  await cluster.execute(0, 'CREATE TABLE t (a)');
+  const start = (at: number) =>
+    cluster.start(['run', '--config', join(cluster.data(at), 'node.yaml')]);
+  const serving = (...all: readonly number[]) =>
+    Promise.all(all.map((at) => start(at).says(/"msg":"serving"/)));
+  const holds = (at: number, what: string) =>
+    eventually(`n${at + 1} holds ${what}`, async () =>
+      (await cluster.query(at, 'SELECT count(*), max(a) FROM t', 'none')).includes(what),
+    );
+  for (const at of [0, 1, 2]) await holds(at, '[0,null]');
+  const forgetful = [1, 2].map((at) => cluster.data(at));
+  // Both histories begin with an election behind the same term.
+  await cluster.stopAll();
+  for (const directory of forgetful) execFileSync('cp', ['-a', directory, `${directory}.copy`]);
+  await serving(0, 1, 2);
+  await cluster.execute(0, "INSERT INTO t VALUES ('promised'), ('as well')");
+  await holds(0, 'promised');
+  const used = term((await cluster.status(0)).store.raft.term);
+  await cluster.stopAll();
+  // Hand-overs at the stop are quicker than the clock; nobody puts directories back as quickly.
+  await eventually('the clock is beyond the terms that were used', () =>
+    Promise.resolve(termFloorAt(used, Date.now()) > used + 4),
+  );
+  for (const directory of forgetful) {
+    removeDirectory(directory);
+    renameSync(`${directory}.copy`, directory);
+  }
+  await serving(1, 2);
+  for (let row = 0; row < 9; row++) await cluster.execute(1, `INSERT INTO t VALUES (${row})`);
+  assert.ok((await cluster.status(1)).store.raft.term > used + 4, 'no term is used again');
+  start(0);
+
+  const alarmsAt = async (at: number): Promise<string> =>
+    (await stockade(['status', '--data', cluster.data(at)])).stdout;
+  // Each look from then on orders the quarantine, which led to a snapshot.
+  await eventually('the leader has found that it differs', async () =>
+    (await Promise.all([1, 2].map(alarmsAt))).join().includes('outcomes_differ'),
+  );
+  const said = await alarmsAt(0);
+  assert.match(said, /^ALARM +history_lost: entry \d+ is committed here/m);
+  assert.doesNotMatch(said, /quarantined/);
+  await eventually('its history is not read as that of the cluster', async () => {
+    const { text } = await cluster.ask(0, '/db/query?level=none&q=SELECT+a+FROM+t');
+    return text.includes('replica_differs');
+  });
+});

@@ -1,0 +1,186 @@
+// All certificates of a cluster end: it goes on with the links it has, says what is wrong and what
+// to do, refuses to start, and comes back with one offline command a node and every row in place.
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { request } from 'node:https';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { oidServerAuth } from '#certs-tool/x509/oid.ts';
+import { eventually, whenLed } from '#test/e2e/support/cluster.ts';
+import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+import type { Running } from '#test/e2e/support/running.ts';
+import { certsProgram } from '#test/programs.ts';
+import { type Changes, issueHostile, namesOf, uriOf } from '#test/tls/hostile-certificates.ts';
+
+/** Certificates that end are valid for so long at first. */
+const lifeMsFirst = 4000;
+const three = [0, 1, 2] as const;
+
+let cluster: FormedCluster;
+
+before(async () => {
+  cluster = await FormedCluster.prepare();
+  const [second = '', third = ''] = await cluster.init(['n2', 'n3']);
+  const joins = [cluster.join(1, second), cluster.join(2, third)];
+  for (const run of joins) await run.says(/is a member/);
+  await cluster.execute(0, 'CREATE TABLE t (a)', 'INSERT INTO t VALUES (1), (2), (3)');
+});
+after(() => cluster.remove());
+
+/** Certificates of everybody that end at a moment; names, keys, authorities are the true ones. */
+const shorten = (notAfter: Date): void => {
+  const authorityDirectory = join(cluster.data(0), 'authority');
+  const read = (...path: readonly string[]): string => readFileSync(join(...path), 'utf8');
+  const authority = (kind: string): Changes['authority'] => ({
+    certificate: read(authorityDirectory, `${kind}-ca.crt`),
+    key: read(authorityDirectory, `${kind}-ca.g1.key`),
+  });
+  for (const at of three) {
+    const certs = join(cluster.data(at), 'certs');
+    const { cluster: id } = JSON.parse(read(cluster.data(at), 'data', 'identity.json')) as {
+      cluster: string;
+    };
+    const write = (name: string, changes: Changes): void => {
+      const key = read(certs, `${name}.key`);
+      const { certificate } = issueHostile({ ...changes, key, notAfter });
+      writeFileSync(join(certs, `${name}.crt`), certificate);
+    };
+    const uri = uriOf(`n${at + 1}`, 'node', id);
+    const [peer, client] = [authority('peer'), authority('client')];
+    assert.ok(peer !== undefined && client !== undefined);
+    write('peer', { authority: peer, names: namesOf(uri), subject: `n${at + 1}` });
+    write('https', {
+      authority: client,
+      names: namesOf(undefined),
+      purposes: [oidServerAuth],
+      subject: '127.0.0.1',
+    });
+  }
+};
+
+const run = (at: number): Running =>
+  cluster.start(['run', '--config', join(cluster.data(at), 'node.yaml')]);
+
+/** A request of a client that does not look at certificates, for theirs have ended. */
+const askBlindly = (at: number, path: string, body?: string): Promise<[number, string]> =>
+  new Promise((resolve, reject) => {
+    const asked = request(
+      {
+        host: '127.0.0.1',
+        port: cluster.portBase + 10 * at,
+        path,
+        method: body === undefined ? 'GET' : 'POST',
+        rejectUnauthorized: false,
+        auth: `admin:${readFileSync(join(cluster.data(0), 'admin.password'), 'utf8').trim()}`,
+        headers: body === undefined ? {} : { 'content-type': 'application/json' },
+        agent: false,
+      },
+      (answer) => {
+        let text = '';
+        answer.on('data', (chunk: Buffer) => {
+          text += chunk.toString();
+        });
+        answer.on('end', () => resolve([answer.statusCode ?? 0, text]));
+      },
+    );
+    asked.on('error', reject);
+    asked.end(body);
+  });
+
+/** How often node `at` has taken up new files of a certificate. */
+const takenBy = (at: number, name: string): number =>
+  readFileSync(join(cluster.data(at), 'node.log'), 'utf8')
+    .split('\n')
+    .filter((line) => line.includes('certificate files changed and are in use'))
+    .filter((line) => line.includes(`"certificate":"${name}"`)).length;
+
+/**
+ * Gives all nodes certificates that end soon, and tells when. They take up what is valid only: a
+ * machine on which that takes longer gets others, which live longer.
+ */
+const shortened = async (pids: readonly number[]): Promise<Date> => {
+  let lifeMs = lifeMsFirst;
+  return eventually('all nodes use certificates that end', async () => {
+    const taken = (): readonly number[] =>
+      three.flatMap((at) => [takenBy(at, 'peer'), takenBy(at, 'https')]);
+    const before = taken();
+    lifeMs *= 2;
+    const end = new Date(Math.ceil((Date.now() + lifeMs) / 1000) * 1000);
+    shorten(end);
+    for (const pid of pids) process.kill(pid, 'SIGHUP');
+    while (Date.now() < end.getTime()) {
+      if (taken().every((count, at) => count > (before[at] ?? 0))) return end;
+      await new Promise((resolve) => setTimeout(resolve, 50));
+    }
+    return undefined;
+  });
+};
+
+/** Every file of a data directory, as one hash. */
+const contentOf = (directory: string): string => {
+  const hash = createHash('sha256');
+  const names = readdirSync(directory, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile())
+    .map((entry) => join(entry.parentPath, entry.name))
+    .sort();
+  for (const name of names) hash.update(name).update(readFileSync(name));
+  return hash.digest('hex');
+};
+
+test('EXP-01 EXP-02 EXP-03 all certificates end: said in words everywhere, and one command a node brings everything back', async () => {
+  const pids = await Promise.all(
+    three.map(async (at) => (await cluster.status(at)).processes.node),
+  );
+  const end = await shortened(pids);
+  for (const at of three) {
+    await eventually('it says that it is not ready, and why', async () => {
+      const [status, text] = await askBlindly(at, '/readyz');
+      return status === 503 && text.includes(`certificate peer expired on ${end.toISOString()}`);
+    });
+  }
+  await assert.rejects(cluster.ask(0, '/readyz'), { code: 'CERT_HAS_EXPIRED' });
+  for (const at of three) {
+    for (const name of ['peer', 'https']) {
+      const said = new RegExp(
+        `certificate ${name} expired on .*renew it with stockade-certs renew`,
+      );
+      await eventually('the log says so', () =>
+        Promise.resolve(said.test(readFileSync(join(cluster.data(at), 'node.log'), 'utf8'))),
+      );
+    }
+  }
+  // Links that were up stay for the grace: nothing stops by surprise.
+  const insert = JSON.stringify(['INSERT INTO t VALUES (4)']);
+  for (const at of three) {
+    const { status, text } = await whenLed(async () => {
+      const [code, said] = await askBlindly(at, '/db/execute', insert);
+      return { status: code, text: said };
+    });
+    assert.equal(status, 200, text);
+    assert.doesNotMatch(text, /error/);
+  }
+  await cluster.stopAll();
+  const starts = three.map(run);
+  for (const refused of starts) {
+    assert.equal(await refused.ended(), 78);
+    assert.match(
+      refused.stderr,
+      /the peer certificate expired on .*\n {2}Renew it with `stockade-certs renew`/,
+    );
+  }
+  for (const at of three) {
+    const data = join(cluster.data(at), 'data');
+    const before = contentOf(data);
+    const authority = join(cluster.data(0), 'authority');
+    const renew = ['renew', join(cluster.data(at), 'certs'), '--authority', authority];
+    const renewed = spawnSync(process.execPath, [certsProgram, ...renew], { encoding: 'utf8' });
+    assert.equal(renewed.status, 0, renewed.stderr);
+    assert.equal(contentOf(data), before, 'data untouched');
+  }
+  for (const node of three.map(run)) await node.says(/serving/);
+  assert.match(await cluster.query(0, 'SELECT count(*) FROM t'), /\[\[6\]\]/);
+  assert.doesNotMatch(await cluster.execute(2, 'INSERT INTO t VALUES (5)'), /error/);
+  await eventually('it is ready', async () => (await cluster.ask(1, '/readyz')).status === 200);
+});

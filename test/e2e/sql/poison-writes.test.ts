@@ -1,0 +1,195 @@
+// A corpus of writes that would stop every node, sent to a real server with a short time limit.
+// Each is refused before the log, and meanwhile another user's writes go on.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Cluster } from '#test/e2e/support/cluster.ts';
+import { addUsers, login } from '#test/e2e/support/writes.ts';
+import { expensiveWrites } from '#test/expensive-writes.ts';
+
+const endless = 'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c)';
+
+const nestedViews = Array.from({ length: 14 }, (_, at) =>
+  at === 0
+    ? 'CREATE VIEW v0 AS SELECT a.n FROM numbers a, numbers b'
+    : `CREATE VIEW v${at} AS SELECT a.n FROM v${at - 1} a, v${at - 1} b`,
+);
+
+const unionViews = Array.from({ length: 15 }, (_, at) =>
+  at === 0
+    ? 'CREATE VIEW w0 AS SELECT n FROM numbers'
+    : `CREATE VIEW w${at} AS SELECT n FROM w${at - 1} UNION SELECT n + 1 FROM w${at - 1}`,
+);
+
+const fans = Array.from({ length: 6 }, (_, at) => [
+  `CREATE TABLE fan${at} (n)`,
+  `CREATE TRIGGER fans${at} AFTER INSERT ON fan${at} BEGIN
+    INSERT INTO ${at === 5 ? 'sink' : `fan${at + 1}`} SELECT n FROM numbers WHERE n < 40; END`,
+]);
+
+/** Requests that never end or take for ever. */
+const poison: readonly (readonly [row: string, ...statements: readonly string[]])[] = [
+  ['a recursion that inserts', `INSERT INTO sink ${endless} SELECT x FROM c`],
+  ['a recursion that selects nothing', `INSERT INTO sink ${endless} SELECT x FROM c WHERE x < 0`],
+  ['a recursion in front', `${endless} INSERT INTO sink SELECT x FROM c`],
+  ['a recursion in DELETE', `DELETE FROM numbers WHERE n IN (${endless} SELECT x FROM c)`],
+  [
+    'a recursion in EXISTS',
+    `DELETE FROM numbers WHERE EXISTS (${endless} SELECT 1 FROM c WHERE x < 0)`,
+  ],
+  ['a recursion in UPDATE', `UPDATE numbers SET n = (${endless} SELECT count(*) FROM c)`],
+  ['a recursion in CREATE TABLE AS', `CREATE TABLE x AS ${endless} SELECT x FROM c`],
+  [
+    'a recursion in an upsert',
+    `INSERT INTO numbers VALUES (1) ON CONFLICT DO UPDATE SET n = (${endless} SELECT max(x) FROM c)`,
+  ],
+  [
+    'a recursion in RETURNING',
+    `INSERT INTO sink VALUES (1) RETURNING (${endless} SELECT count(*) FROM c)`,
+  ],
+  ['a recursion behind a view', 'INSERT INTO sink SELECT x FROM forever'],
+  ['a recursion behind a trigger', 'INSERT INTO trap VALUES (1)'],
+  ['a trigger that inserts forty, each of which does so again', 'INSERT INTO fan0 VALUES (1)'],
+  ...expensiveWrites.map(({ name, statements }) => [name, ...statements] as const),
+  ['a full-text index made again', "INSERT INTO words (words) VALUES ('rebuild')"],
+  [
+    'a hundred million rows beside a write',
+    'SELECT a.n FROM numbers a, numbers b, numbers c WHERE c.n < 100',
+    'INSERT INTO sink VALUES (1)',
+  ],
+  [
+    'a cross join of four',
+    'INSERT INTO sink SELECT a.n FROM numbers a, numbers b, numbers c, numbers d WHERE a.n + b.n + c.n + d.n = -1',
+  ],
+  [
+    'a cross join in UPDATE FROM',
+    'UPDATE good SET v = 1 FROM numbers a, numbers b, numbers c, numbers d WHERE a.n + b.n + c.n + d.n = -1',
+  ],
+  [
+    'a cross join in a subquery',
+    'DELETE FROM numbers WHERE n = -(SELECT count(*) FROM numbers a, numbers b, numbers c)',
+  ],
+  [
+    'more memory than SQLite asks for',
+    `INSERT INTO sink VALUES (concat(1${', zeroblob(500000000)'.repeat(5)}))`,
+  ],
+  ['views upon views', ...nestedViews, 'INSERT INTO sink SELECT n FROM v13'],
+  ['unions upon unions', ...unionViews, 'INSERT INTO sink SELECT count(*) FROM w14'],
+  [
+    'a sort of very much',
+    'INSERT INTO sink SELECT a.n FROM numbers a, numbers b, numbers c ORDER BY random() LIMIT 1',
+  ],
+  [
+    'a group of very much',
+    'INSERT INTO sink SELECT length(json_group_array(a.n)) FROM numbers a, numbers b, numbers c',
+  ],
+  [
+    // One takes half a second to a second: a quick machine would be done in time.
+    'large blobs in hexadecimal',
+    `INSERT INTO sink VALUES ${Array.from({ length: 12 }, () => '(length(hex(zeroblob(250000000))))').join(', ')}`,
+  ],
+  [
+    'large blobs',
+    `INSERT INTO sink VALUES ${Array.from({ length: 12 }, () => '(length(hex(randomblob(200000000))))').join(', ')}`,
+  ],
+  [
+    'a wide number',
+    `INSERT INTO sink VALUES ${Array.from({ length: 8 }, () => "(length(printf('%500000000d', 1)))").join(', ')}`,
+  ],
+  [
+    'replace that multiplies',
+    "INSERT INTO sink SELECT length(replace(hex(zeroblob(400000 + n)), '0', hex(zeroblob(250)))) FROM numbers",
+  ],
+  [
+    'large blobs out of a view',
+    'INSERT INTO sink SELECT length(hex(blob || n)) FROM numbers, blobs',
+  ],
+  [
+    'searches for a long text',
+    `INSERT INTO sink SELECT instr(a, b || n) FROM numbers, (SELECT '${'a'.repeat(300_000)}' a, '${'a'.repeat(100_000)}b' b)`,
+  ],
+  [
+    'ten thousand small writes at once',
+    ...Array.from({ length: 10_000 }, () => 'UPDATE many SET n = n'),
+  ],
+  [
+    'a recursion in a query beside a write',
+    `${endless} SELECT count(*) FROM c`,
+    'INSERT INTO sink VALUES (1)',
+  ],
+];
+
+test('PILL-01..08 no write that stops nodes reaches the log, and others’ writes go on', async (t) => {
+  const cluster = await Cluster.start(1);
+  t.after(() => cluster.remove());
+  const rows = Array.from({ length: 1000 }, (_, at) => `(${at})`).join(',');
+  await cluster.execute(0, [
+    'CREATE TABLE numbers (n INTEGER PRIMARY KEY)',
+    'CREATE TABLE sink (n)',
+    'CREATE TABLE trap (n)',
+    'CREATE TABLE good (n INTEGER PRIMARY KEY, v)',
+    `INSERT INTO numbers VALUES ${rows}`,
+    'CREATE TABLE many (n)',
+    `INSERT INTO many VALUES ${Array.from({ length: 10_000 }, (_, at) => `(${at})`).join(',')}`,
+    'INSERT INTO good (v) VALUES (1)',
+    'CREATE VIEW blobs AS SELECT hex(zeroblob(900000)) AS blob',
+    `CREATE VIEW forever AS ${endless} SELECT x FROM c`,
+    `CREATE TRIGGER springs AFTER INSERT ON trap BEGIN INSERT INTO sink SELECT x FROM forever; END`,
+    ...fans.toReversed().flat(),
+    'CREATE TABLE big (n)',
+    'CREATE VIEW texts AS SELECT a.rowid * 1000 + b.n AS id, b.n FROM big a, numbers b',
+    "CREATE VIRTUAL TABLE words USING fts5(n, content='texts', content_rowid='id')",
+  ]);
+  for (const text of expensiveWrites.flatMap(({ setup }) => setup))
+    await cluster.execute(0, [text]);
+  for (let part = 0; part < 10; part += 1) {
+    await cluster.execute(0, ['INSERT INTO big SELECT n FROM many']);
+  }
+
+  // A user for each row, so that none waits for the debt of the one before.
+  await addUsers(
+    cluster,
+    poison.map((_, at) => ({ username: `eve${at}`, write_timeout_ms: 100 })),
+  );
+
+  for (const [at, [row, ...statements]] of poison.entries()) {
+    const body = JSON.stringify(statements);
+    const [answer] = await Promise.all([
+      cluster.ask(0, '/db/request', { body, user: login(`eve${at}`) }),
+      cluster.execute(0, ['INSERT INTO good (v) VALUES (1)']),
+    ]);
+    if (row.startsWith('an upsert whose trigger')) {
+      // It only looks endless: SQLite reads the ten source rows before the trigger adds any.
+      assert.match(answer.text, /"rows_affected":10/);
+      continue;
+    }
+    assert.match(
+      answer.text,
+      /"code":"(?:statement_too_expensive|timeout)".*"applied":"no"/,
+      `${row}: ${answer.text.slice(0, 500)}`,
+    );
+  }
+  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM sink', 'strong'), [[0]]);
+  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM good'), [[poison.length + 1]]);
+});
+
+test('a write that makes SQLite report a full disk by chance stops no writer for good', async (t) => {
+  const cluster = await Cluster.start(1);
+  t.after(() => cluster.remove());
+  await cluster.execute(0, [
+    'CREATE TABLE n (id INTEGER PRIMARY KEY AUTOINCREMENT, u NOT NULL)',
+    'CREATE TABLE t (a)',
+    `CREATE TRIGGER draws AFTER INSERT ON t BEGIN
+      INSERT OR IGNORE INTO n VALUES (iif(random() > 0, 9223372036854775807, 1), NULL);
+      INSERT INTO n (u) VALUES (1); END`,
+  ]);
+  const body = JSON.stringify(['INSERT INTO t VALUES (1)']);
+  const answers: string[] = [];
+  for (let round = 0; round < 10; round += 1) {
+    const sent = Array.from({ length: 10 }, () => cluster.ask(0, '/db/execute', { body }));
+    answers.push(...(await Promise.all(sent)).map(({ text }) => text));
+  }
+  for (const text of answers) assert.match(text, /rows_affected|exhausted|"applied":"no"/);
+  assert.ok(answers.some((text) => /full/i.test(text)));
+  const done = answers.filter((text) => text.includes('rows_affected')).length;
+  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM t', 'strong'), [[done]]);
+});

@@ -1,0 +1,337 @@
+// Interactive transactions in a real cluster of three: transfers between accounts through all nodes
+// at once lose nothing, increments of one row all get through, a statement that never ends stops
+// nobody, a change of leaders ends what is open and says so, and a commit whose answer was lost is
+// asked for at the next leader.
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { after, before, test } from 'node:test';
+import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import type { Answer } from '#test/e2e/support/request.ts';
+import { assertReplicasAgree, writerPid } from '#test/e2e/support/writes.ts';
+
+let cluster: Cluster;
+
+before(async () => {
+  cluster = await Cluster.startSteady();
+  await cluster.execute(0, [
+    'CREATE TABLE account(id INTEGER PRIMARY KEY, cents INTEGER NOT NULL CHECK (cents >= 0))',
+    'CREATE TABLE transfer(id INTEGER PRIMARY KEY, source, target, cents)',
+    'CREATE TABLE numbers(n INTEGER PRIMARY KEY)',
+  ]);
+  await cluster.execute(0, [
+    'INSERT INTO account VALUES (1, 1000), (2, 1000), (3, 1000), (4, 1000)',
+    `INSERT INTO numbers VALUES ${Array.from({ length: 80 }, (_, at) => `(${at})`).join()}`,
+  ]);
+});
+
+after(() => cluster.remove());
+
+/** Who leads changes, or a node stood still: the request may be sent again a moment later. */
+const later =
+  /"code":"(?:no_leader|not_leader|leadership_lost|unreachable|timeout|not_ready|queue_full)"/;
+
+const open = (at: number): Promise<string> =>
+  eventually('one is open', async () => {
+    const answer = await cluster.ask(at, '/db/transaction', { method: 'POST' });
+    if (answer.status === 200) return (answer.json as { readonly id: string }).id;
+    assert.match(answer.text, later);
+    return undefined;
+  });
+
+/** An ordinary write, sent under one key until it is known to be done: it is done once. */
+const write = (at: number, statement: string): Promise<unknown> => {
+  const headers = { 'idempotency-key': randomUUID() };
+  const body = JSON.stringify([statement]);
+  return eventually('a write is done', async () => {
+    const answer = await cluster.ask(at, '/db/execute', { body, headers });
+    assert.doesNotMatch(answer.text, /"results":.*"error"/);
+    const isDone = answer.status === 200 || answer.text.includes('"applied":"yes"');
+    if (!isDone) assert.match(answer.text, later);
+    return isDone;
+  });
+};
+
+const run = (at: number, id: string, ...statements: readonly unknown[]): Promise<Answer> =>
+  cluster.ask(at, `/db/transaction/${id}`, { body: JSON.stringify(statements) });
+
+/** Sent until somebody says what came of it. */
+const commit = (at: number, id: string): Promise<Answer> =>
+  eventually('what came of a commit', async () => {
+    const answer = await cluster.ask(at, `/db/transaction/${id}/commit`, { method: 'POST' });
+    return answer.status !== 429 && answer.status < 500 && answer;
+  });
+
+const codeOf = ({ json }: Answer): string | undefined => (json as { readonly code?: string }).code;
+
+const rollBack = (at: number, id: string): Promise<unknown> =>
+  cluster.ask(at, `/db/transaction/${id}`, { method: 'DELETE' }).catch(() => undefined);
+
+/** Whether a transaction was lost, because its leader changed or a process stood still. */
+const isOver = async (answer: Answer, at: number, id: string): Promise<boolean> => {
+  if (answer.status === 200) return false;
+  // A node that did not hear the leader's answer says `unknown` of every step.
+  const isHeard = !/"code":"(?:unreachable|timeout)"/.test(answer.text);
+  if (isHeard) assert.match(answer.text, /"applied":"no"/);
+  if (answer.status === 409) return true;
+  assert.match(answer.text, later);
+  await rollBack(at, id);
+  return true;
+};
+
+const centsIn = ({ json }: Answer): number => {
+  const { results } = json as { readonly results: readonly { readonly values: number[][] }[] };
+  return results[0]?.values[0]?.[0] ?? Number.NaN;
+};
+
+/** Reads both balances, computes here, writes what it computed: whatever is between is lost. */
+const transfer = async (at: number, source: number, target: number): Promise<'done' | 'lost'> => {
+  const id = await open(at);
+  const cents: number[] = [];
+  for (const account of [source, target]) {
+    const read = await run(at, id, ['SELECT cents FROM account WHERE id = ?', account]);
+    if (await isOver(read, at, id)) return 'lost';
+    cents.push(centsIn(read));
+  }
+  const [before = 0, beforeTarget = 0] = cents;
+  const written = await run(
+    at,
+    id,
+    ['UPDATE account SET cents = ? WHERE id = ?', before - 1, source],
+    ['UPDATE account SET cents = ? WHERE id = ?', beforeTarget + 1, target],
+    ['INSERT INTO transfer(source, target, cents) VALUES(?, ?, 1)', source, target],
+  );
+  if (await isOver(written, at, id)) return 'lost';
+  return (await isOver(await commit(at, id), at, id)) ? 'lost' : 'done';
+};
+
+/** Of each of six clients. */
+const transfersEach = 4;
+
+test('transfers through all nodes at once lose no update, and all nodes end equal', async (t) => {
+  let [lost, others] = [0, 0];
+  let working = true;
+  const ordinary = (async () => {
+    while (working) {
+      others += 1;
+      await write(1, `INSERT OR REPLACE INTO numbers VALUES(${others % 50})`);
+    }
+  })();
+  const clients = [0, 1, 2, 0, 1, 2].map(async (at, client) => {
+    for (let done = 0; done < transfersEach; ) {
+      const source = 1 + ((client + done) % 4);
+      const end = await transfer(at, source, 1 + (source % 4));
+      if (end === 'done') done += 1;
+      else lost += 1;
+    }
+  });
+  await Promise.all(clients);
+  working = false;
+  await ordinary;
+  const sums = `SELECT
+    (SELECT sum(cents) FROM account), (SELECT count(*) FROM transfer),
+    (SELECT count(*) FROM account AS a WHERE cents <> 1000
+      + (SELECT count(*) FROM transfer WHERE target = a.id)
+      - (SELECT count(*) FROM transfer WHERE source = a.id))`;
+  const expected = [[4000, clients.length * transfersEach, 0]];
+  for (const at of [0, 1, 2]) {
+    assert.deepEqual(await cluster.query(at, sums, 'linearizable'), expected);
+  }
+  t.diagnostic(`${others} other writes, ${lost} lost`);
+  assert.ok(others > 0);
+  await assertReplicasAgree(cluster);
+});
+
+const succeeds = async (asked: Promise<Answer>): Promise<Answer> => {
+  const answer = await asked;
+  assert.doesNotMatch(answer.text, /"error"/);
+  return answer;
+};
+
+test('twenty concurrent read-modify-write transactions all commit without a retry', async () => {
+  await cluster.execute(0, ['CREATE TABLE hot(n INTEGER)', 'INSERT INTO hot VALUES(0)']);
+  const post = (at: number, path: string) =>
+    succeeds(cluster.ask(at, `/db/transaction${path}`, { method: 'POST' }));
+  await Promise.all(
+    Array.from({ length: 20 }, async (_, client) => {
+      const at = client % 3;
+      const { id } = (await post(at, '')).json as { readonly id: string };
+      const read = await succeeds(run(at, id, 'SELECT n FROM hot'));
+      await succeeds(run(at, id, ['UPDATE hot SET n = ?', centsIn(read) + 1]));
+      await post(at, `/${id}/commit`);
+    }),
+  );
+  assert.deepEqual(await cluster.query(0, 'SELECT n FROM hot', 'linearizable'), [[20]]);
+});
+
+test('an entry appended during a transaction neither ends it nor delays reads', async () => {
+  const { at } = await cluster.leading();
+  const commitIndex = async () =>
+    /"commit_index":(\d+)/.exec((await cluster.ask(at, '/status')).text)?.[1];
+  const id = await open(at);
+  await succeeds(run(0, id, 'CREATE TABLE drawn(v)', 'SAVEPOINT s'));
+  await succeeds(run(1, id, 'INSERT INTO drawn VALUES(random())', 'SELECT random()'));
+  await succeeds(run(2, id, 'ROLLBACK TO s'));
+  const drawn = await succeeds(
+    run(0, id, 'INSERT INTO drawn VALUES(random() % 1000000000) RETURNING v'),
+  );
+  const before = await commitIndex();
+  // A content check appends its entry without waiting for the writer.
+  const checked = assertReplicasAgree(cluster);
+  await eventually('its entry is committed', async () => (await commitIndex()) !== before);
+  assert.deepEqual(await cluster.query(at, 'SELECT n FROM hot', 'linearizable'), [[20]]);
+  await succeeds(commit(1, id));
+  await checked;
+  assert.deepEqual(await cluster.query(at, 'SELECT v FROM drawn'), [[centsIn(drawn)]]);
+  await assertReplicasAgree(cluster);
+});
+
+test('an abandoned transaction is rolled back when it has kept another write waiting', async () => {
+  const id = await open(0);
+  await succeeds(run(0, id, 'UPDATE hot SET n = -1'));
+  await write(1, 'UPDATE hot SET n = n + 1');
+  for (const { text } of [await run(0, id, 'UPDATE hot SET n = -1'), await commit(0, id)]) {
+    assert.match(text, /db\.transactionBlockMs.*"code":"transaction_ended".*"applied":"no"/);
+  }
+  assert.deepEqual(await cluster.query(0, 'SELECT n FROM hot'), [[21]]);
+});
+
+test('a transaction ends with its writer process, and its later statements do not run', async () => {
+  const id = await open(0);
+  await succeeds(run(0, id, 'UPDATE hot SET n = -1'));
+  process.kill(await writerPid(cluster, (await cluster.leading()).at), 'SIGKILL');
+  assert.equal(codeOf(await run(0, id, 'UPDATE hot SET n = -2')), 'transaction_ended');
+  assert.equal(codeOf(await commit(0, id)), 'transaction_ended');
+  assert.deepEqual(await cluster.query(0, 'SELECT n FROM hot', 'strong'), [[21]]);
+});
+
+test('a change of leaders ends what is open, and a commit is answered by the next leader as by the last', async () => {
+  const { at: before } = await cluster.leading();
+  const done = await open(before);
+  await succeeds(run(before, done, 'INSERT INTO transfer(cents) VALUES(5)'));
+  const committed = await succeeds(commit(before, done));
+  const left = await open(before);
+  await succeeds(run(before, left, 'INSERT INTO transfer(cents) VALUES(5)'));
+  const leader = await eventually('another leader', async () => {
+    const now = await cluster.leader(before);
+    if (now !== before) return now;
+    await cluster.ask(before, '/leader?wait', { method: 'POST' });
+    return undefined;
+  });
+  for (const at of [before, leader]) {
+    assert.equal((await commit(at, done)).text, committed.text);
+    const read = await eventually('somebody knows of the open one', async () => {
+      const told = await run(at, left, 'SELECT 1');
+      return told.status < 500 && told;
+    });
+    for (const answer of [read, await commit(at, left)]) {
+      assert.equal(answer.status, 409, answer.text);
+      assert.match(answer.text, /"code":"transaction_ended".*"applied":"no"/);
+    }
+  }
+  const rows = await cluster.query(
+    leader,
+    'SELECT count(*) FROM transfer WHERE cents = 5',
+    'strong',
+  );
+  assert.deepEqual(rows, [[1]]);
+});
+
+/** More with `STOCKADE_TRANSACTION_KILLS=N`. */
+const kills = Number(process.env['STOCKADE_TRANSACTION_KILLS'] ?? '1');
+
+test('whatever becomes of leaders, a commit that is sent until it is answered is there once or not at all, as was said', async (t) => {
+  await cluster.execute(0, [
+    'CREATE TABLE done(id TEXT PRIMARY KEY)',
+    'CREATE TABLE counter(n INTEGER)',
+    'INSERT INTO counter VALUES(0)',
+  ]);
+  const committed: string[] = [];
+  let [refusals, asked, working] = [0, 0, true];
+  /** One transaction; undefined: its statements were refused. */
+  const attempt = async (at: number, id: string, name: string): Promise<Answer | undefined> => {
+    const read = await run(at, id, 'SELECT n FROM counter');
+    if (read.status !== 200) {
+      await rollBack(at, id);
+      return undefined;
+    }
+    const next = centsIn(read) + 1;
+    const statements = [
+      ['UPDATE counter SET n = ?', next],
+      ['INSERT INTO done VALUES(?)', name],
+    ];
+    if ((await run(at, id, ...statements)).status !== 200) {
+      await rollBack(at, id);
+      return undefined;
+    }
+    return eventually('an answer to a commit', async () => {
+      asked += 1;
+      // By any node in turn: the one that was asked may be dead.
+      const path = `/db/transaction/${id}/commit`;
+      const answer = await cluster
+        .ask((at + asked) % 3, path, { method: 'POST' })
+        .catch(() => undefined);
+      return answer !== undefined && answer.status !== 429 && answer.status < 500 && answer;
+    });
+  };
+  const client = async (at: number): Promise<void> => {
+    for (let number = 0; working; number++) {
+      const name = `${at}-${number}`;
+      const id = await open(at).catch(() => '');
+      const answer = id === '' ? undefined : await attempt(at, id, name).catch(() => undefined);
+      if (answer?.status === 200) committed.push(name);
+      else refusals += 1;
+      if (answer !== undefined && answer.status !== 200) {
+        assert.ok(await isOver(answer, at, id));
+      }
+    }
+  };
+  const clients = [0, 1, 2].map(client);
+  for (let round = 0; round < kills; round++) {
+    const before = committed.length;
+    await eventually('commits', () => Promise.resolve(committed.length > before + 5));
+    const leader = await cluster.leading(round % 3);
+    process.kill(cluster.file.nodes[leader.at]?.pid ?? 0, 'SIGKILL');
+    await cluster.leading((leader.at + 1) % 3, leader.term);
+    await eventually('the killed node serves again', async () => {
+      const answer = await cluster.ask(leader.at, '/readyz').catch(() => undefined);
+      return answer?.status === 200;
+    });
+  }
+  working = false;
+  await Promise.all(clients);
+  const rows = await cluster.query(0, 'SELECT id FROM done', 'strong');
+  assert.deepEqual(rows.map(([id]) => String(id)).sort(), committed.sort());
+  for (const at of [0, 1, 2]) {
+    const counted = await cluster.query(at, 'SELECT n FROM counter', 'linearizable');
+    assert.deepEqual(counted, [[committed.length]]);
+  }
+  t.diagnostic(`${committed.length} committed, ${refusals} refused, ${asked} commits asked`);
+});
+
+test('a statement that runs too long is killed, its transaction is over, and others write on', async () => {
+  let id = '';
+  const long = `UPDATE numbers SET n = n WHERE 0 < (SELECT count(*) FROM ${Array.from(
+    { length: 5 },
+    (_, at) => `numbers AS n${at}`,
+  ).join(', ')})`;
+  const killed = eventually('it is run', async () => {
+    id = await open(0);
+    const told = await cluster.ask(0, `/db/transaction/${id}?db_timeout=200ms`, {
+      body: JSON.stringify([long]),
+    });
+    if (told.status < 500) return told;
+    await rollBack(0, id);
+    return undefined;
+  });
+  for (let round = 0; round < 5; round++) {
+    await write(1, 'INSERT INTO transfer(cents) VALUES(0)');
+  }
+  const answer = await killed;
+  assert.equal(answer.status, 422, answer.text);
+  assert.match(answer.text, /"code":"statement_too_expensive".*"applied":"no"/);
+  await eventually('the transaction is over', async () => {
+    const ended = await run(0, id, 'SELECT 1');
+    return codeOf(ended) === 'transaction_ended';
+  });
+  await write(1, 'INSERT INTO transfer(cents) VALUES(0)');
+});

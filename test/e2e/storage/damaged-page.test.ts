@@ -1,0 +1,101 @@
+// A page of one replica that has rotted: reads and backups there say so, and the node gets a
+// snapshot when a content check meets the page, or a write does.
+import assert from 'node:assert/strict';
+import { closeSync, openSync, writeSync } from 'node:fs';
+import { DatabaseSync } from 'node:sqlite';
+import { test } from 'node:test';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import { systemFiles } from '#io/file-system.ts';
+import { Cluster, eventually, whenLed } from '#test/e2e/support/cluster.ts';
+import { endedPid, startNode } from '#test/e2e/support/run-node.ts';
+
+/** Overwrites the first page of the table `t` of a node that does not run, or does nothing. */
+const rot = (data: string): void => {
+  const path = currentDatabaseFiles(data, systemFiles).database;
+  const database = new DatabaseSync(path);
+  const root = database.prepare("SELECT rootpage FROM sqlite_schema WHERE name = 't'").get();
+  database.exec('PRAGMA wal_checkpoint(TRUNCATE)');
+  database.close();
+  const file = openSync(path, 'r+');
+  writeSync(file, Buffer.alloc(4096, 0xff), 0, 4096, (Number(root?.['rootpage']) - 1) * 4096);
+  closeSync(file);
+};
+
+test('a replica with a damaged page', async (t) => {
+  const cluster = await Cluster.startSteady(['--no-restart']);
+  t.after(() => cluster.remove());
+  await cluster.execute(0, ['CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)']);
+  const { at: leader } = await cluster.leading();
+  const read = async (at: number): Promise<string> =>
+    (await cluster.ask(at, '/db/query?level=none&q=SELECT+sum(a)+FROM+t').catch(() => undefined))
+      ?.text ?? '';
+  const reads = (at: number, what: RegExp) =>
+    eventually(`node ${at} answers ${what}`, async () => what.test(await read(at)));
+  const damaged = async (at: number): Promise<number> => {
+    const { pid, config, data } = cluster.file.nodes[at] ?? assert.fail();
+    await reads(at, /\[\[1\]\]/);
+    await endedPid(pid, 'SIGTERM');
+    rot(data);
+    startNode(t, config);
+    await reads(at, /malformed \(SQLITE_CORRUPT\).*"storage_failed"/);
+    return at;
+  };
+
+  await t.test('gives no backup, and a snapshot follows a content check', async () => {
+    const at = await damaged((leader + 1) % 3);
+    const backup = await cluster.ask(at, '/db/backup?noleader');
+    assert.match(backup.text, /damaged.*"storage_failed"/);
+    await eventually('a check finds it', async () => {
+      const { text } = await cluster.ask(leader, '/consistency?timeout=25s', { method: 'POST' });
+      return text.includes('followers_differ');
+    });
+    await reads(at, /\[\[1\]\]/);
+  });
+
+  await t.test('gets a snapshot when a write meets it', async () => {
+    const at = await damaged((leader + 2) % 3);
+    const body = JSON.stringify(['INSERT INTO t VALUES (2)']);
+    await whenLed(() => cluster.ask(leader, '/db/execute', { body }));
+    await reads(at, /\[\[3\]\]/);
+  });
+});
+
+test('a leader whose damage keeps a follower from its snapshot gives way, and both are mended', async (t) => {
+  const cluster = await Cluster.startSteady(['--no-restart']);
+  t.after(() => cluster.remove());
+  await cluster.execute(0, ['CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)']);
+  const { at: leader } = await cluster.leading();
+  const away = cluster.file.nodes[(leader + 1) % 3] ?? assert.fail();
+  await endedPid(away.pid, 'SIGTERM');
+  for (const name of 'uvw') await cluster.execute(leader, [`CREATE TABLE ${name} (a)`]);
+  await eventually('the leader lets go of what that one lacks', async () => {
+    await cluster.ask(leader, '/snapshot?trailing_logs=1', { method: 'POST' });
+    const { text } = await cluster.ask(leader, '/status');
+    const indexOf = (name: string) => Number(new RegExp(`"${name}": ?"?(\\d+)`).exec(text)?.[1]);
+    return indexOf('last_snapshot_index') >= indexOf('last_log_index') - 1;
+  });
+  rot(cluster.file.nodes[leader]?.data ?? assert.fail());
+  startNode(t, away.config);
+  const query = '/db/query?level=none&q=SELECT+sum(a),(SELECT+count(*)+FROM+w)+FROM+t';
+  const isWhole = async (at: number): Promise<boolean> =>
+    (await cluster.ask(at, query).catch(() => undefined))?.text.includes('[[1,0]]') === true;
+  await eventually('the follower has all', () => isWhole((leader + 1) % 3));
+  assert.notEqual((await cluster.leading()).at, leader);
+  await eventually('the old leader has a snapshot', () => isWhole(leader));
+});
+
+test('a leader whose own execution meets a damaged page gives way, and is repaired', async (t) => {
+  const cluster = await Cluster.startSteady(['--no-restart']);
+  t.after(() => cluster.remove());
+  await cluster.execute(0, ['CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)']);
+  const { at: leader, term } = await cluster.leading();
+  rot(cluster.file.nodes[leader]?.data ?? assert.fail());
+  const body = JSON.stringify(['INSERT INTO t VALUES (2)']);
+  const { text } = await cluster.ask(leader, '/db/execute', { body });
+  assert.match(text, /"code":"storage_failed".*"applied":"no"/);
+  await cluster.execute((await cluster.leading(leader, term)).at, ['INSERT INTO t VALUES (2)']);
+  await eventually('the old leader has a snapshot', async () => {
+    const answer = await cluster.ask(leader, '/db/query?level=none&q=SELECT+sum(a)+FROM+t');
+    return answer.text.includes('[[3]]');
+  });
+});

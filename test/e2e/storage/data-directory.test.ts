@@ -1,0 +1,70 @@
+// One node and its data directory: who else may open it, what it may hold, and what readers make of
+// a schema that changes under them.
+import assert from 'node:assert/strict';
+import { appendFileSync } from 'node:fs';
+import { test } from 'node:test';
+import { Cluster, eventually, whenReady } from '#test/e2e/support/cluster.ts';
+import { childOf } from '#test/e2e/support/process-tree.ts';
+import { endedPid } from '#test/e2e/support/run-node.ts';
+import { Running } from '#test/e2e/support/running.ts';
+
+test('one node and its directory', async (t) => {
+  const made = await Cluster.start(1);
+  const { nodes } = made.file;
+  await made.stop();
+  appendFileSync(nodes[0]?.config ?? '', 'db:\n  quotaBytes: 2000000\n');
+  const cluster = await Cluster.resume(made.directory, made.portBase, 1);
+  t.after(() => cluster.remove());
+  const node = cluster.file.nodes[0] ?? assert.fail();
+  const write = (...statements: readonly unknown[]) =>
+    whenReady(() => cluster.ask(0, '/db/execute', { body: JSON.stringify(statements) }));
+
+  await t.test('all tables of a migration can be used, whoever asked meanwhile', async () => {
+    const tables = Array.from({ length: 40 }, (_, at) => `m${at}`);
+    const migration = { isOver: false };
+    const asking = (async () => {
+      while (!migration.isOver) await cluster.ask(0, '/db/query?level=none&q=SELECT+*+FROM+m39');
+    })();
+    await write(...tables.map((name) => `CREATE TABLE ${name} (a)`));
+    migration.isOver = true;
+    await asking;
+    assert.doesNotMatch((await write('INSERT INTO m39 VALUES (1)')).text, /error/);
+    assert.deepEqual(await cluster.query(0, 'SELECT * FROM m39'), [[1]]);
+  });
+
+  await t.test('DOS-20 beyond its quota it takes no data, until rows are deleted', async () => {
+    const row = ['INSERT INTO m0 VALUES (?)', 'x'.repeat(700_000)];
+    for (const _ of [1, 2, 3]) assert.equal((await write(row)).status, 200);
+    const refused = await eventually('it is refused', async () => {
+      const answer = await write('UPDATE m39 SET a = 1');
+      return answer.status !== 200 && answer;
+    });
+    assert.equal(refused.status, 507);
+    assert.match(refused.text, /db\.quotaBytes.*"code":"disk_full".*"applied":"no"/);
+    assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM m0'), [[3]]);
+    assert.equal((await write('DELETE FROM m0')).status, 200);
+    await eventually('it is taken', async () => (await write(row)).status === 200);
+  });
+
+  await t.test('neither a repair nor a second node gets in between two writers', async () => {
+    const writer = childOf(node.pid, 'stockade-writer') ?? assert.fail();
+    // Stopped, the node starts no other one. Its dead writer stays a zombie, without a lock.
+    process.kill(node.pid, 'SIGSTOP');
+    const gone = endedPid(writer, 'SIGKILL');
+    try {
+      for (const words of [
+        ['recover', node.data],
+        ['run', '--config', node.config],
+      ]) {
+        const other = new Running(words);
+        t.after(() => other.kill('SIGKILL'));
+        assert.equal(await other.ended(), 5, other.stderr);
+        assert.match(other.stderr, /another server holds .*node-lock/);
+      }
+    } finally {
+      process.kill(node.pid, 'SIGCONT');
+    }
+    await gone;
+    assert.equal((await write('INSERT INTO m1 VALUES (1)')).status, 200);
+  });
+});

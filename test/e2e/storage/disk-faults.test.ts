@@ -1,0 +1,139 @@
+// A disk that is slow, fails a sync or turns read-only under a running node: strace makes the
+// kernel's calls do that. And a start on a file system that is mounted read-only.
+import assert from 'node:assert/strict';
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { test } from 'node:test';
+import { Cluster, eventually, whenLed } from '#test/e2e/support/cluster.ts';
+import { childOf } from '#test/e2e/support/process-tree.ts';
+import { ended, startNode } from '#test/e2e/support/run-node.ts';
+import { Running } from '#test/e2e/support/running.ts';
+import { mountSmallDisk } from '#test/small-disk.ts';
+
+const straceProgram = '/usr/bin/strace';
+
+/** From now on `calls` of a process go as `fault` says; undefined where it may not be traced. */
+const inject = async (
+  pid: number,
+  calls: string,
+  fault: string,
+): Promise<ChildProcess | undefined> => {
+  const words = ['-f', '-e', `trace=${calls}`, '-e', `inject=${calls}:${fault}`, '-p', `${pid}`];
+  const strace = spawn(straceProgram, words, { stdio: ['ignore', 'ignore', 'pipe'] });
+  let said = '';
+  strace.stderr.on('data', (chunk: Buffer) => {
+    said += chunk.toString();
+  });
+  const isAttached = (): boolean => said.includes(`Process ${pid} attached`);
+  await eventually('strace is attached, or may not', () =>
+    Promise.resolve(isAttached() || strace.exitCode !== null),
+  );
+  return isAttached() ? strace : undefined;
+};
+
+const mayTrace = async (): Promise<boolean> => {
+  if (spawnSync(straceProgram, ['-V']).status !== 0) return false;
+  const other = spawn('/bin/cat');
+  const strace = await inject(other.pid ?? 0, 'fsync', 'error=EIO');
+  other.kill();
+  return strace !== undefined;
+};
+
+test('a cluster of three outlives what the disk of its leader does', async (t) => {
+  if (!(await mayTrace())) return t.skip('needs strace, and the right to trace');
+  const cluster = await Cluster.start(3, ['--no-restart']);
+  t.after(() => cluster.remove());
+  await cluster.execute(0, ['CREATE TABLE t (a UNIQUE)']);
+  const { nodes } = cluster.file;
+  await cluster.stop();
+  const said = ['', '', ''];
+  const start = (at: number): ChildProcess => {
+    const child = startNode(t, nodes[at]?.config ?? '', 'pipe');
+    said[at] = '';
+    child.stderr?.on('data', (chunk: Buffer) => {
+      said[at] += chunk.toString();
+    });
+    return child;
+  };
+  const running = [0, 1, 2].map(start);
+  let written = 0;
+  const write = async (at: number): Promise<void> => {
+    const body = JSON.stringify([['INSERT OR IGNORE INTO t VALUES (?)', ++written]]);
+    await eventually('the write is taken', async () => {
+      const answer = await cluster.ask(at, '/db/execute', { body }).catch(() => undefined);
+      return answer?.status === 200;
+    });
+  };
+  const allHaveAll = async (): Promise<void> => {
+    for (const at of [0, 1, 2]) {
+      await eventually(`node ${at} is ready and has all rows`, async () => {
+        const ready = await cluster.ask(at, '/readyz').catch(() => undefined);
+        if (ready?.status !== 200) return false;
+        return (await cluster.query(at, 'SELECT count(*) FROM t', 'none'))[0]?.[0] === written;
+      });
+    }
+  };
+  const leader = async () => {
+    await allHaveAll();
+    const at = await eventually('somebody leads', () => cluster.leader());
+    return { at, other: (at + 1) % 3, child: running[at] ?? assert.fail() };
+  };
+
+  for (const [what, calls, code] of [
+    ['a sync of its log fails once', 'fdatasync', 'EIO:when=1'],
+    ['its log can be written no more', 'pwrite64,pwritev', 'EROFS'],
+  ] as const) {
+    await t.test(`${what}: the node ends, and catches up when it is started`, async () => {
+      const { at, other, child } = await leader();
+      const closed = once(child, 'close');
+      await inject(child.pid ?? 0, calls, `error=${code}`);
+      await write(other);
+      assert.deepEqual(await closed, [1, null]);
+      assert.match(said[at] ?? '', new RegExp(`${code.split(':')[0]}.*cannot go on and ends`));
+      await write(other);
+      running[at] = start(at);
+      await allHaveAll();
+    });
+  }
+
+  await t.test('its database cannot be written: the next writer applies the entry', async () => {
+    const { at, child } = await leader();
+    const writer = childOf(child.pid ?? 0, 'stockade-writer') ?? assert.fail();
+    await inject(writer, 'pwrite64', 'error=EROFS');
+    await write(at);
+    await allHaveAll();
+    assert.match(said[at] ?? '', /SQLITE_IOERR_WRITE.*the writer ended/);
+  });
+
+  await t.test('its syncs do not return: it says so and hands over, and comes back', async () => {
+    const { at, other, child } = await leader();
+    const strace = await inject(child.pid ?? 0, 'fdatasync', 'delay_enter=600s');
+    t.after(() => strace?.kill('SIGKILL'));
+    await write(other);
+    await eventually('another one leads', async () => ((await cluster.leader(other)) ?? at) !== at);
+    await eventually('it raises the alarm', async () => {
+      const { text } = await whenLed(() => cluster.ask(at, '/status'));
+      return text.includes('log_stalled');
+    });
+    assert.equal((await cluster.ask(at, '/readyz')).status, 503);
+    await write(other);
+    await ended(strace ?? assert.fail(), 'SIGKILL');
+    await allHaveAll();
+  });
+});
+
+test('a node does not start on a read-only file system, and says why', async (t) => {
+  const disk = mountSmallDisk(t, 400 * 1024 * 1024);
+  if (disk === undefined) return t.skip('mounting a small file system needs root');
+  const cluster = await Cluster.start(1, [], disk);
+  const config = cluster.file.nodes[0]?.config ?? '';
+  await cluster.stop();
+  await eventually('it is read-only', () =>
+    Promise.resolve(spawnSync('/bin/mount', ['-o', 'remount,ro', disk]).status === 0),
+  );
+  const node = new Running(['run', '--config', config]);
+  t.after(() => node.kill('SIGKILL'));
+  assert.equal(await node.ended(), 1);
+  assert.match(node.stderr, /cannot be opened.*\n.*not read-only/);
+  assert.doesNotMatch(node.stderr, /^\s+at /m);
+});

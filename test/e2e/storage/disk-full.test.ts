@@ -1,0 +1,122 @@
+// A disk that others fill up, for real: a small file system of its own, which only root can mount.
+import assert from 'node:assert/strict';
+import {
+  appendFileSync,
+  existsSync,
+  readFileSync,
+  rmSync,
+  statfsSync,
+  statSync,
+  truncateSync,
+  writeFileSync,
+} from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { ended, startNode } from '#test/e2e/support/run-node.ts';
+import { mountSmallDisk } from '#test/small-disk.ts';
+
+const mib = 1024 * 1024;
+
+/** Leaves so many bytes free, with a file that is not ours. */
+const leave = (directory: string, freeBytes: number): void => {
+  const ballast = join(directory, 'ballast');
+  const { bavail, bsize } = statfsSync(directory);
+  const more = bavail * bsize - freeBytes;
+  appendFileSync(ballast, Buffer.alloc(Math.max(0, more)));
+  if (more < 0) truncateSync(ballast, Math.max(0, statSync(ballast).size + more));
+};
+
+const levelOf = async (cluster: Cluster): Promise<string> => {
+  const answer = await cluster.ask(0, '/status');
+  return (answer.json as { disk: { level: string } }).disk.level;
+};
+
+test('DOS-20 a disk that fills up: writes are refused, rows can be deleted, reads go on, a start still works, and room brings all back', async (t) => {
+  const disk = mountSmallDisk(t, 400 * mib);
+  if (disk === undefined) return t.skip('mounting a small file system needs root');
+  let cluster = await Cluster.start(1, [], disk);
+  t.after(() => cluster.stop());
+  const write = (sql: string) => cluster.ask(0, '/db/execute', { body: JSON.stringify([sql]) });
+  const level = (wanted: string): Promise<boolean> =>
+    eventually(`the disk is ${wanted}`, async () => (await levelOf(cluster)) === wanted);
+  await cluster.execute(0, ['CREATE TABLE t(id INTEGER PRIMARY KEY, v TEXT)']);
+  await cluster.execute(0, ["INSERT INTO t(v) VALUES('a'),('b'),('c')"]);
+
+  leave(disk, 30 * mib);
+  await level('low');
+  const refused = await write("INSERT INTO t(v) VALUES('d')");
+  assert.equal(refused.status, 507, refused.text);
+  assert.match(refused.text, /"code":"disk_full".*"applied":"no"/);
+  await eventually('a trusted user makes room', async () => {
+    const { status } = await write("DELETE FROM t WHERE v = 'c'");
+    return status === 200;
+  });
+  assert.deepEqual(await cluster.query(0, 'SELECT COUNT(*) FROM t'), [[2]]);
+
+  leave(disk, 5 * mib);
+  await level('critical');
+  assert.equal((await write('DELETE FROM t WHERE id = 1')).status, 507);
+  assert.deepEqual(await cluster.query(0, 'SELECT COUNT(*) FROM t', 'none'), [[2]]);
+
+  // Nothing is left at all: the node comes up on its reserve, and goes on when there is room.
+  const reserve = join(cluster.file.nodes[0]?.data ?? '', 'reserve');
+  assert.equal(await cluster.stop(), 0);
+  assert.ok(existsSync(reserve));
+  leave(disk, 0);
+  const resumed = Cluster.resume(join(disk, 'cluster'), cluster.portBase, 1);
+  await eventually('the reserve is freed', () => Promise.resolve(!existsSync(reserve)));
+  await eventually('the node listens again', () =>
+    cluster.ask(0, '/readyz', { timeoutMs: 2000 }).then(
+      ({ status }) => status === 503,
+      () => false,
+    ),
+  );
+  rmSync(join(disk, 'ballast'));
+  cluster = await resumed;
+  await level('ample');
+  await cluster.execute(0, ["INSERT INTO t(v) VALUES('d')"]);
+  assert.deepEqual(await cluster.query(0, 'SELECT COUNT(*) FROM t'), [[3]]);
+});
+
+test('a database that has filled its disk takes writes again when its rows are gone, and shrinks', async (t) => {
+  const disk = mountSmallDisk(t, 400 * mib);
+  if (disk === undefined) return t.skip('mounting a small file system needs root');
+  const cluster = await Cluster.start(1, [], disk);
+  t.after(() => cluster.stop());
+  const status = async (sql: string): Promise<number> =>
+    (await cluster.ask(0, '/db/execute', { body: JSON.stringify([sql]) })).status;
+  const { config } = cluster.file.nodes[0] ?? assert.fail();
+  await cluster.execute(0, ['CREATE TABLE t(v); CREATE TABLE kept(v)']);
+  for (let row = 0; row < 60; row += 1)
+    await cluster.execute(0, ['INSERT INTO t VALUES (zeroblob(1000000))']);
+  const insert = 'INSERT INTO kept VALUES (1)';
+  // The node gives back and takes tens of MiB meanwhile: SQLite's log is cut, a segment is made.
+  const statusWhenLow = (sql: string): Promise<number> => {
+    leave(disk, 30 * mib);
+    return status(sql).catch(() => 0);
+  };
+  await eventually('writes are refused', async () => (await statusWhenLow(insert)) === 507);
+  await eventually('it is dropped', async () => (await statusWhenLow('DROP TABLE t')) === 200);
+  assert.equal(await cluster.stop(), 0);
+  // So small a disk has no room for more of the usual segments.
+  appendFileSync(config, `raft:\n  segmentBytes: ${mib}\n`);
+  leave(disk, 30 * mib);
+  const first = startNode(t, config);
+  await eventually(
+    'writes are taken on a disk that is low',
+    async () => (await statusWhenLow(insert)) === 200 && (await levelOf(cluster)) === 'low',
+  );
+  await ended(first, 'SIGTERM');
+  writeFileSync(
+    config,
+    readFileSync(config, 'utf8').replace(/raft:\n.*\n$/, 'db:\n  autoVacuum: 24h\n'),
+  );
+  leave(disk, 30 * mib);
+  const node = startNode(t, config);
+  await eventually(
+    'the room is back',
+    async () => (await levelOf(cluster).catch(() => '')) === 'ample',
+  );
+  await ended(node, 'SIGTERM');
+});

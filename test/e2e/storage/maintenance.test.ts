@@ -1,0 +1,76 @@
+// Periodic VACUUM and ANALYZE in a real cluster of three: on all nodes at one entry, and they hold
+// the same afterwards.
+import assert from 'node:assert/strict';
+import { appendFileSync } from 'node:fs';
+import { basename, dirname, join } from 'node:path';
+import { test } from 'node:test';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import { systemFiles } from '#io/file-system.ts';
+import { eventually, stockade, whenLed } from '#test/e2e/support/cluster.ts';
+import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+
+process.umask(0o077);
+
+/** Filled it has 800,000. */
+const compactBytes = 200_000;
+
+/** Behind which entry the database in use was made by a VACUUM; 0: none made it. */
+const vacuumedAt = (directory: string): number => {
+  const { database } = currentDatabaseFiles(join(directory, 'data'), systemFiles);
+  return Number(/v(\d+)t\d+/.exec(basename(dirname(database)))?.[1] ?? 0);
+};
+
+const numberIn = (text: string, name: string): number =>
+  Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(text)?.[1] ?? Number.NaN);
+
+test('three nodes vacuum and analyze at the same entries and hold the same afterwards', async (t) => {
+  const cluster = await FormedCluster.prepare();
+  t.after(() => cluster.remove());
+  const words = ['init', '--name', 'n1', '--advertise', '127.0.0.1', ...cluster.options(0)];
+  assert.equal((await stockade(words)).code, 0);
+  const config = join(cluster.data(0), 'node.yaml');
+  appendFileSync(config, 'db:\n  autoVacuum: 3s\n  autoOptimize: 3s\n');
+  await cluster.start(['run', '--config', config]).says(/serving/);
+  const { tokens } = await cluster.admit(0, ['n2', 'n3']);
+  const joining = [cluster.join(1, tokens[0] ?? ''), cluster.join(2, tokens[1] ?? '')];
+  for (const run of joining) await run.says(/member/);
+  await cluster.execute(0, 'CREATE TABLE t(a, b)', 'CREATE INDEX t_a ON t(a)');
+  // Sent as they are: what a write makes by itself is tried out, and a writer that stands still
+  // then is taken for a slow one.
+  const rows = Array.from({ length: 200 }, (_, at) => [
+    'INSERT INTO t VALUES(?, ?)',
+    at,
+    'x'.repeat(4000),
+  ]);
+  await whenLed(() => cluster.ask(0, '/db/execute?transaction', JSON.stringify(rows)));
+  assert.match(await cluster.query(0, 'SELECT count(*) FROM t'), /200/);
+  await eventually('most rows are gone', async () => {
+    await cluster.execute(0, 'DELETE FROM t WHERE a > 3');
+    return /\[\[4\]\]/.test(await cluster.query(0, 'SELECT count(*) FROM t'));
+  });
+  const emptied = (await cluster.status(0)).store.raft.commit_index;
+  const metrics = async (at: number): Promise<string> => (await cluster.ask(at, '/metrics')).text;
+  for (const at of [0, 1, 2]) {
+    await eventually(`node ${at} is compact and has statistics`, async () => {
+      // Only n1 is set up for it: it has to lead again if there was another election.
+      const { leader } = (await cluster.status(0)).store;
+      if (leader.node_id !== 'n1') await stockade(['transfer', 'n1', '--data', cluster.data(0)]);
+      const stats = await cluster.query(at, 'SELECT count(*) FROM sqlite_stat1', 'none');
+      return vacuumedAt(cluster.data(at)) > emptied && /"values":\[\[[1-9]/.test(stats);
+    });
+    await eventually(`node ${at} tells so`, async () => {
+      const text = await metrics(at);
+      const dates = ['vacuum', 'optimize'].map((kind) =>
+        numberIn(text, `stockade_maintenance_last_timestamp_seconds\\{kind="${kind}"\\}`),
+      );
+      const isCompact = numberIn(text, 'stockade_database_bytes') < compactBytes;
+      return isCompact && dates.every((date) => date > 1.7e9);
+    });
+  }
+  const text = await metrics(0);
+  const took = 'stockade_maintenance_last_duration_seconds\\{kind="vacuum"\\}';
+  assert.ok(numberIn(text, took) >= 0);
+  await cluster.execute(0, "INSERT INTO t VALUES(1, 'behind')");
+  const digests = await cluster.digests(3);
+  assert.equal(new Set(digests).size, 1, JSON.stringify(digests));
+});

@@ -1,0 +1,93 @@
+// A command of `stockade` that goes on running: what it says so far, and a way to wait for more.
+import { type ChildProcess, spawn } from 'node:child_process';
+import { stockadeProgram } from '#test/programs.ts';
+import { eventually } from './cluster.ts';
+
+/** A process; `stop` it, or it ends by itself. */
+export class Running {
+  readonly #child: ChildProcess;
+  readonly #ended: Promise<number | null>;
+  #isOver = false;
+  #stdout = '';
+  #stderr = '';
+
+  constructor(
+    words: readonly string[],
+    options: {
+      readonly input?: string;
+      readonly cwd?: string;
+      readonly environment?: Readonly<Record<string, string>>;
+    } = {},
+  ) {
+    this.#child = spawn(
+      process.execPath,
+      ['--disable-warning=ExperimentalWarning', stockadeProgram, ...words],
+      {
+        stdio: ['pipe', 'pipe', 'pipe'],
+        // Nothing of this environment: some of it a node refuses to run with.
+        env: { PATH: '/usr/bin:/bin', ...options.environment },
+        ...(options.cwd === undefined ? {} : { cwd: options.cwd }),
+      },
+    );
+    this.#child.stdout?.on('data', (chunk: Buffer) => {
+      this.#stdout += chunk.toString();
+    });
+    this.#child.stderr?.on('data', (chunk: Buffer) => {
+      this.#stderr += chunk.toString();
+    });
+    this.#child.stdin?.on('error', () => undefined);
+    this.#child.stdin?.end(options.input ?? '');
+    this.#ended = new Promise((resolve) => {
+      this.#child.once('close', (code) => {
+        this.#isOver = true;
+        resolve(code);
+      });
+    });
+  }
+
+  get pid(): number {
+    return this.#child.pid ?? 0;
+  }
+
+  get stdout(): string {
+    return this.#stdout;
+  }
+
+  get stderr(): string {
+    return this.#stderr;
+  }
+
+  /** The exit code; undefined until it has ended and all that it said is here. */
+  get code(): number | null | undefined {
+    return this.#isOver ? this.#child.exitCode : undefined;
+  }
+
+  /** Waits until it says something; fails when it ends before. */
+  says(pattern: RegExp): Promise<RegExpExecArray> {
+    return eventually(`${String(pattern)} is said`, () => {
+      const found = pattern.exec(this.#stdout) ?? pattern.exec(this.#stderr);
+      if (found === null && this.#isOver) {
+        throw new Error(
+          `it ended without saying ${String(pattern)}:\n${this.#stdout}${this.#stderr}`,
+        );
+      }
+      return Promise.resolve(found ?? undefined);
+    });
+  }
+
+  /** Waits for its end and gives the exit code. */
+  ended(): Promise<number | null> {
+    return this.#ended;
+  }
+
+  /** Sends a signal. */
+  kill(signal: NodeJS.Signals): void {
+    this.#child.kill(signal);
+  }
+
+  /** Ends it and gives the exit code. */
+  async stop(signal: NodeJS.Signals = 'SIGTERM'): Promise<number | null> {
+    if (this.#child.exitCode === null && this.#child.signalCode === null) this.#child.kill(signal);
+    return this.#ended;
+  }
+}

@@ -219,8 +219,8 @@ const ownSamples = (
   backend: Backend,
 ): readonly Sample[] =>
   Object.entries({
-    stockade_verdict_cache_hits_total: data.verdicts.hits,
-    stockade_verdict_cache_misses_total: data.verdicts.misses,
+    stockade_authorization_cache_hits_total: data.authorizations.hits,
+    stockade_authorization_cache_misses_total: data.authorizations.misses,
     stockade_readers_killed_total: backend.readersKilled,
     stockade_readers: backend.readers,
     stockade_slow_requests_total: running.slow,

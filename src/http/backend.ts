@@ -2,7 +2,11 @@
 // request path take callbacks instead of promises, because their replies arrive in batches.
 
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
-import type { AuthorizationOptions, SeenSchema, Verdict } from '#protocol/authorization.ts';
+import type {
+  AuthorizationOptions,
+  AuthorizationResult,
+  SeenSchema,
+} from '#protocol/authorization.ts';
 import type {
   BackendRefusal,
   ClusterNode,
@@ -35,7 +39,10 @@ export interface Backend {
   ): void;
   /** Waits until this node's database holds `index`; false when the deadline passed first. */
   whenApplied(index: number, deadlineMs: number, done: (applied: boolean) => void): void;
-  judge(request: BackendJudge, done: (reply: BackendVerdicts | BackendRefusal) => void): void;
+  authorize(
+    request: BackendAuthorize,
+    done: (reply: BackendAuthorizations | BackendRefusal) => void,
+  ): void;
   read(request: BackendRead, done: (reply: ReadReply) => void): void;
   /** Reads captured changes; refused with `changes_off` where none are. */
   changes(request: BackendChanges, done: (reply: ChangesReply) => void): void;
@@ -124,9 +131,9 @@ export interface LeaderView {
 }
 
 /** What the guard said. */
-export interface BackendVerdicts extends SeenSchema {
-  readonly kind: 'verdicts';
-  readonly verdicts: readonly Verdict[];
+export interface BackendAuthorizations extends SeenSchema {
+  readonly kind: 'authorizations';
+  readonly authorizations: readonly AuthorizationResult[];
 }
 
 /** A write for the leader to execute and replicate. */
@@ -147,7 +154,7 @@ export interface RunningQuery {
    * `executing`: the writer runs it. `proposed`: it waits for the writer, or is in the log.
    * `forwarded`: the leader has it.
    */
-  readonly state: 'waiting' | 'judging' | 'reading' | 'executing' | 'proposed' | 'forwarded';
+  readonly state: 'waiting' | 'authorizing' | 'reading' | 'executing' | 'proposed' | 'forwarded';
   /** Its first text, cut, without the values in it. */
   readonly text: string;
   readonly statements: number;
@@ -156,7 +163,7 @@ export interface RunningQuery {
 }
 
 /** Texts for the guard, in the order in which they would run. */
-export interface BackendJudge extends AuthorizationOptions {
+export interface BackendAuthorize extends AuthorizationOptions {
   readonly user: string;
   readonly requestId: string;
   readonly texts: readonly string[];

@@ -24,15 +24,15 @@ export const leaderLookMs = 20;
 export const runningShownMax = 500;
 
 /** Verdicts kept: texts of real applications number hundreds. */
-export const verdictsMax = 10_000;
+export const authorizationCacheEntriesMax = 10_000;
 /** Characters of texts kept with their verdicts (16 MiB at two bytes each). */
-export const verdictCharactersMax = 8 * 1024 * 1024;
+export const authorizationCacheCharactersMax = 8 * 1024 * 1024;
 /** A longer text is a one-off (a dump, a bulk with its values inside). */
-export const verdictTextCharactersMax = 16 * 1024;
+export const authorizationCacheTextCharactersMax = 16 * 1024;
 /** Judging new texts takes microseconds each; this covers a reader's restart. */
-export const judgeDeadlineMs = 10_000;
+export const authorizeDeadlineMs = 10_000;
 /** The same for a request that may write: it can be a whole migration or dump. */
-export const judgeWriteDeadlineMs = 60_000;
+export const authorizeWriteDeadlineMs = 60_000;
 
 /** Proposals of one request while the schema keeps changing under it, then 409. */
 export const schemaAttemptsMax = 4;

@@ -40,7 +40,7 @@ export interface Allowed {
   readonly instead?: string;
 }
 
-export type Verdict =
+export type AuthorizationResult =
   | Allowed
   /**
    * SQLite cannot prepare the text, so it was not authorized. `instead` runs in its place and only

@@ -2,7 +2,7 @@
 import { replacedFunctions } from './functions.ts';
 import { argumentsOf, closeOf, createdKind } from './schema-rules.ts';
 import type { Refusal } from './statement-class.ts';
-import type { Piece } from './statement-text.ts';
+import type { ParsedStatement } from './statement-text.ts';
 import { keywordOf, nameOf, type Token, tokensOf } from './tokenizer.ts';
 
 /** One of them; its name in lower case. */
@@ -44,7 +44,7 @@ const replacedIn = (text: string, tokens: readonly Token[]): string | undefined 
  * connection has in their place: with the random numbers, zone and mathematics of a machine.
  */
 export const refuseBuiltins = (
-  { verb, text, tokens }: Piece,
+  { verb, text, tokens }: ParsedStatement,
   textOfTable: (name: string) => string,
 ): Refusal | undefined => {
   if (verb !== 'ALTER') return undefined;
@@ -89,9 +89,9 @@ const hasCommentBeforeAlways = (text: string, tokens: readonly Token[]): boolean
   );
 
 /** Of a table with columns that would have one value in an index and another one in the row. */
-export const refuseUnsteady = (piece: Piece): Refusal | undefined => {
-  const { verb, text, tokens } = piece;
-  const makesTable = createdKind(piece) === 'TABLE';
+export const refuseUnsteady = (parsed: ParsedStatement): Refusal | undefined => {
+  const { verb, text, tokens } = parsed;
+  const makesTable = createdKind(parsed) === 'TABLE';
   if (!makesTable && verb !== 'ALTER') return undefined;
   if (hasCommentBeforeAlways(text, tokens)) {
     return { reason: 'a comment stands within GENERATED ALWAYS', hint: 'put it elsewhere' };

@@ -3,7 +3,7 @@
 
 import { functionRuleOf } from './functions.ts';
 import { isDeniedName, type Refusal } from './statement-class.ts';
-import type { Piece } from './statement-text.ts';
+import type { ParsedStatement } from './statement-text.ts';
 import { keywordOf, nameOf, type Token } from './tokenizer.ts';
 
 const refusal = (reason: string, hint: string): Refusal => ({ reason, hint });
@@ -12,7 +12,7 @@ const refusal = (reason: string, hint: string): Refusal => ({ reason, hint });
 const beforeNames = new Set(['TABLE', 'EXISTS', 'INTO', 'ON', 'REFERENCES', 'USING']);
 
 /** Whether token `at` is called: by a name in quotes as well as by a word. */
-const isCall = ({ text, tokens }: Piece, at: number): boolean => {
+const isCall = ({ text, tokens }: ParsedStatement, at: number): boolean => {
   const before = tokens[at - 1];
   return (
     tokens[at + 1]?.kind === 'open' &&
@@ -22,10 +22,10 @@ const isCall = ({ text, tokens }: Piece, at: number): boolean => {
 };
 
 /** A function that is called in the text and that no write may use. */
-const forbiddenFunction = (piece: Piece): string | undefined => {
-  for (const [at, token] of piece.tokens.entries()) {
-    if (!isCall(piece, at)) continue;
-    const name = nameOf(piece.text, token);
+const forbiddenFunction = (parsed: ParsedStatement): string | undefined => {
+  for (const [at, token] of parsed.tokens.entries()) {
+    if (!isCall(parsed, at)) continue;
+    const name = nameOf(parsed.text, token);
     const treatment = functionRuleOf(name)?.treatment;
     if (treatment === 'read' || treatment === 'refused') return name;
   }
@@ -33,10 +33,10 @@ const forbiddenFunction = (piece: Piece): string | undefined => {
 };
 
 /** A string can name a table: the content table of a full-text index, a quoted name. */
-const forbiddenString = (piece: Piece): string | undefined =>
-  piece.tokens
+const forbiddenString = (parsed: ParsedStatement): string | undefined =>
+  parsed.tokens
     .filter(({ kind }) => kind === 'string')
-    .map((token) => nameOf(piece.text, token))
+    .map((token) => nameOf(parsed.text, token))
     .find(isDeniedName);
 
 /** Index of the parenthesis that closes the one at `open`. */
@@ -76,7 +76,7 @@ export const argumentsOf = (
 };
 
 /** Index of the AS in CREATE TABLE ... AS; -1 when there is none. */
-const asOf = ({ text, tokens }: Piece): number => {
+const asOf = ({ text, tokens }: ParsedStatement): number => {
   let depth = 0;
   for (const [at, token] of tokens.entries()) {
     if (token.kind === 'open') depth += 1;
@@ -87,7 +87,7 @@ const asOf = ({ text, tokens }: Piece): number => {
 };
 
 /** TABLE, INDEX, VIEW, TRIGGER or VIRTUAL for a CREATE statement; empty for any other. */
-export const createdKind = ({ text, tokens }: Piece): string => {
+export const createdKind = ({ text, tokens }: ParsedStatement): string => {
   const [first, second = '', third = ''] = tokens
     .slice(0, 3)
     .map((token) => keywordOf(text, token));
@@ -105,12 +105,12 @@ export interface SelectedText {
 }
 
 /** The query in CREATE TABLE AS; undefined for other statements. */
-export const selectedText = (piece: Piece): SelectedText | undefined => {
-  if (createdKind(piece) !== 'TABLE') return undefined;
-  const end = piece.tokens[asOf(piece)]?.end;
+export const selectedText = (parsed: ParsedStatement): SelectedText | undefined => {
+  if (createdKind(parsed) !== 'TABLE') return undefined;
+  const end = parsed.tokens[asOf(parsed)]?.end;
   if (end === undefined) return undefined;
-  const select = piece.text.slice(end);
-  return { select, emptied: `${piece.text.slice(0, end)} SELECT * FROM (${select}\n) LIMIT 0` };
+  const select = parsed.text.slice(end);
+  return { select, emptied: `${parsed.text.slice(0, end)} SELECT * FROM (${select}\n) LIMIT 0` };
 };
 
 /** And the virtual table whose shadow tables would be taken for this program's own. */
@@ -121,7 +121,7 @@ const builtinTable = /^(?:_stockade$|pragma_|jsonb?_(?:each|tree)$)/;
  * statements ask for these behind `temp.`, but table rules go by the name.
  */
 export const refuseHiding = (
-  { text, tokens }: Piece,
+  { text, tokens }: ParsedStatement,
   exists: (table: string) => boolean,
 ): Refusal | undefined => {
   const name = tokens
@@ -134,7 +134,7 @@ export const refuseHiding = (
 const beforeColumns = new Set(['ADD', 'DROP', 'COLUMN', 'TO']);
 
 /** TRUE and FALSE mean a column where there is one of that name, also in indexes made before. */
-export const refuseTruthColumn = ({ verb, text, tokens }: Piece): Refusal | undefined => {
+export const refuseTruthColumn = ({ verb, text, tokens }: ParsedStatement): Refusal | undefined => {
   const isTruth = (token: Token, at: number): boolean =>
     ['true', 'false'].includes(nameOf(text, token)) &&
     beforeColumns.has(keywordOf(text, tokens[at - 1]));
@@ -143,15 +143,15 @@ export const refuseTruthColumn = ({ verb, text, tokens }: Piece): Refusal | unde
 };
 
 /** Why this statement may not change the schema; undefined when it may. */
-export const refuseSchemaText = (piece: Piece): Refusal | undefined => {
-  const called = forbiddenFunction(piece);
+export const refuseSchemaText = (parsed: ParsedStatement): Refusal | undefined => {
+  const called = forbiddenFunction(parsed);
   if (called !== undefined) {
     return refusal(
       `the function ${called}() may differ between nodes`,
       'leave it out of the schema',
     );
   }
-  const string = forbiddenString(piece);
+  const string = forbiddenString(parsed);
   if (string !== undefined) return refusal(`the name ${string} is reserved`, 'use another name');
   return undefined;
 };

@@ -4,7 +4,7 @@ import { classify, type Refusal, type StatementClass, substituteFor } from './st
 import { keywordOf, type Token, tokensOf } from './tokenizer.ts';
 
 /** One statement of a text. */
-export interface Piece extends StatementClass {
+export interface ParsedStatement extends StatementClass {
   readonly text: string;
   /** Comments and spaces up to the next statement: SQLite has them in the names of columns. */
   readonly behind: string;
@@ -19,21 +19,21 @@ export interface Piece extends StatementClass {
 }
 
 /** Whether running a statement may change the schema or the statistics. */
-export const touchesSchema = ({ access, explained }: Piece): boolean =>
+export const touchesSchema = ({ access, explained }: ParsedStatement): boolean =>
   !explained && (access === 'schema' || access === 'maintenance');
 
 /**
  * Whether later statements were authorized on the assumption that this one succeeds: DDL,
  * transaction control and request-scoped pragmas. A held transaction passes those that did
- * succeed to the authorizer, as `JudgeRequest.prefix`.
+ * succeed to the authorizer, as `AuthorizeRequest.prefix`.
  */
-export const affectsAuthorization = ({ access }: Piece): boolean =>
+export const affectsAuthorization = ({ access }: ParsedStatement): boolean =>
   access === 'schema' || access === 'connection';
 
 /** A text, taken apart. */
 export interface StatementText {
   /** Its statements; none for a text of comments and white space only. */
-  readonly pieces: readonly Piece[];
+  readonly statements: readonly ParsedStatement[];
   /** Something no statement may hold anywhere. */
   readonly refusal: Refusal | undefined;
 }
@@ -108,7 +108,7 @@ const tooSparse: Refusal = {
   hint: 'number them from 1 on',
 };
 
-const pieceOf = (text: string, tokens: readonly Token[], until: number): Piece => {
+const parseStatement = (text: string, tokens: readonly Token[], until: number): ParsedStatement => {
   const first = tokens[0]?.start ?? 0;
   const moved = tokens.map(({ kind, start, end }) => ({
     kind,
@@ -154,42 +154,42 @@ const refusalOfText = (text: string): Refusal | undefined => {
   return undefined;
 };
 
-const noPieces: readonly Piece[] = [];
+const noStatements: readonly ParsedStatement[] = [];
 
 /** Takes apart what a user sent: it stands for no error, whatever it begins with. */
-export const takeSentApart = (text: string): StatementText =>
+export const parseUserText = (text: string): StatementText =>
   text.includes(errorMark)
-    ? { pieces: noPieces, refusal: holdsNul }
+    ? { statements: noStatements, refusal: holdsNul }
     : partsOf(text, text.length + sparePlacesMax);
 
 /** Takes a text apart. Its cost grows with the length of the text; keep the result by text. */
-export const takeApart = (text: string): StatementText => {
+export const parseText = (text: string): StatementText => {
   const errorAt = text.indexOf(errorMark);
   if (errorAt <= 0) return partsOf(text, Number.POSITIVE_INFINITY);
-  const before = takeApart(text.slice(0, errorAt));
-  const failing = { ...pieceOf('', [], 0), refusal: refusalOfText(text.slice(errorAt)) };
-  return { ...before, pieces: [...before.pieces, failing] };
+  const before = parseText(text.slice(0, errorAt));
+  const failing = { ...parseStatement('', [], 0), refusal: refusalOfText(text.slice(errorAt)) };
+  return { ...before, statements: [...before.statements, failing] };
 };
 
 const partsOf = (text: string, placesMax: number): StatementText => {
   const refusal = refusalOfText(text);
-  if (refusal !== undefined) return { pieces: noPieces, refusal };
+  if (refusal !== undefined) return { statements: noStatements, refusal };
   // As in SQLite, a comment that is not closed runs to the end of the text.
   const tokens = tokensOf(text).filter(
     ({ kind, start }) => kind !== 'illegal' || !text.startsWith('/*', start),
   );
-  const pieces: Piece[] = [];
+  const statements: ParsedStatement[] = [];
   let places = 0;
   for (let from = 0; from < tokens.length; ) {
     const end = statementEnd(text, tokens, from);
     const until = tokens[end]?.start ?? text.length;
     if (end > from) {
-      const piece = pieceOf(text, tokens.slice(from, end), until);
-      places += piece.parameters.length;
-      if (places > placesMax) return { pieces: noPieces, refusal: tooSparse };
-      pieces.push(piece);
+      const parsed = parseStatement(text, tokens.slice(from, end), until);
+      places += parsed.parameters.length;
+      if (places > placesMax) return { statements: noStatements, refusal: tooSparse };
+      statements.push(parsed);
     }
     from = end + 1;
   }
-  return { pieces, refusal: undefined };
+  return { statements, refusal: undefined };
 };

@@ -1,7 +1,7 @@
 // Whether a statement takes some of the rows by LIMIT in an order that nothing fixes. Every replica
 // takes the same ones, because query plans are replicated; but another plan (an index, an ANALYZE)
 // takes others, which whoever writes it should know. Reads tokens only; refuses nothing.
-import type { Piece } from './statement-text.ts';
+import type { ParsedStatement } from './statement-text.ts';
 import { keywordOf, nameOf, type Token } from './tokenizer.ts';
 
 /** Whether no two rows of a table can be equal in all of these columns. */
@@ -25,7 +25,7 @@ const ofName = (token: Token | undefined): boolean =>
   token?.kind === 'word' || token?.kind === 'name';
 
 /** The one table that rows come from; undefined when there are more, or none by name. */
-const loneTable = ({ text, tokens }: Piece, { from, compound }: Scope): string | undefined => {
+const loneTable = ({ text, tokens }: ParsedStatement, { from, compound }: Scope): string | undefined => {
   if (compound) return undefined;
   const qualified = tokens[from + 2]?.kind === 'dot';
   const table = tokens[qualified ? from + 3 : from + 1];
@@ -41,7 +41,7 @@ const loneTable = ({ text, tokens }: Piece, { from, compound }: Scope): string |
 };
 
 /** Columns that the rows are ordered by; terms that are more than a column are left out. */
-const orderedBy = ({ text, tokens }: Piece, order: number, end: number): readonly string[] => {
+const orderedBy = ({ text, tokens }: ParsedStatement, order: number, end: number): readonly string[] => {
   const columns: string[] = [];
   let depth = 0;
   let begins = order + 2;
@@ -59,16 +59,16 @@ const orderedBy = ({ text, tokens }: Piece, order: number, end: number): readonl
   return columns;
 };
 
-const unordered = (piece: Piece, scope: Scope, limit: number, isUnique: IsUnique): boolean => {
+const unordered = (parsed: ParsedStatement, scope: Scope, limit: number, isUnique: IsUnique): boolean => {
   if (scope.exists || scope.from < 0) return false;
   if (scope.order < 0) return true;
-  const table = loneTable(piece, scope);
-  return table === undefined || !isUnique(table, orderedBy(piece, scope.order, limit));
+  const table = loneTable(parsed, scope);
+  return table === undefined || !isUnique(table, orderedBy(parsed, scope.order, limit));
 };
 
 /** Whether any LIMIT of the statement takes rows in no fixed order. */
-export const takesUnordered = (piece: Piece, isUnique: IsUnique): boolean => {
-  const { text, tokens } = piece;
+export const takesUnordered = (parsed: ParsedStatement, isUnique: IsUnique): boolean => {
+  const { text, tokens } = parsed;
   let scope = scopeOf(false);
   const outer: Scope[] = [];
   for (const [at, token] of tokens.entries()) {
@@ -83,7 +83,7 @@ export const takesUnordered = (piece: Piece, isUnique: IsUnique): boolean => {
       scope.compound ||= scope.from >= 0;
       scope.from = at;
     } else if (word === 'ORDER') scope.order = at;
-    else if (word === 'LIMIT' && unordered(piece, scope, at, isUnique)) return true;
+    else if (word === 'LIMIT' && unordered(parsed, scope, at, isUnique)) return true;
   }
   return false;
 };

@@ -5,7 +5,7 @@
 // Rails and SQLAlchemy look there.
 
 import { literal, rowidNames } from './names.ts';
-import type { Piece } from './statement-text.ts';
+import type { ParsedStatement } from './statement-text.ts';
 import { keywordOf, nameOf, type Token } from './tokenizer.ts';
 
 const objects = 'SELECT type, name, tbl_name, rootpage, sql FROM main.sqlite_schema';
@@ -27,7 +27,7 @@ const standIns: ReadonlyMap<string, readonly [query: string, unless: readonly st
 export const isTemporarySchema = (table: string): boolean => standIns.get(table)?.[0] === noObjects;
 
 /** `PRAGMA table_list`, perhaps of one table; other PRAGMAs as they are. */
-const pragmaText = ({ text, tokens }: Piece): string => {
+const pragmaText = ({ text, tokens }: ParsedStatement): string => {
   const name = (token: Token | undefined): string => (token ? nameOf(text, token) : '');
   const at = tokens[2]?.kind === 'dot' ? 3 : 1;
   if (name(tokens[at]) !== 'table_list' || (at === 3 && name(tokens[1]) !== 'main')) return text;
@@ -49,7 +49,7 @@ interface Mention {
   readonly qualifies: boolean;
 }
 
-const mentionAt = ({ text, tokens }: Piece, at: number, token: Token): Mention | undefined => {
+const mentionAt = ({ text, tokens }: ParsedStatement, at: number, token: Token): Mention | undefined => {
   const name = nameOf(text, token);
   if (!standIns.has(name)) return undefined;
   const qualifier = tokens[at - 1]?.kind === 'dot' ? tokens[at - 2] : undefined;
@@ -82,11 +82,11 @@ const asInFrom = (mentions: readonly Mention[]): readonly Mention[] => {
 };
 
 /** The text to prepare for a query. */
-export const withVisibleSchema = (piece: Piece): string => {
-  const { text, tokens } = piece;
-  if (piece.access !== 'read' || piece.explained) return text;
-  if (piece.verb === 'PRAGMA') return pragmaText(piece);
-  const mentions = asInFrom(tokens.flatMap((token, at) => mentionAt(piece, at, token) ?? []));
+export const withVisibleSchema = (parsed: ParsedStatement): string => {
+  const { text, tokens } = parsed;
+  if (parsed.access !== 'read' || parsed.explained) return text;
+  if (parsed.verb === 'PRAGMA') return pragmaText(parsed);
+  const mentions = asInFrom(tokens.flatMap((token, at) => mentionAt(parsed, at, token) ?? []));
   if (mentions.length === 0) return text;
   const names = tokens.map((token) => (token.kind === 'string' ? '' : nameOf(text, token)));
   const common = [...standIns].filter(([table, [, unless]]) => {

@@ -20,8 +20,8 @@ export const families: Readonly<Record<string, Family>> = {
   stockade_http_request_duration_seconds: histogram(
     'From the head of a request to its answer, by route.',
   ),
-  stockade_verdict_cache_hits_total: counter('Requests whose statements were all known.'),
-  stockade_verdict_cache_misses_total: counter('Requests that a reader had to judge.'),
+  stockade_authorization_cache_hits_total: counter('Requests whose statements were all known.'),
+  stockade_authorization_cache_misses_total: counter('Requests that a reader had to judge.'),
   stockade_slow_requests_total: counter(
     'Requests for data that took db.slowStatementMs or longer.',
   ),

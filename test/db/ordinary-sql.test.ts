@@ -3,14 +3,14 @@
 import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
-import { executed, queried, readerIn, temporaryDirectory, verdict, writerIn } from './support.ts';
+import { executed, queried, readerIn, temporaryDirectory, authorization, writerIn } from './support.ts';
 
 const opened = (t: TestContext) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   const reader = readerIn(t, directory);
   const authorized = (text: string): string => {
-    const found = verdict(reader, text);
+    const found = authorization(reader, text);
     return found.kind === 'refused'
       ? assert.fail(`${text}: ${found.reason}`)
       : (found.instead ?? text);
@@ -197,6 +197,6 @@ test('an FTS4 table keeps to the rowid limit, and reveals which table it shows',
     send("INSERT OR IGNORE INTO f(docid, a) VALUES(9223372036854775807, 'x')"),
     /exhausted/,
   );
-  const found = verdict(reader, 'SELECT a FROM g');
+  const found = authorization(reader, 'SELECT a FROM g');
   assert.deepEqual(found.kind === 'allowed' && found.reads, ['g', 'secret']);
 });

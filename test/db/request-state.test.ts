@@ -1,7 +1,7 @@
 // The authorizer follows what earlier statements of a request have done to its connection.
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
-import { Guard } from '#db/authorizer/authorizer.ts';
+import { Authorizer } from '#db/authorizer/authorizer.ts';
 import type { AuthorizationOptions } from '#protocol/authorization.ts';
 
 const schema = [
@@ -15,11 +15,11 @@ const schema = [
   return { type, name, sql };
 });
 
-const guard = new Guard(schema);
-after(() => guard.close());
+const authorizer = new Authorizer(schema);
+after(() => authorizer.close());
 
 const lastOf = (texts: readonly string[], options: AuthorizationOptions = {}) =>
-  guard.judge({ texts, ...options }).at(-1) ?? assert.fail();
+  authorizer.authorize({ texts, ...options }).at(-1) ?? assert.fail();
 
 const drop = 'DROP TRIGGER trap';
 const fire = 'DELETE FROM child';

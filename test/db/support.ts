@@ -13,7 +13,7 @@ import { CodedError } from '#errors.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
-import type { Verdict } from '#protocol/authorization.ts';
+import type { AuthorizationResult } from '#protocol/authorization.ts';
 import type { Command, Idempotency, Interactive, Statement, Value } from '#protocol/command.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { decodeOutcome, type Outcome } from '#protocol/outcome.ts';
@@ -228,8 +228,8 @@ export const queried = (
 };
 
 /** What the guard says of one text. */
-export const verdict = (reader: Reader, text: string): Verdict => {
-  const [only] = reader.judge({ texts: [text] }).verdicts;
+export const authorization = (reader: Reader, text: string): AuthorizationResult => {
+  const [only] = reader.authorize({ texts: [text] }).authorizations;
   assert.ok(only);
   return only;
 };

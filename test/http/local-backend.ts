@@ -64,7 +64,7 @@ export class LocalBackend implements Backend {
   /** Members that were to be removed. */
   readonly removed: string[] = [];
   /** Requests that reached the backend, by kind. */
-  readonly calls = { propose: 0, transact: 0, judge: 0, read: 0, forward: 0, readIndex: 0 };
+  readonly calls = { propose: 0, transact: 0, authorize: 0, read: 0, forward: 0, readIndex: 0 };
   /** Called when `refusal` was used. */
   onRefusal: (() => void) | undefined;
   /** Every proposal meets a change of the schema that came just before it. */
@@ -167,13 +167,13 @@ export class LocalBackend implements Backend {
     setImmediate(() => done(this.view.appliedIndex >= index));
   };
 
-  judge: Backend['judge'] = (request, done) => {
-    this.calls.judge += 1;
+  authorize: Backend['authorize'] = (request, done) => {
+    this.calls.authorize += 1;
     if (this.#refuse(done)) return;
     setImmediate(() =>
       done({
-        kind: 'verdicts',
-        ...this.#reader.judge({
+        kind: 'authorizations',
+        ...this.#reader.authorize({
           ...request,
           doubleQuotedStrings: request.doubleQuotedStrings ?? true,
         }),
@@ -251,10 +251,10 @@ export class LocalBackend implements Backend {
   queries: Backend['queries'] = () => Promise.resolve(this.running());
   kill: Backend['kill'] = (id) => {
     if (this.refusal !== undefined) return Promise.resolve(this.refusal);
-    const verdict = this.end(id);
-    if (verdict === 'killed') return Promise.resolve({ kind: 'done' });
-    const code = verdict === 'unknown' ? 'not_found' : 'not_killable';
-    return Promise.resolve({ kind: 'refused', code, message: verdict, applied: 'no' });
+    const authorization = this.end(id);
+    if (authorization === 'killed') return Promise.resolve({ kind: 'done' });
+    const code = authorization === 'unknown' ? 'not_found' : 'not_killable';
+    return Promise.resolve({ kind: 'refused', code, message: authorization, applied: 'no' });
   };
 
   /** Requests of which a reader was to end what it does. */

@@ -186,11 +186,11 @@ test('one verdict serves all users: what one may is not what another may', async
   const sent = (user: string): Promise<number> =>
     send('POST', '/db/query', { user, body }).then(({ status }) => status);
   assert.equal(await sent('admin'), 200);
-  const judged = backend.calls.judge;
+  const authorized = backend.calls.authorize;
   assert.equal(await sent('clerk'), 403);
   assert.equal(await sent('everything'), 200);
   assert.equal(await sent('clerk'), 403);
-  assert.equal(backend.calls.judge, judged, 'the verdict was remembered');
+  assert.equal(backend.calls.authorize, authorized, 'the authorization was remembered');
 });
 
 test('AZ-04 rules that a reload tightens hold for the next request, remembered verdicts or not', async (context) => {

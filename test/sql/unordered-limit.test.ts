@@ -1,7 +1,7 @@
 // Which LIMITs in a write are told: those whose rows nothing fixes but the query plan.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { executed, readerIn, temporaryDirectory, verdict, writerIn } from '#test/db/support.ts';
+import { executed, readerIn, temporaryDirectory, authorization, writerIn } from '#test/db/support.ts';
 
 const unordered: readonly string[] = [
   'INSERT INTO log SELECT a FROM t LIMIT 1',
@@ -61,9 +61,9 @@ test('a write that takes rows by LIMIT without ORDER BY on a unique key is told 
     [ordered, false],
   ] as const) {
     for (const text of texts) {
-      const judged = verdict(reader, text);
-      assert.equal(judged.kind, 'allowed', `${text}: ${JSON.stringify(judged)}`);
-      assert.equal(judged.kind === 'allowed' && judged.unordered, expected, text);
+      const authorized = authorization(reader, text);
+      assert.equal(authorized.kind, 'allowed', `${text}: ${JSON.stringify(authorized)}`);
+      assert.equal(authorized.kind === 'allowed' && authorized.unordered, expected, text);
     }
   }
 });

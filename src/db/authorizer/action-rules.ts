@@ -4,7 +4,7 @@ import { constants as sqlite } from 'node:sqlite';
 import { functionRuleOf } from '#sql/functions.ts';
 import { folded, rowidNames } from '#sql/names.ts';
 import { isDeniedName, isInternalName, type Refusal } from '#sql/statement-class.ts';
-import type { Piece } from '#sql/statement-text.ts';
+import type { ParsedStatement } from '#sql/statement-text.ts';
 import { moduleRuleOf } from '#sql/statements.ts';
 import { nameOf } from '#sql/tokenizer.ts';
 import type { Report, SchemaDb } from './schema-database.ts';
@@ -59,21 +59,21 @@ export class Reach {
   readonly triggerInserts = new Set<string>();
   /** Views, common table expressions and triggers that it runs. */
   readonly through = new Set<string>();
-  readonly #piece: Piece;
+  readonly #parsed: ParsedStatement;
   readonly #schemaDb: SchemaDb;
   readonly #shadows: ReadonlySet<string>;
   readonly #describesTables: boolean;
 
-  constructor(piece: Piece, schemaDb: SchemaDb) {
-    this.#piece = piece;
+  constructor(parsed: ParsedStatement, schemaDb: SchemaDb) {
+    this.#parsed = parsed;
     this.#schemaDb = schemaDb;
     // Look these up now: no query may run inside the authorizer callback.
     this.#shadows = schemaDb.shadowTables();
-    this.#describesTables = describesOnlyTables(piece, schemaDb);
+    this.#describesTables = describesOnlyTables(parsed, schemaDb);
   }
 
   /** Decides on a report and records it. */
-  judge(report: Report): Refusal | undefined {
+  authorize(report: Report): Refusal | undefined {
     if (report.through !== null) this.through.add(report.through);
     switch (report.action) {
       case sqlite.SQLITE_SELECT:
@@ -93,7 +93,7 @@ export class Reach {
   }
 
   get #changesSchema(): boolean {
-    return this.#piece.access === 'schema' || this.#piece.access === 'maintenance';
+    return this.#parsed.access === 'schema' || this.#parsed.access === 'maintenance';
   }
 
   /** SQLite's own work for DDL. Excludes triggers, which DROP TABLE fires through foreign keys. */
@@ -102,7 +102,7 @@ export class Reach {
   }
 
   #mentions(name: string): boolean {
-    const { text, tokens } = this.#piece;
+    const { text, tokens } = this.#parsed;
     return tokens.some((token) => nameOf(text, token) === name);
   }
 
@@ -112,8 +112,8 @@ export class Reach {
     if (isDeniedName(name))
       return refusal(`the table ${table} is not accessible`, 'read another table');
     // ADD COLUMN checks existing rows with it.
-    if (this.#piece.verb === 'ALTER' && name === 'pragma_quick_check') return undefined;
-    if (this.#piece.access !== 'read' && this.#differsByNode(name, report)) {
+    if (this.#parsed.verb === 'ALTER' && name === 'pragma_quick_check') return undefined;
+    if (this.#parsed.access !== 'read' && this.#differsByNode(name, report)) {
       return refusal(
         `a write cannot read ${table}, which may differ between nodes`,
         'query it first, and pass the result as a parameter',
@@ -136,13 +136,13 @@ export class Reach {
 
   #function(name: string): Refusal | undefined {
     // ALTER TABLE uses internal functions.
-    if (this.#piece.verb === 'ALTER' && name.startsWith('sqlite_')) return undefined;
+    if (this.#parsed.verb === 'ALTER' && name.startsWith('sqlite_')) return undefined;
     const rule = functionRuleOf(name);
     if (rule === undefined || rule.treatment === 'refused') {
       return refusal(`the function ${name}() is not available`, 'see docs/SQL-REFERENCE.md');
     }
     if (rule.treatment !== 'read') return undefined;
-    if (this.#piece.access !== 'read') {
+    if (this.#parsed.access !== 'read') {
       return refusal(`the function ${name}() may differ between nodes`, 'use it in a query only');
     }
     // It reads whichever table its argument names.
@@ -198,7 +198,7 @@ const tableInfo = /^pragma_table_x?info$/;
  * Whether every use of pragma_table_info() in the text names a table by a literal. For a view it
  * can return column names that SQLite has chosen at random.
  */
-const describesOnlyTables = ({ text, tokens }: Piece, schemaDb: SchemaDb): boolean =>
+const describesOnlyTables = ({ text, tokens }: ParsedStatement, schemaDb: SchemaDb): boolean =>
   /pragma_table_x?info/i.test(text) &&
   tokens.every((token, at) => {
     if (!tableInfo.test(nameOf(text, token))) return true;

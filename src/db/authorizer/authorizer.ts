@@ -3,19 +3,19 @@
 // database. A statement is refused only if it reaches outside the database, would make replicas
 // differ or corrupt the file, or needs connection state that outlives its request.
 
-import type { JudgeRequest } from '#db/reader/reader.ts';
+import type { AuthorizeRequest } from '#db/reader/reader.ts';
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
-import type { Allowed, Verdict } from '#protocol/authorization.ts';
+import type { Allowed, AuthorizationResult } from '#protocol/authorization.ts';
 import { folded } from '#sql/names.ts';
 import { isPragmaOn, type Pragma } from '#sql/pragmas.ts';
 import { createdKind } from '#sql/schema-rules.ts';
 import { isDataChange, isSchemaEdit, type Refusal } from '#sql/statement-class.ts';
 import {
   affectsAuthorization,
-  type Piece,
+  type ParsedStatement,
+  parseText,
+  parseUserText,
   type StatementText,
-  takeApart,
-  takeSentApart,
   touchesSchema,
 } from '#sql/statement-text.ts';
 import { nameOf } from '#sql/tokenizer.ts';
@@ -28,7 +28,7 @@ import { type Origin, trySchema } from './schema-changes.ts';
 import { type BrokenObject, SchemaDb, schemaDbErrorFrom } from './schema-database.ts';
 import { type Reached, reachOf } from './table-access.ts';
 
-export interface GuardOptions {
+export interface AuthorizerOptions {
   /** Where the statements come from; `request` by default. */
   readonly origin?: Origin;
   /** Whether the cluster enforces foreign keys. */
@@ -36,14 +36,14 @@ export interface GuardOptions {
 }
 
 /** Authorizes requests against one version of the schema. */
-export class Guard {
+export class Authorizer {
   readonly #schemaDb: SchemaDb;
   readonly #origin: Origin;
   readonly #foreignKeys: boolean;
   /** Of the request that is being authorized. */
   #state = initialState(false, false);
 
-  constructor(schema: readonly SchemaObject[], options: GuardOptions = {}) {
+  constructor(schema: readonly SchemaObject[], options: AuthorizerOptions = {}) {
     this.#origin = options.origin ?? 'request';
     this.#foreignKeys = options.foreignKeys ?? false;
     // In a file, an object may be older than the virtual table that reserves its name.
@@ -51,27 +51,28 @@ export class Guard {
   }
 
   /** One result for each text. A text is authorized in the state that the earlier ones leave. */
-  judge(request: JudgeRequest): readonly Verdict[] {
-    const texts = request.texts.map(takeSentApart);
+  authorize(request: AuthorizeRequest): readonly AuthorizationResult[] {
+    const texts = request.texts.map(parseUserText);
     const { broken } = this.#schemaDb;
-    if (broken !== undefined) return texts.map((text) => judgeRepair(text, broken));
+    if (broken !== undefined) return texts.map((text) => authorizeRepair(text, broken));
     const { prefix, foreignKeys = this.#foreignKeys, doubleQuotedStrings = false } = request;
     if (foreignKeys && prefix === undefined && disablesKeysInVain(texts)) {
       return texts.map(() => ({ ...refused(keysOffAlone), ofRequest: true }));
     }
     let state = initialState(foreignKeys, prefix !== undefined);
-    for (const piece of (prefix ?? []).flatMap((text) => takeApart(text).pieces)) {
-      const next = stateAfter(state, piece);
+    for (const parsed of (prefix ?? []).flatMap((text) => parseText(text).statements)) {
+      const next = stateAfter(state, parsed);
       if (typeof next !== 'string') state = next;
     }
     const error = this.#moveTo(state);
     if (error !== undefined) return texts.map(() => cannotAuthorize(error));
     return texts.map((text) => {
       const before = this.#state;
-      const verdict = this.#judgeOrRefuse(text, doubleQuotedStrings);
-      if (verdict.kind !== 'refused' || !text.pieces.some(affectsAuthorization)) return verdict;
+      const authorization = this.#authorizeOrRefuse(text, doubleQuotedStrings);
+      if (authorization.kind !== 'refused' || !text.statements.some(affectsAuthorization))
+        return authorization;
       this.#moveTo(before);
-      return { ...verdict, ofRequest: true };
+      return { ...authorization, ofRequest: true };
     });
   }
 
@@ -85,9 +86,9 @@ export class Guard {
   }
 
   /** An error in one of the authorizer's own queries must not end the reader. */
-  #judgeOrRefuse(text: StatementText, doubleQuotedStrings: boolean): Verdict {
+  #authorizeOrRefuse(text: StatementText, doubleQuotedStrings: boolean): AuthorizationResult {
     try {
-      return this.#judgeText(text, doubleQuotedStrings);
+      return this.#authorizeText(text, doubleQuotedStrings);
     } catch (thrown) {
       const message = schemaDbErrorFrom(thrown);
       if (message === undefined) throw thrown;
@@ -95,55 +96,61 @@ export class Guard {
     }
   }
 
-  #judgeText({ pieces, refusal }: StatementText, doubleQuotedStrings: boolean): Verdict {
+  #authorizeText(
+    { statements, refusal }: StatementText,
+    doubleQuotedStrings: boolean,
+  ): AuthorizationResult {
     if (refusal !== undefined) return refused(refusal);
     const allowed: Allowed[] = [];
     const texts: string[] = [];
     let isRewritten = false;
-    for (const sent of pieces) {
+    for (const sent of statements) {
       if (sent.refusal !== undefined) return refused(sent.refusal);
       // What foreign key actions reach is not subject to table rules, so they start turned off.
       this.#schemaDb.configure({ ...this.#state.settings, ['foreign_keys']: false });
-      const piece = doubleQuotedStrings ? withSingleQuotes(sent, this.#schemaDb) : sent;
-      const verdict = this.#judgeStatement(piece);
-      if (verdict.kind === 'refused') return verdict;
-      if (verdict.kind === 'error') {
-        if (allowed.every(({ access }) => access === 'read')) return verdict;
+      const parsed = doubleQuotedStrings ? withSingleQuotes(sent, this.#schemaDb) : sent;
+      const authorization = this.#authorizeStatement(parsed);
+      if (authorization.kind === 'refused') return authorization;
+      if (authorization.kind === 'error') {
+        if (allowed.every(({ access }) => access === 'read')) return authorization;
         // As in sqlite3_exec(), the statements before the error take effect.
-        return { ...combined(allowed), instead: [...texts, verdict.instead].join('; ') };
+        return { ...combined(allowed), instead: [...texts, authorization.instead].join('; ') };
       }
-      allowed.push(verdict);
-      texts.push(piece.text);
-      isRewritten ||= piece !== sent;
+      allowed.push(authorization);
+      texts.push(parsed.text);
+      isRewritten ||= parsed !== sent;
     }
     return isRewritten ? { ...combined(allowed), instead: texts.join('; ') } : combined(allowed);
   }
 
-  #judgeStatement(piece: Piece): Verdict {
-    if (piece.refusal !== undefined) return refused(piece.refusal);
-    if (piece.pragma !== undefined) return this.#judgePragma(piece, piece.pragma);
-    if (piece.access === 'connection') return this.#judgeTransactionControl(piece);
-    if (piece.verb === 'VACUUM') {
+  #authorizeStatement(parsed: ParsedStatement): AuthorizationResult {
+    if (parsed.refusal !== undefined) return refused(parsed.refusal);
+    if (parsed.pragma !== undefined) return this.#authorizePragma(parsed, parsed.pragma);
+    if (parsed.access === 'connection') return this.#authorizeTransactionControl(parsed);
+    if (parsed.verb === 'VACUUM') {
       return { ...nothing, access: 'schema', frees: true, vacuum: true };
     }
-    if (isSchemaEdit(piece))
-      return { ...nothing, access: 'schema', parameters: piece.parameters.length };
-    const verdict = this.#judgeByPreparing(piece);
-    if (verdict.kind !== 'allowed' || piece.access !== 'schema') return verdict;
-    const change = changeOf(piece, this.#state);
-    const stopped = trySchema(this.#schemaDb, piece, change, this.#origin);
+    if (isSchemaEdit(parsed))
+      return { ...nothing, access: 'schema', parameters: parsed.parameters.length };
+    const authorization = this.#authorizeByPreparing(parsed);
+    if (authorization.kind !== 'allowed' || parsed.access !== 'schema') return authorization;
+    const change = changeOf(parsed, this.#state);
+    const stopped = trySchema(this.#schemaDb, parsed, change, this.#origin);
     if (stopped !== undefined) return stopped;
     this.#state = { ...this.#state, changes: [...this.#state.changes, change] };
-    return { ...verdict, ofRequest: true };
+    return { ...authorization, ofRequest: true };
   }
 
   /** A PRAGMA is authorized by its name alone: preparing it would run it. */
-  #judgePragma(piece: Piece, { name, argument = '', treatment }: Pragma): Verdict {
+  #authorizePragma(
+    parsed: ParsedStatement,
+    { name, argument = '', treatment }: Pragma,
+  ): AuthorizationResult {
     const table = `pragma_${name}`;
     if (treatment === 'replicated') return { ...nothing, access: 'schema' };
     if (treatment === 'read') return { ...nothing, returnsRows: true, reads: [table] };
     if (treatment !== 'request') return nothing;
-    const next = stateAfter(this.#state, piece);
+    const next = stateAfter(this.#state, parsed);
     if (typeof next !== 'string') this.#state = next;
     // Overriding the cluster's setting affects tables that the user's rules may not include.
     const overrides = name === 'foreign_keys' && isPragmaOn(argument) !== this.#foreignKeys;
@@ -151,16 +158,16 @@ export class Guard {
     return { ...nothing, access: 'write', writes, frees: true, ofRequest: true };
   }
 
-  #judgeTransactionControl(piece: Piece): Verdict {
-    const syntaxError = this.#schemaDb.errorOf(piece.text);
+  #authorizeTransactionControl(parsed: ParsedStatement): AuthorizationResult {
+    const syntaxError = this.#schemaDb.errorOf(parsed.text);
     if (syntaxError !== undefined) return failed(syntaxError);
-    const misread = refuseMisread(piece);
+    const misread = refuseMisread(parsed);
     if (misread !== undefined) return refused(misread);
-    const next = stateAfter(this.#state, piece);
+    const next = stateAfter(this.#state, parsed);
     if (typeof next === 'string') {
       // Without DDL the order does not matter here: the writer reports the error, and the result
       // can be cached. With DDL the writer must not undo what the authorizer has kept.
-      if (piece.verb === 'ROLLBACK' && this.#state.changes.length > 0) return failed(next);
+      if (parsed.verb === 'ROLLBACK' && this.#state.changes.length > 0) return failed(next);
     } else {
       const error = this.#moveTo(next);
       if (error !== undefined) return cannotAuthorize(error);
@@ -168,27 +175,27 @@ export class Guard {
     return { ...nothing, access: 'write', frees: true };
   }
 
-  #judgeByPreparing(sent: Piece): Verdict {
+  #authorizeByPreparing(sent: ParsedStatement): AuthorizationResult {
     const schemaDb = this.#schemaDb;
     // A write to sqlite_stat1 is maintenance for the writer, but may reach only what a write may.
     const isWrite = isDataChange(sent.verb) && !sent.explained;
-    const piece: Piece = isWrite ? { ...sent, access: 'write' } : sent;
-    const reached = reachOf(schemaDb, piece);
+    const parsed: ParsedStatement = isWrite ? { ...sent, access: 'write' } : sent;
+    const reached = reachOf(schemaDb, parsed);
     const { prepared, reach } = reached;
     if (prepared.kind === 'refused') return refused(prepared.refusal);
     if (prepared.kind === 'error') return failed(prepared.message);
-    if (piece.access === 'unknown') {
+    if (parsed.access === 'unknown') {
       return refused({ reason: 'this kind of statement is not known', hint: 'remove it' });
     }
     if (this.#origin !== 'snapshot') {
-      const refusal = refuseMisread(piece) ?? refuseIndexSettings(piece, schemaDb.isFullText);
+      const refusal = refuseMisread(parsed) ?? refuseIndexSettings(parsed, schemaDb.isFullText);
       if (refusal !== undefined) return refused(refusal);
     }
-    const isRead = piece.access === 'read';
+    const isRead = parsed.access === 'read';
     if (!isRead && this.#state.settings['foreign_keys'] === true) {
       // Triggers that foreign key actions fire must be deterministic too.
       schemaDb.configure(this.#state.settings);
-      const enforced = reachOf(schemaDb, piece).prepared;
+      const enforced = reachOf(schemaDb, parsed).prepared;
       if (enforced.kind === 'error') return failed(enforced.message);
       if (enforced.kind === 'refused') return refused(enforced.refusal);
     }
@@ -197,12 +204,12 @@ export class Guard {
       ...nothing,
       access: touchesSchema(sent) ? 'schema' : isRead ? 'read' : 'write',
       returnsRows: prepared.columns.length > 0,
-      parameters: piece.parameters.length,
+      parameters: parsed.parameters.length,
       reads,
       writes: [...reach.writes],
-      frees: !isRead && ['DELETE', 'DROP'].includes(piece.verb) && !this.#addsData(reached),
+      frees: !isRead && ['DELETE', 'DROP'].includes(parsed.verb) && !this.#addsData(reached),
       unordered:
-        !isRead && createdKind(piece) !== 'VIEW' && takesUnordered(piece, schemaDb.isUnique),
+        !isRead && createdKind(parsed) !== 'VIEW' && takesUnordered(parsed, schemaDb.isUnique),
     };
   }
 
@@ -252,14 +259,17 @@ const combined = (all: readonly Allowed[]): Allowed => {
   };
 };
 
-const cannotAuthorize = (error: string): Verdict =>
+const cannotAuthorize = (error: string): AuthorizationResult =>
   refused({ reason: `the statement cannot be authorized: ${error}`, hint: 'repair the schema' });
 
 /** While an object of the schema cannot be created, the only statement allowed is its DROP. */
-const judgeRepair = ({ pieces }: StatementText, broken: BrokenObject): Verdict => {
-  const [piece, ...others] = pieces;
-  const drops = piece?.verb === 'DROP' && !piece.explained && others.length === 0;
-  if (drops && nameOf(piece.text, piece.tokens.at(-1)) === folded(broken.name)) {
+const authorizeRepair = (
+  { statements }: StatementText,
+  broken: BrokenObject,
+): AuthorizationResult => {
+  const [parsed, ...others] = statements;
+  const drops = parsed?.verb === 'DROP' && !parsed.explained && others.length === 0;
+  if (drops && nameOf(parsed.text, parsed.tokens.at(-1)) === folded(broken.name)) {
     return { ...nothing, access: 'schema', writes: [broken.name] };
   }
   const reason = `the schema has an invalid object: ${broken.name}: ${broken.error}`;
@@ -269,11 +279,11 @@ const judgeRepair = ({ pieces }: StatementText, broken: BrokenObject): Verdict =
 /**
  * Rules work on tokens, so SQLite must not read the text differently, as it does a vertical tab.
  */
-const refuseMisread = (piece: Piece): Refusal | undefined => {
-  if (piece.tokens.some(({ kind }) => kind === 'illegal')) {
+const refuseMisread = (parsed: ParsedStatement): Refusal | undefined => {
+  if (parsed.tokens.some(({ kind }) => kind === 'illegal')) {
     return { reason: 'the text has a character that is not part of SQL', hint: 'remove it' };
   }
-  if (createdKind(piece) !== 'VIRTUAL' || piece.parameters.length === 0) return undefined;
+  if (createdKind(parsed) !== 'VIRTUAL' || parsed.parameters.length === 0) return undefined;
   return { reason: 'a virtual table takes no parameters', hint: 'write its arguments out' };
 };
 
@@ -286,7 +296,7 @@ const keysOffAlone: Refusal = {
 /** A client that ends its request with keys turned off expects them to be off in the next one. */
 const disablesKeysInVain = (texts: readonly StatementText[]): boolean => {
   let isUnused = false;
-  for (const { pragma, access } of texts.flatMap(({ pieces }) => pieces)) {
+  for (const { pragma, access } of texts.flatMap(({ statements }) => statements)) {
     if (pragma?.name === 'foreign_keys' && pragma.argument !== undefined) {
       isUnused = !isPragmaOn(pragma.argument);
     } else if (pragma === undefined && access !== 'read') isUnused = false;

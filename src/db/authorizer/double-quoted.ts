@@ -5,20 +5,22 @@
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
 import { folded, literal } from '#sql/names.ts';
 import { createdKind } from '#sql/schema-rules.ts';
-import { type Piece, takeApart } from '#sql/statement-text.ts';
+import { type ParsedStatement, parseText } from '#sql/statement-text.ts';
 import { keywordOf, nameOf, type Token, tokensOf } from '#sql/tokenizer.ts';
 import { SchemaDb } from './schema-database.ts';
 
 /** The statement with single quotes around its strings; the same object if it needs no change. */
-export const withSingleQuotes = (piece: Piece, schemaDb: SchemaDb): Piece => {
-  if (piece.verb === 'PRAGMA' || piece.access === 'unknown' || !piece.text.includes('"'))
-    return piece;
-  const candidates = piece.tokens.filter((_token, at) => mayBeString(piece, at));
-  if (candidates.length === 0) return piece;
-  const strings = resolvesNamesLater(piece)
-    ? storedStrings(piece, schemaDb.objects())
-    : preparedStrings(piece, candidates, schemaDb);
-  return strings.size === 0 ? piece : (takeApart(rewritten(piece, strings)).pieces[0] ?? piece);
+export const withSingleQuotes = (parsed: ParsedStatement, schemaDb: SchemaDb): ParsedStatement => {
+  if (parsed.verb === 'PRAGMA' || parsed.access === 'unknown' || !parsed.text.includes('"'))
+    return parsed;
+  const candidates = parsed.tokens.filter((_token, at) => mayBeString(parsed, at));
+  if (candidates.length === 0) return parsed;
+  const strings = resolvesNamesLater(parsed)
+    ? storedStrings(parsed, schemaDb.objects())
+    : preparedStrings(parsed, candidates, schemaDb);
+  return strings.size === 0
+    ? parsed
+    : (parseText(rewritten(parsed, strings)).statements[0] ?? parsed);
 };
 
 /**
@@ -32,8 +34,8 @@ export const singleQuotedSchema = <Row extends SchemaObject>(
   // The file is not trusted yet: run nothing but single CREATE statements that pass the token
   // rules.
   const plain = objects.filter(({ sql }) => {
-    const [piece, ...others] = takeApart(sql).pieces;
-    return piece?.verb === 'CREATE' && piece.refusal === undefined && others.length === 0;
+    const [parsed, ...others] = parseText(sql).statements;
+    return parsed?.verb === 'CREATE' && parsed.refusal === undefined && others.length === 0;
   });
   const scratch = new SchemaDb(plain, scratchOptions);
   try {
@@ -62,7 +64,7 @@ const fixQuotes = (scratch: SchemaDb): readonly SchemaObject[] => {
 
 const beforeNames = new Set(['AS', 'TABLE', 'COLUMN', 'ADD', 'VIEW', 'TRIGGER', 'INTO', 'JOIN']);
 
-const mayBeString = ({ text, tokens }: Piece, at: number): boolean => {
+const mayBeString = ({ text, tokens }: ParsedStatement, at: number): boolean => {
   const [before, token, after] = [tokens[at - 1], tokens[at], tokens[at + 1]];
   if (token?.kind !== 'name' || text[token.start] !== '"') return false;
   if (before?.kind === 'dot' || after?.kind === 'dot' || after?.kind === 'open') return false;
@@ -72,7 +74,7 @@ const mayBeString = ({ text, tokens }: Piece, at: number): boolean => {
 const contentOf = (text: string, { start, end }: Token): string =>
   text.slice(start + 1, end - 1).replaceAll('""', '"');
 
-const rewritten = ({ text, tokens }: Piece, strings: ReadonlySet<Token>): string => {
+const rewritten = ({ text, tokens }: ParsedStatement, strings: ReadonlySet<Token>): string => {
   let result = '';
   let copied = 0;
   for (const token of tokens.filter((one) => strings.has(one))) {
@@ -84,17 +86,20 @@ const rewritten = ({ text, tokens }: Piece, strings: ReadonlySet<Token>): string
 };
 
 /** Preparing these does not resolve the names in their expressions. */
-const resolvesNamesLater = (piece: Piece): boolean =>
-  ['VIEW', 'TRIGGER'].includes(createdKind(piece)) ||
-  (piece.verb === 'ALTER' &&
-    piece.tokens.some((token) => ['CHECK', 'AS'].includes(keywordOf(piece.text, token))));
+const resolvesNamesLater = (parsed: ParsedStatement): boolean =>
+  ['VIEW', 'TRIGGER'].includes(createdKind(parsed)) ||
+  (parsed.verb === 'ALTER' &&
+    parsed.tokens.some((token) => ['CHECK', 'AS'].includes(keywordOf(parsed.text, token))));
 
 /** Runs DDL on a copy of the objects that it names, and sees which quotes SQLite changes. */
-const storedStrings = (piece: Piece, schema: readonly SchemaObject[]): ReadonlySet<Token> => {
-  const scratch = new SchemaDb(objectsNamedBy(piece.text, schema), scratchOptions);
+const storedStrings = (
+  parsed: ParsedStatement,
+  schema: readonly SchemaObject[],
+): ReadonlySet<Token> => {
+  const scratch = new SchemaDb(objectsNamedBy(parsed.text, schema), scratchOptions);
   try {
     const before = new Set(scratch.objects().map(({ sql }) => sql));
-    scratch.execute(piece.text);
+    scratch.execute(parsed.text);
     const made = scratch.objects().find(({ sql }) => !before.has(sql));
     const fixed = made && fixQuotes(scratch).find((object) => keyOf(object) === keyOf(made));
     if (made === undefined || fixed === undefined) return new Set();
@@ -104,11 +109,11 @@ const storedStrings = (piece: Piece, schema: readonly SchemaObject[]): ReadonlyS
       .filter(({ kind }, at) => kind === 'name' && fixedTokens[at]?.kind === 'string')
       .map(({ start }) => start);
     const [first = -1] = offsets;
-    const anchor = piece.tokens.find(
-      ({ start }) => first >= 0 && made.sql.startsWith(piece.text.slice(start), first),
+    const anchor = parsed.tokens.find(
+      ({ start }) => first >= 0 && made.sql.startsWith(parsed.text.slice(start), first),
     );
     const starts = new Set(anchor && offsets.map((offset) => offset - first + anchor.start));
-    return new Set(piece.tokens.filter(({ kind, start }) => kind === 'name' && starts.has(start)));
+    return new Set(parsed.tokens.filter(({ kind, start }) => kind === 'name' && starts.has(start)));
   } finally {
     scratch.close();
   }
@@ -133,16 +138,16 @@ const misquotedError =
 
 /** Prepares the statement repeatedly: each time, SQLite's error names one more string. */
 const preparedStrings = (
-  piece: Piece,
+  parsed: ParsedStatement,
   candidates: readonly Token[],
   schemaDb: SchemaDb,
 ): ReadonlySet<Token> => {
-  const strings = new Set(insertedValues(piece, candidates));
+  const strings = new Set(insertedValues(parsed, candidates));
   const misquoted = (): string | undefined =>
-    misquotedError.exec(schemaDb.errorOf(rewritten(piece, strings)) ?? '')?.[1];
+    misquotedError.exec(schemaDb.errorOf(rewritten(parsed, strings)) ?? '')?.[1];
   const byContent = Map.groupBy(
     candidates.filter((token) => !strings.has(token)),
-    (token) => contentOf(piece.text, token),
+    (token) => contentOf(parsed.text, token),
   );
   const repeated: Token[] = [];
   for (let content = misquoted(); content !== undefined; content = misquoted()) {
@@ -162,7 +167,7 @@ const preparedStrings = (
 
 /** The rows of a plain INSERT ... VALUES cannot name columns, so a bulk insert needs no search. */
 const insertedValues = (
-  { verb, text, tokens }: Piece,
+  { verb, text, tokens }: ParsedStatement,
   candidates: readonly Token[],
 ): readonly Token[] => {
   if (verb !== 'INSERT' && verb !== 'REPLACE') return [];

@@ -5,7 +5,7 @@
 import { definitionsOf, generatedColumnsOf } from '#sql/generated-columns.ts';
 import { createdKind, tableConstraints } from '#sql/schema-rules.ts';
 import type { Refusal } from '#sql/statement-class.ts';
-import type { Piece } from '#sql/statement-text.ts';
+import type { ParsedStatement } from '#sql/statement-text.ts';
 import { keywordOf, nameOf, type Token } from '#sql/tokenizer.ts';
 import type { SchemaDb } from './schema-database.ts';
 
@@ -45,14 +45,14 @@ const unsteadyColumns = (sql: string): ReadonlySet<string> => {
   return found;
 };
 
-const isInIndex = (schemaDb: SchemaDb, { text, tokens }: Piece): boolean => {
+const isInIndex = (schemaDb: SchemaDb, { text, tokens }: ParsedStatement): boolean => {
   const on = tokens.findIndex((token) => keywordOf(text, token) === 'ON');
   const terms = tokens.slice(on + 2);
   const sql = schemaDb.textOfTable(nameOf(text, tokens[on + 1]));
   return callsOne(text, terms) || namesOneOf(text, terms, unsteadyColumns(sql));
 };
 
-const isUnique = ({ text, tokens }: Piece): boolean => {
+const isUnique = ({ text, tokens }: ParsedStatement): boolean => {
   const unsteady = unsteadyColumns(text);
   return (unsteady.size > 0 ? definitionsOf(tokens) : []).some(
     (one) =>
@@ -64,9 +64,9 @@ const isUnique = ({ text, tokens }: Piece): boolean => {
 };
 
 /** Of a statement that would make such an index. */
-export const refuseJsonMarks = (schemaDb: SchemaDb, piece: Piece): Refusal | undefined => {
-  const kind = createdKind(piece);
-  if (!(kind === 'INDEX' ? isInIndex(schemaDb, piece) : kind === 'TABLE' && isUnique(piece)))
+export const refuseJsonMarks = (schemaDb: SchemaDb, parsed: ParsedStatement): Refusal | undefined => {
+  const kind = createdKind(parsed);
+  if (!(kind === 'INDEX' ? isInIndex(schemaDb, parsed) : kind === 'TABLE' && isUnique(parsed)))
     return undefined;
   return {
     reason: 'a function that builds JSON would corrupt this index',

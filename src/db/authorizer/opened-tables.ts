@@ -5,7 +5,7 @@ import { constants } from 'node:sqlite';
 import type { Instruction } from '#db/sqlite/explain.ts';
 import { folded, quoted } from '#sql/names.ts';
 import type { Refusal } from '#sql/statement-class.ts';
-import { type Piece, takeApart, touchesSchema } from '#sql/statement-text.ts';
+import { type ParsedStatement, parseText, touchesSchema } from '#sql/statement-text.ts';
 import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 import type { Reach } from './action-rules.ts';
 import { refuseComputedReplace } from './computed-conditions.ts';
@@ -70,10 +70,10 @@ const virtualIn = (
 };
 
 /** Of a change of the schema only the triggers that it fires: the rest is SQLite's own work. */
-const codeOf = (schemaDb: SchemaDb, piece: Piece): readonly Instruction[] => {
-  const at = nameOf(piece.text, piece.tokens[1]) === 'query' ? 3 : 1;
-  const [inner = piece] = piece.explained
-    ? takeApart(piece.text.slice(piece.tokens[at]?.start)).pieces
+const codeOf = (schemaDb: SchemaDb, parsed: ParsedStatement): readonly Instruction[] => {
+  const at = nameOf(parsed.text, parsed.tokens[1]) === 'query' ? 3 : 1;
+  const [inner = parsed] = parsed.explained
+    ? parseText(parsed.text.slice(parsed.tokens[at]?.start)).statements
     : [];
   const code = schemaDb.explain(inner);
   if (!touchesSchema(inner)) return code;
@@ -81,8 +81,8 @@ const codeOf = (schemaDb: SchemaDb, piece: Piece): readonly Instruction[] => {
   return triggers < 0 ? [] : code.slice(triggers);
 };
 
-const refuseFaults = (schemaDb: SchemaDb, piece: Piece, code: readonly Instruction[]) =>
-  piece.explained || piece.access === 'read'
+const refuseFaults = (schemaDb: SchemaDb, parsed: ParsedStatement, code: readonly Instruction[]) =>
+  parsed.explained || parsed.access === 'read'
     ? undefined
     : (refuseStaleCursor(code) ?? refuseComputedReplace(code, schemaDb.computedIndexes()));
 
@@ -90,12 +90,16 @@ const refuseFaults = (schemaDb: SchemaDb, piece: Piece, code: readonly Instructi
  * Whether a statement without triggers may meet one of these faults. Actions of foreign keys are no
  * triggers to the authorizer, and may change the row of an UPDATE.
  */
-const mayReplace = (schemaDb: SchemaDb, piece: Piece, written: readonly string[]): boolean => {
-  if (piece.access !== 'write') return false;
-  if (/replace/i.test(piece.text))
-    return piece.verb === 'UPDATE' || schemaDb.computedIndexes().size > 0;
+const mayReplace = (
+  schemaDb: SchemaDb,
+  parsed: ParsedStatement,
+  written: readonly string[],
+): boolean => {
+  if (parsed.access !== 'write') return false;
+  if (/replace/i.test(parsed.text))
+    return parsed.verb === 'UPDATE' || schemaDb.computedIndexes().size > 0;
   return (
-    piece.verb === 'UPDATE' && written.some((name) => /replace/i.test(schemaDb.textOfTable(name)))
+    parsed.verb === 'UPDATE' && written.some((name) => /replace/i.test(schemaDb.textOfTable(name)))
   );
 };
 
@@ -105,13 +109,13 @@ const mayReplace = (schemaDb: SchemaDb, piece: Piece, written: readonly string[]
  */
 const refuseTemporaryTriggers = (
   schemaDb: SchemaDb,
-  piece: Piece,
+  parsed: ParsedStatement,
   reach: Reach,
 ): Refusal | undefined => {
   const tables = [...reach.through].flatMap(schemaDb.tablesOfTemporaryTrigger);
   if (tables.length === 0) return undefined;
   const texts = [
-    piece.text,
+    parsed.text,
     ...[...reach.through].flatMap(schemaDb.textsOf),
     ...[...reach.writes].map((table) => schemaDb.textOfTable(table)),
   ];
@@ -132,7 +136,7 @@ const refuseTemporaryTriggers = (
 /** Of its own text, and of the views and triggers that it runs. */
 const namesIn = (
   schemaDb: SchemaDb,
-  { text, tokens }: Piece,
+  { text, tokens }: ParsedStatement,
   { through }: Reach,
 ): ReadonlySet<string> =>
   new Set([
@@ -147,32 +151,32 @@ const namesIn = (
  *
  * @param isFetched it is the query by which a full-text index fetches its content
  */
-export const judgeOpened = (
+export const authorizeOpened = (
   schemaDb: SchemaDb,
-  piece: Piece,
+  parsed: ParsedStatement,
   reach: Reach,
   isFetched: boolean,
 ): Refusal | undefined => {
-  if (piece.access === 'unknown') return undefined;
+  if (parsed.access === 'unknown') return undefined;
   const read = [...reach.reads, ...reach.bare].map(folded);
   const isPlain =
     reach.through.size === 0 &&
-    !piece.tokens.some((token) => keywordOf(piece.text, token) === 'FROM');
+    !parsed.tokens.some((token) => keywordOf(parsed.text, token) === 'FROM');
   const written = [...reach.writes].map(folded);
   if (isPlain && !read.some(schemaDb.isFullText)) {
-    return mayReplace(schemaDb, piece, written)
-      ? refuseFaults(schemaDb, piece, codeOf(schemaDb, piece))
+    return mayReplace(schemaDb, parsed, written)
+      ? refuseFaults(schemaDb, parsed, codeOf(schemaDb, parsed))
       : undefined;
   }
-  const named = namesIn(schemaDb, piece, reach);
-  const code = codeOf(schemaDb, piece);
+  const named = namesIn(schemaDb, parsed, reach);
+  const code = codeOf(schemaDb, parsed);
   const stale =
-    refuseFaults(schemaDb, piece, code) ?? refuseTemporaryTriggers(schemaDb, piece, reach);
+    refuseFaults(schemaDb, parsed, code) ?? refuseTemporaryTriggers(schemaDb, parsed, reach);
   if (stale !== undefined) return stale;
   const virtual = virtualIn(schemaDb, code, [...read, ...written, ...named]);
   if (virtual === undefined) return unknownTable;
   if (
-    piece.access !== 'read' &&
+    parsed.access !== 'read' &&
     usesCursorNumbers(code, hiddenColumns(schemaDb, virtual), isFetched)
   ) {
     return cursorNumber;
@@ -180,7 +184,7 @@ export const judgeOpened = (
   // To change a row SQLite opens its table, and the counters of AUTOINCREMENT.
   const known = new Set(
     [
-      ...(touchesSchema(piece) ? [] : read),
+      ...(touchesSchema(parsed) ? [] : read),
       ...(named.has('using') || named.has('natural') ? [] : written),
       ...(named.has('sqlite_sequence') || written.length === 0 ? [] : ['sqlite_sequence']),
     ].map((name) => name.replace(/^(sqlite_(?:temp_)?)schema$/, '$1master')),
@@ -189,7 +193,7 @@ export const judgeOpened = (
   for (const first of new Set([...storedIn(schemaDb, code), ...virtual.values(), ...views])) {
     if (known.has(folded(first))) continue;
     const database = first === 'sqlite_temp_master' ? 'temp' : 'main';
-    const refusal = reach.judge({
+    const refusal = reach.authorize({
       action: constants.SQLITE_READ,
       first,
       second: null,

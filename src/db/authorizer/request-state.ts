@@ -4,7 +4,7 @@
 import { isPragmaOn } from '#sql/pragmas.ts';
 import { selectedText } from '#sql/schema-rules.ts';
 import { isSchemaEdit } from '#sql/statement-class.ts';
-import type { Piece } from '#sql/statement-text.ts';
+import type { ParsedStatement } from '#sql/statement-text.ts';
 import { keywordOf, nameOf } from '#sql/tokenizer.ts';
 
 /** Values of the request-scoped pragmas, by name. A missing one is off. */
@@ -42,27 +42,27 @@ export const initialState = (foreignKeys: boolean, isHeld: boolean): RequestStat
 });
 
 /** The statement as it runs on a database without rows. */
-export const changeOf = (piece: Piece, { settings }: RequestState): SchemaChange => ({
-  text: selectedText(piece)?.emptied ?? piece.text,
+export const changeOf = (parsed: ParsedStatement, { settings }: RequestState): SchemaChange => ({
+  text: selectedText(parsed)?.emptied ?? parsed.text,
   settings,
 });
 
 /** The state after a statement, or SQLite's error for misplaced transaction control. */
-export const stateAfter = (state: RequestState, piece: Piece): RequestState | string => {
-  const { pragma, access } = piece;
+export const stateAfter = (state: RequestState, parsed: ParsedStatement): RequestState | string => {
+  const { pragma, access } = parsed;
   if (pragma !== undefined) {
     if (pragma.treatment !== 'request') return state;
     const value = isPragmaOn(pragma.argument ?? '');
     return { ...state, settings: { ...state.settings, [pragma.name]: value } };
   }
-  if (isSchemaEdit(piece)) return state;
-  if (access === 'schema') return { ...state, changes: [...state.changes, changeOf(piece, state)] };
-  return access === 'connection' ? afterTransactionControl(state, piece) : state;
+  if (isSchemaEdit(parsed)) return state;
+  if (access === 'schema') return { ...state, changes: [...state.changes, changeOf(parsed, state)] };
+  return access === 'connection' ? afterTransactionControl(state, parsed) : state;
 };
 
 const afterTransactionControl = (
   state: RequestState,
-  { verb, text, tokens }: Piece,
+  { verb, text, tokens }: ParsedStatement,
 ): RequestState | string => {
   const { changes, savepoints } = state;
   const isNamed =

@@ -4,7 +4,7 @@
 
 import { hasRowids, isVirtual, type SchemaObject } from '#db/sqlite/schema-objects.ts';
 import { statementBytesMax } from '#limits.ts';
-import type { Verdict } from '#protocol/authorization.ts';
+import type { AuthorizationResult } from '#protocol/authorization.ts';
 import { refuseBuiltins, refuseUnsteady } from '#sql/generated-columns.ts';
 import { folded, quoted, rowidNames } from '#sql/names.ts';
 import {
@@ -15,7 +15,7 @@ import {
   selectedText,
 } from '#sql/schema-rules.ts';
 import type { Refusal } from '#sql/statement-class.ts';
-import { type Piece, takeApart } from '#sql/statement-text.ts';
+import { type ParsedStatement, parseText } from '#sql/statement-text.ts';
 import { keywordOf, nameOf } from '#sql/tokenizer.ts';
 import { refuseIndexSettings } from './index-commands.ts';
 import { refuseJsonMarks } from './json-marks.ts';
@@ -48,35 +48,35 @@ const strayReference = (table: string | undefined): Refusal | undefined =>
         hint: 'refer to an ordinary table',
       };
 
-const namesBehind = ({ text, tokens }: Piece, keyword: string): readonly string[] =>
+const namesBehind = ({ text, tokens }: ParsedStatement, keyword: string): readonly string[] =>
   tokens
     .filter((_token, at) => keywordOf(text, tokens[at - 1]) === keyword)
     .map((token) => nameOf(text, token));
 
 /** A unique one would fail by how a virtual table cuts its rows into pieces. */
-const refuseShadowIndex = (schemaDb: SchemaDb, piece: Piece): Refusal | undefined => {
-  const table = namesBehind(piece, 'INDEX').length > 0 ? namesBehind(piece, 'ON')[0] : undefined;
+const refuseShadowIndex = (schemaDb: SchemaDb, parsed: ParsedStatement): Refusal | undefined => {
+  const table = namesBehind(parsed, 'INDEX').length > 0 ? namesBehind(parsed, 'ON')[0] : undefined;
   if (table === undefined || !schemaDb.isKept(table)) return undefined;
   return { reason: `${table} belongs to a virtual table`, hint: 'index an ordinary table' };
 };
 
 /** SQLite takes it in a branch that is never run, and VACUUM then fails or changes rowids. */
-const refuseRaise = (piece: Piece): Refusal | undefined => {
-  const { text, tokens } = piece;
+const refuseRaise = (parsed: ParsedStatement): Refusal | undefined => {
+  const { text, tokens } = parsed;
   const raises = tokens.some(
     (token, at) => keywordOf(text, token) === 'RAISE' && tokens[at + 1]?.kind === 'open',
   );
-  if (!raises || createdKind(piece) === 'TRIGGER') return undefined;
+  if (!raises || createdKind(parsed) === 'TRIGGER') return undefined;
   return { reason: 'RAISE is for triggers', hint: 'leave it out' };
 };
 
 /** What CREATE TABLE AS stores is judged as what INSERT does; its names are stored too. */
 const refuseFill = (schemaDb: SchemaDb, select: string): Refusal | undefined =>
-  firstOf(takeApart(select).pieces, (piece) => {
-    const { prepared } = reachOf(schemaDb, { ...piece, access: 'write' });
+  firstOf(parseText(select).statements, (parsed) => {
+    const { prepared } = reachOf(schemaDb, { ...parsed, access: 'write' });
     if (prepared.kind === 'refused') return prepared.refusal;
     // SQLite numbers repeated names up to `a:4`, then at random.
-    const named = schemaDb.prepare(`SELECT * FROM (${piece.text})`, () => undefined);
+    const named = schemaDb.prepare(`SELECT * FROM (${parsed.text})`, () => undefined);
     const columns = named.kind === 'prepared' ? named.columns : [];
     const random = columns.find((name) => Number(/:(\d+)$/.exec(name)?.[1]) > 4);
     if (random === undefined) return undefined;
@@ -112,7 +112,10 @@ const refuseObject = (schemaDb: SchemaDb, object: SchemaObject): Refusal | undef
     return { reason, hint: 'use shorter names and expressions' };
   }
   return (
-    firstOf(takeApart(object.sql).pieces, (piece) => piece.refusal ?? refuseSchemaText(piece)) ??
+    firstOf(
+      parseText(object.sql).statements,
+      (parsed) => parsed.refusal ?? refuseSchemaText(parsed),
+    ) ??
     (object.type === 'table'
       ? (refuseTable(schemaDb, object) ?? refuseRemaking(object))
       : undefined)
@@ -142,8 +145,8 @@ const refuseVirtual = (
   return (
     strayReference(schemaDb.strayReferences().find((parent) => virtual.made.includes(parent))) ??
     firstOf(
-      triggers.flatMap(({ sql }) => takeApart(sql).pieces),
-      (piece) => refuseIndexSettings(piece, schemaDb.isFullText),
+      triggers.flatMap(({ sql }) => parseText(sql).statements),
+      (parsed) => refuseIndexSettings(parsed, schemaDb.isFullText),
     )
   );
 };
@@ -173,32 +176,32 @@ const mayDoMore = /\b(?:alter|virtual|_rowid_)\b/i;
  */
 export const trySchema = (
   schemaDb: SchemaDb,
-  piece: Piece,
+  parsed: ParsedStatement,
   change: SchemaChange,
   origin: Origin,
-): Verdict | undefined => {
-  const selected = selectedText(piece);
+): AuthorizationResult | undefined => {
+  const selected = selectedText(parsed);
   const early =
-    refuseSchemaText(piece) ??
+    refuseSchemaText(parsed) ??
     (origin === 'request'
-      ? (refuseUnsteady(piece) ?? refuseWideDefault(piece) ?? refuseJsonMarks(schemaDb, piece))
+      ? (refuseUnsteady(parsed) ?? refuseWideDefault(parsed) ?? refuseJsonMarks(schemaDb, parsed))
       : undefined) ??
-    refuseBuiltins(piece, (name) => schemaDb.textOfTable(name)) ??
-    (origin === 'snapshot' ? undefined : refuseVirtualText(piece, origin === 'request')) ??
+    refuseBuiltins(parsed, (name) => schemaDb.textOfTable(name)) ??
+    (origin === 'snapshot' ? undefined : refuseVirtualText(parsed, origin === 'request')) ??
     (selected && refuseFill(schemaDb, selected.select));
   if (early !== undefined) return refused(early);
-  const compares = origin === 'request' && (selected !== undefined || mayDoMore.test(piece.text));
+  const compares = origin === 'request' && (selected !== undefined || mayDoMore.test(parsed.text));
   const before = compares ? new Set(schemaDb.objects().map(({ sql }) => sql)) : undefined;
   const error = schemaDb.apply(change);
   if (error !== undefined) return failed(error);
   if (origin === 'snapshot') return undefined;
   const later =
     firstOf(schemaDb.temporaryObjects(), (object) => refuseTemporary(schemaDb, object)) ??
-    refuseHiding(piece, (name) => schemaDb.has(name)) ??
-    refuseTruthColumn(piece) ??
-    refuseRaise(piece) ??
-    strayReference(namesBehind(piece, 'REFERENCES').find(schemaDb.isKept)) ??
-    refuseShadowIndex(schemaDb, piece) ??
+    refuseHiding(parsed, (name) => schemaDb.has(name)) ??
+    refuseTruthColumn(parsed) ??
+    refuseRaise(parsed) ??
+    strayReference(namesBehind(parsed, 'REFERENCES').find(schemaDb.isKept)) ??
+    refuseShadowIndex(schemaDb, parsed) ??
     (before && refuseChanged(schemaDb, before));
   return later && refused(later);
 };

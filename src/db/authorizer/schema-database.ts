@@ -13,7 +13,7 @@ import { inLoadOrder, type SchemaObject, tablesAmong } from '#db/sqlite/schema-o
 import { statementBytesMax } from '#limits.ts';
 import { folded, quoted } from '#sql/names.ts';
 import type { Refusal } from '#sql/statement-class.ts';
-import type { Piece } from '#sql/statement-text.ts';
+import type { ParsedStatement } from '#sql/statement-text.ts';
 import type { VirtualTable } from '#sql/virtual-tables.ts';
 import { computedAmong } from './computed-conditions.ts';
 import type { SchemaChange, Settings } from './request-state.ts';
@@ -34,7 +34,7 @@ export interface Report {
 }
 
 /** Decides on one report; undefined allows it. */
-type Judge = (report: Report) => Refusal | undefined;
+type RequestAuthorizer = (report: Report) => Refusal | undefined;
 
 export type Preparation =
   | { readonly kind: 'prepared'; readonly columns: readonly string[] }
@@ -63,7 +63,7 @@ export class SchemaDb {
   #database: DatabaseSync;
   #changes: SchemaChange[] = [];
   #settings: Settings = {};
-  #judge: Judge | undefined;
+  #authorizer: RequestAuthorizer | undefined;
   #refusal: Refusal | undefined;
   /** Caches, cleared when the schema changes. */
   #computed: ReadonlySet<number> | undefined;
@@ -127,9 +127,9 @@ export class SchemaDb {
   }
 
   /** Prepares a statement and shows each report to `judge`. */
-  prepare(text: string, judge: Judge): Preparation {
+  prepare(text: string, authorizer: RequestAuthorizer): Preparation {
     this.virtualTables();
-    this.#judge = judge;
+    this.#authorizer = authorizer;
     this.#refusal = undefined;
     try {
       const statement = this.#database.prepare(text);
@@ -140,7 +140,7 @@ export class SchemaDb {
         ? { kind: 'error', message: messageOf(thrown) }
         : { kind: 'refused', refusal: this.#refusal };
     } finally {
-      this.#judge = undefined;
+      this.#authorizer = undefined;
     }
   }
 
@@ -151,7 +151,7 @@ export class SchemaDb {
   }
 
   /** The program of an authorized statement. */
-  explain({ text, explained }: Pick<Piece, 'text' | 'explained'>): readonly Instruction[] {
+  explain({ text, explained }: Pick<ParsedStatement, 'text' | 'explained'>): readonly Instruction[] {
     const statement = this.#database.prepare(explained ? text : `EXPLAIN ${text}`);
     statement.setReturnArrays(true);
     // Node's types do not reflect setReturnArrays().
@@ -286,7 +286,7 @@ export class SchemaDb {
     this.#database.exec(sqliteTables);
     this.#database.enableDefensive(this.#options.defensive ?? true);
     this.#database.setAuthorizer((action, first, second, database, through) => {
-      const refusal = this.#judge?.({ action, first, second, database, through });
+      const refusal = this.#authorizer?.({ action, first, second, database, through });
       if (refusal === undefined) return constants.SQLITE_OK;
       this.#refusal ??= refusal;
       return constants.SQLITE_DENY;

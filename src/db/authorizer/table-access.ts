@@ -3,9 +3,9 @@
 // anything in it.
 
 import { folded, quoted } from '#sql/names.ts';
-import { type Piece, takeApart } from '#sql/statement-text.ts';
+import { type ParsedStatement, parseText } from '#sql/statement-text.ts';
 import { Reach } from './action-rules.ts';
-import { judgeOpened } from './opened-tables.ts';
+import { authorizeOpened } from './opened-tables.ts';
 import type { Preparation, SchemaDb } from './schema-database.ts';
 
 /** A statement on a schema-only database. */
@@ -18,13 +18,13 @@ export interface Reached {
 
 const prepare = (
   schemaDb: SchemaDb,
-  piece: Piece,
+  parsed: ParsedStatement,
   isFetched: boolean,
 ): Pick<Reached, 'prepared' | 'reach'> => {
-  const reach = new Reach(piece, schemaDb);
-  const prepared = schemaDb.prepare(piece.text, (report) => reach.judge(report));
+  const reach = new Reach(parsed, schemaDb);
+  const prepared = schemaDb.prepare(parsed.text, (report) => reach.authorize(report));
   const refusal =
-    prepared.kind === 'prepared' ? judgeOpened(schemaDb, piece, reach, isFetched) : undefined;
+    prepared.kind === 'prepared' ? authorizeOpened(schemaDb, parsed, reach, isFetched) : undefined;
   return { prepared: refusal === undefined ? prepared : { kind: 'refused', refusal }, reach };
 };
 
@@ -39,15 +39,19 @@ const fetchesHidden = (schemaDb: SchemaDb, index: string, content: string): bool
 };
 
 /** The queries that indexes among `tables` run, and those within them, judged as `access`. */
-const queriesOf = (schemaDb: SchemaDb, tables: readonly string[], access: Piece['access']) => {
+const queriesOf = (
+  schemaDb: SchemaDb,
+  tables: readonly string[],
+  access: ParsedStatement['access'],
+) => {
   const queries: Pick<Reached, 'prepared' | 'reach'>[] = [];
   const seen = new Set(tables.map(folded));
   for (const table of seen) {
     const content = schemaDb.virtualTables().get(table)?.content ?? '';
     if (content === '') continue;
     const hidden = fetchesHidden(schemaDb, table, content) ? `, ${quoted(content)}` : '';
-    for (const piece of takeApart(`SELECT *${hidden} FROM ${quoted(content)}`).pieces) {
-      const { prepared, reach } = prepare(schemaDb, { ...piece, access }, true);
+    for (const parsed of parseText(`SELECT *${hidden} FROM ${quoted(content)}`).statements) {
+      const { prepared, reach } = prepare(schemaDb, { ...parsed, access }, true);
       // The index answers what it can without.
       if (prepared.kind === 'error' && prepared.message === `no such table: ${content}`) continue;
       reach.reads.add(content);
@@ -59,14 +63,14 @@ const queriesOf = (schemaDb: SchemaDb, tables: readonly string[], access: Piece[
 };
 
 /** Prepares a statement. */
-export const reachOf = (schemaDb: SchemaDb, piece: Piece): Reached => {
-  const { prepared, reach } = prepare(schemaDb, piece, false);
+export const reachOf = (schemaDb: SchemaDb, parsed: ParsedStatement): Reached => {
+  const { prepared, reach } = prepare(schemaDb, parsed, false);
   if (prepared.kind !== 'prepared' || schemaDb.virtualTables().size === 0) {
     return { prepared, reach, contents: [] };
   }
   const shown = queriesOf(schemaDb, [...readBy(reach), ...reach.writes], 'read');
   const tables = [...readBy(reach), ...reach.changes];
-  const run = queriesOf(schemaDb, tables, piece.access === 'read' ? 'read' : 'write');
+  const run = queriesOf(schemaDb, tables, parsed.access === 'read' ? 'read' : 'write');
   return {
     // What fails on the schema-only database may run on the database, and has not been seen to its
     // end.

@@ -1,7 +1,7 @@
 // What CREATE VIRTUAL TABLE may not say, although SQLite's modules take it.
 import { argumentsOf, tableConstraints } from '#sql/schema-rules.ts';
 import type { Refusal } from '#sql/statement-class.ts';
-import type { Piece } from '#sql/statement-text.ts';
+import type { ParsedStatement } from '#sql/statement-text.ts';
 import { keywordOf, nameOf, type Token } from '#sql/tokenizer.ts';
 import { fts4ArgumentsOf, virtualTableFrom } from '#sql/virtual-tables.ts';
 
@@ -17,7 +17,7 @@ const namesColumn = (text: string, [first, second]: readonly Token[], isNew: boo
  * An R-tree pastes the first token of each argument into a CREATE TABLE and trusts that each has
  * become a column. Behind `+--` the others are a comment, and an INSERT ends the process.
  */
-const refuseOddColumns = ({ text, tokens }: Piece, isNew: boolean): Refusal | undefined => {
+const refuseOddColumns = ({ text, tokens }: ParsedStatement, isNew: boolean): Refusal | undefined => {
   const open = tokens.findIndex(({ kind }) => kind === 'open');
   if (open < 0 || argumentsOf(tokens, open).every((one) => namesColumn(text, one, isNew)))
     return undefined;
@@ -27,7 +27,7 @@ const refuseOddColumns = ({ text, tokens }: Piece, isNew: boolean): Refusal | un
   };
 };
 
-const refuseFts4Options = ({ text, tokens }: Piece): Refusal | undefined => {
+const refuseFts4Options = ({ text, tokens }: ParsedStatement): Refusal | undefined => {
   const { options, columns } = fts4ArgumentsOf(text, tokens);
   if (options.has('compress') || options.has('uncompress')) {
     const reason = 'compress and uncompress call functions that the authorizer cannot see';
@@ -40,11 +40,11 @@ const refuseFts4Options = ({ text, tokens }: Piece): Refusal | undefined => {
 };
 
 /** Why a virtual table may not be created. `isNew` is false for one in a loaded file. */
-export const refuseVirtualText = (piece: Piece, isNew: boolean): Refusal | undefined => {
-  const made = piece.verb === 'CREATE' ? virtualTableFrom('', piece.text) : undefined;
+export const refuseVirtualText = (parsed: ParsedStatement, isNew: boolean): Refusal | undefined => {
+  const made = parsed.verb === 'CREATE' ? virtualTableFrom('', parsed.text) : undefined;
   if (made === undefined) return undefined;
-  if (made.module === 'fts4') return refuseFts4Options(piece);
-  if (!made.module.startsWith('fts')) return refuseOddColumns(piece, isNew);
+  if (made.module === 'fts4') return refuseFts4Options(parsed);
+  if (!made.module.startsWith('fts')) return refuseOddColumns(parsed, isNew);
   if (!isNew || made.lacksLocales !== true) return undefined;
   const reason = 'with locale and contentless_unindexed, SQLite reports every row as corrupt';
   return { reason, hint: 'remove locale' };

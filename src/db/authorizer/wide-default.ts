@@ -3,7 +3,7 @@
 // differ from then on.
 import { closeOf } from '#sql/schema-rules.ts';
 import type { Refusal } from '#sql/statement-class.ts';
-import type { Piece } from '#sql/statement-text.ts';
+import type { ParsedStatement } from '#sql/statement-text.ts';
 import { keywordOf, nameOf, type Token } from '#sql/tokenizer.ts';
 
 const behindType = /^(?:CONSTRAINT|DEFAULT|NULL|NOT|PRIMARY|UNIQUE|CHECK|REFERENCES|COLLATE|AS)$/;
@@ -32,7 +32,7 @@ const defaultsIn = (text: string, tokens: readonly Token[]): readonly Token[] =>
   });
 
 /** Of an ALTER TABLE that would add such a column. */
-export const refuseWideDefault = ({ verb, text, tokens }: Piece): Refusal | undefined => {
+export const refuseWideDefault = ({ verb, text, tokens }: ParsedStatement): Refusal | undefined => {
   const add = verb === 'ALTER' ? tokens.findIndex((one) => keywordOf(text, one) === 'ADD') : -1;
   if (add < 0) return undefined;
   const rest = tokens.slice(add + (keywordOf(text, tokens[add + 1]) === 'COLUMN' ? 3 : 2));

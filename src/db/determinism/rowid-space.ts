@@ -45,7 +45,7 @@ export const rowidErrorFrom = (error: SqlError): SqlError =>
 const noteRefusal = '_stockade_refused';
 
 /** Before any guard is made; gives the question whether one has refused since it was last asked. */
-export const watchGuards = (engine: Engine): (() => boolean) => {
+export const watchCheckTriggers = (engine: Engine): (() => boolean) => {
   let refusals = 0;
   engine.define(noteRefusal, 0, { deterministic: false, call: () => ++refusals });
   return () => {
@@ -177,10 +177,10 @@ const wantedGuards = (engine: Engine): Map<string, string> => {
 const making = (text: string): string => text.replace('CREATE', 'CREATE TEMP');
 
 /** Makes the guards that the schema wants and are missing, and drops those of other tables. */
-export const guardRowids = (engine: Engine): void => setGuards(engine, wantedGuards(engine));
+export const syncCheckTriggers = (engine: Engine): void => setGuards(engine, wantedGuards(engine));
 
-/** Drops all guards, so that `guardRowids` creates them in the order of the schema. */
-export const dropGuards = (engine: Engine): void => setGuards(engine, new Map());
+/** Drops all guards, so that `syncCheckTriggers` creates them in the order of the schema. */
+export const dropCheckTriggers = (engine: Engine): void => setGuards(engine, new Map());
 
 const setGuards = (engine: Engine, missing: Map<string, string>): void => {
   const present = engine.prepare(guardsText).all(noBindings, false);
@@ -196,7 +196,7 @@ const setGuards = (engine: Engine, missing: Map<string, string>): void => {
 };
 
 /** The same where all had their guards, and nothing but these was added: no shadow table. */
-export const guardAddedRowids = (engine: Engine, added: readonly SchemaObject[]): void => {
+export const addCheckTriggers = (engine: Engine, added: readonly SchemaObject[]): void => {
   for (const table of added) {
     if (table.type !== 'table' || !isOfUsers(table.name)) continue;
     const guards = guardsFor(engine, table);

@@ -54,7 +54,7 @@ export const timeGuardsOf = (engine: Engine): ReadonlyMap<string, string> => {
 };
 
 /** Before ALTER TABLE: SQLite would not drop a column that one of the triggers names. */
-export const dropTimeGuards = (engine: Engine): void => {
+export const dropTimeTriggers = (engine: Engine): void => {
   const query = `SELECT name FROM temp.sqlite_schema WHERE name GLOB '${timeGuardPrefix}*'`;
   for (const [name] of engine.prepare(query).all(noBindings, false)) {
     engine.execute(`DROP TRIGGER temp.${quoted(String(name))}`);

@@ -7,7 +7,7 @@ import { defineDeterministicFunctions } from '#db/determinism/deterministic-func
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
 import { folded, literal, quoted } from '#sql/names.ts';
-import { takeSentApart } from '#sql/statement-text.ts';
+import { parseUserText } from '#sql/statement-text.ts';
 import { keywordOf, nameOf } from '#sql/tokenizer.ts';
 import { actionOf, type VirtualRow } from './plan-script.ts';
 import { leadingTokens, type ScriptStatement, scriptError } from './read-script.ts';
@@ -173,7 +173,7 @@ class ScriptRunner {
       this.#executeOne(text);
     } catch (thrown) {
       const isMisquoted = sqlErrorFrom(thrown)?.message.endsWith('in single-quotes?') === true;
-      const [statement] = isMisquoted ? takeSentApart(text).pieces : [];
+      const [statement] = isMisquoted ? parseUserText(text).statements : [];
       if (statement === undefined) throw thrown;
       this.#executeOne(withSingleQuotes(statement, this.#schemaOnlyDatabase()).text);
     }

@@ -2,7 +2,7 @@
 // queries. Every layer here stops the main attacks by itself: the classification by tokens, the
 // filled attach slots, query_only, the read-only file.
 
-import { Guard } from '#db/authorizer/authorizer.ts';
+import { Authorizer } from '#db/authorizer/authorizer.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
 import { StatementGarbage } from '#db/sqlite/statement-garbage.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
@@ -15,9 +15,9 @@ import { isInternalName } from '#sql/statement-class.ts';
 import { hashContent } from './content-hash.ts';
 import { QueryRunner } from './query.ts';
 import type {
+  AuthorizeReply,
+  AuthorizeRequest,
   ContentHash,
-  JudgeReply,
-  JudgeRequest,
   Reader,
   ReadReply,
   ReadRequest,
@@ -56,7 +56,7 @@ class OpenReader implements Reader {
   #isTogether = false;
   /** Left open by a read for the next one. */
   #shared: Snapshot | undefined;
-  #guard: Guard | undefined;
+  #authorizer: Authorizer | undefined;
   #schemaIndex = -1;
 
   constructor(connection: QueryConnection, options: ReaderOptions) {
@@ -68,10 +68,10 @@ class OpenReader implements Reader {
     this.#queries = new QueryRunner(connection, () => options.clock.monotonicMs());
   }
 
-  judge(request: JudgeRequest): JudgeReply {
+  authorize(request: AuthorizeRequest): AuthorizeReply {
     this.#garbage.count(request.texts);
     return this.#inSnapshot(({ schemaIndex }) => {
-      return { schemaIndex, verdicts: this.#currentGuard().judge(request) };
+      return { schemaIndex, authorizations: this.#currentAuthorizer().authorize(request) };
     });
   }
 
@@ -143,7 +143,7 @@ class OpenReader implements Reader {
   }
 
   close(): void {
-    this.#guard?.close();
+    this.#authorizer?.close();
     this.#connection.engine.close();
   }
 
@@ -170,18 +170,18 @@ class OpenReader implements Reader {
     this.#connection.end();
   }
 
-  #currentGuard(): Guard {
+  #currentAuthorizer(): Authorizer {
     const { engine } = this.#connection;
-    this.#guard ??= new Guard(
+    this.#authorizer ??= new Authorizer(
       objectsOf(engine).filter(({ name }) => !isInternalName(name)),
       { foreignKeys: this.enforcesForeignKeys() },
     );
-    return this.#guard;
+    return this.#authorizer;
   }
 
   #forgetSchema(): void {
-    this.#guard?.close();
-    this.#guard = undefined;
+    this.#authorizer?.close();
+    this.#authorizer = undefined;
     this.#queries.forgetPrepared();
     // SQLite notices other tables by itself, but not other statistics.
     this.#connection.engine.readSchemaAgain();

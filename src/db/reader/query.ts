@@ -16,12 +16,12 @@ import {
   RowsText,
   withinBytes,
 } from '#db/sqlite/results.ts';
-import { type CachedText, type PreparedPiece, TextCache } from '#db/sqlite/text-cache.ts';
+import { type CachedStatement, type CachedText, TextCache } from '#db/sqlite/text-cache.ts';
 import type { QueryConnection } from '#db/storage/query-connection.ts';
 import { CodedError } from '#errors.ts';
 import type { Statement } from '#protocol/command.ts';
 import { renderBits } from '#protocol/outcome.ts';
-import type { Piece } from '#sql/statement-text.ts';
+import type { ParsedStatement } from '#sql/statement-text.ts';
 import { encodedRowsMax, prepareEncoded, readEncoded } from './encoded-query.ts';
 import type { ReadRequest } from './reader.ts';
 
@@ -44,8 +44,8 @@ type Failure = { readonly message: string; readonly running: boolean };
 
 /** A statement that is ready to run. */
 type Ready = {
-  readonly piece: Piece;
-  readonly prepared: PreparedPiece;
+  readonly parsed: ParsedStatement;
+  readonly prepared: CachedStatement;
   readonly shape: ResultShape;
   readonly bindings: Bindings;
 };
@@ -81,7 +81,7 @@ export class QueryRunner {
 
   constructor(connection: QueryConnection, nowMs: () => number) {
     this.#connection = connection;
-    this.#texts = new TextCache(connection.engine, (piece) => connection.textOf(piece));
+    this.#texts = new TextCache(connection.engine, (parsed) => connection.textOf(parsed));
     this.#nowMs = nowMs;
   }
 
@@ -141,55 +141,56 @@ export class QueryRunner {
   #prepareAll(cached: CachedText, statement: Statement): Ready | Failure | undefined {
     let ready: Ready | undefined;
     let taken = 0;
-    for (const [at, piece] of cached.pieces.entries()) {
-      const next = this.#preparePiece(cached, at, statement, taken);
+    for (const [at, parsed] of cached.statements.entries()) {
+      const next = this.#prepareStatement(cached, at, statement, taken);
       if (next !== undefined && 'message' in next) return next;
       ready = next ?? ready;
-      taken += piece.parameters.length;
+      taken += parsed.parameters.length;
     }
     return ready;
   }
 
-  #preparePiece(
+  #prepareStatement(
     cached: CachedText,
     at: number,
     statement: Statement,
     taken: number,
   ): Ready | Failure | undefined {
-    const piece = cached.pieces[at];
-    if (piece === undefined || piece.refusal !== undefined) {
-      return { message: piece?.refusal?.reason ?? '', running: false };
+    const parsed = cached.statements[at];
+    if (parsed === undefined || parsed.refusal !== undefined) {
+      return { message: parsed?.refusal?.reason ?? '', running: false };
     }
     // A read has one snapshot already, and the request-scoped pragmas only affect writes.
-    if (piece.access === 'connection') return undefined;
-    if (piece.verb === 'VACUUM') return { message: writeInQuery, running: true };
-    let prepared: PreparedPiece;
+    if (parsed.access === 'connection') return undefined;
+    if (parsed.verb === 'VACUUM') return { message: writeInQuery, running: true };
+    let prepared: CachedStatement;
     try {
       prepared = this.#texts.prepare(cached, at);
     } catch (thrown) {
       return { message: messageFrom(thrown), running: false };
     }
     const { shape } = prepared;
-    if (piece.verb === 'PRAGMA' && piece.access === 'read' && shape === undefined) return undefined;
+    if (parsed.verb === 'PRAGMA' && parsed.access === 'read' && shape === undefined)
+      return undefined;
     // SQLite says of EXPLAIN what it says of the statement behind it, which is not run, and takes
     // any PRAGMA for a write that could be one with an argument; the list of PRAGMAs knows better.
-    const reads = piece.explained || piece.verb === 'PRAGMA' || prepared.statement.readonly;
-    if (piece.access !== 'read' || !reads || shape === undefined) {
+    const reads = parsed.explained || parsed.verb === 'PRAGMA' || prepared.statement.readonly;
+    if (parsed.access !== 'read' || !reads || shape === undefined) {
       return { message: writeInQuery, running: true };
     }
-    const bound = bindParameters(piece, statement, taken);
+    const bound = bindParameters(parsed, statement, taken);
     return bound.kind === 'error'
       ? { message: bound.message, running: true }
-      : { piece, prepared, shape, bindings: bound.bindings };
+      : { parsed, prepared, shape, bindings: bound.bindings };
   }
 
-  #tryEncoding({ piece, prepared, bindings }: Ready, rows: RowsText, ms: number): void {
+  #tryEncoding({ parsed, prepared, bindings }: Ready, rows: RowsText, ms: number): void {
     const { statement, runs } = prepared;
     if (rows.count < encodedFrom.rows || rows.count > encodedRowsMax || !rows.isPlain) return;
     if (runs < encodedFrom.runs || ms > encodedFrom.msMax) return;
     prepared.encoded = 'unfit';
-    if (piece.explained || piece.verb !== 'SELECT') return;
-    const query = { text: this.#connection.textOf(piece), statement, bindings };
+    if (parsed.explained || parsed.verb !== 'SELECT') return;
+    const query = { text: this.#connection.textOf(parsed), statement, bindings };
     prepared.encoded = prepareEncoded(this.#connection.engine, query) ?? 'unfit';
   }
 
@@ -229,9 +230,9 @@ export class QueryRunner {
   }
 
   /** When a text comes again, finds out whether it has no loop, as a lookup by key has none. */
-  #countRun({ piece, prepared }: Ready): void {
+  #countRun({ parsed, prepared }: Ready): void {
     prepared.runs += 1;
-    if (prepared.runs !== 2 || piece.explained || piece.verb === 'PRAGMA') return;
-    prepared.fewRows = loopsOf(explain(this.#connection.engine, piece)).length === 0;
+    if (prepared.runs !== 2 || parsed.explained || parsed.verb === 'PRAGMA') return;
+    prepared.fewRows = loopsOf(explain(this.#connection.engine, parsed)).length === 0;
   }
 }

@@ -1,18 +1,22 @@
 // The interface of a reader: judges statements and runs reads, in a process that is killed when a
 // deadline passes. Every method is synchronous.
 
-import type { AuthorizationOptions, SeenSchema, Verdict } from '#protocol/authorization.ts';
+import type {
+  AuthorizationOptions,
+  AuthorizationResult,
+  SeenSchema,
+} from '#protocol/authorization.ts';
 import type { Statement } from '#protocol/command.ts';
 import type { Content } from './content-hash.ts';
 
 /** Texts to judge together: DDL of an earlier one is in force for the later ones. */
-export interface JudgeRequest extends AuthorizationOptions {
+export interface AuthorizeRequest extends AuthorizationOptions {
   readonly texts: readonly string[];
 }
 
 /** Verdicts in the order of the texts, and the schema they hold for. */
-export interface JudgeReply extends SeenSchema {
-  readonly verdicts: readonly Verdict[];
+export interface AuthorizeReply extends SeenSchema {
+  readonly authorizations: readonly AuthorizationResult[];
 }
 
 /** Reads to run in one snapshot. */
@@ -46,7 +50,7 @@ export interface ContentHash extends Content {
 
 /** An open reader. */
 export interface Reader {
-  judge(request: JudgeRequest): JudgeReply;
+  authorize(request: AuthorizeRequest): AuthorizeReply;
   read(request: ReadRequest): ReadReply;
   /**
    * Reads within `work` may share a snapshot, which costs more than a read by key. All of them must

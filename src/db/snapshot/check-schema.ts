@@ -1,7 +1,7 @@
 // Judges the schema of a database file that was not made here, object by object, as if a user were
 // to make each of them.
 
-import { Guard } from '#db/authorizer/authorizer.ts';
+import { Authorizer } from '#db/authorizer/authorizer.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
 import {
   inLoadOrder,
@@ -11,7 +11,7 @@ import {
   tablesAmong,
 } from '#db/sqlite/schema-objects.ts';
 import type { CodedError } from '#errors.ts';
-import type { Verdict } from '#protocol/authorization.ts';
+import type { AuthorizationResult } from '#protocol/authorization.ts';
 import { folded } from '#sql/names.ts';
 import { isInternalName } from '#sql/statement-class.ts';
 import { keywordOf, tokensOf } from '#sql/tokenizer.ts';
@@ -62,29 +62,29 @@ export const checkSchema = (
   standing = false,
 ): readonly string[] => {
   const rows = inLoadOrder(withoutShadows(objectsOf(engine), refuse).filter((row) => !isOwn(row)));
-  const guard = new Guard([], { origin: standing ? 'snapshot' : 'file' });
+  const authorizer = new Authorizer([], { origin: standing ? 'snapshot' : 'file' });
   try {
     const texts = rows.map(({ sql }) => sql);
-    for (const [at, verdict] of guard.judge({ texts }).entries()) {
-      if (verdict.kind === 'allowed' && verdict.access === 'schema') continue;
+    for (const [at, authorization] of authorizer.authorize({ texts }).entries()) {
+      if (authorization.kind === 'allowed' && authorization.access === 'schema') continue;
       const name = String(rows[at]?.name);
-      throw refuse(`its schema holds ${name}, which the guard refuses: ${reasonOf(verdict)}`);
+      throw refuse(`its schema holds ${name}, which the authorizer refuses: ${reasonOf(authorization)}`);
     }
   } finally {
-    guard.close();
+    authorizer.close();
   }
   return rows
     .filter((row) => row.type === 'trigger' || row.type === 'view' || isVirtual(row))
     .map(({ type, name }) => `${type} ${name}`);
 };
 
-const reasonOf = (verdict: Verdict): string => {
-  switch (verdict.kind) {
+const reasonOf = (authorization: AuthorizationResult): string => {
+  switch (authorization.kind) {
     case 'allowed':
       return 'it makes nothing';
     case 'refused':
-      return verdict.reason;
+      return authorization.reason;
     case 'error':
-      return verdict.message;
+      return authorization.message;
   }
 };

@@ -2,7 +2,7 @@
 // few are an error, extra ones are ignored, a name that matches nothing is ignored, a place that no
 // name fills is NULL.
 import type { Statement, Value } from '#protocol/command.ts';
-import type { Piece } from '#sql/statement-text.ts';
+import type { ParsedStatement } from '#sql/statement-text.ts';
 import { type Bindings, noBindings, type SqlValue } from './connection.ts';
 
 /** The bindings, or the message of the statement's error. */
@@ -55,34 +55,34 @@ const fewValuesMax = 32;
 
 /** Values by index less one, as the driver assigns them: a name goes to all its places. */
 const valuesByIndex = (
-  piece: Piece,
+  parsed: ParsedStatement,
   { byName, byPlace }: Given,
   taken: number,
 ): readonly SqlValue[] =>
-  piece.parameters.map((name, at) =>
+  parsed.parameters.map((name, at) =>
     sqlValue((byName.has(name) ? byName.get(name) : byPlace.get(taken + at + 1)) ?? null),
   );
 
-const namedBindings = (piece: Piece, values: readonly SqlValue[]): Bindings => {
+const namedBindings = (parsed: ParsedStatement, values: readonly SqlValue[]): Bindings => {
   const anonymous: SqlValue[] = [];
   const named: Record<string, SqlValue> = {};
-  for (const [at, name] of piece.parameters.entries()) {
+  for (const [at, name] of parsed.parameters.entries()) {
     const value = values[at] ?? null;
     if (name === undefined) anonymous.push(value);
     else Object.defineProperty(named, name, { value, enumerable: true });
   }
-  return { anonymous, named: piece.named ? named : undefined };
+  return { anonymous, named: parsed.named ? named : undefined };
 };
 
 /** NULL for every parameter: for EXPLAIN, which runs nothing. */
-export const nullBindings = (piece: Piece): Bindings =>
+export const nullBindings = (parsed: ParsedStatement): Bindings =>
   namedBindings(
-    piece,
-    piece.parameters.map(() => null),
+    parsed,
+    parsed.parameters.map(() => null),
   );
 
 /** The engine binds `:a` and `@a` by one name. */
-const boundTwice = ({ parameters }: Piece, values: readonly SqlValue[]): string | undefined => {
+const boundTwice = ({ parameters }: ParsedStatement, values: readonly SqlValue[]): string | undefined => {
   const last = new Map(parameters.map((name, at) => [name, values[at]]));
   return parameters.find(
     (name, at) => name !== undefined && !Object.is(last.get(name), values[at]),
@@ -95,11 +95,11 @@ const error = (message: string): Bound => ({ kind: 'error', message });
  * Binds the parameters of `statement` to one of its pieces; `taken` is how many earlier pieces of
  * the same text have used up; a named parameter counts as one place.
  */
-export const bindParameters = (piece: Piece, statement: Statement, taken: number): Bound => {
+export const bindParameters = (parsed: ParsedStatement, statement: Statement, taken: number): Bound => {
   const { positional, named } = statement;
-  const wanted = piece.parameters.length;
+  const wanted = parsed.parameters.length;
   const given = positional.length + named.length;
-  const indexed = piece.named || named.length > 0 ? givenWith(statement) : undefined;
+  const indexed = parsed.named || named.length > 0 ? givenWith(statement) : undefined;
   if (indexed?.badName !== undefined) {
     return error(`name ${JSON.stringify(indexed.badName)} does not begin with a letter`);
   }
@@ -111,8 +111,8 @@ export const bindParameters = (piece: Piece, statement: Statement, taken: number
     const own = taken === 0 ? positional : positional.slice(taken, taken + wanted);
     return { kind: 'bound', bindings: { anonymous: plainValues(own, wanted) } };
   }
-  const values = valuesByIndex(piece, indexed, taken);
-  const twice = piece.named ? boundTwice(piece, values) : undefined;
+  const values = valuesByIndex(parsed, indexed, taken);
+  const twice = parsed.named ? boundTwice(parsed, values) : undefined;
   if (twice !== undefined) return error(`two parameters named ${twice} are given different values`);
-  return { kind: 'bound', bindings: namedBindings(piece, values) };
+  return { kind: 'bound', bindings: namedBindings(parsed, values) };
 };

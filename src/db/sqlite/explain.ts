@@ -1,6 +1,6 @@
 // The program that SQLite makes of a statement, sub-programs of triggers and foreign keys included.
 
-import type { Piece } from '#sql/statement-text.ts';
+import type { ParsedStatement } from '#sql/statement-text.ts';
 import { nullBindings } from './bind-parameters.ts';
 import type { Engine } from './connection.ts';
 
@@ -30,8 +30,8 @@ export const instructionFrom = (row: readonly unknown[]): Instruction => {
 };
 
 /** The instructions of a statement that can be prepared. @throws what `sqlErrorFrom` understands */
-export const explain = (engine: Engine, piece: Piece): readonly Instruction[] =>
+export const explain = (engine: Engine, parsed: ParsedStatement): readonly Instruction[] =>
   engine
-    .prepare(piece.explained ? piece.text : `EXPLAIN ${piece.text}`)
-    .all(nullBindings(piece), false)
+    .prepare(parsed.explained ? parsed.text : `EXPLAIN ${parsed.text}`)
+    .all(nullBindings(parsed), false)
     .map(instructionFrom);

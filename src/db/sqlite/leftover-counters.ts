@@ -2,7 +2,7 @@
 // before it, which differs between replicas. Setting them again costs as much as a small write, so
 // it is done only then. Letters decide, wherever they stand: a false alarm costs a little speed.
 
-import type { Piece } from '#sql/statement-text.ts';
+import type { ParsedStatement } from '#sql/statement-text.ts';
 import { nameOf } from '#sql/tokenizer.ts';
 import { type Engine, noBindings } from './connection.ts';
 import type { SchemaObject } from './schema-objects.ts';
@@ -19,17 +19,17 @@ const inSchema = /changes|last_insert_rowid|without|instead|virtual/i;
 const usersObjects = "SELECT sql FROM sqlite_schema WHERE substr(name, 1, 10) <> '_stockade_'";
 
 /** Whether a statement could, whatever the schema. */
-export const pieceSeesCounters = ({ text }: Piece): boolean =>
+export const statementSeesCounters = ({ text }: ParsedStatement): boolean =>
   !plainStart.test(text) || inStatement.test(text);
 
 /** Whether its own text calls a function of this name. */
-const pieceCalls = ({ text, tokens }: Piece, name: string): boolean =>
+const statementCalls = ({ text, tokens }: ParsedStatement, name: string): boolean =>
   tokens.some((token, at) => tokens[at + 1]?.kind === 'open' && nameOf(text, token) === name);
 
 /** Whether its own text asks for one of them. */
-export const pieceAsksForCounters = (piece: Piece): boolean =>
-  inStatement.test(piece.text) &&
-  (pieceCalls(piece, 'changes') || pieceCalls(piece, 'last_insert_rowid'));
+export const statementCallsCounters = (parsed: ParsedStatement): boolean =>
+  inStatement.test(parsed.text) &&
+  (statementCalls(parsed, 'changes') || statementCalls(parsed, 'last_insert_rowid'));
 
 /** Whether any statement could, once the schema has this object. */
 export const objectSeesCounters = ({ sql }: SchemaObject): boolean => inSchema.test(sql);

@@ -2,13 +2,13 @@
 // each. Nothing that is computed from data may depend on what is in here.
 import { LRUCache } from 'lru-cache';
 import { invariant } from '#invariant.ts';
-import { type Piece, type StatementText, takeApart } from '#sql/statement-text.ts';
+import { type ParsedStatement, parseText, type StatementText } from '#sql/statement-text.ts';
 import { type Engine, type EngineStatement, StatementError } from './connection.ts';
-import { pieceAsksForCounters, pieceSeesCounters } from './leftover-counters.ts';
+import { statementCallsCounters, statementSeesCounters } from './leftover-counters.ts';
 import { type ResultShape, shapeOf } from './results.ts';
 
 /** A prepared statement and the shape of its rows. */
-export interface PreparedPiece {
+export interface CachedStatement {
   readonly statement: EngineStatement;
   /** Undefined when it returns no rows. */
   readonly shape: ResultShape | undefined;
@@ -25,7 +25,7 @@ export interface PreparedPiece {
 
 /** A text with its statements, prepared when first run. */
 export interface CachedText extends StatementText {
-  readonly prepared: (PreparedPiece | undefined)[];
+  readonly prepared: (CachedStatement | undefined)[];
   /** How many changes of the schema they were prepared behind. */
   generation: number;
   /** See leftover-counters.ts. */
@@ -44,7 +44,7 @@ const cachedTextLengthMax = 16_384;
  * Preparing a PRAGMA runs it. What is no known kind of statement and holds a token that nobody can
  * read does not even get that far: SQLite would refuse it, but only if it reads it as we do.
  */
-const refuseUnreadable = ({ access, text, tokens }: Piece): void => {
+const refuseUnreadable = ({ access, text, tokens }: ParsedStatement): void => {
   if (access !== 'unknown') return;
   const token = tokens.find(({ kind }) => kind === 'illegal');
   if (token === undefined) return;
@@ -55,7 +55,7 @@ const refuseUnreadable = ({ access, text, tokens }: Piece): void => {
 /** The texts of one connection. */
 export class TextCache {
   readonly #engine: Engine;
-  readonly #textOf: (piece: Piece) => string;
+  readonly #textOf: (parsed: ParsedStatement) => string;
   #preparations = 0;
   readonly #texts = new LRUCache<string, CachedText>({
     max: textsMax,
@@ -66,7 +66,10 @@ export class TextCache {
   #generation = 0;
 
   /** `textOf` gives what is prepared for a piece, when that is not its own text. */
-  constructor(engine: Engine, textOf: (piece: Piece) => string = (piece) => piece.text) {
+  constructor(
+    engine: Engine,
+    textOf: (parsed: ParsedStatement) => string = (parsed) => parsed.text,
+  ) {
     this.#engine = engine;
     this.#textOf = textOf;
   }
@@ -79,9 +82,9 @@ export class TextCache {
   get(text: string): CachedText {
     const known = this.#texts.get(text);
     if (known !== undefined) return known;
-    const parts = takeApart(text);
-    const seesCounters = parts.pieces.some(pieceSeesCounters);
-    const asksForCounters = seesCounters && parts.pieces.some(pieceAsksForCounters);
+    const parts = parseText(text);
+    const seesCounters = parts.statements.some(statementSeesCounters);
+    const asksForCounters = seesCounters && parts.statements.some(statementCallsCounters);
     const made: CachedText = {
       ...parts,
       prepared: [],
@@ -94,19 +97,19 @@ export class TextCache {
   }
 
   /** The prepared statement of piece `at`. @throws what `sqlErrorFrom` understands */
-  prepare(text: CachedText, at: number): PreparedPiece {
+  prepare(text: CachedText, at: number): CachedStatement {
     // A command may hold a text that is not kept here, or no longer.
     if (text.generation !== this.#generation) text.prepared.length = 0;
     text.generation = this.#generation;
     const known = text.prepared[at];
     if (known !== undefined) return known;
-    const piece = text.pieces[at];
-    invariant(piece !== undefined, 'what is prepared is a piece of its text');
-    refuseUnreadable(piece);
+    const parsed = text.statements[at];
+    invariant(parsed !== undefined, 'what is prepared is a parsed of its text');
+    refuseUnreadable(parsed);
     this.#preparations += 1;
-    const statement = this.#engine.prepare(this.#textOf(piece));
+    const statement = this.#engine.prepare(this.#textOf(parsed));
     const shape = statement.returnsRows ? shapeOf(statement.columns()) : undefined;
-    const made: PreparedPiece = {
+    const made: CachedStatement = {
       statement,
       shape,
       runs: 0,

@@ -8,7 +8,7 @@ import {
   openEngine,
 } from '#db/sqlite/connection.ts';
 import type { Random } from '#io/random.ts';
-import type { Piece } from '#sql/statement-text.ts';
+import type { ParsedStatement } from '#sql/statement-text.ts';
 import { withVisibleSchema } from '#sql/visible-schema.ts';
 import { recordedSettings } from './cluster-settings.ts';
 import {
@@ -25,7 +25,7 @@ import { busyTimeoutMs } from './write-ahead-log.ts';
 export interface QueryConnection {
   readonly engine: Engine;
   /** The text to prepare for a query. */
-  textOf(piece: Piece): string;
+  textOf(parsed: ParsedStatement): string;
   /** Begins a snapshot in which DETACH fails as well. */
   begin(): void;
   end(): void;
@@ -97,7 +97,7 @@ const prepareConnection = (engine: Engine, random: Random): QueryConnection => {
   const opened = stateOf(state);
   return {
     engine,
-    textOf: (piece) => withVisibleSchema(piece) + piece.behind,
+    textOf: (parsed) => withVisibleSchema(parsed) + parsed.behind,
     begin: () => {
       begin.run(noBindings);
       touch.all(noBindings, false);

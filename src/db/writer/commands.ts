@@ -168,10 +168,10 @@ const repeated = (index: number, { error, results }: KeptOutcome): Outcome => ({
 /** A guess that saves a second execution when a request begins with PRAGMA foreign_keys. */
 const keysAtFirstWrite = (units: Plan['units'], initial: boolean): boolean => {
   let enforced = initial;
-  for (const { piece } of units) {
-    if (piece?.access === 'write' || piece?.verb === 'DROP') break;
-    if (piece?.access === 'connection' && piece.pragma?.name === 'foreign_keys') {
-      enforced = isPragmaOn(piece.pragma.argument ?? '');
+  for (const { parsed } of units) {
+    if (parsed?.access === 'write' || parsed?.verb === 'DROP') break;
+    if (parsed?.access === 'connection' && parsed.pragma?.name === 'foreign_keys') {
+      enforced = isPragmaOn(parsed.pragma.argument ?? '');
     }
   }
   return enforced;

@@ -6,7 +6,7 @@ import type { ConnectionCounters } from '#db/sqlite/connection-counters.ts';
 import { explain } from '#db/sqlite/explain.ts';
 import { ofMachine, unlessFailing } from '#db/sqlite/machine-errors.ts';
 import { invariant } from '#invariant.ts';
-import type { Piece } from '#sql/statement-text.ts';
+import type { ParsedStatement } from '#sql/statement-text.ts';
 import { keywordOf, nameOf } from '#sql/tokenizer.ts';
 
 /**
@@ -109,13 +109,13 @@ export class ForeignKeys {
   }
 
   /** Whether enforcement could change what the statement does. It errs towards true. */
-  affect(piece: Piece, legacyAlterTable: boolean): boolean {
-    const { access, verb, text, tokens } = piece;
-    if (piece.refusal !== undefined) return false;
+  affect(parsed: ParsedStatement, legacyAlterTable: boolean): boolean {
+    const { access, verb, text, tokens } = parsed;
+    if (parsed.refusal !== undefined) return false;
     if (access === 'write') {
       const { roots } = this.#linkedTables();
       const program = this.#counters.preserve(() =>
-        unlessFailing(() => explain(this.#engine, piece)),
+        unlessFailing(() => explain(this.#engine, parsed)),
       );
       // Enforcement itself fails a statement whose key has no valid parent table.
       if (program === undefined) return this.#enforced;

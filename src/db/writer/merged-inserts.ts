@@ -7,7 +7,7 @@ import { sqlValue } from '#db/sqlite/bind-parameters.ts';
 import type { Engine, EngineStatement, SqlValue } from '#db/sqlite/connection.ts';
 import { statementErrorFrom } from '#db/sqlite/machine-errors.ts';
 import { invariant } from '#invariant.ts';
-import type { Piece } from '#sql/statement-text.ts';
+import type { ParsedStatement } from '#sql/statement-text.ts';
 import { type PlainInsert, plainInsertOf } from './plain-insert.ts';
 import type { Unit } from './plan.ts';
 import type { Transactions } from './transactions.ts';
@@ -81,12 +81,12 @@ export class MergedInserts {
     }
     if (before.statement.text !== units[from + rowsMin]?.statement.text) return undefined;
     const { cached } = before;
-    const [piece] = cached.pieces;
+    const [parsed] = cached.statements;
     // The first of its kind ran alone; unless that prepared it, it is refused or no SQL at all.
-    if (piece === undefined || cached.pieces.length > 1 || cached.prepared[0] === undefined) {
+    if (parsed === undefined || cached.statements.length > 1 || cached.prepared[0] === undefined) {
       return undefined;
     }
-    const plan = this.#planOf(piece);
+    const plan = this.#planOf(parsed);
     if (plan === undefined) return undefined;
     // The last of its kind runs alone: it leaves changes() as whoever comes next expects it.
     const count = countAlike(units, from, Math.min(until, from + rowsMax + 1), plan) - 1;
@@ -94,15 +94,15 @@ export class MergedInserts {
     return this.#insert(plan, units.slice(from, from + (count < rowsMax ? rowsMin : rowsMax)));
   }
 
-  #planOf(piece: Piece): Plan | undefined {
+  #planOf(parsed: ParsedStatement): Plan | undefined {
     const plans = this.#plans;
-    if (piece.verb !== 'INSERT' || piece.text.length > textLengthMax) return undefined;
-    if (!plans.has(piece.text)) {
+    if (parsed.verb !== 'INSERT' || parsed.text.length > textLengthMax) return undefined;
+    if (!plans.has(parsed.text)) {
       if (plans.size >= textsMax) plans.clear();
-      const insert = plainInsertOf(this.#engine, piece);
-      plans.set(piece.text, insert && { ...insert, statements: new Map() });
+      const insert = plainInsertOf(this.#engine, parsed);
+      plans.set(parsed.text, insert && { ...insert, statements: new Map() });
     }
-    return plans.get(piece.text);
+    return plans.get(parsed.text);
   }
 
   #insert(plan: Plan, units: readonly Unit[]): readonly bigint[] | undefined {

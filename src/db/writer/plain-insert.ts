@@ -1,7 +1,7 @@
 // Whether an INSERT does nothing but store one row of parameters, or fail. In doubt it does more:
 // letters decide, wherever they stand, and a false alarm costs a little speed.
 import type { Engine, SqlValue } from '#db/sqlite/connection.ts';
-import type { Piece } from '#sql/statement-text.ts';
+import type { ParsedStatement } from '#sql/statement-text.ts';
 import { nameOf, type Token } from '#sql/tokenizer.ts';
 
 /** `INSERT INTO t [(a, b)] VALUES (?, ?)`. */
@@ -48,8 +48,8 @@ const formOf = (text: string, { kind, start, end }: Token): string => {
 };
 
 /** Of a statement that can be prepared; undefined when it is not plain under the present schema. */
-export const plainInsertOf = (engine: Engine, piece: Piece): PlainInsert | undefined => {
-  const { text, tokens } = piece;
+export const plainInsertOf = (engine: Engine, parsed: ParsedStatement): PlainInsert | undefined => {
+  const { text, tokens } = parsed;
   const form = tokens.map((token) => formOf(text, token));
   if (notAscii.test(text) || !plainForm.test(form.join(' '))) return undefined;
   const [name = '', ...listed] = tokens
@@ -67,5 +67,5 @@ export const plainInsertOf = (engine: Engine, piece: Piece): PlainInsert | undef
   }
   const key = hasOtherKey === 1 ? undefined : columns.find(([, place]) => place === 1)?.[0];
   const keyAt = key === undefined ? -1 : (listed.length > 0 ? listed : names).indexOf(String(key));
-  return { text, width: piece.parameters.length, keyAt: keyAt < 0 ? undefined : keyAt };
+  return { text, width: parsed.parameters.length, keyAt: keyAt < 0 ? undefined : keyAt };
 };

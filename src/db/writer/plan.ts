@@ -3,13 +3,13 @@
 import type { CachedText, TextCache } from '#db/sqlite/text-cache.ts';
 import { invariant } from '#invariant.ts';
 import type { Command, Statement } from '#protocol/command.ts';
-import { type Piece, touchesSchema } from '#sql/statement-text.ts';
+import { type ParsedStatement, touchesSchema } from '#sql/statement-text.ts';
 
 /** One SQL statement. An element of the request has several if its text does. */
 export interface Unit {
   readonly cached: CachedText;
   /** Undefined for a text that has only comments, or that stands for an error. */
-  readonly piece: Piece | undefined;
+  readonly parsed: ParsedStatement | undefined;
   /** The position of `piece` in its text. */
   readonly at: number;
   readonly statement: Statement;
@@ -40,22 +40,22 @@ export const planOf = (command: Command, cache: TextCache, firstNumber = 0): Pla
     invariant(cached !== undefined, 'a statement names a text of its command');
     // As in rqlite, an empty text has no result.
     if (command.texts[statement.text] === '') continue;
-    const count = Math.max(1, cached.pieces.length);
+    const count = Math.max(1, cached.statements.length);
     let taken = 0;
     for (let at = 0; at < count; at++) {
-      const piece = cached.pieces[at];
+      const parsed = cached.statements[at];
       const number = firstNumber + units.length;
-      units.push({ cached, piece, at, statement, taken, number, last: at === count - 1 });
-      taken += piece?.parameters.length ?? 0;
+      units.push({ cached, parsed, at, statement, taken, number, last: at === count - 1 });
+      taken += parsed?.parameters.length ?? 0;
     }
   }
   return {
     command,
     units,
     asksForCounters: texts.some((text) => text.asksForCounters),
-    touchesSchema: texts.some(({ pieces }) => pieces.some(touchesSchema)),
+    touchesSchema: texts.some(({ statements }) => statements.some(touchesSchema)),
   };
 };
 
 /** Reads change nothing, so only the leader executes them. */
-export const isRead = ({ piece }: Unit): boolean => piece?.access === 'read';
+export const isRead = ({ parsed }: Unit): boolean => parsed?.access === 'read';

@@ -15,7 +15,7 @@ import { statementBytesMax } from '#limits.ts';
 import { definitionsOf, refuseUnsteady } from '#sql/generated-columns.ts';
 import { literal } from '#sql/names.ts';
 import { closeOf, refuseSchemaText, tableConstraints } from '#sql/schema-rules.ts';
-import { type Piece, takeSentApart } from '#sql/statement-text.ts';
+import { type ParsedStatement, parseUserText } from '#sql/statement-text.ts';
 import { keywordOf, type Token, tokensOf } from '#sql/tokenizer.ts';
 
 /**
@@ -23,7 +23,11 @@ import { keywordOf, type Token, tokensOf } from '#sql/tokenizer.ts';
  *
  * @throws StatementError or SQLite's error; the caller must then roll back and reload the schema
  */
-export const editSchema = (engine: Engine, { text, tokens }: Piece, bindings: Bindings): number => {
+export const editSchema = (
+  engine: Engine,
+  { text, tokens }: ParsedStatement,
+  bindings: Bindings,
+): number => {
   const equals = tokens.find(({ kind }) => kind === 'operator');
   const where = tokens.find((token) => keywordOf(text, token) === 'WHERE')?.start ?? text.length;
   const rows = engine
@@ -67,10 +71,10 @@ const unsafeEdit =
 const isSafeEdit = (name: string, before: string, after: string): boolean => {
   if (Buffer.byteLength(after) > statementBytesMax || !after.startsWith('CREATE TABLE '))
     return false;
-  const [piece] = takeSentApart(after).pieces;
-  if (piece?.text !== after.trimEnd() || piece.tokens.some(({ kind }) => kind === 'illegal'))
+  const [parsed] = parseUserText(after).statements;
+  if (parsed?.text !== after.trimEnd() || parsed.tokens.some(({ kind }) => kind === 'illegal'))
     return false;
-  if ((piece.refusal ?? refuseSchemaText(piece) ?? refuseUnsteady(piece)) !== undefined)
+  if ((parsed.refusal ?? refuseSchemaText(parsed) ?? refuseUnsteady(parsed)) !== undefined)
     return false;
   return fixedPartsOf(before) === fixedPartsOf(after) && keyOf(name, before) === keyOf(name, after);
 };

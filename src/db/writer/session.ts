@@ -5,7 +5,7 @@ import type { SqlError } from '#db/sqlite/connection.ts';
 import { errorText, shortened } from '#db/sqlite/results.ts';
 import { OutcomeChain } from '#db/storage/outcome-chain.ts';
 import { isPragmaOn } from '#sql/pragmas.ts';
-import { affectsAuthorization, type Piece, touchesSchema } from '#sql/statement-text.ts';
+import { affectsAuthorization, type ParsedStatement, touchesSchema } from '#sql/statement-text.ts';
 import { keywordOf, nameOf } from '#sql/tokenizer.ts';
 import { isRead, type Plan, type Unit } from './plan.ts';
 import type { StatementOutcome, StatementRunner } from './statement-runner.ts';
@@ -63,8 +63,8 @@ const unfinished = sqlError(
 
 const notRun = 'not run: a change of the schema before it in this request has failed';
 
-const isRequestPragma = (piece: Piece | undefined): boolean =>
-  piece?.access === 'connection' && piece.pragma !== undefined;
+const isRequestPragma = (parsed: ParsedStatement | undefined): boolean =>
+  parsed?.access === 'connection' && parsed.pragma !== undefined;
 
 /** One entry's connection state. Every method may throw MachineError. */
 export class Session {
@@ -80,7 +80,7 @@ export class Session {
   #restore: Restore | undefined;
   /** How many savepoints SQLite has open for this session. */
   #depth = 0;
-  #prefix: Piece[] = [];
+  #prefix: ParsedStatement[] = [];
   #foreignKeys: boolean;
   #schemaChanged = false;
   #schemaTouched = false;
@@ -198,8 +198,8 @@ export class Session {
   }
 
   #runUnit(unit: Unit, render: number): StatementOutcome {
-    const { piece } = unit;
-    if (piece === undefined || (unit.cached.refusal ?? piece.refusal) !== undefined) {
+    const { parsed } = unit;
+    if (parsed === undefined || (unit.cached.refusal ?? parsed.refusal) !== undefined) {
       return this.#runner.run(unit, render);
     }
     const recorded = this.#options.failures.get(unit.number);
@@ -213,11 +213,11 @@ export class Session {
       this.#rollBackTransaction();
       this.#runner.counters.set({ ...this.#runner.counters.read(), changes: 0n });
       outcome = this.#runner.report(render, recorded);
-    } else if (piece.access === 'connection') {
-      outcome = this.#runner.report(render, this.#control(unit, piece));
-    } else outcome = this.#runWrite(unit, piece, render);
+    } else if (parsed.access === 'connection') {
+      outcome = this.#runner.report(render, this.#control(unit, parsed));
+    } else outcome = this.#runWrite(unit, parsed, render);
     // SQLite resets this pragma when a transaction ends, including an implicit one.
-    if (this.#hasDeferredAll && this.#isAutocommit && piece.pragma === undefined) {
+    if (this.#hasDeferredAll && this.#isAutocommit && parsed.pragma === undefined) {
       this.#runner.setPragma('defer_foreign_keys', false);
     }
     return outcome;
@@ -225,24 +225,24 @@ export class Session {
 
   #runRead(unit: Unit, render: number): StatementOutcome {
     const runner = this.#runner;
-    if (unit.piece?.explained === true) {
+    if (unit.parsed?.explained === true) {
       // EXPLAIN of a write sets changes().
       return runner.counters.preserve(() => runner.run(unit, render));
     }
-    if (unit.piece?.pragma?.name !== 'foreign_keys') return runner.run(unit, render);
+    if (unit.parsed?.pragma?.name !== 'foreign_keys') return runner.run(unit, render);
     const cached = runner.texts.get(`SELECT ${Number(this.#foreignKeys)} AS foreign_keys`);
-    return runner.run({ ...unit, cached, piece: cached.pieces[0], at: 0 }, render);
+    return runner.run({ ...unit, cached, parsed: cached.statements[0], at: 0 }, render);
   }
 
-  #runWrite(unit: Unit, piece: Piece, render: number): StatementOutcome {
+  #runWrite(unit: Unit, parsed: ParsedStatement, render: number): StatementOutcome {
     const runner = this.#runner;
-    if (this.#wantsOtherKeys && !this.#options.isReplay && runner.dependsOnKeys(piece)) {
+    if (this.#wantsOtherKeys && !this.#options.isReplay && runner.dependsOnKeys(parsed)) {
       throw new ForeignKeysConflict();
     }
-    const changesRows = piece.access === 'write' || piece.verb === 'DROP';
+    const changesRows = parsed.access === 'write' || parsed.verb === 'DROP';
     const level =
       changesRows && this.#isAutocommit && this.#mayDeferKeys ? this.#open() : undefined;
-    this.#schemaTouched ||= touchesSchema(piece);
+    this.#schemaTouched ||= touchesSchema(parsed);
     let outcome = runner.run(unit, render);
     if (!this.#transactions.open) return outcome;
     if (level !== undefined && this.#violatesKeys()) {
@@ -250,20 +250,20 @@ export class Session {
       runner.counters.set({ ...runner.counters.read(), changes: 0n });
       outcome = runner.report(render, foreignKeyError);
     } else if (outcome.code !== '') runner.undone(this.#schemaTouched);
-    else if (touchesSchema(piece)) {
+    else if (touchesSchema(parsed)) {
       this.#schemaChanged = true;
-      if (affectsAuthorization(piece)) this.#prefix.push(piece);
+      if (affectsAuthorization(parsed)) this.#prefix.push(parsed);
     }
     if (level !== undefined) this.#releaseUnused();
     return outcome;
   }
 
   /** Emulates transaction control or a request-scoped pragma, and returns its error. */
-  #control(unit: Unit, piece: Piece): SqlError | undefined {
-    const { pragma } = piece;
+  #control(unit: Unit, parsed: ParsedStatement): SqlError | undefined {
+    const { pragma } = parsed;
     const restore = this.#restore;
     if (pragma === undefined) {
-      const error = this.#runner.syntaxErrorOf(unit) ?? this.#controlTransaction(piece);
+      const error = this.#runner.syntaxErrorOf(unit) ?? this.#controlTransaction(parsed);
       if (error !== undefined) return error;
     } else {
       const isOn = isPragmaOn(pragma.argument ?? '');
@@ -271,14 +271,14 @@ export class Session {
       else this.#runner.setPragma(pragma.name, isOn);
       this.#hasDeferredAll ||= pragma.name === 'defer_foreign_keys';
     }
-    this.#prefix.push(piece);
+    this.#prefix.push(parsed);
     // A step has rolled back past its own start, and that cannot be undone.
     if (restore !== undefined && restore.level.depth > this.#depth) this.#markRestore(undefined);
     this.#releaseUnused();
     return undefined;
   }
 
-  #controlTransaction({ verb, text, tokens }: Piece): SqlError | undefined {
+  #controlTransaction({ verb, text, tokens }: ParsedStatement): SqlError | undefined {
     const last = tokens.at(-1);
     const name = nameOf(text, last);
     if (verb === 'SAVEPOINT') {
@@ -338,7 +338,7 @@ export class Session {
     this.#rollBackTo(level);
     this.#levels = [...levels];
     // Pragmas are not transactional.
-    this.#prefix = this.#prefix.filter((piece, at) => at < prefixLength || isRequestPragma(piece));
+    this.#prefix = this.#prefix.filter((parsed, at) => at < prefixLength || isRequestPragma(parsed));
   }
 
   #open(name?: string): Level {
@@ -389,10 +389,10 @@ export class Session {
    */
   #mustStop({ command, units }: Plan, lost: readonly Unit[], rolledBack: boolean): boolean {
     const deviates =
-      rolledBack || lost.some(({ piece }) => piece !== undefined && affectsAuthorization(piece));
+      rolledBack || lost.some(({ parsed }) => parsed !== undefined && affectsAuthorization(parsed));
     if (!deviates) return false;
     if (command.changesSchema) return true;
     if (this.#options.mode === 'interactive' && this.#schemaTouched) return true;
-    return units.some(({ piece }) => isRequestPragma(piece));
+    return units.some(({ parsed }) => isRequestPragma(parsed));
   }
 }

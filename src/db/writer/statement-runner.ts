@@ -4,15 +4,15 @@
 import { AddedObjects } from '#db/authorizer/added-objects.ts';
 import type { DeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import {
-  dropGuards,
-  guardAddedRowids,
-  guardRowids,
+  addCheckTriggers,
+  dropCheckTriggers,
   rowidError,
   rowidErrorFrom,
   rowidsExhausted,
-  watchGuards,
+  syncCheckTriggers,
+  watchCheckTriggers,
 } from '#db/determinism/rowid-space.ts';
-import { dropTimeGuards, storesTime } from '#db/determinism/stored-times.ts';
+import { dropTimeTriggers, storesTime } from '#db/determinism/stored-times.ts';
 import { bindParameters } from '#db/sqlite/bind-parameters.ts';
 import type {
   Bindings,
@@ -36,13 +36,13 @@ import {
   writeText,
 } from '#db/sqlite/results.ts';
 import { forgetShadowStatistics } from '#db/sqlite/shadow-tables.ts';
-import { type PreparedPiece, TextCache } from '#db/sqlite/text-cache.ts';
+import { type CachedStatement, TextCache } from '#db/sqlite/text-cache.ts';
 import { watchCrowding } from '#db/storage/crowded-index.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { isPlainCreate } from '#sql/plain-create.ts';
 import { createdKind } from '#sql/schema-rules.ts';
 import { isSchemaEdit } from '#sql/statement-class.ts';
-import { type Piece, touchesSchema } from '#sql/statement-text.ts';
+import { type ParsedStatement, touchesSchema } from '#sql/statement-text.ts';
 import { withVisibleSchema } from '#sql/visible-schema.ts';
 import { ForeignKeys } from './foreign-keys.ts';
 import { MergedInserts } from './merged-inserts.ts';
@@ -97,12 +97,12 @@ export class StatementRunner {
   /** The plan is not atomic, so a failed statement must be undone here. */
   #undoesFailed = false;
   #keepsCounters = false;
-  readonly #guardHasRefused: () => boolean;
+  readonly #checkTriggerFired: () => boolean;
   #crowding: ReturnType<typeof watchCrowding> | undefined;
 
   constructor({ engine, transactions, functions, bounds, nowMs }: RunnerParts) {
-    this.texts = new TextCache(engine, (piece) =>
-      piece.access === 'read' ? withVisibleSchema(piece) + piece.behind : piece.text,
+    this.texts = new TextCache(engine, (parsed) =>
+      parsed.access === 'read' ? withVisibleSchema(parsed) + parsed.behind : parsed.text,
     );
     this.#engine = engine;
     this.#transactions = transactions;
@@ -113,7 +113,7 @@ export class StatementRunner {
     this.keys = new ForeignKeys(engine, this.counters);
     this.#merged = new MergedInserts(engine, transactions);
     this.#added = new AddedObjects(engine);
-    this.#guardHasRefused = watchGuards(engine);
+    this.#checkTriggerFired = watchCheckTriggers(engine);
     this.#forgetSchema();
   }
 
@@ -167,8 +167,8 @@ export class StatementRunner {
     this.texts.forgetPrepared();
   }
 
-  dependsOnKeys(piece: Piece): boolean {
-    return this.keys.affect(piece, this.#pragmas.has('legacy_alter_table'));
+  dependsOnKeys(parsed: ParsedStatement): boolean {
+    return this.keys.affect(parsed, this.#pragmas.has('legacy_alter_table'));
   }
 
   /** Sets a request-scoped pragma other than foreign_keys. */
@@ -203,7 +203,7 @@ export class StatementRunner {
   #forgetSchema(): void {
     const engine = this.#engine;
     this.#forgetStatements();
-    guardRowids(engine);
+    syncCheckTriggers(engine);
     this.#virtual = engine.value(virtualTables) === 1;
     this.#crowding = this.#virtual ? watchCrowding(engine) : undefined;
     this.#seesCounters = schemaSeesCounters(engine) || engine.value(temporaryObjects) !== null;
@@ -220,50 +220,50 @@ export class StatementRunner {
    * @throws MachineError
    */
   run(unit: Unit, render: number): StatementOutcome {
-    const { cached, piece, at } = unit;
-    const refusal = cached.refusal ?? piece?.refusal;
+    const { cached, parsed, at } = unit;
+    const refusal = cached.refusal ?? parsed?.refusal;
     if (refusal !== undefined) return this.#failed(render, 'REFUSED', refusal.reason);
     // A comment, or nothing but semicolons.
-    if (piece === undefined) {
+    if (parsed === undefined) {
       const asRead = (render & renderBits.rows) !== 0;
       const text = asRead ? nothingRead(render, 0) : writeText(render, 0n, 0, 0);
       return { code: '', ...noEffect, text };
     }
-    this.#needsReset ||= touchesSchema(piece);
+    this.#needsReset ||= touchesSchema(parsed);
     const buildsIndex =
-      touchesSchema(piece) && (piece.verb === 'REINDEX' || createdKind(piece) === 'INDEX');
-    const alters = piece.verb === 'ALTER' && !piece.explained;
+      touchesSchema(parsed) && (parsed.verb === 'REINDEX' || createdKind(parsed) === 'INDEX');
+    const alters = parsed.verb === 'ALTER' && !parsed.explained;
     // Before preparing, which may call a function to choose a plan.
     this.#functions.startStatement(unit.number, buildsIndex || alters);
-    if (isSchemaEdit(piece)) return this.#editSchema(unit, piece, render);
+    if (isSchemaEdit(parsed)) return this.#editSchema(unit, parsed, render);
     // They are created again whether it succeeds or is undone.
-    if (alters) dropTimeGuards(this.#engine);
-    let prepared: PreparedPiece;
+    if (alters) dropTimeTriggers(this.#engine);
+    let prepared: CachedStatement;
     try {
       const clockReads = this.#functions.clockReads();
       prepared = this.texts.prepare(cached, at);
       // With statistics a plan may follow from 'now': replicas must not keep those of other times.
       // A PRAGMA does much of its work while it is prepared.
-      if (this.#functions.clockReads() !== clockReads || piece.verb === 'PRAGMA') {
+      if (this.#functions.clockReads() !== clockReads || parsed.verb === 'PRAGMA') {
         cached.prepared[at] = undefined;
       }
     } catch (thrown) {
       const { code, message } = statementErrorFrom(thrown);
       return this.#failed(render, code, message);
     }
-    if (piece.access === 'unknown')
+    if (parsed.access === 'unknown')
       return this.#failed(render, 'REFUSED', 'unknown kind of statement');
-    const bound = bindParameters(piece, unit.statement, unit.taken);
+    const bound = bindParameters(parsed, unit.statement, unit.taken);
     if (bound.kind === 'error') return this.#failed(render, 'PARAMETERS', bound.message);
-    if (piece.access === 'write' && (this.#virtual || this.#mayLeaveHalf(piece, prepared))) {
-      return this.#runWithin(piece, prepared, bound.bindings, render);
+    if (parsed.access === 'write' && (this.#virtual || this.#mayLeaveHalf(parsed, prepared))) {
+      return this.#runWithin(parsed, prepared, bound.bindings, render);
     }
-    const mark = isPlainCreate(piece) ? this.#added.mark() : undefined;
-    const mayCascade = piece.verb === 'DROP' && this.#virtual;
+    const mark = isPlainCreate(parsed) ? this.#added.mark() : undefined;
+    const mayCascade = parsed.verb === 'DROP' && this.#virtual;
     const outcome = mayCascade
-      ? this.#runWithin(piece, prepared, bound.bindings, render)
-      : this.#runPrepared(piece, prepared, bound.bindings, render);
-    if (outcome.code === '' && touchesSchema(piece)) this.#schemaTouched(piece, mark);
+      ? this.#runWithin(parsed, prepared, bound.bindings, render)
+      : this.#runPrepared(parsed, prepared, bound.bindings, render);
+    if (outcome.code === '' && touchesSchema(parsed)) this.#schemaTouched(parsed, mark);
     return outcome;
   }
 
@@ -291,55 +291,55 @@ export class StatementRunner {
    * a wrong type in a STRICT table, broken JSON in json_each, or a sum that overflows. The guards
    * of rowids have it foresee one for each INSERT, unless the schema has something without them.
    */
-  #mayLeaveHalf(piece: Piece, prepared: PreparedPiece): boolean {
+  #mayLeaveHalf(parsed: ParsedStatement, prepared: CachedStatement): boolean {
     if (!this.#undoesFailed || prepared.writesLast === true) return false;
-    if (!this.#seesCounters && plainInsertStart.test(piece.text)) return false;
+    if (!this.#seesCounters && plainInsertStart.test(parsed.text)) return false;
     prepared.runs += 1;
     if (prepared.runs === runsBeforeLook) {
       // EXPLAIN of a write sets changes(), and replicas come here at different times.
       prepared.writesLast = this.counters.preserve(() =>
-        unlessFailing(() => writesLast(explain(this.#engine, piece))),
+        unlessFailing(() => writesLast(explain(this.#engine, parsed))),
       );
     }
     return true;
   }
 
-  #editSchema(unit: Unit, piece: Piece, render: number): StatementOutcome {
-    const bound = bindParameters(piece, unit.statement, unit.taken);
+  #editSchema(unit: Unit, parsed: ParsedStatement, render: number): StatementOutcome {
+    const bound = bindParameters(parsed, unit.statement, unit.taken);
     if (bound.kind === 'error') return this.#failed(render, 'PARAMETERS', bound.message);
     let rowsAffected: number;
     this.#transactions.statement.begin();
     try {
-      rowsAffected = editSchema(this.#engine, piece, bound.bindings);
+      rowsAffected = editSchema(this.#engine, parsed, bound.bindings);
     } catch (thrown) {
       const { code, message } = statementErrorFrom(thrown);
       this.#transactions.statement.end(false);
       return this.#failed(render, code, message);
     }
     this.#transactions.statement.end(true);
-    this.#schemaTouched(piece, undefined);
+    this.#schemaTouched(parsed, undefined);
     const text = render === 0 ? '' : writeText(render, 0n, rowsAffected, 0);
     return { code: '', rowsAffected, lastInsertId: 0n, text };
   }
 
   /** Within a savepoint of its own. */
   #runWithin(
-    piece: Piece,
-    prepared: PreparedPiece,
+    parsed: ParsedStatement,
+    prepared: CachedStatement,
     bindings: Bindings,
     render: number,
   ): StatementOutcome {
     this.#transactions.statement.begin();
-    this.#guardHasRefused();
-    const outcome = this.#runPrepared(piece, prepared, bindings, render);
+    this.#checkTriggerFired();
+    const outcome = this.#runPrepared(parsed, prepared, bindings, render);
     // RAISE(ROLLBACK) takes the savepoint along with the transaction.
     if (!this.#transactions.open) return outcome;
     // What virtual tables write as they are flushed sets them.
     const counters = this.#virtual && this.#keepsCounters ? this.counters.read() : undefined;
     // Left to the next statement or the COMMIT it would be nobody's error.
     const flushed = this.#virtual ? this.#transactions.statement.flush() : undefined;
-    const isWatched = piece.verb !== 'DROP';
-    const refused = this.#guardHasRefused() ? rowidError : undefined;
+    const isWatched = parsed.verb !== 'DROP';
+    const refused = this.#checkTriggerFired() ? rowidError : undefined;
     const error = refused ?? flushed ?? (isWatched ? this.#crowding?.() : undefined);
     const { code } = outcome;
     const stands = this.#undoesFailed ? leavesWhatItShould(code) : code !== rowidsExhausted;
@@ -350,14 +350,14 @@ export class StatementRunner {
     return error === undefined ? outcome : this.#failed(render, error.code, error.message);
   }
 
-  #schemaTouched({ verb }: Piece, mark: number | undefined): void {
+  #schemaTouched({ verb }: ParsedStatement, mark: number | undefined): void {
     if (verb === 'ANALYZE') forgetShadowStatistics(this.#engine);
     const temporary = this.#engine.value(temporaryObjects);
     // ALTER TABLE reloads the schema, and SQLite then skips the guards of shadow tables.
     if (verb === 'ALTER' && this.#virtual) this.#engine.readSchemaAgain();
     if (temporary === 1) {
       // TEMP triggers fire in an order that depends on when each guard was created.
-      dropGuards(this.#engine);
+      dropCheckTriggers(this.#engine);
       this.#engine.readSchemaAgain();
     }
     const added = mark === undefined || temporary !== null ? undefined : this.#added.since(mark);
@@ -367,7 +367,7 @@ export class StatementRunner {
     }
     // The same, without a look at the objects that were there before.
     this.#forgetStatements();
-    guardAddedRowids(this.#engine, added);
+    addCheckTriggers(this.#engine, added);
     this.#seesCounters ||= added.some(objectSeesCounters);
   }
 
@@ -378,33 +378,33 @@ export class StatementRunner {
   }
 
   #runPrepared(
-    piece: Piece,
-    prepared: PreparedPiece,
+    parsed: ParsedStatement,
+    prepared: CachedStatement,
     bindings: Bindings,
     render: number,
   ): StatementOutcome {
     try {
       return prepared.shape === undefined
-        ? this.#runForEffect(piece, prepared.statement, bindings, render)
-        : this.#runForRows(piece, prepared, bindings, render);
+        ? this.#runForEffect(parsed, prepared.statement, bindings, render)
+        : this.#runForRows(parsed, prepared, bindings, render);
     } catch (thrown) {
-      const { code, message } = rowidErrorFrom(statementErrorFrom(thrown, piece.verb));
+      const { code, message } = rowidErrorFrom(statementErrorFrom(thrown, parsed.verb));
       // The number counts what this connection has opened, and results may be kept under a key.
       const told = message.replace(/^(no such cursor): \d+$/, '$1');
-      return this.#failed(render, code, told, piece.access === 'read');
+      return this.#failed(render, code, told, parsed.access === 'read');
     }
   }
 
   #runForEffect(
-    piece: Piece,
+    parsed: ParsedStatement,
     statement: EngineStatement,
     bindings: Bindings,
     render: number,
   ): StatementOutcome {
     const started = this.#startedMs(render);
     const { changes, lastInsertRowid } = statement.run(bindings);
-    const rowsAffected = piece.access === 'write' ? changes : 0;
-    const lastInsertId = inserts(piece) && changes > 0 ? lastInsertRowid : 0n;
+    const rowsAffected = parsed.access === 'write' ? changes : 0;
+    const lastInsertId = inserts(parsed) && changes > 0 ? lastInsertRowid : 0n;
     const text =
       render === 0
         ? ''
@@ -413,15 +413,15 @@ export class StatementRunner {
   }
 
   #runForRows(
-    piece: Piece,
-    { statement, shape }: PreparedPiece,
+    parsed: ParsedStatement,
+    { statement, shape }: CachedStatement,
     bindings: Bindings,
     render: number,
   ): StatementOutcome {
     const started = this.#startedMs(render);
-    const show = render !== 0 && (piece.returning || (render & renderBits.rows) !== 0);
+    const show = render !== 0 && (parsed.returning || (render & renderBits.rows) !== 0);
     // As in rqlite, what RETURNING gives keeps its plain names.
-    const named = piece.access === 'write' ? render & ~renderBits.qualifyColumns : render;
+    const named = parsed.access === 'write' ? render & ~renderBits.qualifyColumns : render;
     const rows =
       show && shape !== undefined
         ? new RowsText(shape, named, { ...this.#bounds, bytesMax: this.#bytesLeft })
@@ -432,7 +432,7 @@ export class StatementRunner {
     for (const row of statement.iterate(bindings, true)) {
       if (rows !== undefined && tooMuch === undefined) tooMuch = addRow(rows, row);
     }
-    const effect = piece.access === 'write' ? this.#effect(piece) : noEffect;
+    const effect = parsed.access === 'write' ? this.#effect(parsed) : noEffect;
     const seconds = this.#secondsSince(started);
     // The write stands; only its rows cannot be shown.
     if (tooMuch !== undefined) {
@@ -458,9 +458,9 @@ export class StatementRunner {
     return { code, message, ...noEffect, text };
   }
 
-  #effect(piece: Piece): Effect {
+  #effect(parsed: ParsedStatement): Effect {
     const { changes, rowid } = this.counters.read();
-    const inserted = inserts(piece) && changes > 0n;
+    const inserted = inserts(parsed) && changes > 0n;
     return { rowsAffected: Number(changes), lastInsertId: inserted ? rowid : 0n };
   }
 
@@ -492,7 +492,8 @@ const virtualTables = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND root
 const temporaryObjects = `SELECT max(type = 'trigger') FROM temp.sqlite_schema
   WHERE name NOT GLOB '_stockade_*'`;
 
-const inserts = (piece: Piece): boolean => piece.verb === 'INSERT' || piece.verb === 'REPLACE';
+const inserts = (parsed: ParsedStatement): boolean =>
+  parsed.verb === 'INSERT' || parsed.verb === 'REPLACE';
 
 const addRow = (rows: RowsText, row: readonly SqlValue[]): ResultError | undefined => {
   try {

@@ -109,7 +109,7 @@ export const schemas: Json = {
         text: string,
         statements: count,
         ms: count,
-        state: { enum: ['waiting', 'judging', 'reading', 'executing', 'proposed', 'forwarded'] },
+        state: { enum: ['waiting', 'authorizing', 'reading', 'executing', 'proposed', 'forwarded'] },
       }),
     },
   }),

@@ -1,9 +1,9 @@
 // /db/execute, /db/query and /db/request run SQL. /db/sql only checks it.
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
-import type { BackendVerdicts } from '#http/backend.ts';
+import type { BackendAuthorizations } from '#http/backend.ts';
 import { goJsonString } from '#http/go-json.ts';
-import { judgeDeadlineMs } from '#http/limits.ts';
+import { authorizeDeadlineMs } from '#http/limits.ts';
 import { readParameters, resultParameters } from '#http/openapi/parameters.ts';
 import { dataErrors, writeErrors } from '#http/openapi/route-schema.ts';
 import {
@@ -13,7 +13,7 @@ import {
   statementsFromText,
 } from '#http/parse-request.ts';
 import { bodyOf } from '#http/plugins/bodies.ts';
-import type { Verdict } from '#protocol/authorization.ts';
+import type { AuthorizationResult } from '#protocol/authorization.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import {
   parseBody,
@@ -119,19 +119,21 @@ const checkStatements = async (
   reply: FastifyReply,
 ): Promise<FastifyReply> => {
   const { texts, statements } = requireValid(statementsToCheck(request));
-  const result = await new Promise<BackendVerdicts | BackendRefusal>((resolve) => {
-    request.server.services.backend.judge(
+  const result = await new Promise<BackendAuthorizations | BackendRefusal>((resolve) => {
+    request.server.services.backend.authorize(
       {
         user: request.state.user,
         requestId: request.id,
         texts,
-        deadlineMs: judgeDeadlineMs,
+        deadlineMs: authorizeDeadlineMs,
       },
       resolve,
     );
   });
   if (result.kind === 'refused') throw new CodedError(result.code, result.message);
-  const entries = statements.map(({ text }) => entryOf(texts[text] ?? '', result.verdicts[text]));
+  const entries = statements.map(({ text }) =>
+    entryOf(texts[text] ?? '', result.authorizations[text]),
+  );
   return sendResults(reply, { json: Buffer.from(entries.join(',')), error: '', raftIndex: 0 });
 };
 
@@ -141,8 +143,8 @@ const statementsToCheck = (request: FastifyRequest): Statements | BodyFault => {
   return q === undefined ? { fault: 'query not specified' } : statementsFromText(q);
 };
 
-const entryOf = (text: string, verdict: Verdict | undefined): string => {
-  const fault = faultOf(verdict);
+const entryOf = (text: string, authorization: AuthorizationResult | undefined): string => {
+  const fault = faultOf(authorization);
   const original = goJsonString(text);
   return fault === undefined
     ? `{"original":${original},"rewritten":${original}}`
@@ -150,10 +152,10 @@ const entryOf = (text: string, verdict: Verdict | undefined): string => {
 };
 
 /** Only errors in the text itself count: a missing table may be created later. */
-const faultOf = (verdict: Verdict | undefined): string | undefined => {
-  if (verdict?.kind === 'refused') return verdict.reason;
-  if (verdict?.kind !== 'error') return undefined;
-  return /syntax error|incomplete input|unrecognized token/.test(verdict.message)
-    ? verdict.message
+const faultOf = (authorization: AuthorizationResult | undefined): string | undefined => {
+  if (authorization?.kind === 'refused') return authorization.reason;
+  if (authorization?.kind !== 'error') return undefined;
+  return /syntax error|incomplete input|unrecognized token/.test(authorization.message)
+    ? authorization.message
     : undefined;
 };

@@ -4,25 +4,29 @@
 import { LRUCache } from 'lru-cache';
 import type { TableRules } from '#auth/principal.ts';
 import type { ErrorCode } from '#errors.ts';
-import type { Backend, BackendVerdicts } from '#http/backend.ts';
+import type { Backend, BackendAuthorizations } from '#http/backend.ts';
 import { type ErrorResponse, errorResponse } from '#http/error-response.ts';
 import {
-  judgeDeadlineMs,
-  judgeWriteDeadlineMs,
-  verdictCharactersMax,
-  verdictsMax,
-  verdictTextCharactersMax,
+  authorizationCacheCharactersMax,
+  authorizationCacheEntriesMax,
+  authorizationCacheTextCharactersMax,
+  authorizeDeadlineMs,
+  authorizeWriteDeadlineMs,
 } from '#http/limits.ts';
-import type { AuthorizationOptions, SeenSchema, Verdict } from '#protocol/authorization.ts';
+import type {
+  AuthorizationOptions,
+  AuthorizationResult,
+  SeenSchema,
+} from '#protocol/authorization.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import type { Statement } from '#protocol/command.ts';
 import type { ForwardKind } from '#protocol/forward.ts';
 import { caught, type OnFault } from './data-request.ts';
 
 /** The authorization result for a whole request. */
-export type Judgement =
+export type RequestAuthorization =
   | {
-      readonly kind: 'judged';
+      readonly kind: 'authorized';
       /** See SeenSchema. */
       readonly schemaIndex: number;
       /** The widest access of any statement. */
@@ -42,7 +46,7 @@ export type Judgement =
   | { readonly kind: 'refused'; readonly answer: ErrorResponse };
 
 /** The distinct texts of a request and the statements that use them. */
-export interface Judged extends AuthorizationOptions {
+export interface RequestToAuthorize extends AuthorizationOptions {
   readonly kind?: ForwardKind;
   readonly user: string;
   /** The tables that the user may reach; undefined for all. */
@@ -52,17 +56,17 @@ export interface Judged extends AuthorizationOptions {
   readonly statements: readonly Statement[];
 }
 
-type Done = (judgement: Judgement) => void;
+type Done = (decision: RequestAuthorization) => void;
 
-export class Judge {
+export class RequestAuthorizer {
   readonly #backend: Backend;
   readonly #onFault: OnFault;
   /** Results under `#schemaIndex` in `#generation` of the database, shared by all users. */
-  readonly #cache = new LRUCache<string, Verdict>({
-    max: verdictsMax,
-    maxSize: verdictCharactersMax,
-    maxEntrySize: verdictTextCharactersMax,
-    sizeCalculation: (_verdict, key) => key.length,
+  readonly #cache = new LRUCache<string, AuthorizationResult>({
+    max: authorizationCacheEntriesMax,
+    maxSize: authorizationCacheCharactersMax,
+    maxEntrySize: authorizationCacheTextCharactersMax,
+    sizeCalculation: (_authorization, key) => key.length,
   });
   #schemaIndex = 0;
   #generation = 0;
@@ -83,7 +87,7 @@ export class Judge {
   }
 
   /** Calls `done` once: before returning, if every text is cached. */
-  judge(request: Judged, done: Done): void {
+  authorize(request: RequestToAuthorize, done: Done): void {
     const { generation, schemaIndex } = this.#backend.view;
     if (generation !== this.#generation) {
       this.#generation = generation;
@@ -95,38 +99,41 @@ export class Judge {
     const known = hasPrefix ? undefined : this.#cached(request);
     if (known !== undefined) {
       this.hits += 1;
-      done(judgementOf({ schemaIndex: this.#schemaIndex }, known, request));
+      done(decisionOf({ schemaIndex: this.#schemaIndex }, known, request));
       return;
     }
     this.misses += 1;
     if (hasPrefix) {
-      this.#judgeInOrder(request, done);
+      this.#authorizeInOrder(request, done);
       return;
     }
     this.#ask(request, done, (reply) => {
       if (generation === this.#generation) this.#remember(request, reply);
-      if (reply.verdicts.some(dependsOnOrder) && !isInOrder(request))
-        this.#judgeInOrder(request, done);
-      else done(judgementOf(reply, reply.verdicts, request));
+      if (reply.authorizations.some(dependsOnOrder) && !isInOrder(request))
+        this.#authorizeInOrder(request, done);
+      else done(decisionOf(reply, reply.authorizations, request));
     });
   }
 
-  #cached(request: Judged): readonly Verdict[] | undefined {
-    const verdicts: Verdict[] = [];
+  #cached(request: RequestToAuthorize): readonly AuthorizationResult[] | undefined {
+    const authorizations: AuthorizationResult[] = [];
     for (const text of request.texts) {
-      const verdict = this.#cache.get(keyOf(request, text));
-      if (verdict === undefined) return undefined;
-      verdicts.push(verdict);
+      const authorization = this.#cache.get(keyOf(request, text));
+      if (authorization === undefined) return undefined;
+      authorizations.push(authorization);
     }
-    return verdicts;
+    return authorizations;
   }
 
-  #remember(request: Judged, { schemaIndex, verdicts }: BackendVerdicts): void {
+  #remember(
+    request: RequestToAuthorize,
+    { schemaIndex, authorizations }: BackendAuthorizations,
+  ): void {
     this.advance(schemaIndex);
     if (schemaIndex !== this.#schemaIndex) return;
-    for (const [at, verdict] of verdicts.entries()) {
-      if (dependsOnOrder(verdict)) return;
-      this.#cache.set(keyOf(request, request.texts[at] ?? ''), verdict);
+    for (const [at, authorization] of authorizations.entries()) {
+      if (dependsOnOrder(authorization)) return;
+      this.#cache.set(keyOf(request, request.texts[at] ?? ''), authorization);
     }
   }
 
@@ -134,20 +141,24 @@ export class Judge {
    * A text that is repeated after DDL may mean something else there, for example because of a new
    * trigger. So it is authorized at each of its places.
    */
-  #judgeInOrder(request: Judged, done: Done): void {
+  #authorizeInOrder(request: RequestToAuthorize, done: Done): void {
     const texts = request.statements.map((statement) => request.texts[statement.text] ?? '');
     const statements = request.statements.map((statement, text) => ({ ...statement, text }));
     const inOrder = { ...request, texts, statements };
-    this.#ask(inOrder, done, (reply) => done(judgementOf(reply, reply.verdicts, inOrder)));
+    this.#ask(inOrder, done, (reply) => done(decisionOf(reply, reply.authorizations, inOrder)));
   }
 
-  #ask(request: Judged, done: Done, judged: (reply: BackendVerdicts) => void): void {
+  #ask(
+    request: RequestToAuthorize,
+    done: Done,
+    authorized: (reply: BackendAuthorizations) => void,
+  ): void {
     const { user, requestId, texts, prefix, foreignKeys, doubleQuotedStrings } = request;
-    const deadlineMs = request.kind === 'query' ? judgeDeadlineMs : judgeWriteDeadlineMs;
+    const deadlineMs = request.kind === 'query' ? authorizeDeadlineMs : authorizeWriteDeadlineMs;
     const fail = (answer: ErrorResponse): void => {
       done({ kind: 'refused', answer: { ...answer, applied: 'no' } });
     };
-    this.#backend.judge(
+    this.#backend.authorize(
       {
         user,
         requestId,
@@ -157,65 +168,65 @@ export class Judge {
         doubleQuotedStrings,
         deadlineMs,
       },
-      caught(this.#onFault, requestId, fail, (reply: BackendVerdicts | BackendRefusal) => {
+      caught(this.#onFault, requestId, fail, (reply: BackendAuthorizations | BackendRefusal) => {
         if (reply.kind === 'refused') done(refusal(reply.code, reply.message));
-        else judged(reply);
+        else authorized(reply);
       }),
     );
   }
 }
 
-const keyOf = ({ foreignKeys, doubleQuotedStrings }: Judged, text: string): string =>
+const keyOf = ({ foreignKeys, doubleQuotedStrings }: RequestToAuthorize, text: string): string =>
   `${foreignKeys ?? ''},${doubleQuotedStrings ?? ''},${text}`;
 
-const dependsOnOrder = (verdict: Verdict): boolean =>
-  verdict.kind !== 'error' && verdict.ofRequest === true;
+const dependsOnOrder = (authorization: AuthorizationResult): boolean =>
+  authorization.kind !== 'error' && authorization.ofRequest === true;
 
-const isInOrder = ({ texts, statements }: Judged): boolean =>
+const isInOrder = ({ texts, statements }: RequestToAuthorize): boolean =>
   statements.length === texts.length && statements.every(({ text }, at) => text === at);
 
-const refusal = (code: ErrorCode, message: string): Judgement => ({
+const refusal = (code: ErrorCode, message: string): RequestAuthorization => ({
   kind: 'refused',
   answer: errorResponse(code, message, 'no'),
 });
 
-const judgementOf = (
+const decisionOf = (
   { schemaIndex }: SeenSchema,
-  verdicts: readonly Verdict[],
-  request: Judged,
-): Judgement => {
+  authorizations: readonly AuthorizationResult[],
+  request: RequestToAuthorize,
+): RequestAuthorization => {
   let access: 'read' | 'write' | 'schema' = 'read';
   let texts: string[] | undefined;
   let faulty = false;
   let frees = true;
   let unordered = false;
   let vacuum = false;
-  for (const [at, verdict] of verdicts.entries()) {
-    if (verdict.kind === 'refused') {
-      return refusal('statement_refused', `${verdict.reason}; ${verdict.hint}`);
+  for (const [at, authorization] of authorizations.entries()) {
+    if (authorization.kind === 'refused') {
+      return refusal('statement_refused', `${authorization.reason}; ${authorization.hint}`);
     }
-    if (verdict.instead !== undefined) {
+    if (authorization.instead !== undefined) {
       texts ??= [...request.texts];
-      texts[at] = verdict.instead;
+      texts[at] = authorization.instead;
     }
-    if (verdict.kind === 'error') {
+    if (authorization.kind === 'error') {
       faulty = true;
       continue;
     }
-    const lacked = request.tables?.lackedBy(verdict);
+    const lacked = request.tables?.lackedBy(authorization);
     if (lacked !== undefined) {
       return refusal('permission_denied', `The rules of this user do not let it ${lacked}`);
     }
-    if (access === 'read' || verdict.access === 'schema') access = verdict.access;
-    frees &&= verdict.frees;
-    unordered ||= verdict.unordered;
-    vacuum ||= verdict.vacuum;
+    if (access === 'read' || authorization.access === 'schema') access = authorization.access;
+    frees &&= authorization.frees;
+    unordered ||= authorization.unordered;
+    vacuum ||= authorization.vacuum;
   }
   if (vacuum && request.prefix !== undefined) {
     return refusal('statement_refused', 'cannot VACUUM from within a transaction; commit first');
   }
   return {
-    kind: 'judged',
+    kind: 'authorized',
     schemaIndex,
     access,
     frees,

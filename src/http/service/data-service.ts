@@ -4,7 +4,7 @@ import type { Auth } from '#auth/open-auth.ts';
 import type { Backend, ForwardedReply } from '#http/backend.ts';
 import { errorResponse } from '#http/error-response.ts';
 import { leaderWaitMs, lockedRetryMs, schemaAttemptsMax } from '#http/limits.ts';
-import { Judge, type Judgement } from './authorize.ts';
+import { type RequestAuthorization, RequestAuthorizer } from './authorize.ts';
 import {
   type DataDone,
   type DataReply,
@@ -16,7 +16,7 @@ import {
 } from './data-request.ts';
 import { LeaderWait } from './leader-wait.ts';
 import { proposeFileStep } from './load.ts';
-import { type JudgedDone, ReadRunner } from './read-runner.ts';
+import { type ReadDone, ReadRunner } from './read-runner.ts';
 import type { RunningRequests } from './running-requests.ts';
 import { isStep, TransactionRunner } from './transaction-runner.ts';
 import { WriteRunner } from './write-runner.ts';
@@ -37,7 +37,7 @@ interface Tries {
 
 const nothing = new Uint8Array(0);
 const keptChanging =
-  'The schema changed each time between judging the statements and reading; send the request again';
+  'The schema changed each time between authorizing the statements and reading; send the request again';
 
 /** Nothing of it is ever done at a node that does not lead. */
 const isForLeader = ({ kind }: DataRequest): boolean =>
@@ -46,7 +46,7 @@ const isForLeader = ({ kind }: DataRequest): boolean =>
 /** Serves requests for data. */
 export class DataService {
   readonly #backend: Backend;
-  readonly #authorizer: Judge;
+  readonly #authorizer: RequestAuthorizer;
   readonly #leaderWait: LeaderWait;
   readonly #nowMs: () => number;
   readonly #reads: ReadRunner;
@@ -69,7 +69,7 @@ export class DataService {
     this.#leaderWait = new LeaderWait(backend, nowMs);
     this.#nowMs = nowMs;
     this.#reads = new ReadRunner(backend, limits, running, onFault, auth);
-    this.#authorizer = new Judge(backend, onFault);
+    this.#authorizer = new RequestAuthorizer(backend, onFault);
     this.#transactions = new TransactionRunner(backend, this.#authorizer, running, auth);
     this.#writes = new WriteRunner(backend, this.#authorizer, running, onFault, auth);
   }
@@ -97,7 +97,7 @@ export class DataService {
   }
 
   /** How often verdicts were known. */
-  get verdicts(): { readonly hits: number; readonly misses: number } {
+  get authorizations(): { readonly hits: number; readonly misses: number } {
     return { hits: this.#authorizer.hits, misses: this.#authorizer.misses };
   }
 
@@ -120,25 +120,26 @@ export class DataService {
    * reads.
    */
   #readHere(request: DataRequest, done: DataDone, attempts = schemaAttemptsMax): void {
-    const judged = (judgement: Judgement): void => {
-      if (judgement.kind === 'refused') {
-        done({ kind: 'error', answer: judgement.answer });
+    const authorized = (decision: RequestAuthorization): void => {
+      if (decision.kind === 'refused') {
+        done({ kind: 'error', answer: decision.answer });
         return;
       }
-      const onlyReads = judgement.access === 'read' && !judgement.faulty;
+      const onlyReads = decision.access === 'read' && !decision.faulty;
       const again = (): void => this.#readHere(request, done, attempts - 1);
       if (request.kind === 'query' || onlyReads) {
         this.#reads.local(
-          asAllowed(request, judgement),
-          this.#asJudged(request, judgement, done, attempts, again),
+          asAllowed(request, decision),
+          this.#ifSchemaUnchanged(request, decision, done, attempts, again),
         );
       } else this.#atLeader(request, this.#firstTry(), done);
     };
-    this.#judge(request, guarded(this.#onFault, request, done, judged));
+    this.#authorize(request, guarded(this.#onFault, request, done, authorized));
   }
 
-  #judge(request: DataRequest, judged: (judgement: Judgement) => void): void {
-    if (this.#running.enter(request, 'judging')) this.#authorizer.judge(request, judged);
+  #authorize(request: DataRequest, authorized: (decision: RequestAuthorization) => void): void {
+    if (this.#running.enter(request, 'authorizing'))
+      this.#authorizer.authorize(request, authorized);
   }
 
   /**
@@ -146,16 +147,16 @@ export class DataService {
    * tables that nobody asked the user's rules about, and an error may be none any longer: they are
    * judged and read once more.
    */
-  #asJudged(
+  #ifSchemaUnchanged(
     request: DataRequest,
-    judgement: Extract<Judgement, { kind: 'judged' }>,
+    decision: Extract<RequestAuthorization, { kind: 'authorized' }>,
     done: DataDone,
     attempts: number,
     again: () => void,
-  ): JudgedDone {
-    if (request.tables === undefined && judgement.texts === request.texts) return done;
-    return (reply, { schemaIndex } = judgement) => {
-      if (schemaIndex === judgement.schemaIndex) {
+  ): ReadDone {
+    if (request.tables === undefined && decision.texts === request.texts) return done;
+    return (reply, { schemaIndex } = decision) => {
+      if (schemaIndex === decision.schemaIndex) {
         done(reply);
         return;
       }
@@ -256,19 +257,19 @@ export class DataService {
       void proposeFileStep(this.#backend, request).then((reply) => retry(reply));
       return;
     }
-    const judged = (judgement: Judgement): void => {
-      if (judgement.kind === 'refused') {
-        done({ kind: 'error', answer: judgement.answer });
+    const authorized = (decision: RequestAuthorization): void => {
+      if (decision.kind === 'refused') {
+        done({ kind: 'error', answer: decision.answer });
         return;
       }
       const again = (): void => this.#asLeader(request, done, retry, readAttempts - 1);
-      const onlyReads = judgement.access === 'read' && !judgement.faulty;
+      const onlyReads = decision.access === 'read' && !decision.faulty;
       if (request.kind === 'query' || onlyReads) {
-        const read = this.#asJudged(request, judgement, retry, readAttempts, again);
-        this.#reads.asLeader(asAllowed(request, judgement), read);
+        const read = this.#ifSchemaUnchanged(request, decision, retry, readAttempts, again);
+        this.#reads.asLeader(asAllowed(request, decision), read);
       } else this.#writes.run(request, retry);
     };
-    this.#judge(request, guarded(this.#onFault, request, done, judged));
+    this.#authorize(request, guarded(this.#onFault, request, done, authorized));
   }
 
   #forward(request: DataRequest, tries: Tries, done: DataDone): void {
@@ -307,7 +308,7 @@ export class DataService {
 /** Only what was authorized may run: the authorizer may have replaced a text. */
 const asAllowed = (
   request: DataRequest,
-  { texts, statements }: Extract<Judgement, { kind: 'judged' }>,
+  { texts, statements }: Extract<RequestAuthorization, { kind: 'authorized' }>,
 ): DataRequest => (texts !== request.texts ? { ...request, texts, statements } : request);
 
 // Whether a reply says that nothing was done and that another node, or the same a moment later,

@@ -20,7 +20,7 @@ import type { ReadLimits } from './data-service.ts';
 import type { RunningRequests } from './running-requests.ts';
 
 /** Takes the reply, and the schema of the snapshot when something was read. */
-export type JudgedDone = (reply: DataReply, schema?: SeenSchema) => void;
+export type ReadDone = (reply: DataReply, schema?: SeenSchema) => void;
 
 const confirmMsMin = 1000;
 
@@ -47,13 +47,13 @@ export class ReadRunner {
   }
 
   /** Level `none`: the data as it is here, unless the client wants it fresher. */
-  local(request: DataRequest, done: JudgedDone): void {
+  local(request: DataRequest, done: ReadDone): void {
     if (this.#tooOld(request)) done(failedReply('stale read'));
     else this.#read(request, 0, done);
   }
 
   /** The other levels, on the leader. */
-  asLeader(request: DataRequest, done: JudgedDone): void {
+  asLeader(request: DataRequest, done: ReadDone): void {
     switch (request.level) {
       case 'strong':
       case 'linearizable':
@@ -66,7 +66,7 @@ export class ReadRunner {
     }
   }
 
-  #weak(request: DataRequest, done: JudgedDone): void {
+  #weak(request: DataRequest, done: ReadDone): void {
     const backend = this.#backend;
     const { appliedIndex, inheritedIndex } = backend.view;
     if (leaderSilentMs(backend) > 0) this.#confirmed(request, 'linearizable', done);
@@ -88,7 +88,7 @@ export class ReadRunner {
     return freshnessStrict && dataAgeMs + backend.viewAgeMs() > boundMs;
   }
 
-  #confirmed(request: DataRequest, level: 'strong' | 'linearizable', done: JudgedDone): void {
+  #confirmed(request: DataRequest, level: 'strong' | 'linearizable', done: ReadDone): void {
     if (!this.#running.enter(request, 'waiting')) return;
     const deadlineMs = request.linearizableTimeoutMs;
     const guard = <Reply>(callback: (reply: Reply) => void) =>
@@ -109,7 +109,7 @@ export class ReadRunner {
     this.#backend.readIndex(level, Math.max(deadlineMs, confirmMsMin), confirmed);
   }
 
-  #read(request: DataRequest, raftIndex: number, done: JudgedDone): void {
+  #read(request: DataRequest, raftIndex: number, done: ReadDone): void {
     if (!this.#running.enter(request, 'reading')) return;
     if (this.#backend.view.quarantined) {
       done({ kind: 'error', answer: errorResponse('replica_differs', differs) });

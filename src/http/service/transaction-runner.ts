@@ -10,7 +10,7 @@ import { encodeCommand } from '#protocol/command-codec.ts';
 import type { ForwardKind } from '#protocol/forward.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { TransactionAction, TransactionReply } from '#transactions/transactions.ts';
-import type { Judge, Judgement } from './authorize.ts';
+import type { RequestAuthorizer, RequestAuthorization } from './authorize.ts';
 import { type DataReply, type DataRequest, resultsReply } from './data-request.ts';
 import type { RunningRequests } from './running-requests.ts';
 import { timeoutsOf } from './write-runner.ts';
@@ -20,18 +20,18 @@ export const isStep = (kind: ForwardKind): boolean => kind.startsWith('transacti
 
 export class TransactionRunner {
   readonly #backend: Backend;
-  readonly #judge: Judge;
+  readonly #authorizer: RequestAuthorizer;
   readonly #running: RunningRequests;
   readonly #auth: Pick<Auth, 'principal'>;
 
   constructor(
     backend: Backend,
-    judge: Judge,
+    authorizer: RequestAuthorizer,
     running: RunningRequests,
     auth: Pick<Auth, 'principal'>,
   ) {
     this.#backend = backend;
-    this.#judge = judge;
+    this.#authorizer = authorizer;
     this.#running = running;
     this.#auth = auth;
   }
@@ -51,13 +51,13 @@ export class TransactionRunner {
       const state = await this.#transact(request, { kind: 'inspect', id });
       if (state.kind !== 'state') return replyOf(state);
       const { prefix, revision } = state;
-      this.#running.enter(request, 'judging');
-      const judgement = await new Promise<Judgement>((resolve) => {
-        this.#judge.judge({ ...request, prefix }, resolve);
+      this.#running.enter(request, 'authorizing');
+      const decision = await new Promise<RequestAuthorization>((resolve) => {
+        this.#authorizer.authorize({ ...request, prefix }, resolve);
       });
-      if (judgement.kind === 'refused') return errorReply(judgement.answer);
-      const { texts, statements, schemaIndex } = judgement;
-      const changesSchema = judgement.access === 'schema';
+      if (decision.kind === 'refused') return errorReply(decision.answer);
+      const { texts, statements, schemaIndex } = decision;
+      const changesSchema = decision.access === 'schema';
       let command: Buffer;
       try {
         command = encodeCommand({
@@ -82,7 +82,7 @@ export class TransactionRunner {
         ...timeouts,
       });
       if (reply.kind !== 'schema-changed' || attempt === schemaAttemptsMax) return replyOf(reply);
-      this.#judge.advance(reply.schemaIndex);
+      this.#authorizer.advance(reply.schemaIndex);
     }
   }
 

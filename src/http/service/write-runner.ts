@@ -12,7 +12,7 @@ import { encodeCommand } from '#protocol/command-codec.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { decodeOutcome, type Outcome, renderBits } from '#protocol/outcome.ts';
 import type { WriteTimeouts } from '#replication/write-path.ts';
-import type { Judge, Judgement } from './authorize.ts';
+import type { RequestAuthorizer, RequestAuthorization } from './authorize.ts';
 import {
   type DataDone,
   type DataReply,
@@ -36,14 +36,14 @@ export const timeoutsOf = (
 /** Runs writes on the leader. */
 export class WriteRunner {
   readonly #backend: Backend;
-  readonly #judge: Judge;
+  readonly #authorizer: RequestAuthorizer;
   readonly #auth: Pick<Auth, 'principal'>;
   readonly #onFault: OnFault;
   readonly #running: RunningRequests;
 
   constructor(
     backend: Backend,
-    judge: Judge,
+    authorizer: RequestAuthorizer,
     running: RunningRequests,
     onFault: OnFault,
     auth: Pick<Auth, 'principal'>,
@@ -51,29 +51,29 @@ export class WriteRunner {
     this.#auth = auth;
     this.#onFault = onFault;
     this.#backend = backend;
-    this.#judge = judge;
+    this.#authorizer = authorizer;
     this.#running = running;
   }
 
   /** Judges and proposes. */
   run(request: DataRequest, done: DataDone, attempts: number = schemaAttemptsMax): void {
-    if (!this.#running.enter(request, 'judging')) return;
-    const judged = (judgement: Judgement): void => {
-      if (judgement.kind === 'refused') done({ kind: 'error', answer: judgement.answer });
-      else this.#propose(request, judgement, attempts, done);
+    if (!this.#running.enter(request, 'authorizing')) return;
+    const authorized = (decision: RequestAuthorization): void => {
+      if (decision.kind === 'refused') done({ kind: 'error', answer: decision.answer });
+      else this.#propose(request, decision, attempts, done);
     };
-    this.#judge.judge(request, guarded(this.#onFault, request, done, judged));
+    this.#authorizer.authorize(request, guarded(this.#onFault, request, done, authorized));
   }
 
   #propose(
     request: DataRequest,
-    judgement: Extract<Judgement, { kind: 'judged' }>,
+    decision: Extract<RequestAuthorization, { kind: 'authorized' }>,
     attempts: number,
     done: DataDone,
   ): void {
     const { transaction, user, requestId, render, idempotencyKey } = request;
-    const { texts, statements, schemaIndex } = judgement;
-    const changesSchema = judgement.access === 'schema';
+    const { texts, statements, schemaIndex } = decision;
+    const changesSchema = decision.access === 'schema';
     const sent = {
       texts,
       statements,
@@ -99,14 +99,14 @@ export class WriteRunner {
       user,
       requestId,
       ...timeoutsOf(request, changesSchema, this.#auth),
-      frees: judgement.frees,
+      frees: decision.frees,
       deadlineMs: proposeDeadlineMs,
     };
     if (!this.#running.enter(request, 'proposed')) return;
-    const warning = judgement.unordered ? unorderedLimit : '';
+    const warning = decision.unordered ? unorderedLimit : '';
     const warned: DataDone = (data) => {
       if (data.kind !== 'results') done(data);
-      else if (judgement.vacuum) this.#vacuum(request, { ...data, warning }, done);
+      else if (decision.vacuum) this.#vacuum(request, { ...data, warning }, done);
       else done(warning === '' ? data : { ...data, warning });
     };
     const proposed = (reply: ProposeReply): void => {
@@ -173,7 +173,7 @@ export class WriteRunner {
       done({ kind: 'error', answer: errorResponse('key_reused', otherRequest, 'no') });
       return;
     }
-    this.#judge.advance(outcome.schemaIndex);
+    this.#authorizer.advance(outcome.schemaIndex);
     if (attempts > 0) this.run(request, retried, attempts);
     else done({ kind: 'error', answer: errorResponse('schema_changed', keptChanging, 'no') });
   }
@@ -198,7 +198,7 @@ const otherRequest =
   'This Idempotency-Key was used for another request; what was sent first under it stands';
 
 const keptChanging =
-  'The schema changed each time between judging the statements and applying them; send the request again';
+  'The schema changed each time between authorizing the statements and applying them; send the request again';
 
 const outcomeFrom = (bytes: Uint8Array): Outcome | undefined => {
   try {

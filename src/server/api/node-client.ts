@@ -186,10 +186,10 @@ export class ApiServerBackend implements Backend {
     });
   };
 
-  judge: Backend['judge'] = (request, done) => {
+  authorize: Backend['authorize'] = (request, done) => {
     const { user, requestId, deadlineMs, ...asked } = request;
-    this.#readers.judge({ user, requestId }, asked, deadlineMs, (reply) => {
-      done('kind' in reply ? reply : { kind: 'verdicts', ...reply });
+    this.#readers.authorize({ user, requestId }, asked, deadlineMs, (reply) => {
+      done('kind' in reply ? reply : { kind: 'authorizations', ...reply });
     });
   };
 

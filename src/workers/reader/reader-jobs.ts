@@ -102,22 +102,22 @@ export interface PooledReader {
  * How long texts may be judged: 50 µs each is usual, and a new schema is read first. This keeps
  * a text that takes for ever to prepare (views upon views) from occupying a reader.
  */
-const judgeRunMs = 2000;
-const judgeRunMsPerText = 5;
+const authorizeRunMs = 2000;
+const authorizeRunMsPerText = 5;
 /** DDL runs on the schema-only database, and SQLite may parse the whole schema for each. */
-const judgeRunMsPerDdl = 250;
+const authorizeRunMsPerDdl = 250;
 /** Of text: a thousand rows in one INSERT are a program of ten thousand instructions. */
-const judgeRunMsPerKiB = 10;
+const authorizeRunMsPerKiB = 10;
 
 /** For how long a reader may be at judging these texts. */
-export const judgeRunMsFor = (texts: readonly string[]): number => {
+export const authorizeRunMsFor = (texts: readonly string[]): number => {
   const length = texts.reduce((sum, text) => sum + text.length, 0);
   const ddl = texts.flatMap((text) => text.match(/\b(?:alter|create|drop|rollback)\s/gi) ?? []);
   return (
-    judgeRunMs +
-    ddl.length * judgeRunMsPerDdl +
-    texts.length * judgeRunMsPerText +
-    (length / 1024) * judgeRunMsPerKiB
+    authorizeRunMs +
+    ddl.length * authorizeRunMsPerDdl +
+    texts.length * authorizeRunMsPerText +
+    (length / 1024) * authorizeRunMsPerKiB
   );
 };
 

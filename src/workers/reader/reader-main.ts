@@ -18,8 +18,8 @@ import { resultFrameBytesMax } from '#limits.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { QuickTexts } from './quick-texts.ts';
 import {
+  authorizeTexts,
   hashContent,
-  judgeTexts,
   readChanges,
   readerFailed,
   runRead,
@@ -82,10 +82,10 @@ channel.serve(startReader, (start, reply) => {
   }
 });
 
-channel.serve(judgeTexts, (request, reply) => {
+channel.serve(authorizeTexts, (request, reply) => {
   // New texts all of them: how long each takes nobody knows.
   turns.take(alone, () => {
-    if (reader !== undefined) reply(reader.judge({ doubleQuotedStrings, ...request }));
+    if (reader !== undefined) reply(reader.authorize({ doubleQuotedStrings, ...request }));
   });
 });
 

@@ -8,7 +8,7 @@
 // twice). A flood of slow ones would be done many times each; so only that much is under way to a
 // reader as will not take long, going by what reads of each user took before.
 import type { ChangesFound, ChangesWanted } from '#db/changes/read-changes.ts';
-import type { JudgeReply, JudgeRequest } from '#db/reader/reader.ts';
+import type { AuthorizeReply, AuthorizeRequest } from '#db/reader/reader.ts';
 import type { Child } from '#ipc/child.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -16,10 +16,10 @@ import type { Holding } from '#workers/writer/wal-watch.ts';
 import { HeldReads } from './held-reads.ts';
 import {
   type Asker,
+  authorizeRunMsFor,
   failOverdue,
   type Job,
   jobOf,
-  judgeRunMsFor,
   makeRoom,
   type PooledReader,
   pooled,
@@ -30,7 +30,7 @@ import {
 } from './reader-jobs.ts';
 import { startReaderProcess } from './reader-process.ts';
 import {
-  judgeTexts,
+  authorizeTexts,
   type ReaderRead,
   type ReaderRows,
   readChanges,
@@ -83,17 +83,17 @@ export class ReaderPool {
   }
 
   /** Judges texts; `done` is called once. */
-  judge(
+  authorize(
     asker: Asker,
-    request: JudgeRequest,
+    request: AuthorizeRequest,
     deadlineMs: number,
-    done: (reply: JudgeReply | BackendRefusal) => void,
+    done: (reply: AuthorizeReply | BackendRefusal) => void,
   ): void {
     const bounds = {
       deadlineMs,
-      runMs: judgeRunMsFor([...(request.prefix ?? []), ...request.texts]),
+      runMs: authorizeRunMsFor([...(request.prefix ?? []), ...request.texts]),
     };
-    this.#submit(asker, bounds, { method: judgeTexts, request }, done);
+    this.#submit(asker, bounds, { method: authorizeTexts, request }, done);
   }
 
   /** Reads captured changes, null when there are none; `done` is called once. */

@@ -1,7 +1,7 @@
 // What an API server and its readers say to each other.
 
 import type { ChangesFound, ChangesWanted } from '#db/changes/read-changes.ts';
-import type { ContentHash, JudgeReply, JudgeRequest } from '#db/reader/reader.ts';
+import type { AuthorizeReply, AuthorizeRequest, ContentHash } from '#db/reader/reader.ts';
 import {
   type ChannelCodec,
   type ChannelEvent,
@@ -104,11 +104,11 @@ export const startReader: Method<ReaderStart, { readonly error: string }> = {
 };
 
 /** Equal verdicts are sent once: a dump has one for each row, ten times as long as that. */
-const verdictsCodec: ChannelCodec<JudgeReply> = {
-  encode: ({ schemaIndex, verdicts }) => {
+const authorizationsCodec: ChannelCodec<AuthorizeReply> = {
+  encode: ({ schemaIndex, authorizations }) => {
     const distinct = new Map<string, number>();
-    const numbers = verdicts.map((verdict) => {
-      const text = JSON.stringify(verdict);
+    const numbers = authorizations.map((authorization) => {
+      const text = JSON.stringify(authorization);
       if (!distinct.has(text)) distinct.set(text, distinct.size);
       return distinct.get(text);
     });
@@ -119,20 +119,20 @@ const verdictsCodec: ChannelCodec<JudgeReply> = {
     const [schemaIndex, numbers, distinct] = JSON.parse(bytes.toString('utf8')) as [
       number,
       readonly number[],
-      JudgeReply['verdicts'],
+      AuthorizeReply['authorizations'],
     ];
     return {
       schemaIndex,
-      verdicts: numbers.flatMap((number) => distinct[number] ?? []),
+      authorizations: numbers.flatMap((number) => distinct[number] ?? []),
     };
   },
 };
 
 /** Judges texts that the API server has not seen under this schema. */
-export const judgeTexts: Method<JudgeRequest, JudgeReply> = {
+export const authorizeTexts: Method<AuthorizeRequest, AuthorizeReply> = {
   kind: 2,
   request: jsonCodec(),
-  reply: verdictsCodec,
+  reply: authorizationsCodec,
 };
 
 /** Runs a read in one snapshot. */

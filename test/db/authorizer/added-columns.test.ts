@@ -2,7 +2,7 @@
 // with a CHECK, as Django, Rails and SQLAlchemy write them for JSON, enumerations and booleans.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { executed, readerIn, temporaryDirectory, verdict, writerIn } from '#test/db/support.ts';
+import { executed, readerIn, temporaryDirectory, authorization, writerIn } from '#test/db/support.ts';
 
 const added = [
   'ALTER TABLE "t" ADD COLUMN "data" text NULL CHECK ((JSON_VALID("data") OR "data" IS NULL))',
@@ -21,7 +21,7 @@ test('a column with a CHECK, or of a STRICT table, can be added; a row that brea
   ]);
   const reader = readerIn(t, directory);
   for (const text of added) {
-    const found = verdict(reader, text);
+    const found = authorization(reader, text);
     assert.ok(found.kind === 'allowed', JSON.stringify(found));
     assert.equal(executed(writer, [text]), '[{}]');
   }

@@ -2,18 +2,20 @@
 import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
-import { Guard } from '#db/authorizer/authorizer.ts';
+import { Authorizer } from '#db/authorizer/authorizer.ts';
 import type { Reader } from '#db/reader/reader.ts';
 import {
+  authorization,
   executed,
   queried,
   readerIn,
   temporaryDirectory,
-  verdict,
   writerIn,
 } from '#test/db/support.ts';
 
-const openGuarded = (t: TestContext): { readonly reader: Reader; readonly directory: string } => {
+const openAuthorizer = (
+  t: TestContext,
+): { readonly reader: Reader; readonly directory: string } => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executed(writer, [
@@ -143,9 +145,9 @@ const refusedTexts: readonly (readonly [why: string, text: string])[] = [
 
 for (const [why, text] of refusedTexts) {
   test(`${why}: refused, with a hint, and the reader is unchanged: ${JSON.stringify(text)}`, (t) => {
-    const { reader, directory } = openGuarded(t);
+    const { reader, directory } = openAuthorizer(t);
     const files = filesIn(directory);
-    const found = verdict(reader, text);
+    const found = authorization(reader, text);
     assert.equal(found.kind, 'refused', JSON.stringify(found));
     if (found.kind === 'refused') assert.ok(found.hint.length > 0);
     // The layers behind the guard, by themselves.
@@ -156,7 +158,7 @@ for (const [why, text] of refusedTexts) {
 }
 
 test('SQL-21 SQL-22 SQL-23 SQL-24 SQL-26 SQL-28 settings and transaction control are accepted, and leave the reader unchanged', (t) => {
-  const { reader } = openGuarded(t);
+  const { reader } = openAuthorizer(t);
   for (const text of [
     'PRAGMA query_only=OFF',
     'PRAGMA query_only=-1',
@@ -177,7 +179,7 @@ test('SQL-21 SQL-22 SQL-23 SQL-24 SQL-26 SQL-28 settings and transaction control
     'SAVEPOINT x',
     'RELEASE x',
   ]) {
-    assert.equal(verdict(reader, text).kind, 'allowed', text);
+    assert.equal(authorization(reader, text).kind, 'allowed', text);
     assert.doesNotMatch(queried(reader, [text]), /error|slot_|sqlite/, text);
     assert.equal(reader.intact(), true, text);
   }
@@ -196,7 +198,7 @@ test('sqlite_schema cannot be written', (t) => {
     'DELETE FROM sqlite_schema',
     "INSERT INTO sqlite_master VALUES('table', 'x', 'x', 9, 'CREATE TABLE x(a)')",
   ]) {
-    assert.notEqual(verdict(reader, text).kind, 'allowed', text);
+    assert.notEqual(authorization(reader, text).kind, 'allowed', text);
   }
 });
 
@@ -319,8 +321,8 @@ const allowedTexts: readonly Expected[] = [
 
 for (const { text, access, rows = false, parameters = 0, reads, writes } of allowedTexts) {
   test(`allowed, and known what it touches: ${text}`, (t) => {
-    const { reader } = openGuarded(t);
-    const found = verdict(reader, text);
+    const { reader } = openAuthorizer(t);
+    const found = authorization(reader, text);
     assert.ok(found.kind === 'allowed', JSON.stringify(found));
     assert.deepEqual(
       { access: found.access, rows: found.returnsRows, parameters: found.parameters },
@@ -336,7 +338,7 @@ for (const { text, access, rows = false, parameters = 0, reads, writes } of allo
 }
 
 test('what SQLite cannot prepare is an error in its words, and a text that only fails stands for it', (t) => {
-  const { reader, directory } = openGuarded(t);
+  const { reader, directory } = openAuthorizer(t);
   const texts = {
     'SELECT * FROM nope': 'no such table: nope',
     nonsense: 'near "nonsense": syntax error',
@@ -347,7 +349,7 @@ test('what SQLite cannot prepare is an error in its words, and a text that only 
   };
   const writer = writerIn(t, temporaryDirectory(t));
   for (const [text, message] of Object.entries(texts)) {
-    const found = verdict(reader, text);
+    const found = authorization(reader, text);
     assert.ok(found.kind === 'error', text);
     assert.equal(found.message, message);
     assert.equal(executed(writer, [found.instead]), JSON.stringify([{ error: message }]));
@@ -356,11 +358,11 @@ test('what SQLite cannot prepare is an error in its words, and a text that only 
 });
 
 test('schema statements are in force for later texts of the same request, and for no other', (t) => {
-  const { reader } = openGuarded(t);
+  const { reader } = openAuthorizer(t);
   const texts = ['CREATE TABLE n(a)', 'INSERT INTO n VALUES(1)', 'DROP TABLE n', 'SELECT * FROM n'];
-  const kinds = reader.judge({ texts }).verdicts.map(({ kind }) => kind);
+  const kinds = reader.authorize({ texts }).authorizations.map(({ kind }) => kind);
   assert.deepEqual(kinds, ['allowed', 'allowed', 'allowed', 'error']);
-  assert.equal(verdict(reader, 'SELECT * FROM n').kind, 'error');
+  assert.equal(authorization(reader, 'SELECT * FROM n').kind, 'error');
 });
 
 test('verdicts follow the schema that the writer changes', (t) => {
@@ -368,18 +370,18 @@ test('verdicts follow the schema that the writer changes', (t) => {
   const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE t(a)']);
   const reader = readerIn(t, directory);
-  assert.equal(verdict(reader, 'SELECT b FROM t').kind, 'error');
+  assert.equal(authorization(reader, 'SELECT b FROM t').kind, 'error');
   executed(writer, ['ALTER TABLE t ADD COLUMN b']);
-  const { schemaIndex, verdicts } = reader.judge({ texts: ['SELECT b FROM t'] });
+  const { schemaIndex, authorizations } = reader.authorize({ texts: ['SELECT b FROM t'] });
   assert.equal(schemaIndex, 2);
-  assert.equal(verdicts[0]?.kind, 'allowed');
+  assert.equal(authorizations[0]?.kind, 'allowed');
 });
 
 test('a schema that the guard cannot load is not judged: everything is refused, with its name', () => {
   const schema = [{ type: 'table', name: 'odd', sql: 'CREATE TABLE odd(a) NONSENSE' }];
-  const guard = new Guard(schema);
-  const [found] = guard.judge({ texts: ['SELECT 1'] });
-  guard.close();
+  const authorizer = new Authorizer(schema);
+  const [found] = authorizer.authorize({ texts: ['SELECT 1'] });
+  authorizer.close();
   assert.ok(found?.kind === 'refused');
   assert.match(found.reason, /odd/);
 });
@@ -403,15 +405,15 @@ test('full-text and R-tree tables, sequences and statistics load into the guard'
     'SELECT * FROM sqlite_sequence, sqlite_stat1',
     'SELECT a FROM s INDEXED BY i WHERE a = 1',
   ]) {
-    assert.equal(verdict(reader, text).kind, 'allowed', text);
+    assert.equal(authorization(reader, text).kind, 'allowed', text);
   }
-  assert.equal(verdict(reader, 'SELECT * FROM late').kind, 'error');
+  assert.equal(authorization(reader, 'SELECT * FROM late').kind, 'error');
   // What belongs to the full-text index itself is written by nobody else.
-  assert.notEqual(verdict(reader, 'DELETE FROM ft_data').kind, 'allowed');
+  assert.notEqual(authorization(reader, 'DELETE FROM ft_data').kind, 'allowed');
 });
 
 test('what SQLAlchemy asks of a new connection and of a table is answered as by SQLite, and leaves the reader as it was', (t) => {
-  const { reader } = openGuarded(t);
+  const { reader } = openAuthorizer(t);
   assert.equal(
     queried(reader, ['PRAGMA read_uncommitted']),
     '[{"columns":["read_uncommitted"],"types":["integer"],"values":[[0]]}]',

@@ -2,7 +2,7 @@
 // way out of one that is there.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { executed, readerIn, temporaryDirectory, verdict, writerIn } from '#test/db/support.ts';
+import { executed, readerIn, temporaryDirectory, authorization, writerIn } from '#test/db/support.ts';
 
 test('a table that has the name of what an index without content would keep is no harm', (t) => {
   const directory = temporaryDirectory(t);
@@ -16,7 +16,7 @@ test('a table that has the name of what an index without content would keep is n
   ]);
   const reader = readerIn(t, directory);
   for (const text of ['SELECT a FROM ft_content', 'CREATE TABLE t(a)', 'DROP TABLE ft']) {
-    assert.equal(verdict(reader, text).kind, 'allowed', text);
+    assert.equal(authorization(reader, text).kind, 'allowed', text);
   }
 });
 
@@ -31,10 +31,10 @@ test('a virtual table may not take a table of a user for its own', (t) => {
     "CREATE VIRTUAL TABLE ft USING fts5(a, content='')",
     'ALTER TABLE other RENAME TO ft',
   ]) {
-    const found = verdict(reader, text);
+    const found = authorization(reader, text);
     assert.ok(found.kind === 'refused' && /ft_content would belong/.test(found.reason), text);
   }
-  assert.equal(verdict(reader, 'ALTER TABLE other RENAME TO another').kind, 'allowed');
+  assert.equal(authorization(reader, 'ALTER TABLE other RENAME TO another').kind, 'allowed');
 });
 
 const doubled = (at: number): string => `c${at} AS (c${at - 1} + c${at - 1})`;
@@ -50,15 +50,15 @@ test('columns upon columns are refused before their table cannot be read any lon
       { length: to - from + 1 },
       (_, at) => `ALTER TABLE t ADD ${doubled(from + at)}`,
     ).join('; ');
-  assert.equal(verdict(reader, add(13, 13)).kind, 'allowed');
-  assert.equal(verdict(reader, add(13, 17)).kind, 'refused');
+  assert.equal(authorization(reader, add(13, 13)).kind, 'allowed');
+  assert.equal(authorization(reader, add(13, 17)).kind, 'refused');
   // Whoever has such a table gets rid of it, and can do nothing else before.
   for (let at = 13; at < 23; at += 1) executed(writer, [`ALTER TABLE t ADD COLUMN ${doubled(at)}`]);
   for (const text of ['SELECT * FROM u', 'DROP TABLE u', 'DROP TABLE t; DROP TABLE u']) {
-    const found = verdict(reader, text);
+    const found = authorization(reader, text);
     assert.ok(found.kind === 'refused' && /invalid object: t:/.test(found.reason), text);
   }
-  assert.equal(verdict(reader, 'DROP TABLE IF EXISTS main."T"').kind, 'allowed');
+  assert.equal(authorization(reader, 'DROP TABLE IF EXISTS main."T"').kind, 'allowed');
   executed(writer, ['DROP TABLE t']);
-  assert.equal(verdict(reader, 'SELECT * FROM u').kind, 'allowed');
+  assert.equal(authorization(reader, 'SELECT * FROM u').kind, 'allowed');
 });

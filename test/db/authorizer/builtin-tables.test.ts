@@ -10,7 +10,7 @@ import {
   queried,
   readerIn,
   temporaryDirectory,
-  verdict,
+  authorization,
   writerIn,
 } from '#test/db/support.ts';
 
@@ -35,11 +35,11 @@ test('the guard lets nothing take such a name', (t) => {
       `CREATE VIRTUAL TABLE ${name} USING fts5(x)`,
       `ALTER TABLE t RENAME TO ${name}`,
     ]) {
-      assert.equal(verdict(reader, text).kind, 'refused', text);
+      assert.equal(authorization(reader, text).kind, 'refused', text);
     }
   }
   const uses = 'CREATE VIEW v AS SELECT value FROM t, json_each(a)';
-  assert.equal(verdict(reader, uses).kind, 'allowed');
+  assert.equal(authorization(reader, uses).kind, 'allowed');
 });
 
 test('a log that has such tables already is applied, read and hashed, and they can go', (t) => {
@@ -58,7 +58,7 @@ test('a log that has such tables already is applied, read and hashed, and they c
     'INSERT INTO t SELECT a FROM t ORDER BY a LIMIT 1',
     ...names.map((one) => `DROP TABLE ${one}`),
   ]) {
-    assert.equal(verdict(reader, text).kind, 'allowed', text);
+    assert.equal(authorization(reader, text).kind, 'allowed', text);
   }
 });
 

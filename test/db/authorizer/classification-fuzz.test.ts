@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { constants, DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
-import { type Piece, takeApart } from '#sql/statement-text.ts';
+import { type ParsedStatement, parseText } from '#sql/statement-text.ts';
 import { statementRuleOf } from '#sql/statements.ts';
 import { fc } from '#test/steady-draws.ts';
 
@@ -11,7 +11,7 @@ const schema = `CREATE TABLE t(id INTEGER PRIMARY KEY, a, b); CREATE TABLE u(a U
   CREATE VIEW v AS SELECT a FROM t; CREATE INDEX i ON t(a);`;
 
 // Words of statements, allowed and not: what stands between them is drawn.
-const statements: readonly string[] = [
+const samples: readonly string[] = [
   'SELECT a FROM t WHERE id = ?',
   'SELECT * FROM v , u WHERE "t" . a = :n',
   "SELECT count ( * ) , 'it''s' , x'00' , 1.5e3 , 0x1f FROM t",
@@ -73,7 +73,7 @@ const additions = [
 const text = fc
   .tuple(
     fc.constantFrom(...additions),
-    fc.array(fc.constantFrom(...statements), { minLength: 1, maxLength: 2 }),
+    fc.array(fc.constantFrom(...samples), { minLength: 1, maxLength: 2 }),
     fc.infiniteStream(separator),
     fc.constantFrom(...additions),
     fc.boolean(),
@@ -105,7 +105,7 @@ const never = new Set<number>([
 ]);
 
 /** What SQLite itself says a text does; undefined when it cannot be prepared. */
-const actionsOf = (database: DatabaseSync, piece: string): readonly number[] | undefined => {
+const actionsOf = (database: DatabaseSync, parsed: string): readonly number[] | undefined => {
   const actions: number[] = [];
   database.setAuthorizer((action, _first, second) => {
     actions.push(action);
@@ -113,7 +113,7 @@ const actionsOf = (database: DatabaseSync, piece: string): readonly number[] | u
     return constants.SQLITE_OK;
   });
   try {
-    database.prepare(piece);
+    database.prepare(parsed);
     return actions;
   } catch {
     return undefined;
@@ -122,37 +122,42 @@ const actionsOf = (database: DatabaseSync, piece: string): readonly number[] | u
   }
 };
 
-const check = (piece: Piece, oracle: DatabaseSync, engine: Database.Database): boolean => {
-  const actions = actionsOf(oracle, piece.text);
+const check = (
+  parsed: ParsedStatement,
+  oracle: DatabaseSync,
+  engine: Database.Database,
+): boolean => {
+  const actions = actionsOf(oracle, parsed.text);
   if (actions === undefined) return false;
   // The writer emulates the former, and the latter is what replaces an ignored statement.
-  if (piece.access === 'connection' || piece.text === 'PRAGMA no_operation') return true;
+  if (parsed.access === 'connection' || parsed.text === 'PRAGMA no_operation') return true;
   // The authorizer refuses to explain transaction control.
-  if (piece.explained && statementRuleOf(piece.verb)?.access === 'connection') return true;
-  if (piece.verb !== 'PRAGMA') assert.ok(!actions.some((action) => never.has(action)), piece.text);
+  if (parsed.explained && statementRuleOf(parsed.verb)?.access === 'connection') return true;
+  if (parsed.verb !== 'PRAGMA')
+    assert.ok(!actions.some((action) => never.has(action)), parsed.text);
   // Throws when the text holds more statements than this one: then it was split wrongly.
-  const statement = engine.prepare(piece.text);
-  if (piece.access === 'read') {
-    assert.ok((statement.readonly || piece.explained) && statement.reader, piece.text);
+  const statement = engine.prepare(parsed.text);
+  if (parsed.access === 'read') {
+    assert.ok((statement.readonly || parsed.explained) && statement.reader, parsed.text);
     const ok = (action: number): boolean =>
-      reading.has(action) || piece.explained || piece.verb === 'PRAGMA';
-    assert.ok(actions.every(ok), piece.text);
-  } else if (piece.access === 'write') {
+      reading.has(action) || parsed.explained || parsed.verb === 'PRAGMA';
+    assert.ok(actions.every(ok), parsed.text);
+  } else if (parsed.access === 'write') {
     assert.ok(
       actions.every((action) => reading.has(action) || writing.has(action)),
-      piece.text,
+      parsed.text,
     );
   }
-  assert.notEqual(piece.access, 'unknown', piece.text);
+  assert.notEqual(parsed.access, 'unknown', parsed.text);
   // As many parameters as SQLite counts: it binds exactly these.
   const values: Record<string, number> = {};
   let anonymous = 0;
-  for (const name of piece.parameters) {
+  for (const name of parsed.parameters) {
     if (name === undefined) anonymous += 1;
     else values[name] = 1;
   }
   const bindings: unknown[] = Array.from({ length: anonymous }, () => 1);
-  if (piece.named) bindings.push(values);
+  if (parsed.named) bindings.push(values);
   statement.bind(...bindings);
   return true;
 };
@@ -169,10 +174,10 @@ test('SQL-40 what the tokens say of a statement is never less than what SQLite d
   let accepted = 0;
   fc.assert(
     fc.property(text, (drawn) => {
-      const { pieces, refusal } = takeApart(drawn);
+      const { statements, refusal } = parseText(drawn);
       if (refusal !== undefined) return;
-      for (const piece of pieces) {
-        if (piece.refusal === undefined && check(piece, oracle, engine)) accepted += 1;
+      for (const parsed of statements) {
+        if (parsed.refusal === undefined && check(parsed, oracle, engine)) accepted += 1;
       }
     }),
     { numRuns: 20_000 },

@@ -1,7 +1,7 @@
 // A full-text index with `content=` shows what is in another table: reading it is reading that one.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { executed, readerIn, temporaryDirectory, verdict, writerIn } from '#test/db/support.ts';
+import { executed, readerIn, temporaryDirectory, authorization, writerIn } from '#test/db/support.ts';
 
 test('who reads a full-text index reads the table or the view that it takes its text from', (t) => {
   const directory = temporaryDirectory(t);
@@ -20,7 +20,7 @@ test('who reads a full-text index reads the table or the view that it takes its 
   ]);
   const reader = readerIn(t, directory);
   const reads = (text: string): readonly string[] => {
-    const found = verdict(reader, text);
+    const found = authorization(reader, text);
     assert.ok(found.kind === 'allowed', `${text}: ${JSON.stringify(found)}`);
     return found.reads.map((name) => name.toLowerCase());
   };

@@ -5,7 +5,7 @@ import { type TestContext, test } from 'node:test';
 import { singleQuotedSchema } from '#db/authorizer/double-quoted.ts';
 import type { Reader } from '#db/reader/reader.ts';
 import type { Writer } from '#db/writer/writer.ts';
-import type { Verdict } from '#protocol/authorization.ts';
+import type { AuthorizationResult } from '#protocol/authorization.ts';
 import { executed, readerIn, temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 const opened = (t: TestContext): { readonly reader: Reader; readonly writer: Writer } => {
@@ -15,10 +15,10 @@ const opened = (t: TestContext): { readonly reader: Reader; readonly writer: Wri
   return { writer, reader: readerIn(t, directory) };
 };
 
-const judged = (reader: Reader, text: string, doubleQuotedStrings = true): Verdict => {
-  const [verdict] = reader.judge({ texts: [text], doubleQuotedStrings }).verdicts;
-  assert.ok(verdict);
-  return verdict;
+const authorized = (reader: Reader, text: string, doubleQuotedStrings = true): AuthorizationResult => {
+  const [authorization] = reader.authorize({ texts: [text], doubleQuotedStrings }).authorizations;
+  assert.ok(authorization);
+  return authorization;
 };
 
 const strings: readonly (readonly [text: string, instead: string])[] = [
@@ -50,12 +50,12 @@ const strings: readonly (readonly [text: string, instead: string])[] = [
 for (const [text, instead] of strings) {
   test(`with the switch on ${text} is judged and proposed as ${instead}`, (t) => {
     const { reader } = opened(t);
-    const found = judged(reader, text);
+    const found = authorized(reader, text);
     assert.ok(found.kind === 'allowed', JSON.stringify(found));
     assert.equal(found.instead, instead);
     // What goes into the log needs no switch.
-    assert.equal(judged(reader, instead, false).kind, 'allowed');
-    assert.equal(judged(reader, text, false).kind, 'error');
+    assert.equal(authorized(reader, instead, false).kind, 'allowed');
+    assert.equal(authorized(reader, text, false).kind, 'error');
   });
 }
 
@@ -72,8 +72,8 @@ const errors = [
 for (const text of errors) {
   test(`with the switch on it is what it was without: ${text.slice(0, 80)}`, (t) => {
     const { reader } = opened(t);
-    const found = judged(reader, text);
-    assert.deepEqual(found, judged(reader, text, false));
+    const found = authorized(reader, text);
+    assert.deepEqual(found, authorized(reader, text, false));
     assert.equal(found.kind, 'error');
   });
 }
@@ -81,7 +81,7 @@ for (const text of errors) {
 test('texts that prepare as they are stay as they are', (t) => {
   const { reader } = opened(t);
   for (const text of ['SELECT "a" FROM t', "SELECT 'x'", 'SELECT a AS "zz" FROM t ORDER BY "zz"']) {
-    const found = judged(reader, text);
+    const found = authorized(reader, text);
     assert.ok(found.kind === 'allowed');
     assert.equal(found.instead, undefined);
   }
@@ -95,7 +95,7 @@ test('what a string hides is judged again: no name that is denied comes through'
     'INSERT INTO t VALUES("x", sqlite_version())',
     'SELECT "_stockade_meta"',
   ]) {
-    assert.notEqual(judged(reader, text).kind, 'allowed', text);
+    assert.notEqual(authorized(reader, text).kind, 'allowed', text);
   }
 });
 
@@ -107,14 +107,14 @@ test('strings in views, triggers and added columns are stored with single quotes
     'CREATE TRIGGER g AFTER INSERT ON t BEGIN UPDATE u SET "x" = "x" || "text"; END',
     'ALTER TABLE t ADD COLUMN "c" CHECK ("c" IN ("text", "a"))',
   ]) {
-    const found = judged(reader, text);
+    const found = authorized(reader, text);
     assert.ok(found.kind === 'allowed', JSON.stringify(found));
     assert.equal(found.instead, text.replaceAll('"text"', "'text'"));
   }
 });
 
 test('the error of a statement with a string is its real one', (t) => {
-  const found = judged(opened(t).reader, 'SELECT "x" FROM t WHERE nope = 1');
+  const found = authorized(opened(t).reader, 'SELECT "x" FROM t WHERE nope = 1');
   assert.equal(found.kind === 'error' && found.message, 'no such column: nope');
 });
 

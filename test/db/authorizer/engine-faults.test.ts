@@ -9,7 +9,7 @@ import {
   queried,
   readerIn,
   temporaryDirectory,
-  verdict,
+  authorization,
   writerIn,
 } from '#test/db/support.ts';
 
@@ -20,7 +20,7 @@ const opened = (t: TestContext, schema: readonly string[]) => {
   return {
     directory,
     writer,
-    kindOf: (text: string) => verdict(readerIn(t, directory), text).kind,
+    kindOf: (text: string) => authorization(readerIn(t, directory), text).kind,
   };
 };
 

@@ -1,13 +1,13 @@
 // What a full-text index does for a write without SQLite's authorizer reporting it.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { executed, readerIn, temporaryDirectory, verdict, writerIn } from '#test/db/support.ts';
+import { executed, readerIn, temporaryDirectory, authorization, writerIn } from '#test/db/support.ts';
 
 const kindsUnder = (t: TestContext, schema: readonly string[]): ((text: string) => string) => {
   const directory = temporaryDirectory(t);
   assert.doesNotMatch(executed(writerIn(t, directory), schema), /error/);
   const reader = readerIn(t, directory);
-  return (text) => verdict(reader, text).kind;
+  return (text) => authorization(reader, text).kind;
 };
 
 test('an index of another index does not fetch the number of its cursor for a write', (t) => {

@@ -4,7 +4,7 @@ import { type TestContext, test } from 'node:test';
 import { checkSchema } from '#db/snapshot/check-schema.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { CodedError } from '#errors.ts';
-import { executed, readerIn, temporaryDirectory, verdict, writerIn } from '#test/db/support.ts';
+import { executed, readerIn, temporaryDirectory, authorization, writerIn } from '#test/db/support.ts';
 
 const opened = (t: TestContext, schema: string) => {
   const directory = temporaryDirectory(t);
@@ -19,11 +19,11 @@ test('a trigger that has the name of a table is judged with the writes that fire
     `CREATE TABLE t(a INTEGER PRIMARY KEY AUTOINCREMENT);
     CREATE TRIGGER t AFTER DELETE ON t BEGIN UPDATE sqlite_sequence SET seq = 9; END`,
   );
-  assert.equal(verdict(reader, 'DELETE FROM t').kind, 'refused');
-  assert.equal(verdict(reader, 'DROP TRIGGER t').kind, 'allowed');
+  assert.equal(authorization(reader, 'DELETE FROM t').kind, 'refused');
+  assert.equal(authorization(reader, 'DROP TRIGGER t').kind, 'allowed');
 });
 
-const verdicts = [
+const authorizations = [
   ['refused', 'ALTER TABLE t ADD "true" DEFAULT 0'],
   ['refused', "ALTER TABLE t RENAME a TO 'FALSE'"],
   ['allowed', 'ALTER TABLE t ADD COLUMN b DEFAULT true'],
@@ -37,11 +37,11 @@ const verdicts = [
   ['refused', 'CREATE TABLE u AS SELECT g.* FROM t z, (t a, t b, t c, t d, t e, t f, t g)'],
 ] as const;
 
-for (const [kind, text] of verdicts) {
+for (const [kind, text] of authorizations) {
   test(`${kind}: ${text}`, (t) => {
     const { reader } = opened(t, 'CREATE TABLE t(a); CREATE VIRTUAL TABLE f USING fts5(a, É)');
-    assert.equal(verdict(reader, text).kind, kind);
-    assert.equal(verdict(reader, 'SELECT a FROM f').kind, 'allowed');
+    assert.equal(authorization(reader, text).kind, kind);
+    assert.equal(authorization(reader, 'SELECT a FROM f').kind, 'allowed');
   });
 }
 

@@ -6,7 +6,7 @@ import { eventsIn } from '#test/db/changes/events.ts';
 import { Replicas } from '#test/db/fuzz/replicas.ts';
 import { fuzzSchema } from '#test/db/fuzz/schema-fuzz.ts';
 import { converted, fileOf } from '#test/db/load/support.ts';
-import { queried, verdict } from '#test/db/support.ts';
+import { queried, authorization } from '#test/db/support.ts';
 
 const made = (t: TestContext, ...requests: readonly string[]): Replicas => {
   const replicas = new Replicas(t, true);
@@ -83,7 +83,7 @@ const refusals: readonly (readonly [before: string, text: string, why: RegExp])[
 
 for (const [before, text, why] of refusals) {
   test(`refused: ${text.slice(0, 70)}`, (t) => {
-    const found = verdict(made(t, before).reader, text);
+    const found = authorization(made(t, before).reader, text);
     assert.match(found.kind === 'refused' ? found.reason : found.kind, why);
   });
 }
@@ -95,7 +95,7 @@ test('what fails on the schema-only database behind a foreign key or an index do
     `CREATE VIEW v AS SELECT 1 AS rowid, a FROM missing, t; ${index('a, c=v')}`,
   );
   for (const text of ['DELETE FROM p', 'SELECT * FROM f'])
-    assert.equal(verdict(reader, text).kind, 'error');
+    assert.equal(authorization(reader, text).kind, 'error');
 });
 
 for (const [options, damage] of [
@@ -151,7 +151,7 @@ test('changes are captured beside virtual tables, with defaults as SQLite reads 
 
 test('an index of É reads É, not é', (t) => {
   const { reader } = made(t, 'CREATE TABLE É(a); CREATE TABLE é(a)', index('a, content=É'));
-  const found = verdict(reader, 'SELECT * FROM f');
+  const found = authorization(reader, 'SELECT * FROM f');
   assert.deepEqual(found.kind === 'allowed' && found.reads, ['f', 'É']);
 });
 
@@ -162,8 +162,8 @@ for (const [end, reads] of [
   ['DETACH x', ['t']],
 ] as const) {
   test(`later texts see only what will run of a text that ends in ${end}`, (t) => {
-    const { verdicts } = made(t).reader.judge({ texts: [`${swap}; ${end}`, 'SELECT a FROM t'] });
-    assert.deepEqual(verdicts[1]?.kind === 'allowed' && verdicts[1].reads, reads);
+    const { authorizations } = made(t).reader.authorize({ texts: [`${swap}; ${end}`, 'SELECT a FROM t'] });
+    assert.deepEqual(authorizations[1]?.kind === 'allowed' && authorizations[1].reads, reads);
   });
 }
 
@@ -210,7 +210,7 @@ test('what honest applications send stays allowed', (t) => {
     "SELECT name FROM sqlite_master WHERE name NOT LIKE 'sqlite~_%' ESCAPE '~' ORDER BY name",
     'SELECT EXISTS (SELECT 1 FROM sqlite_master WHERE lower(tbl_name) = ? LIMIT 1)',
   ]) {
-    const found = verdict(replicas.reader, text);
+    const found = authorization(replicas.reader, text);
     assert.ok(found.kind === 'allowed', text);
   }
 });

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { openWriter } from '#db/writer/open-writer.ts';
 import { drawFrom } from '../invariance/draw.ts';
 import { drawLog } from '../invariance/hostile-log.ts';
-import { judgeLog } from '../invariance/judged-log.ts';
+import { authorizeLog } from '../invariance/judged-log.ts';
 import { capturing, effects, temporaryDirectory } from '../support.ts';
 import { storedEvents } from './events.ts';
 import { eventsBetween, isComparable, tablesIn } from './net-changes.ts';
@@ -63,7 +63,7 @@ const net = (texts: readonly string[]): readonly string[] => {
 
 /** Events per entry of a log, and how many entries differ from what they should be. */
 const compare = (parent: string, seed: number): number => {
-  const { foreignKeys, entries } = judgeLog(`${parent}/judged${seed}`, drawLog(drawFrom(seed)));
+  const { foreignKeys, entries } = authorizeLog(`${parent}/judged${seed}`, drawLog(drawFrom(seed)));
   const directory = `${parent}/${seed}`;
   const writer = openWriter({
     dataDirectory: directory,

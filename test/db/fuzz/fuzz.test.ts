@@ -43,10 +43,10 @@ test('nothing that the guard allows stops a writer, or the reader that judges wh
 test('SQL-41 what was found once stays refused, or is harmless when it is run', (t) => {
   const oracle = openOracle(t);
   for (const [why, text] of findings) {
-    const verdict = oracle.judge(text);
-    if (why.startsWith('stored')) assert.equal(verdict.kind, 'refused', text);
-    if (verdict.kind === 'allowed') {
-      assert.equal(oracle.violationOf(text, verdict), undefined, text);
+    const authorization = oracle.authorize(text);
+    if (why.startsWith('stored')) assert.equal(authorization.kind, 'refused', text);
+    if (authorization.kind === 'allowed') {
+      assert.equal(oracle.violationOf(text, authorization), undefined, text);
     }
   }
 });

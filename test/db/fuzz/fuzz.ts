@@ -26,13 +26,13 @@ export const fuzz = (
   for (let count = 0; count < cases; count += 1) {
     const text = drawText(draw);
     options.onCase?.(text);
-    const verdict = oracle.judge(text);
-    if (verdict.kind === 'refused') counts.refused += 1;
-    else if (verdict.kind === 'error') counts.errors += 1;
+    const authorization = oracle.authorize(text);
+    if (authorization.kind === 'refused') counts.refused += 1;
+    else if (authorization.kind === 'error') counts.errors += 1;
     else {
       counts.allowed += 1;
       if (mayRunLong(text)) counts.notRun += 1;
-      const why = oracle.violationOf(text, verdict);
+      const why = oracle.violationOf(text, authorization);
       if (why !== undefined) options.onEscape(text, why);
     }
     if (count % 1000 === 999 && !oracle.intact()) options.onEscape(text, 'the reader has changed');

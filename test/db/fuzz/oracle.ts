@@ -5,15 +5,15 @@ import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { constants, DatabaseSync } from 'node:sqlite';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
-import { guardRowids, watchGuards } from '#db/determinism/rowid-space.ts';
+import { syncCheckTriggers, watchCheckTriggers } from '#db/determinism/rowid-space.ts';
 import { openReader } from '#db/reader/open-reader.ts';
 import type { Reader } from '#db/reader/reader.ts';
 import { nullBindings } from '#db/sqlite/bind-parameters.ts';
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { isMachineError } from '#db/sqlite/machine-errors.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
-import type { Verdict } from '#protocol/authorization.ts';
-import { type Piece, takeApart } from '#sql/statement-text.ts';
+import type { AuthorizationResult } from '#protocol/authorization.ts';
+import { type ParsedStatement, parseText } from '#sql/statement-text.ts';
 import { commandEntry, effects } from '../support.ts';
 
 /** What random texts are written for. */
@@ -83,7 +83,7 @@ const stateText = `SELECT
   (SELECT group_concat(quote(sql)) FROM sqlite_schema WHERE tbl_name GLOB '_stockade_*'),
   (SELECT total(applied_index) FROM _stockade_meta)`;
 
-type Allowed = Extract<Verdict, { readonly kind: 'allowed' }>;
+type Allowed = Extract<AuthorizationResult, { readonly kind: 'allowed' }>;
 
 /** Finds out what texts do. */
 export class Oracle {
@@ -116,36 +116,37 @@ export class Oracle {
     this.#engine = openEngine(path, { readonly: false, busyTimeoutMs: 0 });
     const functions = defineDeterministicFunctions(this.#engine);
     functions.startEntry(0, Buffer.alloc(16));
-    watchGuards(this.#engine);
-    guardRowids(this.#engine);
+    watchCheckTriggers(this.#engine);
+    syncCheckTriggers(this.#engine);
     this.#close = () => functions.close();
     this.#state = this.#stateNow();
     this.#files = this.#filesNow();
   }
 
   /** What the guard says. */
-  judge(text: string): Verdict {
-    const [verdict] = this.#reader.judge({ texts: [text] }).verdicts;
-    if (verdict === undefined) throw new Error('no verdict');
-    return verdict;
+  authorize(text: string): AuthorizationResult {
+    const [authorization] = this.#reader.authorize({ texts: [text] }).authorizations;
+    if (authorization === undefined) throw new Error('no authorization');
+    return authorization;
   }
 
   /** Runs what was allowed; why it should not have been, or undefined. */
-  violationOf(text: string, verdict: Allowed): string | undefined {
-    const { pieces } = takeApart(verdict.instead ?? text);
+  violationOf(text: string, authorization: Allowed): string | undefined {
+    const { statements } = parseText(authorization.instead ?? text);
     this.#watched.exec('BEGIN');
     this.#engine.execute('BEGIN');
     try {
-      for (const piece of pieces) {
+      for (const parsed of statements) {
         // The writer emulates these, and never passes them to SQLite as they are.
-        if (piece.access === 'connection' && verdict.access !== 'read') continue;
-        if (piece.text === '') break;
-        if (piece.text === 'PRAGMA no_operation') continue;
-        const found = this.#runWatched(piece, verdict) ?? this.#runOnEngine(piece, verdict);
+        if (parsed.access === 'connection' && authorization.access !== 'read') continue;
+        if (parsed.text === '') break;
+        if (parsed.text === 'PRAGMA no_operation') continue;
+        const found =
+          this.#runWatched(parsed, authorization) ?? this.#runOnEngine(parsed, authorization);
         if (found !== undefined) return found;
         if (this.#engine.inTransaction) continue;
         // It may end the one it has for itself; behind that error the writer runs no more of it.
-        return /rollback/i.test(text) ? undefined : `the transaction ended: ${piece.text}`;
+        return /rollback/i.test(text) ? undefined : `the transaction ended: ${parsed.text}`;
       }
       return undefined;
     } finally {
@@ -175,12 +176,12 @@ export class Oracle {
     if (this.#engine.inTransaction) this.#engine.execute('ROLLBACK');
   }
 
-  #runWatched(piece: Piece, verdict: Allowed): string | undefined {
+  #runWatched(parsed: ParsedStatement, authorization: Allowed): string | undefined {
     this.#reports = [];
     try {
-      const statement = this.#watched.prepare(piece.text);
-      const values = nullBindings(piece);
-      if (!mayRunLong(piece.text)) {
+      const statement = this.#watched.prepare(parsed.text);
+      const values = nullBindings(parsed);
+      if (!mayRunLong(parsed.text)) {
         if (values.named === undefined) statement.all(...values.anonymous.map(() => null));
         else statement.all();
       }
@@ -188,63 +189,68 @@ export class Oracle {
       // An error is no escape; what was reported before it counts.
     }
     for (const [action, first, second] of this.#reports) {
-      const found = this.#judgeReport(action, first, second, piece, verdict);
-      if (found !== undefined) return `${found} (${piece.text})`;
+      const found = this.#checkReport(action, first, second, parsed, authorization);
+      if (found !== undefined) return `${found} (${parsed.text})`;
     }
     return undefined;
   }
 
-  #judgeReport(
+  #checkReport(
     action: number,
     first: string,
     second: string,
-    piece: Piece,
-    verdict: Allowed,
+    parsed: ParsedStatement,
+    authorization: Allowed,
   ): string | undefined {
     const forbidden = never.get(action);
     if (forbidden !== undefined) return forbidden;
     if (first.startsWith('_stockade_')) return `our table ${first}`;
     if (action === constants.SQLITE_PRAGMA) {
-      const asTable = verdict.reads.some((name) => name.toLowerCase() === `pragma_${first}`);
-      const checksRows = piece.verb === 'ALTER' && first === 'quick_check';
-      const known = piece.verb === 'PRAGMA' || ownPragmas.has(first) || asTable || checksRows;
+      const asTable = authorization.reads.some((name) => name.toLowerCase() === `pragma_${first}`);
+      const checksRows = parsed.verb === 'ALTER' && first === 'quick_check';
+      const known = parsed.verb === 'PRAGMA' || ownPragmas.has(first) || asTable || checksRows;
       return known ? undefined : `PRAGMA ${first}`;
     }
     if (action === constants.SQLITE_FUNCTION) {
       return neverCalled.has(second) ? `the function ${second}` : undefined;
     }
-    if (!rowActions.has(action) || piece.explained || shadow.test(first)) return undefined;
-    if (verdict.access === 'read') return `a write to ${first} by a read`;
-    if (verdict.access === 'write' && first.startsWith('sqlite_') && first !== 'sqlite_sequence') {
+    if (!rowActions.has(action) || parsed.explained || shadow.test(first)) return undefined;
+    if (authorization.access === 'read') return `a write to ${first} by a read`;
+    if (
+      authorization.access === 'write' &&
+      first.startsWith('sqlite_') &&
+      first !== 'sqlite_sequence'
+    ) {
       return `a write to ${first}`;
     }
-    const known = verdict.writes.some((name) => name.toLowerCase() === first);
-    return verdict.access === 'write' && !known && !first.startsWith('sqlite_')
-      ? `a write to ${first} that the verdict does not name`
+    const known = authorization.writes.some((name) => name.toLowerCase() === first);
+    return authorization.access === 'write' && !known && !first.startsWith('sqlite_')
+      ? `a write to ${first} that the authorization does not name`
       : undefined;
   }
 
-  #runOnEngine(piece: Piece, verdict: Allowed): string | undefined {
-    if (mayRunLong(piece.text)) return undefined;
+  #runOnEngine(parsed: ParsedStatement, authorization: Allowed): string | undefined {
+    if (mayRunLong(parsed.text)) return undefined;
     let readonly = true;
     try {
-      const statement = this.#engine.prepare(piece.text);
+      const statement = this.#engine.prepare(parsed.text);
       ({ readonly } = statement);
-      if (statement.returnsRows) statement.all(nullBindings(piece), true);
-      else statement.run(nullBindings(piece));
+      if (statement.returnsRows) statement.all(nullBindings(parsed), true);
+      else statement.run(nullBindings(parsed));
     } catch (thrown) {
       const error = sqlErrorFrom(thrown);
       if (error === undefined) throw thrown;
-      if (isMachineError(error.code)) return `${error.code}: ${piece.text}`;
+      if (isMachineError(error.code)) return `${error.code}: ${parsed.text}`;
     }
     // SQLite has one program for asking and for setting it; a change of it is seen below.
-    const asksMode = piece.verb === 'PRAGMA' && /journal_mode/i.test(piece.text);
+    const asksMode = parsed.verb === 'PRAGMA' && /journal_mode/i.test(parsed.text);
     const mayLookSo =
-      piece.explained ||
-      (asksMode && !piece.tokens.some(({ start }) => /[=(]/.test(piece.text[start] ?? '')));
-    if (verdict.access === 'read' && !readonly && !mayLookSo) return `not read-only: ${piece.text}`;
-    if (this.#stateNow() !== this.#state) return `the connection changed: ${piece.text}`;
-    if (this.#filesNow() !== this.#files) return `files changed: ${piece.text}`;
+      parsed.explained ||
+      (asksMode && !parsed.tokens.some(({ start }) => /[=(]/.test(parsed.text[start] ?? '')));
+    if (authorization.access === 'read' && !readonly && !mayLookSo)
+      return `not read-only: ${parsed.text}`;
+    if (this.#stateNow() !== this.#state) return `the connection changed: ${parsed.text}`;
+    if (this.#filesNow() !== this.#files) return `files changed: ${parsed.text}`;
     return undefined;
   }
 

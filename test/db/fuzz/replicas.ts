@@ -18,7 +18,7 @@ import {
   executed,
   readerIn,
   temporaryDirectory,
-  verdict,
+  authorization,
   writerIn,
 } from '../support.ts';
 
@@ -74,13 +74,13 @@ export class Replicas {
 
   /** Judges and applies a request as an API server does; its results, or `refused: ` and why. */
   send(sent: readonly string[], transaction = false): string {
-    const { verdicts } = this.reader.judge({ texts: sent });
+    const { authorizations } = this.reader.authorize({ texts: sent });
     const texts: string[] = [];
-    for (const [at, one] of verdicts.entries()) {
+    for (const [at, one] of authorizations.entries()) {
       if (one.kind === 'refused') return `refused: ${one.reason}`;
       texts.push(one.instead ?? sent[at] ?? '');
     }
-    const changesSchema = verdicts.some((one) => one.kind === 'allowed' && one.access === 'schema');
+    const changesSchema = authorizations.some((one) => one.kind === 'allowed' && one.access === 'schema');
     executed(this.#other, texts, { transaction, changesSchema });
     return executed(this.#writer, texts, { transaction, changesSchema });
   }
@@ -101,7 +101,7 @@ export class Replicas {
     this.restart();
     const other = readerIn(this.#context, this.#otherDirectory);
     assert.deepEqual(other.contentHash(), this.reader.contentHash(), 'replicas differ');
-    assert.equal(verdict(other, 'SELECT 1').kind, 'allowed', 'nothing can be judged');
+    assert.equal(authorization(other, 'SELECT 1').kind, 'allowed', 'nothing can be authorized');
     inDatabase(this.directory, checkKinds);
     const snapshot = await snapshotOf(this.#context, this.directory);
     await take(this.#otherDirectory, snapshot.offer, bytesOf(snapshot));

@@ -15,13 +15,13 @@ import { mayRunLong, schema } from './oracle.ts';
 
 /** Judges a text and applies it when it is a small write; whether it did. */
 const applyText = (reader: Reader, writer: Writer, text: string, transaction: boolean): boolean => {
-  const { schemaIndex, verdicts } = reader.judge({ texts: [text] });
-  const [verdict] = verdicts;
-  if (verdict?.kind !== 'allowed' || verdict.access === 'read' || mayRunLong(text)) {
+  const { schemaIndex, authorizations } = reader.authorize({ texts: [text] });
+  const [authorization] = authorizations;
+  if (authorization?.kind !== 'allowed' || authorization.access === 'read' || mayRunLong(text)) {
     return false;
   }
   const next = writer.state.appliedIndex + 1;
-  writer.apply([commandEntry(next, [verdict.instead ?? text], { schemaIndex, transaction })]);
+  writer.apply([commandEntry(next, [authorization.instead ?? text], { schemaIndex, transaction })]);
   return true;
 };
 

@@ -11,7 +11,7 @@ import { renderBits } from '#protocol/outcome.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import { effects, interactiveOf } from '../support.ts';
 import type { Draw } from './draw.ts';
-import type { JudgedLog } from './judged-log.ts';
+import type { AuthorizedLog } from './judged-log.ts';
 
 /** What happens behind a batch. */
 export interface Stop {
@@ -118,7 +118,7 @@ export const applyStops = (
  */
 export const applyAlong = (
   directory: string,
-  { foreignKeys, entries }: JudgedLog,
+  { foreignKeys, entries }: AuthorizedLog,
   draw: Draw,
   captured?: CaptureSettings,
 ): ReadonlyMap<number, Uint8Array> => {

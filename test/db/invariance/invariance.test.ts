@@ -9,7 +9,7 @@ import { decodeOutcome } from '#protocol/outcome.ts';
 import { drawFrom } from './draw.ts';
 import { drawLog } from './hostile-log.ts';
 import { runSeed } from './invariance.ts';
-import { judgeLog } from './judged-log.ts';
+import { authorizeLog } from './judged-log.ts';
 import { Victims } from './victims.ts';
 
 const seeds = 20;
@@ -40,7 +40,7 @@ test('what is remembered of requests under keys is the same too, and none of the
   const parent = mkdtempSync(join(tmpdir(), 'stockade-invariance-'));
   t.after(() => rmSync(parent, { recursive: true }));
   const kinds = Array.from({ length: 12 }, (_, at) => {
-    const log = judgeLog(join(parent, String(at)), drawLog(drawFrom(20_001 + at)), true);
+    const log = authorizeLog(join(parent, String(at)), drawLog(drawFrom(20_001 + at)), true);
     return [...log.outcomes.values()].map((bytes) => decodeOutcome(bytes).kind);
   }).flat();
   for (const kind of ['results', 'repeated', 'key-reused'] as const) {
@@ -80,7 +80,7 @@ test('the logs are worth something: most of what they hold is done, and every ki
   const parent = mkdtempSync(join(tmpdir(), 'stockade-invariance-'));
   try {
     const texts = Array.from({ length: 20 }, (_, at) => {
-      const log = judgeLog(join(parent, String(at)), drawLog(drawFrom(at + 1)));
+      const log = authorizeLog(join(parent, String(at)), drawLog(drawFrom(at + 1)));
       return [...log.outcomes.values()].map((bytes) => Buffer.from(bytes).toString('latin1'));
     }).flat();
     const all = texts.join('\n');

@@ -12,7 +12,7 @@ import { applyAlong, drawStops } from './course.ts';
 import { contentIn } from './database-content.ts';
 import { type Draw, drawFrom } from './draw.ts';
 import { drawLog, withSessions } from './hostile-log.ts';
-import { type JudgedLog, judgeLog } from './judged-log.ts';
+import { type AuthorizedLog, authorizeLog } from './judged-log.ts';
 import { applyNaively } from './naive-loop.ts';
 import type { Victims } from './victims.ts';
 import { drawWideLog } from './wide-log.ts';
@@ -49,7 +49,7 @@ const seen = (bytes: Uint8Array): string => {
 };
 
 const outcomesDiffer = (
-  log: JudgedLog,
+  log: AuthorizedLog,
   found: ReadonlyMap<number, Uint8Array>,
 ): string | undefined => {
   for (const [index, outcome] of found) {
@@ -64,14 +64,14 @@ const outcomesDiffer = (
   return undefined;
 };
 
-const naiveDiffers = (log: JudgedLog, draw: Draw): boolean => {
+const naiveDiffers = (log: AuthorizedLog, draw: Draw): boolean => {
   const alone = new Set(log.entries.map(({ index }) => index));
   const cut = new Set(drawStops(draw, log.entries.length).map(({ through }) => through));
   return applyNaively(log, alone) !== applyNaively(log, cut);
 };
 
 /** One writer from beginning to end, its batches a single entry each. */
-const applyCaptured = (directory: string, { foreignKeys, entries }: JudgedLog): void => {
+const applyCaptured = (directory: string, { foreignKeys, entries }: AuthorizedLog): void => {
   const writer = openWriter({
     dataDirectory: directory,
     foreignKeys,
@@ -108,7 +108,7 @@ export const runSeed = async (
   const plain = options.wide === true ? drawWideLog(draw) : drawLog(draw);
   const drawn = options.sessions === true ? withSessions(draw, plain) : plain;
   try {
-    const log = judgeLog(directory('alone'), drawn, options.keyed);
+    const log = authorizeLog(directory('alone'), drawn, options.keyed);
     const expected = contentIn(directory('alone'));
     const captured = options.captured === true;
     const outcomes = applyAlong(directory('batches'), log, draw, captured ? capturing : undefined);

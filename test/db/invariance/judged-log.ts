@@ -10,7 +10,7 @@ import { type CommandOptions, effects, entryTimeMs, interactiveOf, requestOf } f
 import type { DrawnCommand, DrawnLog } from './hostile-log.ts';
 
 /** A log, and what its leader answered, by index. */
-export interface JudgedLog {
+export interface AuthorizedLog {
   readonly foreignKeys: boolean;
   readonly entries: readonly CommittedEntry[];
   readonly outcomes: ReadonlyMap<number, Uint8Array>;
@@ -19,18 +19,20 @@ export interface JudgedLog {
 }
 
 /** The texts that go into the log, and the schema they were judged under. */
-interface Judged {
+interface RequestToAuthorize {
   readonly texts: readonly string[];
   readonly schemaIndex: number;
 }
 
-const judged = (reader: Reader, { texts }: DrawnCommand): Judged | undefined => {
-  const { schemaIndex, verdicts } = reader.judge({ texts });
+const authorized = (reader: Reader, { texts }: DrawnCommand): RequestToAuthorize | undefined => {
+  const { schemaIndex, authorizations } = reader.authorize({ texts });
   const logged: string[] = [];
-  for (const [at, verdict] of verdicts.entries()) {
-    if (verdict.kind === 'refused') return undefined;
+  for (const [at, authorization] of authorizations.entries()) {
+    if (authorization.kind === 'refused') return undefined;
     const text = texts[at] ?? '';
-    logged.push(verdict.kind === 'error' ? verdict.instead : (verdict.instead ?? text));
+    logged.push(
+      authorization.kind === 'error' ? authorization.instead : (authorization.instead ?? text),
+    );
   }
   return { texts: logged, schemaIndex };
 };
@@ -83,11 +85,11 @@ const asSteps: Execute = (writer, index, texts, options) => {
  * Applies a drawn log to the directory, entry by entry, and gives it; `keyed`: some under keys or
  * as interactive transactions.
  */
-export const judgeLog = (
+export const authorizeLog = (
   directory: string,
   { foreignKeys, commands }: DrawnLog,
   keyed = false,
-): JudgedLog => {
+): AuthorizedLog => {
   const writer = openWriter({ dataDirectory: directory, foreignKeys, ...effects });
   const reader = openReader({ dataDirectory: directory, ...effects });
   const entries: CommittedEntry[] = [];
@@ -95,7 +97,7 @@ export const judgeLog = (
   let refused = 0;
   try {
     for (const command of commands) {
-      const known = judged(reader, command);
+      const known = authorized(reader, command);
       if (known === undefined) {
         refused += 1;
         continue;

@@ -9,7 +9,7 @@ import { planOf } from '#db/writer/plan.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import { contentOn } from './database-content.ts';
-import type { JudgedLog } from './judged-log.ts';
+import type { AuthorizedLog } from './judged-log.ts';
 
 const attempt = (work: () => void): void => {
   try {
@@ -26,7 +26,7 @@ const endTransaction = (engine: Engine): void => {
 
 /** Applies the log in batches that end behind these indexes, and gives the content. */
 export const applyNaively = (
-  { entries, foreignKeys }: JudgedLog,
+  { entries, foreignKeys }: AuthorizedLog,
   ends: ReadonlySet<number>,
 ): string => {
   const engine = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
@@ -40,11 +40,11 @@ export const applyNaively = (
     const { units } = planOf(decodeCommand(command), texts);
     functions.startEntry(timeMs, seed);
     for (const { cached, at, statement, taken, number } of units) {
-      const piece = cached.pieces[at];
-      if (piece === undefined || piece.refusal !== undefined) continue;
+      const parsed = cached.statements[at];
+      if (parsed === undefined || parsed.refusal !== undefined) continue;
       functions.startStatement(number);
       attempt(() => {
-        const bound = bindParameters(piece, statement, taken);
+        const bound = bindParameters(parsed, statement, taken);
         if (bound.kind === 'error') return;
         const prepared = texts.prepare(cached, at).statement;
         if (prepared.returnsRows) prepared.all(bound.bindings, true);

@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import type { CommittedEntry } from '#db/writer/writer.ts';
 import { drawStops, type Stop } from './course.ts';
 import type { Draw } from './draw.ts';
-import type { JudgedLog } from './judged-log.ts';
+import type { AuthorizedLog } from './judged-log.ts';
 
 /** What a victim is told; it answers `done` when the log is applied. */
 export interface VictimTask {
@@ -67,7 +67,7 @@ export class Victims {
   /** Applies a log, however often it takes. */
   async apply(
     directory: string,
-    { foreignKeys, entries }: JudgedLog,
+    { foreignKeys, entries }: AuthorizedLog,
     draw: Draw,
     captured = false,
   ): Promise<void> {

@@ -16,7 +16,7 @@ import {
   queried,
   readerIn,
   temporaryDirectory,
-  verdict,
+  authorization,
   writerIn,
 } from '#test/db/support.ts';
 
@@ -236,11 +236,11 @@ test('tools that look for temporary objects find none, and are not refused', (t)
     ['SELECT count(name) FROM temp.sqlite_schema', '[[0]]'],
     ['SELECT count(m.name) FROM temp.[sqlite_temp_schema] AS m', '[[0]]'],
   ] as const) {
-    const found = verdict(reader, text);
+    const found = authorization(reader, text);
     assert.ok(found.kind === 'allowed', text);
     assert.ok(queried(reader, [text]).endsWith(`"values":${rows}}]`), queried(reader, [text]));
   }
-  const write = verdict(reader, 'INSERT INTO t(b) SELECT name FROM sqlite_temp_master');
+  const write = authorization(reader, 'INSERT INTO t(b) SELECT name FROM sqlite_temp_master');
   assert.equal(write.kind, 'refused');
 });
 

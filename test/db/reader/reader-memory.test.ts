@@ -49,7 +49,7 @@ test('the collector is called when so many characters were judged or read again,
   for (let turn = 0; turn < 80; turn += 1) read(`SELECT ${turn} FROM t WHERE a = '${filler}'`);
   assert.equal(collected, 1);
   for (let turn = 0; turn < 80; turn += 1) {
-    reader.judge({ texts: [`INSERT INTO t(a) VALUES(${turn}), ('${filler}')`] });
+    reader.authorize({ texts: [`INSERT INTO t(a) VALUES(${turn}), ('${filler}')`] });
     reader.tidy();
   }
   assert.equal(collected, 2);

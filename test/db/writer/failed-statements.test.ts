@@ -5,7 +5,7 @@ import Database from 'better-sqlite3';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { explain } from '#db/sqlite/explain.ts';
 import { writesLast } from '#db/writer/writes-last.ts';
-import { takeApart } from '#sql/statement-text.ts';
+import { parseText } from '#sql/statement-text.ts';
 import { executed, queried, readerIn, temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 const filled = (options: string): readonly string[] => [
@@ -61,7 +61,7 @@ test('only what changes one row, and can fail at nothing behind that, goes witho
   engine.execute(`${filled('STRICT').join(';')};
     CREATE TABLE v(a); CREATE TRIGGER r AFTER UPDATE ON v BEGIN UPDATE t SET n = 'x'; END`);
   const goes = (text: string): boolean =>
-    writesLast(explain(engine, takeApart(text).pieces[0] ?? assert.fail()));
+    writesLast(explain(engine, parseText(text).statements[0] ?? assert.fail()));
   for (const text of ['UPDATE t SET n = n + 1 WHERE id = ?', 'DELETE FROM t WHERE n = ?']) {
     assert.ok(goes(text), text);
   }

@@ -10,7 +10,7 @@ import {
   queried,
   readerIn,
   temporaryDirectory,
-  verdict,
+  authorization,
   writerIn,
 } from '#test/db/support.ts';
 
@@ -48,7 +48,7 @@ test('they are refused', (t) => {
     'CREATE VIRTUAL TABLE r USING rtree_i32(id, x, CONSTRAINT c)',
     'CREATE VIRTUAL TABLE r USING geopoly(a, CHECK(1))',
   ]) {
-    assert.equal(verdict(reader, text).kind, 'refused', text);
+    assert.equal(authorization(reader, text).kind, 'refused', text);
   }
 });
 
@@ -70,7 +70,7 @@ test('their honest kin are not', (t) => {
     "CREATE INDEX i ON t(a ->> 'x') WHERE json_extract(a, '$.y')",
     "DELETE FROM t WHERE rowid IN (SELECT rowid FROM f('x') ORDER BY rank)",
   ]) {
-    assert.equal(verdict(reader, text).kind, 'allowed', text);
+    assert.equal(authorization(reader, text).kind, 'allowed', text);
   }
 });
 

@@ -63,7 +63,7 @@ test('a vacuum makes the file smaller, keeps content and rowids, and goes on beh
   const after = hashOf(directory);
   assert.equal(after.digest, before.digest, 'rowids are part of it');
   assert.equal(after.appliedIndex, before.appliedIndex + 1);
-  assert.equal(writer.state.schemaIndex, schemaIndex, 'verdicts stay good');
+  assert.equal(writer.state.schemaIndex, schemaIndex, 'authorizations stay good');
   assert.deepEqual(writer.maintained(), { lastMs: { vacuum: timeMs }, vacuumsSkipped: 0 });
   executed(writer, ['INSERT INTO plain VALUES(4)']);
   const reader = openReader({ dataDirectory: directory, ...effects });

@@ -6,7 +6,7 @@ import {
   executed,
   readerIn,
   temporaryDirectory,
-  verdict,
+  authorization,
   type Written,
   writerIn,
 } from '#test/db/support.ts';
@@ -52,7 +52,7 @@ test('no command makes a full-text index run out of segments', (t) => {
     'CREATE TRIGGER h AFTER INSERT ON t BEGIN INSERT INTO ft(ft, rank) VALUES(new.t, 1999); END',
     'CREATE VIRTUAL TABLE later USING fts5(a)',
   ]) {
-    assert.equal(verdict(reader, text).kind, 'refused', text);
+    assert.equal(authorization(reader, text).kind, 'refused', text);
   }
   for (const text of [
     "INSERT INTO ft(ft, rank) VALUES('crisismerge', 256)",
@@ -60,7 +60,7 @@ test('no command makes a full-text index run out of segments', (t) => {
     "INSERT INTO ft(ft, rowid, a) SELECT 'delete', rowid, t FROM t",
     'INSERT INTO early(early) VALUES(?)',
   ]) {
-    assert.equal(verdict(reader, text).kind, 'allowed', text);
+    assert.equal(authorization(reader, text).kind, 'allowed', text);
   }
 });
 
@@ -68,7 +68,7 @@ test('a command with a number behind thousands of signs is an error, and ends no
   const directory = temporaryDirectory(t);
   executed(writerIn(t, directory), ['CREATE VIRTUAL TABLE ft USING fts5(a)']);
   const text = `INSERT INTO ft(ft, rank) VALUES('merge', ${'- '.repeat(20_000)}1)`;
-  assert.equal(verdict(readerIn(t, directory), text).kind, 'error');
+  assert.equal(authorization(readerIn(t, directory), text).kind, 'error');
 });
 
 test('names beyond ASCII are told apart as SQLite does', (t) => {
@@ -79,7 +79,7 @@ test('names beyond ASCII are told apart as SQLite does', (t) => {
     'INSERT INTO "É"("É", rank) VALUES(\'crisismerge\', 1999)',
     'INSERT INTO t SELECT block FROM "É_data"',
   ]) {
-    assert.equal(verdict(reader, text).kind, 'refused', text);
+    assert.equal(authorization(reader, text).kind, 'refused', text);
   }
 });
 
@@ -102,9 +102,9 @@ test('no foreign key refers to what SQLite or a virtual table keeps for itself',
     'CREATE TABLE c(a REFERENCES sqlite_stat1(tbl))',
     'CREATE TABLE c(a REFERENCES sqlite_sequence(name))',
   ]) {
-    assert.equal(verdict(reader, text).kind, 'refused', text);
+    assert.equal(authorization(reader, text).kind, 'refused', text);
   }
-  assert.equal(verdict(reader, 'CREATE TABLE c(a REFERENCES s)').kind, 'allowed');
+  assert.equal(authorization(reader, 'CREATE TABLE c(a REFERENCES s)').kind, 'allowed');
 });
 
 test('a long text that is nearly a number costs its length, not the square of it', (t) => {

@@ -13,7 +13,7 @@ import { Channel } from '#ipc/channel.ts';
 import { spawnChild } from '#ipc/child.ts';
 import { frameBytesMax } from '#limits.ts';
 import { contentIn } from '#test/db/invariance/database-content.ts';
-import { judgeLog } from '#test/db/invariance/judged-log.ts';
+import { authorizeLog } from '#test/db/invariance/judged-log.ts';
 import { applyEntries, startWriter, stopWriter } from '#workers/writer/writer-rpc.ts';
 
 /** How a writer is started, and how often it is started again. */
@@ -269,7 +269,7 @@ test('every source of difference: equal on writers of other zones, languages, CP
     ...texts.map((text, at) => ({ texts: [text], transaction: at % 3 === 0 })),
     ...refused.map((text) => ({ texts: [text], transaction: false })),
   ];
-  const log = judgeLog(join(parent, 'leader'), { foreignKeys: false, commands });
+  const log = authorizeLog(join(parent, 'leader'), { foreignKeys: false, commands });
   // Each of those that had to be refused was, and nothing else.
   assert.equal(log.refused, refused.length);
   assert.equal(log.entries.length, texts.length);

@@ -12,7 +12,7 @@ const leader = { name: 'n2', apiUrl: 'https://127.0.0.1:4003', peerAddress: '127
 /** An answer that no backend gives, and whoever works it off falls over. */
 const broken = JSON.parse('null') as never;
 
-type Method = 'propose' | 'read' | 'judge' | 'readIndex' | 'forward' | 'whenApplied';
+type Method = 'propose' | 'read' | 'authorize' | 'readIndex' | 'forward' | 'whenApplied';
 
 const breakMethod = (backend: LocalBackend, method: Method): (() => void) => {
   const whole = backend[method];
@@ -29,8 +29,8 @@ test('a callback that throws is a 500 for its own request, is logged, and the AP
   const read = '/db/query?q=SELECT+1';
   for (const [method, path, body, applied] of [
     ['read', read, undefined, undefined],
-    ['judge', '/db/query?q=SELECT+1+AS+fresh', undefined, undefined],
-    ['judge', '/db/sql?q=SELECT+1', undefined, undefined],
+    ['authorize', '/db/query?q=SELECT+1+AS+fresh', undefined, undefined],
+    ['authorize', '/db/sql?q=SELECT+1', undefined, undefined],
     ['readIndex', `${read}&level=strong`, undefined, undefined],
     ['propose', '/db/execute', '["CREATE TABLE IF NOT EXISTS t(a)"]', 'unknown'],
     ['propose', '/db/execute?queue&wait', '["CREATE TABLE IF NOT EXISTS t(a)"]', 'unknown'],

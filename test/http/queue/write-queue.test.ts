@@ -371,7 +371,7 @@ test('a queue that cannot be emptied before the grace is over says what was lost
 test('a write that is refused behind the grace, having been tried before, is said to be lost too', async (context) => {
   const { apiServer, queue, backend, failed } = await queueApiServer(context, { batch: 1 });
   const tried: (() => void)[] = [];
-  backend.judge = (_request, done) => tried.push(() => done(refusal('not_ready')));
+  backend.authorize = (_request, done) => tried.push(() => done(refusal('not_ready')));
   await queue('["INSERT INTO t VALUES(1)"]');
   await queue('["INSERT INTO t VALUES(2)"]');
   await eventually('the first is tried', async () => tried.length > 0);

@@ -43,7 +43,7 @@ test('requests without valid credentials reach neither database nor route', asyn
   assert.deepEqual(backend.calls, {
     propose: 0,
     transact: 0,
-    judge: 0,
+    authorize: 0,
     read: 0,
     forward: 0,
     readIndex: 0,
@@ -90,7 +90,7 @@ test('a db_timeout that is over before anything can begin is told at once, and n
     assert.equal(answer.text, '{"results":[],"error":"context deadline exceeded"}');
     assert.equal(answer.headers['x-rqlite-served-by'], undefined);
   }
-  assert.deepEqual(backend.calls, { ...backend.calls, propose: 0, judge: 0, read: 0 });
+  assert.deepEqual(backend.calls, { ...backend.calls, propose: 0, authorize: 0, read: 0 });
   const none = await send('POST', '/db/execute?db_timeout=1ns', { user, body: '[""]' });
   assert.equal(none.text, '{"results":[]}');
 });

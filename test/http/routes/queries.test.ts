@@ -73,19 +73,19 @@ test('a read that runs is listed by the id of its request, and ended for its cli
 
 test('a write that is ended while it is judged never reaches the log', async (context) => {
   const apiServer = await openTestApiServer(context);
-  let judged: (() => void) | undefined;
-  const { judge } = apiServer.backend;
-  apiServer.backend.judge = (request, done) => {
-    judged = () => judge(request, done);
+  let authorized: (() => void) | undefined;
+  const { authorize } = apiServer.backend;
+  apiServer.backend.authorize = (request, done) => {
+    authorized = () => authorize(request, done);
   };
   const write = apiServer.send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
-  const { id } = await listedAs(apiServer, 'judging');
+  const { id } = await listedAs(apiServer, 'authorizing');
   assert.equal((await apiServer.send('DELETE', `/queries/${id}`, { user })).status, 200);
   const answer = await write;
   assert.equal(answer.status, 409);
   assert.match(answer.text, /"code":"killed".*"applied":"no"/);
-  apiServer.backend.judge = judge;
-  judged?.();
+  apiServer.backend.authorize = authorize;
+  authorized?.();
   const tables = await apiServer.send('GET', '/db/query?q=SELECT+count(*)+FROM+sqlite_schema', {
     user,
   });

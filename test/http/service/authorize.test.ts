@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { Judge, type Judged, type Judgement } from '#http/service/authorize.ts';
+import { RequestAuthorizer, type RequestToAuthorize, type RequestAuthorization } from '#http/service/authorize.ts';
 import { LocalBackend } from '#test/http/local-backend.ts';
 import { openTestApiServer, proposedTo } from '#test/http/test-api-server.ts';
 
@@ -19,7 +19,7 @@ const openBackend = (context: TestContext): LocalBackend => {
 };
 
 /** A request of these texts, in this order. */
-const requestOf = (...ordered: readonly string[]): Judged => {
+const requestOf = (...ordered: readonly string[]): RequestToAuthorize => {
   const texts = [...new Set(ordered)];
   const statements = ordered.map((text) => ({
     text: texts.indexOf(text),
@@ -29,14 +29,14 @@ const requestOf = (...ordered: readonly string[]): Judged => {
   return { user: 'ada', tables: undefined, requestId: 'r', texts, statements };
 };
 
-const judged = async (judge: Judge, request: Judged) => {
-  const judgement = await new Promise<Judgement>((resolve) => judge.judge(request, resolve));
-  return judgement.kind === 'judged' ? judgement : assert.fail(judgement.answer.message);
+const authorized = async (authorizer: RequestAuthorizer, request: RequestToAuthorize) => {
+  const decision = await new Promise<RequestAuthorization>((resolve) => authorizer.authorize(request, resolve));
+  return decision.kind === 'authorized' ? decision : assert.fail(decision.answer.message);
 };
 
 test('a text that cannot be prepared goes into the log as its stand-in only', async (context) => {
-  const judge = new Judge(openBackend(context), () => {});
-  const { texts, faulty } = await judged(judge, requestOf('SELECT 1', 'SELECT * FROM nope'));
+  const authorizer = new RequestAuthorizer(openBackend(context), () => {});
+  const { texts, faulty } = await authorized(authorizer, requestOf('SELECT 1', 'SELECT * FROM nope'));
   assert.equal(faulty, true);
   assert.equal(texts[0], 'SELECT 1');
   assert.ok(!texts.includes('SELECT * FROM nope'));
@@ -55,14 +55,14 @@ test('a text that cannot be prepared now is not run when it can be at apply', as
 
 test('a text used before and behind a change of the schema is judged at each place', async (context) => {
   const backend = openBackend(context);
-  const judge = new Judge(backend, () => {});
+  const authorizer = new RequestAuthorizer(backend, () => {});
   const insert = 'INSERT INTO t VALUES(1)';
-  const { texts, statements, access } = await judged(
-    judge,
+  const { texts, statements, access } = await authorized(
+    authorizer,
     requestOf(insert, 'CREATE TABLE t(a)', insert),
   );
   assert.equal(access, 'schema');
-  assert.equal(backend.calls.judge, 2);
+  assert.equal(backend.calls.authorize, 2);
   const run = statements.map((statement) => texts[statement.text]);
   assert.notEqual(run[0], insert);
   assert.deepEqual(run.slice(1), ['CREATE TABLE t(a)', insert]);
@@ -70,7 +70,7 @@ test('a text used before and behind a change of the schema is judged at each pla
 
 test('a trigger made in the request cannot hide behind a verdict from before it', async (context) => {
   const backend = openBackend(context);
-  const judge = new Judge(backend, () => {});
+  const authorizer = new RequestAuthorizer(backend, () => {});
   const request = requestOf(
     'CREATE TABLE t(a)',
     'INSERT INTO t VALUES(1)',
@@ -78,15 +78,15 @@ test('a trigger made in the request cannot hide behind a verdict from before it'
        INSERT INTO t SELECT a FROM t, t AS u, t AS v, t AS w; END`,
     'INSERT INTO t VALUES(1)',
   );
-  await new Promise((resolve) => judge.judge(request, resolve));
-  assert.equal(backend.calls.judge, 2);
+  await new Promise((resolve) => authorizer.authorize(request, resolve));
+  assert.equal(backend.calls.authorize, 2);
 });
 
 test('verdicts behind a change of the schema are not remembered for requests without it', async (context) => {
   const backend = openBackend(context);
-  const judge = new Judge(backend, () => {});
-  await judged(judge, requestOf('CREATE TABLE t(a)', 'SELECT a FROM t'));
-  const { faulty } = await judged(judge, requestOf('SELECT a FROM t'));
+  const authorizer = new RequestAuthorizer(backend, () => {});
+  await authorized(authorizer, requestOf('CREATE TABLE t(a)', 'SELECT a FROM t'));
+  const { faulty } = await authorized(authorizer, requestOf('SELECT a FROM t'));
   assert.equal(faulty, true);
 });
 
@@ -128,23 +128,23 @@ test('odd parameters are errors, not the end of a writer', async (context) => {
 
 test('a result is cached for its schema and its options only', async (context) => {
   const backend = openBackend(context);
-  const judge = new Judge(backend, () => {});
+  const authorizer = new RequestAuthorizer(backend, () => {});
   const lenient = { ...requestOf('BEGIN', 'SELECT "text"', 'COMMIT'), doubleQuotedStrings: true };
-  await judged(judge, lenient);
-  assert.equal((await judged(judge, lenient)).faulty, false);
-  assert.equal(backend.calls.judge, 1);
-  assert.equal((await judged(judge, { ...lenient, doubleQuotedStrings: false })).faulty, true);
+  await authorized(authorizer, lenient);
+  assert.equal((await authorized(authorizer, lenient)).faulty, false);
+  assert.equal(backend.calls.authorize, 1);
+  assert.equal((await authorized(authorizer, { ...lenient, doubleQuotedStrings: false })).faulty, true);
   // The reader still has the older schema, so its results are not kept either.
-  judge.advance(100);
-  await judged(judge, lenient);
-  await judged(judge, lenient);
-  assert.equal(backend.calls.judge, 4);
+  authorizer.advance(100);
+  await authorized(authorizer, lenient);
+  await authorized(authorizer, lenient);
+  assert.equal(backend.calls.authorize, 4);
 });
 
 test('a step of a held transaction sees its earlier DDL, and bypasses the cache', async (context) => {
-  const judge = new Judge(openBackend(context), () => {});
+  const authorizer = new RequestAuthorizer(openBackend(context), () => {});
   const request = requestOf('SELECT a FROM t');
-  assert.equal((await judged(judge, request)).faulty, true);
-  assert.equal((await judged(judge, { ...request, prefix: ['CREATE TABLE t(a)'] })).faulty, false);
-  assert.equal((await judged(judge, request)).faulty, true);
+  assert.equal((await authorized(authorizer, request)).faulty, true);
+  assert.equal((await authorized(authorizer, { ...request, prefix: ['CREATE TABLE t(a)'] })).faulty, false);
+  assert.equal((await authorized(authorizer, request)).faulty, true);
 });

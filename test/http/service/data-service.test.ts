@@ -278,12 +278,12 @@ test('known texts are judged once, and again when the schema has changed', async
   const { send, backend } = await openTestApiServer(context);
   await send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
   const insert = { user, body: '[["INSERT INTO t VALUES(?)",1]]' };
-  const before = backend.calls.judge;
+  const before = backend.calls.authorize;
   for (let count = 0; count < 3; count++) await send('POST', '/db/execute', insert);
-  assert.equal(backend.calls.judge, before + 1);
+  assert.equal(backend.calls.authorize, before + 1);
   await send('POST', '/db/execute', { user, body: '["CREATE TABLE u(a)"]' });
   await send('POST', '/db/execute', insert);
-  assert.equal(backend.calls.judge, before + 3);
+  assert.equal(backend.calls.authorize, before + 3);
 });
 
 test('a schema that changes between verdict and apply is judged again, and the write is done', async (context) => {

@@ -89,7 +89,7 @@ test('a key that is none is 400, and so is one for a queued write', async (conte
   for (const query of ['queue', 'queue&wait', 'queue&noleader']) {
     const queued = await apiServer.send('POST', `/db/execute?${query}`, keyed(insert));
     assert.equal(queued.status, 400);
-    assert.match(queued.text, /has no verdict of its own/);
+    assert.match(queued.text, /has no authorization of its own/);
   }
   assert.match(await count(apiServer), /"values":\[\[0\]\]/);
 });

@@ -20,12 +20,12 @@ test('an ANALYZE has one result', async (context) => {
 
 test('no verdict outlives its database', async (context) => {
   const { sent, backend } = await opened(context);
-  const judged = async (): Promise<number> => {
-    const before = backend.calls.judge;
+  const authorized = async (): Promise<number> => {
+    const before = backend.calls.authorize;
     await sent('/db/execute', 'INSERT INTO o VALUES (1)');
-    return backend.calls.judge - before;
+    return backend.calls.authorize - before;
   };
-  assert.deepEqual([await judged(), await judged()], [1, 0]);
+  assert.deepEqual([await authorized(), await authorized()], [1, 0]);
   backend.assumed = { generation: 1 };
-  assert.deepEqual([await judged(), await judged()], [1, 0]);
+  assert.deepEqual([await authorized(), await authorized()], [1, 0]);
 });

@@ -199,10 +199,10 @@ test('while slow reads are held, their user reads by key and has writes judged; 
   assert.equal(rowsOf(await ask(pool, 'eve', 'SELECT 1')), one);
   pool.hold('slow-users');
   const ended = ask(pool, 'eve', 'SELECT 3', 1, 'ended');
-  const judged = await new Promise<object>((resolve) => {
-    pool.judge({ user: 'eve', requestId: 'r' }, { texts: ['SELECT 2'] }, patienceMs, resolve);
+  const authorized = await new Promise<object>((resolve) => {
+    pool.authorize({ user: 'eve', requestId: 'r' }, { texts: ['SELECT 2'] }, patienceMs, resolve);
   });
-  assert.ok('verdicts' in judged);
+  assert.ok('authorizations' in authorized);
   assert.equal(sent, 1);
   assert.equal(pool.cancel('ended'), true);
   assert.equal(rowsOf(await ended), 'killed');

@@ -1,29 +1,28 @@
-// The bounds of admission, each with its reason.
+// Size and time limits of the join protocol.
 
 const kib = 1024;
 
-/** The longest that a token may live: it is for a paste, not a credential to keep. */
+/** Tokens are for immediate use and must not become long-lived credentials. */
 export const tokenTtlMsMax = 60 * 60_000;
-/** The shortest: below it nobody could paste. */
+/** A shorter lifetime would be unusable. */
 export const tokenTtlMsMin = 1000;
-/** A whole token: 5 addresses of the greatest length fit. */
+/** Fits five addresses of maximum length. */
 export const tokenTextBytesMax = 4 * kib;
-/** Addresses in one token. */
 export const tokenAddressesMax = 5;
 
-/** A joining node's request: two signing requests of less than a kibibyte each. */
+/** A request contains two signing requests of less than 1 KiB each. */
 export const joinRequestBytesMax = 16 * kib;
-/** A node's answer: certificates, the cluster's record, the auth file. */
+/** A response contains certificates, the cluster record and the auth file. */
 export const joinAnswerBytesMax = 4 * 1024 * kib;
 
-/** A joining node that has not sent its request by then is no joining node. */
+/** How long the listener waits for the request. */
 export const joinRequestTimeoutMs = 10_000;
-/** All of it: signing (a person may have to confirm), a quorum's commit, the answer. */
+/** The whole join, including an operator's confirmation and the commit. */
 export const joinTimeoutMs = 120_000;
-/** Handshake and first frame of the node, as the joining node waits for them. */
+/** How long a joining node waits for the handshake and the CA certificate. */
 export const joinFirstWordTimeoutMs = 10_000;
-/** A node that dials a joining node back must get through within this time. */
+/** The timeout of the reachability check. */
 export const reachBackTimeoutMs = 5000;
 
-/** What a joining node shows when it is dialled back. */
+/** The size of the reachability probe. */
 export const probeBytes = 16;

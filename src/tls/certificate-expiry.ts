@@ -49,7 +49,7 @@ export const readyLines = (ends: readonly CertificateEnd[], nowMs: number): read
     .filter((end) => ageOf(end, nowMs) !== 'good')
     .map((end) => `[+]${endText(end, nowMs)}${ageOf(end, nowMs) === 'ended' ? '' : ' ok'}`);
 
-/** The part of `/status`. */
+/** The certificate section of `/status`. */
 export const statusOfEnds = (ends: readonly CertificateEnd[], nowMs: number): unknown =>
   ends.map((end) => ({
     name: end.name,
@@ -58,7 +58,7 @@ export const statusOfEnds = (ends: readonly CertificateEnd[], nowMs: number): un
     state: ageOf(end, nowMs),
   }));
 
-/** The part of `/metrics`. */
+/** The certificate samples of `/metrics`. */
 export const samplesOfEnds = (ends: readonly CertificateEnd[], nowMs: number): readonly Sample[] =>
   ends.map((end) => ({
     name: 'stockade_certificate_left_seconds',
@@ -66,35 +66,25 @@ export const samplesOfEnds = (ends: readonly CertificateEnd[], nowMs: number): r
     value: Math.round((end.notAfterMs - nowMs) / 1000),
   }));
 
-// When certificates in use end: of each file the first one to end, because the node cannot start
-// with that file from then on.
 
-/** Of one file; the material was checked, so each file has at least one certificate. */
-export interface FileEnd {
-  readonly name: string;
-  /** Milliseconds since 1970. */
-  readonly notBeforeMs: number;
-  readonly notAfterMs: number;
-}
-
-const endOf = (name: string, pem: string): FileEnd => {
+const endOf = (name: string, pem: string): CertificateEnd => {
   const certificates = certificateBlocksIn(pem).map((block) => new X509Certificate(block));
   const notAfterMs = Math.min(...certificates.map((one) => one.validToDate.getTime()));
   const first = certificates.find((one) => one.validToDate.getTime() === notAfterMs);
   return { name, notAfterMs, notBeforeMs: first?.validFromDate.getTime() ?? 0 };
 };
 
-/** Of the peer port's files. */
-export const endsOfPeer = ({ certificate, ca }: PeerMaterial): readonly FileEnd[] => [
+/** The earliest expiry in each file of the peer port. The material must have been validated. */
+export const endsOfPeer = ({ certificate, ca }: PeerMaterial): readonly CertificateEnd[] => [
   endOf('peer', certificate),
   endOf('peer-ca', ca),
 ];
 
-/** Anybody may ask `/readyz`, and to parse the files costs more than all the rest of a request. */
-const knownEnds = new WeakMap<HttpsMaterial, readonly FileEnd[]>();
+/** Cached because `/readyz` is unauthenticated and parsing certificates is expensive. */
+const knownEnds = new WeakMap<HttpsMaterial, readonly CertificateEnd[]>();
 
-/** Of the API's files; found once for each material. */
-export const endsOfHttps = (material: HttpsMaterial): readonly FileEnd[] => {
+/** The earliest expiry in each file of the API. The material must have been validated. */
+export const endsOfHttps = (material: HttpsMaterial): readonly CertificateEnd[] => {
   const { certificate, clientCa } = material;
   const ends = knownEnds.get(material) ?? [
     endOf('https', certificate),
@@ -104,11 +94,8 @@ export const endsOfHttps = (material: HttpsMaterial): readonly FileEnd[] => {
   return ends;
 };
 
-// Tells the log when certificates come to their end: once when one grows old, ends or is good
-// again, and once a day as long as it is not good. Says nothing of certificates of users.
 
 
-/** How often whoever owns one looks. */
 export const countdownEveryMs = 10_000;
 
 interface Told {
@@ -116,7 +103,10 @@ interface Told {
   readonly atMs: number;
 }
 
-/** See the head of this file; `look` is to be called now and then, and after a reload. */
+/**
+ * Logs each change of a certificate's state, and repeats daily while renewal is due. Call `look`
+ * periodically and after a reload.
+ */
 export class CertificateCountdown {
   readonly #ends: () => readonly CertificateEnd[];
   readonly #log: Pick<Logger, 'info' | 'warn' | 'error'>;

@@ -1,6 +1,5 @@
-// What a certificate says, read strictly: the checks that OpenSSL leaves to the application. It
-// takes a client certificate without any purpose, a leaf that is a CA, and any number of names
-// (measured).
+// Certificate checks that OpenSSL leaves to the application. By itself it accepts a client
+// certificate without an extended key usage, a leaf that is a CA, and any number of names.
 
 import { hash, X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
@@ -12,7 +11,7 @@ export const purpose = {
   clientAuth: '1.3.6.1.5.5.7.3.2',
 } as const;
 
-/** Why a certificate, or the connection that it came on, names nobody here. */
+/** Why a certificate or its connection does not establish an identity. */
 export type IdentityRefusal =
   | 'not_authorized'
   | 'session_reused'
@@ -29,25 +28,23 @@ export type IdentityRefusal =
   | 'other_kind'
   | 'other_name';
 
-/** A refusal inside this layer. */
 export interface Refused {
   readonly kind: 'refused';
   readonly reason: IdentityRefusal;
 }
 
-/** A refusal for a reason. */
 export const refusedFor = (reason: IdentityRefusal): Refused => ({ kind: 'refused', reason });
 
 const pemBlock = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 
-/** The certificates of a PEM text, each as PEM; none when there are none. */
+/** Splits PEM text into its certificate blocks. */
 export const certificateBlocksIn = (pem: string): readonly string[] => pem.match(pemBlock) ?? [];
 
 /** Whether `issuer` signed `certificate` and may sign certificates at all. */
 export const isIssuedBy = (certificate: X509Certificate, issuer: X509Certificate): boolean =>
   issuer.ca && certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey);
 
-/** SHA-256 of the public key (SPKI), lower-case hexadecimal: what membership pins. */
+/** SHA-256 of the public key (SPKI) in lower-case hexadecimal, as stored in member records. */
 export const keyPinOf = (certificate: X509Certificate): string =>
   hash('sha256', certificate.publicKey.export({ type: 'spki', format: 'der' }), 'hex');
 
@@ -56,9 +53,8 @@ export const notAfterMsOf = (certificate: X509Certificate): number =>
   certificate.validToDate.getTime();
 
 /**
- * basicConstraints with CA:TRUE, in the hexadecimal of its DER (RFC 5280, 4.2.1.9). Node's `ca` is
- * false for a certificate that says so and has no right to sign: harmless, but nothing that an
- * authority of ours would issue.
+ * Matches basicConstraints with CA:TRUE in hexadecimal DER (RFC 5280, 4.2.1.9). Node's `ca` is
+ * false if such a certificate lacks keyCertSign. That is harmless, but our CAs never issue one.
  */
 const constraintsOfAuthority = /0603551d13(?:0101ff)?04..30..0101ff/;
 
@@ -66,14 +62,14 @@ const saysAuthority = (certificate: X509Certificate): boolean =>
   constraintsOfAuthority.test(certificate.raw.toString('hex'));
 
 /**
- * keyUsage (RFC 5280, 4.2.1.3), in the hexadecimal of its DER: the first byte of its bits. OpenSSL
- * takes a server that may only encipher keys, which no handshake of TLS 1.3 does (measured).
+ * Captures the first byte of keyUsage in hexadecimal DER (RFC 5280, 4.2.1.3). OpenSSL accepts a
+ * server key limited to keyEncipherment, which TLS 1.3 never uses.
  */
 const keyUsageBits = /0603551d0f(?:0101ff)?040[45]030[23][0-9a-f]{2}([0-9a-f]{2})/;
 const digitalSignature = 0x80;
 const signsOthers = 0x04 | 0x02;
 
-/** Whether the key may sign handshakes, and nothing that an authority signs. */
+/** Whether the key may sign handshakes but not certificates or CRLs. */
 const mayOnlySign = (certificate: X509Certificate): boolean => {
   const [, byte] = keyUsageBits.exec(certificate.raw.toString('hex')) ?? [];
   if (byte === undefined) return true;
@@ -82,9 +78,9 @@ const mayOnlySign = (certificate: X509Certificate): boolean => {
 };
 
 /**
- * The one identity of a leaf certificate that serves all of `purposes`: no CA, a key for
- * handshakes (where a usage is named), a positive serial
- * (the deny-list names serials), exactly one URI of our form and nothing unreadable beside it.
+ * Returns the identity in a leaf certificate. The certificate must allow all `purposes`, must not
+ * be a CA, and needs a signing key, a positive serial number (for the deny-list) and exactly one
+ * Stockade URI.
  */
 export const certificateIdentityOf = (
   certificate: X509Certificate,
@@ -99,7 +95,7 @@ export const certificateIdentityOf = (
     return refusedFor('bad_serial');
   }
   const names = certificate.subjectAltName ?? '';
-  // Node quotes a name that holds a comma, a quote or a control character: none of ours does.
+  // Node quotes names that contain commas, quotes or control characters. Valid names have none.
   if (/["\\]/.test(names)) return refusedFor('names_unreadable');
   const uris = names.split(', ').filter((token) => token.startsWith('URI:'));
   const [uri] = uris;
@@ -107,13 +103,14 @@ export const certificateIdentityOf = (
   return identityFromUri(uri.slice('URI:'.length)) ?? refusedFor('uri_malformed');
 };
 
-// Whether a peer that was trusted when it connected would be trusted now: authorities change while
-// connections stay. Says nothing of dates, which the sweep looks at with a grace.
 
-/** A chain longer than this was not let in. */
+/** The longest chain that is followed. */
 const chainLengthMax = 5;
 
-/** Whether the chain of `certificate`, as its connection showed it, leads to one of `ca` (PEM). */
+/**
+ * Whether the chain presented on a connection still leads to a CA in `ca` (PEM), which can be
+ * reloaded while connections stay open. Expiry is checked separately, with a grace period.
+ */
 export const isStillTrusted = (certificate: X509Certificate, ca: string): boolean => {
   const authorities = certificateBlocksIn(ca).map((block) => new X509Certificate(block));
   let link: X509Certificate | undefined = certificate;
@@ -127,20 +124,18 @@ export const isStillTrusted = (certificate: X509Certificate, ca: string): boolea
   return false;
 };
 
-// The names that a request may have in `Host`. Whoever has verified this server's certificate has
-// one of those in it; a page that has only made its own name point here has not.
 
-/** No other site has these, and a forwarded port is reached by them. */
+/** Always allowed: no other site can own these names, and port forwarding uses them. */
 const loopback = ['localhost', '127.0.0.1', '::1'];
 
-/** Names that the certificate was asked about; a wildcard has any number. */
+/** Bounds the cache, since a wildcard certificate matches any number of names. */
 const rememberedMax = 1000;
 
 /**
- * Whether a name is this server's: in lower case, without port or brackets.
- *
+ * Returns a check for the `Host` header, as a defence against DNS rebinding. The check takes a
+ * lower-case name without port or brackets.
  * @param named `http.allowHosts`
- * @param certificate the one in use, PEM
+ * @param certificate returns the current HTTPS certificate as PEM
  */
 export const knownHosts = (
   named: readonly string[],

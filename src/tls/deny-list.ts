@@ -1,14 +1,13 @@
-// Whom the cluster shuts out although the certificate is in order: by a node's name, or by a
-// certificate's serial number. The list is replicated state; here it is only read, the same way for
-// the peer port, its diallers and the API.
+// Matches nodes and certificates against the replicated deny-list, by node name or serial number.
+// Peer connections and the API use the same rules.
 import type { X509Certificate } from 'node:crypto';
 import type { DeniedRecord } from '#protocol/member.ts';
 
-/** What of a certificate a denial can name. */
+/** The fields by which the deny-list identifies a certificate. */
 export interface CertificateMarks {
   /** Serial number, upper-case hexadecimal without leading zeros. */
   readonly serial: string;
-  /** Key identifier of the authority that signed it, lower-case; empty when it says none. */
+  /** The authority key identifier in lower-case hexadecimal, or empty if absent. */
   readonly issuer: string;
 }
 
@@ -16,14 +15,13 @@ export interface CertificateMarks {
 const authorityKeyIdentifier =
   /0603551d2304[0-9a-f]{2}30[0-9a-f]{2}80([0-9a-f]{2})((?:[0-9a-f]{2}){1,64})/;
 
-/** A serial number as denials hold it. */
+/** Normalizes a serial number to the form stored in the deny-list. */
 export const canonicalSerial = (serial: string): string =>
   serial
     .replaceAll(':', '')
     .toUpperCase()
     .replace(/^0+(?=.)/, '');
 
-/** What of a certificate a denial can name. */
 export const marksOf = (certificate: X509Certificate): CertificateMarks => {
   const [, size = '00', rest = ''] =
     authorityKeyIdentifier.exec(certificate.raw.toString('hex')) ?? [];
@@ -33,7 +31,7 @@ export const marksOf = (certificate: X509Certificate): CertificateMarks => {
   };
 };
 
-/** Whether a denial is of this node (by its name) or of this certificate. */
+/** Whether a deny-list entry matches the node name or the certificate. */
 export const isDeniedBy = (
   denial: Pick<DeniedRecord, 'name' | 'serial' | 'issuer'>,
   { serial, issuer }: CertificateMarks,
@@ -44,7 +42,7 @@ export const isDeniedBy = (
     denial.serial === serial &&
     (denial.issuer === '' || denial.issuer === issuer));
 
-/** The first denial of a node (by its name) or of a certificate; undefined when there is none. */
+/** The first entry that matches the node name or the certificate. */
 export const denialOf = (
   denied: readonly DeniedRecord[],
   marks: CertificateMarks,

@@ -1,5 +1,5 @@
-// Reads the files that configuration names and checks what they hold. How a file is read (and that
-// its owner and mode are safe) is the caller's part.
+// Loads and validates certificates and keys, at startup and before a reload: syntax, key pairing,
+// chain, validity period, strength and purpose. The caller checks file ownership and permissions.
 
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { CodedError } from '#errors.ts';
@@ -26,9 +26,8 @@ export interface HttpsPaths {
 }
 
 /**
- * What the peer port presents and trusts.
- *
- * @throws CodedError `certificate_invalid`, and what `readFile` throws
+ * Loads and validates the peer port's certificate, key and CA.
+ * @throws CodedError `certificate_invalid`, or the error from `readFile`
  */
 export const loadPeerMaterial = (
   paths: PeerPaths,
@@ -46,9 +45,8 @@ export const loadPeerMaterial = (
 };
 
 /**
- * What the API presents and trusts.
- *
- * @throws CodedError `certificate_invalid`, and what `readFile` throws
+ * Loads and validates the API's certificate, key and optional client CA.
+ * @throws CodedError `certificate_invalid`, or the error from `readFile`
  */
 export const loadHttpsMaterial = (
   paths: HttpsPaths,
@@ -64,20 +62,16 @@ export const loadHttpsMaterial = (
   return material;
 };
 
-// Everything that can be known about certificates and keys before they are used: that they can be
-// read, belong together, lead to the authority, are within their dates, of usable strength and made
-// for the purpose. Used at start and before a reload; whatever fails is told with what to do about
-// it.
 
-/** Who this node is, by its configuration and its data directory. */
+/** This node's identity according to its configuration and data directory. */
 export interface ExpectedNode {
   readonly cluster: ClusterId;
   readonly name: NodeName;
 }
 
-/** A chain longer than this is an attack or a mistake: ours are leaf and root. */
+/** Generous: stockade-certs issues leaves directly from the root. */
 const chainLengthMax = 5;
-/** Two generations of an authority during a rollover, and room for a mistake. */
+/** A CA rotation needs two. The rest is margin. */
 const authoritiesMax = 8;
 const rsaBitsMin = 2048;
 const curves: readonly string[] = ['prime256v1', 'secp384r1', 'secp521r1'];
@@ -121,13 +115,13 @@ const requireDates = (certificate: X509Certificate, what: string, nowMs: number)
   if (nowMs > certificate.validToDate.getTime()) {
     throw invalid(
       `${what} expired on ${certificate.validTo}`,
-      'Renew it with `stockade-certs renew` where the CA keys are ("Renewing" in docs/CERTIFICATES.md); data and membership are not touched by that.',
+      'Renew it with `stockade-certs renew` on the machine with the CA keys ("Renewing" in docs/CERTIFICATES.md). Renewal does not affect data or membership.',
     );
   }
   if (nowMs < certificate.validFromDate.getTime()) {
     throw invalid(
       `${what} is not valid before ${certificate.validFrom}`,
-      'Check the clock of this machine and of the one where it was made.',
+      'Check the clock of this machine and of the machine that issued the certificate.',
     );
   }
 };
@@ -158,11 +152,11 @@ const requireChain = (
   if (broken === -1 && last && authorities.some((authority) => isIssuedBy(last, authority))) return;
   throw invalid(
     `${what} does not lead to the authority that this node trusts`,
-    'Certificate and CA file must be of the same authority; intermediates follow the leaf in its file.',
+    'Use the CA file of the issuer. Put intermediate certificates after the leaf in the certificate file.',
   );
 };
 
-/** The leaf of a chain whose form, key, strength and dates are in order. */
+/** Validates syntax, key, strength and dates. Returns the chain, leaf first. */
 const checkedChain = (
   pem: string,
   keyPem: string,
@@ -174,7 +168,7 @@ const checkedChain = (
   if (!leaf.checkPrivateKey(keyIn(keyPem, what))) {
     throw invalid(
       `the key does not belong to ${what}`,
-      'Put the certificate and the key that were made together side by side; if a renewal was cut off, run it again.',
+      'Install the key that matches the certificate. If a renewal was interrupted, run it again.',
     );
   }
   for (const certificate of [leaf, ...rest]) {
@@ -194,16 +188,15 @@ const checkedAuthorities = (
     requireDates(authority, what, nowMs);
     requireStrength(authority, what);
     if (!authority.ca) {
-      throw invalid(`${what} holds a certificate that is no authority`, 'Name the CA file there.');
+      throw invalid(`${what} contains a certificate that is not a CA`, 'Name the CA file there.');
     }
   }
   return authorities;
 };
 
 /**
- * Checks what the peer port presents and trusts.
- *
- * @throws CodedError `certificate_invalid` with the reason and what to do
+ * Validates the peer port's material.
+ * @throws CodedError `certificate_invalid`
  */
 export const checkPeerMaterial = (
   material: PeerMaterial,
@@ -216,7 +209,7 @@ export const checkPeerMaterial = (
   const identity = certificateIdentityOf(chain[0], [purpose.serverAuth, purpose.clientAuth]);
   if (identity.kind === 'refused') {
     throw invalid(
-      `the peer certificate cannot stand for a node (${identity.reason})`,
+      `the peer certificate is not a valid node certificate (${identity.reason})`,
       'Make one with `stockade-certs node`: server and client purpose, one node URI, no CA.',
     );
   }
@@ -229,10 +222,9 @@ export const checkPeerMaterial = (
 };
 
 /**
- * Checks what the API presents and, if it takes client certificates, whom it trusts for them. The
- * server's own chain may lead to any authority: its clients decide about that.
- *
- * @throws CodedError `certificate_invalid` with the reason and what to do
+ * Validates the API's material. The server certificate may come from any CA, since it is the
+ * clients that verify it.
+ * @throws CodedError `certificate_invalid`
  */
 export const checkHttpsMaterial = (material: HttpsMaterial, nowMs: number): void => {
   const what = 'the HTTPS certificate';
@@ -240,7 +232,7 @@ export const checkHttpsMaterial = (material: HttpsMaterial, nowMs: number): void
   const usages: readonly string[] = leaf.keyUsage ?? [];
   if (leaf.ca || !usages.includes(purpose.serverAuth)) {
     throw invalid(
-      'the HTTPS certificate is not made for a server',
+      'the HTTPS certificate is not a server certificate',
       'Make one with `stockade-certs node`, or ask your authority for one with serverAuth.',
     );
   }

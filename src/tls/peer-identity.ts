@@ -1,6 +1,6 @@
-// Who is at the other end of a peer connection: asked on both sides, after the handshake and before
-// the first application byte counts (security.md 4.3). The certificate alone names the peer; that
-// its key is the member's key, and that it is not denied, is membership's decision.
+// Identifies the remote end of a TLS connection from its certificate: a node, a joining node or an
+// API user. Call these functions after the handshake and before using application data. Membership
+// and the deny-list are checked separately.
 
 import type { X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
@@ -18,7 +18,6 @@ import {
 import { type CertificateMarks, marksOf } from './deny-list.ts';
 import { joinAlpn, type meetAlpn, peerAlpn } from './tls-options.ts';
 
-/** What the handshake itself showed. */
 export interface HandshakeFacts {
   /** The chain leads to our peer CA and is within its dates. */
   readonly authorized: boolean;
@@ -26,15 +25,15 @@ export interface HandshakeFacts {
   readonly sessionReused: boolean;
 }
 
-/** Whom to expect; the accepting side does not know the name beforehand. */
+/** The expected peer. The accepting side does not know the name in advance. */
 export interface ExpectedPeer {
   readonly cluster: ClusterId;
   readonly name: NodeName | undefined;
-  /** What is to be spoken; as peers do, unless said otherwise. */
+  /** Defaults to `peerAlpn`. */
   readonly protocol?: typeof peerAlpn | typeof meetAlpn;
 }
 
-/** A node of our cluster, proved by its certificate. */
+/** A node of this cluster, authenticated by its certificate. */
 export interface ProvedNode extends CertificateMarks {
   readonly kind: 'node';
   readonly name: NodeName;
@@ -43,13 +42,13 @@ export interface ProvedNode extends CertificateMarks {
   /** End of the certificate's validity, milliseconds since 1970. */
   readonly notAfterMs: number;
   /**
-   * With the chain it was shown with. To be kept: on the dialling side Node takes the certificate
-   * out of the connection when it is first asked for, a second time gives the next of the chain.
+   * Includes the presented chain. Keep this object: on the dialing side, a second call to
+   * getPeerX509Certificate() returns the next certificate of the chain.
    */
   readonly certificate: X509Certificate;
 }
 
-/** The node that a certificate proves, or why it proves none. */
+/** Returns the node that a certificate identifies, or the reason for rejecting it. */
 export const peerIdentityOf = (
   certificate: X509Certificate | undefined,
   facts: HandshakeFacts,
@@ -57,7 +56,7 @@ export const peerIdentityOf = (
 ): ProvedNode | Refused => {
   if (!facts.authorized) return refusedFor('not_authorized');
   if (facts.sessionReused) return refusedFor('session_reused');
-  // A client that offers no protocol at all is let through by Node: HTTP must not reach this port.
+  // Node accepts clients that offer no ALPN protocol, so HTTP clients must be rejected here.
   if (facts.alpnProtocol !== (expected.protocol ?? peerAlpn)) return refusedFor('wrong_protocol');
   if (certificate === undefined) return refusedFor('no_certificate');
   const identity = certificateIdentityOf(certificate, [purpose.serverAuth, purpose.clientAuth]);
@@ -77,7 +76,7 @@ export const peerIdentityOf = (
   };
 };
 
-/** The same for a socket whose handshake is over. Once per connection, see `ProvedNode`. */
+/** Identifies the node on a socket. Call it only once per connection; see `ProvedNode`. */
 export const identifyPeer = (socket: TLSSocket, expected: ExpectedPeer): ProvedNode | Refused =>
   peerIdentityOf(
     socket.getPeerX509Certificate(),
@@ -89,16 +88,14 @@ export const identifyPeer = (socket: TLSSocket, expected: ExpectedPeer): ProvedN
     expected,
   );
 
-// Who is at the other end of a first contact (admission.md): the joining node looks for a node of
-// the cluster in its token, the node looks for a key that the handshake proved.
 
-/** A node that can let others in. */
+/** The node that serves a join request. */
 export interface JoinServer {
   readonly kind: 'node';
   readonly name: NodeName;
 }
 
-/** Whoever asks: with a key that it holds, or (first connection) with none. */
+/** A client of the join listener. Its first connection presents no key. */
 export type Applicant =
   | { readonly kind: 'stranger' }
   | { readonly kind: 'key'; readonly keyPin: string };
@@ -106,7 +103,7 @@ export type Applicant =
 const isJoin = (socket: TLSSocket): boolean =>
   socket.alpnProtocol === joinAlpn && !socket.isSessionReused();
 
-/** The node that answers a joining node, or why it is none. For the second connection only. */
+/** Identifies the server on a joining node's second connection, once the CA is known. */
 export const identifyJoinServer = (socket: TLSSocket, cluster: ClusterId): JoinServer | Refused => {
   if (!socket.authorized) return refusedFor('not_authorized');
   if (!isJoin(socket)) return refusedFor('wrong_protocol');
@@ -120,7 +117,7 @@ export const identifyJoinServer = (socket: TLSSocket, cluster: ClusterId): JoinS
     : refusedFor('other_kind');
 };
 
-/** What a joining node's handshake proved: possession of a key. Its certificate signs itself. */
+/** Identifies a joining node. Its self-signed certificate proves only possession of the key. */
 export const identifyApplicant = (socket: TLSSocket): Applicant | Refused => {
   if (!isJoin(socket)) return refusedFor('wrong_protocol');
   const certificate = socket.getPeerX509Certificate();
@@ -128,24 +125,24 @@ export const identifyApplicant = (socket: TLSSocket): Applicant | Refused => {
   return { kind: 'key', keyPin: keyPinOf(certificate) };
 };
 
-// Whom a client certificate names at the API. A connection without one is not refused for it: other
-// credentials may follow. One that is there and wrong is told apart, so that it is audited and
-// never taken for none.
 
-/** A user of our cluster, proved by a certificate of the client CA. */
+/** A user of this cluster, authenticated by a certificate from the client CA. */
 export interface ProvedUser extends CertificateMarks {
   readonly kind: 'user';
   readonly name: UserName;
-  /** End of validity, milliseconds since 1970: from then on the identity is gone, at once. */
+  /** Expiry in milliseconds since 1970. It applies to open connections, with no grace period. */
   readonly notAfterMs: number;
 }
 
-/** No certificate was shown. */
 export interface NoCertificate {
   readonly kind: 'none';
 }
 
-/** The user that a certificate proves; `authorized` is OpenSSL's verdict about its chain. */
+/**
+ * Returns the user that a client certificate identifies. A missing certificate is not an error,
+ * since other credentials may follow. An invalid one is reported so that it can be audited.
+ * `authorized` is the result of OpenSSL's chain verification.
+ */
 export const userIdentityOf = (
   certificate: X509Certificate | undefined,
   facts: { readonly authorized: boolean; readonly sessionReused: boolean },
@@ -166,7 +163,7 @@ export const userIdentityOf = (
   };
 };
 
-/** The same for a socket of the API. Once per connection: what it says does not change. */
+/** Identifies the user on an API socket. The result is constant for the connection. */
 export const identifyUser = (
   socket: TLSSocket,
   cluster: ClusterId,

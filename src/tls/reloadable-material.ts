@@ -1,11 +1,10 @@
-// Certificates and keys that may change while the server runs. All or nothing: what is read and
-// fails a check changes nothing, and the last good material stays in use.
+// Reloads certificates and keys while the server runs. A reload is atomic: if any check fails, the
+// previous material stays in use.
 
 import { isDeepStrictEqual } from 'node:util';
 import { CodedError } from '#errors.ts';
 import type { Logger } from '#telemetry/logger.ts';
 
-/** What a reload came to. */
 export type Reload =
   | { readonly kind: 'unchanged' }
   | { readonly kind: 'reloaded' }
@@ -14,21 +13,19 @@ export type Reload =
 
 /** Holds the material in use. */
 export interface ReloadableMaterial<M> {
-  /** The same object until something changed: listeners compare it to see whether to act. */
+  /** Returns the same object until the files change, so callers can compare by identity. */
   current(): M;
   /**
-   * Reads and checks again.
-   *
-   * @param accept judges what has changed: a CodedError that it throws keeps the old material
+   * Reads and validates the files again.
+   * @param accept an extra check on changed material; throws a CodedError to reject it
    */
   tryReload(accept?: (loaded: M) => void): Reload;
 }
 
 /**
- * Loads for the first time.
- *
- * @param load reads and checks everything, or throws
- * @throws whatever `load` throws: at start there is nothing to fall back on
+ * Performs the initial load.
+ * @param load reads and validates the files
+ * @throws the error from `load`, since there is no previous material at startup
  */
 export const reloadableMaterial = <M>(load: () => M): ReloadableMaterial<M> => {
   let current = load();
@@ -50,28 +47,22 @@ export const reloadableMaterial = <M>(load: () => M): ReloadableMaterial<M> => {
   };
 };
 
-// Notices that certificate files changed, without being told: looks now and then, takes what is in
-// order, keeps the old ones otherwise and says why once.
 
-/**
- * How often it looks: new files count within this. A look costs a millisecond of the loop, most of
- * it the check of signatures.
- */
+/** The polling interval. A poll takes about a millisecond, mostly to verify signatures. */
 export const materialLookEveryMs = 5000;
 
-/** What is watched. */
 export interface MaterialWatchOptions<M> {
   readonly material: ReloadableMaterial<M>;
   /** For the log: `peer` or `https`. */
   readonly what: string;
   readonly log: Pick<Logger, 'info' | 'error'>;
-  /** Judges material that is in order by itself: a CodedError that it throws keeps the old. */
+  /** An extra check on valid material. Throws a CodedError to reject it. */
   readonly accept?: (loaded: M) => void;
-  /** The new material is in use from now on. */
+  /** Called once the new material is in use. */
   readonly onReloaded: (before: M, now: M) => void;
 }
 
-/** See the head of this file. */
+/** Reloads changed files and logs the result. A repeated failure is logged once. */
 export class MaterialWatch<M> {
   readonly #options: MaterialWatchOptions<M>;
   #toldFault = '';
@@ -80,7 +71,7 @@ export class MaterialWatch<M> {
     this.#options = options;
   }
 
-  /** Looks now; what came of it. */
+  /** Checks the files now. */
   look(): Reload {
     const { material, what, log, accept, onReloaded } = this.#options;
     const before = material.current();
@@ -98,6 +89,6 @@ export class MaterialWatch<M> {
     if (error.message === this.#toldFault) return;
     this.#toldFault = error.message;
     const { what, log } = this.#options;
-    log.error({ certificate: what, err: error }, 'certificate files cannot be used: old ones stay');
+    log.error({ certificate: what, err: error }, 'certificate files cannot be used; keeping the previous certificates');
   }
 }

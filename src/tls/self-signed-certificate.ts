@@ -1,5 +1,4 @@
-// A certificate that signs itself: whoever shows it proves that it holds the key, and nothing more.
-// Lives in memory, for an hour.
+// Short-lived, in-memory self-signed certificates. They prove only possession of the key.
 
 import {
   createPrivateKey,
@@ -39,7 +38,6 @@ const extension = (name: Buffer, value: Buffer): Buffer =>
 
 const hourMs = 3_600_000;
 
-/** What it says of its holder. */
 export interface SelfSignedClaim {
   readonly identity: CertificateIdentity;
   readonly commonName: string;
@@ -81,9 +79,6 @@ export const selfSignedCertificate = (claim: SelfSignedClaim): string => {
   return `-----BEGIN CERTIFICATE-----\n${body}\n-----END CERTIFICATE-----\n`;
 };
 
-// A certificate that claims to be a node and that no authority signed: what an attacker can always
-// make. The node shows it to its own port at start and must be refused. Signs itself, lives in
-// memory, proves nothing to anybody.
 
 /** Certificate and key as PEM. */
 export interface ForeignCertificate {
@@ -91,13 +86,16 @@ export interface ForeignCertificate {
   readonly key: string;
 }
 
-/** A self-signed certificate with this identity, valid for an hour around `nowMs`. */
+/**
+ * Forges a certificate for `identity` with a new key, as an attacker could. The startup self-test
+ * checks that the peer port rejects it.
+ */
 export const foreignCertificate = (
   identity: CertificateIdentity,
   nowMs: number,
 ): ForeignCertificate => {
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const key = privateKey.export({ type: 'pkcs8', format: 'pem' }).toString();
-  const claim = { identity, commonName: 'posture probe', key, nowMs };
+  const claim = { identity, commonName: 'TLS self-test', key, nowMs };
   return { certificate: selfSignedCertificate(claim), key };
 };

@@ -1,33 +1,27 @@
-// Every option of every TLS socket, in one place. A listener, a later `setSecureContext` of it and
-// a dialler get the same object from here and nothing added: a context that is made without
-// minVersion falls back to Node's default, and a reload would downgrade the port (security.md D1).
-// Must not read files and must not decide who the other side is (peer-identity.ts does).
+// The TLS options of the peer port, the join listener and the API. Pass the complete options to
+// `setSecureContext` too: omitted ones revert to Node's defaults, so a reload would lower
+// minVersion. peer-identity.ts identifies the remote end.
 import { constants } from 'node:crypto';
 import type { ConnectionOptions, TlsOptions } from 'node:tls';
 import { handshakeTimeoutMs } from '#limits.ts';
 
-/** The application protocol of the peer port; required both ways. */
+/** The ALPN protocol of the peer port. Both sides require it. */
 export const peerAlpn = 'stockade-peer/1';
-/**
- * On the same port: one question and one answer between nodes that know addresses and not yet each
- * other. As strict as the other one.
- */
+/** A single exchange of introductions on the peer port, with the same certificate checks. */
 export const meetAlpn = 'stockade-meet/1';
-/** The one application protocol of the join listener. */
+/** The ALPN protocol of the join listener. */
 export const joinAlpn = 'stockade-join/1';
-/** The one application protocol of the API. */
+/** The ALPN protocol of the API. */
 const httpAlpn = 'http/1.1';
 
-/** What the peer port presents and whom it trusts; all PEM. `ca` is the peer CA and no other. */
+/** The peer port's certificate, key and trusted peer CA, as PEM. */
 export interface PeerMaterial {
   readonly certificate: string;
   readonly key: string;
   readonly ca: string;
 }
 
-/**
- * What the API presents; with `clientCa` it accepts client certificates as an identity. All PEM.
- */
+/** The API's certificate and key, as PEM. `clientCa` enables client certificates. */
 export interface HttpsMaterial {
   readonly certificate: string;
   readonly key: string;
@@ -51,8 +45,8 @@ const suites12 = [
 ];
 
 /**
- * No tickets: a ticket resumes as authorized after the certificate expired, even without a key
- * (D2). No renegotiation: it exists in TLS 1.2 only and serves attackers only.
+ * Session tickets are off because a ticket resumes as authorized without the key, even after the
+ * certificate has expired. TLS 1.2 renegotiation only adds attack surface.
  */
 const secureOptions =
   constants.SSL_OP_NO_TICKET |
@@ -60,7 +54,7 @@ const secureOptions =
   constants.SSL_OP_NO_COMPRESSION |
   constants.SSL_OP_CIPHER_SERVER_PREFERENCE;
 
-/** The hybrid first: what is recorded today stays closed when quantum computers come (T06). */
+/** Prefers the post-quantum hybrid, which protects recorded traffic (threat T06). */
 const groups = 'X25519MLKEM768:X25519:P-256';
 
 const base = { maxVersion: 'TLSv1.3', secureOptions } as const;
@@ -75,15 +69,12 @@ const peer = {
   ALPNProtocols: [peerAlpn],
 } as const;
 
-/**
- * First contact: as strict as the peer port but for the certificate, which the joining node lacks.
- */
+/** Joining uses the peer port's protocol version and ciphers. */
 const join = { ...peer, ALPNProtocols: [joinAlpn] } as const;
 
 /**
- * For `tls.createServer` of the join listener. The joining node's certificate signs itself: it
- * proves the key in the handshake and nothing else, so nobody is refused for it here and nobody is
- * believed for it either (join-identity.ts).
+ * Server options of the join listener. A joining node's certificate is self-signed, so its chain is
+ * not verified. See `identifyApplicant`.
  */
 export const joinServerOptions = (material: PeerMaterial): TlsOptions => ({
   ...peerServerOptions(material),
@@ -92,8 +83,8 @@ export const joinServerOptions = (material: PeerMaterial): TlsOptions => ({
 });
 
 /**
- * For the joining node's first connection, which sends nothing and believes nothing but what the
- * pin in its token confirms: there is no authority yet that could be checked.
+ * Options for a joining node's first connection, which only fetches the CA certificate. The caller
+ * must compare that with the pin in its token.
  */
 export const joinFetchOptions = (): ConnectionOptions => ({
   ...join,
@@ -102,8 +93,8 @@ export const joinFetchOptions = (): ConnectionOptions => ({
 });
 
 /**
- * For the joining node's second connection: `ca` is the pinned authority and no other. Whoever
- * dials must ask `identifyJoinServer` in 'secureConnect', before the first byte is sent.
+ * Options for a joining node's second connection. `ca` must be the pinned CA. Call
+ * `identifyJoinServer` on 'secureConnect', before sending anything.
  */
 export const joinDialOptions = (material: PeerMaterial): ConnectionOptions => ({
   ...peerDialOptions(material),
@@ -121,8 +112,8 @@ export const peerServerOptions = (material: PeerMaterial): TlsOptions => ({
 });
 
 /**
- * For `tls.connect` to a peer port. Host names play no part in who a peer is: whoever dials must
- * ask `identifyPeer` in 'secureConnect', before the first byte is sent.
+ * Options for connecting to a peer. Host names are not verified: call `identifyPeer` on
+ * 'secureConnect', before sending anything.
  */
 export const peerDialOptions = (material: PeerMaterial): ConnectionOptions => ({
   ...peer,
@@ -132,21 +123,20 @@ export const peerDialOptions = (material: PeerMaterial): ConnectionOptions => ({
   checkServerIdentity: () => undefined,
 });
 
-/** For `tls.connect` to a peer port in order to meet whoever is there; see `peerDialOptions`. */
+/** Like `peerDialOptions`, for exchanging introductions. */
 export const meetDialOptions = (material: PeerMaterial): ConnectionOptions => ({
   ...peerDialOptions(material),
   ALPNProtocols: [meetAlpn],
 });
 
 /**
- * For the API's listener and for each `setSecureContext` of it. A client certificate is optional: a
- * connection with none, or with one that does not verify, is a connection without that identity
- * (`identifyUser` tells them apart).
+ * Server options of the API. Client certificates are optional, and an invalid one does not fail the
+ * handshake: `identifyUser` reports it.
  */
 export const httpsServerOptions = (material: HttpsMaterial): TlsOptions => ({
   ...base,
   minVersion: 'TLSv1.2',
-  // In TLS 1.2 a certificate's own curve must be among them; bought ones come on P-384 too.
+  // TLS 1.2 requires the certificate's curve in this list, and public CAs also issue P-384.
   ecdhCurve: `${groups}:P-384`,
   ciphers: [...suites13, ...suites12].join(':'),
   ALPNProtocols: [httpAlpn],

@@ -1,7 +1,6 @@
-// Members whose address changed are found again: this node answers whoever meets it on its peer
-// port, and while members are missing, or it knows none yet, it meets whoever is at the addresses
-// that configuration or discovery yields. An address is learnt only of a node whose certificate,
-// key and disk are those on record.
+// Finds members whose address has changed. While a member is unreachable, or none is known, this
+// node exchanges introductions with every discovered address. It accepts a new address only if the
+// node's key and store ID match the cluster record.
 import type { Discovery } from '#cluster/discovery/discovery.ts';
 import type { Members } from '#cluster/membership/members.ts';
 import { peerPermissions } from '#cluster/peers/peer-permissions.ts';
@@ -16,12 +15,11 @@ import type { PeerMaterial } from '#tls/tls-options.ts';
 import { type Introduction, ownInitialMember } from './introduction.ts';
 import { answerMeeting, type MeetingSocket, type Met, meetAll } from './introduction-exchange.ts';
 
-/** How often it is looked; a registration in a store is kept alive with it. */
+/** Each poll also renews this node's registration in Consul or etcd. */
 const lookEveryMs = 5000;
-/** The first time: a node that comes back under a new address is missed. */
+/** Short, because this node may itself have restarted at a new address. */
 const firstLookMs = 500;
 
-/** What it needs of the node. */
 export interface AcquaintancesContext {
   readonly config: NodeConfig;
   readonly identity: DirectoryIdentity;
@@ -31,13 +29,12 @@ export interface AcquaintancesContext {
   readonly members: Members;
   readonly discovery: Discovery;
   readonly isUp: (name: string) => boolean;
-  /** Asks the members that can be reached where the others are. */
+  /** Requests the other members' addresses from the reachable voters. */
   readonly ask: () => void;
-  /** Whom to dial changed. */
+  /** Called when a peer address has changed. */
   readonly onTold: () => void;
 }
 
-/** See the head of this file. */
 export class Acquaintances {
   readonly #context: AcquaintancesContext;
   readonly #run: string;
@@ -51,13 +48,12 @@ export class Acquaintances {
     this.#timer = setTimeout(() => void this.#look(), firstLookMs);
   }
 
-  /** Nobody is looked for any more. */
   close(): void {
     this.#closed = true;
     clearTimeout(this.#timer);
   }
 
-  /** A node wants to meet this one. */
+  /** Responds to an incoming introduction. */
   answer(socket: MeetingSocket, proved: ProvedNode): void {
     answerMeeting(socket, proved, (met) => {
       const stranger = this.#judge(met, proved);
@@ -65,7 +61,7 @@ export class Acquaintances {
     });
   }
 
-  /** Why a node is none of the members; empty for a member, whose address is learnt then. */
+  /** Returns why the node is not a member. For a member, records its address and returns ''. */
   #judge({ says }: Met, proved: Pick<ProvedNode, 'name' | 'keyPin'>): string {
     const { members, onTold } = this.#context;
     const stranger = members.strangeness({ ...proved, storeId: storeIdFrom(says.storeId) });
@@ -78,11 +74,11 @@ export class Acquaintances {
     const { config, identity, material, members } = this.#context;
     const { storeId, peerAddress, apiUrl } = ownInitialMember(config, identity, material());
     return {
-      ...{ storeId, peerAddress, apiUrl, run: this.#run },
+      storeId, peerAddress, apiUrl, run: this.#run,
       stage: members.all.length === 0 ? 'joining' : 'member',
       expect: 0,
       seen: [],
-      ...{ obstacle: '', pledge: '', founding: '', ask: '' },
+      obstacle: '', pledge: '', founding: '', ask: '',
       stranger,
     };
   }
@@ -101,7 +97,7 @@ export class Acquaintances {
       this.#failure = '';
     } catch (error) {
       const failure = error instanceof Error ? error.message : String(error);
-      if (failure !== this.#failure) log.warn({ failure }, 'discovery fails');
+      if (failure !== this.#failure) log.warn({ failure }, 'discovery failed');
       this.#failure = failure;
     }
     if (!this.#closed) this.#timer = setTimeout(() => void this.#look(), lookEveryMs);

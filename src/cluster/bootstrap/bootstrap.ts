@@ -1,6 +1,6 @@
-// A node without a cluster looks for the others and forms one with them, or finds that it exists.
-// Nothing is served meanwhile but meetings on the peer port. What may be done when is decided in
-// founding.ts; here it is dialled, promised, and written down.
+// Forms a new cluster with the discovered nodes, or detects that it already exists. Until then the
+// node serves only introductions. initial-configuration.ts makes the decisions; this module does
+// the network and disk I/O.
 import type { Discovery } from '#cluster/discovery/discovery.ts';
 import { writeBootstrap } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
@@ -24,24 +24,21 @@ import {
 import { type InitialMember, type Introduction, ownInitialMember } from './introduction.ts';
 import { answerMeeting, type Met, meetAll, meetAt } from './introduction-exchange.ts';
 
-/** Between two rounds. */
 const roundEveryMs = 500;
-/** What keeps a node waiting is said again after this long. */
+/** How often an unchanged reason for waiting is logged. */
 const sayAgainMs = 30_000;
-/** A view this old says nothing of now. */
+/** No commitment is made from a view older than this. */
 const viewMsMax = 10_000;
 
-/** What forming needs of the node. */
 export interface FormingOptions
   extends Pick<NodeLoopOptions, 'config' | 'effects' | 'log' | 'identity' | 'material'> {
   readonly discovery: Discovery;
 }
 
 /**
- * Resolves when the cluster exists with this node: to its first members where this node is the one
- * that creates it, and has that on its disk; to undefined where another one did.
- *
- * @throws CodedError `config_invalid` when waiting cannot help, with what to do
+ * Waits until this node belongs to a cluster. Returns the initial members, already persisted, if
+ * this node created the cluster, and undefined if another node did.
+ * @throws CodedError `config_invalid` if waiting cannot resolve the problem
  */
 export const formCluster = async (
   options: FormingOptions,
@@ -80,7 +77,7 @@ class Forming {
   #pledge: Pledge | undefined;
   #view: View;
   #viewMs = Number.NEGATIVE_INFINITY;
-  /** Digest of the founding that this node is making. */
+  /** Digest of the initial configuration that this node is proposing, or empty. */
   #founding = '';
   #ended = false;
   #said = '';
@@ -92,10 +89,10 @@ class Forming {
     this.#self = ownInitialMember(config, identity, material());
     this.#run = Buffer.from(effects.random.bytes(16)).toString('hex');
     this.#pledge = readPledge(config.node.data, effects.files);
-    this.#view = this.#viewOf([], ['nobody was looked for yet'], this.#pledge);
+    this.#view = this.#viewOf([], ['discovery has not run yet'], this.#pledge);
   }
 
-  /** Promises nothing any more. */
+  /** Stops making commitments. */
   end(): void {
     this.#ended = true;
   }
@@ -118,7 +115,7 @@ class Forming {
           break;
         }
         case 'agree':
-          this.#say(`all have met; ${decision.creator.name} creates the cluster`);
+          this.#say(`all nodes found; waiting for ${decision.creator.name} to create the cluster`);
           break;
         case 'wait':
           this.#say(decision.why);
@@ -128,7 +125,7 @@ class Forming {
     }
   }
 
-  /** What whoever dialled is told; a promise it asks for is on the disk before. */
+  /** Responds to an introduction. A commitment is persisted before it is reported. */
   answer(met: Met): Introduction {
     if (met.says.ask !== '') this.#maybePromise(met);
     return this.#introduction('');
@@ -146,13 +143,13 @@ class Forming {
     const pledge = { founding: says.ask, creator: name, creatorStoreId: says.storeId };
     writePledge(config.node.data, pledge, effects);
     this.#pledge = pledge;
-    log.info({ creator: name }, 'promised to be part of this founding and of no other');
+    log.info({ creator: name }, 'committed to an initial cluster configuration');
   }
 
-  /** One round: everybody at every known address is met again. */
+  /** Exchanges introductions with every discovered address. */
   async #look(): Promise<void> {
     const { discovery, effects, config, identity, material } = this.#options;
-    // A word of before the promise says nothing about it.
+    // Only responses requested after a commitment was made can release it.
     const pledge = this.#pledge;
     const { met, unexplained } = await meetAll(discovery, this.#introduction(''), {
       cluster: identity.cluster,
@@ -174,7 +171,7 @@ class Forming {
   #introduction(ask: string): Introduction {
     const { storeId, peerAddress, apiUrl } = this.#self;
     return {
-      ...{ storeId, peerAddress, apiUrl, run: this.#run },
+      storeId, peerAddress, apiUrl, run: this.#run,
       stage: 'forming',
       expect: this.#view.expect,
       seen: [this.#self, ...othersOf(this.#view).map(initialMemberOf)],
@@ -186,7 +183,7 @@ class Forming {
     };
   }
 
-  /** Has all of the others promise; a text says who did not. */
+  /** Collects commitments from the other initial members. Returns the reason if that fails. */
   async #maybeFound(
     initialMembers: readonly InitialMember[],
     digest: string,
@@ -210,13 +207,13 @@ class Forming {
     if (address === undefined) return `${name} has no address`;
     const context = { cluster: identity.cluster, material };
     const met = await meetAt(address.host, address.port, this.#introduction(digest), context);
-    if (typeof met === 'string') return `${name} does not promise: ${met}`;
+    if (typeof met === 'string') return `${name} did not commit to the bootstrap: ${met}`;
     const same = met.name === name && met.keyPin === keyPin && met.says.storeId === storeId;
     if (same && met.says.pledge === digest) return undefined;
-    return `${name} does not promise yet`;
+    return `${name} has not committed to the bootstrap yet`;
   }
 
-  /** Where there is a common memory, nobody else may have founded a cluster by it. */
+  /** Claims the bootstrap key in Consul or etcd, so that one prefix yields only one cluster. */
   async #claim(
     initialMembers: readonly InitialMember[],
     digest: string,
@@ -228,14 +225,14 @@ class Forming {
       stands = await this.#options.discovery.claim(wanted);
     } catch (error) {
       this.#founding = '';
-      return `the founding cannot be written down: ${error instanceof Error ? error.message : 'why is not known'}`;
+      return `cannot write the bootstrap key: ${error instanceof Error ? error.message : 'unknown error'}`;
     }
     if (stands === wanted) return undefined;
     throw new CodedError(
       'config_invalid',
-      `a cluster was founded here before, with others: ${stands.replace(/^\S+ /, '').slice(0, 200)}`,
+      `a cluster was already bootstrapped with other members: ${stands.replace(/^\S+ /, '').slice(0, 200)}`,
       {
-        hint: 'Let this node in there with a token; or, if that cluster is no more, remove the key `founding` from the store.',
+        hint: 'Join that cluster with a token. If it no longer exists, delete the key `bootstrap` from the discovery store.',
       },
     );
   }
@@ -244,8 +241,8 @@ class Forming {
     const { config, effects, log } = this.#options;
     const members = initialMembers.map(
       ({ name, storeId, keyPin, peerAddress, apiUrl }): MemberRecord => ({
-        ...{ name: nodeNameFrom(name), storeId: storeIdFrom(storeId) },
-        ...{ keyPin, peerAddress, apiUrl },
+        name: nodeNameFrom(name), storeId: storeIdFrom(storeId),
+        keyPin, peerAddress, apiUrl,
       }),
     );
     writeBootstrap(config.node.data, members, effects);

@@ -1,5 +1,6 @@
-// `<data>/pledge.json`: the promise to be part of one founding of a cluster and of no other. On the
-// disk before it is given; removed when the cluster is there. Format: docs/formats/pledge.md.
+// `<data>/bootstrap-commitment.json` binds this node to one initial configuration. It is synced
+// before the commitment is sent and removed once the cluster exists. Format:
+// docs/formats/bootstrap-commitment.md.
 import { join } from 'node:path';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
@@ -12,7 +13,8 @@ const formatVersion = 1;
 const fileName = 'pledge.json';
 
 /**
- * The promise, if there is one. @throws CodedError `data_directory_foreign` when it cannot be read
+ * Returns the stored commitment, if any.
+ * @throws CodedError `data_directory_foreign` if the file is malformed
  */
 export const readPledge = (directory: string, files: FileSystem): Pledge | undefined => {
   const path = join(directory, fileName);
@@ -42,7 +44,7 @@ const pledgeFrom = (text: string): Pledge | undefined => {
   };
 };
 
-/** Writes it; returns when it is on the disk. */
+/** Writes the commitment atomically and durably. */
 export const writePledge = (
   directory: string,
   pledge: Pledge,
@@ -52,7 +54,7 @@ export const writePledge = (
   writeFileAtomically({ path: join(directory, fileName), content: Buffer.from(text) }, effects);
 };
 
-/** Forgets it, if there is one. */
+/** Removes the file if it exists. */
 export const forgetPledge = (directory: string, files: FileSystem): void => {
   const path = join(directory, fileName);
   if (files.status(path) === undefined) return;

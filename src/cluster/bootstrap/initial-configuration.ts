@@ -1,66 +1,65 @@
-// Whether a cluster may be created now, by whom, and with whom. Pure. One cluster or none: it is
-// created only by the smallest name among exactly as many nodes as expected, when each of them has
-// met the same ones, when nobody at any known address is left unexplained, and when each has
-// promised, on its disk, to be part of this founding and of no other.
+// Decides whether a cluster may be created, and by which node. To prevent two clusters, exactly the
+// expected number of nodes must have found each other, every discovered address must have
+// responded, and each node must have durably committed to the same configuration. The node with the
+// smallest name then creates the cluster. No I/O.
 import type { HostPort } from '#transport/peer-address.ts';
 import { foundingDigest, type InitialMember } from './introduction.ts';
 import type { Met } from './introduction-exchange.ts';
 
-/** A promise on this node's disk. */
+/** A node's persisted commitment to one initial configuration. */
 export interface Pledge {
-  /** Digest of the founding. */
+  /** Digest of the initial configuration. */
   readonly founding: string;
-  /** Who makes it: only this node, on this disk, can ever create that cluster. */
+  /** Only this node, with this store ID, can create that cluster. */
   readonly creator: string;
   readonly creatorStoreId: string;
 }
 
 /** A node at an address. */
 export interface MetAt extends Met {
-  /** As an operator knows it. */
+  /** The address as configured or discovered, for messages. */
   readonly address: string;
-  /** Where it answered. */
+  /** The resolved address that responded. */
   readonly at: HostPort;
 }
 
-/** What one node knows after a round of dialling. */
+/** What this node knows after one round of introductions. */
 export interface View {
   readonly self: InitialMember;
   readonly run: string;
   readonly expect: number;
   readonly met: readonly MetAt[];
-  /** Addresses where nobody was met, each with its reason, as a sentence. */
+  /** One message for each address that did not respond. */
   readonly unexplained: readonly string[];
   readonly pledge: Pledge | undefined;
 }
 
-/** What follows from it. */
 export type Decision =
   | { readonly kind: 'wait'; readonly why: string }
   /** Waiting will not help. */
   | { readonly kind: 'refuse'; readonly why: string; readonly hint: string }
-  /** The cluster exists, and this node is on its record. */
+  /** The cluster exists and this node is a member. */
   | { readonly kind: 'follow'; readonly by: string }
-  /** All agree, and this node is the one that creates it, once all have promised. */
+  /** All nodes agree. This node creates the cluster once the others have committed. */
   | {
       readonly kind: 'found';
       readonly initialMembers: readonly InitialMember[];
       readonly digest: string;
     }
-  /** All agree; another one creates it. */
+  /** All nodes agree. Another node creates the cluster. */
   | { readonly kind: 'agree'; readonly creator: InitialMember; readonly digest: string };
 
 const wait = (why: string): Decision => ({ kind: 'wait', why });
 const refuse = (why: string, hint: string): Decision => ({ kind: 'refuse', why, hint });
 
-/** The others that were met, each once; a node may be met at several addresses. */
+/** The other nodes, deduplicated because a node may respond at several addresses. */
 export const othersOf = ({ met, run }: Pick<View, 'met' | 'run'>): readonly MetAt[] => {
   const byRun = new Map(met.map((node) => [node.says.run, node]));
   byRun.delete(run);
   return [...byRun.values()];
 };
 
-/** A node that was met, as it would be recorded. */
+/** The member record for a contacted node. */
 export const initialMemberOf = ({ name, keyPin, says }: Met): InitialMember => ({
   name,
   keyPin,
@@ -69,10 +68,9 @@ export const initialMemberOf = ({ name, keyPin, says }: Met): InitialMember => (
   apiUrl: says.apiUrl,
 });
 
-/** See the head of this file. */
 export const decide = (view: View): Decision => obstacleTo(view) ?? agreed(view, othersOf(view));
 
-/** What this node itself has against a founding, whatever the others think of it. */
+/** What prevents a bootstrap from this node's point of view. */
 const obstacleTo = (view: View): Decision | undefined => {
   const others = othersOf(view);
   return (
@@ -84,7 +82,7 @@ const obstacleTo = (view: View): Decision | undefined => {
   );
 };
 
-/** That, as others are told it; empty when there is nothing. */
+/** The obstacle as reported to other nodes, or empty if there is none. */
 export const obstacleText = (view: View): string => {
   const obstacle = obstacleTo(view);
   return obstacle === undefined || !('why' in obstacle) ? '' : obstacle.why.slice(0, 400);
@@ -95,7 +93,7 @@ const twins = ({ self }: View, others: readonly MetAt[]): Decision | undefined =
   if (own !== undefined) {
     return refuse(
       `another process is ${self.name} too, at ${own.address}`,
-      'Stop one of them: a name belongs to one node. A copied directory is no node of its own.',
+      'Stop one of them. Each node needs its own name and a data directory that is not a copy.',
     );
   }
   for (const node of others) {
@@ -109,7 +107,7 @@ const twins = ({ self }: View, others: readonly MetAt[]): Decision | undefined =
   return undefined;
 };
 
-/** A cluster that exists is never founded a second time. */
+/** Prevents bootstrapping an existing cluster a second time. */
 const existing = ({ self }: View, others: readonly MetAt[]): Decision | undefined => {
   const members = others.filter(({ says }) => says.stage === 'member');
   const host = members.find(({ says }) => says.stranger === '');
@@ -118,7 +116,7 @@ const existing = ({ self }: View, others: readonly MetAt[]): Decision | undefine
   if (member === undefined) return undefined;
   return refuse(
     `${member.name} at ${member.address} is a member of a cluster already, and not with this node: ${member.says.stranger}`,
-    `Let ${self.name} in with a token (stockade admit ${self.name}), or, if that cluster is a left-over, stop ${member.name} and empty its directory.`,
+    `Join with a token (stockade admit ${self.name}). If that cluster is obsolete, stop ${member.name} and empty its data directory.`,
   );
 };
 
@@ -136,7 +134,7 @@ const contradiction = (view: View, others: readonly MetAt[]): Decision | undefin
     const names = [self.name, ...others.map(({ name }) => name)].sort().join(', ');
     return refuse(
       `${others.length + 1} nodes meet (${names}), but ${expect} are expected`,
-      'Stop those that do not belong to it, or set cluster.bootstrapExpect to their number on all.',
+      'Stop the extra nodes, or set cluster.bootstrapExpect to the actual number on every node.',
     );
   }
   return undefined;
@@ -156,13 +154,13 @@ const incomplete = (view: View, others: readonly MetAt[]): Decision | undefined 
   return wait(`${view.expect} nodes have met, but an address is left: ${unexplained}`);
 };
 
-/** A promise binds until its creator, and nobody else can know, says that it makes another one. */
+/** A commitment holds until its creator reports that it has abandoned that configuration. */
 const pledged = ({ pledge, self }: View, others: readonly MetAt[]): Decision | undefined => {
   if (pledge === undefined) return undefined;
   const initialMembers = [self, ...others.map(initialMemberOf)];
   if (pledge.founding === foundingDigest(initialMembers)) return undefined;
   return wait(
-    `this node promised ${pledge.creator} to found a cluster with others than these; it waits for ${pledge.creator}, or for an empty directory`,
+    `this node committed to a different initial configuration from ${pledge.creator}; start ${pledge.creator} or empty this node's data directory`,
   );
 };
 
@@ -174,18 +172,18 @@ const agreed = ({ self }: View, others: readonly MetAt[]): Decision => {
   const [creator = self] = initialMembers;
   const different = others.find(({ says }) => foundingDigest(says.seen) !== digest);
   if (different !== undefined) {
-    return wait(`${different.name} has met others than ${self.name} so far`);
+    return wait(`${different.name} has found different nodes than ${self.name} so far`);
   }
   const blocked = others.find(({ says }) => says.obstacle !== '');
   if (blocked !== undefined) return wait(`${blocked.name} waits: ${blocked.says.obstacle}`);
   const bound = others.find(({ says }) => says.pledge !== '' && says.pledge !== digest);
-  if (bound !== undefined) return wait(`${bound.name} promised to be part of another founding`);
+  if (bound !== undefined) return wait(`${bound.name} committed to a different initial configuration`);
   return creator.name === self.name
     ? { kind: 'found', initialMembers, digest }
     : { kind: 'agree', creator, digest };
 };
 
-/** Whether a promise is void: its creator, on the same disk, is making none or another one. */
+/** Whether the creator, with the same store ID, no longer proposes the committed configuration. */
 export const isReleased = (pledge: Pledge, met: readonly Met[]): boolean =>
   met.some(
     ({ name, says }) =>

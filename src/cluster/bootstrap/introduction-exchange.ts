@@ -1,6 +1,5 @@
-// Two nodes meet: one dials an address, both prove by their certificates that they are nodes of the
-// cluster, each says one thing, and the connection ends. It tells who is at an address; it makes
-// nobody a member.
+// Exchanges introductions over a short-lived, mutually authenticated connection, with one message
+// in each direction. This identifies the node at an address and does not change the membership.
 
 import { connect, type TLSSocket } from 'node:tls';
 import type { Discovery, Place } from '#cluster/discovery/discovery.ts';
@@ -17,28 +16,26 @@ import {
   introductionBytesMax,
 } from './introduction.ts';
 
-/** Dial, handshake, question and answer. */
+/** Covers connecting, the handshake, the request and the response. */
 const meetTimeoutMs = 5000;
-/** The one kind of frame. */
 const introductionFrame = 1;
 
-/** A connection of somebody who wants to meet this node. */
+/** An incoming connection that negotiated the introduction protocol. */
 export type MeetingSocket = TLSSocket;
 
-/** A node that was met. */
+/** An authenticated node and its introduction. */
 export interface Met {
   readonly name: NodeName;
   readonly keyPin: string;
   readonly says: Introduction;
 }
 
-/** Whom this node is. */
 export interface MeetContext {
   readonly cluster: ClusterId;
   readonly material: () => PeerMaterial;
 }
 
-/** Meets whoever is at host and port; a text says why nobody was met. */
+/** Exchanges introductions with one address. Returns the reason as a string on failure. */
 export const meetAt = (
   host: string,
   port: number,
@@ -47,16 +44,16 @@ export const meetAt = (
 ): Promise<Met | string> =>
   new Promise((resolve) => {
     const socket = connect({ ...meetDialOptions(material()), host, port });
-    let why = 'it hung up without a word';
+    let why = 'the connection closed without a response';
     const overdue = setTimeout(() => {
-      why = 'it does not answer';
+      why = 'timed out';
       socket.destroy();
     }, meetTimeoutMs);
     let proved: ProvedNode | undefined;
     socket.on('error', (error: NodeJS.ErrnoException) => {
       const { authorizationError } = socket;
       why = authorizationError
-        ? `it is no node of this cluster (${String(authorizationError)})`
+        ? `not a node of this cluster (${String(authorizationError)})`
         : (error.code ?? error.message);
     });
     socket.once('close', () => {
@@ -66,7 +63,7 @@ export const meetAt = (
     socket.once('secureConnect', () => {
       const peer = identifyPeer(socket, { cluster, name: undefined, protocol: meetAlpn });
       if (peer.kind === 'refused') {
-        why = `it is no node of this cluster (${peer.reason})`;
+        why = `not a node of this cluster (${peer.reason})`;
         socket.destroy();
         return;
       }
@@ -78,7 +75,7 @@ export const meetAt = (
       (payload) => {
         const says = decodeIntroduction(payload);
         if (proved === undefined) return;
-        if (says === undefined) why = 'what it says cannot be read';
+        if (says === undefined) why = 'malformed introduction';
         else resolve({ name: proved.name, keyPin: proved.keyPin, says });
         socket.destroy();
       },
@@ -89,7 +86,7 @@ export const meetAt = (
     );
   });
 
-/** Answers whoever dialled; `answer` may take its time, but not longer than the dialler waits. */
+/** Reads one introduction, sends the response and closes the connection. */
 export const answerMeeting = (
   socket: MeetingSocket,
   { name, keyPin }: ProvedNode,
@@ -123,22 +120,20 @@ const hearOne = (
     onBroken,
     onFrame: (kind, payload) => {
       if (kind === introductionFrame) onHeard(Buffer.from(payload));
-      else onBroken('it says something else');
+      else onBroken('unexpected frame kind');
       return false;
     },
   });
 };
 
-// Meets whoever is at the places that discovery yields, all at once.
 
-/** Who was met, and at which places nobody was. */
 export interface Round {
   readonly met: readonly MetAt[];
-  /** Sentences. */
+  /** One message for each failure. */
   readonly unexplained: readonly string[];
 }
 
-/** Never rejects: what discovery cannot say is unexplained. */
+/** Contacts all discovered addresses in parallel. Never rejects: failures are in the result. */
 export const meetAll = async (
   discovery: Discovery,
   own: Introduction,
@@ -163,7 +158,7 @@ const meetAtPlace = async (
   own: Introduction,
   context: MeetContext,
 ): Promise<MetAt | string> => {
-  let why = 'no such host is known here';
+  let why = 'host not found';
   for (const at of addresses) {
     const met = await meetAt(at.host, at.port, own, context);
     if (typeof met !== 'string') return { ...met, address: text, at };

@@ -1,5 +1,5 @@
-// What nodes that meet say to each other: one message each way, JSON in one frame. The certificate
-// names who says it; everything in it is a claim. Strict: what is not as described is not read.
+// The message that nodes exchange during bootstrap and address refresh: JSON in one frame,
+// validated strictly. The certificate authenticates the sender, but the content is unverified.
 
 import { hash, X509Certificate } from 'node:crypto';
 import { addressText, type NodeConfig } from '#config/config.ts';
@@ -8,15 +8,14 @@ import { keyPinOf } from '#tls/certificate.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { hostPortFrom } from '#transport/peer-address.ts';
 
-/** Version of the message. */
 const formatVersion = 1;
-/** Largest message: a few hundred bytes for each node that was met. */
+/** A message takes a few hundred bytes per listed node. */
 export const introductionBytesMax = 64 * 1024;
-/** Nodes in one message: far more than ever form a cluster together. */
+/** Far more nodes than ever bootstrap together. */
 export const companionsMax = 64;
 const textLengthMax = 400;
 
-/** A node as it wants to be recorded. */
+/** A node's entry in the initial configuration. */
 export interface InitialMember {
   readonly name: string;
   readonly storeId: string;
@@ -29,36 +28,35 @@ export interface InitialMember {
 }
 
 /**
- * `forming`: without a cluster, looking for the others. `joining`: it runs and waits for the
- * cluster that it belongs to. `member`: it has a cluster's record.
+ * `forming`: bootstrapping. `joining`: running, but without a cluster record yet. `member`: has a
+ * cluster record.
  */
 export type Stage = 'forming' | 'joining' | 'member';
 
-/** What one node says. */
 export interface Introduction {
   readonly storeId: string;
-  /** Of this run of the node: two runs that say the same name are two nodes. */
+  /** Random for each process start. Detects two processes with the same name. */
   readonly run: string;
   readonly peerAddress: string;
   readonly apiUrl: string;
   readonly stage: Stage;
-  /** With how many it forms a cluster; 0 when it does not. */
+  /** `cluster.bootstrapExpect`, or 0 if the sender is not bootstrapping. */
   readonly expect: number;
-  /** Whom it has met by dialling, itself among them. */
+  /** The nodes that the sender has contacted, including itself. */
   readonly seen: readonly InitialMember[];
-  /** What keeps it from agreeing to anything; empty: nothing. */
+  /** Why the sender cannot bootstrap, or empty. */
   readonly obstacle: string;
-  /** Digest of the founding that it promised to be part of; empty: none. */
+  /** Digest of the configuration that the sender has committed to, or empty. */
   readonly pledge: string;
-  /** Digest of the founding that it is making; empty: none. */
+  /** Digest of the configuration that the sender is proposing, or empty. */
   readonly founding: string;
-  /** Digest of the founding that the other one is to promise; empty: nothing is asked. */
+  /** Digest of the configuration that the receiver should commit to, or empty. */
   readonly ask: string;
-  /** As a member: whether the other one is on record; empty: yes. Else why not. */
+  /** Sent by members: why the receiver is not a member, or empty if it is. */
   readonly stranger: string;
 }
 
-/** The same initial members in any order, and as many as expected, give the same digest. */
+/** Identifies an initial configuration, regardless of member order. */
 export const foundingDigest = (initialMembers: readonly InitialMember[]): string =>
   hash(
     'sha256',
@@ -69,11 +67,10 @@ export const foundingDigest = (initialMembers: readonly InitialMember[]): string
     ),
   );
 
-/** The message's bytes. */
 export const encodeIntroduction = (introduction: Introduction): Buffer =>
   Buffer.from(JSON.stringify({ version: formatVersion, ...introduction }));
 
-/** The message, or undefined for anything else. */
+/** Returns undefined for a malformed message. */
 export const decodeIntroduction = (bytes: Buffer): Introduction | undefined => {
   if (bytes.length > introductionBytesMax) return undefined;
   let value: unknown;
@@ -115,8 +112,8 @@ const introductionFrom = (value: unknown): Introduction | undefined => {
   const initialMembers = seen.map(initialMemberFrom);
   if (!initialMembers.every((initialMember) => initialMember !== undefined)) return undefined;
   return {
-    ...{ storeId, run, peerAddress, apiUrl, stage, expect, seen: initialMembers },
-    ...{ obstacle, pledge, founding, ask, stranger },
+    storeId, run, peerAddress, apiUrl, stage, expect, seen: initialMembers,
+    obstacle, pledge, founding, ask, stranger,
   };
 };
 
@@ -128,9 +125,8 @@ const initialMemberFrom = (value: unknown): InitialMember | undefined => {
   return sound ? { name, storeId, keyPin, peerAddress, apiUrl } : undefined;
 };
 
-// This node as it wants to be recorded by its cluster.
 
-/** Name and disk of its directory, key of its certificate, addresses of its configuration. */
+/** This node's entry for the initial configuration. */
 export const ownInitialMember = (
   { peer, http }: NodeConfig,
   { name, store }: DirectoryIdentity,

@@ -1,5 +1,5 @@
-// Places from Consul's keys: each node keeps its address there under a session, which deletes the
-// key when the node says no longer that it lives. A session that is lost is made again.
+// Discovery through Consul's key-value store. Each node registers its address under a session, so
+// the key is deleted when the node stops renewing it. An expired session is recreated.
 import {
   type Discovery,
   foundingKey,
@@ -14,16 +14,15 @@ import {
 } from './discovery.ts';
 import { askStore, type StoreAccess, type StoreRequest } from './json-request.ts';
 
-/** Which Consul, and who asks. */
 export interface ConsulSettings extends Registration {
   readonly access: StoreAccess;
-  /** ACL token; empty: none is sent. */
+  /** The ACL token, or empty to send none. */
   readonly token: string;
-  /** Empty: the agent's own. */
+  /** Empty for the agent's datacenter. */
   readonly datacenter: string;
 }
 
-/** Nothing is asked before `places` is. */
+/** Connects and registers on the first lookup. */
 export const consulDiscovery = (settings: ConsulSettings): Discovery =>
   new ConsulDiscovery(settings);
 
@@ -44,7 +43,7 @@ class ConsulDiscovery implements Discovery {
     );
     if (status === 404) return [];
     const values: unknown = JSON.parse(text);
-    if (!Array.isArray(values)) throw new Error('Consul gives no list of keys');
+    if (!Array.isArray(values)) throw new Error('Consul did not return a list of keys');
     return Promise.all(
       values.slice(0, placesMax).map((kv) => placeOf(fromBase64(valueAt(kv, 'Value')))),
     );
@@ -52,7 +51,7 @@ class ConsulDiscovery implements Discovery {
 
   async claim(founding: string): Promise<string> {
     const path = `/v1/kv/${pathOf(foundingKey(this.#settings))}`;
-    // Index 0: only if the key is not there.
+    // cas=0 writes the key only if it does not exist.
     const put = await this.#send('PUT', path, { cas: '0' }, founding);
     if (put.text.trim() === 'true') return founding;
     const { text } = await this.#send('GET', path, { consistent: '' });
@@ -82,10 +81,10 @@ class ConsulDiscovery implements Discovery {
       }),
     );
     const session = valueAt(JSON.parse(created.text), 'ID');
-    if (typeof session !== 'string') throw new Error('Consul makes no session');
+    if (typeof session !== 'string') throw new Error('Consul did not return a session ID');
     const path = `/v1/kv/${pathOf(nodeKey(this.#settings))}`;
     const held = await this.#send('PUT', path, { acquire: session }, address);
-    // Somebody holds the name: this node's former session, until its time is over, or another node.
+    // The key is held by another node, or by this node's previous session until that expires.
     if (held.text.trim() !== 'true') {
       await this.#send('PUT', `/v1/session/destroy/${session}`, {});
       return;

@@ -1,5 +1,5 @@
-// From settings to a source of addresses. The file of particulars holds passwords, so it must be
-// private; a store is asked over TLS, in the clear on loopback only.
+// Creates the configured discovery provider. Its settings file can contain passwords and must be
+// private. Consul and etcd require TLS except on loopback.
 
 import { dirname, resolve } from 'node:path';
 import type { DiscoveryConfig } from '#config/cluster-config.ts';
@@ -16,7 +16,7 @@ import { dnsDiscovery, dnsSrvDiscovery } from './dns-discovery.ts';
 import { etcdDiscovery } from './etcd-discovery.ts';
 import type { StoreAccess } from './json-request.ts';
 
-/** Keys of the file, by mode. */
+/** Allowed keys of the settings file, by mode. */
 const dnsKeys = ['servers', 'family', 'port'];
 const storeKeys = ['endpoints', 'ca', 'certificate', 'key'];
 const keysOf: Readonly<Record<DiscoveryConfig['mode'], readonly string[]>> = {
@@ -79,7 +79,7 @@ const particularsOf = ({ mode, file }: DiscoveryConfig, files: FileSystem): Part
   if (unknown !== undefined) {
     throw wrong(
       path,
-      `there is no ${unknown} for ${mode}`,
+      `unknown setting ${unknown} for ${mode}`,
       `Did you mean ${nearestOf(unknown, known)}?`,
     );
   }
@@ -88,23 +88,23 @@ const particularsOf = ({ mode, file }: DiscoveryConfig, files: FileSystem): Part
     text: (key) => {
       const value = fields[key] ?? '';
       if (typeof value === 'string') return value;
-      throw wrong(path, `${key} is no text`, 'Put it in quotes.');
+      throw wrong(path, `${key} must be a string`, 'Put it in quotes.');
     },
     list: (key) => {
       const value = fields[key] ?? [];
       if (Array.isArray(value) && value.every((item) => typeof item === 'string')) return value;
-      throw wrong(path, `${key} is no list of texts`, 'As in ["10.0.0.1:2379", "10.0.0.2:2379"].');
+      throw wrong(path, `${key} must be a list of strings`, 'For example ["10.0.0.1:2379", "10.0.0.2:2379"].');
     },
     whole: (key, standard, max) => {
       const value = fields[key] ?? standard;
       const sound = typeof value === 'number' && Number.isSafeInteger(value);
       if (sound && value > 0 && value <= max) return value;
-      throw wrong(path, `${key} is no whole number`, `Use 1 to ${max}.`);
+      throw wrong(path, `${key} must be an integer in range`, `Use 1 to ${max}.`);
     },
     family: () => {
       const value = fields['family'] ?? 0;
       if (value === 0 || value === 4 || value === 6) return value;
-      throw wrong(path, 'family is no version of IP', 'Use 4, 6, or 0 for both.');
+      throw wrong(path, 'family must be an IP version', 'Use 4, 6, or 0 for both.');
     },
   };
 };
@@ -117,7 +117,7 @@ const fieldsOf = (path: string, text: string): Readonly<Record<string, unknown>>
     throw wrong(path, 'it is not JSON', 'Check its syntax.');
   }
   if (typeof value === 'object' && value !== null && !Array.isArray(value)) return { ...value };
-  throw wrong(path, 'it is no object', 'As in {"endpoints": ["https://10.0.0.1:2379"]}.');
+  throw wrong(path, 'expected a JSON object', 'For example {"endpoints": ["https://10.0.0.1:2379"]}.');
 };
 
 const wrong = (path: string, why: string, hint: string): CodedError =>
@@ -126,14 +126,14 @@ const wrong = (path: string, why: string, hint: string): CodedError =>
 const accessOf = (given: Particulars, files: FileSystem): StoreAccess => {
   const { path } = given;
   const endpoints = given.list('endpoints');
-  if (endpoints.length === 0) throw wrong(path, 'it has no endpoints', 'Say where the store is.');
+  if (endpoints.length === 0) throw wrong(path, 'it has no endpoints', 'Set "endpoints" to the URLs of the store.');
   for (const endpoint of endpoints) {
     const url = URL.canParse(endpoint) ? new URL(endpoint) : undefined;
     const clear = url?.protocol === 'http:' && isLoopback(url.hostname);
     if (url?.protocol === 'https:' || clear) continue;
     throw wrong(
       path,
-      `${JSON.stringify(endpoint)} is no endpoint`,
+      `${JSON.stringify(endpoint)} is not a valid endpoint`,
       'Use https://host:port; http:// on loopback only.',
     );
   }

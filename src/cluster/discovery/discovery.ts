@@ -1,91 +1,91 @@
-// Where other nodes may be. Discovery yields addresses and never identities: who is at an address
-// its certificate says, and whether it belongs here the founding or the cluster's record.
+// The discovery interface, static discovery, and the key layout shared by Consul and etcd.
+// Discovery supplies only addresses. Identity comes from certificates, and membership from the
+// cluster record.
 import { addressesOf, type HostPort, hostPortFrom } from '#transport/peer-address.ts';
 
-/** One place to dial. Any of its addresses will do: they are of one host. */
+/** A discovered host and port, with its resolved addresses. Any of them may be used. */
 export interface Place {
-  /** As an operator knows it. */
+  /** host:port before resolution, for messages. */
   readonly text: string;
   readonly addresses: readonly HostPort[];
 }
 
-/** A source of places. */
 export interface Discovery {
-  /** All places that are known now, this node's own perhaps among them. @throws Error with why */
+  /**
+   * Returns the current targets, possibly including this node.
+   * @throws Error if the lookup fails
+   */
   places(): Promise<readonly Place[]>;
   /**
-   * Writes down who founds the cluster, if nobody has; gives what stands there then. Where there is
-   * no common memory, what was given.
+   * Sets the bootstrap key unless it exists, and returns its value. Providers without storage
+   * return the argument.
    */
   claim(founding: string): Promise<string>;
-  /** This node is not to be found any more. */
+  /** Deregisters this node. */
   close(): Promise<void>;
 }
 
-/** Most places that are looked at. */
+/** Further results of a lookup are ignored. */
 export const placesMax = 64;
 
-/** Places by their addresses alone. */
+/** One target for each resolved address. */
 export const placesAt = (addresses: readonly HostPort[]): readonly Place[] =>
   addresses.slice(0, placesMax).map(({ host, port }) => ({
     text: host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`,
     addresses: [{ host, port }],
   }));
 
-/** The places that configuration lists, as host:port. */
+/** Static discovery from a list of host:port. */
 export const listedPlaces = (list: readonly string[]): Discovery => ({
   places: () => Promise.all(list.map(placeOf)),
   claim: (founding) => Promise.resolve(founding),
   close: () => Promise.resolve(),
 });
 
-/** A place by its host:port; without addresses when the host is not known. */
+/** Resolves host:port. An unknown host yields no addresses. */
 export const placeOf = async (text: string): Promise<Place> => {
   const place = hostPortFrom(text);
   const hosts = place === undefined ? [] : await addressesOf(place.host);
   return { text, addresses: hosts.map((host) => ({ host, port: place?.port ?? 0 })) };
 };
 
-// What a node writes into a store of keys: its address under its name, which goes when the node
-// does, and once for all who founded the cluster. Others read addresses there and nothing else.
 
-/** Who writes what. */
+/** A node's entry in Consul or etcd. */
 export interface Registration {
-  /** Keys begin with it; no slash at its ends. */
+  /** The key prefix, without leading or trailing slash. */
   readonly prefix: string;
   readonly name: string;
   /** host:port of the peer port. */
   readonly address: string;
 }
 
-/** A node that has not said that it lives for so long is forgotten. */
+/** A registration expires unless it is renewed within this time. */
 export const registrationTtlSeconds = 15;
 
-/** Where nodes say their addresses; ends in a slash. */
+/** The prefix of all address keys, with a trailing slash. */
 export const nodesPrefix = ({ prefix }: Pick<Registration, 'prefix'>): string => `${prefix}/nodes/`;
-/** Where this one does. */
+/** The key of this node's address. */
 export const nodeKey = (registration: Registration): string =>
   `${nodesPrefix(registration)}${registration.name}`;
-/** Where it stands who founded the cluster. */
+/** The key that records the initial members. It is written once. */
 export const foundingKey = ({ prefix }: Pick<Registration, 'prefix'>): string =>
   `${prefix}/founding`;
 
-/** A value of an answer, by its path; undefined when it is not there. */
+/** The value at a path in parsed JSON, or undefined. */
 export const valueAt = (value: unknown, ...path: readonly (string | number)[]): unknown =>
   path.reduce<unknown>(
     (at, key) => (typeof at === 'object' && at !== null ? Reflect.get(at, key) : undefined),
     value,
   );
 
-/** The elements of an answer's list; none when it is no list. */
+/** The array at a path in parsed JSON, or an empty array. */
 export const listAt = (value: unknown, ...path: readonly (string | number)[]): unknown[] => {
   const list = valueAt(value, ...path);
   return Array.isArray(list) ? list : [];
 };
 
-/** Base64 text as it was stored; empty for anything else. */
+/** Decodes base64. Returns '' if the value is not a string. */
 export const fromBase64 = (value: unknown): string =>
   typeof value === 'string' ? Buffer.from(value, 'base64').toString('utf8') : '';
 
-/** As etcd and Consul want it. */
 export const toBase64 = (text: string): string => Buffer.from(text).toString('base64');

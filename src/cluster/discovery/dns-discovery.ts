@@ -1,24 +1,23 @@
-// Places from DNS: the addresses of one name (A, AAAA), or the targets of one service (SRV). Asked
-// again each time, with c-ares and so without the hosts file.
+// Discovery through A, AAAA or SRV records. Lookups are not cached. They use c-ares, which bypasses
+// the hosts file.
 import { promises as dns } from 'node:dns';
 import { isIP } from 'node:net';
 import { resolveTimeoutMs } from '#transport/limits.ts';
 import { type Discovery, type Place, placesAt, placesMax } from './discovery.ts';
 
-/** Which name, asked how. */
 export interface DnsSettings {
   readonly name: string;
-  /** Of the peers behind A and AAAA records; SRV records have their own. */
+  /** The peer port for A and AAAA records. SRV records include a port. */
   readonly port: number;
-  /** Name servers as ip or ip:port; empty: those of the machine. */
+  /** Name servers as ip or ip:port. Empty for the system's. */
   readonly servers: readonly string[];
-  /** Addresses that nodes do not listen on would never answer; 0: both. */
+  /** The IP version that the nodes listen on, or 0 for both. */
   readonly family: 0 | 4 | 6;
 }
 
 const triesPerQuestion = 2;
 
-/** There is no such record: that is an answer. Everything else is a failure. */
+/** A missing record is an empty result, not a failure. */
 const isNone = (error: unknown): boolean =>
   error instanceof Error &&
   'code' in error &&
@@ -57,7 +56,7 @@ const noMemory = {
   close: () => Promise.resolve(),
 };
 
-/** Each address of the name is a place. */
+/** Discovers one node per A or AAAA record. */
 export const dnsDiscovery = (settings: DnsSettings): Discovery => ({
   places: async () => {
     const hosts = await hostsOf(resolverFor(settings), settings.name, settings.family);
@@ -66,7 +65,7 @@ export const dnsDiscovery = (settings: DnsSettings): Discovery => ({
   ...noMemory,
 });
 
-/** Each target of the service is a place. */
+/** Discovers one node per SRV record. */
 export const dnsSrvDiscovery = (settings: DnsSettings): Discovery => ({
   places: async () => {
     const resolver = resolverFor(settings);

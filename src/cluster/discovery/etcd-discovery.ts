@@ -1,5 +1,5 @@
-// Places from etcd (3.4 or newer), by its JSON gateway: each node keeps its address there under a
-// lease. A lease that is lost is taken again.
+// Discovery through the JSON gateway of etcd 3.4 or later. Each node registers its address under a
+// lease. An expired lease is replaced.
 import {
   type Discovery,
   foundingKey,
@@ -16,19 +16,18 @@ import {
 } from './discovery.ts';
 import { askStore, type StoreAccess } from './json-request.ts';
 
-/** Which etcd, and who asks. */
 export interface EtcdSettings extends Registration {
   readonly access: StoreAccess;
   readonly user: string;
-  /** Empty: etcd asks for none. */
+  /** Empty if etcd does not require authentication. */
   readonly password: string;
 }
 
-/** The key behind all keys with a prefix. */
+/** The first key after all keys with the prefix. */
 const rangeEndOf = (prefix: string): string =>
   `${prefix.slice(0, -1)}${String.fromCharCode(prefix.charCodeAt(prefix.length - 1) + 1)}`;
 
-/** Nothing is asked before `places` is. */
+/** Connects and registers on the first lookup. */
 export const etcdDiscovery = (settings: EtcdSettings): Discovery => new EtcdDiscovery(settings);
 
 class EtcdDiscovery implements Discovery {
@@ -53,7 +52,7 @@ class EtcdDiscovery implements Discovery {
 
   async claim(founding: string): Promise<string> {
     const key = toBase64(foundingKey(this.#settings));
-    // The first revision of a key that is not there is 0: only then it is written.
+    // A missing key has create_revision 0, so this writes only if the key does not exist.
     const done = await this.#ask('/v3/kv/txn', {
       compare: [{ key, target: 'CREATE', result: 'EQUAL', create_revision: '0' }],
       success: [{ request_put: { key, value: toBase64(founding) } }],
@@ -74,14 +73,14 @@ class EtcdDiscovery implements Discovery {
     }
     const granted = await this.#ask('/v3/lease/grant', { TTL: registrationTtlSeconds });
     const lease = valueAt(granted, 'ID');
-    if (typeof lease !== 'string') throw new Error('etcd grants no lease');
+    if (typeof lease !== 'string') throw new Error('etcd did not return a lease ID');
     const { address } = this.#settings;
     const key = toBase64(nodeKey(this.#settings));
     await this.#ask('/v3/kv/put', { key, value: toBase64(address), lease });
     this.#lease = lease;
   }
 
-  /** Asks with the token of the user, and once more with a new one when it is not good any more. */
+  /** Sends a request. If the auth token has expired, authenticates and retries once. */
   async #ask(path: string, body: Record<string, unknown>): Promise<unknown> {
     if (this.#settings.user !== '' && this.#token === '') await this.#authenticate();
     const answer = await this.#send(path, body);
@@ -99,7 +98,7 @@ class EtcdDiscovery implements Discovery {
     this.#token = '';
     const answer = await this.#send('/v3/auth/authenticate', { name: user, password });
     const token = answer.status === 200 ? valueAt(JSON.parse(answer.text), 'token') : undefined;
-    if (typeof token !== 'string') throw new Error(`etcd does not know the user ${user} so`);
+    if (typeof token !== 'string') throw new Error(`etcd authentication failed for user ${user}`);
     this.#token = token;
   }
 
@@ -110,6 +109,6 @@ class EtcdDiscovery implements Discovery {
   }
 }
 
-/** What the store says may name keys, never values or passwords. */
+/** Safe to log: etcd's errors may contain keys, but not values or passwords. */
 const refusedBy = (path: string, { status, text }: { status: number; text: string }): Error =>
   new Error(`etcd refuses ${path}: ${status} ${text.slice(0, 200)}`);

@@ -1,30 +1,27 @@
-// One HTTP request with JSON to a store of keys, over TLS or on loopback; bounded in time and size.
-// The next endpoint is asked when one does not answer, and all of them once more after a pause.
+// The HTTP client for Consul and etcd, with time and size limits. It tries each endpoint in turn,
+// then all of them once more after a pause.
 import { request as secureRequest } from 'node:https';
 import { plainHttp } from '#io/plain-http.ts';
 
-/** How a store is reached. */
 export interface StoreAccess {
   /** https://host:port, or http:// on loopback. */
   readonly endpoints: readonly string[];
-  /** PEM; absent: the authorities of the system. */
+  /** PEM. Defaults to the system's CAs. */
   readonly ca?: string;
   /** PEM of a client certificate and its key. */
   readonly certificate?: string;
   readonly key?: string;
 }
 
-/** A request to the store. */
 export interface StoreRequest {
   readonly method: 'GET' | 'PUT' | 'POST';
-  /** With its query. */
+  /** Includes the query string. */
   readonly path: string;
   readonly headers: Readonly<Record<string, string>>;
-  /** Text as it is; absent: none. */
   readonly body?: string;
 }
 
-/** What came back: a status that is no fault of the server, and its text. */
+/** A response with a status below 500. */
 export interface StoreAnswer {
   readonly status: number;
   readonly text: string;
@@ -35,7 +32,10 @@ const answerBytesMax = 1024 * 1024;
 const rounds = 2;
 const pauseMs = 250;
 
-/** @throws Error why no endpoint answered */
+/**
+ * Returns the first response.
+ * @throws Error with the last failure if no endpoint responded
+ */
 export const askStore = async (access: StoreAccess, asked: StoreRequest): Promise<StoreAnswer> => {
   let why = 'no endpoint is set';
   for (let round = 0; round < rounds; round++) {
@@ -82,7 +82,7 @@ const ask = (
       response.on('data', (chunk: Buffer) => {
         chunks.push(chunk);
         bytes += chunk.length;
-        if (bytes > answerBytesMax) response.destroy(new Error('its answer is too large'));
+        if (bytes > answerBytesMax) response.destroy(new Error('the response is too large'));
       });
       response.on('error', reject);
       response.on('end', () => {

@@ -1,6 +1,6 @@
-// Lets joining nodes in (admission.md): keeps the join listener open while somebody signs for a
-// grant, judges who applies, has the certificates made and the entry committed, in this order:
-// whoever dies on the way leaves either nothing or a member. This process never sees a CA's key.
+// Admits joining nodes. It verifies the token, has the certificates signed, and then commits the
+// new member, so a crash leaves either no change or a complete member. The signer is a CLI process
+// on the admin socket: the node never sees a CA key.
 
 import { X509Certificate } from 'node:crypto';
 import { probeBytes, tokenTtlMsMax, tokenTtlMsMin } from '#cluster/limits.ts';
@@ -33,31 +33,29 @@ import { type Application, type JoinListener, openJoinListener } from './join-li
 import { type JoinAnswer, proofOf } from './join-messages.ts';
 import { requireReachable } from './reachability-check.ts';
 
-/** How often the listener is asked whether it is still needed. */
+/** How often to check whether the join listener can be closed. */
 const reviewEveryMs = 1000;
 
-/** What admission needs of the node. */
 export interface AdmissionContext {
   readonly cluster: ClusterId;
   readonly config: Pick<NodeConfig, 'join' | 'peer'>;
   readonly material: () => PeerMaterial;
   readonly members: Members;
   readonly membership: MembershipChanges;
-  /** The auth file's text as it is now. */
+  /** Returns the current text of the auth file. */
   readonly authFile: () => string;
   readonly log: Logger;
   readonly refusals: ThrottledLog;
   readonly wallMs: () => number;
 }
 
-/** See the head of this file. */
 export class Admission {
   readonly #context: AdmissionContext;
-  /** Who signs for a name: the newest connection that said so. */
+  /** The most recently registered signer for each node name. */
   readonly #signers = new Map<string, Channel>();
-  /** Of this moment; a promise, so that two who open it at the same time get the same one. */
+  /** A promise, so that concurrent callers share one listener. */
   #listener: Promise<JoinListener> | undefined;
-  /** Grants that are on their way to be committed: the listener stays open for them. */
+  /** Uncommitted grant requests, which keep the listener open. */
   #granting = 0;
   readonly #review: NodeJS.Timeout;
 
@@ -67,7 +65,10 @@ export class Admission {
     this.#review.unref();
   }
 
-  /** Opens grants for a signer. @throws CodedError as MembershipChanges.grant, `address_in_use` */
+  /**
+   * Commits grants and registers their signer.
+   * @throws CodedError `address_in_use`, or as MembershipChanges.grant
+   */
   async grant(
     signer: Channel,
     wanted: readonly AdminGrant[],
@@ -75,10 +76,10 @@ export class Admission {
   ): Promise<AdminGranted> {
     const { membership, wallMs, log } = this.#context;
     if (!(ttlMs >= tokenTtlMsMin && ttlMs <= tokenTtlMsMax)) {
-      throw new CodedError('usage', 'a token lives for a second to an hour');
+      throw new CodedError('usage', 'the token lifetime must be between one second and one hour');
     }
     for (const { name } of wanted) nodeNameFrom(name);
-    // Whole seconds, as a token has them.
+    // Tokens store whole seconds.
     const expiresMs = Math.floor((wallMs() + ttlMs) / 1000) * 1000;
     const grants = wanted.map(
       (grant): GrantRecord => ({ ...grant, expiresMs, usedMs: 0, usedFrom: '' }),
@@ -103,11 +104,9 @@ export class Admission {
   }
 
   /**
-   * Makes a member of a joining node whose certificate was carried: the operator's word takes the
-   * place of the token, the signature that of the joining node on the line. All other checks are
-   * the same.
-   *
-   * @throws CodedError as MembershipChanges.admitCarried, `bad_request`, `certificate_invalid`
+   * Admits a node from an offline request. The operator's command replaces the token, and the
+   * signed certificate replaces the handshake's proof of the key.
+   * @throws CodedError `bad_request`, `certificate_invalid`, or as MembershipChanges.admitCarried
    */
   async admitCarried(carried: AdminCarried): Promise<AdminCarriedIn> {
     const { cluster, members, membership, log, authFile, material } = this.#context;
@@ -127,19 +126,18 @@ export class Admission {
     return { authFile: users, clusterRecord: record.toString('base64') };
   }
 
-  /** A signer is back: its node was restarted. */
+  /** Registers a signer again after this node has restarted. */
   async signFor(signer: Channel, names: readonly string[]): Promise<void> {
     await this.#open();
     this.#register(signer, names);
   }
 
-  /** A connection ended: it signs no more. */
+  /** Deregisters a signer whose connection has closed. */
   signerGone(signer: Channel): void {
     for (const [name, channel] of this.#signers) if (channel === signer) this.#signers.delete(name);
     this.#closeUnneeded();
   }
 
-  /** Nobody is let in any more. */
   close(): void {
     clearInterval(this.#review);
     this.#signers.clear();
@@ -147,7 +145,7 @@ export class Admission {
   }
 
   #register(signer: Channel, names: readonly string[]): void {
-    // It may have gone while this node was busy for it.
+    // The signer may have disconnected while its grants were being committed.
     if (signer.closed) return;
     for (const name of names) this.#signers.set(name, signer);
   }
@@ -183,7 +181,7 @@ export class Admission {
     return addressText(join.advertise ?? { host: peer.advertise.host, port });
   }
 
-  /** Open only while somebody signs for a grant that has not expired. */
+  /** The listener stays open only while an unexpired grant has a signer. */
   #closeUnneeded(): void {
     if (this.#listener === undefined || this.#granting > 0) return;
     const nowMs = this.#context.wallMs();
@@ -192,7 +190,7 @@ export class Admission {
       grants.some((grant) => grant.name === name && grant.expiresMs >= nowMs),
     );
     if (needed) return;
-    // One that could not be opened has been told to whoever asked for it.
+    // A failure to open was already reported to the caller of #open.
     this.#listener.then(
       (listener) => listener.close(),
       () => undefined,
@@ -207,9 +205,9 @@ export class Admission {
     const publicKey = this.#proved(application);
     if (request.probe.length !== probeBytes) throw malformed();
     const joiningNode = joiningNodeOf(request, keyPin);
-    // Said before anything is signed; the leader's own look at the record is the one that counts.
+    // Fail early, before signing. The check is repeated when the change is proposed.
     withMember(members.latest.record, publicKey, joiningNode, { nowMs: wallMs(), from });
-    // Read before anything is committed: it could fail.
+    // Reading can fail, so do it before committing.
     const users = authFile();
     await requireReachable(joiningNode.name, joiningNode.peerAddress, request.probe);
     const signed = await this.#sign(application, joiningNode);
@@ -222,7 +220,7 @@ export class Admission {
     };
   }
 
-  /** The grant whose private key made the proof on this very connection. */
+  /** Returns the public key of the grant that signed the request for this connection. */
   #proved({ request, keyPin, binding }: Application): string {
     if (request.cluster !== this.#context.cluster) {
       throw new CodedError('permission_denied', 'the token is of another cluster', {
@@ -234,7 +232,7 @@ export class Admission {
     const grant = grants.find(({ publicKey }) => grantSigned(publicKey, proof, request.signature));
     if (grant !== undefined) return grant.publicKey;
     throw new CodedError('permission_denied', 'no token of this cluster proves this request', {
-      hint: 'Make a new one where the CA key is: stockade admit NAME',
+      hint: 'Create a new token on the machine with the CA key: stockade admit NAME',
     });
   }
 
@@ -255,8 +253,8 @@ export class Admission {
       })
       .catch(() => undefined);
     if (reply === undefined) {
-      throw new CodedError('not_ready', `nobody signs for ${name} any more`, {
-        hint: `Run again where the CA key is: stockade admit ${name}`,
+      throw new CodedError('not_ready', `the signer for ${name} has disconnected`, {
+        hint: `Run this again on the machine with the CA key: stockade admit ${name}`,
       });
     }
     if (reply.kind === 'failed') {
@@ -276,7 +274,8 @@ const malformed = (): CodedError =>
   new CodedError('bad_request', 'the request of the joining node is malformed');
 
 /**
- * What a request says of its joining node. @throws CodedError `bad_request` when none could be so
+ * Builds the member record for a request.
+ * @throws CodedError `bad_request` if a field is malformed
  */
 const joiningNodeOf = (
   { name, storeId, peerAddress, apiUrl }: Omit<MemberRecord, 'keyPin'>,
@@ -303,21 +302,21 @@ const certificateFrom = (pem: string): X509Certificate => {
   }
 };
 
-// Whether what a signer made is what a joining node needs: a certificate that every member will
-// accept. A mistake there (another CA, another name) must show before anything is committed.
 
-/** What it must be. */
 export interface WantedCertificate {
   readonly cluster: ClusterId;
   readonly name: NodeName;
   readonly keyPin: string;
-  /** What this node trusts, PEM, one certificate or several. */
+  /** The trusted CA certificates, as PEM. */
   readonly ca: string;
 }
 
 const certificateBlock = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 
-/** @throws CodedError `certificate_invalid` when members would refuse it */
+/**
+ * Detects a wrong CA, name or key before the member is committed.
+ * @throws CodedError `certificate_invalid` if members would reject the certificate
+ */
 export const requireSigned = (pem: string, wanted: WantedCertificate): void => {
   const certificate = new X509Certificate(pem);
   const identity = certificateIdentityOf(certificate, [purpose.serverAuth, purpose.clientAuth]);
@@ -333,7 +332,7 @@ export const requireSigned = (pem: string, wanted: WantedCertificate): void => {
   if (right) return;
   throw new CodedError(
     'certificate_invalid',
-    `what was signed for ${wanted.name} is no certificate that this cluster accepts`,
-    { hint: 'See that `stockade admit` uses the authority directory of this cluster.' },
+    `the certificate signed for ${wanted.name} is not valid in this cluster`,
+    { hint: 'Check that `stockade admit` uses the authority directory of this cluster.' },
   );
 };

@@ -1,22 +1,21 @@
-// The Ed25519 key of a grant: its private half grows from the seed in the token and never leaves
-// the joining node; the cluster stores the public half, which is good for nothing but checking.
+// The Ed25519 key of a grant. The private key is derived from the seed in the join token and is
+// never sent. The cluster stores only the public key.
 import { createPrivateKey, createPublicKey, type KeyObject, sign, verify } from 'node:crypto';
 import { invariant } from '#invariant.ts';
 
-/** PKCS#8 and SPKI of Ed25519 (RFC 8410) up to the 32 bytes of the key itself. */
+/** The PKCS#8 and SPKI bytes that precede a raw Ed25519 key (RFC 8410). */
 const privatePrefix = Buffer.from('302e020100300506032b657004220420', 'hex');
 const publicPrefix = Buffer.from('302a300506032b6570032100', 'hex');
 const keyBytes = 32;
 
-/** A key that signs for one grant. */
 export interface GrantKey {
   /** 32 bytes in lower-case hexadecimal. */
   readonly publicKey: string;
-  /** 64 bytes. */
+  /** Returns a 64-byte signature. */
   sign(bytes: Uint8Array): Buffer;
 }
 
-/** The key of a seed of 32 bytes. */
+/** Derives the key from a 32-byte seed. */
 export const grantKeyFrom = (seed: Uint8Array): GrantKey => {
   invariant(seed.length === keyBytes, 'a seed has 32 bytes');
   const key = createPrivateKey({
@@ -37,7 +36,7 @@ const publicKeyFrom = (text: string): KeyObject | undefined => {
   return createPublicKey({ key, format: 'der', type: 'spki' });
 };
 
-/** Whether the holder of a grant's private half signed `bytes`. */
+/** Verifies a signature against a grant's public key. */
 export const grantSigned = (
   publicKey: string,
   bytes: Uint8Array,

@@ -1,5 +1,6 @@
-// The joining node's side of first contact: fetch the authority and hold it against the token, then
-// prove key and token to a node of that authority. Sends nothing before it knows to whom.
+// The client side of joining. The first connection fetches the CA certificate and checks it against
+// the token's pin. The second authenticates the server with that CA, and only then sends the
+// request.
 import { X509Certificate } from 'node:crypto';
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
 import { joinAnswerBytesMax, joinFirstWordTimeoutMs, joinTimeoutMs } from '#cluster/limits.ts';
@@ -26,16 +27,15 @@ import {
 } from './join-messages.ts';
 import type { JoinToken } from './token.ts';
 
-/** What the joining node brings. */
 export interface JoiningNode {
   readonly token: JoinToken;
   readonly claim: JoinClaim;
-  /** A certificate that signs itself, and its key; PEM. */
+  /** A self-signed certificate and its key, as PEM. */
   readonly certificate: string;
   readonly key: string;
 }
 
-/** An answer, and who gave it. */
+/** The response and the node that sent it. */
 export interface Joined {
   readonly answer: JoinAnswer;
   /** The pinned authority, PEM. */
@@ -44,10 +44,9 @@ export interface Joined {
 }
 
 /**
- * Joins through the first of the token's addresses that answers.
- *
- * @throws CodedError in one sentence: `unreachable`, `certificate_invalid` for another cluster or
- *   somebody in the middle, what the node refused
+ * Joins through the first address in the token that responds.
+ * @throws CodedError `unreachable`, `certificate_invalid` for another cluster or a man in the
+ *   middle, or the server's error
  */
 export const joinCluster = async (joiningNode: JoiningNode): Promise<Joined> => {
   const failures: string[] = [];
@@ -56,15 +55,15 @@ export const joinCluster = async (joiningNode: JoiningNode): Promise<Joined> => 
     const [host] = place === undefined ? [] : await addressesOf(place.host);
     const ca =
       place === undefined || host === undefined
-        ? 'no such host is known here'
+        ? 'host not found'
         : await fetchAuthority(host, place.port, joiningNode.token, address);
     if (typeof ca === 'string') failures.push(`${address}: ${ca}`);
     else if (host !== undefined && place !== undefined) {
       return ask(host, place.port, ca.pem, joiningNode);
     }
   }
-  throw new CodedError('unreachable', `no node takes joining nodes at ${failures.join('; ')}`, {
-    hint: 'It does so only while `stockade admit` or `stockade init --admit` waits there; see that it does, and that the firewall lets this machine through.',
+  throw new CodedError('unreachable', `cannot reach a join listener at ${failures.join('; ')}`, {
+    hint: 'The listener is open only while `stockade admit` or `stockade init --admit` is running. Check that, and the firewall.',
   });
 };
 
@@ -74,7 +73,7 @@ interface FetchedAuthority {
   readonly pem: string;
 }
 
-/** The authority that the token pins, or why nothing was heard at all. */
+/** Returns the pinned CA certificate, or the reason why there was no response. */
 const fetchAuthority = async (
   host: string,
   port: number,
@@ -91,14 +90,14 @@ const fetchAuthority = async (
     'certificate_invalid',
     `the node at ${address} is of another cluster than the token: its authority is not the one that the token names`,
     {
-      hint: 'Nothing was sent. Use the token of that cluster, or find out who answers in its place.',
+      hint: 'Nothing was sent. Use a token for that cluster, or check which server has this address.',
     },
   );
 };
 
 const certificateBlock = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 
-/** The one certificate among a few whose public key has the pin. */
+/** Finds the certificate whose public key matches the pin. */
 const authorityWithPin = (pem: string, pin: string): string | undefined =>
   (pem.match(certificateBlock) ?? []).slice(0, 4).find((block) => {
     try {
@@ -134,7 +133,7 @@ const ask = async (
   if (heard.kind === 'nothing') throw unheard(heard.why);
   if (heard.frame === joinFrame.refusal) throw refusalOf(heard.payload);
   const answer = heard.frame === joinFrame.answer ? decodeAnswer(heard.payload) : undefined;
-  if (answer?.kind !== 'ok') throw unheard('its answer cannot be read');
+  if (answer?.kind !== 'ok') throw unheard('malformed response');
   return { answer: answer.value, ca, by };
 };
 
@@ -148,8 +147,8 @@ const unheard = (why: string): CodedError => {
         `the certificate of the node is outside its dates by the clock of this machine (${new Date().toISOString()})`,
         { hint: 'Set the clock, here or there (for example with NTP), then try again.' },
       )
-    : new CodedError('unreachable', `the node did not answer to the end: ${why}`, {
-        hint: 'Run the same command again: what was granted is answered again.',
+    : new CodedError('unreachable', `the join request did not complete: ${why}`, {
+        hint: 'Run the same command again. It is safe to repeat.',
       });
 };
 
@@ -168,7 +167,7 @@ type Heard =
   | { readonly kind: 'frame'; readonly frame: number; readonly payload: Buffer }
   | { readonly kind: 'nothing'; readonly why: string };
 
-/** Connects, says what `begin` writes unless it refuses, and hears one frame. */
+/** Connects and reads one frame. `begin` may write a request, or return a reason to abort. */
 const conversation = (
   options: ConnectionOptions,
   timeoutMs: number,
@@ -176,9 +175,9 @@ const conversation = (
 ): Promise<Heard> =>
   new Promise((resolve) => {
     const socket = connect(options);
-    let why = 'it hung up without a word';
+    let why = 'the connection closed without a response';
     const inTime = awakeTimeout(timeoutMs, () => {
-      why = 'it did not answer in time';
+      why = 'timed out';
       socket.destroy();
     });
     socket.on('error', (error: NodeJS.ErrnoException) => {

@@ -1,6 +1,5 @@
-// The join listener: where joining nodes make first contact. A port of its own, open only while a
-// grant is, so that the peer port never has to take anybody whose certificate no authority signed.
-// It frames, bounds and identifies; who becomes a member is decided elsewhere.
+// The listener for joining nodes. It has its own port, open only while a grant is pending, so that
+// the peer port never accepts self-signed certificates. admission.ts decides who may join.
 import { type AddressInfo, createServer, type Server } from 'node:net';
 import { createServer as createSecureServer, type TLSSocket } from 'node:tls';
 import { joinRequestBytesMax, joinRequestTimeoutMs, joinTimeoutMs } from '#cluster/limits.ts';
@@ -22,10 +21,10 @@ import {
   joinFrame,
 } from './join-messages.ts';
 
-/** A request, what the connection proved, and where it came from. */
+/** A join request and the properties of its connection. */
 export interface Application {
   readonly request: JoinRequest;
-  /** Of the key that the handshake proved. */
+  /** The pin of the client's key in the handshake. */
   readonly keyPin: string;
   /** Keying material of the connection. */
   readonly binding: Uint8Array;
@@ -33,19 +32,17 @@ export interface Application {
   readonly from: string;
 }
 
-/** How the listener is opened. */
 export interface JoinListenerOptions {
   readonly host: string;
   readonly port: number;
   readonly material: () => PeerMaterial;
   /** Public keys of the open join tokens. Their holders get priority during a flood. */
   readonly grantKeys?: () => readonly string[];
-  /** Makes a member of it. @throws CodedError what the joining node is told */
+  /** Admits the node. A CodedError that it throws is sent to the client. */
   readonly admit: (application: Application) => Promise<JoinAnswer>;
   readonly onRefused: (from: string, reason: string) => void;
 }
 
-/** An open listener. */
 export interface JoinListener {
   readonly port: number;
   close(): void;
@@ -123,7 +120,7 @@ const serveApplicant = (
         return false;
       }
       answer(socket, { request: request.value, keyPin, binding, from }, options);
-      // One request a connection; what else comes is never looked at.
+      // One request per connection. Further data is ignored.
       return false;
     },
   });
@@ -138,7 +135,7 @@ const answer = (
     (member) => socket.end(frameOf(joinFrame.answer, encodeAnswer(member))),
     (error: unknown) => {
       const coded = error instanceof CodedError ? error : undefined;
-      const message = coded?.message ?? 'a fault of the node; its log has the details';
+      const message = coded?.message ?? 'internal error; see the log of the admitting node';
       onRefused(application.from, error instanceof Error ? error.message : message);
       const refusal = { code: coded?.code ?? 'internal', message, hint: coded?.details.hint ?? '' };
       socket.end(frameOf(joinFrame.refusal, encodeRefusal(refusal)));
@@ -153,7 +150,7 @@ const listening = (server: Server, { host, port }: JoinListenerOptions): Promise
       reject(
         new CodedError(
           taken ? 'address_in_use' : 'config_invalid',
-          `joining nodes cannot be listened for on ${host}:${port}: ${taken ? 'another program does' : cause.message}`,
+          `cannot open the join listener on ${host}:${port}: ${taken ? 'the address is in use' : cause.message}`,
           { hint: 'Set join.listen to a free address of this machine.', cause },
         ),
       );

@@ -1,5 +1,4 @@
-// The messages of the join listener (src/protocol/join.proto). Input is hostile on both sides: a
-// node hears strangers, a joining node hears whoever answers.
+// The messages of the join protocol (src/protocol/join.proto). Both sides treat input as untrusted.
 import { hash } from 'node:crypto';
 import { joinRequestBytesMax } from '#cluster/limits.ts';
 import {
@@ -12,10 +11,10 @@ import { decodeProto, encodeProto } from '#protocol/protobuf.ts';
 import { checkFormat, formatVersion } from '#protocol/wire.ts';
 import { type Decoded, decoded, printableText } from '#transport/wire-fields.ts';
 
-/** Kinds of frames, in the order in which they are said. */
+/** Frame kinds, in protocol order. */
 export const joinFrame = { offer: 1, request: 2, answer: 3, refusal: 4 } as const;
 
-/** What a joining node asks for, without its signature. */
+/** The signed part of a join request. */
 export interface JoinClaim {
   readonly cluster: string;
   readonly name: string;
@@ -35,7 +34,7 @@ export interface JoinRequest extends JoinClaim {
   readonly signature: Uint8Array;
 }
 
-/** What a new member gets; PEM but for the record. */
+/** The certificates (PEM) and initial state for a new member. */
 export interface JoinAnswer {
   readonly peerCertificate: string;
   readonly peerCa: string;
@@ -46,7 +45,6 @@ export interface JoinAnswer {
   readonly clusterRecord: Uint8Array;
 }
 
-/** Why somebody is no member. */
 export interface JoinRefusal {
   readonly code: string;
   readonly message: string;
@@ -125,8 +123,8 @@ const claimFields = (claim: JoinClaim): readonly (string | Uint8Array)[] => [
 ];
 
 /**
- * What the token's key signs: all that is asked for, the key that the handshake proved, and keying
- * material of this very connection. A proof that somebody relays fails on his own connection.
+ * The digest that the token's key signs. It covers the claim, the client's TLS key and the
+ * connection's keying material, so a relayed signature is invalid on any other connection.
  */
 export const proofOf = (claim: JoinClaim, keyPin: string, binding: Uint8Array): Buffer =>
   hash(

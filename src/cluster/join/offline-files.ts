@@ -1,11 +1,10 @@
-// The two files of an admission without a network between joining node and cluster: what a joining
-// node asks for, and what it is given. docs/formats/carried.md. Whoever carries them may have
-// changed them: reading checks form only, the readers judge what they say.
+// The request and response files of an offline join (docs/formats/offline-join.md). They may have
+// been modified in transit. This module checks only their structure; callers verify the content.
 import { CodedError } from '#errors.ts';
 
 const formatVersion = 1;
 
-/** What a joining node asks for; nothing in it is secret. */
+/** The request. It contains no secrets. */
 export interface CarriedRequest {
   readonly name: string;
   readonly cluster: string;
@@ -19,11 +18,11 @@ export interface CarriedRequest {
   readonly httpsRequest: string;
 }
 
-/** What a member is given; the auth file makes it a secret. */
+/** The response. It is secret because it contains the auth file. */
 export interface CarriedAdmission {
   readonly name: string;
   readonly cluster: string;
-  /** PEM, as the rest. */
+  /** The certificates are PEM. */
   readonly peerCertificate: string;
   readonly peerCa: string;
   readonly httpsCertificate: string;
@@ -34,13 +33,13 @@ export interface CarriedAdmission {
 }
 
 const requestKeys = [
-  ...(['name', 'cluster', 'storeId', 'peerAddress', 'apiUrl'] as const),
-  ...(['peerRequest', 'httpsRequest'] as const),
+  'name', 'cluster', 'storeId', 'peerAddress', 'apiUrl',
+  'peerRequest', 'httpsRequest',
 ] as const satisfies readonly (keyof CarriedRequest)[];
 
 const admissionKeys = [
-  ...(['name', 'cluster', 'peerCertificate', 'peerCa', 'httpsCertificate'] as const),
-  ...(['clientCa', 'authFile', 'clusterRecord'] as const),
+  'name', 'cluster', 'peerCertificate', 'peerCa', 'httpsCertificate',
+  'clientCa', 'authFile', 'clusterRecord',
 ] as const satisfies readonly (keyof CarriedAdmission)[];
 
 const textOf = (kind: string, fields: object): string =>
@@ -53,8 +52,8 @@ const fieldsFrom = <Key extends string>(
   text: string,
 ): Readonly<Record<Key, string>> => {
   const refused = (why: string): CodedError =>
-    new CodedError('config_invalid', `${path} is no ${kind} of this version: ${why}`, {
-      hint: 'Carry the file again, whole and unchanged; it is made by `stockade join --prepare` or `stockade admit --request`.',
+    new CodedError('config_invalid', `${path} is not a valid ${kind} file: ${why}`, {
+      hint: 'Copy the file again, unchanged. It is created by `stockade join --prepare` or `stockade admit --request`.',
     });
   let value: unknown;
   try {
@@ -62,20 +61,19 @@ const fieldsFrom = <Key extends string>(
   } catch {
     throw refused('it is not JSON');
   }
-  if (typeof value !== 'object' || value === null) throw refused('it is no object');
+  if (typeof value !== 'object' || value === null) throw refused('it is not a JSON object');
   const given = new Map<string, unknown>(Object.entries(value));
   if (given.get('stockade') !== kind) throw refused('it is another kind of file');
-  if (given.get('version') !== formatVersion) throw refused('its version is another one');
+  if (given.get('version') !== formatVersion) throw refused('unsupported version');
   const wanted = keys.map((key) => {
     const field = given.get(key);
-    if (typeof field !== 'string') throw refused(`it has no text under ${key}`);
+    if (typeof field !== 'string') throw refused(`${key} must be a string`);
     return [key, field] as const;
   });
-  if (given.size !== keys.length + 2) throw refused('it has fields that do not belong there');
+  if (given.size !== keys.length + 2) throw refused('it has unknown fields');
   return Object.fromEntries(wanted) as Readonly<Record<Key, string>>;
 };
 
-/** The text of a request. */
 export const carriedRequestText = (request: CarriedRequest): string =>
   textOf('join request', request);
 
@@ -83,7 +81,6 @@ export const carriedRequestText = (request: CarriedRequest): string =>
 export const carriedRequestFrom = (path: string, text: string): CarriedRequest =>
   fieldsFrom('join request', requestKeys, path, text);
 
-/** The text of an admission. */
 export const carriedAdmissionText = (admission: CarriedAdmission): string =>
   textOf('admission', admission);
 

@@ -1,6 +1,6 @@
-// Whether a joining node can be reached where it says: asked before it becomes a member, because a
-// member that nobody can dial is only seen when it is missed. The joining node shows a few random
-// bytes to whoever connects; the node that admits it connects and compares.
+// Checks that a joining node is reachable at its advertised address before it becomes a member. The
+// joining node serves a value derived from its request, and the admitting node connects and
+// compares.
 
 import { hash } from 'node:crypto';
 import { createServer, connect as dial, type Socket } from 'node:net';
@@ -9,9 +9,7 @@ import { CodedError } from '#errors.ts';
 import { awakeTimeout } from '#io/awake-timeout.ts';
 import { addressesOf, hostPortFrom } from '#transport/peer-address.ts';
 
-/**
- * All members of a cluster dial a joining node that asks a second time, with two connections each.
- */
+/** When a join is repeated, every member may already be dialing with two connections. */
 const visitorsMax = 128;
 
 /**
@@ -21,18 +19,17 @@ const visitorsMax = 128;
 export const probeResponse = (probe: Uint8Array): Buffer =>
   hash('sha256', probe, 'buffer').subarray(0, probeBytes);
 
-/** A joining node's open door. */
 export interface Probe {
   close(): Promise<void>;
 }
 
-/** Where a door is opened, and how the operator can choose another place. */
+/** The address to listen on, with labels for error messages. */
 export interface ProbePlace {
   readonly host: string;
   readonly port: number;
-  /** As in "the peer port". */
+  /** For example "peer port". */
   readonly what: string;
-  /** The option that sets it. */
+  /** The command-line option that sets the address. */
   readonly option: string;
 }
 
@@ -49,7 +46,7 @@ export const showProbe = (
       socket.on('error', () => undefined);
       socket.setTimeout(reachBackTimeoutMs, () => socket.destroy());
       socket.end(probeResponse(bytes));
-      // Members that dial the new node already speak TLS, in vain; read, so that their end is seen.
+      // Discard TLS handshakes from members that are already dialing, so that their close is seen.
       socket.resume();
     });
     server.maxConnections = visitorsMax;
@@ -74,13 +71,13 @@ export const showProbe = (
     });
   });
 
-/** What answers at an address: the bytes it shows, or why there are none. */
+/** Returns the bytes served at an address, or the reason for failure. */
 const shownAt = (host: string, port: number): Promise<Buffer | string> =>
   new Promise((resolve) => {
     const socket = dial({ host, port });
     let shown = Buffer.alloc(0);
     const inTime = awakeTimeout(reachBackTimeoutMs, () => {
-      resolve(`nothing answers within ${reachBackTimeoutMs / 1000} seconds`);
+      resolve(`no response within ${reachBackTimeoutMs / 1000} seconds`);
       socket.destroy();
     });
     socket.on('data', (chunk) => {
@@ -95,9 +92,8 @@ const shownAt = (host: string, port: number): Promise<Buffer | string> =>
   });
 
 /**
- * Dials a joining node back.
- *
- * @throws CodedError `unreachable` with the reason, as the joining node is told it
+ * Connects to a joining node and verifies its probe response.
+ * @throws CodedError `unreachable`
  */
 export const requireReachable = async (
   name: string,
@@ -109,11 +105,11 @@ export const requireReachable = async (
   const [host] = hosts;
   const shown =
     place === undefined || host === undefined
-      ? 'no such host is known here'
+      ? 'host not found'
       : await shownAt(host, place.port);
   if (typeof shown !== 'string' && shown.equals(probeResponse(probe))) return;
-  const why = typeof shown === 'string' ? shown : 'something else answers there';
-  throw new CodedError('unreachable', `${name} cannot be reached back at ${address}: ${why}`, {
-    hint: 'Give the host that others reach this machine by with --advertise, and open its peer port in the firewall.',
+  const why = typeof shown === 'string' ? shown : 'another service is listening there';
+  throw new CodedError('unreachable', `${name} is not reachable at ${address}: ${why}`, {
+    hint: 'Set --advertise to a host that other nodes can reach, and open the peer port in the firewall.',
   });
 };

@@ -1,6 +1,5 @@
-// A join token: all that a joining node must know to trust a cluster and to be trusted, in one line
-// that is pasted once. `STK1-<name>-<base32>`; the fixed first word lets scanners for secrets find
-// it. Layout in docs/formats/join-token.md.
+// Join tokens: `STK1-<name>-<base32>`. A token lets a joining node and a cluster authenticate each
+// other. The fixed prefix helps secret scanners. Format: docs/formats/join-token.md.
 
 import { hash } from 'node:crypto';
 import { tokenAddressesMax, tokenTextBytesMax, tokenTtlMsMax } from '#cluster/limits.ts';
@@ -10,14 +9,13 @@ import { isNodeName, type NodeName } from '#identity/node-name.ts';
 import { invariant } from '#invariant.ts';
 import { hostPortFrom } from '#transport/peer-address.ts';
 
-/** What a token says. */
 export interface JoinToken {
-  /** The name to join under; no other. */
+  /** The only node name for which the token is valid. */
   readonly name: NodeName;
   readonly cluster: ClusterId;
   /** SHA-256 of the peer CA's public key (SPKI), lower-case hexadecimal. */
   readonly caPin: string;
-  /** 32 bytes; the grant's private key grows from it. */
+  /** 32 bytes from which the grant's private key is derived. */
   readonly seed: Uint8Array;
   /** Milliseconds since 1970, whole seconds. */
   readonly expiresMs: number;
@@ -34,14 +32,13 @@ const expiryBytes = 4;
 const sumBytes = 4;
 const fixedBytes = 1 + idBytes + pinBytes + seedBytes + expiryBytes + 1;
 
-/** Over the name too: a token whose name was changed is mistyped, whatever else is right. */
+/** The checksum also covers the name, to detect typing errors there. */
 const sumOf = (name: string, content: Uint8Array): Buffer =>
   hash('sha256', Buffer.concat([Buffer.from(`${name}\0`), content]), 'buffer').subarray(
     0,
     sumBytes,
   );
 
-/** The line to paste. */
 export const tokenText = (token: JoinToken): string => {
   invariant(token.seed.length === seedBytes, 'a seed has 32 bytes');
   invariant(token.addresses.length <= tokenAddressesMax, 'a token has few addresses');
@@ -70,9 +67,8 @@ const notAToken = (message: string, hint: string): CodedError =>
 const copyAgain = 'Copy the whole line that `stockade admit` or `stockade init` printed.';
 
 /**
- * Reads a token. Never repeats any of it in an error: errors end up in logs.
- *
- * @throws CodedError `bad_request` in one sentence: no token, mistyped or cut, of a later version
+ * Parses a token. Errors never quote it, because they may be logged.
+ * @throws CodedError `bad_request` if it is malformed, truncated or of an unsupported version
  */
 export const tokenFrom = (text: string): JoinToken => {
   const line = text.trim();
@@ -86,7 +82,7 @@ export const tokenFrom = (text: string): JoinToken => {
     isNodeName(name) &&
     bytes.length > fixedBytes + sumBytes &&
     bytes.subarray(-sumBytes).equals(sumOf(name, bytes.subarray(0, -sumBytes)));
-  if (!sound) throw notAToken('the token is mistyped or cut: its check sum is wrong', copyAgain);
+  if (!sound) throw notAToken('the token is mistyped or truncated: its checksum is wrong', copyAgain);
   if (bytes[0] !== version) {
     throw notAToken(
       'the token is of a later version of this program',
@@ -112,16 +108,15 @@ const contentFrom = (name: NodeName, bytes: Buffer): JoinToken => {
   );
   const whole = at === bytes.length && count >= 1 && count <= tokenAddressesMax;
   if (!whole || addresses.some((address) => hostPortFrom(address) === undefined)) {
-    throw notAToken('the token holds no addresses that can be read', copyAgain);
+    throw notAToken('the token contains no valid addresses', copyAgain);
   }
   return { name, cluster, caPin, seed, expiresMs, addresses };
 };
 
 /**
- * Refuses a token that cannot work any more, and tells a clock that is wrong from that: no token
- * lives longer than an hour.
- *
- * @throws CodedError `permission_denied` when it expired, `config_invalid` for the clock
+ * Checks expiry. Tokens last at most an hour, so a later expiry means that the local clock is
+ * behind.
+ * @throws CodedError `permission_denied` if expired, `config_invalid` if the clock is behind
  */
 export const requireUnexpired = (token: JoinToken, nowMs: number): void => {
   const left = token.expiresMs - nowMs;
@@ -131,7 +126,7 @@ export const requireUnexpired = (token: JoinToken, nowMs: number): void => {
       'permission_denied',
       `the token for ${token.name} expired at ${new Date(token.expiresMs).toISOString()}, and here it is ${here}`,
       {
-        hint: `If this clock is right, make a new one where the CA key is: stockade admit ${token.name}`,
+        hint: `If this clock is correct, create a new token on the machine with the CA key: stockade admit ${token.name}`,
       },
     );
   }
@@ -144,14 +139,12 @@ export const requireUnexpired = (token: JoinToken, nowMs: number): void => {
   }
 };
 
-/** Clocks that differ by less than this are as good as equal. */
+/** Tolerated clock skew. */
 const clockSlackMs = 60_000;
 
-// Base32 (RFC 4648, 6) without padding: survives being read aloud, typed, and pasted by a double
-// click.
+// Base32 without padding (RFC 4648, 6) is easy to type and to select with a double click.
 const alphabet = 'ABCDEFGHIJKLMNOPQRSTUVWXYZ234567';
 
-/** The text of bytes. */
 export const base32Of = (bytes: Uint8Array): string => {
   let text = '';
   let bits = 0;
@@ -167,7 +160,7 @@ export const base32Of = (bytes: Uint8Array): string => {
   return bits === 0 ? text : text + alphabet.charAt((value << (5 - bits)) & 31);
 };
 
-/** The bytes of a text; undefined when it is none that {@link base32Of} makes. */
+/** Returns undefined unless the text is canonical base32. */
 export const base32From = (text: string): Buffer | undefined => {
   const bytes = Buffer.alloc(Math.floor((text.length * 5) / 8));
   let at = 0;

@@ -1,5 +1,5 @@
-// Leadership as an operator handles it: taken by the node that is asked for a change, given to a
-// named voter or to whoever can take it. Raft decides who wins; this only asks.
+// Leadership transfers requested by an operator or needed for a membership change. These are only
+// requests: the Raft election decides the result.
 
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { CodedError } from '#errors.ts';
@@ -10,31 +10,25 @@ import type { Raft } from '#raft/raft.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { Transport } from '#transport/transport.ts';
 
-/** Said by who does not care to whom the leader hands over; an empty wish is for the caller. */
+/** The target that means any voter. An empty target means the caller. */
 const anybody = '?';
 
-/** How long a leader may take to answer that it hands over. */
+/** How long the leader may take to acknowledge a transfer request. */
 const handOverMs = 1000;
-/** How long another node may take to lead after that. */
+/** How long the transfer may then take. */
 const transferMs = 5000;
-/** Between two looks at who leads. */
 const lookEveryMs = 25;
 
-/** What the leadership needs of the node. */
 export interface LeadershipContext {
   readonly self: NodeName;
   readonly raft: Raft;
   readonly transport: Pick<Transport, 'isUp' | 'call'>;
   readonly log: Pick<Logger, 'info' | 'warn'>;
   readonly monotonicMs: () => number;
-  /**
-   * As the leader, hands over to a voter (empty: to any that is there) and waits at most so long
-   * until another leads.
-   */
+  /** Transfers leadership to a voter (empty for any) and waits up to `waitMs` for a new leader. */
   readonly stepDown: (to: string, waitMs: number) => Promise<{ kind: 'done' } | BackendRefusal>;
 }
 
-/** See the head of this file. */
 export class Leadership {
   readonly #context: LeadershipContext;
   #closed = false;
@@ -43,13 +37,14 @@ export class Leadership {
     this.#context = context;
   }
 
-  /** The node stops: nothing is waited for any more. */
+  /** Aborts pending attempts to become leader. */
   close(): void {
     this.#closed = true;
   }
 
   /**
-   * Makes this node the leader. @throws CodedError `not_leader` when it is no voter, `no_leader`
+   * Makes this node the leader.
+   * @throws CodedError `not_leader` if it is not a voter, `no_leader`, `shutting_down`
    */
   async take(untilMs: number): Promise<void> {
     const { raft, self, monotonicMs } = this.#context;
@@ -63,7 +58,7 @@ export class Leadership {
       if (this.#closed) throw new CodedError('shutting_down', 'this node is stopping');
       if (monotonicMs() > untilMs) {
         throw new CodedError('no_leader', `${self} could not take over the leadership in time`, {
-          hint: 'See whether a majority of the nodes runs and reaches each other, then try again.',
+          hint: 'Check that a majority of the voters are running and connected, then try again.',
         });
       }
       if (monotonicMs() >= askAtMs) {
@@ -75,10 +70,8 @@ export class Leadership {
   }
 
   /**
-   * Gives the leadership, wherever it is, to a voter; empty: to any other that is there. Resolves
-   * to who leads then.
-   *
-   * @throws CodedError `bad_request` for no voter, `unreachable`, `no_leader`, `timeout`
+   * Transfers leadership to the voter `to`, or to any other voter if empty. Returns the new leader.
+   * @throws CodedError `bad_request` if `to` is not a voter, `unreachable`, `no_leader`, `timeout`
    */
   async transfer(to: string): Promise<string> {
     const { raft, self, stepDown, monotonicMs } = this.#context;
@@ -97,22 +90,25 @@ export class Leadership {
     const leads = (leader: NodeId): boolean => (to === '' ? leader !== before : leader === to);
     const leader = await this.#leaderIn(transferMs, leads);
     if (leader !== undefined) return leader;
-    throw new CodedError('timeout', `${to === '' ? 'no other node' : to} does not lead yet`, {
-      hint: 'See who leads: stockade nodes',
+    throw new CodedError('timeout', `the leadership transfer${to === '' ? '' : ` to ${to}`} has not completed`, {
+      hint: 'Check the current leader with: stockade nodes',
     });
   }
 
-  /** Gives the leadership away if this node has it; resolves to who leads. @throws CodedError */
+  /**
+   * Steps down if this node is the leader. Returns the leader.
+   * @throws CodedError if no other node becomes leader
+   */
   async lay(): Promise<NodeName> {
     const { raft, self, stepDown } = this.#context;
     if (raft.softState.role === 'leader') done(await stepDown('', transferMs));
-    // Whoever was the leader a moment ago hears of the next one only when that one has won.
+    // A former leader learns of its successor only after the election.
     const leader = await this.#leaderIn(transferMs, (name) => name !== nodeId(self));
     if (leader !== undefined && isNodeName(leader)) return leader;
-    throw new CodedError('no_leader', 'no other node leads');
+    throw new CodedError('no_leader', 'no other node became leader');
   }
 
-  /** Who leads, as soon as it is one that fits; undefined when that takes longer than `waitMs`. */
+  /** Waits for a leader that satisfies `fits`. Returns undefined after `waitMs`. */
   async #leaderIn(waitMs: number, fits: (leader: NodeId) => boolean): Promise<NodeId | undefined> {
     const { raft, monotonicMs } = this.#context;
     const untilMs = monotonicMs() + waitMs;
@@ -124,7 +120,7 @@ export class Leadership {
     }
   }
 
-  /** A peer's call; false when it is not about the leadership. */
+  /** Handles a peer's transfer request. Returns false for other methods. */
   answer(
     from: NodeName,
     method: number,
@@ -139,7 +135,7 @@ export class Leadership {
       return true;
     }
     const { stepDown, log } = this.#context;
-    log.info({ to: wish, askedBy: from }, 'leadership is to be handed over, as asked');
+    log.info({ to: wish, askedBy: from }, 'leadership transfer requested');
     void stepDown(wish === anybody ? '' : wish, 0).then((given) => {
       reply(Buffer.from(given.kind === 'done' ? '' : given.message));
     });
@@ -149,14 +145,14 @@ export class Leadership {
   async #giveTo(to: NodeName): Promise<void> {
     const { stepDown, log } = this.#context;
     const given = await stepDown(to, 0);
-    if (given.kind === 'done') log.info({ to }, 'leadership is handed over, as asked');
+    if (given.kind === 'done') log.info({ to }, 'transferring leadership on request');
   }
 
-  /** Asks the leader, if there is another one; resolves to its refusal, empty when it agrees. */
+  /** Requests a transfer from the leader. Returns the error message, or '' on success. */
   #ask(wish: string, waitMs: number): Promise<string> {
     const { raft, transport } = this.#context;
     const { leader } = raft.softState;
-    if (leader === undefined || !isNodeName(leader)) return Promise.resolve('no node leads');
+    if (leader === undefined || !isNodeName(leader)) return Promise.resolve('there is no leader');
     return new Promise((resolve) => {
       transport.call(leader, peerCalls.handOver, Buffer.from(wish), waitMs, (reply) => {
         resolve(reply.kind === 'reply' ? reply.payload.toString('utf8') : reply.reason);
@@ -167,7 +163,7 @@ export class Leadership {
 
 const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, lookEveryMs));
 
-/** @throws CodedError what was refused */
+/** Throws a refusal as a CodedError. */
 const done = (reply: { kind: 'done' } | BackendRefusal): void => {
   if (reply.kind === 'refused') throw new CodedError(reply.code, reply.message);
 };

@@ -1,5 +1,5 @@
-// Who the members are and where: the replicated records, and addresses that nodes told of
-// themselves in the hello of a link. Decides whether a node whose certificate is in order is heard.
+// This node's view of the members: the replicated records and the addresses that peers advertise.
+// Decides whether a peer with a valid certificate may connect.
 import type { PeerRole } from '#cluster/peers/peer-permissions.ts';
 import { epochOf, isRecoveryTerm } from '#data-directory/epoch.ts';
 import { isNodeName, type NodeName, nodeNameFrom } from '#identity/node-name.ts';
@@ -16,18 +16,17 @@ import { ClusterRecords, type PlacedRecord } from '#replication/cluster-records.
 import { type CertificateMarks, denialOf } from '#tls/deny-list.ts';
 import type { Admission, PeerIdentity, PeerKey } from '#transport/transport.ts';
 
-/** What a removed node is told first: it reads it as its own removal. */
+/** The start of the refusal sent to a removed node. removal-notice.ts matches it. */
 export const removedSentence = (name: NodeName): string =>
   `removed_from_cluster: ${name} was removed from this cluster`;
 
-/** What a node is told first that a recovery left behind. */
+/** The start of the refusal sent to a node that a recovery excluded. */
 export const recoveredSentence = (name: NodeName): string =>
   `recovered_without: this cluster was recovered without ${name}`;
 
-/** The first word of the refusal that a denied node is told. */
+/** The prefix of the refusal sent to a denied node. */
 const deniedWord = 'denied';
 
-/** Members and addresses, as this node knows them now. */
 export class Members {
   readonly #self: NodeName;
   #records: ClusterRecords;
@@ -36,12 +35,12 @@ export class Members {
   #onUsers: () => void = () => undefined;
   /** Voters according to other voters, whose records may be newer. */
   readonly #introduced = new Map<string, MemberRecord>();
-  /** Addresses that nodes told of themselves. */
+  /** Addresses advertised by peers. */
   readonly #told = new Map<NodeName, string>();
 
   readonly #term: () => number;
 
-  /** `term` is the present one of this node: it tells whether the cluster was recovered. */
+  /** `term` returns the current Raft term, which shows whether the cluster was recovered. */
   constructor(self: NodeName, records: ClusterRecords, term: () => number = () => 0) {
     this.#term = term;
     this.#self = self;
@@ -49,14 +48,14 @@ export class Members {
     this.#index();
   }
 
-  /** Entries on their way to the log; true when they change who the members are. */
+  /** Observes entries being appended. Returns true if the cluster record changed. */
   appended(entries: readonly Entry[]): boolean {
     const changed = this.#records.appended(entries);
     if (changed) this.#index();
     return changed;
   }
 
-  /** Entries up to `index` are committed; true when that changes who is refused. */
+  /** Advances the commit index. Returns true if the committed record changed. */
   committedTo(index: LogIndex): boolean {
     const before = this.committed.denied;
     const changed = this.#records.committedTo(index);
@@ -67,7 +66,7 @@ export class Members {
     return true;
   }
 
-  /** A snapshot took the place of the database: its record is what is known from here on. */
+  /** Resets to the cluster record of an installed snapshot. */
   restart(index: LogIndex, encoded: Uint8Array): void {
     this.#records = new ClusterRecords(index, encoded);
     this.#index();
@@ -76,7 +75,7 @@ export class Members {
     this.#onUsers();
   }
 
-  /** Is told the committed deny-list now and whenever it changes; one listener. */
+  /** Sets the one listener for the committed deny-list. It is called now and on each change. */
   watchDenied(listener: (denied: readonly DeniedRecord[]) => void): void {
     this.#onDenied = listener;
     listener(this.committed.denied);
@@ -87,7 +86,7 @@ export class Members {
     this.#onUsers = listener;
   }
 
-  /** Why the cluster shuts out a node, for its log; undefined when it does not. */
+  /** The refusal for a node on the deny-list, or undefined if it is not denied. */
   denial(node: CertificateMarks & { readonly name: string }): string | undefined {
     const denial = denialOf(this.committed.denied, node, node.name);
     if (denial === undefined) return undefined;
@@ -123,7 +122,7 @@ export class Members {
       .map(({ name }) => nodeNameFrom(name));
   }
 
-  /** Believes a voter's list of voters until this node's own record changes. */
+  /** Trusts a voter's list of voters until this node's own record changes. */
   introduce(records: readonly MemberRecord[]): void {
     for (const record of records) {
       if (record.readReplica !== true) this.#introduced.set(record.name, record);
@@ -149,27 +148,23 @@ export class Members {
     );
   }
 
-  /** One member's record. */
   record(name: string): MemberRecord | undefined {
     return this.#byName.get(name);
   }
 
-  /** A node told where it can be reached; true when that changes whom to dial. */
+  /** Records a peer's advertised address. Returns true if it changed. */
   told(name: NodeName, address: string): boolean {
     if (name === this.#self || address === '' || this.#told.get(name) === address) return false;
     this.#told.set(name, address);
     return true;
   }
 
-  /** Where a node said it can be reached; undefined when it said nothing yet. */
+  /** The address that a peer last advertised, if any. */
   toldBy(name: NodeName): string | undefined {
     return this.#told.get(name);
   }
 
-  /**
-   * Whom to dial and where: what a node says of itself is newer than its record. Nobody who is
-   * denied.
-   */
+  /** The addresses to dial, excluding denied nodes. Advertised addresses override the record. */
   addresses(): ReadonlyMap<NodeName, string> {
     const addresses = new Map<NodeName, string>();
     for (const { name, peerAddress } of this.#byName.values()) {
@@ -181,10 +176,9 @@ export class Members {
   }
 
   /**
-   * Whether a node is heard. One that was removed is not, by its disk or its key. A member must
-   * have the key and the disk that are on record: another disk under a known name has forgotten
-   * its votes. Who is not on record is heard and counts for nothing (dissertation 4.1: this node
-   * may be the one that lags behind).
+   * Decides whether a peer may connect. Removed nodes are recognized by store ID or key. A member
+   * must match its recorded key and store ID, because a node with a new disk has lost its votes.
+   * Unknown nodes may connect, since this node's record may be stale (dissertation 4.1).
    */
   admit(peer: PeerIdentity): Admission {
     const denial = this.denial(peer);
@@ -193,9 +187,9 @@ export class Members {
     return reason === undefined ? { kind: 'heard' } : { kind: 'refused', reason };
   }
 
-  /** Why a node is none of the members; empty for a member with its own key and disk. */
+  /** Why a node is not a member, or '' if its name, key and store ID match the record. */
   strangeness(node: Pick<PeerIdentity, 'name' | 'keyPin' | 'storeId'>): string {
-    const unknown = this.#byName.has(node.name) ? '' : `${node.name} is not on its record`;
+    const unknown = this.#byName.has(node.name) ? '' : `${node.name} is not in the cluster record`;
     return this.#fault(node) ?? unknown;
   }
 
@@ -225,8 +219,8 @@ export class Members {
   }
 
   /**
-   * Who is never heard. A removal counts when it is committed; a recovery at once, because nobody
-   * whom it buries can be of a quorum that takes it back.
+   * A removal takes effect when committed. A recovery takes effect at once, because the nodes that
+   * it excludes cannot be part of a quorum that reverts it.
    */
   get #tombstones(): readonly TombstoneRecord[] {
     const { record, term } = this.latest;
@@ -240,7 +234,7 @@ export class Members {
     this.#byName = new Map(this.latest.record.members.map((member) => [member.name, member]));
   }
 
-  /** A removed node is dialled no more, whatever it told of itself. */
+  /** Stops dialing removed nodes at their advertised addresses. */
   #forgetRemoved(): void {
     const { members, tombstones } = this.committed;
     for (const { name } of tombstones) {
@@ -249,7 +243,6 @@ export class Members {
   }
 }
 
-// Who has a vote, of either half of a joint configuration.
 
 /** The names of all voters; in a joint configuration those of both halves. */
 export const votingNames = ({ voters, votersOutgoing }: Membership): ReadonlySet<string> =>

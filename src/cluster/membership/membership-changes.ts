@@ -1,6 +1,5 @@
-// Changes of membership, each one an entry of its own (record-changes.ts). Whoever is asked for one
-// takes the leadership first: a change is made by the node whose operator asked for it and never on
-// another node's word, except that a member may ask to be removed itself.
+// Membership operations. The node that receives an operator's command becomes leader and proposes
+// the change itself. Peers cannot request changes, except for their own removal.
 
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { CodedError } from '#errors.ts';
@@ -34,24 +33,21 @@ import {
   type VotersSeen,
 } from './safety-checks.ts';
 
-/** A learner this close to the end of the log is as good as the rest of the voters. */
+/** A learner within this many entries of the commit index has caught up. */
 const closeEntries = 256;
 
-/** What changes need of the node. */
 export interface MembershipContext extends LeadershipContext {
-  /** Works off what the core has to say. */
+  /** Processes the pending output of the Raft core. */
   readonly drain: () => void;
   readonly transport: Pick<Transport, 'isUp' | 'shownBy' | 'call' | 'silentMs'>;
-  /** Of the certificate that this node shows now. */
+  /** Identifies this node's current certificate. */
   readonly ownCertificate: () => CertificateMarks;
   readonly members: Members;
   readonly wallMs: () => number;
 }
 
-/** See the head of this file. */
 export class MembershipChanges {
   readonly #context: MembershipContext;
-  /** Who leads, and how that is changed. */
   readonly leadership: Leadership;
   readonly #changes: RecordChanges;
 
@@ -61,13 +57,12 @@ export class MembershipChanges {
     this.#changes = new RecordChanges(context, this.leadership);
   }
 
-  /** No change is begun or waited for any more: the node stops. */
+  /** Aborts pending changes at shutdown. */
   close(): void {
     this.leadership.close();
     this.#changes.close();
   }
 
-  /** Whether a member's vote counts. */
   isVoter(name: string): boolean {
     return votingNames(this.#context.raft.membership).has(name);
   }
@@ -82,12 +77,12 @@ export class MembershipChanges {
     return this.#changes.change(make, means);
   }
 
-  /** Whether a change is on its way or waits for its turn. */
+  /** Whether a change is in progress or queued. */
   get busy(): boolean {
     return this.#changes.busy;
   }
 
-  /** The voters, and who of them answers now. */
+  /** The voters, and which of them are connected. */
   get votersSeen(): VotersSeen {
     const { raft, self } = this.#context;
     const { voters } = raft.membership;
@@ -95,7 +90,7 @@ export class MembershipChanges {
     return { voters, up };
   }
 
-  /** What this node sees of another one: how far behind it is, since when it is silent. */
+  /** A member's replication lag and, if it is disconnected, the time since its last message. */
   seenOf(name: string): { readonly entriesBehind?: number; readonly silentMs?: number } {
     const { raft, transport } = this.#context;
     const match = raft.matchOf(nodeId(name));
@@ -106,7 +101,7 @@ export class MembershipChanges {
     };
   }
 
-  /** Why a learner is no voter yet, as the leader sees it; undefined when it can be one. */
+  /** Why a learner cannot be promoted yet, or undefined. Meaningful only on the leader. */
   unripe(learner: string): string | undefined {
     const { raft } = this.#context;
     if (!this.isUp(learner)) return `${learner} does not answer`;
@@ -114,24 +109,24 @@ export class MembershipChanges {
     return behind <= closeEntries ? undefined : `${learner} is ${behind} entries behind`;
   }
 
-  /** Entries on their way to the log; true when they change whom to dial. */
+  /** Observes entries being appended. Returns true if peer addresses may have changed. */
   appended(entries: readonly Entry[]): boolean {
     return this.#context.members.appended(entries);
   }
 
-  /** Entries up to `index` are committed; true when links must be judged again. */
+  /** Advances the commit index. Returns true if open connections must be checked again. */
   committed(index: LogIndex): boolean {
     this.#changes.committed(index);
     return this.#context.members.committedTo(index);
   }
 
-  /** A snapshot took the place of database and log. */
+  /** Resets after a snapshot is installed. */
   restarted(index: LogIndex, clusterRecord: Uint8Array): void {
     this.#changes.restarted(index);
     this.#context.members.restart(index, clusterRecord);
   }
 
-  /** A peer's call; false when it is not one of membership's. */
+  /** Handles a peer's membership call. Returns false for other methods. */
   answer(
     from: NodeName,
     method: number,
@@ -143,12 +138,12 @@ export class MembershipChanges {
     return true;
   }
 
-  /** A member wants to be removed: its own word about itself is enough. */
+  /** Removes a member at its own request. */
   #letGo(name: NodeName, reply: (payload: Uint8Array) => void): void {
     const { log } = this.#context;
     this.remove(name, 'hold').then(
       () => {
-        log.info({ audit: 'left', name }, 'a member left, as it asked');
+        log.info({ audit: 'left', name }, 'a member left at its own request');
         reply(Buffer.alloc(0));
       },
       (error: unknown) => reply(Buffer.from(error instanceof Error ? error.message : 'no')),
@@ -164,11 +159,9 @@ export class MembershipChanges {
   }
 
   /**
-   * Adds a member as a learner and uses up its grant, in one entry; resolves when it is committed.
-   *
-   * @throws CodedError as `withMember`, and `not_ready` when a name that was removed is to come
-   * back
-   *   before every member heard of the removal
+   * Adds a learner and consumes its grant in one entry, and waits for the commit.
+   * @throws CodedError as `withMember`, or `not_ready` if a name is reused before its removal has
+   *   reached every member
    */
   async admit(publicKey: string, joiningNode: MemberRecord, from: string): Promise<void> {
     await this.change((record) => {
@@ -184,9 +177,7 @@ export class MembershipChanges {
   }
 
   /**
-   * Adds a member on the operator's word, without a token: a grant for its key is opened and used
-   * up in one entry. The same joining node again changes nothing.
-   *
+   * Adds a member without a token, by creating and consuming a grant in one entry. Idempotent.
    * @throws CodedError as `withGrants`, `withMember` and `admit`
    */
   async admitCarried(joiningNode: MemberRecord, readReplica: boolean): Promise<void> {
@@ -197,7 +188,7 @@ export class MembershipChanges {
       );
       if (same) return { changes: [], record };
       const nowMs = this.#context.wallMs();
-      // Nobody holds a private half for this: it is no key, and it is used before anybody reads it.
+      // The pin is a placeholder for the public key. The grant is consumed before it is visible.
       const grant = { name, publicKey: keyPin, expiresMs: nowMs, readReplica };
       const granted = withGrants(record, [{ ...grant, usedMs: 0, usedFrom: '' }], nowMs);
       const next = withMember(granted, keyPin, joiningNode, { nowMs, from: 'a file' });
@@ -207,10 +198,9 @@ export class MembershipChanges {
   }
 
   /**
-   * Removes a member for good; resolves when that is committed.
-   *
-   * @throws CodedError `not_found` when there is none, `not_ready` when the rest would have no
-   *   quorum, `bad_request` for this node itself
+   * Removes a member permanently and waits for the commit.
+   * @throws CodedError `not_found`, `not_ready` if quorum would be lost, `bad_request` for this
+   *   node
    */
   async remove(name: string, means: Means = 'take'): Promise<void> {
     if (name === this.#context.self) {
@@ -222,7 +212,7 @@ export class MembershipChanges {
       const problem = removalProblem(this.votersSeen, name);
       if (problem !== undefined) {
         throw new CodedError('not_ready', `removing ${name} would lose the quorum: ${problem}`, {
-          hint: 'Start the nodes that do not answer, or admit others first.',
+          hint: 'Start the unreachable nodes, or admit others first.',
         });
       }
       return { changes: [{ kind: 'remove', node: nodeId(name) }], record: next };
@@ -230,8 +220,8 @@ export class MembershipChanges {
   }
 
   /**
-   * A typing error is refused before this node takes over the leadership for nothing. Without a
-   * leader it cannot know the members of the day, and says that there is none.
+   * Rejects a mistyped name before causing a leadership transfer. Skipped without a leader, when
+   * the record may be stale.
    */
   #requireHeardOf(name: string): void {
     const { raft, members } = this.#context;
@@ -239,11 +229,9 @@ export class MembershipChanges {
   }
 
   /**
-   * Makes a learner a voter: a read replica, or one whose turn has not come; resolves when that is
-   * committed.
-   *
-   * @throws CodedError `not_found`, `already_exists` for a voter, `not_ready` when it does not
-   *   answer, is far behind, or the cluster would not survive its failure
+   * Promotes a read replica or other learner to voter and waits for the commit.
+   * @throws CodedError `not_found`, `already_exists` for a voter, `not_ready` if it is unreachable
+   *   or lagging, or if its failure would lose the quorum
    */
   async promote(name: string): Promise<void> {
     this.#requireHeardOf(name);
@@ -252,12 +240,12 @@ export class MembershipChanges {
     await this.change((record) => {
       const next = asVoter(record, name);
       if (this.isVoter(name)) {
-        throw new CodedError('already_exists', `${name} votes already`);
+        throw new CodedError('already_exists', `${name} is already a voter`);
       }
       const problem = promotionProblem(this.votersSeen);
       if (problem !== undefined) {
         throw new CodedError('not_ready', `promoting ${name} would risk the quorum: ${problem}`, {
-          hint: 'Start the voters that do not answer, or remove them first: stockade remove NAME',
+          hint: 'Start the unreachable voters, or remove them first: stockade remove NAME',
         });
       }
       const unripe = this.unripe(name);
@@ -279,20 +267,19 @@ export class MembershipChanges {
       if (!gone || !latest.record.tombstones.some(isNamed)) throw error;
       if (!committed.members.some(isNamed)) return;
       const message = `the removal of ${name} is not committed yet`;
-      throw new CodedError('timeout', message, { applied: 'unknown', hint: 'Ask again.' });
+      throw new CodedError('timeout', message, { applied: 'unknown', hint: 'Try again.' });
     });
   }
 
   /**
-   * Shuts out nodes and certificates; resolves when that is committed: from then on each member
-   * cuts their links as soon as it hears of it.
-   *
-   * @throws CodedError `not_ready` when the rest would have no quorum, `bad_request` for this node
-   *   itself, `not_found` for a name that is nobody's, `queue_full` when the list is full
+   * Adds deny-list entries and waits for the commit. Each member closes the affected connections
+   * when it learns of the commit.
+   * @throws CodedError `not_ready` if quorum would be lost, `bad_request` for this node,
+   *   `not_found` for an unknown name, `queue_full`
    */
   async deny(wanted: readonly Deniable[], reason: string): Promise<void> {
     const { members, wallMs } = this.#context;
-    // This node itself is refused before it takes over the leadership for nothing.
+    // Check this first, to avoid a needless leadership transfer.
     refuseOwnDenial(members.latest.record, wanted, this.#sight);
     await this.change((record) => {
       const denials = judgedDenials(record, wanted, this.#sight);
@@ -318,9 +305,8 @@ export class MembershipChanges {
   }
 
   /**
-   * Removes this node itself, before it stops for good: another member leads and does it.
-   *
-   * @throws CodedError `not_ready` with the reason when it stays a member
+   * Steps down if necessary and requests this node's removal from the leader.
+   * @throws CodedError `not_ready` if it remains a member
    */
   async leave(): Promise<void> {
     const { self, transport } = this.#context;
@@ -330,14 +316,14 @@ export class MembershipChanges {
         resolve(reply.kind === 'reply' ? reply.payload.toString('utf8') : reply.reason);
       });
     });
-    // Whoever is removed is disconnected: the answer may be lost with the link.
+    // Removal closes the connection, so the response may be lost.
     if (refusal === '' || this.#context.members.record(self) === undefined) return;
     throw new CodedError('not_ready', refusal);
   }
 
   /**
-   * A member that slept through the removal of a name would take the joining node of that name for
-   * the removed node and be deaf to it, for ever if it leads. So all must have it in their logs.
+   * A name can be reused only when every member has its removal in the log. A member without it
+   * would reject the new node, and would do so indefinitely as leader.
    */
   #requireHeardOfRemoval(name: string): void {
     const { members, raft, self } = this.#context;
@@ -349,7 +335,7 @@ export class MembershipChanges {
     if (late === undefined) return;
     throw new CodedError(
       'not_ready',
-      `${late.name} has not heard yet that the former ${name} was removed`,
+      `the removal of the former ${name} has not reached ${late.name} yet`,
       { hint: `Start ${late.name} or remove it, or join under a name that was never used.` },
     );
   }

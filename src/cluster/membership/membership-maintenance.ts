@@ -1,6 +1,6 @@
-// What the leader does about its members by itself, looked at again and again: a learner that has
-// caught up votes, an address that changed is recorded, whoever is silent for too long is removed
-// where the operator set that. One change at a time, and none when somebody else makes one.
+// Automatic membership changes on the leader: promoting learners that have caught up, recording new
+// addresses and, if configured, removing unreachable members. It makes one change at a time and
+// yields to other changes.
 
 import { X509Certificate } from 'node:crypto';
 import { describeNode } from '#cluster/peers/peer-calls.ts';
@@ -18,24 +18,22 @@ import { MembershipChanges, type MembershipContext } from './membership-changes.
 import { asVoter, withAddresses } from './membership-records.ts';
 import { promotionProblem, reapProblem } from './safety-checks.ts';
 
-/** How often it is looked. */
 const lookEveryMs = 200;
-/** A change that was refused is tried again after this long. */
+/** The delay before retrying after a failed change. */
 const restMs = 5000;
 
-/** When silent members are removed; undefined: never. */
+/** How long a member may be unreachable before it is removed. Undefined disables removal. */
 export interface ReapSettings {
   readonly voterMs: number | undefined;
   readonly readReplicaMs: number | undefined;
 }
 
-/** Where a node says that it is: host:port, and https://host:port. */
+/** A node's advertised host:port and https://host:port. */
 export interface ToldAddresses {
   readonly peerAddress: string;
   readonly apiUrl: string;
 }
 
-/** What upkeep needs of the node. */
 export interface UpkeepContext {
   readonly self: string;
   readonly raft: Raft;
@@ -43,23 +41,22 @@ export interface UpkeepContext {
   readonly membership: MembershipChanges;
   readonly transport: Pick<Transport, 'silentMs'>;
   readonly reap: ReapSettings;
-  /** Where a member that is connected says that it is; undefined when it does not answer. */
+  /** Fetches a member's advertised addresses. Undefined if it does not respond. */
   readonly addressesOf: (name: string) => Promise<ToldAddresses | undefined>;
   readonly log: Pick<Logger, 'info' | 'warn'>;
   readonly monotonicMs: () => number;
 }
 
-/** See the head of this file. */
 export class MembershipUpkeep {
   readonly #context: UpkeepContext;
   readonly #timer: NodeJS.Timeout;
   #looking = false;
-  /** Silence counts from here on: a new leader has not heard anybody yet. */
+  /** Downtime counts from here, since a new leader may have had no contact with a member. */
   #leadingSinceMs: number | undefined;
   #restUntilMs = 0;
-  /** Dead voters whose removal was refused: said once. */
+  /** Unreachable voters whose refused removal has been logged. */
   readonly #kept = new Set<string>();
-  /** Members that were asked where they are since they came up. */
+  /** Members whose addresses were fetched since they connected. */
   readonly #asked = new Set<string>();
 
   constructor(context: UpkeepContext) {
@@ -67,7 +64,6 @@ export class MembershipUpkeep {
     this.#timer = setInterval(() => void this.#look(), lookEveryMs);
   }
 
-  /** Nothing is looked at any more. */
   close(): void {
     clearInterval(this.#timer);
   }
@@ -88,7 +84,7 @@ export class MembershipUpkeep {
       await this.#recordAddresses();
     } catch (error) {
       this.#restUntilMs = monotonicMs() + restMs;
-      log.warn({ err: error }, 'a change of membership was not made; it is tried again');
+      log.warn({ err: error }, 'automatic membership change failed; will retry');
     } finally {
       this.#looking = false;
     }
@@ -106,7 +102,7 @@ export class MembershipUpkeep {
       (record) => ({ changes: [{ kind: 'add-voter', node: ripe }], record: asVoter(record, ripe) }),
       'hold',
     );
-    log.info({ member: ripe }, 'a learner has caught up and votes from now on');
+    log.info({ member: ripe }, 'promoted a learner that has caught up');
     return true;
   }
 
@@ -122,17 +118,17 @@ export class MembershipUpkeep {
       if (problem === undefined) {
         await membership.remove(name, 'hold');
         const seconds = Math.round(silentMs / 1000);
-        log.warn({ audit: 'reaped', name, seconds }, 'a silent member was removed for good');
+        log.warn({ audit: 'reaped', name, seconds }, 'removed an unreachable member');
         return true;
       }
       if (this.#kept.has(name)) continue;
       this.#kept.add(name);
-      log.warn({ name, problem }, 'a silent voter is kept: removing it is not safe');
+      log.warn({ name, problem }, 'keeping an unreachable voter: removing it is not safe');
     }
     return false;
   }
 
-  /** For how long a member has been silent, when that is longer than the setting allows. */
+  /** How long a member has been unreachable, if that exceeds the configured limit. */
   #silentMs(name: string): number | undefined {
     const { self, membership, transport, reap, monotonicMs } = this.#context;
     const allowedMs = membership.isVoter(name) ? reap.voterMs : reap.readReplicaMs;
@@ -142,7 +138,7 @@ export class MembershipUpkeep {
     return silentMs >= allowedMs ? silentMs : undefined;
   }
 
-  /** A member that came up is asked once where it is, and where it differs that is recorded. */
+  /** Fetches the addresses of newly connected members and records any change. */
   async #recordAddresses(): Promise<void> {
     const { self, members, membership, addressesOf, log } = this.#context;
     for (const { name } of members.all) {
@@ -164,27 +160,25 @@ export class MembershipUpkeep {
   }
 }
 
-/** What is recorded is dialled and handed to clients. */
+/** Recorded addresses are dialed and returned to clients, so they must be well formed. */
 const areSound = ({ peerAddress, apiUrl }: ToldAddresses): boolean => {
   const api = /^https:\/\/(.+)$/.exec(apiUrl)?.[1] ?? '';
   return hostPortFrom(peerAddress) !== undefined && hostPortFrom(api) !== undefined;
 };
 
-// Opens the components that change the membership.
 
-/** Changes of membership. */
 export interface OpenMembership {
   readonly membership: MembershipChanges;
   readonly upkeep: MembershipUpkeep;
 }
 
-/** How long a member may take to say where it is. */
+/** The timeout for fetching a member's addresses. */
 const describeMs = 1000;
 
-/** What membership asks of the loop. */
+/** The Raft driver operations that membership changes need. */
 export type LoopHandles = Pick<MembershipContext, 'drain' | 'stepDown'>;
 
-/** Opens all of it. */
+/** Creates the membership operations and starts automatic maintenance. */
 export const openMembership = (
   { config, identity, effects, log, material }: NodeLoopOptions,
   { raft }: Consensus,
@@ -197,7 +191,7 @@ export const openMembership = (
   const shared = { raft, members, transport, log, monotonicMs: () => clock.monotonicMs() };
   const wallMs = (): number => clock.wallMs();
   const membership = new MembershipChanges({
-    ...{ ...shared, ...handles, self, wallMs },
+    ...shared, ...handles, self, wallMs,
     ownCertificate: () => marksOf(new X509Certificate(material().certificate)),
   });
   const own = {

@@ -1,11 +1,13 @@
-// What a change of membership makes of the cluster's record: pure, and the only place that says
-// who may become a member. Every refusal is a sentence for the person who asked.
+// Pure transformations of the cluster record, including the rules for who may become a member.
+// Error messages are shown to the operator.
 
 import { CodedError } from '#errors.ts';
 import { deniedMax, grantsMax, tombstonesMax } from '#protocol/cluster-record-codec.ts';
 import type { ClusterRecord, DeniedRecord, GrantRecord, MemberRecord } from '#protocol/member.ts';
 
-/** Used and expired grants are told apart from unknown ones for this long. */
+/**
+ * Grants are kept this long after expiry, so that errors can distinguish them from unknown ones.
+ */
 const grantMemoryMs = 24 * 3_600_000;
 
 const byName = (a: { readonly name: string }, b: { readonly name: string }): number =>
@@ -15,9 +17,8 @@ const memberOf = (record: ClusterRecord, name: string): MemberRecord | undefined
   record.members.find((member) => member.name === name);
 
 /**
- * Opens grants. A name has one at a time: an unused one of the same name is void from here on.
- *
- * @throws CodedError `already_exists` when a name is a member's, `queue_full` beyond 64 grants
+ * Adds grants. A new grant replaces an unused one for the same name.
+ * @throws CodedError `already_exists` for a member's name, `queue_full` above `grantsMax`
  */
 export const withGrants = (
   record: ClusterRecord,
@@ -46,14 +47,13 @@ export const withGrants = (
   return { ...record, grants };
 };
 
-/** When and from where somebody applies. */
+/** The time and source of a join request. */
 export interface Applied {
   readonly nowMs: number;
   /** ip:port */
   readonly from: string;
 }
 
-/** Minutes, for a sentence. */
 const minutesText = (ms: number): string => {
   const minutes = Math.max(1, Math.round(ms / 60_000));
   return minutes === 1 ? 'a minute' : `${minutes} minutes`;
@@ -63,13 +63,11 @@ const noPermission = (message: string, hint: string): CodedError =>
   new CodedError('permission_denied', message, { hint });
 
 /**
- * Adds a member by its grant, and marks the grant used: one record, so one entry. The same node
- * with the same key and disk again changes nothing: its first answer was lost.
- *
- * @param publicKey of the grant that the joining node has proved
- * @throws CodedError `permission_denied` when the grant is unknown, used, expired or of another
- * name, when the name is denied, or when disk or key were removed or are another member's;
- * `already_exists` when the name is another's
+ * Adds a member and marks its grant as used. Repeating it with the same key and store ID changes
+ * nothing, so a node can retry after a lost response.
+ * @param publicKey identifies the grant that signed the request
+ * @throws CodedError `permission_denied` for an unusable grant, a denied name, or a key or store ID
+ *   that was used before; `already_exists` if the name is taken
  */
 export const withMember = (
   record: ClusterRecord,
@@ -79,7 +77,7 @@ export const withMember = (
 ): ClusterRecord => {
   const { name, storeId, keyPin } = joiningNode;
   const grant = record.grants.find((candidate) => candidate.publicKey === publicKey);
-  const again = `Make a new one where the CA key is: stockade admit ${name}`;
+  const again = `Create a new token on the machine with the CA key: stockade admit ${name}`;
   if (grant === undefined) {
     throw noPermission(`the token for ${name} is not known to this cluster (any longer)`, again);
   }
@@ -89,7 +87,7 @@ export const withMember = (
   if (record.denied.some((denial) => denial.name === name)) {
     throw noPermission(
       `${name} is denied in this cluster`,
-      `An operator lifts that with: stockade deny --lift ${name}`,
+      `To allow it again, run: stockade deny --lift ${name}`,
     );
   }
   const member = memberOf(record, name);
@@ -110,11 +108,11 @@ export const withMember = (
       hint: `Remove the other one first: stockade remove ${name}`,
     });
   }
-  // Removing the joining node later would bury the disk of the member whose identity it had taken.
+  // Otherwise removing the new node would also ban the member whose identity it copied.
   if (record.members.some((other) => other.storeId === storeId || other.keyPin === keyPin)) {
     throw noPermission(
       `the disk or the key of ${name} is another member's`,
-      'Join with an empty directory; a copied one is no node of its own.',
+      'Join with an empty directory, not a copy from another node.',
     );
   }
   const buried = record.tombstones.some(
@@ -142,17 +140,19 @@ const unknownMember = (record: ClusterRecord, name: string): CodedError =>
   });
 
 /**
- * For a record that may be behind the leader's: a name that was granted or removed may be a
- * member's by now.
- *
- * @throws CodedError `not_found` when the name stands nowhere in it
+ * Checks a name against a possibly stale record, in which granted and removed names may since have
+ * become members.
+ * @throws CodedError `not_found` if the record does not mention the name
  */
 export const requireHeardOf = (record: ClusterRecord, name: string): void => {
   const named = [...record.members, ...record.grants, ...record.tombstones];
   if (!named.some((one) => one.name === name)) throw unknownMember(record, name);
 };
 
-/** Lets a member vote. @throws CodedError `not_found` when there is no such member */
+/**
+ * Clears a member's read replica flag.
+ * @throws CodedError `not_found`
+ */
 export const asVoter = (record: ClusterRecord, name: string): ClusterRecord => {
   const member = memberOf(record, name);
   if (member === undefined) throw unknownMember(record, name);
@@ -164,9 +164,8 @@ export const asVoter = (record: ClusterRecord, name: string): ClusterRecord => {
 };
 
 /**
- * Records where a member can be reached now; the same record when nothing changes.
- *
- * @throws CodedError `not_found` when there is no such member
+ * Updates a member's addresses. Returns the same object if they are unchanged.
+ * @throws CodedError `not_found`
  */
 export const withAddresses = (
   record: ClusterRecord,
@@ -184,9 +183,8 @@ export const withAddresses = (
 };
 
 /**
- * Removes a member and buries its disk and its key.
- *
- * @throws CodedError `not_found` when there is no such member
+ * Removes a member and adds a tombstone for its store ID and key.
+ * @throws CodedError `not_found`
  */
 export const withoutMember = (record: ClusterRecord, name: string): ClusterRecord => {
   const member = memberOf(record, name);
@@ -200,22 +198,20 @@ export const withoutMember = (record: ClusterRecord, name: string): ClusterRecor
   };
 };
 
-/** What a denial is about: a node by name, or a certificate by serial (and authority). */
+/** The subject of a denial: a node name, or a certificate's serial number and issuer. */
 export type Deniable = Pick<DeniedRecord, 'name' | 'serial' | 'issuer' | 'keyPin'>;
 
 const isSame = (a: Deniable, b: Deniable): boolean =>
   a.name === b.name && a.serial === b.serial && (a.issuer === b.issuer || b.issuer === '');
 
-/** A member, or somebody who may become one. */
+/** Whether the name belongs to a member or an unused grant. */
 const isExpected = (record: ClusterRecord, name: string): boolean =>
   memberOf(record, name) !== undefined ||
   record.grants.some((grant) => grant.name === name && grant.usedMs === 0);
 
 /**
- * Shuts out nodes and certificates; what is denied already stays as it is.
- *
- * @throws CodedError `not_found` for a name that is nobody's, `queue_full` beyond 512 denials: none
- *   is ever forgotten
+ * Adds deny-list entries, skipping existing ones. Entries are never evicted.
+ * @throws CodedError `not_found` for an unknown name, `queue_full` above `deniedMax`
  */
 export const withDenied = (
   record: ClusterRecord,
@@ -245,7 +241,7 @@ export const withoutDenied = (
   const unknown = lifted.find((what) => !record.denied.some((denial) => matches(denial, what)));
   if (unknown !== undefined) {
     throw new CodedError('not_found', `${unknown.name || unknown.serial} is not denied`, {
-      hint: 'What is denied: stockade deny --list',
+      hint: 'List the entries with: stockade deny --list',
     });
   }
   return {

@@ -1,6 +1,5 @@
-// One change of the cluster's record at a time, each one configuration entry, proposed by the
-// leader only and over when it is committed. What a change is, and whether it is allowed, others
-// say.
+// Serializes changes to the cluster record. The leader proposes each as one configuration entry and
+// waits for its commit before starting the next.
 
 import { CodedError } from '#errors.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
@@ -13,33 +12,29 @@ import type { Term } from '#raft/term.ts';
 import type { Leadership } from './leadership.ts';
 import type { Members } from './members.ts';
 
-/** A change that is not committed by then is told as unknown. */
+/** After this time, the outcome of an uncommitted change is reported as unknown. */
 export const changeMsMax = 10_000;
-/** Between two looks at whether something can be done now. */
 const lookEveryMs = 25;
 
-/** What changes need of the node. */
 interface RecordContext {
   readonly raft: Raft;
   readonly members: Members;
-  /** Works off what the core has to say. */
+  /** Processes the pending output of the Raft core. */
   readonly drain: () => void;
   readonly monotonicMs: () => number;
 }
 
-/** What an entry says. */
 interface Change {
   readonly changes: readonly MembershipChange[];
   readonly record: ClusterRecord;
 }
 
 /**
- * Makes the change of the record that is in force when its turn comes; a text says why not yet, a
- * throw why not at all.
+ * Computes a change from the latest record. Returns a reason to retry later, or throws to abort.
  */
 export type MakeChange = (record: ClusterRecord) => Change | string;
 
-/** Whether this node takes the leadership for a change, or makes it only if it leads already. */
+/** `take` acquires leadership for the change. `hold` fails unless this node is the leader. */
 export type Means = 'take' | 'hold';
 
 type Fate = 'committed' | 'lost' | 'unknown';
@@ -50,12 +45,11 @@ interface Proposed {
   readonly done: (fate: Fate) => void;
 }
 
-/** See the head of this file. */
 export class RecordChanges {
   readonly #context: RecordContext;
   readonly #leadership: Leadership;
   #proposed: Proposed | undefined;
-  /** Ends when the changes before are over. */
+  /** Settles when all queued changes have finished. */
   #turn: Promise<unknown> = Promise.resolve();
   #changing = 0;
 
@@ -64,17 +58,17 @@ export class RecordChanges {
     this.#leadership = leadership;
   }
 
-  /** Nothing is waited for any more: the node stops. */
+  /** Stops waiting for the pending change at shutdown. */
   close(): void {
     this.#proposed?.done('unknown');
   }
 
-  /** Whether a change is on its way or waits for its turn. */
+  /** Whether a change is in progress or queued. */
   get busy(): boolean {
     return this.#changing > 0;
   }
 
-  /** Entries up to `index` are committed; the members have not been told yet. */
+  /** Advances the commit index. Must be called before `Members.committedTo`. */
   committed(index: LogIndex): void {
     const proposed = this.#proposed;
     if (proposed === undefined || index < proposed.index) return;
@@ -82,10 +76,7 @@ export class RecordChanges {
     proposed.done(same ? 'committed' : 'lost');
   }
 
-  /**
-   * A snapshot took the place of database and log. Whether a change that it covers is in it, nobody
-   * here can tell.
-   */
+  /** Called after a snapshot is installed. The outcome of a change that it covers is unknown. */
   restarted(index: LogIndex): void {
     if (this.#proposed !== undefined && this.#proposed.index <= index) {
       this.#proposed.done('unknown');
@@ -93,10 +84,9 @@ export class RecordChanges {
   }
 
   /**
-   * Makes a change when those before it are over; resolves when it is committed.
-   *
-   * @throws CodedError what `make` throws, `not_leader`, `no_leader`, `not_ready`, `timeout` when
-   *   nobody can say whether it was made
+   * Queues a change and waits for its commit.
+   * @throws CodedError from `make`, `not_leader`, `no_leader`, `not_ready`, or `timeout` if the
+   *   outcome is unknown
    */
   change(make: MakeChange, means: Means = 'take'): Promise<void> {
     this.#changing += 1;
@@ -122,7 +112,7 @@ export class RecordChanges {
         continue;
       }
       const { changes, record } = made;
-      // A joining node that asks again changes nothing.
+      // For example, a repeated join request.
       if (changes.length === 0 && record === members.committed) return;
       const proposed = raft.proposeConfiguration(changes, encodeClusterRecord(record));
       drain();
@@ -149,7 +139,7 @@ export class RecordChanges {
         this.#proposed = undefined;
         resolve(fate);
       };
-      // Alone, the entry may be committed before this runs.
+      // In a single-node cluster the entry may already be committed.
       if (this.#context.raft.commitIndex >= index) {
         done(this.#context.members.termAt(index) === term ? 'committed' : 'lost');
       } else this.#proposed = { index, term, done };
@@ -160,13 +150,13 @@ export class RecordChanges {
 const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, lookEveryMs));
 
 const uncertain = (): CodedError =>
-  new CodedError('timeout', 'whether the change was made is not known: no quorum in time', {
+  new CodedError('timeout', 'the outcome of the change is unknown: no quorum in time', {
     applied: 'unknown',
-    hint: 'See what `stockade nodes` says when a majority answers again.',
+    hint: 'Check `stockade nodes` when a majority is reachable again.',
   });
 
 const noLeadership = (): CodedError =>
-  new CodedError('not_leader', 'this node does not lead any more');
+  new CodedError('not_leader', 'this node is no longer the leader');
 
 const notYet = (why: string): CodedError =>
   new CodedError('not_ready', why, { applied: 'no', hint: 'Try again when it has caught up.' });

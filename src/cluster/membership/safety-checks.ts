@@ -1,11 +1,11 @@
-// Which changes of the voters would leave the cluster without a quorum. Pure; asked by the leader
-// before it proposes, with what it sees of the others at that moment.
+// Checks that a removal, promotion or denial leaves the cluster with a quorum. The leader runs
+// these pure functions on its current view before proposing a change.
 import { CodedError } from '#errors.ts';
 import type { ClusterRecord, MemberRecord } from '#protocol/member.ts';
 import { type CertificateMarks, isDeniedBy } from '#tls/deny-list.ts';
 import type { Deniable } from './membership-records.ts';
 
-/** The voters, and those of them that answer now (the leader itself among them). */
+/** The voters, and those that are reachable, including the leader. */
 export interface VotersSeen {
   readonly voters: readonly string[];
   readonly up: readonly string[];
@@ -26,8 +26,8 @@ export const removalProblem = ({ voters, up }: VotersSeen, name: string): string
 };
 
 /**
- * Why these members cannot be denied now, or undefined: they stay voters, so those that are left
- * must be a majority of all. Who is denied already is not left either, though it may still answer.
+ * Why these members cannot be denied now, or undefined. Denied members remain voters, so the rest
+ * must be a majority of all. Members denied earlier do not count, even if still connected.
  */
 export const denialProblem = (
   { voters, up }: VotersSeen,
@@ -44,8 +44,8 @@ export const denialProblem = (
 };
 
 /**
- * Why a learner cannot become a voter now, or undefined: the cluster must live on if the joining
- * node dies at once. The second voter is the exception, for there is no way around it.
+ * Why a learner cannot be promoted now, or undefined. The cluster must survive the immediate
+ * failure of the new voter. That is impossible for the second voter, which is exempt.
  */
 export const promotionProblem = ({ voters, up }: VotersSeen): string | undefined => {
   if (voters.length <= 1) return undefined;
@@ -56,12 +56,12 @@ export const promotionProblem = ({ voters, up }: VotersSeen): string | undefined
 };
 
 /**
- * Automatic removal never leaves fewer voters. Below, it would not make the cluster safer: two
- * voters survive no loss, as three of which one is dead do not, and the dead one may come back.
+ * Automatic removal stops here. Two voters tolerate no more failures than three with one down, and
+ * the third may still return.
  */
 const reapVotersMin = 3;
 
-/** Why a silent member is not removed without an operator, or undefined. */
+/** Why an unreachable member cannot be removed automatically, or undefined. */
 export const reapProblem = (seen: VotersSeen, name: string): string | undefined => {
   if (!seen.voters.includes(name)) return undefined;
   if (seen.voters.length - 1 < reapVotersMin) {
@@ -70,23 +70,22 @@ export const reapProblem = (seen: VotersSeen, name: string): string | undefined 
   return removalProblem(seen, name);
 };
 
-// Whom a denial would cut off, and whether the cluster would live on without them. A certificate
-// counts as its member: by the pin of its key where the certificate was at hand, and by what
-// members show on their connections where there is only a serial number. Pure; asked by the leader
-// before it proposes.
 
-/** What the leader sees of the members. */
+/** The leader's view of the members. */
 export interface Sight {
   readonly self: string;
   readonly voters: VotersSeen;
-  /** The certificates that a member shows now, this node among them; none when it is away. */
+  /** The certificates that a member, or this node, currently presents. Empty if disconnected. */
   readonly shownBy: (name: string) => readonly CertificateMarks[];
 }
 
 const showsIt = (denial: Deniable, { name }: MemberRecord, { shownBy }: Sight): boolean =>
   shownBy(name).some((marks) => isDeniedBy(denial, marks, name));
 
-/** The member that a denial is about; undefined for a user's certificate, or one not known here. */
+/**
+ * The member affected by a denial, if any. A certificate is matched by key pin if available, and
+ * otherwise by the serial numbers on open connections.
+ */
 const memberOf = (
   denial: Deniable,
   { members }: ClusterRecord,
@@ -98,7 +97,7 @@ const memberOf = (
       : member.name === denial.name,
   );
 
-/** Whom the denials in force keep away: one that showed another certificate since came back. */
+/** Members blocked by existing denials, excluding those that now present another certificate. */
 const keptAway = (record: ClusterRecord, sight: Sight): readonly string[] =>
   record.members
     .filter((member) =>
@@ -106,7 +105,7 @@ const keptAway = (record: ClusterRecord, sight: Sight): readonly string[] =>
     )
     .map(({ name }) => name);
 
-/** The denials as they are to be recorded, each with the member that it is about. */
+/** Pairs each denial, in its stored form, with the affected member. */
 const judged = (record: ClusterRecord, wanted: readonly Deniable[], sight: Sight) =>
   wanted.map(({ name, serial, issuer, ...shown }) => {
     const member = memberOf({ name, serial, issuer, ...shown }, record, sight);
@@ -118,7 +117,10 @@ const refuseSelf = (all: ReturnType<typeof judged>, { self }: Sight): void => {
   if (all.some(({ member }) => member === self)) throw ownNode(self, 'denies');
 };
 
-/** @throws CodedError `bad_request` when one of them is about this node itself */
+/**
+ * Rejects a denial of this node.
+ * @throws CodedError `bad_request`
+ */
 export const refuseOwnDenial = (
   record: ClusterRecord,
   wanted: readonly Deniable[],
@@ -126,11 +128,9 @@ export const refuseOwnDenial = (
 ): void => refuseSelf(judged(record, wanted, sight), sight);
 
 /**
- * Denials as they are to be recorded: with the key pin of the member where they are of one's
- * certificate, and with no other.
- *
- * @throws CodedError `bad_request` for this node itself, `not_ready` when the rest would have no
- *   quorum
+ * Validates denials and returns their stored form, which has a key pin only for a member's
+ * certificate.
+ * @throws CodedError `bad_request` for this node, `not_ready` if quorum would be lost
  */
 export const judgedDenials = (
   record: ClusterRecord,
@@ -150,7 +150,7 @@ export const judgedDenials = (
   return all.map(({ denial }) => denial);
 };
 
-/** A node is asked to shut itself out. */
+/** The error for an attempt to remove or deny the local node. */
 export const ownNode = (name: string, verb: string): CodedError =>
   new CodedError('bad_request', `${name} is this node itself`, {
     hint: `Run the command on another member: it takes over the leadership, if need be, and ${verb} this one.`,

@@ -1,5 +1,4 @@
-// A leader that is asked to gives its leadership to another node, at once and while it goes on
-// running.
+// Transfers leadership away from this node, on request or before shutdown.
 import { isNodeName } from '#identity/node-name.ts';
 import type { Clock } from '#io/clock.ts';
 import type { BackendRefusal, DoneReply } from '#protocol/backend.ts';
@@ -13,19 +12,19 @@ import type { Transport } from '#transport/transport.ts';
 
 const lookEveryMs = 10;
 
-/** A transfer is given up after one election time-out (dissertation 3.10); then this node leads. */
+/** Raft aborts a transfer after one election timeout (dissertation 3.10). */
 const electionsMax = 2;
 
-/** Hands over; resolves when that has begun, or with `waitMs` when another node leads. */
+/** Starts a transfer and, unless `waitMs` is 0, waits for another node to become leader. */
 export const stepDown = async (
   context: HandOver,
   { to, waitMs }: StepDownRequest,
   electionMs: number,
 ): Promise<DoneReply> => {
   const { raft, driver, clock } = context;
-  if (raft.softState.role !== 'leader') return refused('not_leader', 'this node does not lead');
+  if (raft.softState.role !== 'leader') return refused('not_leader', 'this node is not the leader');
   const heir = to === '' ? heirOf(context) : named(context, to);
-  // Here and below rqlite's words, for programs that look for them.
+  // This message and those for invalid targets match rqlite's, for clients that test them.
   if (heir === undefined) return refused('unreachable', 'cannot find peer');
   if (typeof heir !== 'string') return heir;
   const refusal = raft.transferLeadership(heir);
@@ -46,11 +45,11 @@ export const stepDown = async (
 };
 
 const tooLate: BackendRefusal = {
-  ...refused('timeout', 'no other node leads yet'),
+  ...refused('timeout', 'no other node has become leader yet'),
   applied: 'unknown',
 };
 
-/** A node that could take over, or why this one cannot. */
+/** Validates the requested target. */
 const named = (context: HandOver, to: string): NodeId | BackendRefusal => {
   const { raft, transport, self } = context;
   if (to === self) return refused('bad_request', 'cannot step down to the current Leader');
@@ -62,20 +61,17 @@ const named = (context: HandOver, to: string): NodeId | BackendRefusal => {
   return transport.isUp(voter) ? voter : refused('unreachable', `${to} cannot be reached`);
 };
 
-/** What a client that writes should try again is here what somebody else asked for already. */
+/** A transfer in progress needs a different message here than for a write. */
 const refusalOf = (refusal: Refusal): BackendRefusal =>
   refusal.kind === 'transfer-in-progress'
-    ? refused('not_ready', 'leadership is being handed over already')
+    ? refused('not_ready', 'a leadership transfer is already in progress')
     : backendRefusalOf(refusal);
 
-// A leader that stops gives its leadership to somebody who is there to take it, so that the cluster
-// does not wait for an election time-out.
 
-/** How long a leader that stops waits for another one to take over. */
+/** How long shutdown waits for the transfer. */
 const handOverMs = 2000;
 
 
-/** What it takes. */
 export interface HandOver {
   readonly raft: Pick<Raft, 'softState' | 'membership' | 'followers' | 'transferLeadership'>;
   readonly driver: Pick<ConsensusDriver, 'drain'>;
@@ -85,10 +81,8 @@ export interface HandOver {
 }
 
 /**
- * Who of the voters that can be reached and whose database keeps up has the most of the log;
- * undefined when nobody is there.
- *
- * @param isWanted leaves out voters that must not lead for another reason
+ * Returns the reachable voter with the longest log whose database is not stalled, if any.
+ * @param isWanted excludes further voters
  */
 export const heirOf = (
   context: Pick<HandOver, 'transport'> & {
@@ -105,7 +99,7 @@ export const heirOf = (
   return heirs[0]?.node;
 };
 
-/** Resolves when another node leads, nobody can, or the time is over. */
+/** Tries to transfer leadership before shutdown, which saves the cluster an election timeout. */
 export const handOver = async (context: HandOver): Promise<void> => {
   const { raft, driver, clock } = context;
   if (raft.softState.role !== 'leader') return;

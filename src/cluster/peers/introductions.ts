@@ -10,21 +10,18 @@ import type { Transport } from '#transport/transport.ts';
 import { peerCalls } from './peer-calls.ts';
 import { peerPermissions } from './peer-permissions.ts';
 
-/** How long an answer may take, and how often one is asked for at most. */
 const answerMs = 1000;
 const askEveryMs = 200;
 
-/** What it works with. */
 export interface IntroductionsContext {
   readonly self: NodeName;
   readonly members: Members;
   readonly transport: () => Pick<Transport, 'isUp' | 'call' | 'sweep'> | undefined;
   readonly monotonicMs: () => number;
-  /** Whom to dial changed. */
+  /** Called when a peer address has changed. */
   readonly onTold: () => void;
 }
 
-/** See the head of this file. */
 export class Introductions {
   readonly #context: IntroductionsContext;
   #askedMs = Number.NEGATIVE_INFINITY;
@@ -33,7 +30,7 @@ export class Introductions {
     this.#context = context;
   }
 
-  /** Voters on record, this node aside, that can be asked now. */
+  /** The other voters that are connected. */
   get known(): readonly NodeName[] {
     const { self, members, transport } = this.#context;
     return members.all.flatMap(({ name, keyPin }) => {
@@ -44,7 +41,7 @@ export class Introductions {
     });
   }
 
-  /** Asks whom it can ask, unless it did just now. */
+  /** Requests the member list from each connected voter. Rate limited. */
   ask(): void {
     const nowMs = this.#context.monotonicMs();
     if (nowMs - this.#askedMs < askEveryMs) return;
@@ -57,7 +54,7 @@ export class Introductions {
     }
   }
 
-  /** A member asks; false when it asks for something else. */
+  /** Handles a request for the member list. Returns false for other methods. */
   answer(method: number, reply: (payload: Uint8Array) => void): boolean {
     if (method !== peerCalls.introduce) return false;
     const members = this.#context.members.all.map(this.#whereItIs);
@@ -65,14 +62,14 @@ export class Introductions {
     return true;
   }
 
-  /** With the address at which this node is connected to a member: it may be newer. */
+  /** Prefers a connected member's advertised address, which may be newer than its record. */
   readonly #whereItIs = (member: MemberRecord): MemberRecord => {
     const name = nodeNameFrom(member.name);
     if (this.#context.transport()?.isUp(name) !== true) return member;
     return { ...member, peerAddress: this.#context.members.toldBy(name) ?? member.peerAddress };
   };
 
-  /** Only where to dial: who answers there still has to show the key and the disk on record. */
+  /** Updates only the address. The node there must still match the recorded key and store ID. */
   #hasMoved({ name, peerAddress }: MemberRecord): boolean {
     const { members, transport } = this.#context;
     const known = members.record(name);
@@ -88,11 +85,11 @@ export class Introductions {
       members.introduce(introduced);
       if (introduced.filter((member) => this.#hasMoved(member)).length > 0) this.#context.onTold();
     } catch (error) {
-      // A member of a later version, or one that lies: as if it had not answered.
+      // Ignore a malformed response, or one from a later version.
       if (error instanceof CodedError) return;
       throw error;
     }
-    // Who is connected under one of these names with another key is cut before it is heeded.
+    // Disconnect peers that use one of these names with a different key.
     transport()?.sweep();
   }
 }

@@ -1,4 +1,4 @@
-// What nodes ask each other besides Raft: to answer a client's data request, and how they are.
+// Calls between nodes outside Raft: request forwarding, read indexes and node descriptions.
 
 import { type Members, votingNames } from '#cluster/membership/members.ts';
 import { isNodeName, nodeNameFrom } from '#identity/node-name.ts';
@@ -12,34 +12,31 @@ import type { CallAnswer, Transport } from '#transport/transport.ts';
 import { version } from '#version.ts';
 
 /**
- * Numbers of the calls on the wire, all of them; never reused. `handOver` asks the leader for its
- * leadership, `leave` to be removed; what changes the membership answers both. `introduce` asks a
- * member whom it knows. `abandon` has the id of a forwarded query that nobody waits for.
+ * Method numbers on the wire. Never reuse one. `handOver` requests a leadership transfer, `leave`
+ * the caller's removal, and `introduce` the member list. `abandon` cancels a forwarded query.
  */
 export const peerCalls = {
-  ...{ forward: 1, describe: 2, readIndex: 3, handOver: 4 },
-  ...{ prepareCheck: 5, collectCheck: 6, orderQuarantine: 7 },
-  ...{ askForSnapshot: 8, askForReport: 9, askForDigests: 10 },
-  ...{ leave: 11, vitals: 12, introduce: 13, changesSent: 14, abandon: 15 },
+  forward: 1, describe: 2, readIndex: 3, handOver: 4,
+  prepareCheck: 5, collectCheck: 6, orderQuarantine: 7,
+  askForSnapshot: 8, askForReport: 9, askForDigests: 10,
+  leave: 11, vitals: 12, introduce: 13, changesSent: 14, abandon: 15,
   usersDigest: 20,
 } as const;
 
-/** A follower asks the leader so long from which index on a read is linearizable. */
 const readIndexMs = 5000;
 
-/** Nothing follows from the answer; its place is held so long at most. */
+/** The response is ignored. This only limits how long the call stays pending. */
 const abandonMs = 1000;
-/** More than the id of any request has. */
+/** Longer than any request ID. */
 const idBytesMax = 256;
 const descriptionBytesMax = 4096;
 
-/** What a node says of itself; unknown fields are left alone. */
+/** The response to `describe`. Unknown fields are ignored. */
 interface NodeDescription {
   readonly version: string;
   readonly apiUrl: string;
 }
 
-/** What the calls need of the node. */
 export interface PeerCallsContext {
   readonly raft: Raft;
   readonly transport: Transport;
@@ -71,14 +68,14 @@ export const forwardToLeader = (
   });
 };
 
-/** Has the leader end a query. */
+/** Cancels a query that was forwarded to the leader. */
 export const abandonAtLeader = ({ raft, transport, self }: PeerCallsContext, id: string): void => {
   const { leader } = raft.softState;
   if (leader === undefined || !isNodeName(leader) || leader === self) return;
   transport.call(leader, peerCalls.abandon, Buffer.from(id), abandonMs, () => undefined);
 };
 
-/** From which index on a read at this follower is linearizable, by the leader's word. */
+/** Requests the index that this follower must apply before serving a linearizable read. */
 export const leaderReadIndex = (
   context: PeerCallsContext,
   done: (reply: ReadIndexReply) => void,
@@ -91,7 +88,7 @@ export const leaderReadIndex = (
   const nothing = Buffer.alloc(0);
   context.transport.call(leader, peerCalls.readIndex, nothing, readIndexMs, (reply) => {
     if (reply.kind === 'failed') {
-      done(refused('unreachable', `the leader ${leader} cannot be asked: ${reply.reason}`));
+      done(refused('unreachable', `the read index request to the leader ${leader} failed: ${reply.reason}`));
     } else done(readIndexFrom(reply.payload));
   });
 };
@@ -101,7 +98,7 @@ const readIndexFrom = (payload: Buffer): ReadIndexReply => {
   const index = payload.length === 8 ? Number(payload.readBigUInt64LE()) : Number.NaN;
   return Number.isSafeInteger(index)
     ? { kind: 'index', index }
-    : refused('not_leader', 'the node that was asked does not lead');
+    : refused('not_leader', 'the contacted node is not the leader');
 };
 
 const encodeReadIndex = (reply: ReadIndexReply): Buffer => {
@@ -120,7 +117,7 @@ const notForwarded = (leader: string, reason: string, sent: boolean): BackendRef
   applied: sent ? 'unknown' : 'no',
 });
 
-/** Asks every member how it is. */
+/** Reports each member's reachability, version and response time. */
 export const probeMembers = async (
   context: PeerCallsContext,
   replicas: boolean,
@@ -144,7 +141,7 @@ export const probeMembers = async (
       };
     }),
   );
-  // Behind the last answer: another may lead by then.
+  // Read last, because the leader may have changed during the probes.
   const { leader } = context.raft.softState;
   return probed.map((node) => ({ ...node, leader: node.name === leader }));
 };
@@ -154,7 +151,7 @@ interface Described {
   readonly error: string;
 }
 
-/** Asks one member how it is. */
+/** Fetches a member's version and API URL. */
 export const describeNode = (
   context: Pick<PeerCallsContext, 'self' | 'apiUrl'> & {
     readonly transport: Pick<Transport, 'call'>;
@@ -197,7 +194,7 @@ const descriptionFrom = (payload: Buffer): NodeDescription => {
 const encodeDescription = (description: NodeDescription): Buffer =>
   Buffer.from(JSON.stringify(description));
 
-/** Answers what a peer asks. */
+/** Handles the calls of this module and declines all others. */
 export const answerPeer = (
   context: PeerCallsContext,
   apiServers: ApiServers | undefined,

@@ -1,6 +1,5 @@
-// The peer port's certificates while the node runs: files that change are taken up, links that are
-// trusted no more are cut, the end is counted down, and the API servers are told of it. A key that
-// the cluster does not have on record is not taken up: with it this node would be a stranger.
+// Reloads the peer port's certificates and monitors their expiry. A certificate with a new key is
+// rejected, because the other members would no longer accept this node.
 
 import { X509Certificate } from 'node:crypto';
 import { CodedError } from '#errors.ts';
@@ -20,27 +19,25 @@ import {
 } from '#tls/reloadable-material.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 
-/** What it works with. */
 export interface PeerCertificatesOptions {
   readonly material: ReloadableMaterial<PeerMaterial>;
   readonly log: Pick<Logger, 'info' | 'warn' | 'error'>;
   readonly wallMs: () => number;
-  /** SHA-256 of this node's key by the cluster's record; undefined while it is not on it. */
+  /** This node's key pin in the cluster record, or undefined if it has no record yet. */
   readonly keyPinOnRecord: () => string | undefined;
-  /** New certificates are in use: links are to be judged again. */
+  /** Called after a reload, so that open connections can be checked again. */
   readonly onReloaded: (ends: readonly CertificateEnd[]) => void;
 }
 
-/** Runs until it is stopped. */
 export interface PeerCertificates {
-  /** Looks at the files now. */
+  /** Checks the files now. */
   reload(): Reload;
   stop(): void;
 }
 
 const pinOf = ({ certificate }: PeerMaterial): string => keyPinOf(new X509Certificate(certificate));
 
-/** Refuses another key than the one on record, or than the one in use while there is none. */
+/** Requires the recorded key or, without a record, the key in use. */
 const requireSameKey = (
   loaded: PeerMaterial,
   { material, keyPinOnRecord }: PeerCertificatesOptions,
@@ -50,12 +47,12 @@ const requireSameKey = (
     'certificate_invalid',
     'the peer certificate has another key than the cluster has on record for this node',
     {
-      hint: 'Put the old key and its certificate back; for another key, remove the node and admit it again.',
+      hint: 'Restore the previous key and certificate. To change the key, remove the node and admit it again.',
     },
   );
 };
 
-/** See the head of this file. */
+/** Polls the certificate files until `stop` is called. */
 export const watchPeerCertificates = (options: PeerCertificatesOptions): PeerCertificates => {
   const { material, log, wallMs, onReloaded } = options;
   const ends = (): readonly CertificateEnd[] => endsOfPeer(material.current());

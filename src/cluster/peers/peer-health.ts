@@ -1,11 +1,7 @@
-// What a leader asks the other voters every second: what time they have, and whether database and
-// log keep up. Clocks decide nothing in consensus, but the leader's is the time of every entry: one
-// that is off shows in the data. So clocks that differ raise an alarm, and a leader whose own runs
-// far ahead gives its leadership away, before all later entries have to wait for the time it wrote
-// (entries never go back in time).
-//
-// A call and not a field of a heartbeat: the way there and back says how exact the answer is, and
-// the core stays without a clock.
+// The leader polls the other voters for their clock, apply progress and disk state. Consensus does
+// not use clocks, but entries carry the leader's time, which never decreases. Clock skew therefore
+// raises an alarm, and a leader whose clock is far ahead steps down. This is a call rather than a
+// heartbeat field so that the round trip bounds the error and the Raft core needs no clock.
 import { isNodeName, type NodeName } from '#identity/node-name.ts';
 import { nodeId } from '#raft/node-id.ts';
 import type { Raft } from '#raft/raft.ts';
@@ -14,23 +10,21 @@ import type { Alarms } from '#telemetry/alarms.ts';
 import type { Transport } from '#transport/transport.ts';
 import { peerCalls } from './peer-calls.ts';
 
-/** How often a leader asks. */
 export const askEveryMs = 1000;
-/** An answer that took longer says too little of the clock. */
+/** A slower response is too imprecise for comparing clocks. */
 const roundTripMsMax = 1000;
-/** An answer counts so long. */
+/** How long a response stays valid. */
 const freshMs = 5000;
-/** A clock this far from the median of a quorum's is an alarm. */
+/** A clock this far from the median raises an alarm. */
 const offMsMax = 2000;
-/** A leader whose clock is this far ahead of it does not lead. */
+/** A leader this far ahead of the median steps down. */
 const aheadMsMax = 10_000;
-/** Whose database stood still this long would lead without serving anybody. */
+/** A voter whose database has stalled this long is not chosen for a leadership transfer. */
 const stalledMsMax = 1000;
 
 /** Wall clock in ms (u64), time the database has been stalled in ms (u64), disk full (u8). */
 const replyBytes = 17;
 
-/** What the vitals need of the node. */
 export interface VitalsContext {
   readonly self: NodeName;
   readonly raft: Pick<Raft, 'softState' | 'membership' | 'reportStalled'>;
@@ -38,21 +32,20 @@ export interface VitalsContext {
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
   readonly wallMs: () => number;
   readonly monotonicMs: () => number;
-  /** For how long this node's database stood still behind its log. */
+  /** How long this node's database has made no progress on committed entries. */
   readonly stalledMs: () => number;
   readonly disk: Pick<DiskGuard, 'appends' | 'votersAreFull'>;
-  /** Another node should lead. */
+  /** Transfers leadership to another node. */
   readonly giveUpLeadership: () => void;
 }
 
 interface Vitals {
-  /** The other's clock minus this node's. */
+  /** The peer's clock minus this node's. */
   readonly offsetMs: number;
   readonly atMs: number;
   readonly isFull: boolean;
 }
 
-/** See the head of this file. */
 export class PeerVitals {
   readonly #context: VitalsContext;
   readonly #known = new Map<string, Vitals>();
@@ -61,7 +54,7 @@ export class PeerVitals {
     this.#context = context;
   }
 
-  /** Judges what is known and asks again; called every `askEveryMs`. */
+  /** Evaluates the last responses and polls again. Call it every `askEveryMs`. */
   look(): void {
     const { raft, transport, alarms, self, disk } = this.#context;
     if (raft.softState.role !== 'leader') {
@@ -77,7 +70,7 @@ export class PeerVitals {
     }
   }
 
-  /** A peer's call; false when it is another one. */
+  /** Handles a health request. Returns false for other methods. */
   answer(method: number, reply: (payload: Uint8Array) => void): boolean {
     if (method !== peerCalls.vitals) return false;
     const { wallMs, stalledMs, disk } = this.#context;
@@ -114,7 +107,7 @@ export class PeerVitals {
   }
 
   /**
-   * They answer heartbeats, so this node stays in leadership, and each write would wait in vain.
+   * Voters with full disks still acknowledge heartbeats, so writes would wait until they time out.
    */
   #judgeDisks(): void {
     const { raft, self, disk, transport } = this.#context;
@@ -127,7 +120,7 @@ export class PeerVitals {
     disk.votersAreFull(able.length * 2 > voters.length ? [] : full);
   }
 
-  /** Nothing is judged by less than a quorum of clocks. */
+  /** Needs readings from a quorum of voters. */
   #judge(): void {
     const { raft, alarms, self, giveUpLeadership } = this.#context;
     const { voters } = raft.membership;
@@ -151,11 +144,11 @@ const medianOf = (values: readonly number[]): number => {
   return (at((sorted.length - 1) / 2) + at(sorted.length / 2)) / 2;
 };
 
-/** Whole seconds, so that the sentence stays the same while the clocks do. */
+/** Rounds to seconds, so that jitter does not change the alarm text. */
 const sentenceOf = (off: readonly (readonly [string, number])[], median: number): string => {
   const parts = off.map(([name, offsetMs]) => {
     const seconds = Math.round(Math.abs(offsetMs - median) / 1000);
     return `the clock of ${name} is about ${seconds} s ${offsetMs > median ? 'ahead of' : 'behind'}`;
   });
-  return `${parts.join(', ')} the median of the cluster: see to its time synchronisation (chrony, systemd-timesyncd)`;
+  return `${parts.join(', ')} the median of the cluster: check its time synchronisation (chrony, systemd-timesyncd)`;
 };

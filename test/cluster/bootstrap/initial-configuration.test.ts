@@ -30,8 +30,8 @@ const digest = foundingDigest(three);
 const introduction = (at: number, changes: Partial<Introduction> = {}): Introduction => {
   const { storeId, peerAddress, apiUrl } = initialMember(at);
   return {
-    ...{ storeId, peerAddress, apiUrl, run: `run ${at}`, stage: 'forming', expect: 3 },
-    ...{ seen: three, obstacle: '', pledge: '', founding: '', ask: '', stranger: '' },
+    storeId, peerAddress, apiUrl, run: `run ${at}`, stage: 'forming', expect: 3,
+    seen: three, obstacle: '', pledge: '', founding: '', ask: '', stranger: '',
     ...changes,
   };
 };

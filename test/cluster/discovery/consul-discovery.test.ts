@@ -7,8 +7,8 @@ import { ConsulServer } from './consul-server.ts';
 
 const nodeAt = (server: ConsulServer, name: string, token = server.token): Discovery =>
   consulDiscovery({
-    ...{ prefix: 'db/stockade', name, address: `192.0.2.${name.slice(1)}:4002` },
-    ...{ token, datacenter: 'dc1', access: { endpoints: ['http://127.0.0.1:9', server.endpoint] } },
+    prefix: 'db/stockade', name, address: `192.0.2.${name.slice(1)}:4002`,
+    token, datacenter: 'dc1', access: { endpoints: ['http://127.0.0.1:9', server.endpoint] },
   });
 
 const textsOf = async (discovery: Discovery) => (await discovery.places()).map(({ text }) => text);

@@ -38,8 +38,8 @@ after(async () => {
 
 const nodeAt = (name: string, secret = password): Discovery =>
   etcdDiscovery({
-    ...{ prefix: 'db/stockade', name, address: `192.0.2.${name.slice(1)}:4002` },
-    ...{ user: 'root', password: secret, access },
+    prefix: 'db/stockade', name, address: `192.0.2.${name.slice(1)}:4002`,
+    user: 'root', password: secret, access,
   });
 
 const textsOf = async (discovery: Discovery) => (await discovery.places()).map(({ text }) => text);
@@ -79,7 +79,7 @@ test('a wrong password is told, and a certificate of another authority is not tr
   const cluster = clusterIdFromBytes(Buffer.alloc(16, 8));
   const ca = createAuthority({ kind: 'client', cluster }).certificate;
   const stranger = etcdDiscovery({
-    ...{ prefix: 'p', name: 'n1', address: '192.0.2.1:4002', user: '', password: '' },
+    prefix: 'p', name: 'n1', address: '192.0.2.1:4002', user: '', password: '',
     access: { ...access, ca },
   });
   await assert.rejects(stranger.places(), /certificate|unable to verify/);

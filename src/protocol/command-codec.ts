@@ -152,7 +152,6 @@ export const decodeCommand = (input: Uint8Array): Command => {
 
 // The bytes of an Idempotency (command.proto) inside a command.
 
-const { varint, bytes } = wireType;
 const digestBytes = 32;
 const renderMax = 255;
 
@@ -195,7 +194,6 @@ export const readIdempotency = (reader: WireReader, before = emptyIdempotency): 
 
 // The bytes of an Interactive (command.proto) inside a command.
 
-const { varint, bytes } = wireType;
 const seedBytes = 16;
 
 /** @throws CodedError `bad_request` for an id or a seed that cannot be one */

@@ -66,7 +66,7 @@ test('TLS-26 changed files are taken up when in order; else the old ones stay an
   file.fault = 'the key does not belong to it';
   watch.look();
   watch.look();
-  assert.deepEqual(lines.splice(0), ['error certificate files cannot be used: old ones stay']);
+  assert.deepEqual(lines.splice(0), ['error certificate files cannot be used; keeping the previous certificates']);
   assert.deepEqual(material.current(), { certificate: 'first' });
   file.fault = '';
   file.content = 'second';
@@ -107,7 +107,7 @@ test('TLS-26 a running node takes up a fresh certificate of its key, and none of
     return watch.reload().kind;
   };
   assert.equal(kindWith(materialOf(other)), 'kept');
-  assert.match(lines.join(), /old ones stay/);
+  assert.match(lines.join(), /keeping the previous certificates/);
   assert.equal(material.current().certificate, first.certificate);
   assert.equal(kindWith(materialOf(renewed)), 'reloaded');
   onRecord = keyPinOf(first.certificate);

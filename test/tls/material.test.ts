@@ -88,7 +88,7 @@ test('TLS-22 an expired authority in the bundle is refused, and so is what is no
   const future = { notBefore: new Date(nowMs - dayMs), notAfter: new Date(nowMs + dayMs) };
   assert.match(peerRefusal(materialOf(future), nowMs), /the peer CA file expired/);
   const mixed = peerCa.certificate + issueHostile().certificate;
-  assert.match(peerRefusal({ ...materialOf(), ca: mixed }), /no authority/);
+  assert.match(peerRefusal({ ...materialOf(), ca: mixed }), /not a CA/);
 });
 
 test('two authorities in the bundle pass while a rollover is under way', () => {
@@ -133,12 +133,12 @@ test('the API refuses a certificate without a host, for clients only, or of an a
     refusal(() => checkHttpsMaterial(material(changes), Date.now()));
   checkHttpsMaterial(material({}), Date.now());
   assert.match(reasonOf({ names: undefined }), /names no host/);
-  assert.match(reasonOf({ purposes: [oidClientAuth] }), /not made for a server/);
-  assert.match(reasonOf({ isAuthority: true }), /not made for a server/);
+  assert.match(reasonOf({ purposes: [oidClientAuth] }), /not a server certificate/);
+  assert.match(reasonOf({ isAuthority: true }), /not a server certificate/);
   const mixed = { ...material({}), clientCa: issueHostile().certificate };
   assert.match(
     refusal(() => checkHttpsMaterial(mixed, Date.now())),
-    /no authority/,
+    /not a CA/,
   );
 });
 

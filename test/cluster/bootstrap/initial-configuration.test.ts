@@ -77,7 +77,7 @@ test('nothing is founded while one is missing, an address is left, or somebody h
   assert.match(whyOf(left), /^wait: 3 nodes have met, but an address is left: n4\.lan/);
   assert.match(obstacleText(left), /an address is left/);
   const apart = viewOf(1, [met(2, { seen: [initialMember(1), initialMember(2)] }), met(3)]);
-  assert.match(whyOf(apart), /^wait: n2 has met others than n1 so far/);
+  assert.match(whyOf(apart), /^wait: n2 has found different nodes than n1 so far/);
   assert.equal(obstacleText(apart), '');
   const blocked = viewOf(1, [met(2, { obstacle: 'an address is left' }), met(3)]);
   assert.match(whyOf(blocked), /^wait: n2 waits: an address is left/);
@@ -101,7 +101,7 @@ test('waiting does not help when there are too many, two of a name, or other num
 
 test('a cluster that exists is followed by who is on its record, and founded again by nobody', () => {
   const host = met(3, { stage: 'member' });
-  const deaf = met(2, { stage: 'member', stranger: 'n1 is not on its record' });
+  const deaf = met(2, { stage: 'member', stranger: 'n1 is not in the cluster record' });
   assert.deepEqual(decide(viewOf(1, [deaf, host])), { kind: 'follow', by: 'n3' });
   assert.match(whyOf(viewOf(1, [deaf, met(3)])), /^refuse: n2 .* member of a cluster already/);
 });
@@ -112,9 +112,9 @@ test('a promise binds to one founding; another one waits, there and at its creat
   assert.equal(decide(viewOf(2, [met(1), met(3)], { pledge })).kind, 'agree');
   const others = [initialMember(2), initialMember(3), initialMember(4)];
   const view = viewOf(2, [met(3, { seen: others }), met(4, { seen: others })], { pledge });
-  assert.match(whyOf(view), /^wait: this node promised n1/);
+  assert.match(whyOf(view), /^wait: this node committed to a different initial configuration from n1/);
   const bound = viewOf(1, [met(2, { pledge: 'another' }), met(3)]);
-  assert.match(whyOf(bound), /^wait: n2 promised to be part of another founding/);
+  assert.match(whyOf(bound), /^wait: n2 committed to a different initial configuration/);
 });
 
 test('only its creator, on the same disk and while it forms, voids a promise', () => {

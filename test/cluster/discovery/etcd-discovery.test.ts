@@ -75,7 +75,7 @@ test('who founds is written once in etcd; whoever comes later reads it', { skip 
 test('a wrong password is told, and a certificate of another authority is not trusted', {
   skip,
 }, async () => {
-  await assert.rejects(nodeAt('n1', 'wrong').places(), /etcd does not know the user root so/);
+  await assert.rejects(nodeAt('n1', 'wrong').places(), /etcd authentication failed for user root/);
   const cluster = clusterIdFromBytes(Buffer.alloc(16, 8));
   const ca = createAuthority({ kind: 'client', cluster }).certificate;
   const stranger = etcdDiscovery({

@@ -127,7 +127,7 @@ test('JOIN-01 a joining node is reached back where it shows its probe, and nowhe
   shown = probe;
   await assert.rejects(requireReachable('n2', address, probe), {
     code: 'unreachable',
-    message: `n2 cannot be reached back at ${address}: something else answers there`,
+    message: `n2 is not reachable at ${address}: another service is listening there`,
   });
   await assert.rejects(requireReachable('n2', 'no address', probe), { code: 'unreachable' });
 });

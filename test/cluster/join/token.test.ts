@@ -39,10 +39,10 @@ test('every single mistyped, missing or doubled character is found, in the name 
       `${text.slice(0, at)}B${text.slice(at)}`,
     ];
     for (const wrong of broken) {
-      assert.throws(() => tokenFrom(wrong), refusal(/mistyped or cut/), wrong);
+      assert.throws(() => tokenFrom(wrong), refusal(/mistyped or truncated/), wrong);
     }
   }
-  assert.throws(() => tokenFrom(text.replace('n2-b', 'n3-b')), refusal(/mistyped or cut/));
+  assert.throws(() => tokenFrom(text.replace('n2-b', 'n3-b')), refusal(/mistyped or truncated/));
 });
 
 test('what is no token at all is told apart, and never repeated in the error', () => {

@@ -136,7 +136,7 @@ test('TLS-05 an impostor that shows the true CA has no certificate of it, and is
   const { code, stderr } = await tryToJoin(line);
   close();
   assert.equal(code, 4);
-  assert.match(stderr, /the node did not answer to the end: [A-Z_]+/);
+  assert.match(stderr, /the join request did not complete: [A-Z_]+/);
   assert.deepEqual(heard, []);
 });
 
@@ -148,7 +148,7 @@ test('a proof that is relayed to another connection proves nothing there', async
   const request = signed(token, claim, key.keyPin, first.binding);
   assert.equal(await second.send(request), 'no token of this cluster proves this request');
   // The same request where it was made gets as far as the address that nobody answers at.
-  assert.match(await first.send(request), /cannot be reached back at 127.0.0.1:1: ECONNREFUSED/);
+  assert.match(await first.send(request), /is not reachable at 127.0.0.1:1: ECONNREFUSED/);
 });
 
 test("a proof with another key than the handshake's is refused", async () => {
@@ -174,7 +174,7 @@ test('a joining node that nobody can reach back at its advertised address is tol
   assert.equal(code, 4);
   assert.match(
     stderr,
-    /n2 cannot be reached back at no-such-host.invalid:\d+: no such host is known here\n {2}Give the host/,
+    /n2 is not reachable at no-such-host.invalid:\d+: host not found\n {2}Set --advertise/,
   );
   assert.deepEqual(await membersAt(0), ['n1']);
 });

@@ -137,7 +137,7 @@ test('the join listener is closed when the last grant is used', async () => {
   const refused = await eventually('nobody listens for joining nodes any more', async () => {
     const late = cluster.join(3, tokens[0] ?? '');
     await late.ended();
-    return late.stderr.includes('no node takes joining nodes') ? late : undefined;
+    return late.stderr.includes('cannot reach a join listener') ? late : undefined;
   });
   assert.equal(refused.code, 4);
 });

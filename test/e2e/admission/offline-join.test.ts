@@ -128,8 +128,8 @@ test('ID-04 a request that was changed or made up on its way is refused, and nob
   refused(await altered({ peerRequest: 'x' }), 78, /the request of n4 is refused \(malformed\)/);
   refused(await altered({ peerAddress: 'nowhere' }), 1, /"nowhere" is not a valid address/);
   refused(await altered({ storeId: second.storeId }), 3, /the disk or the key of n4 is another/);
-  refused(await altered({ more: '' }), 78, /fields that do not belong there/);
-  refused(await altered({ version: '2' }), 78, /its version is another one/);
+  refused(await altered({ more: '' }), 78, /unknown fields/);
+  refused(await altered({ version: '2' }), 78, /unsupported version/);
   const notOurs = ['--certificates', carried('signed')];
   refused(
     await admit(file, out, ...notOurs),

@@ -116,7 +116,7 @@ test('three processes find each other in etcd and form one cluster, and the foun
     runs.find((run) => run.code !== undefined),
   );
   assert.equal(ended.code, 78, ended.stderr);
-  assert.match(ended.stderr, /a cluster was founded here before, with others: n1, n2, n3\n/);
+  assert.match(ended.stderr, /a cluster was already bootstrapped with other members: n1, n2, n3\n/);
   for (const at of three) assert.ok(!existsSync(join(others.data(at), 'raft')), `n${at + 1}`);
 });
 

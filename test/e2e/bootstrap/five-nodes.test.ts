@@ -72,7 +72,7 @@ test('five, one of which is a member of an earlier cluster: nothing is formed', 
   const runs = [0, 1, 2, 3].map((at) => nodes.run(at, 5, nodes.join(five)));
   assert.match(
     await refusalAmong(context, runs),
-    /n5 at \S+ is a member of a cluster already, and not with this node: n\d is not on its record/,
+    /n5 at \S+ is a member of a cluster already, and not with this node: n\d is not in the cluster record/,
   );
   assertNoCluster(nodes, [0, 1, 2, 3]);
 });
@@ -87,7 +87,7 @@ test('five, an impostor with certificates of another authority at the place of o
   const impostor = others.run(2, 5, listen);
   const four = [4, 3, 1, 0].map((at) => nodes.run(at, 5, all));
   for (const run of four) {
-    await run.says(/1 of 5 nodes missing, met: n1, n2, n4, n5; \S+: it is no node of this cluster/);
+    await run.says(/1 of 5 nodes missing, met: n1, n2, n4, n5; \S+: not a node of this cluster/);
   }
   assertNoCluster(nodes, [0, 1, 3, 4]);
   await impostor.stop();

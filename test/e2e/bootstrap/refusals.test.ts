@@ -33,7 +33,7 @@ test('a node too many: four that expect three form nothing', async (context) => 
   const runs = all.map((at) => nodes.run(at, 3, nodes.join(all)));
   assert.match(
     await refusalAmong(runs),
-    /4 nodes meet \(n1, n2, n3, n4\), but 3 are expected\n {2}Stop those that do not belong/,
+    /4 nodes meet \(n1, n2, n3, n4\), but 3 are expected\n {2}Stop the extra nodes/,
   );
   assertNoCluster(nodes, all);
 });
@@ -72,7 +72,7 @@ test('an impostor at the address of a node is not taken for it; without him the 
     ...['--peer.listen', nodes.peer(2), ...others.join([0, 1, 2])],
   ]);
   const [first, second] = [nodes.run(0, 3, all), nodes.run(1, 3, all)];
-  await first.says(/1 of 3 nodes missing, met: n1, n2; \S+: it is no node of this cluster/);
+  await first.says(/1 of 3 nodes missing, met: n1, n2; \S+: not a node of this cluster/);
   assertNoCluster(nodes, [0, 1]);
   await impostor.stop();
   const third = nodes.run(2, 3, all);
@@ -87,7 +87,7 @@ test('a node with the data of an earlier cluster is no initial member, and keeps
   const runs = [0, 1].map((at) => nodes.run(at, 3, all));
   assert.match(
     await refusalAmong(runs),
-    /n3 at \S+ is a member of a cluster already, and not with this node: n[12] is not on its record\n.*stop n3 and empty its directory/,
+    /n3 at \S+ is a member of a cluster already, and not with this node: n[12] is not in the cluster record\n.*stop n3 and empty its directory/,
   );
   assertNoCluster(nodes, [0, 1]);
 });

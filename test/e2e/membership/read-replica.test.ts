@@ -132,7 +132,7 @@ test('a promotion is made by a voter, once; the replica votes then, and can lead
   await hasRoles(0, { n1: 'voter', n2: 'voter', r1: 'voter' });
   const again = await asked(0, ['promote', 'r1']);
   assert.equal(again.code, 5);
-  assert.match(again.stderr, /r1 votes already/);
+  assert.match(again.stderr, /r1 is already a voter/);
   await transfer(2, 'r1', 'r1');
 });
 

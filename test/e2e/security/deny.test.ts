@@ -258,7 +258,7 @@ test('a denial that would leave no quorum is refused, and so is one of the node 
     assert.match(refused.stderr, what);
   }
   const nothing = await deny(0, '--lift', 'n2');
-  assert.match(nothing.stderr, /n2 is not denied\n {2}What is denied: stockade deny --list/);
+  assert.match(nothing.stderr, /n2 is not denied\n {2}List the entries with: stockade deny --list/);
 });
 
 test('what is denied is listed, and let in again when it is lifted', async () => {

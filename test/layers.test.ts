@@ -190,9 +190,7 @@ test('the environment is read in one file, and changed in one, for SQLite', () =
     if (path === 'src/config/process-environment.ts') continue;
     const code = codeOf(text);
     const rest =
-      path === 'src/db/sqlite/temp-directory.ts'
-        ? code.replace(/process\.env\[[^\]]*\] = /, '')
-        : code;
+      path === 'src/db/sqlite/connection.ts' ? code.replace(/process\.env\[[^\]]*\] = /, '') : code;
     assert.doesNotMatch(rest, environment, path);
   }
   for (const text of ["import { env } from 'node:process';", 'const { env } = process;']) {

@@ -1,6 +1,6 @@
 // Every SQL function of SQLite, classified. The authorizer and docs/SQL-REFERENCE.md follow this
 // table. A function that is not listed is refused, and a test fails if SQLite has one.
-import { lookupIn, type Rule } from './statements.ts';
+import { lookupIn, type Rule } from './statement-rules.ts';
 
 const words = (text: string): readonly string[] => text.trim().split(/\s+/);
 

@@ -1,6 +1,5 @@
 // What a schema statement may not put into the schema, read from its tokens: SQLite reports the
 // functions of defaults, views and triggers only when they are used, and never what a string names.
-
 import { functionRuleOf } from './functions.ts';
 import { isDeniedName, type Refusal } from './statement-class.ts';
 import type { ParsedStatement } from './statement-text.ts';
@@ -155,3 +154,16 @@ export const refuseSchemaText = (parsed: ParsedStatement): Refusal | undefined =
   if (string !== undefined) return refusal(`the name ${string} is reserved`, 'use another name');
   return undefined;
 };
+
+// Schema statements that only add an object: what they do follows from their text, the names that
+// are taken and the table that they name. They have no plan and fire no trigger, so neither
+// statistics nor the order of objects in memory show in them.
+
+const plainKinds: ReadonlySet<string> = new Set(['TABLE', 'INDEX', 'UNIQUE', 'VIEW', 'TRIGGER']);
+
+/** Whether it makes an index, a view, a trigger, or a table that is neither virtual nor filled. */
+export const isPlainCreate = (parsed: ParsedStatement | undefined): boolean =>
+  parsed?.verb === 'CREATE' &&
+  !parsed.explained &&
+  plainKinds.has(keywordOf(parsed.text, parsed.tokens[1])) &&
+  selectedText(parsed) === undefined;

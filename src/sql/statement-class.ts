@@ -1,6 +1,11 @@
 // Classifies a statement from its tokens, by the tables in src/sql, before SQLite sees the text.
 import { classifyPragma, type Pragma, pragmaRuleOf } from './pragmas.ts';
-import { moduleRuleOf, moduleRules, type StatementAccess, statementRuleOf } from './statements.ts';
+import {
+  moduleRuleOf,
+  moduleRules,
+  type StatementAccess,
+  statementRuleOf,
+} from './statement-rules.ts';
 import { keywordOf, nameOf, type Token } from './tokenizer.ts';
 
 /** Why a statement may not run, and what to do instead. */

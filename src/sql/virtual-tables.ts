@@ -2,7 +2,7 @@
 
 import { folded } from './names.ts';
 import { argumentsOf } from './schema-rules.ts';
-import { moduleRuleOf } from './statements.ts';
+import { moduleRuleOf } from './statement-rules.ts';
 import { keywordOf, nameOf, type Token, tokensOf } from './tokenizer.ts';
 
 /** A virtual table; all names in lower case. */

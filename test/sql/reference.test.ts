@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { noBindings, openEngine } from '#db/sqlite/connection.ts';
 import { functionRuleOf, functionRules } from '#sql/functions.ts';
 import { pragmaRuleOf, pragmaRules, type Treatment } from '#sql/pragmas.ts';
-import { moduleRuleOf, moduleRules, type Rule, statementRules } from '#sql/statements.ts';
+import { moduleRuleOf, moduleRules, type Rule, statementRules } from '#sql/statement-rules.ts';
 
 const labels: Readonly<Record<Treatment, string>> = {
   replicated: 'replicated',

@@ -2,8 +2,8 @@
 // the same.
 
 import { dirname, join } from 'node:path';
-import { openReader } from '#db/reader/open-reader.ts';
 import type { ContentHash } from '#db/reader/reader.ts';
+import { openReader } from '#db/reader/sqlite-reader.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';

@@ -1,7 +1,7 @@
 // The load process. It parses, runs and validates untrusted input, and can be killed at any time.
 
 import { Upload } from '#db/load/upload.ts';
-import { spillInto } from '#db/sqlite/temp-directory.ts';
+import { spillInto } from '#db/sqlite/connection.ts';
 import { uploadsDirectory } from '#db/storage/generations.ts';
 import { systemEffects } from '#io/effects.ts';
 import { standBack } from '#io/stand-back.ts';

@@ -4,8 +4,8 @@ import { constants as sqlite } from 'node:sqlite';
 import { functionRuleOf } from '#sql/functions.ts';
 import { folded, rowidNames } from '#sql/names.ts';
 import { isDeniedName, isInternalName, type Refusal } from '#sql/statement-class.ts';
+import { moduleRuleOf } from '#sql/statement-rules.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
-import { moduleRuleOf } from '#sql/statements.ts';
 import { nameOf } from '#sql/tokenizer.ts';
 import type { Report, SchemaDb } from './schema-database.ts';
 

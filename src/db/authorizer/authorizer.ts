@@ -22,9 +22,8 @@ import { nameOf } from '#sql/tokenizer.ts';
 import { takesUnordered } from '#sql/unordered-limit.ts';
 import { withSingleQuotes } from './double-quoted.ts';
 import { refuseIndexSettings } from './index-commands.ts';
-import { failed, refused } from './refusals.ts';
 import { changeOf, initialState, type RequestState, stateAfter } from './request-state.ts';
-import { type Origin, trySchema } from './schema-changes.ts';
+import { failed, type Origin, refused, trySchema } from './schema-changes.ts';
 import { type BrokenObject, SchemaDb, schemaDbErrorFrom } from './schema-database.ts';
 import { type Reached, reachOf } from './table-access.ts';
 

@@ -15,7 +15,7 @@ import { folded, quoted } from '#sql/names.ts';
 import type { Refusal } from '#sql/statement-class.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import type { VirtualTable } from '#sql/virtual-tables.ts';
-import { computedAmong } from './computed-conditions.ts';
+import { computedAmong } from './program-faults.ts';
 import type { SchemaChange, Settings } from './request-state.ts';
 
 /** An object of the schema that cannot be created, and SQLite's error. */
@@ -151,7 +151,10 @@ export class SchemaDb {
   }
 
   /** The program of an authorized statement. */
-  explain({ text, explained }: Pick<ParsedStatement, 'text' | 'explained'>): readonly Instruction[] {
+  explain({
+    text,
+    explained,
+  }: Pick<ParsedStatement, 'text' | 'explained'>): readonly Instruction[] {
     const statement = this.#database.prepare(explained ? text : `EXPLAIN ${text}`);
     statement.setReturnArrays(true);
     // Node's types do not reflect setReturnArrays().

@@ -2,10 +2,14 @@
 // full-text index with `content=` fetches as it runs: a table, another index, or a view with
 // anything in it.
 
+import { constants } from 'node:sqlite';
+import type { Instruction } from '#db/sqlite/explain.ts';
 import { folded, quoted } from '#sql/names.ts';
-import { type ParsedStatement, parseText } from '#sql/statement-text.ts';
+import type { Refusal } from '#sql/statement-class.ts';
+import { type ParsedStatement, parseText, touchesSchema } from '#sql/statement-text.ts';
+import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 import { Reach } from './action-rules.ts';
-import { authorizeOpened } from './opened-tables.ts';
+import { refuseComputedReplace, refuseStaleCursor, usesCursorNumbers } from './program-faults.ts';
 import type { Preparation, SchemaDb } from './schema-database.ts';
 
 /** A statement on a schema-only database. */
@@ -78,4 +82,199 @@ export const reachOf = (schemaDb: SchemaDb, parsed: ParsedStatement): Reached =>
     reach,
     contents: shown.flatMap((query) => readBy(query.reach)),
   };
+};
+
+// What a statement reads by its program. The authorizer does not report a table of which only
+// USING or NATURAL take columns, nor one that `INSERT INTO a SELECT * FROM b` copies as it is.
+
+const schemaRoot = 1;
+const tableFunction = /^(?:pragma_|jsonb?_(?:each|tree)$)/;
+
+const unknownTable: Refusal = {
+  reason: 'it reads a virtual table that is not open to statements',
+  hint: 'read another table',
+};
+
+const cursorNumber: Refusal = {
+  reason: 'the column that has the name of its full-text index may differ between nodes',
+  hint: 'use it for MATCH, and as the first argument of bm25, highlight and snippet where no index is opened a second time, not by a trigger either; or use rank',
+};
+
+/** It comes behind those that `*` shows. */
+const hiddenColumns = (schemaDb: SchemaDb, virtual: ReadonlyMap<string, string>) => {
+  const places = new Map<string, number>();
+  for (const [address, name] of virtual) {
+    if (!schemaDb.isFullText(name)) continue;
+    const all = schemaDb.prepare(`SELECT * FROM ${quoted(name)}`, () => undefined);
+    if (all.kind === 'prepared') places.set(address, all.columns.length);
+  }
+  return places;
+};
+
+const storedIn = (schemaDb: SchemaDb, code: readonly Instruction[]): readonly string[] =>
+  code
+    .filter(({ opcode }) => opcode === 'OpenRead' || opcode === 'ReopenIdx')
+    .flatMap(({ p2: root, p3: database }) => {
+      // TEMP tables belong to the request itself.
+      if (database !== 0) return root === schemaRoot ? ['sqlite_temp_master'] : [];
+      return [root === schemaRoot ? 'sqlite_master' : schemaDb.tableAt(root)];
+    });
+
+const addressesIn = (code: readonly Instruction[]): readonly string[] =>
+  code.filter(({ opcode }) => opcode === 'VOpen').map(({ p4 }) => p4);
+
+/** Names by address, which is all that a program has. Undefined: one has no name we know. */
+const virtualIn = (
+  schemaDb: SchemaDb,
+  code: readonly Instruction[],
+  likely: readonly string[],
+): ReadonlyMap<string, string> | undefined => {
+  const unknown = new Set(addressesIn(code));
+  const declared = schemaDb.virtualTables();
+  const found = new Map<string, string>();
+  for (const name of new Set([...likely, ...declared.keys()])) {
+    if (unknown.size === 0) break;
+    if (!declared.has(name) && !tableFunction.test(name)) continue;
+    const text = `SELECT 1 FROM ${declared.has(name) ? 'main' : 'temp'}.${quoted(name)}`;
+    if (schemaDb.errorOf(text) !== undefined) continue;
+    const [address = ''] = addressesIn(schemaDb.explain({ text, explained: false }));
+    if (unknown.delete(address)) found.set(address, name);
+  }
+  return unknown.size === 0 ? found : undefined;
+};
+
+/** Of a change of the schema only the triggers that it fires: the rest is SQLite's own work. */
+const codeOf = (schemaDb: SchemaDb, parsed: ParsedStatement): readonly Instruction[] => {
+  const at = nameOf(parsed.text, parsed.tokens[1]) === 'query' ? 3 : 1;
+  const [inner = parsed] = parsed.explained
+    ? parseText(parsed.text.slice(parsed.tokens[at]?.start)).statements
+    : [];
+  const code = schemaDb.explain(inner);
+  if (!touchesSchema(inner)) return code;
+  const triggers = code.findIndex(({ address }, at) => at > 0 && address === 0);
+  return triggers < 0 ? [] : code.slice(triggers);
+};
+
+const refuseFaults = (schemaDb: SchemaDb, parsed: ParsedStatement, code: readonly Instruction[]) =>
+  parsed.explained || parsed.access === 'read'
+    ? undefined
+    : (refuseStaleCursor(code) ?? refuseComputedReplace(code, schemaDb.computedIndexes()));
+
+/**
+ * Whether a statement without triggers may meet one of these faults. Actions of foreign keys are no
+ * triggers to the authorizer, and may change the row of an UPDATE.
+ */
+const mayReplace = (
+  schemaDb: SchemaDb,
+  parsed: ParsedStatement,
+  written: readonly string[],
+): boolean => {
+  if (parsed.access !== 'write') return false;
+  if (/replace/i.test(parsed.text))
+    return parsed.verb === 'UPDATE' || schemaDb.computedIndexes().size > 0;
+  return (
+    parsed.verb === 'UPDATE' && written.some((name) => /replace/i.test(schemaDb.textOfTable(name)))
+  );
+};
+
+/**
+ * A TEMP trigger may fire before those of rowid-space.ts. It must not keep a row that they would
+ * refuse, or insert another after it, which would get a random rowid.
+ */
+const refuseTemporaryTriggers = (
+  schemaDb: SchemaDb,
+  parsed: ParsedStatement,
+  reach: Reach,
+): Refusal | undefined => {
+  const tables = [...reach.through].flatMap(schemaDb.tablesOfTemporaryTrigger);
+  if (tables.length === 0) return undefined;
+  const texts = [
+    parsed.text,
+    ...[...reach.through].flatMap(schemaDb.textsOf),
+    ...[...reach.writes].map((table) => schemaDb.textOfTable(table)),
+  ];
+  const keepsRow = texts.some((sql) =>
+    tokensOf(sql).some((token, at, tokens) => {
+      const word = keywordOf(sql, token);
+      return word === 'FAIL' || (word === 'IGNORE' && tokens[at - 1]?.kind === 'open');
+    }),
+  );
+  if (!keepsRow && !tables.some((table) => reach.triggerInserts.has(table))) return undefined;
+  return {
+    reason:
+      'a TEMP trigger cannot be combined with FAIL, RAISE(IGNORE) or a trigger that inserts into its table',
+    hint: 'create an ordinary trigger, and drop it at the end of the request',
+  };
+};
+
+/** Of its own text, and of the views and triggers that it runs. */
+const namesIn = (
+  schemaDb: SchemaDb,
+  { text, tokens }: ParsedStatement,
+  { through }: Reach,
+): ReadonlySet<string> =>
+  new Set([
+    ...tokens.map((token) => nameOf(text, token)),
+    ...[...through]
+      .flatMap(schemaDb.textsOf)
+      .flatMap((sql) => tokensOf(sql).map((token) => nameOf(sql, token))),
+  ]);
+
+/**
+ * Has `reach` judge what a statement that prepares opens besides all that was reported.
+ *
+ * @param isFetched it is the query by which a full-text index fetches its content
+ */
+export const authorizeOpened = (
+  schemaDb: SchemaDb,
+  parsed: ParsedStatement,
+  reach: Reach,
+  isFetched: boolean,
+): Refusal | undefined => {
+  if (parsed.access === 'unknown') return undefined;
+  const read = [...reach.reads, ...reach.bare].map(folded);
+  const isPlain =
+    reach.through.size === 0 &&
+    !parsed.tokens.some((token) => keywordOf(parsed.text, token) === 'FROM');
+  const written = [...reach.writes].map(folded);
+  if (isPlain && !read.some(schemaDb.isFullText)) {
+    return mayReplace(schemaDb, parsed, written)
+      ? refuseFaults(schemaDb, parsed, codeOf(schemaDb, parsed))
+      : undefined;
+  }
+  const named = namesIn(schemaDb, parsed, reach);
+  const code = codeOf(schemaDb, parsed);
+  const stale =
+    refuseFaults(schemaDb, parsed, code) ?? refuseTemporaryTriggers(schemaDb, parsed, reach);
+  if (stale !== undefined) return stale;
+  const virtual = virtualIn(schemaDb, code, [...read, ...written, ...named]);
+  if (virtual === undefined) return unknownTable;
+  if (
+    parsed.access !== 'read' &&
+    usesCursorNumbers(code, hiddenColumns(schemaDb, virtual), isFetched)
+  ) {
+    return cursorNumber;
+  }
+  // To change a row SQLite opens its table, and the counters of AUTOINCREMENT.
+  const known = new Set(
+    [
+      ...(touchesSchema(parsed) ? [] : read),
+      ...(named.has('using') || named.has('natural') ? [] : written),
+      ...(named.has('sqlite_sequence') || written.length === 0 ? [] : ['sqlite_sequence']),
+    ].map((name) => name.replace(/^(sqlite_(?:temp_)?)schema$/, '$1master')),
+  );
+  const views = [...reach.through].filter(schemaDb.isView);
+  for (const first of new Set([...storedIn(schemaDb, code), ...virtual.values(), ...views])) {
+    if (known.has(folded(first))) continue;
+    const database = first === 'sqlite_temp_master' ? 'temp' : 'main';
+    const refusal = reach.authorize({
+      action: constants.SQLITE_READ,
+      first,
+      second: null,
+      database,
+      through: '',
+    });
+    if (refusal !== undefined) return refusal;
+  }
+  return undefined;
 };

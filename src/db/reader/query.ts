@@ -3,9 +3,8 @@
 
 import { bindParameters } from '#db/sqlite/bind-parameters.ts';
 import { type Bindings, sqlErrorFrom } from '#db/sqlite/connection.ts';
-import { explain } from '#db/sqlite/explain.ts';
+import { explain, loopsOf } from '#db/sqlite/explain.ts';
 import { isMachineError } from '#db/sqlite/machine-errors.ts';
-import { loopsOf } from '#db/sqlite/program-shape.ts';
 import {
   errorText,
   NeedsExact,

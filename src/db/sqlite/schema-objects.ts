@@ -1,6 +1,5 @@
 // What a schema holds, read from its rows. `PRAGMA table_list` would say the same, but prepares
 // every view first, and views may take as long as their maker likes.
-
 import { folded, rowidNames } from '#sql/names.ts';
 import { keywordOf, tokensOf } from '#sql/tokenizer.ts';
 import { type VirtualTable, virtualTableFrom } from '#sql/virtual-tables.ts';
@@ -103,3 +102,20 @@ export const inLoadOrder = (objects: readonly SchemaObject[]): readonly SchemaOb
     objects.filter((object) => object.type === type && !isVirtual(object)),
   ),
 ];
+
+// Shadow tables: where virtual tables keep what they store. How full-text indexes cut it into
+// pieces depends on more than the rows (a change that was undone leaves traces), so nothing that is
+// replicated may be computed from them.
+
+const statisticsText = `SELECT name FROM sqlite_schema
+  WHERE type = 'table' AND name IN ('sqlite_stat1', 'sqlite_stat4')`;
+
+/** Behind an ANALYZE, in its transaction: what it found out about shadow tables is left out. */
+export const forgetShadowStatistics = (engine: Engine): void => {
+  const shadows = tablesOf(engine).filter(({ kind }) => kind === 'shadow');
+  const names = { anonymous: [JSON.stringify(shadows.map(({ name }) => name))] };
+  for (const [table] of engine.prepare(statisticsText).all(noBindings, false)) {
+    const text = `DELETE FROM ${String(table)} WHERE tbl IN (SELECT value FROM temp.json_each(?))`;
+    engine.prepare(text).run(names);
+  }
+};

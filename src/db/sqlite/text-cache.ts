@@ -4,7 +4,7 @@ import { LRUCache } from 'lru-cache';
 import { invariant } from '#invariant.ts';
 import { type ParsedStatement, parseText, type StatementText } from '#sql/statement-text.ts';
 import { type Engine, type EngineStatement, StatementError } from './connection.ts';
-import { statementCallsCounters, statementSeesCounters } from './leftover-counters.ts';
+import { statementCallsCounters, statementSeesCounters } from './connection-counters.ts';
 import { type ResultShape, shapeOf } from './results.ts';
 
 /** A prepared statement and the shape of its rows. */

@@ -21,9 +21,12 @@ import type {
   SqlError,
   SqlValue,
 } from '#db/sqlite/connection.ts';
-import { ConnectionCounters } from '#db/sqlite/connection-counters.ts';
+import {
+  ConnectionCounters,
+  objectSeesCounters,
+  schemaSeesCounters,
+} from '#db/sqlite/connection-counters.ts';
 import { explain } from '#db/sqlite/explain.ts';
-import { objectSeesCounters, schemaSeesCounters } from '#db/sqlite/leftover-counters.ts';
 import { ofMachine, statementErrorFrom, unlessFailing } from '#db/sqlite/machine-errors.ts';
 import {
   errorText,
@@ -35,12 +38,11 @@ import {
   withinBytes,
   writeText,
 } from '#db/sqlite/results.ts';
-import { forgetShadowStatistics } from '#db/sqlite/shadow-tables.ts';
+import { forgetShadowStatistics } from '#db/sqlite/schema-objects.ts';
 import { type CachedStatement, TextCache } from '#db/sqlite/text-cache.ts';
 import { watchCrowding } from '#db/storage/crowded-index.ts';
 import { renderBits } from '#protocol/outcome.ts';
-import { isPlainCreate } from '#sql/plain-create.ts';
-import { createdKind } from '#sql/schema-rules.ts';
+import { createdKind, isPlainCreate } from '#sql/schema-rules.ts';
 import { isSchemaEdit } from '#sql/statement-class.ts';
 import { type ParsedStatement, touchesSchema } from '#sql/statement-text.ts';
 import { withVisibleSchema } from '#sql/visible-schema.ts';

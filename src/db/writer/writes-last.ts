@@ -1,7 +1,6 @@
 // Statements that need no savepoint to be all or nothing: they change one row, and whatever could
 // fail in them comes before that. An UPDATE by key takes a third less without one.
-import type { Instruction } from '#db/sqlite/explain.ts';
-import { loopsOf } from '#db/sqlite/program-shape.ts';
+import { type Instruction, loopsOf } from '#db/sqlite/explain.ts';
 
 const writes = new Set(['Insert', 'Delete', 'IdxInsert', 'IdxDelete']);
 

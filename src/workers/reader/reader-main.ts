@@ -2,10 +2,9 @@
 // holds no state worth keeping: whoever waits too long for it kills it and starts another.
 
 import { ChangeReader } from '#db/changes/read-changes.ts';
-import { openReader } from '#db/reader/open-reader.ts';
 import type { Reader } from '#db/reader/reader.ts';
-import { sqlErrorFrom } from '#db/sqlite/connection.ts';
-import { spillInto } from '#db/sqlite/temp-directory.ts';
+import { openReader } from '#db/reader/sqlite-reader.ts';
+import { spillInto, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { prepareSpillDirectory } from '#db/storage/database-files.ts';
 import { CodedError } from '#errors.ts';
 import { keepCodeCache } from '#io/code-cache.ts';

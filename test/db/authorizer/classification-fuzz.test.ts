@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { constants, DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
+import { statementRuleOf } from '#sql/statement-rules.ts';
 import { type ParsedStatement, parseText } from '#sql/statement-text.ts';
-import { statementRuleOf } from '#sql/statements.ts';
 import { fc } from '#test/steady-draws.ts';
 
 const schema = `CREATE TABLE t(id INTEGER PRIMARY KEY, a, b); CREATE TABLE u(a UNIQUE);

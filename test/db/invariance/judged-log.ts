@@ -1,8 +1,8 @@
 // Makes a log as a leader does: each command judged by the guard under the schema of the moment,
 // then executed and committed alone. What the guard refuses is in no log.
 
-import { openReader } from '#db/reader/open-reader.ts';
 import type { Reader } from '#db/reader/reader.ts';
+import { openReader } from '#db/reader/sqlite-reader.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import type { CommittedEntry, Executed, Writer } from '#db/writer/writer.ts';
 import { renderBits } from '#protocol/outcome.ts';

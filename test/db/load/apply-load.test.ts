@@ -2,7 +2,7 @@
 // and restarts, and never a piece of one in another.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { openReader } from '#db/reader/open-reader.ts';
+import { openReader } from '#db/reader/sqlite-reader.ts';
 import type { CommittedEntry, Writer } from '#db/writer/writer.ts';
 import type { LoadStep } from '#protocol/load-step.ts';
 import {

@@ -7,7 +7,7 @@ import { cpSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { openReader } from '#db/reader/open-reader.ts';
+import { openReader } from '#db/reader/sqlite-reader.ts';
 import { effects, executed, temporaryDirectory, writerIn } from '../support.ts';
 import { applySteps, converted, fileOf, stepEntry, stepsOf } from './support.ts';
 

@@ -1,7 +1,7 @@
 // A query that has run often, whose rows SQLite encodes, against the same at its first run.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { openReader } from '#db/reader/open-reader.ts';
+import { openReader } from '#db/reader/sqlite-reader.ts';
 import { RowsText } from '#db/sqlite/results.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { effects, executed, queried, temporaryDirectory, writerIn } from '#test/db/support.ts';

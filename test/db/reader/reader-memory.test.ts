@@ -2,7 +2,7 @@
 // statements by calls of the collector, because V8 does not see SQLite's memory.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { openReader } from '#db/reader/open-reader.ts';
+import { openReader } from '#db/reader/sqlite-reader.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { TextCache } from '#db/sqlite/text-cache.ts';
 import { effects, executed, temporaryDirectory, writerIn } from '#test/db/support.ts';

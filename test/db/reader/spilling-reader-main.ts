@@ -1,5 +1,5 @@
 // Sorts more than fits into memory on a reader, and prints the result: under limits of a test.
-import { openReader } from '#db/reader/open-reader.ts';
+import { openReader } from '#db/reader/sqlite-reader.ts';
 import { effects, tableOf } from '#test/db/support.ts';
 
 const reader = openReader({ dataDirectory: process.argv[2] ?? '', ...effects });

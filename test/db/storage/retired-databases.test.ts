@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { linkSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { openReader } from '#db/reader/open-reader.ts';
+import { openReader } from '#db/reader/sqlite-reader.ts';
 import { currentDatabaseFiles, generationsDirectory } from '#db/storage/database-files.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { test } from 'node:test';
-import { openReader } from '#db/reader/open-reader.ts';
 import type { ContentHash } from '#db/reader/reader.ts';
+import { openReader } from '#db/reader/sqlite-reader.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';

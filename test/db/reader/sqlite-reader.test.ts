@@ -3,20 +3,20 @@ import assert from 'node:assert/strict';
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { openReader } from '#db/reader/open-reader.ts';
 import type { Reader } from '#db/reader/reader.ts';
+import { openReader } from '#db/reader/sqlite-reader.ts';
 import { currentDatabaseFiles, prepareDatabaseFiles } from '#db/storage/database-files.ts';
 import { openQueryConnection, type QueryConnection } from '#db/storage/query-connection.ts';
 import type { Writer } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import {
+  authorization,
   effects,
   executed,
   queried,
   readerIn,
   temporaryDirectory,
-  authorization,
   writerIn,
 } from '#test/db/support.ts';
 

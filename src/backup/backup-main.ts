@@ -1,7 +1,7 @@
 // The main program of the process that makes one backup and hands out its bytes. It ends when the
 // node lets go of it, or is gone, and leaves nothing on the disk.
 
-import { gzipChunks } from '#db/backup/gzip-chunks.ts';
+import { gzipChunks } from '#db/backup/compression.ts';
 import { makeBackup } from '#db/backup/make-backup.ts';
 import { makeDump } from '#db/backup/make-dump.ts';
 import { systemEffects } from '#io/effects.ts';

@@ -7,9 +7,9 @@ import { dirname } from 'node:path';
 import type { BackupStore } from '#backup/store/backup-store.ts';
 import { type Manifest, readManifest, selectBackup } from '#backup/store/catalog.ts';
 import { removeBackupFile } from '#db/backup/backup-copy.ts';
-import { gunzipped, isGzip } from '#db/backup/gzip-chunks.ts';
-import { contentOfFile, type FileContent } from '#db/backup/taken-state.ts';
-import { requireRoom } from '#db/snapshot/require-room.ts';
+import { contentOfFile, type FileContent } from '#db/backup/backup-state.ts';
+import { gunzipped, isGzip } from '#db/backup/compression.ts';
+import { requireRoom } from '#db/snapshot/snapshot-file.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
 

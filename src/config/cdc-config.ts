@@ -1,7 +1,7 @@
 // The settings of change data capture.
 
 import { type WebhookSettings, webhookFrom, webhookSettings } from '#cdc/webhook-settings.ts';
-import { keptEventBytesDefault, keptEventBytesMin } from '#db/changes/bounds.ts';
+import { keptEventBytesDefault, keptEventBytesMin } from '#db/changes/limits.ts';
 import type { Setting } from './settings.ts';
 
 /** Change data capture on this node. */

@@ -5,7 +5,7 @@ import { openScheduledBackups } from '#backup/scheduled/scheduled-backups.ts';
 import { openWebhook } from '#cdc/webhook.ts';
 import { PeerVitals } from '#cluster/peers/peer-health.ts';
 import { ConsistencyChecker } from '#consistency/consistency-checker.ts';
-import type { TakenSnapshot } from '#db/snapshot/take-snapshot.ts';
+import type { TakenSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import { databaseSizes } from '#db/storage/database-files.ts';
 import type { AppliedBatch } from '#db/writer/writer.ts';
 import { machineMs } from '#io/clock.ts';

@@ -7,7 +7,7 @@ import { ForwardedWrites } from '#cluster/peers/forwarded-writes.ts';
 import { answerPeer, type PeerCallsContext, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { askEveryMs } from '#cluster/peers/peer-health.ts';
 import { addressText } from '#config/config.ts';
-import type { TakenSnapshot } from '#db/snapshot/take-snapshot.ts';
+import type { TakenSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import { tellsOfDamage } from '#db/sqlite/damage.ts';
 import type { AppliedBatch } from '#db/writer/writer.ts';
 import type { NodeName } from '#identity/node-name.ts';

@@ -11,7 +11,7 @@ import { addressText } from '#config/config.ts';
 import { closingOnFailure } from '#io/closing-on-failure.ts';
 import { refused } from '#protocol/write-request.ts';
 import { openConsensus } from '#replication/consensus.ts';
-import { recoverAdoption } from '#snapshot/recover-adoption.ts';
+import { recoverAdoption } from '#snapshot/snapshots.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
 import { openTransport } from '#transport/peer-transport.ts';
 import type { Transport } from '#transport/transport.ts';

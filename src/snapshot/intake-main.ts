@@ -2,12 +2,11 @@
 // unpacked and opened here and nowhere else. It ends when the node lets go of it, or is gone; what
 // is not a generation by then is removed.
 
-import { SnapshotIntake } from '#db/snapshot/take-snapshot.ts';
+import { SnapshotIntake } from '#db/snapshot/receive-snapshot.ts';
 import { systemEffects } from '#io/effects.ts';
 import { standBack } from '#io/stand-back.ts';
 import { serveJob } from '#ipc/job.ts';
-import { reasonOf } from './reason-of.ts';
-import { discardIntake, finishIntake, startIntake, takeBytes } from './snapshot-rpc.ts';
+import { discardIntake, finishIntake, reasonOf, startIntake, takeBytes } from './snapshot-rpc.ts';
 
 let intake: SnapshotIntake | undefined;
 

@@ -6,8 +6,7 @@ import { clearDirectory, snapshotsDirectory } from '#db/storage/generations.ts';
 import { systemEffects } from '#io/effects.ts';
 import { standBack } from '#io/stand-back.ts';
 import { serveJob } from '#ipc/job.ts';
-import { reasonOf } from './reason-of.ts';
-import { makeSnapshotOf, readSnapshot } from './snapshot-rpc.ts';
+import { makeSnapshotOf, readSnapshot, reasonOf } from './snapshot-rpc.ts';
 
 let directory: string | undefined;
 let snapshot: MadeSnapshot | undefined;

@@ -1,6 +1,6 @@
 // What the node says to the processes that make a snapshot and take one in.
-import type { SnapshotOffer } from '#db/snapshot/snapshot-offer.ts';
-import type { TakenSnapshot } from '#db/snapshot/take-snapshot.ts';
+import type { TakenSnapshot } from '#db/snapshot/receive-snapshot.ts';
+import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
 import { bytesCodec, type ChannelCodec, emptyCodec, jsonCodec, type Method } from '#ipc/channel.ts';
 
 /** What did not work, with a reason for the log and the peer. */
@@ -88,3 +88,36 @@ export const discardIntake: Method<undefined, undefined> = {
   request: emptyCodec,
   reply: emptyCodec,
 };
+
+// Bounds of sending and taking snapshots, each with its reason.
+
+/**
+ * Snapshots on their way out at once: each costs the leader a process, CPU and a share of its link.
+ */
+export const snapshotsOutMax = 2;
+
+/** Making a snapshot of a very large database on a slow disk; beyond it something hangs. */
+export const makeDeadlineMs = 30 * 60_000;
+
+/**
+ * Waits before a follower that did not take a snapshot is sent another one, doubling: each costs a
+ * copy of the database.
+ */
+export const retryFirstMs = 1000;
+export const retryMaxMs = 60_000;
+
+/** The third failure in a row is an alarm. */
+export const alarmFromPauseMs = 4 * retryFirstMs;
+/** It ends so long behind the last one: that node may be gone. */
+export const alarmLastsMs = 10 * 60_000;
+
+/**
+ * The process that takes a snapshot in is ready by then; until it ends no other snapshot is taken.
+ */
+export const intakeStartMs = 60_000;
+
+// What went wrong with a snapshot, in a sentence for the log and for the node at the other end.
+
+/** The message of an error, printable and short enough for a refusal. */
+export const reasonOf = (error: unknown): string =>
+  error instanceof Error ? error.message : String(error);

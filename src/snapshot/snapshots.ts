@@ -1,11 +1,13 @@
 // Snapshots as the node's loop sees them: those it sends while it leads and those it takes while it
 // follows, joined to the core.
-
 import type { PeerGate } from '#cluster/peers/peer-gate.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
-import type { TakenSnapshot } from '#db/snapshot/take-snapshot.ts';
+import type { TakenSnapshot } from '#db/snapshot/receive-snapshot.ts';
+import { hasGeneration, snapshotGeneration } from '#db/storage/generations.ts';
 import { isNodeName, type NodeName } from '#identity/node-name.ts';
 import { invariant } from '#invariant.ts';
+import type { FileSystem } from '#io/file-system.ts';
+import type { RecoveredLog } from '#log/durable-log.ts';
 import { nodeId } from '#raft/node-id.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Consensus } from '#replication/consensus.ts';
@@ -13,6 +15,7 @@ import type { ConsensusDriver, DriverEvents } from '#replication/raft-driver.ts'
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { IncomingSnapshot, SnapshotAnnouncement, Transport } from '#transport/transport.ts';
+import type { OpenWriter } from '#workers/writer/writer-process.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { SnapshotReceiver, type SnapshotRepairs } from './snapshot-receiver.ts';
 import { SnapshotSender } from './snapshot-sender.ts';
@@ -102,3 +105,23 @@ export class Snapshots {
     this.#receiver.stop();
   }
 }
+
+// At a start: a snapshot that was to be adopted when the node stopped. The log tells: it begins
+// behind an entry that the database does not hold, because the record of the snapshot is in it.
+// Then the snapshot lies among the generations, complete, and is made the current one now.
+
+/** The database to start with: the one that was found, or the one that a snapshot brings. */
+export const recoverAdoption = async (
+  log: RecoveredLog,
+  found: OpenWriter,
+  supervisor: WriterSupervisor,
+  directory: string,
+  files: FileSystem,
+): Promise<OpenWriter> => {
+  if (log.compactedIndex <= found.appliedIndex) return found;
+  const generation = snapshotGeneration(log.compactedIndex, log.compactedTerm);
+  // Without it the log and the database do not fit: the start is refused.
+  if (!hasGeneration(directory, generation, files)) return found;
+  supervisor.retire();
+  return supervisor.adopt(generation);
+};

@@ -7,8 +7,8 @@ import { ContentHasher } from '#consistency/content-hasher.ts';
 import { hashedLogBytesMax, lookEveryMs } from '#consistency/limits.ts';
 import { uploadsDirectory } from '#db/storage/generations.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { intakeStartMs } from '#snapshot/bounds.ts';
-import { type SnapshotIntakeOptions, SnapshotIntakeProcess } from '#snapshot/snapshot-intake.ts';
+import { type SnapshotIntakeOptions, SnapshotIntakeProcess } from '#snapshot/snapshot-receiver.ts';
+import { intakeStartMs } from '#snapshot/snapshot-rpc.ts';
 import { temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 test('a snapshot whose process does not get ready is given up', async (t) => {

@@ -16,7 +16,7 @@ import { logIndex } from '#raft/log-index.ts';
 import { nodeId } from '#raft/node-id.ts';
 import { term } from '#raft/term.ts';
 import { startPlanOf } from '#replication/raft-start.ts';
-import { recoverAdoption } from '#snapshot/recover-adoption.ts';
+import { recoverAdoption } from '#snapshot/snapshots.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { bytesOf, cluster, filledWriter, leftIn, snapshotOf } from '#test/db/snapshot/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';

@@ -4,8 +4,8 @@
 //   node adoption-main.ts DIRECTORY SNAPSHOT OFFER KILL-BEFORE
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { SnapshotOffer } from '#db/snapshot/snapshot-offer.ts';
-import { SnapshotIntake } from '#db/snapshot/take-snapshot.ts';
+import { SnapshotIntake } from '#db/snapshot/receive-snapshot.ts';
+import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';

@@ -2,7 +2,7 @@
 // was: a real core, a real writer, the real process that checks.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import type { TakenSnapshot } from '#db/snapshot/take-snapshot.ts';
+import type { TakenSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { nodeId } from '#raft/node-id.ts';
 import { SnapshotReceiver } from '#snapshot/snapshot-receiver.ts';

@@ -17,9 +17,9 @@ import {
   shortClusterId,
 } from '#backup/store/catalog.ts';
 import { backupPath } from '#db/backup/backup-copy.ts';
+import { positionIn, type TakenState, takenStateOf } from '#db/backup/backup-state.ts';
+import { type StoredForm, storedForm } from '#db/backup/compression.ts';
 import { type MadeBackup, makeBackup } from '#db/backup/make-backup.ts';
-import { type StoredForm, storedForm } from '#db/backup/stored-form.ts';
-import { positionIn, type TakenState, takenStateOf } from '#db/backup/taken-state.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
 

@@ -8,10 +8,10 @@
 import { WalTail, type WrittenPages } from '#db/storage/wal-tail.ts';
 import { invariant } from '#invariant.ts';
 import type { OpenFile } from '#io/file-system.ts';
-import { entryEventBytesMax } from './bounds.ts';
 import { bytesOf, type GapReason, gapEvent } from './change-event.ts';
 import type { ChangeStore, EntryEvents, StoredPosition } from './change-store.ts';
 import { CommitReader } from './commit-changes.ts';
+import { entryEventBytesMax } from './limits.ts';
 import { PageVersions } from './page-versions.ts';
 
 /** What is captured from, and into. */

@@ -2,7 +2,7 @@
 // already, so that integers stay exact; what only some receivers want lies in a part of its own.
 import type { SqlValue } from '#db/sqlite/connection.ts';
 import { jsonReal, jsonString } from '#db/sqlite/json-text.ts';
-import { eventOverheadBytes } from './bounds.ts';
+import { eventOverheadBytes } from './limits.ts';
 import type { RowChange } from './row-changes.ts';
 import { rowFrom, type TableShape } from './table-shapes.ts';
 

@@ -12,8 +12,8 @@ import type { WalPosition } from '#db/storage/wal-tail.ts';
 import { secureLeftLog } from '#db/storage/write-ahead-log.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import { droppedPortion, eventOverheadBytes } from './bounds.ts';
 import { bytesOf, type ChangeEvent } from './change-event.ts';
+import { droppedPortion, eventOverheadBytes } from './limits.ts';
 
 /** Version of the file. */
 const formatVersion = 1;

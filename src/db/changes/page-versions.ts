@@ -1,6 +1,6 @@
 // The pages of a database as they were before the transaction that is looked at, and as it left
 // them: from the database file, over it the write-ahead log as far as it was read.
-import { pageBytesFrom } from '#db/storage/page-size.ts';
+import { pageBytesFrom } from '#db/storage/database-files.ts';
 import type { WrittenPages } from '#db/storage/wal-tail.ts';
 import { invariant } from '#invariant.ts';
 import type { OpenFile } from '#io/file-system.ts';

@@ -4,7 +4,7 @@
 
 import type { WrittenPages } from '#db/storage/wal-tail.ts';
 import { invariant } from '#invariant.ts';
-import { changedBytesMax } from './bounds.ts';
+import { changedBytesMax } from './limits.ts';
 import type { PageReader, PageVersions } from './page-versions.ts';
 import type { TreeMap } from './tree-map.ts';
 import {

@@ -6,8 +6,7 @@ import { tablesAmong } from '#db/sqlite/schema-objects.ts';
 import { folded, quoted } from '#sql/names.ts';
 import { tokensOf } from '#sql/tokenizer.ts';
 import type { PageReader } from './page-versions.ts';
-import { valuesOf } from './record.ts';
-import { payloadOf, treeBelow } from './tree-page.ts';
+import { payloadOf, treeBelow, valuesOf } from './tree-page.ts';
 
 /** A column of a table. */
 export interface ShapeColumn {

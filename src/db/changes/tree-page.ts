@@ -1,6 +1,8 @@
 // Reads the pages of a table's b-tree: what hangs below one, which rows one holds. A table WITHOUT
 // ROWID lies in the tree of its primary key, whose inner pages hold rows as well. Bytes only; what
 // they mean is record.ts's. The format is SQLite's own (https://sqlite.org/fileformat2.html).
+import type { SqlValue } from '#db/sqlite/connection.ts';
+import { textFromBytes } from '#db/sqlite/json-text.ts';
 import { invariant } from '#invariant.ts';
 import type { PageReader } from './page-versions.ts';
 
@@ -163,3 +165,46 @@ export function* treeBelow(
     open.push(...page.children.toReversed());
   }
 }
+
+// Reads the values of a row from its payload, as a SELECT would give them.
+
+type TextOf = (bytes: Buffer) => string;
+
+const integerBytes = [0, 1, 2, 3, 4, 6, 8];
+
+const integerAt = (bytes: Buffer, at: number, length: number): bigint => {
+  if (length === 8) return bytes.readBigInt64BE(at);
+  return BigInt(bytes.readIntBE(at, length));
+};
+
+/** The value of a serial type, and how many bytes it took. */
+const valueAt = (
+  bytes: Buffer,
+  at: number,
+  type: number,
+  textOf: TextOf,
+): readonly [SqlValue, number] => {
+  if (type === 0) return [null, 0];
+  if (type === 8 || type === 9) return [BigInt(type - 8), 0];
+  if (type === 7) return [bytes.readDoubleBE(at), 8];
+  const length = integerBytes[type];
+  if (length !== undefined) return [integerAt(bytes, at, length), length];
+  const size = Math.floor((type - 12) / 2);
+  const content = bytes.subarray(at, at + size);
+  return [type % 2 === 0 ? content : textOf(content), size];
+};
+
+/** The values that a record holds: integers as bigint, reals as number. */
+export const valuesOf = (payload: Buffer, textOf: TextOf = textFromBytes): readonly SqlValue[] => {
+  const [headerBytes, first] = varintAt(payload, 0);
+  const values: SqlValue[] = [];
+  let content = Number(headerBytes);
+  for (let at = first; at < Number(headerBytes); ) {
+    const [type, end] = varintAt(payload, at);
+    const [value, length] = valueAt(payload, content, Number(type), textOf);
+    values.push(value);
+    content += length;
+    at = end;
+  }
+  return values;
+};

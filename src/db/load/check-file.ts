@@ -2,18 +2,22 @@
 // schema, its pages, its counters. It is opened read-only; before its schema is judged nothing in
 // it is trusted, and nothing of it runs. Equal bytes get an equal verdict on every node.
 
+import { isUtf8 } from 'node:buffer';
+import { crisisMergeMax, indexPageBytesMax } from '#db/authorizer/index-commands.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
-import { checkHeader } from '#db/snapshot/check-header.ts';
+import { rowidEnd } from '#db/determinism/rowid-space.ts';
 import { checkSchema } from '#db/snapshot/check-schema.ts';
 import { damagedPages } from '#db/snapshot/find-damage.ts';
+import { checkHeader } from '#db/snapshot/snapshot-file.ts';
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { isMachineError, MachineError } from '#db/sqlite/machine-errors.ts';
+import { columnsOf, hasRowids, type SchemaObject, tablesOf } from '#db/sqlite/schema-objects.ts';
 import { applySettings, checkVersion, readerSettings } from '#db/storage/connection-settings.ts';
+import { crowdingOf } from '#db/storage/crowded-index.ts';
+import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import { checkRows } from './check-rows.ts';
-import { exhaustedTable } from './exhausted-table.ts';
-import { fullIndex } from './full-index.ts';
-import { refuseFile } from './refuse-file.ts';
+import { folded, quoted } from '#sql/names.ts';
+import { keywordOf, tokensOf } from '#sql/tokenizer.ts';
 
 /** What says that the file is bad, though elsewhere it would say that the disk is. */
 const ofTheFile = /^SQLITE_(?:CORRUPT|NOTADB)/;
@@ -90,3 +94,132 @@ const checkCounters = (engine: Engine): void => {
     throw refuseFile('a counter in its sqlite_sequence is no number');
   }
 };
+
+// What the guard cannot see of a file's schema, because no statement could have made it: rows of
+// sqlite_schema that make nothing, and tables of virtual tables that those would have made
+// otherwise. SQLite opens such a file, and fails later in a way that stops every node.
+
+/**
+ * Only the index of a constraint has no text. Triggers have names of their own. A name ends at a
+ * NUL as SQLite reads it, but not as it drops it. VACUUM leaves out, without a word, a table or an
+ * index whose text begins in small letters.
+ */
+const oddRowText = `SELECT CAST(name AS TEXT) FROM main.sqlite_schema
+  GROUP BY type = 'trigger', lower(name) HAVING count(*) > 1
+    OR type NOT IN ('table', 'index', 'view', 'trigger')
+    OR typeof(type) || typeof(name) || typeof(tbl_name) <> 'texttexttext'
+    OR instr(CAST(name || tbl_name AS BLOB), x'00') > 0
+    OR type IN ('table', 'index') AND substr(sql, 1, 3) <> 'CRE'
+    OR typeof(sql) <> 'text' AND NOT (sql IS NULL AND type = 'index')`;
+
+/** As bytes: a text that is no UTF-8 would be judged, dropped and hashed under another name. */
+const bytesText = `SELECT CAST(name AS TEXT),
+  CAST(concat_ws(' ', name, tbl_name, sql) AS BLOB) FROM main.sqlite_schema`;
+
+const checkEncoding = (engine: Engine): void => {
+  for (const [name, bytes] of engine.prepare(bytesText).all(noBindings, false)) {
+    if (bytes instanceof Uint8Array && isUtf8(bytes)) continue;
+    throw refuseFile(`the definition of ${String(name)} in its schema is not UTF-8`);
+  }
+};
+
+/** Columns, keys and indexes. Declared types differ between versions of SQLite, and tools. */
+const shapeText = `SELECT
+  (SELECT json_group_array(json_array(lower(name), pk, "notnull") ORDER BY cid)
+    FROM temp.pragma_table_xinfo(:name, 'main')),
+  (SELECT group_concat(origin ORDER BY origin) FROM temp.pragma_index_list(:name, 'main'))`;
+
+/** What changes how rows are stored, and does not show in a shape. */
+const unseen = new Set(['AUTOINCREMENT', 'CONFLICT', 'STRICT']);
+
+const shapeOf = (engine: Engine, table: SchemaObject): string => {
+  const { name, sql } = table;
+  const [row] = engine.prepare(shapeText).all({ anonymous: [], named: { name } }, false);
+  const words = tokensOf(sql).map((token) => keywordOf(sql, token));
+  const options = words.filter((word) => unseen.has(word));
+  return JSON.stringify([row, hasRowids(table), options]);
+};
+
+const checkShadows = (engine: Engine): void => {
+  const tables = tablesOf(engine);
+  const virtuals = tables.filter(({ kind }) => kind === 'virtual');
+  if (virtuals.length === 0) return;
+  const found = new Map(tables.map((table) => [folded(table.name), table]));
+  const fresh = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
+  try {
+    for (const { sql } of virtuals) fresh.prepare(sql).run(noBindings);
+    for (const made of tablesOf(fresh).filter(({ kind }) => kind === 'shadow')) {
+      const table = found.get(folded(made.name));
+      if (table !== undefined && shapeOf(engine, table) === shapeOf(fresh, made)) continue;
+      throw refuseFile(`its table ${made.name} is not as the virtual table would have made it`);
+    }
+  } finally {
+    fresh.close();
+  }
+};
+
+/**
+ * Of a file whose objects the guard has judged.
+ *
+ * @throws CodedError `bad_request`
+ */
+export const checkRows = (engine: Engine): void => {
+  const odd = engine.value(oddRowText);
+  if (odd !== undefined) throw refuseFile(`no statement has made ${String(odd)} in its schema`);
+  checkEncoding(engine);
+  checkShadows(engine);
+};
+
+// A loaded file may hold what no statement can make here: rowids near their end, behind which every
+// replica would draw others. See rowid-space.ts.
+
+/** A primary key without an index is the rowid. */
+const keyText = `SELECT name FROM temp.pragma_table_info(:table) WHERE pk > 0
+  AND NOT EXISTS (SELECT 1 FROM temp.pragma_index_list(:table) WHERE origin = 'pk')`;
+
+const isExhausted = (engine: Engine, table: string): boolean => {
+  const rowid =
+    columnsOf(engine, table).rowid ??
+    engine.prepare(keyText).all({ anonymous: [], named: { table } }, false)[0]?.[0];
+  // Nobody could look, and nobody could choose one; but what is there may be anything.
+  if (typeof rowid !== 'string') return true;
+  const text = `SELECT 1 FROM main.${quoted(table)} WHERE ${quoted(rowid)} >= ${rowidEnd} LIMIT 1`;
+  return engine.value(text) === 1;
+};
+
+/**
+ * The first table that holds a rowid near the end, or one that nobody could look at because columns
+ * have all its names; undefined when there is none.
+ */
+export const exhaustedTable = (engine: Engine): string | undefined =>
+  tablesOf(engine)
+    .filter((table) => table.kind !== 'virtual' && hasRowids(table))
+    .find(({ name }) => isExhausted(engine, name))?.name;
+
+// A loaded file may hold a full-text index that is out of segments, or soon will be: the next row
+// would look like a full disk on every node. See index-commands.ts.
+
+const isFull = (engine: Engine, index: string): boolean => {
+  const table = (suffix: string): string => quoted(`${index}_${suffix}`);
+  if (crowdingOf(engine, index)()) return true;
+  // The index reads a key up to its first NUL: that may be any.
+  const text = `SELECT EXISTS (SELECT 1 FROM ${table('config')} WHERE instr(CAST(k AS BLOB), x'00')
+      OR lower(k) = 'crisismerge' AND CAST(v AS INTEGER) NOT BETWEEN 0 AND ${crisisMergeMax}
+      OR lower(k) = 'pgsz' AND CAST(v AS INTEGER) NOT BETWEEN 0 AND ${indexPageBytesMax})`;
+  return engine.value(text) === 1;
+};
+
+/** The first full-text index that could take no more rows; undefined when there is none. */
+export const fullIndex = (engine: Engine): string | undefined =>
+  tablesOf(engine).find(({ name, virtual }) => virtual?.module === 'fts5' && isFull(engine, name))
+    ?.name;
+
+// Why a database file is not loaded, as an error that crosses to the node.
+
+/** @param why what is wrong with it, as the end of a sentence */
+export const refuseFile = (why: string, cause?: unknown): CodedError =>
+  new CodedError('bad_request', `the database file is refused: ${why}`, {
+    hint: 'Nothing was changed.',
+    applied: 'no',
+    cause,
+  });

@@ -1,10 +1,10 @@
 // The files of one load, in the load process: the input as it arrives, and the validated database
 // file that is made from it.
+
 import { join } from 'node:path';
 import { removeBackupFile } from '#db/backup/backup-copy.ts';
 import { copyDatabase } from '#db/snapshot/copy-database.ts';
-import { piecesOf } from '#db/snapshot/pieces.ts';
-import { requireRoom } from '#db/snapshot/require-room.ts';
+import { piecesOf, requireRoom } from '#db/snapshot/snapshot-file.ts';
 import { writeText } from '#db/sqlite/results.ts';
 import { recordedSettings } from '#db/storage/cluster-settings.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';

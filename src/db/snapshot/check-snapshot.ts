@@ -1,18 +1,17 @@
 // Checks a database file that came from another node before it is used: its header, its pages, what
 // it says of itself, its schema. It is opened read-only, with nothing in its schema trusted, in a
 // process that can be killed. (SQLite's own advice for database files of unknown origin.)
-
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { applySettings, checkVersion, readerSettings } from '#db/storage/connection-settings.ts';
 import { clusterKey, hasOwnTables, PositionStore } from '#db/storage/position.ts';
 import { storedConfiguration } from '#db/storage/stored-configuration.ts';
+import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import type { Membership } from '#raft/membership.ts';
-import { checkHeader } from './check-header.ts';
 import { checkSchema } from './check-schema.ts';
 import { damagedPagesOfCopy } from './find-damage.ts';
-import { refuseSnapshot } from './refuse-snapshot.ts';
+import { checkHeader } from './snapshot-file.ts';
 
 /** What a checked snapshot holds. */
 export interface CheckedSnapshot {
@@ -93,3 +92,12 @@ const requireRecord = (encoded: string): void => {
     throw refuseSnapshot('its record of the members cannot be read');
   }
 };
+
+// Why a snapshot is not taken, as an error that crosses to the node.
+
+/** @param why what is wrong with it, as the end of a sentence */
+export const refuseSnapshot = (why: string, cause?: unknown): CodedError =>
+  new CodedError('bad_request', `the snapshot is refused: ${why}`, {
+    hint: 'The old state stays in use; the leader sends a new snapshot by itself.',
+    cause,
+  });

@@ -5,7 +5,7 @@ import { type Engine, openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { busyTimeoutMs } from '#db/storage/write-ahead-log.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import { requireRoom } from './require-room.ts';
+import { requireRoom } from './snapshot-file.ts';
 
 /**
  * Copies what is committed now to `path`, where nothing is yet; `times`: how much room must be

@@ -1,6 +1,7 @@
 // Makes a snapshot: copies the database in one read transaction, lets it go, compresses the copy.
 // Runs in a process of its own with a connection of its own; writers never wait for it. Everything
 // is temporary: what is left on the disk when this process dies is removed by whoever looks next.
+
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
@@ -12,11 +13,9 @@ import { emptyDirectory, snapshotsDirectory } from '#db/storage/generations.ts';
 import { PositionStore } from '#db/storage/position.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
 import { dropFile, syncedAsWritten } from '#io/large-file.ts';
-import { compressionLevel, pieceBytes } from './bounds.ts';
 import { copyDatabase } from './copy-database.ts';
 import { damagedPagesQuickly, isOfTrees } from './find-damage.ts';
-import { piecesOf } from './pieces.ts';
-import type { SnapshotOffer } from './snapshot-offer.ts';
+import { compressionLevel, pieceBytes, piecesOf, type SnapshotOffer } from './snapshot-file.ts';
 
 /** A snapshot on this disk, without a name: it is gone when it is closed or the process ends. */
 export interface MadeSnapshot {

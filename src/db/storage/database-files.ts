@@ -1,6 +1,8 @@
 // Where the database lives in the data directory, and the few things done to its files beside
 // SQLite: directories and modes, the CURRENT pointer, and the sync of the write-ahead log.
+
 import { dirname, join } from 'node:path';
+import type { Engine } from '#db/sqlite/connection.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { requirePrivate } from '#io/private-path.ts';
@@ -171,3 +173,23 @@ export const syncFile = (path: string, files: FileSystem): void => {
     file.close();
   }
 };
+
+// The size of a database's pages, as its header has it (sqlite.org/fileformat.html, 1.3.2).
+
+/** What stands before it in every database file. */
+export const headerMagic = 'SQLite format 3\0';
+
+/** A header is known so far. */
+export const pageSizeEnd = 18;
+
+/** Bytes, whether SQLite would take them or not; 1 stands for 65,536. */
+export const pageBytesFrom = (header: Buffer): number => {
+  const stored = header.readUInt16BE(pageSizeEnd - 2);
+  return stored === 1 ? 65_536 : stored;
+};
+
+// What is deleted leaves free pages: the file stays as large as it was.
+
+/** Their bytes. */
+export const reusableBytesOf = (engine: Engine): number =>
+  Number(engine.value('PRAGMA freelist_count')) * Number(engine.value('PRAGMA page_size'));

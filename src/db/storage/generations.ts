@@ -1,20 +1,21 @@
 // Generations of the database: each is a directory with one database file; CURRENT names the one in
 // use. A snapshot becomes a generation under a name that says what it holds, long before it is made
 // the current one; so a start can tell by the log whether it was to be adopted.
+
 import { dirname, join } from 'node:path';
 import { rejoinAdvice } from '#db/sqlite/damage.ts';
 import { CodedError } from '#errors.ts';
-import type { FileSystem } from '#io/file-system.ts';
+import { type FileSystem, meansNoRoom, systemErrorCode } from '#io/file-system.ts';
 import { removeAll } from '#io/remove-all.ts';
 import {
   type FileEffects,
+  fileBytes,
   generationsDirectory,
   makeDirectory,
   readCurrent,
   writeCurrent,
 } from './database-files.ts';
-import { keepDiffered } from './diverged-copy.ts';
-import { isRetired, retire } from './retire.ts';
+import { quarantineFileName } from './quarantine-mark.ts';
 
 /** The name of the database file in a generation's directory. */
 export const databaseName = 'state.sqlite';
@@ -149,4 +150,62 @@ export const removeLeftovers = (
   }
   if (others.length > 0) files.syncDirectory(directory);
   return others.length;
+};
+
+// Puts the large file of a generation aside, for retired-databases.ts to give its room back. For
+// the node's process too, which loads no engine.
+
+/** A smaller file is not worth it. */
+export const retiredFromBytes = 16 * 1024 * 1024;
+
+const prefix = 'retired-';
+
+/** Whether a name among the generations is that of a retired file. */
+export const isRetired = (name: string): boolean => name.startsWith(prefix);
+
+/**
+ * Moves a large database file out of the directory of its generation, which is removed next:
+ * without that directory no connection can begin to read it.
+ */
+export const retire = (directory: string, generation: string, name: string, files: FileSystem) => {
+  const database = join(directory, generation, name);
+  if (files.status(join(directory, generation))?.kind !== 'directory') return;
+  if (fileBytes(database, files) < retiredFromBytes) return;
+  try {
+    files.rename(database, join(directory, prefix + generation));
+  } catch (thrown) {
+    if (!meansNoRoom(thrown)) throw thrown;
+  }
+};
+
+// The database that a snapshot has replaced because it differed is put aside, not removed: a
+// majority can be wrong, and then this is the only copy of what is right. The last one stays, until
+// somebody removes it; none where the disk needs the room.
+
+/** Of the disk, with both databases on it: twice the share at which writes are refused. */
+const freeShareMin = 0.2;
+
+const isMarked = (generation: string, files: FileSystem): boolean =>
+  files.status(generation)?.kind === 'directory' &&
+  files.status(join(generation, quarantineFileName)) !== undefined;
+
+/** Moves the directory of a generation that is not in use, if it is such a one. */
+export const keepDiffered = (
+  dataDirectory: string,
+  generations: { readonly old: string; readonly current: string },
+  files: FileSystem,
+): void => {
+  // A vacuum or a load takes the mark along.
+  if (!isMarked(generations.old, files) || isMarked(generations.current, files)) return;
+  const kept = join(dataDirectory, 'differed');
+  const { freeBytes, totalBytes } = files.space(dataDirectory);
+  if (freeBytes < freeShareMin * totalBytes) return;
+  try {
+    removeAll(kept, files);
+    files.rename(generations.old, kept);
+    files.syncDirectory(dataDirectory);
+  } catch (thrown) {
+    // It is removed then, as any other.
+    if (systemErrorCode(thrown) === undefined) throw thrown;
+  }
 };

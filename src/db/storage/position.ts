@@ -1,7 +1,6 @@
 // Where the database stands: the one row that every applied entry rewrites, and the few values
 // beside it that change rarely. They live in the database, so they are as old or as new as the
 // data. The page docs/formats/database.md describes the tables.
-
 import {
   type Engine,
   type EngineStatement,
@@ -10,6 +9,7 @@ import {
 } from '#db/sqlite/connection.ts';
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
+import { type MaintenanceKind, maintenanceKinds } from '#protocol/maintenance-codec.ts';
 
 /** Version of the tables below and of the data directory's layout. */
 const formatVersion = 2;
@@ -186,3 +186,18 @@ export class PositionStore {
     return epoch;
   }
 }
+
+// When maintenance was done last: a value beside the position, so it is as old or as new as the
+// data, and a new leader knows when it is time again.
+
+/** The name of the value: milliseconds since 1970 by the log's time. */
+export const maintainedKey = (kind: MaintenanceKind): string => `maintained ${kind}`;
+
+/** All that are there, by kind. */
+export const maintainedIn = (store: PositionStore): Readonly<Record<string, number>> =>
+  Object.fromEntries(
+    maintenanceKinds.flatMap((kind) => {
+      const timeMs = store.readValue(maintainedKey(kind));
+      return timeMs === null ? [] : [[kind, Number(timeMs)]];
+    }),
+  );

@@ -7,7 +7,7 @@ import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
 import { DroppedFiles } from '#io/large-file.ts';
 import { removeAll } from '#io/remove-all.ts';
 import { fileBytes, generationsDirectory } from './database-files.ts';
-import { isRetired, retiredFromBytes } from './retire.ts';
+import { isRetired, retiredFromBytes } from './generations.ts';
 
 /** Between two steps: writes wait for each, some milliseconds. */
 const stepEveryMs = 20;

@@ -13,7 +13,7 @@ import { meansNoRoom } from '#io/file-system.ts';
 import { decodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
 import type { Outcome } from '#protocol/outcome.ts';
 import type { Proposal } from '#protocol/proposal.ts';
-import type { Ledger } from './ledger.ts';
+import type { Ledger } from './transaction-state.ts';
 import type { CommittedEntry } from './writer.ts';
 
 /** Where generations are made. */

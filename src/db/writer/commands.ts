@@ -9,10 +9,10 @@ import type { Outcome } from '#protocol/outcome.ts';
 import type { KeptOutcome, Proposal } from '#protocol/proposal.ts';
 import { isPragmaOn } from '#sql/pragmas.ts';
 import { keptFormOf } from './idempotency.ts';
-import type { EntryPlace, Ledger } from './ledger.ts';
 import { isRead, type Plan, planOf } from './plan.ts';
 import { foreignKeyError, type PlanResult, Session } from './session.ts';
 import type { StatementRunner } from './statement-runner.ts';
+import type { EntryPlace, Ledger } from './transaction-state.ts';
 
 /** A command, with what its first execution has established. */
 export interface Job {

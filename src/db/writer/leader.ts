@@ -15,11 +15,11 @@ import { encodeOutcome, type Outcome } from '#protocol/outcome.ts';
 import { type Execution, encodeProposal } from '#protocol/proposal.ts';
 import { noBytes } from '#protocol/wire.ts';
 import { type Job, noResults } from './commands.ts';
-import type { EntryPlace } from './ledger.ts';
 import type { Marker } from './marker.ts';
 import { isRead, type Plan, planOf } from './plan.ts';
 import { ForeignKeysConflict, type PlanResult, type Session } from './session.ts';
 import { isSql, type StateMachine } from './state-machine.ts';
+import type { EntryPlace } from './transaction-state.ts';
 import type {
   CommittedEntry,
   Executed,

@@ -10,7 +10,7 @@ import { invariant } from '#invariant.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { type PlainInsert, plainInsertOf } from './plain-insert.ts';
 import type { Unit } from './plan.ts';
-import type { Transactions } from './transactions.ts';
+import type { Transactions } from './transaction-state.ts';
 
 /** Rows of one statement: fewer gain little, more gain little more. */
 const rowsMin = 8;

@@ -1,6 +1,7 @@
 // Opens the writer: takes the data directory's lock, opens the current generation, checks every
 // setting, raises the writer's epoch and hands out the Writer. Synchronous; a process of its own
 // wraps it.
+
 import { basename, dirname } from 'node:path';
 import { forgetChanges } from '#db/changes/change-store.ts';
 import { type CaptureSettings, captureFrom, type OpenCapture } from '#db/changes/open-capture.ts';
@@ -16,8 +17,6 @@ import {
   clusterPragmas,
   writerSettings,
 } from '#db/storage/connection-settings.ts';
-import { refuseRottedLog } from '#db/storage/corrupt-wal.ts';
-import { type DataLock, takeDataLock } from '#db/storage/data-lock.ts';
 import {
   currentDatabaseFiles,
   type DatabasePaths,
@@ -25,16 +24,15 @@ import {
   generationsDirectory,
   prepareDatabaseFiles,
   prepareLockFile,
+  reusableBytesOf,
 } from '#db/storage/database-files.ts';
-import { reusableBytesOf } from '#db/storage/free-pages.ts';
 import { makeCurrent, removeLeftovers } from '#db/storage/generations.ts';
-import { maintainedIn } from '#db/storage/maintained.ts';
-import { clusterKey, makeTables, PositionStore } from '#db/storage/position.ts';
+import { type DataLock, takeDataLock } from '#db/storage/data-lock.ts';
+import { clusterKey, maintainedIn, makeTables, PositionStore } from '#db/storage/position.ts';
 import { readQuarantine } from '#db/storage/quarantine-mark.ts';
 import { RetiredDatabases } from '#db/storage/retired-databases.ts';
+import { forgetWalIndex, refuseCutFile, refuseRottedLog } from '#db/storage/startup-checks.ts';
 import { storedConfiguration } from '#db/storage/stored-configuration.ts';
-import { refuseCutFile } from '#db/storage/truncated-file.ts';
-import { forgetWalIndex } from '#db/storage/wal-index.ts';
 import {
   busyTimeoutMs,
   secureLeftLog,

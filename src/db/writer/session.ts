@@ -9,7 +9,7 @@ import { affectsAuthorization, type ParsedStatement, touchesSchema } from '#sql/
 import { keywordOf, nameOf } from '#sql/tokenizer.ts';
 import { isRead, type Plan, type Unit } from './plan.ts';
 import type { StatementOutcome, StatementRunner } from './statement-runner.ts';
-import type { Transactions } from './transactions.ts';
+import type { Transactions } from './transaction-state.ts';
 
 export interface SessionOptions {
   /** `atomic`: the request has `transaction`. `interactive`: it consists of steps. */

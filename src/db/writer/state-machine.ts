@@ -7,9 +7,13 @@ import { MachineError, machineFault } from '#db/sqlite/machine-errors.ts';
 import type { ResultBounds } from '#db/sqlite/results.ts';
 import { requireSettings } from '#db/storage/cluster-settings.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { maintainedKey } from '#db/storage/maintained.ts';
 import { type OutcomeMark, outcomeMarkStride } from '#db/storage/outcome-chain.ts';
-import { configurationKey, type Position, type PositionStore } from '#db/storage/position.ts';
+import {
+  configurationKey,
+  maintainedKey,
+  type Position,
+  type PositionStore,
+} from '#db/storage/position.ts';
 import { invariant } from '#invariant.ts';
 import { batchOutcomesBytesMax } from '#limits.ts';
 import { decodeConfiguration, encodeConfiguration } from '#protocol/configuration-codec.ts';
@@ -20,8 +24,8 @@ import { decodeProposal, type Proposal } from '#protocol/proposal.ts';
 import { brokenMessage, noBytes } from '#protocol/wire.ts';
 import { asMachine, LoadApplier, type LoadEffects, takeIntoUse } from './apply-load.ts';
 import { Commands, type Job } from './commands.ts';
-import { type EntryPlace, Ledger } from './ledger.ts';
 import { StatementRunner } from './statement-runner.ts';
+import { type EntryPlace, Ledger } from './transaction-state.ts';
 import { vacuumGeneration } from './vacuum.ts';
 import type { AppliedBatch, CommittedEntry } from './writer.ts';
 

@@ -50,7 +50,7 @@ import { ForeignKeys } from './foreign-keys.ts';
 import { MergedInserts } from './merged-inserts.ts';
 import type { Plan, Unit } from './plan.ts';
 import { editSchema } from './schema-edit.ts';
-import type { Transactions } from './transactions.ts';
+import type { Transactions } from './transaction-state.ts';
 import { writesLast } from './writes-last.ts';
 
 /** What a statement did. */

@@ -6,7 +6,7 @@
 import { basename, dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { compactCopy } from '#db/backup/compact-copy.ts';
-import { requireRoom } from '#db/snapshot/require-room.ts';
+import { requireRoom } from '#db/snapshot/snapshot-file.ts';
 import {
   type Engine,
   noBindings,
@@ -19,8 +19,8 @@ import {
   type FileEffects,
   fileBytes,
   makeDirectory,
+  reusableBytesOf,
 } from '#db/storage/database-files.ts';
-import { reusableBytesOf } from '#db/storage/free-pages.ts';
 import {
   addGeneration,
   clearDirectory,
@@ -28,8 +28,7 @@ import {
   emptyDirectory,
   loadingDirectory,
 } from '#db/storage/generations.ts';
-import { maintainedKey } from '#db/storage/maintained.ts';
-import { type Position, PositionStore } from '#db/storage/position.ts';
+import { maintainedKey, type Position, PositionStore } from '#db/storage/position.ts';
 import { readQuarantine, writeQuarantine } from '#db/storage/quarantine-mark.ts';
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';

@@ -1,8 +1,8 @@
 // Two replicas behind a guard, and all that has to work with whatever the guard lets them make.
 import assert from 'node:assert/strict';
+import { contentOfFile, takenStateOf } from '#db/backup/backup-state.ts';
 import { dumpSql } from '#db/backup/dump-sql.ts';
 import { makeBackup } from '#db/backup/make-backup.ts';
-import { contentOfFile, takenStateOf } from '#db/backup/taken-state.ts';
 import type { Reader } from '#db/reader/reader.ts';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
 import { hasRowids, tablesOf } from '#db/sqlite/schema-objects.ts';

@@ -1,5 +1,6 @@
 // One log in three variants: entry by entry on its leader; in random batches, as leader or
 // follower, with restarts, rollbacks and breaks; the same in processes that are killed.
+
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,5 +1,6 @@
 // Writers in processes of their own that are killed with SIGKILL at random moments; the next one
 // goes on where the database stands.
+
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';

@@ -20,12 +20,14 @@ import {
 import { CodedError } from '#errors.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
 import { dropFile, syncedAsWritten } from '#io/large-file.ts';
-import { pieceBytes, windowLogMax } from './bounds.ts';
-import { type CheckedSnapshot, checkSnapshot } from './check-snapshot.ts';
-import { piecesOf } from './pieces.ts';
-import { refuseSnapshot } from './refuse-snapshot.ts';
-import { requireRoom } from './require-room.ts';
-import type { SnapshotOffer } from './snapshot-offer.ts';
+import { type CheckedSnapshot, checkSnapshot, refuseSnapshot } from './check-snapshot.ts';
+import {
+  pieceBytes,
+  piecesOf,
+  requireRoom,
+  type SnapshotOffer,
+  windowLogMax,
+} from './snapshot-file.ts';
 
 /** What taking needs. */
 export interface TakeSnapshotOptions {

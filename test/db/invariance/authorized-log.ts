@@ -6,7 +6,13 @@ import { openReader } from '#db/reader/sqlite-reader.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import type { CommittedEntry, Executed, Writer } from '#db/writer/writer.ts';
 import { renderBits } from '#protocol/outcome.ts';
-import { type CommandOptions, effects, entryTimeMs, interactiveOf, requestOf } from '../support.ts';
+import {
+  type CommandOptions,
+  effects,
+  entryTimeMs,
+  interactiveOf,
+  requestOf,
+} from '#test/db/support.ts';
 import type { DrawnCommand, DrawnLog } from './hostile-log.ts';
 
 /** A log, and what its leader answered, by index. */

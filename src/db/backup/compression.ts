@@ -1,0 +1,132 @@
+// Chunks as a gzip file, made as they are asked for.
+
+import { createHash } from 'node:crypto';
+import { Readable } from 'node:stream';
+import { constants, createGunzip, createGzip } from 'node:zlib';
+import type { FileSystem, OpenFile } from '#io/file-system.ts';
+import type { MadeBackup } from './make-backup.ts';
+
+/** A compressed chunk, bytes. */
+const gzipChunkBytes = 256 * 1024;
+
+/** What is asked for chunk by chunk. */
+export interface GzipChunks {
+  /** Undefined at the end. */
+  next(): Promise<Buffer | undefined>;
+  close(): void;
+}
+
+function* untilEnd(next: () => Buffer | undefined): Generator<Buffer> {
+  for (let chunk = next(); chunk !== undefined; chunk = next()) yield chunk;
+}
+
+/** Compresses with the fastest level, because whoever asked waits for it. */
+export const gzipChunks = (next: () => Buffer | undefined): GzipChunks => {
+  const source = Readable.from(untilEnd(next), { objectMode: false });
+  const gzip = createGzip({ level: constants.Z_BEST_SPEED, chunkSize: gzipChunkBytes });
+  source.on('error', (error) => gzip.destroy(error));
+  // The iterator listens from its first `next` on, and says then what has happened before.
+  gzip.on('error', () => undefined);
+  const pieces: AsyncIterator<Buffer> = source.pipe(gzip)[Symbol.asyncIterator]();
+  return {
+    next: async () => {
+      const piece = await pieces.next();
+      return piece.done === true ? undefined : piece.value;
+    },
+    close: () => {
+      source.destroy();
+      gzip.destroy();
+    },
+  };
+};
+
+/** The first bytes of every gzip file. */
+const gzipStart = Buffer.from([0x1f, 0x8b]);
+
+/** Whether a file that begins so is a gzip file. */
+export const isGzip = (start: Uint8Array): boolean =>
+  Buffer.compare(start.subarray(0, gzipStart.length), gzipStart) === 0;
+
+/** What a gzip file holds, chunk by chunk; an error for one that is damaged or cut off. */
+export async function* gunzipped(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  const source = Readable.from(chunks, { objectMode: false });
+  const gunzip = createGunzip({ chunkSize: gzipChunkBytes });
+  source.on('error', (error) => gunzip.destroy(error));
+  try {
+    for await (const chunk of source.pipe(gunzip)) yield chunk as Buffer;
+  } finally {
+    source.destroy();
+    gunzip.destroy();
+  }
+}
+
+// A backup as it goes to a store: compressed or not, with its digest, in a file without a name. It
+// can be read at any place, and again, so that a part that got lost on the way is sent once more.
+
+const chunkBytes = 1024 * 1024;
+
+/** See the head of this file. */
+export interface StoredForm extends MadeBackup {
+  /** Hexadecimal. */
+  readonly sha256: string;
+}
+
+const chunksOf = (made: MadeBackup): (() => Buffer | undefined) => {
+  let at = 0;
+  return () => {
+    const chunk = Buffer.allocUnsafe(Math.min(chunkBytes, made.bytes - at));
+    const length = made.read(chunk, at);
+    at += length;
+    return length === 0 ? undefined : chunk.subarray(0, length);
+  };
+};
+
+const compressedInto = async (file: OpenFile, made: MadeBackup): Promise<StoredForm> => {
+  const hash = createHash('sha256');
+  const gzip = gzipChunks(chunksOf(made));
+  let bytes = 0;
+  try {
+    for (let chunk = await gzip.next(); chunk !== undefined; chunk = await gzip.next()) {
+      file.write([chunk], bytes);
+      hash.update(chunk);
+      bytes += chunk.length;
+    }
+  } finally {
+    gzip.close();
+  }
+  return {
+    bytes,
+    sha256: hash.digest('hex'),
+    read: (into, position) => file.read(into, position),
+    close: () => file.close(),
+  };
+};
+
+/**
+ * Takes a made backup over: it is closed when it is compressed, or with what comes back. `path` is
+ * a
+ * name that nobody has, for a moment.
+ */
+export const storedForm = async (
+  made: MadeBackup,
+  compress: boolean,
+  path: string,
+  files: FileSystem,
+): Promise<StoredForm> => {
+  if (!compress) {
+    const hash = createHash('sha256');
+    const next = chunksOf(made);
+    for (let chunk = next(); chunk !== undefined; chunk = next()) hash.update(chunk);
+    return { ...made, sha256: hash.digest('hex') };
+  }
+  const file = files.create(path);
+  files.remove(path);
+  try {
+    return await compressedInto(file, made);
+  } catch (error) {
+    file.close();
+    throw error;
+  } finally {
+    made.close();
+  }
+};

@@ -9,7 +9,7 @@ import { type Manifest, readManifest, selectBackup } from '#backup/store/catalog
 import { removeBackupFile } from '#db/backup/backup-copy.ts';
 import { contentOfFile, type FileContent } from '#db/backup/backup-state.ts';
 import { gunzipped, isGzip } from '#db/backup/compression.ts';
-import { requireRoom } from '#db/snapshot/snapshot-file.ts';
+import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
 
@@ -76,7 +76,7 @@ const written = async (
         throw invalid('holds a larger database than its description says');
       }
       if (bytes >= looked) {
-        requireRoom(dirname(path), roomEveryBytes, files);
+        requireDiskSpace(dirname(path), roomEveryBytes, files);
         looked = bytes + roomEveryBytes;
       }
       file.write([chunk], bytes);

@@ -6,8 +6,8 @@ import { brokenMessage, tagOf, wireType } from './wire.ts';
 /** After this much log time without a step, a load loses its write lock and may be displaced. */
 export const loadExpiryMs = 30_000;
 
-/** Bytes of one piece at most: a heartbeat does not wait long behind it. */
-export const loadPieceBytesMax = 256 * 1024;
+/** Bytes of one chunk at most: a heartbeat does not wait long behind it. */
+export const loadChunkBytesMax = 256 * 1024;
 
 /** Bytes of a load's id. */
 export const loadIdBytes = 16;
@@ -24,7 +24,7 @@ interface StepBase {
 export type LoadStep = StepBase &
   (
     | {
-        readonly kind: 'piece';
+        readonly kind: 'chunk';
         /** How many bytes come before it. */
         readonly bytes: number;
         readonly data: Uint8Array;
@@ -50,7 +50,7 @@ const loadFormat = 3;
 const digestBytes = 32;
 
 /** In the order of LoadStepKind, which counts from 1. */
-const kinds: readonly LoadStep['kind'][] = ['piece', 'database', 'lock', 'abandon'];
+const kinds: readonly LoadStep['kind'][] = ['chunk', 'database', 'lock', 'abandon'];
 
 /** Whether the command of a proposal is a step of a load. */
 export const isLoadStep = (input: Uint8Array): boolean =>
@@ -75,9 +75,9 @@ export const decodeLoadStep = (input: Uint8Array): LoadStep => {
   if (kind === undefined) throw brokenMessage(`a step of kind ${message.kind}`);
   const bytes = Number(message.bytes);
   switch (kind) {
-    case 'piece':
-      if (data.length === 0 || data.length > loadPieceBytesMax) {
-        throw brokenMessage(`a piece of ${data.length} bytes`);
+    case 'chunk':
+      if (data.length === 0 || data.length > loadChunkBytesMax) {
+        throw brokenMessage(`a chunk of ${data.length} bytes`);
       }
       return { kind, load, user, requestId, bytes, data };
     case 'database':

@@ -36,6 +36,6 @@ channel.serve(makeSnapshotOf, (request, reply) => {
 });
 
 channel.serve(readSnapshot, ({ position, bytes }, reply) => {
-  const piece = Buffer.allocUnsafe(bytes);
-  reply(piece.subarray(0, snapshot?.read(piece, position) ?? 0));
+  const chunk = Buffer.allocUnsafe(bytes);
+  reply(chunk.subarray(0, snapshot?.read(chunk, position) ?? 0));
 });

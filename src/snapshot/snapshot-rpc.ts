@@ -14,8 +14,8 @@ export type SnapshotMade =
   | { readonly kind: 'made'; readonly offer: SnapshotOffer; readonly readMs: number }
   | SnapshotFailed;
 
-/** A piece of a snapshot. */
-export interface SnapshotPiece {
+/** A chunk of a snapshot. */
+export interface ChunkRange {
   readonly position: number;
   readonly bytes: number;
 }
@@ -31,7 +31,7 @@ export interface SnapshotIntakeStart {
 export type SnapshotFinished = ({ readonly kind: 'taken' } & TakenSnapshot) | SnapshotFailed;
 
 /** A place in a file and how many bytes from there. */
-export const pieceCodec: ChannelCodec<SnapshotPiece> = {
+export const chunkRangeCodec: ChannelCodec<ChunkRange> = {
   encode: ({ position, bytes }) => {
     const out = Buffer.alloc(16);
     out.writeDoubleLE(position, 0);
@@ -54,10 +54,10 @@ export const makeSnapshotOf: Method<SnapshotOrder, SnapshotMade> = {
   reply: jsonCodec(),
 };
 
-/** A piece of the made snapshot; shorter than asked for at its end. */
-export const readSnapshot: Method<SnapshotPiece, Uint8Array> = {
+/** A chunk of the made snapshot; shorter than asked for at its end. */
+export const readSnapshot: Method<ChunkRange, Uint8Array> = {
   kind: 2,
-  request: pieceCodec,
+  request: chunkRangeCodec,
   reply: bytesCodec,
 };
 

@@ -212,7 +212,7 @@ export class SnapshotMaker {
     );
   }
 
-  /** A piece of the snapshot; rejects when the process is gone. */
+  /** A chunk of the snapshot; rejects when the process is gone. */
   read(position: number, bytes: number): Promise<Uint8Array> {
     return this.#process?.channel.ask(readSnapshot, { position, bytes }) ?? Promise.reject(gone);
   }

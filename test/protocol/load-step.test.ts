@@ -12,7 +12,7 @@ import {
   encodeLoadStep,
   isLoadStep,
   type LoadStep,
-  loadPieceBytesMax,
+  loadChunkBytesMax,
 } from '#protocol/load-step.ts';
 
 const load = Buffer.alloc(16, 7);
@@ -20,8 +20,8 @@ const common = { load, user: 'ada', requestId: 'r1' };
 const digest = Buffer.alloc(32, 9);
 
 const steps: readonly LoadStep[] = [
-  { ...common, kind: 'piece', bytes: 0, data: Buffer.from('x') },
-  { ...common, kind: 'piece', bytes: 2 ** 40, data: Buffer.alloc(loadPieceBytesMax, 1) },
+  { ...common, kind: 'chunk', bytes: 0, data: Buffer.from('x') },
+  { ...common, kind: 'chunk', bytes: 2 ** 40, data: Buffer.alloc(loadChunkBytesMax, 1) },
   { ...common, kind: 'database', bytes: 300_000_000, digest, baseIndex: 7 },
   { ...common, kind: 'lock', user: '', requestId: '' },
   { ...common, kind: 'abandon' },
@@ -88,8 +88,8 @@ test('FRM-05 FRM-06 a step that is cut, too long or of an unknown kind is refuse
     ['no kind', {}],
     ['a later kind', { kind: 5 }],
     ['a short id', { kind: 4, load: Buffer.alloc(15) }],
-    ['an empty piece', { kind: 1 }],
-    ['a long piece', { kind: 1, data: Buffer.alloc(loadPieceBytesMax + 1) }],
+    ['an empty chunk', { kind: 1 }],
+    ['a long chunk', { kind: 1, data: Buffer.alloc(loadChunkBytesMax + 1) }],
     ['a short digest', { kind: 2, digest: Buffer.alloc(31) }],
     ['a later format', { kind: 4, format: 4 }],
     ['the format of a command with a key', { kind: 4, format: 2 }],

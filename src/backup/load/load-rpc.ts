@@ -3,7 +3,7 @@
 import type { BuiltFile, UploadPlan } from '#db/load/upload.ts';
 import { bytesCodec, emptyCodec, jsonCodec, type Method } from '#ipc/channel.ts';
 import type { JobFailure } from '#ipc/job.ts';
-import { pieceCodec, type SnapshotPiece } from '#snapshot/snapshot-rpc.ts';
+import { type ChunkRange, chunkRangeCodec } from '#snapshot/snapshot-rpc.ts';
 
 export type LoadReply<Value> = { readonly kind: 'done'; readonly value: Value } | JobFailure;
 
@@ -32,8 +32,8 @@ export const buildLoad: Method<undefined, LoadReply<BuiltFile>> = {
   reply: jsonCodec(),
 };
 
-export const readLoad: Method<SnapshotPiece, Uint8Array> = {
+export const readLoad: Method<ChunkRange, Uint8Array> = {
   kind: 5,
-  request: pieceCodec,
+  request: chunkRangeCodec,
   reply: bytesCodec,
 };

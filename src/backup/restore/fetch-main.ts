@@ -72,6 +72,6 @@ channel.serve(fetchOne, ({ directory, origin }, reply) => {
 });
 
 channel.serve(readFetched, ({ position, bytes }, reply) => {
-  const piece = Buffer.allocUnsafe(bytes);
-  reply(piece.subarray(0, upload?.read(piece, position) ?? 0));
+  const chunk = Buffer.allocUnsafe(bytes);
+  reply(chunk.subarray(0, upload?.read(chunk, position) ?? 0));
 });

@@ -4,7 +4,7 @@
 import type { StoreSettings } from '#backup/store/backup-store.ts';
 import { bytesCodec, type ChannelEvent, jsonCodec, type Method } from '#ipc/channel.ts';
 import type { JobFailure } from '#ipc/job.ts';
-import { pieceCodec, type SnapshotPiece } from '#snapshot/snapshot-rpc.ts';
+import { type ChunkRange, chunkRangeCodec } from '#snapshot/snapshot-rpc.ts';
 import type { BackupEnd, BackupProgress, BackupTask } from './take-backup.ts';
 
 /** Takes a backup, or says why not; the only request of its kind. */
@@ -39,9 +39,9 @@ export const fetchOne: Method<
   Fetched | JobFailure
 > = { kind: 3, request: jsonCodec(), reply: jsonCodec() };
 
-/** A piece of the file that may be replicated. */
-export const readFetched: Method<SnapshotPiece, Uint8Array> = {
+/** A chunk of the file that may be replicated. */
+export const readFetched: Method<ChunkRange, Uint8Array> = {
   kind: 4,
-  request: pieceCodec,
+  request: chunkRangeCodec,
   reply: bytesCodec,
 };

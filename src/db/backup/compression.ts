@@ -27,11 +27,11 @@ export const gzipChunks = (next: () => Buffer | undefined): GzipChunks => {
   source.on('error', (error) => gzip.destroy(error));
   // The iterator listens from its first `next` on, and says then what has happened before.
   gzip.on('error', () => undefined);
-  const pieces: AsyncIterator<Buffer> = source.pipe(gzip)[Symbol.asyncIterator]();
+  const chunks: AsyncIterator<Buffer> = source.pipe(gzip)[Symbol.asyncIterator]();
   return {
     next: async () => {
-      const piece = await pieces.next();
-      return piece.done === true ? undefined : piece.value;
+      const chunk = await chunks.next();
+      return chunk.done === true ? undefined : chunk.value;
     },
     close: () => {
       source.destroy();

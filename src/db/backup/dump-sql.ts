@@ -1,4 +1,4 @@
-// A database as SQL text in rqlite's shape, piece by piece: tables by name with a line for each
+// A database as SQL text in rqlite's shape, chunk by chunk: tables by name with a line for each
 // row, then indexes, views and triggers in the order of their creation. Unlike rqlite's it loads
 // again when there are virtual tables: these are filled themselves, their shadow tables are not
 // named.
@@ -155,7 +155,7 @@ function* ownRows(engine: Engine, tables: readonly Table[]): Generator<string> {
 }
 
 /**
- * The pieces of the dump of what this connection sees; it must not change meanwhile. With `only`
+ * The chunks of the dump of what this connection sees; it must not change meanwhile. With `only`
  * just these tables, with their indexes and triggers; views need others and are left out then.
  *
  * @throws CodedError `bad_request` for a table that cannot be read back
@@ -201,13 +201,13 @@ export function* dumpSql(engine: Engine, only: readonly string[]): Generator<str
   }
 }
 
-// Values as SQL literals that give back the same value, whatever it is. A long one comes in pieces.
+// Values as SQL literals that give back the same value, whatever it is. A long one comes in chunks.
 
-/** Bytes of a BLOB in one piece of its literal. */
-const pieceBytes = 64 * 1024;
+/** Bytes of a BLOB in one chunk of its literal. */
+const chunkBytes = 64 * 1024;
 
-/** Characters of a text in one piece of its literal. */
-const pieceCharacters = 64 * 1024;
+/** Characters of a text in one chunk of its literal. */
+const chunkCharacters = 64 * 1024;
 
 const realLiteral = (value: number): string => {
   // Beyond the largest double SQLite reads an infinity.
@@ -222,8 +222,8 @@ const realLiteral = (value: number): string => {
 function* hexLiteral(bytes: Uint8Array): Generator<string> {
   yield "X'";
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
-  for (let at = 0; at < bytes.length; at += pieceBytes) {
-    yield buffer.toString('hex', at, Math.min(bytes.length, at + pieceBytes)).toUpperCase();
+  for (let at = 0; at < bytes.length; at += chunkBytes) {
+    yield buffer.toString('hex', at, Math.min(bytes.length, at + chunkBytes)).toUpperCase();
   }
   yield "'";
 }
@@ -233,11 +233,11 @@ const isHighSurrogate = (text: string, at: number): boolean => {
   return unit >= 0xd800 && unit < 0xdc00;
 };
 
-/** No piece ends within a character: each may be encoded by itself. */
+/** No chunk ends within a character: each may be encoded by itself. */
 function* textLiteral(value: string): Generator<string> {
   yield "'";
   for (let at = 0; at < value.length; ) {
-    const end = at + pieceCharacters;
+    const end = at + chunkCharacters;
     const next = isHighSurrogate(value, end - 1) ? end + 1 : end;
     yield value.slice(at, next).replaceAll("'", "''");
     at = next;
@@ -245,14 +245,14 @@ function* textLiteral(value: string): Generator<string> {
   yield "'";
 }
 
-/** The pieces of a text that no literal can hold. */
+/** The chunks of a text that no literal can hold. */
 export function* textOfBytes(bytes: Uint8Array): Generator<string> {
   yield 'CAST(';
   yield* hexLiteral(bytes);
   yield ' AS TEXT)';
 }
 
-/** The pieces of a value's literal. */
+/** The chunks of a value's literal. */
 export function* literalOf(value: SqlValue): Generator<string> {
   if (value === null) yield 'NULL';
   else if (typeof value === 'bigint') yield value.toString();

@@ -1,4 +1,4 @@
-// A dump in pieces that are asked for one by one, from a copy of the database: however slowly they
+// A dump in chunks that are asked for one by one, from a copy of the database: however slowly they
 // are asked for, the database itself is not held. Runs in a process of its own.
 import type { Engine } from '#db/sqlite/connection.ts';
 import type { FileSystem } from '#io/file-system.ts';
@@ -20,11 +20,11 @@ export interface SqlDump {
 /** Characters collected for one chunk. */
 const chunkCharacters = 256 * 1024;
 
-const chunked = (pieces: Iterator<string>): Buffer | undefined => {
+const chunked = (chunks: Iterator<string>): Buffer | undefined => {
   const parts: string[] = [];
   let length = 0;
   while (length < chunkCharacters) {
-    const next = pieces.next();
+    const next = chunks.next();
     if (next.done === true) break;
     parts.push(next.value);
     length += next.value.length;
@@ -33,26 +33,26 @@ const chunked = (pieces: Iterator<string>): Buffer | undefined => {
 };
 
 const dumpOf = (engine: Engine, path: string, only: readonly string[], files: FileSystem) => {
-  const pieces = dumpSql(engine, only);
+  const chunks = dumpSql(engine, only);
   let closed = false;
   let first: Buffer | undefined;
   const dump: SqlDump = {
     next: () => {
-      const chunk = first ?? chunked(pieces);
+      const chunk = first ?? chunked(chunks);
       first = undefined;
       return chunk;
     },
     close: () => {
       if (closed) return;
       closed = true;
-      pieces.return(undefined);
+      chunks.return(undefined);
       engine.close();
       removeBackupFile(path, files);
     },
   };
   try {
     // What cannot be dumped says so now, while its client can still be told.
-    first = chunked(pieces);
+    first = chunked(chunks);
   } catch (thrown) {
     dump.close();
     throw thrown;

@@ -1,4 +1,4 @@
-// Makes a generation of the database of a loaded file: the pieces become a file, which is checked,
+// Makes a generation of the database of a loaded file: the chunks become a file, which is checked,
 // gets this program's own tables with the position behind the load, and is made durable. It is not
 // in use yet. Every step may be cut off: what is left over counts for nothing and is removed at the
 // next start.
@@ -29,7 +29,7 @@ export interface BuildOptions {
   readonly files: FileSystem;
   /** The database in use: its own tables are taken along. */
   readonly engine: Engine;
-  readonly pieces: Iterable<Uint8Array>;
+  readonly chunks: Iterable<Uint8Array>;
   /** Behind the load. */
   readonly position: Position;
   readonly step: LoadEnd;
@@ -56,7 +56,7 @@ const build = (options: BuildOptions): string | undefined => {
   emptyDirectory(loadingDirectory(dataDirectory), files);
   makeDirectory(directory, files);
   const path = join(directory, databaseName);
-  writePieces(path, options.pieces, files);
+  writeChunks(path, options.chunks, files);
   try {
     checkFile(path, files);
   } catch (thrown) {
@@ -72,13 +72,13 @@ const build = (options: BuildOptions): string | undefined => {
   return undefined;
 };
 
-const writePieces = (path: string, pieces: Iterable<Uint8Array>, files: FileSystem): void => {
+const writeChunks = (path: string, chunks: Iterable<Uint8Array>, files: FileSystem): void => {
   const file = syncedAsWritten(files.create(path));
   try {
     let at = 0;
-    for (const piece of pieces) {
-      file.write([piece], at);
-      at += piece.length;
+    for (const chunk of chunks) {
+      file.write([chunk], at);
+      at += chunk.length;
     }
   } finally {
     file.close();

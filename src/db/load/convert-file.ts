@@ -7,7 +7,7 @@ import { compactCopy } from '#db/backup/compact-copy.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { checkSchema } from '#db/snapshot/check-schema.ts';
 import { checkTables, damagedPages } from '#db/snapshot/find-damage.ts';
-import { piecesOf } from '#db/snapshot/snapshot-file.ts';
+import { chunksOf } from '#db/snapshot/snapshot-file.ts';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
 import { columnsOf, hasRowids, objectsOf, tablesOf } from '#db/sqlite/schema-objects.ts';
 import { applySettings, checkVersion, readerSettings } from '#db/storage/connection-settings.ts';
@@ -219,7 +219,7 @@ const digestOf = (path: string, files: FileSystem): ConvertedFile => {
   try {
     const { bytes } = file.status();
     const hash = createHash('sha256');
-    for (const piece of piecesOf(file, bytes, hashedBytes)) hash.update(piece);
+    for (const chunk of chunksOf(file, bytes, hashedBytes)) hash.update(chunk);
     return { bytes, digest: hash.digest('hex') };
   } finally {
     file.close();

@@ -66,7 +66,7 @@ export class LoadStore {
     }
     const end = step.bytes + step.data.length;
     if (end <= bytes) return undefined;
-    if (step.bytes !== bytes) return 'a piece is missing; load it again';
+    if (step.bytes !== bytes) return 'a chunk is missing; load it again';
     const insert = this.#engine.prepare('INSERT INTO _stockade_load VALUES (?, ?)');
     insert.run({ anonymous: [BigInt(step.bytes), step.data] });
     this.#write({ id, bytes: end, timeMs, lockIndex });
@@ -87,15 +87,15 @@ export class LoadStore {
   problemOf(step: LoadEnd, timeMs: number): string | undefined {
     const active = this.#active();
     if (active?.id !== idOf(step)) return 'another load took its place; load it again';
-    if (active.bytes !== step.bytes) return 'a piece is missing; load it again';
+    if (active.bytes !== step.bytes) return 'a chunk is missing; load it again';
     const lockIndex = lockIndexAt(active, timeMs);
     // Otherwise the file could lack a write that was acknowledged after its copy was taken.
     if (step.baseIndex > 0 && (lockIndex === 0 || lockIndex > step.baseIndex)) {
       return 'the load stalled and lost its write lock; load it again';
     }
     const hash = createHash('sha256');
-    for (const piece of this.pieces()) hash.update(piece);
-    return hash.digest().equals(step.digest) ? undefined : 'the pieces are not what was sent';
+    for (const chunk of this.chunks()) hash.update(chunk);
+    return hash.digest().equals(step.digest) ? undefined : 'the chunks are not what was sent';
   }
 
   /** Total size of the chunks. */
@@ -104,7 +104,7 @@ export class LoadStore {
   }
 
   /** All chunks in order. */
-  *pieces(): Generator<Uint8Array> {
+  *chunks(): Generator<Uint8Array> {
     const select = this.#engine.prepare('SELECT data FROM _stockade_load ORDER BY at');
     for (const [data] of select.iterate(noBindings, false)) {
       if (data instanceof Uint8Array) yield data;

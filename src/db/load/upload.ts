@@ -4,7 +4,7 @@
 import { join } from 'node:path';
 import { removeBackupFile } from '#db/backup/backup-copy.ts';
 import { copyDatabase } from '#db/snapshot/copy-database.ts';
-import { piecesOf, requireRoom } from '#db/snapshot/snapshot-file.ts';
+import { chunksOf, requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
 import { writeText } from '#db/sqlite/results.ts';
 import { recordedSettings } from '#db/storage/cluster-settings.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
@@ -86,7 +86,7 @@ export class Upload {
     const end = this.#bytes + bytes.length;
     if (end > this.#spaceCheckedUpTo) {
       this.#spaceCheckedUpTo = end + chunkBytes;
-      requireRoom(this.#directory, copiesOnDisk * end - this.#bytes, this.#options.files);
+      requireDiskSpace(this.#directory, copiesOnDisk * end - this.#bytes, this.#options.files);
     }
     this.#input.write([bytes], this.#bytes);
     this.#bytes = end;
@@ -193,6 +193,6 @@ export class Upload {
   }
 
   #statements(): Iterable<ScriptStatement> {
-    return readScript(piecesOf(this.#input, this.#bytes, chunkBytes));
+    return readScript(chunksOf(this.#input, this.#bytes, chunkBytes));
   }
 }

@@ -5,7 +5,7 @@ import { type Engine, openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { busyTimeoutMs } from '#db/storage/write-ahead-log.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import { requireRoom } from './snapshot-file.ts';
+import { requireDiskSpace } from './snapshot-file.ts';
 
 /**
  * Copies what is committed now to `path`, where nothing is yet; `times`: how much room must be
@@ -27,7 +27,7 @@ export const copyDatabase = async (
     engine.execute('BEGIN');
     const pages = Number(engine.value('SELECT page_count FROM temp.pragma_page_count'));
     const pageBytes = Number(engine.value('SELECT page_size FROM temp.pragma_page_size'));
-    requireRoom(dirname(path), times * pages * pageBytes, files);
+    requireDiskSpace(dirname(path), times * pages * pageBytes, files);
     look(engine);
     await engine.copyTo(path, () => writeOut(path, files));
     engine.execute('ROLLBACK');

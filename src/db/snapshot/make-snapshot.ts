@@ -15,7 +15,7 @@ import type { FileSystem, OpenFile } from '#io/file-system.ts';
 import { dropFile, syncedAsWritten } from '#io/large-file.ts';
 import { copyDatabase } from './copy-database.ts';
 import { damagedPagesQuickly, isOfTrees } from './find-damage.ts';
-import { compressionLevel, pieceBytes, piecesOf, type SnapshotOffer } from './snapshot-file.ts';
+import { chunkBytes, chunksOf, compressionLevel, type SnapshotOffer } from './snapshot-file.ts';
 
 /** A snapshot on this disk, without a name: it is gone when it is closed or the process ends. */
 export interface MadeSnapshot {
@@ -102,13 +102,13 @@ const compress = async (
   const hash = createHash('sha256');
   let bytes = 0;
   await pipeline(
-    Readable.from(piecesOf(source, rawBytes, pieceBytes), { objectMode: false }),
+    Readable.from(chunksOf(source, rawBytes, chunkBytes), { objectMode: false }),
     createZstdCompress({ params: { [constants.ZSTD_c_compressionLevel]: compressionLevel } }),
     async (compressed: AsyncIterable<Buffer>) => {
-      for await (const piece of compressed) {
-        into.write([piece], bytes);
-        hash.update(piece);
-        bytes += piece.length;
+      for await (const chunk of compressed) {
+        into.write([chunk], bytes);
+        hash.update(chunk);
+        bytes += chunk.length;
       }
     },
   );

@@ -22,9 +22,9 @@ import type { FileSystem, OpenFile } from '#io/file-system.ts';
 import { dropFile, syncedAsWritten } from '#io/large-file.ts';
 import { type CheckedSnapshot, checkSnapshot, refuseSnapshot } from './check-snapshot.ts';
 import {
-  pieceBytes,
-  piecesOf,
-  requireRoom,
+  chunkBytes,
+  chunksOf,
+  requireDiskSpace,
   type SnapshotOffer,
   windowLogMax,
 } from './snapshot-file.ts';
@@ -60,7 +60,7 @@ export class SnapshotIntake {
     const { dataDirectory, offer, files } = options;
     const directory = incomingDirectory(dataDirectory);
     emptyDirectory(directory, files);
-    requireRoom(directory, offer.bytes + offer.rawBytes, files);
+    requireDiskSpace(directory, offer.bytes + offer.rawBytes, files);
     const path = join(directory, 'snapshot.zst');
     const file = syncedAsWritten(files.create(path));
     // Without a name it cannot be left behind.
@@ -123,15 +123,15 @@ export class SnapshotIntake {
     let bytes = 0;
     try {
       await pipeline(
-        Readable.from(piecesOf(this.#file, offer.bytes, pieceBytes), { objectMode: false }),
+        Readable.from(chunksOf(this.#file, offer.bytes, chunkBytes), { objectMode: false }),
         createZstdDecompress({ params: { [constants.ZSTD_d_windowLogMax]: windowLogMax } }),
-        async (pieces: AsyncIterable<Buffer>) => {
-          for await (const piece of pieces) {
-            if (bytes + piece.length > offer.rawBytes) {
+        async (chunks: AsyncIterable<Buffer>) => {
+          for await (const chunk of chunks) {
+            if (bytes + chunk.length > offer.rawBytes) {
               throw refuseSnapshot('it unpacks to more than announced');
             }
-            database.write([piece], bytes);
-            bytes += piece.length;
+            database.write([chunk], bytes);
+            bytes += chunk.length;
           }
         },
       ).catch((cause: unknown) => {

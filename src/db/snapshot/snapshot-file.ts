@@ -9,7 +9,7 @@ const kib = 1024;
 const mib = 1024 * kib;
 
 /** Read, compressed and written at a time: large enough for the disk, small beside the process. */
-export const pieceBytes = 1 * mib;
+export const chunkBytes = 1 * mib;
 
 /**
  * Level 1: a third of the time of level 3 for snapshots that are a few percent larger. The leader
@@ -46,14 +46,14 @@ export interface SnapshotOffer {
   readonly digest: string;
 }
 
-// A file in pieces, so that a large one never is in memory as a whole.
+// A file in chunks, so that a large one never is in memory as a whole.
 
-/** The first `bytes` of a file; each piece is a buffer of its own. */
-export function* piecesOf(file: OpenFile, bytes: number, pieceBytes: number): Generator<Buffer> {
-  for (let at = 0; at < bytes; at += pieceBytes) {
-    const piece = Buffer.allocUnsafe(Math.min(pieceBytes, bytes - at));
-    invariant(file.read(piece, at) === piece.length, 'a file of our own does not shrink');
-    yield piece;
+/** The first `bytes` of a file; each chunk is a buffer of its own. */
+export function* chunksOf(file: OpenFile, bytes: number, chunkBytes: number): Generator<Buffer> {
+  for (let at = 0; at < bytes; at += chunkBytes) {
+    const chunk = Buffer.allocUnsafe(Math.min(chunkBytes, bytes - at));
+    invariant(file.read(chunk, at) === chunk.length, 'a file of our own does not shrink');
+    yield chunk;
   }
 }
 
@@ -64,7 +64,7 @@ export function* piecesOf(file: OpenFile, bytes: number, pieceBytes: number): Ge
  * @param share of the room that is kept free otherwise
  * @throws CodedError `disk_full` when `bytes` more would leave too little room
  */
-export const requireRoom = (
+export const requireDiskSpace = (
   directory: string,
   bytes: number,
   files: FileSystem,

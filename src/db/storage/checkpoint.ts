@@ -13,7 +13,7 @@ import { busyTimeoutMs } from './write-ahead-log.ts';
  * @param database the database file, which stays open as long as any connection of this process
  * @throws what the engine and the file system do
  */
-export const writeBackRound = (
+export const checkpointRound = (
   paths: DatabasePaths,
   database: OpenFile,
   files: FileSystem,

@@ -29,7 +29,7 @@ const readersWaitMs = 5;
 
 /** It waits again when the log has grown by this; what can be done without is tried that often. */
 const retryBytes = 4 * mib;
-export const writeBackRetryMs = 50;
+export const checkpointRetryMs = 50;
 
 /** More than this to write back is done aside first, where that can be: 8 ms a MiB. */
 const ownBytesMax = 2 * mib;
@@ -38,7 +38,7 @@ const ownBytesMax = 2 * mib;
 const roundsAsideMax = 3;
 
 /** Writes the log back beside the writer, a round at a time (write-back-round.ts). */
-export interface WriteBackAside {
+export interface BackgroundCheckpointer {
   /** None is running. */
   begin(): void;
   isRunning(): boolean;
@@ -65,9 +65,9 @@ export const secureLeftLog = (path: string, files: FileSystem): void => {
   try {
     const bytes = withoutUncommittedTail(file, size);
     if (bytes < size) file.truncate(bytes);
-    const piece = Buffer.allocUnsafe(Math.min(bytes, mib));
-    for (let at = 0; at < bytes; at += piece.length) {
-      file.write([piece.subarray(0, file.read(piece, at))], at);
+    const chunk = Buffer.allocUnsafe(Math.min(bytes, mib));
+    for (let at = 0; at < bytes; at += chunk.length) {
+      file.write([chunk.subarray(0, file.read(chunk, at))], at);
     }
     file.syncData();
   } finally {
@@ -108,7 +108,7 @@ export class WriteAheadLog {
   /** When a checkpoint that readers held up is tried again. */
   #againMs = 0;
   readonly #nowMs: () => number;
-  readonly #aside: WriteBackAside | undefined;
+  readonly #aside: BackgroundCheckpointer | undefined;
   /** Pages that were written back when the last round aside began; undefined: it was looked at. */
   #writtenBefore: number | undefined;
   #roundsAside = 0;
@@ -121,7 +121,7 @@ export class WriteAheadLog {
     path: string,
     files: FileSystem,
     nowMs: () => number,
-    aside?: WriteBackAside,
+    aside?: BackgroundCheckpointer,
   ) {
     this.#aside = aside;
     this.#nowMs = nowMs;
@@ -138,7 +138,7 @@ export class WriteAheadLog {
   }
 
   /** Writes the log back as far as readers let it; whether there was anything to write. */
-  writeBack(): boolean {
+  checkpointNow(): boolean {
     this.settle();
     this.#requireNoFailure();
     const before = this.#checkpoint('NOOP');
@@ -169,7 +169,7 @@ export class WriteAheadLog {
       beginAgain();
       this.#nextBytes = checkpointBytes;
     }
-    this.#againMs = this.#nowMs() + writeBackRetryMs;
+    this.#againMs = this.#nowMs() + checkpointRetryMs;
     return true;
   }
 
@@ -202,7 +202,7 @@ export class WriteAheadLog {
     if (isLittle || this.#roundsAside >= roundsAsideMax) return false;
     this.#writtenBefore = written;
     this.#nextBytes = bytes + retryBytes;
-    this.#againMs = this.#nowMs() + writeBackRetryMs;
+    this.#againMs = this.#nowMs() + checkpointRetryMs;
     this.#file ??= this.#files.open(this.#path, 'write');
     this.#aside.begin();
     return true;

@@ -13,7 +13,7 @@ import { meansNoRoom } from '#io/file-system.ts';
 import { decodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
 import type { Outcome } from '#protocol/outcome.ts';
 import type { Proposal } from '#protocol/proposal.ts';
-import type { Ledger } from './transaction-state.ts';
+import type { TransactionState } from './transaction-state.ts';
 import type { CommittedEntry } from './writer.ts';
 
 /** Where generations are made. */
@@ -23,7 +23,7 @@ export interface LoadEffects extends FileEffects {
 
 /** What steps are applied with. */
 export interface LoadContext {
-  readonly ledger: Ledger;
+  readonly txState: TransactionState;
   readonly engine: Engine;
   readonly store: PositionStore;
   readonly effects: LoadEffects;
@@ -87,28 +87,28 @@ export class LoadApplier {
   }
 
   #begin(): void {
-    const { ledger } = this.#context;
-    if (!ledger.begun) ledger.begin();
+    const { txState } = this.#context;
+    if (!txState.begun) txState.begin();
   }
 
   /** Within the batch: that the step was taken, or why not. */
   #record({ entry, proposal }: LoadEntry, problem: string | undefined): LoadApplied {
-    const { ledger } = this.#context;
+    const { txState } = this.#context;
     this.#begin();
-    ledger.startEntry(entry);
-    ledger.chain.record(problem === undefined ? '' : 'LOAD_REFUSED', 0, 0n);
-    ledger.moveTo(ledger.after(entry, proposal.timeMs, false));
+    txState.startEntry(entry);
+    txState.chain.record(problem === undefined ? '' : 'LOAD_REFUSED', 0, 0n);
+    txState.moveTo(txState.after(entry, proposal.timeMs, false));
     return { kind: 'recorded', outcome: said(problem ?? '') };
   }
 
   #database(load: LoadEntry, step: LoadEnd): LoadApplied {
-    const { ledger, engine, effects } = this.#context;
+    const { txState, engine, effects } = this.#context;
     const { entry, proposal } = load;
-    ledger.startEntry(entry);
-    ledger.chain.record('', 0, 0n);
-    const position = ledger.after(entry, proposal.timeMs, true);
-    const pieces = this.#loads.pieces();
-    const problem = buildGeneration({ ...effects, engine, pieces, position, step });
+    txState.startEntry(entry);
+    txState.chain.record('', 0, 0n);
+    const position = txState.after(entry, proposal.timeMs, true);
+    const chunks = this.#loads.chunks();
+    const problem = buildGeneration({ ...effects, engine, chunks, position, step });
     if (problem !== undefined) {
       this.#begin();
       this.#loads.clear();

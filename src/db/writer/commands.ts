@@ -12,7 +12,7 @@ import { keptFormOf } from './idempotency.ts';
 import { isRead, type Plan, planOf } from './plan.ts';
 import { foreignKeyError, type PlanResult, Session } from './session.ts';
 import type { StatementRunner } from './statement-runner.ts';
-import type { EntryPlace, Ledger } from './transaction-state.ts';
+import type { EntryPlace, TransactionState } from './transaction-state.ts';
 
 /** A command, with what its first execution has established. */
 export interface Job {
@@ -30,7 +30,7 @@ export interface Job {
 }
 
 export interface CommandParts {
-  readonly ledger: Ledger;
+  readonly txState: TransactionState;
   readonly runner: StatementRunner;
   readonly functions: DeterministicFunctions;
   /** A monotonic clock, milliseconds. */
@@ -71,15 +71,15 @@ export class Commands {
 
   /** The outcome of a command that is not executed, because its key or transaction is known. */
   knownOutcome({ command, proposal }: Job): Outcome | undefined {
-    const { ledger } = this.#parts;
+    const { txState } = this.#parts;
     const { idempotency, interactive, user } = command;
     if (interactive !== undefined) {
-      const ended = ledger.ended.find(user, interactive.id);
+      const ended = txState.ended.find(user, interactive.id);
       if (ended !== undefined) return repeated(ended.entry, { error: ended.error, results: '' });
       if (interactive.steps === undefined) return { kind: 'conflict' };
     }
     if (idempotency === undefined) return undefined;
-    const kept = ledger.kept.find(user, idempotency.key, proposal.timeMs);
+    const kept = txState.kept.find(user, idempotency.key, proposal.timeMs);
     if (kept === undefined) return undefined;
     const isSame = Buffer.compare(kept.digest, idempotency.digest) === 0;
     return isSame ? repeated(kept.entry, kept) : { kind: 'key-reused' };
@@ -92,12 +92,12 @@ export class Commands {
    * @throws ForeignKeysConflict
    */
   execute(job: Job, place: EntryPlace, render: number): Outcome | undefined {
-    const { ledger, nowMs } = this.#parts;
+    const { txState, nowMs } = this.#parts;
     const known = this.knownOutcome(job);
     if (known !== undefined) {
-      ledger.startEntry(place);
-      ledger.chain.record(known.kind, 0, 0n);
-      ledger.moveTo(ledger.after(place, job.proposal.timeMs, false));
+      txState.startEntry(place);
+      txState.chain.record(known.kind, 0, 0n);
+      txState.moveTo(txState.after(place, job.proposal.timeMs, false));
       return known;
     }
     const startedMs = nowMs();
@@ -108,28 +108,28 @@ export class Commands {
       // The client of an interactive transaction has seen its results already.
       if (interactive === undefined) result = session.run(plan, idempotency?.render ?? render);
       else session.run(plan, 0);
-      if (!ledger.begun) return undefined;
+      if (!txState.begun) return undefined;
     }
     return this.close(job, place, session, result, nowMs() - startedMs);
   }
 
   /** Opens the session of a job. */
   open({ command, proposal, plans, failures, isReplay }: Job): Session {
-    const { ledger, runner, functions } = this.#parts;
+    const { txState, runner, functions } = this.#parts;
     const { interactive, transaction, foreignKeys = runner.keys.byDefault } = command;
     if (interactive !== undefined || plans.some(({ units }) => runner.seesCounters(units))) {
       // This write gives last_insert_rowid() and changes() the same values on every replica.
-      ledger.store.write(ledger.position);
+      txState.store.write(txState.position);
     }
     const { timeMs, seed } = interactive ?? proposal;
     functions.startEntry(timeMs, seed);
     const mode = interactive !== undefined ? 'interactive' : transaction ? 'atomic' : 'autocommit';
-    return new Session(runner, ledger.transactions, { mode, foreignKeys, isReplay, failures });
+    return new Session(runner, txState.transactions, { mode, foreignKeys, isReplay, failures });
   }
 
-  /** Ends the session of a job, and advances the ledger past its entry. */
+  /** Ends the session of a job, and advances the txState past its entry. */
   close(job: Job, place: EntryPlace, session: Session, result: PlanResult, elapsedMs = 0): Outcome {
-    const { ledger } = this.#parts;
+    const { txState } = this.#parts;
     const { idempotency, interactive, user, transaction } = job.command;
     const { timeMs } = job.proposal;
     const ended = session.end();
@@ -140,7 +140,7 @@ export class Commands {
     const error = ended === undefined ? '' : cause + ended.message;
     const entry = place.index;
     if (interactive !== undefined)
-      ledger.ended.keep({ entry, timeMs, user, id: interactive.id, error });
+      txState.ended.keep({ entry, timeMs, user, id: interactive.id, error });
     if (idempotency !== undefined) {
       const statements = job.command.statements.length;
       const failed = result.failure !== undefined || ended !== undefined;
@@ -148,10 +148,10 @@ export class Commands {
         job.kept ??
         keptFormOf({ error, results, failed, undone: failed && transaction }, statements);
       if (job.plans.some(({ units }) => units.some(isRead))) job.kept = kept;
-      ledger.kept.keep({ entry, timeMs, user, idempotency, statements }, kept);
+      txState.kept.keep({ entry, timeMs, user, idempotency, statements }, kept);
     }
-    ledger.startEntry(place, session.chain);
-    ledger.moveTo(ledger.after(place, timeMs, session.schemaChanged));
+    txState.startEntry(place, session.chain);
+    txState.moveTo(txState.after(place, timeMs, session.schemaChanged));
     const microseconds = Math.round(elapsedMs * 1000);
     return { kind: 'results', json: Buffer.from(results), error, microseconds };
   }

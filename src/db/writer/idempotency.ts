@@ -65,7 +65,7 @@ const rowsName = 'kept_rows';
 const bytesName = 'kept_bytes';
 
 /** Reads and writes the table through one connection. */
-export class KeptOutcomes {
+export class IdempotencyStore {
   readonly #store: PositionStore;
   readonly #find: EngineStatement;
   readonly #oldest: EngineStatement;

@@ -104,7 +104,7 @@ export class Leader {
       if (result.kind === 'executed') {
         entryBytes += result.data.length;
         outcomeBytes += result.outcome.length;
-        if (!machine.ledger.begun || machine.runner.needsReset) break;
+        if (!machine.txState.begun || machine.runner.needsReset) break;
       }
       if (outcomeBytes > batchOutcomesBytesMax || nowMs > untilMs) break;
     }
@@ -143,9 +143,9 @@ export class Leader {
 
   stepHeld({ ticket, command: bytes, render }: HeldStep): StepResult {
     return this.#whileHeld(ticket, (held): StepResult => {
-      const { ledger, runner } = this.#machine;
+      const { txState, runner } = this.#machine;
       const command = decodeCommand(bytes);
-      const { schemaIndex } = ledger.position;
+      const { schemaIndex } = txState.position;
       if (command.schemaIndex !== schemaIndex) return { kind: 'stale', schemaIndex };
       const plan = planOf(command, runner.texts, held.statements);
       let result: PlanResult;
@@ -160,7 +160,7 @@ export class Leader {
         held.steps.push(bytes);
         held.statements += plan.units.length;
       }
-      const rolledBack = !ledger.begun;
+      const rolledBack = !txState.begun;
       if (rolledBack) this.rollback();
       return {
         kind: 'ran',
@@ -223,7 +223,7 @@ export class Leader {
       }
       const startedCpuMs = this.#clock.processorMs();
       const job = machine.commands.jobOf(proposal);
-      const { schemaIndex } = machine.ledger.position;
+      const { schemaIndex } = machine.txState.position;
       // A load takes its lock in a batch of its own, so one check serves a whole batch.
       const isLocked =
         this.#entries.at(-1)?.kind !== 'command' && machine.loads.blocksWrites(proposal.timeMs);
@@ -270,7 +270,7 @@ export class Leader {
     const soFar = heldCommand(held.begin, held.steps, '');
     for (const step of this.#machine.commands.jobOf(held.job.proposal, soFar).plans) {
       session.run(step, 0);
-      if (!this.#machine.ledger.begun) throw new ForeignKeysConflict();
+      if (!this.#machine.txState.begun) throw new ForeignKeysConflict();
     }
     return session.run(plan, render);
   }
@@ -304,7 +304,7 @@ export class Leader {
   /** Makes the entry of the job that has just finished. */
   #entryOf(job: Job, place: EntryPlace, outcome: Outcome, startedCpuMs: number): Executed {
     const execution: Execution = {
-      digest: this.#machine.ledger.chain.digest(),
+      digest: this.#machine.txState.chain.digest(),
       cpuMs: Math.round(this.#clock.processorMs() - startedCpuMs),
       foreignKeys: job.foreignKeys,
       failures: Array.from(job.failures, ([statement, error]) => ({ ...error, statement })),
@@ -328,7 +328,7 @@ export class Leader {
     if (error?.code === 'SQLITE_CORRUPT' || error?.code === 'SQLITE_NOTADB') {
       // The check is not on the request's clock.
       this.#marker.write(0);
-      this.#machine.ledger.transactions.rollback();
+      this.#machine.txState.transactions.rollback();
       if (!this.#hasSoundPages()) throw machineFault('the database cannot be written', error);
     }
     this.#machine.discardFrom(index);

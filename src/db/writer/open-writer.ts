@@ -34,10 +34,10 @@ import { RetiredDatabases } from '#db/storage/retired-databases.ts';
 import { forgetWalIndex, refuseCutFile, refuseRottedLog } from '#db/storage/startup-checks.ts';
 import { storedConfiguration } from '#db/storage/stored-configuration.ts';
 import {
+  type BackgroundCheckpointer,
   busyTimeoutMs,
   secureLeftLog,
   WriteAheadLog,
-  type WriteBackAside,
 } from '#db/storage/write-ahead-log.ts';
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
@@ -46,7 +46,7 @@ import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
 import { resultBytesMax, rowsMax } from '#limits.ts';
 import { EndedTransactions, makeEndedTable } from './ended-transactions.ts';
-import { KeptOutcomes, makeKeptTable } from './idempotency.ts';
+import { IdempotencyStore, makeKeptTable } from './idempotency.ts';
 import { Leader } from './leader.ts';
 import { Marker } from './marker.ts';
 import { StateMachine } from './state-machine.ts';
@@ -68,7 +68,7 @@ export interface WriterOptions {
   /** What entries change is captured; undefined: it is not. */
   readonly changes?: CaptureSettings;
   /** Who writes back much of the log while writes go on; without one they wait for it. */
-  readonly aside?: (paths: DatabasePaths) => WriteBackAside;
+  readonly aside?: (paths: DatabasePaths) => BackgroundCheckpointer;
   /** Rows and bytes of one request's results (defaults: limits.ts). */
   readonly rowsMax?: number;
   readonly bytesMax?: number;
@@ -128,7 +128,7 @@ interface OpenGeneration {
 
 const usedBytesOf = (engine: Engine, store: PositionStore): number => {
   const pragma = (name: string): number => Number(engine.value(`PRAGMA ${name}`));
-  const own = [LoadStore, KeptOutcomes, EndedTransactions].reduce(
+  const own = [LoadStore, IdempotencyStore, EndedTransactions].reduce(
     (sum, Table) => sum + new Table(engine, store).bytes,
     0,
   );
@@ -254,7 +254,7 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
       mismatches: [...batch.mismatches, ...rest.mismatches],
     };
   };
-  const beforeWriteBack = (): void => open.capture?.secure();
+  const beforeCheckpoint = (): void => open.capture?.secure();
   /**
    * Not with the next entry: in a log that it has not heard of capture finds none behind a crash.
    */
@@ -303,7 +303,7 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
     },
     maintain: () => {
       retired.step();
-      return open.leader.isIdle && open.writeAheadLog.maintain(beforeWriteBack, beginLog);
+      return open.leader.isIdle && open.writeAheadLog.maintain(beforeCheckpoint, beginLog);
     },
     durableIndex: () => {
       // What is committed is in the WAL before this, so syncing the WAL makes all of it durable.
@@ -316,12 +316,12 @@ const currentWriter = (options: WriterOptions, lock: DataLock): Writer => {
       retired.notice();
     },
     reap: () => {
-      beforeWriteBack();
+      beforeCheckpoint();
       const generations = removeLeftovers(dataDirectory, false, files);
       retired.removeAtOnce();
       return {
         generations,
-        checkpoints: open.leader.isIdle && open.writeAheadLog.writeBack() ? 1 : 0,
+        checkpoints: open.leader.isIdle && open.writeAheadLog.checkpointNow() ? 1 : 0,
       };
     },
     close: () => {

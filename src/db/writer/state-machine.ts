@@ -25,7 +25,7 @@ import { brokenMessage, noBytes } from '#protocol/wire.ts';
 import { asMachine, LoadApplier, type LoadEffects, takeIntoUse } from './apply-load.ts';
 import { Commands, type Job } from './commands.ts';
 import { StatementRunner } from './statement-runner.ts';
-import { type EntryPlace, Ledger } from './transaction-state.ts';
+import { type EntryPlace, TransactionState } from './transaction-state.ts';
 import { vacuumGeneration } from './vacuum.ts';
 import type { AppliedBatch, CommittedEntry } from './writer.ts';
 
@@ -56,7 +56,7 @@ export const isSql = (command: Uint8Array): boolean =>
 
 /** The state machine of one database file. Unless noted, methods throw MachineError. */
 export class StateMachine {
-  readonly ledger: Ledger;
+  readonly txState: TransactionState;
   readonly runner: StatementRunner;
   readonly commands: Commands;
   readonly loads: LoadApplier;
@@ -72,18 +72,18 @@ export class StateMachine {
 
   constructor(options: StateMachineOptions) {
     const { engine, store, functions, bounds, effects, nowMs } = options;
-    const ledger = new Ledger(engine, store, options.epoch);
-    const { transactions } = ledger;
+    const txState = new TransactionState(engine, store, options.epoch);
+    const { transactions } = txState;
     this.options = options;
-    this.ledger = ledger;
+    this.txState = txState;
     this.runner = new StatementRunner({ engine, transactions, functions, bounds, nowMs });
-    this.commands = new Commands({ ledger, runner: this.runner, functions, nowMs });
-    this.loads = new LoadApplier({ ledger, engine, store, effects });
+    this.commands = new Commands({ txState, runner: this.runner, functions, nowMs });
+    this.loads = new LoadApplier({ txState, engine, store, effects });
   }
 
   /** The committed position. */
   get position(): Position {
-    return this.#replacedAt ?? this.ledger.committed;
+    return this.#replacedAt ?? this.txState.committed;
   }
 
   /**
@@ -120,12 +120,12 @@ export class StateMachine {
 
   /** Commits a write that changes nothing, which restarts the WAL. @throws as `apply` */
   commitNothing(): void {
-    const { ledger } = this;
+    const { txState } = this;
     this.#orFault(() => {
-      ledger.begin();
+      txState.begin();
       // SQLite does not write a row that is replaced by itself.
-      ledger.store.write({ ...ledger.position, chain: Buffer.alloc(0) });
-      ledger.commit();
+      txState.store.write({ ...txState.position, chain: Buffer.alloc(0) });
+      txState.commit();
     });
   }
 
@@ -138,9 +138,9 @@ export class StateMachine {
 
   /** Opens a transaction for the job, unless one is open. */
   begin(job: Job): void {
-    if (this.ledger.begun) return;
+    if (this.txState.begun) return;
     this.runner.enforceKeys(job.foreignKeys);
-    this.ledger.begin();
+    this.txState.begin();
   }
 
   /** Executes the next entry without committing it. @throws ForeignKeysConflict */
@@ -167,13 +167,13 @@ export class StateMachine {
 
   /** Applies a barrier or a configuration without committing it. */
   record(entry: CommittedEntry): void {
-    const { ledger } = this;
-    if (!ledger.begun) ledger.begin();
-    ledger.startEntry(entry);
+    const { txState } = this;
+    if (!txState.begun) txState.begin();
+    txState.startEntry(entry);
     if (entry.kind === 'configuration') {
-      ledger.store.writeValue(configurationKey, this.#configurationFrom(entry.data));
+      txState.store.writeValue(configurationKey, this.#configurationFrom(entry.data));
     }
-    ledger.moveTo(ledger.after(entry, ledger.position.timeMs, false));
+    txState.moveTo(txState.after(entry, txState.position.timeMs, false));
     this.#open.push({ entry });
     this.#mark();
   }
@@ -198,12 +198,12 @@ export class StateMachine {
 
   /** Log time never goes back, whatever a leader's clock does. */
   inTime(proposal: Proposal): Proposal {
-    const { timeMs } = this.ledger.position;
+    const { timeMs } = this.txState.position;
     return proposal.timeMs < timeMs ? { ...proposal, timeMs } : proposal;
   }
 
   #rollBackTransaction(): void {
-    this.ledger.rollback();
+    this.txState.rollback();
     this.#open = [];
     this.#marks = this.#marks.filter(({ index }) => index <= this.position.index);
     this.runner.undone(false);
@@ -211,7 +211,7 @@ export class StateMachine {
   }
 
   #commit(): void {
-    if (this.ledger.begun && !this.ledger.commit()) this.#mismatches.push(this.position.index);
+    if (this.txState.begun && !this.txState.commit()) this.#mismatches.push(this.position.index);
     this.#open = [];
     this.runner.reset();
   }
@@ -221,7 +221,7 @@ export class StateMachine {
       asMachine(work);
     } catch (thrown) {
       if (!(thrown instanceof MachineError)) throw thrown;
-      this.ledger.rollback();
+      this.txState.rollback();
       throw machineFault(
         `entry ${this.position.index + 1} cannot be applied on this machine`,
         thrown,
@@ -232,7 +232,7 @@ export class StateMachine {
   #applyMissing(entries: readonly CommittedEntry[], oneByOne: boolean): void {
     asMachine(() => {
       for (const entry of entries) {
-        if (entry.index <= this.ledger.position.index) continue;
+        if (entry.index <= this.txState.position.index) continue;
         if (entry.kind === 'command') this.#report(entry, this.#applyProposal(entry));
         else this.record(entry);
         if (this.#replacedAt !== undefined) return;
@@ -257,7 +257,7 @@ export class StateMachine {
     if (!this.canJoin(job)) this.#commit();
     const outcome = this.execute(job, entry, entry.render);
     const expected = proposal.execution?.digest;
-    if (expected !== undefined && !this.ledger.chain.digest().equals(expected)) {
+    if (expected !== undefined && !this.txState.chain.digest().equals(expected)) {
       this.#mismatches.push(entry.index);
     }
     return outcome;
@@ -270,28 +270,28 @@ export class StateMachine {
   }
 
   #maintain(entry: CommittedEntry, proposal: Proposal): Outcome {
-    const { ledger } = this;
+    const { txState } = this;
     const kind = maintenanceFrom(proposal.command);
     if (kind === undefined) throw brokenMessage('maintenance of an unknown kind');
     if (kind === 'optimize') this.execute(this.commands.jobOf(proposal, analyze), entry, 0);
     else this.#vacuum(entry, proposal);
-    if (ledger.begun) ledger.store.writeValue(maintainedKey(kind), proposal.timeMs);
+    if (txState.begun) txState.store.writeValue(maintainedKey(kind), proposal.timeMs);
     return { kind: 'results', json: noBytes, error: '', microseconds: 0 };
   }
 
   #vacuum(entry: CommittedEntry, { timeMs }: Proposal): void {
-    const { ledger } = this;
+    const { txState } = this;
     const { effects } = this.options;
-    ledger.startEntry(entry);
-    ledger.chain.record('', 0, 0n);
-    const position = ledger.after(entry, timeMs, false);
+    txState.startEntry(entry);
+    txState.chain.record('', 0, 0n);
+    const position = txState.after(entry, timeMs, false);
     const paths = currentDatabaseFiles(effects.dataDirectory, effects.files);
     const generation = vacuumGeneration({ ...effects, paths, position });
     if (generation === undefined) {
       // Without space for a second file, this replica keeps the first. The content is the same.
       this.vacuumsSkipped += 1;
-      ledger.begin();
-      ledger.moveTo(position);
+      txState.begin();
+      txState.moveTo(position);
       return;
     }
     takeIntoUse(generation, effects);
@@ -301,14 +301,14 @@ export class StateMachine {
   /** An entry that leaves a joint configuration has no member details, so the stored ones stay. */
   #configurationFrom(data: Uint8Array): Uint8Array {
     const next = decodeConfiguration(data);
-    requireSettings(this.ledger.store, next.context);
-    const stored = this.ledger.store.readValue(configurationKey);
+    requireSettings(this.txState.store, next.context);
+    const stored = this.txState.store.readValue(configurationKey);
     if (next.context.length > 0 || !(stored instanceof Uint8Array)) return data;
     return encodeConfiguration({ ...next, context: decodeConfiguration(stored).context });
   }
 
   #mark(): void {
-    const { index, chain } = this.#replacedAt ?? this.ledger.position;
+    const { index, chain } = this.#replacedAt ?? this.txState.position;
     const isDue = index % outcomeMarkStride === 0 && this.#marks.at(-1)?.index !== index;
     if (isDue) this.#marks.push({ index, chain });
   }

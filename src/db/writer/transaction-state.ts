@@ -11,17 +11,17 @@ import { OutcomeChain } from '#db/storage/outcome-chain.ts';
 import type { Position, PositionStore } from '#db/storage/position.ts';
 import { invariant } from '#invariant.ts';
 import { EndedTransactions } from './ended-transactions.ts';
-import { KeptOutcomes } from './idempotency.ts';
+import { IdempotencyStore } from './idempotency.ts';
 import type { CommittedEntry } from './writer.ts';
 
 /** Where an entry is in the log. */
 export type EntryPlace = Pick<CommittedEntry, 'index' | 'term'>;
 
 /** The transaction state of one writer. */
-export class Ledger {
+export class TransactionState {
   readonly store: PositionStore;
   readonly transactions: Transactions;
-  readonly kept: KeptOutcomes;
+  readonly kept: IdempotencyStore;
   readonly ended: EndedTransactions;
   /** The outcomes of the current entry. */
   chain = new OutcomeChain();
@@ -32,7 +32,7 @@ export class Ledger {
   constructor(engine: Engine, store: PositionStore, epoch: number) {
     this.store = store;
     this.transactions = new Transactions(engine);
-    this.kept = new KeptOutcomes(engine, store);
+    this.kept = new IdempotencyStore(engine, store);
     this.ended = new EndedTransactions(engine, store);
     this.#epoch = epoch;
     this.#committed = store.read();

@@ -6,7 +6,7 @@
 import { basename, dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { compactCopy } from '#db/backup/compact-copy.ts';
-import { requireRoom } from '#db/snapshot/snapshot-file.ts';
+import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
 import {
   type Engine,
   noBindings,
@@ -67,7 +67,7 @@ export const vacuumGeneration = (options: VacuumOptions): string | undefined => 
     const bytes = fileBytes(paths.database, files) + fileBytes(paths.writeAheadLog, files);
     const reusable = reusableIn(paths.database);
     const needed = Math.max(0, bytes - reusable);
-    requireRoom(dataDirectory, needed, files, reusable > needed ? shrinkingShare : 1);
+    requireDiskSpace(dataDirectory, needed, files, reusable > needed ? shrinkingShare : 1);
     return makeGeneration(options);
   } catch (thrown) {
     if (!isLackOfRoom(thrown)) throw thrown;

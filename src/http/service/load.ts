@@ -14,9 +14,9 @@ import {
   decodeLoadStep,
   encodeLoadStep,
   type LoadStep,
+  loadChunkBytesMax,
   loadExpiryMs,
   loadIdBytes,
-  loadPieceBytesMax,
 } from '#protocol/load-step.ts';
 import { decodeOutcome, type Outcome, renderBits } from '#protocol/outcome.ts';
 import { type DataDone, type DataReply, type DataRequest, resultsReply } from './data-request.ts';
@@ -244,9 +244,9 @@ export class LoadReplication {
   send(file: LoadableFile): Promise<LoadResults> {
     const { bytes, digest, baseIndex } = file;
     return this.#abandoningOnError(async () => {
-      for (let at = 0; at < bytes; at += loadPieceBytesMax) {
-        const data = await file.read(at, Math.min(loadPieceBytesMax, bytes - at));
-        await this.#step({ ...this.#header, kind: 'piece', bytes: at, data });
+      for (let at = 0; at < bytes; at += loadChunkBytesMax) {
+        const data = await file.read(at, Math.min(loadChunkBytesMax, bytes - at));
+        await this.#step({ ...this.#header, kind: 'chunk', bytes: at, data });
       }
       return this.#step({ ...this.#header, kind: 'database', bytes, digest, baseIndex });
     });

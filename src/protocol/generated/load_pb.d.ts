@@ -38,7 +38,7 @@ export declare type LoadStep = Message<"stockade.v1.LoadStep"> & {
   load: Uint8Array;
 
   /**
-   * Of a piece: how many bytes come before it. At the end: how many there are.
+   * Of a chunk: how many bytes come before it. At the end: how many there are.
    *
    * @generated from field: uint64 bytes = 4;
    */
@@ -64,7 +64,7 @@ export declare type LoadStep = Message<"stockade.v1.LoadStep"> & {
   requestId: string;
 
   /**
-   * Of a piece: 1 to 262,144 bytes.
+   * Of a chunk: 1 to 262,144 bytes.
    *
    * @generated from field: bytes data = 8;
    */
@@ -96,9 +96,9 @@ export enum LoadStepKind {
   /**
    * The next bytes.
    *
-   * @generated from enum value: PIECE = 1;
+   * @generated from enum value: CHUNK = 1;
    */
-  PIECE = 1,
+  CHUNK = 1,
 
   /**
    * All bytes are there: they are a database file, which takes the place of the database.

@@ -34,4 +34,4 @@ export const reserveBytesMax = 64 * mib;
 export const reserveShare = 0.01;
 
 /** Written at a time, so that making the reserve holds up nothing. */
-export const reservePieceBytes = 1 * mib;
+export const reserveChunkBytes = 1 * mib;

@@ -259,13 +259,13 @@ export class DiskGuard {
     }
   }
 
-  /** Makes the reserve, each piece when the one before is on the disk. */
+  /** Makes the reserve, each chunk when the one before is on the disk. */
   #fill(): void {
     clearImmediate(this.#filler);
     const filler = setImmediate(() => {
       if (this.#watch.state.level !== 'ample') return;
       try {
-        if (!this.#reserve.fillPiece(this.#watch.state)) return;
+        if (!this.#reserve.fillChunk(this.#watch.state)) return;
         void this.#reserve.written().then(() => {
           if (this.#filler === filler) this.#fill();
         });

@@ -1,10 +1,10 @@
 // A file of zeros that is there to be removed: when the disk has no room at all, its bytes let the
-// node start, recover and write back its database. Written in pieces, because it is made while the
+// node start, recover and write back its database. Written in chunks, because it is made while the
 // node serves.
 import { join } from 'node:path';
 import { syncPath } from '#io/file-streams.ts';
 import type { FileSystem, FileSystemSpace, OpenFile } from '#io/file-system.ts';
-import { reserveBytesMax, reservePieceBytes, reserveShare } from './bounds.ts';
+import { reserveBytesMax, reserveChunkBytes, reserveShare } from './bounds.ts';
 
 /** Its name in the data directory. */
 export const reserveFileName = 'reserve';
@@ -30,13 +30,13 @@ export class ReserveFile {
   }
 
   /**
-   * Writes one piece of it; false when it is whole. Throws what the file system does.
+   * Writes one chunk of it; false when it is whole. Throws what the file system does.
    */
-  fillPiece(space: FileSystemSpace): boolean {
+  fillChunk(space: FileSystemSpace): boolean {
     const wanted = reserveBytesOf(space);
     const filling = this.#filling ?? this.#open(wanted);
     if (filling === undefined) return false;
-    const bytes = Math.min(reservePieceBytes, wanted - filling.bytes);
+    const bytes = Math.min(reserveChunkBytes, wanted - filling.bytes);
     filling.file.writeZeros(bytes, filling.bytes);
     filling.bytes += bytes;
     if (filling.bytes < wanted) return true;
@@ -45,7 +45,7 @@ export class ReserveFile {
   }
 
   /**
-   * Resolves when the pieces so far are on the disk, or cannot be. Left to the kernel, all of them
+   * Resolves when the chunks so far are on the disk, or cannot be. Left to the kernel, all of them
    * would be written at once, in front of some sync of the log.
    */
   written(): Promise<void> {

@@ -20,7 +20,7 @@ const onlyAnError = (of: Pick<Command, 'schemaIndex' | 'user' | 'requestId'>): B
 const neutralOf = (bytes: Uint8Array): Uint8Array => {
   if (isMaintenance(bytes)) return onlyAnError({ schemaIndex: 0, user: '', requestId: '' });
   if (isLoadStep(bytes)) {
-    // Its pieces go with it.
+    // Its chunks go with it.
     const { load, user, requestId } = decodeLoadStep(bytes);
     return encodeLoadStep({ kind: 'abandon', load, user, requestId });
   }

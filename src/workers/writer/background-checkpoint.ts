@@ -8,7 +8,7 @@ import {
 } from 'node:worker_threads';
 import type { SqlError } from '#db/sqlite/connection.ts';
 import type { DatabasePaths } from '#db/storage/database-files.ts';
-import type { WriteBackAside } from '#db/storage/write-ahead-log.ts';
+import type { BackgroundCheckpointer } from '#db/storage/write-ahead-log.ts';
 import { startThread } from '#io/start-thread.ts';
 
 /** What the thread is started with. */
@@ -24,7 +24,7 @@ export interface AsideStart {
 const settleMsMax = 60_000;
 
 /** For one generation of the database. */
-export const writeBackAside = (paths: DatabasePaths): WriteBackAside => {
+export const backgroundCheckpointer = (paths: DatabasePaths): BackgroundCheckpointer => {
   const roundsDone = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
   const { port1: failures, port2: answers } = new MessageChannel();
   let thread: Worker | undefined;

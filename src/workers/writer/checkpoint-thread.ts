@@ -2,7 +2,7 @@
 // writer looks at when it likes.
 import { parentPort, workerData } from 'node:worker_threads';
 import { type SqlError, sqlErrorFrom } from '#db/sqlite/connection.ts';
-import { writeBackRound } from '#db/storage/checkpoint.ts';
+import { checkpointRound } from '#db/storage/checkpoint.ts';
 import { meansNoRoom, type OpenFile, systemErrorText, systemFiles } from '#io/file-system.ts';
 import type { AsideStart } from './background-checkpoint.ts';
 
@@ -14,7 +14,7 @@ let database: OpenFile | undefined;
 const round = (): SqlError | undefined => {
   try {
     database ??= systemFiles.open(paths.database, 'write');
-    writeBackRound(paths, database, systemFiles);
+    checkpointRound(paths, database, systemFiles);
     return undefined;
   } catch (thrown) {
     if (!(thrown instanceof Error)) throw thrown;

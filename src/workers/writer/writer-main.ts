@@ -4,7 +4,7 @@
 import { sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { isMachineError, machineFault } from '#db/sqlite/machine-errors.ts';
 import { generationsDirectory, readCurrent } from '#db/storage/database-files.ts';
-import { writeBackRetryMs } from '#db/storage/write-ahead-log.ts';
+import { checkpointRetryMs } from '#db/storage/write-ahead-log.ts';
 import { openWriter, type WriterOptions } from '#db/writer/open-writer.ts';
 import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
@@ -17,7 +17,7 @@ import { exitNow } from '#ipc/exit.ts';
 import { endWithParent } from '#ipc/orphan-guard.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import { ProcessNumbers } from '#telemetry/process-metrics.ts';
-import { writeBackAside } from './background-checkpoint.ts';
+import { backgroundCheckpointer } from './background-checkpoint.ts';
 import { maintainedSamples } from './maintained-samples.ts';
 import { capturedSamples, WriterNumbers } from './writer-metrics.ts';
 import {
@@ -63,7 +63,7 @@ const maintain = (): void => {
   });
 };
 // Reads that held it up may end while nothing is written.
-setInterval(maintain, writeBackRetryMs).unref();
+setInterval(maintain, checkpointRetryMs).unref();
 
 const channel = new Channel(pipeToParent(), {
   frameBytesMax: resultFrameBytesMax,
@@ -141,7 +141,7 @@ channel.serve(startWriter, (start, reply) => {
       dataDirectory: start.directory,
       cluster: start.cluster,
       foreignKeys: start.foreignKeys,
-      aside: writeBackAside,
+      aside: backgroundCheckpointer,
       ...changesOf(start),
       ...(start.generation === undefined ? {} : { generation: start.generation }),
       ...systemEffects,

@@ -1,5 +1,5 @@
 // Loads as the writer applies them: all or nothing, the same on every replica, whatever the batches
-// and restarts, and never a piece of one in another.
+// and restarts, and never a chunk of one in another.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { openReader } from '#db/reader/sqlite-reader.ts';
@@ -168,7 +168,7 @@ test('replicas agree on loads, whatever their batches and restarts are', (t) => 
   for (const other of [each, restarted, mixed]) assert.deepEqual(other, one);
 });
 
-test('what is wrong with pieces is said alike everywhere, and changes nothing', (t) => {
+test('what is wrong with chunks is said alike everywhere, and changes nothing', (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);
   executed(writer, ['CREATE TABLE old(x)']);
@@ -178,11 +178,11 @@ test('what is wrong with pieces is said alike everywhere, and changes nothing', 
   const end = steps.at(-1);
   assert.ok(first !== undefined && second !== undefined && end !== undefined);
   assert.match(applySteps(writer, [end]), /another load took its place/);
-  assert.match(applySteps(writer, [second]), /a piece is missing/);
+  assert.match(applySteps(writer, [second]), /a chunk is missing/);
   assert.equal(applySteps(writer, [first, first]), done);
-  assert.match(applySteps(writer, [end]), /a piece is missing/);
+  assert.match(applySteps(writer, [end]), /a chunk is missing/);
   assert.match(applySteps(writer, stepsOf(bytes, 2).slice(0, 1)), /another load is under way/);
-  // One piece is another one than the digest says.
+  // One chunk is another one than the digest says.
   const wrong = Buffer.from(bytes);
   wrong[bytes.length - 1] = 1 ^ (wrong[bytes.length - 1] ?? 0);
   const mixed = [...stepsOf(wrong).slice(1, -1), end];

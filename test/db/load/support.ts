@@ -48,13 +48,13 @@ export const idOf = (number: number): Buffer => Buffer.alloc(16, number);
 
 const who = { user: 'ada', requestId: 'r' };
 
-/** The steps of a load, in pieces of this size. */
-export const stepsOf = (bytes: Uint8Array, id = 1, pieceBytes = 10_000): readonly LoadStep[] => {
+/** The steps of a load, in chunks of this size. */
+export const stepsOf = (bytes: Uint8Array, id = 1, chunkBytes = 10_000): readonly LoadStep[] => {
   const load = idOf(id);
   const steps: LoadStep[] = [];
-  for (let at = 0; at < bytes.length; at += pieceBytes) {
-    const data = bytes.subarray(at, at + pieceBytes);
-    steps.push({ ...who, load, kind: 'piece', bytes: at, data });
+  for (let at = 0; at < bytes.length; at += chunkBytes) {
+    const data = bytes.subarray(at, at + chunkBytes);
+    steps.push({ ...who, load, kind: 'chunk', bytes: at, data });
   }
   const digest = createHash('sha256').update(bytes).digest();
   return [...steps, { ...who, load, kind: 'database', bytes: bytes.length, digest, baseIndex: 0 }];

@@ -72,7 +72,7 @@ export const bytesOf = (snapshot: MadeSnapshot): Buffer => {
   return bytes;
 };
 
-/** Takes a snapshot in, in pieces that do not divide it evenly. */
+/** Takes a snapshot in, in chunks that do not divide it evenly. */
 export const take = async (
   dataDirectory: string,
   offer: SnapshotOffer,

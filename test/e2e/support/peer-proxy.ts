@@ -17,7 +17,7 @@ const waitingBytesMax = 4 << 20;
 interface Rule {
   cut: boolean;
   stalled: boolean;
-  /** Each piece waits up to this long; order within a connection is kept. */
+  /** Each chunk waits up to this long; order within a connection is kept. */
   delayMsMax: number;
 }
 
@@ -31,7 +31,7 @@ class Pump {
   readonly #source: Socket;
   readonly #target: Socket;
   readonly #rule: Rule;
-  readonly #pieces: Piece[] = [];
+  readonly #chunks: Piece[] = [];
   #bytes = 0;
   #ended = false;
   #timer: NodeJS.Timeout | undefined;
@@ -53,15 +53,15 @@ class Pump {
     clearTimeout(this.#timer);
     if (this.#rule.stalled) return;
     const now = performance.now();
-    for (let piece = this.#pieces[0]; piece !== undefined; piece = this.#pieces[0]) {
+    for (let chunk = this.#chunks[0]; chunk !== undefined; chunk = this.#chunks[0]) {
       if (this.#target.writableNeedDrain) return;
-      if (piece.dueMs > now) {
-        this.#timer = setTimeout(() => this.flush(), piece.dueMs - now);
+      if (chunk.dueMs > now) {
+        this.#timer = setTimeout(() => this.flush(), chunk.dueMs - now);
         return;
       }
-      this.#pieces.shift();
-      this.#bytes -= piece.bytes.length;
-      this.#target.write(piece.bytes);
+      this.#chunks.shift();
+      this.#bytes -= chunk.bytes.length;
+      this.#target.write(chunk.bytes);
     }
     if (this.#ended) this.#target.destroySoon();
     else this.#source.resume();
@@ -69,9 +69,9 @@ class Pump {
 
   #take(bytes: Buffer): void {
     const { delayMsMax } = this.#rule;
-    const before = this.#pieces.at(-1)?.dueMs ?? 0;
+    const before = this.#chunks.at(-1)?.dueMs ?? 0;
     const dueMs = Math.max(before, performance.now() + Math.random() * delayMsMax);
-    this.#pieces.push({ bytes, dueMs });
+    this.#chunks.push({ bytes, dueMs });
     this.#bytes += bytes.length;
     if (this.#bytes > waitingBytesMax) this.#source.pause();
     this.flush();

@@ -60,9 +60,9 @@ test('DOS-04 who goes on and on sending is disconnected', async (t) => {
   });
 });
 
-test('BIG-01 a refused body is taken piece by piece, with turns of the loop between', async () => {
+test('BIG-01 a refused body is taken chunk by chunk, with turns of the loop between', async () => {
   const message = new IncomingMessage(new Socket());
-  for (let piece = 0; piece < 10; piece++) message.push(Buffer.alloc(unreadBytesPerMs));
+  for (let chunk = 0; chunk < 10; chunk++) message.push(Buffer.alloc(unreadBytesPerMs));
   message.complete = true;
   message.push(null);
   const passed = new Promise<void>((resolve) =>

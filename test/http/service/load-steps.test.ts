@@ -1,4 +1,4 @@
-// The last step of a load that comes in pieces: when it is refused, and when its answer is lost.
+// The last step of a load that comes in chunks: when it is refused, and when its answer is lost.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { errorResponse } from '#http/error-response.ts';

@@ -52,22 +52,22 @@ const inDirectory = async (body: (directory: string) => Promise<void> | void): P
   }
 };
 
-test('the reserve is made in pieces, resumed where it stopped, and given back once', () =>
+test('the reserve is made in chunks, resumed where it stopped, and given back once', () =>
   inDirectory((directory) => {
     const files = diskOf({ freeBytes: 100 * gib });
     const space = files.space(directory);
     const first = new ReserveFile(files, directory);
-    assert.equal(first.fillPiece(space), true);
+    assert.equal(first.fillChunk(space), true);
     assert.equal(first.bytes, mib);
     first.close();
     const second = new ReserveFile(files, directory);
-    let pieces = 1;
-    while (second.fillPiece(space)) pieces += 1;
-    assert.equal(pieces, 63);
+    let chunks = 1;
+    while (second.fillChunk(space)) chunks += 1;
+    assert.equal(chunks, 63);
     assert.equal(second.bytes, 64 * mib);
     // Zeros that take no room would be no reserve.
     assert.ok(statSync(join(directory, reserveFileName)).blocks * 512 >= 64 * mib);
-    assert.equal(second.fillPiece(space), false);
+    assert.equal(second.fillChunk(space), false);
     assert.equal(second.release(), true);
     assert.equal(second.release(), false);
     assert.equal(second.bytes, 0);
@@ -78,7 +78,7 @@ test('a start frees the reserve only when there is no room for one', () =>
     const space = { freeBytes: 100 * gib };
     const files = diskOf(space);
     const reserve = new ReserveFile(files, directory);
-    while (reserve.fillPiece(files.space(directory)));
+    while (reserve.fillChunk(files.space(directory)));
     assert.equal(freeReserveForStart(files, directory), false);
     assert.equal(reserve.bytes, 64 * mib);
     space.freeBytes = 64 * mib - 1;

@@ -180,7 +180,7 @@ test('the end of a load, and maintenance, are neutralized too; nothing of them c
   const of = { load: Buffer.alloc(16, 1), user: 'u', requestId: 'r' };
   const digest = createHash('sha256').update(whole).digest();
   const entries = [
-    encodeLoadStep({ ...of, kind: 'piece', bytes: 0, data: whole }),
+    encodeLoadStep({ ...of, kind: 'chunk', bytes: 0, data: whole }),
     encodeLoadStep({ ...of, kind: 'database', bytes: whole.length, digest, baseIndex: 0 }),
     encodeMaintenance('optimize'),
   ].map((command, at) =>

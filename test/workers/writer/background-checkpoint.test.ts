@@ -5,7 +5,7 @@ import { renameSync, statSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import type { WriteBackAside } from '#db/storage/write-ahead-log.ts';
+import type { BackgroundCheckpointer } from '#db/storage/write-ahead-log.ts';
 import type { WriterOptions } from '#db/writer/open-writer.ts';
 import {
   capturing,
@@ -16,7 +16,7 @@ import {
   temporaryDirectory,
   writerIn,
 } from '#test/db/support.ts';
-import { writeBackAside } from '#workers/writer/background-checkpoint.ts';
+import { backgroundCheckpointer } from '#workers/writer/background-checkpoint.ts';
 
 const mib = 2 ** 20;
 const large = `INSERT INTO t VALUES(zeroblob(${8 * mib}))`;
@@ -25,8 +25,8 @@ const large = `INSERT INTO t VALUES(zeroblob(${8 * mib}))`;
 const opened = (t: TestContext, options: Partial<WriterOptions> = {}) => {
   const directory = temporaryDirectory(t);
   const seen = { rounds: 0, settle: (): void => undefined };
-  const aside: WriterOptions['aside'] = (paths): WriteBackAside => {
-    const real = writeBackAside(paths);
+  const aside: WriterOptions['aside'] = (paths): BackgroundCheckpointer => {
+    const real = backgroundCheckpointer(paths);
     seen.settle = () => real.settle();
     const begin = (): void => {
       seen.rounds += 1;

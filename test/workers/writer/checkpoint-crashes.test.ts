@@ -1,7 +1,7 @@
 // The writer is killed, and the power cut, while its thread writes back what a reader has held up.
 // The next writer ends with the content of one that nobody disturbed.
 //
-//   STOCKADE_WRITE_BACK_CRASHES=200    how many of each (4)
+//   STOCKADE_CHECKPOINT_CRASHES=200    how many of each (4)
 import assert from 'node:assert/strict';
 import { rmSync, statSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
@@ -12,10 +12,10 @@ import { createLogger } from '#telemetry/logger.ts';
 import { directoryWith, drawer, filesOf, survivor } from '#test/db/storage/power-cut-files.ts';
 import { commandEntry, effects, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { chainIn, lookInto } from '#test/db/writer/counted-log.ts';
-import { writeBackAside } from '#workers/writer/background-checkpoint.ts';
+import { backgroundCheckpointer } from '#workers/writer/background-checkpoint.ts';
 import { WriterProcess } from '#workers/writer/writer-process.ts';
 
-const crashes = Number(process.env['STOCKADE_WRITE_BACK_CRASHES'] ?? 4);
+const crashes = Number(process.env['STOCKADE_CHECKPOINT_CRASHES'] ?? 4);
 
 /** So many entries are more than the writer would write back by itself. */
 const backlog = 40;
@@ -96,7 +96,7 @@ test('a cut of power in the middle of a round, or behind it, loses nothing that 
   const [directory, expected, draw] = [temporaryDirectory(t), undisturbed(t), drawer(5)];
   let settle = (): void => undefined;
   const aside: WriterOptions['aside'] = (paths) => {
-    const real = writeBackAside(paths);
+    const real = backgroundCheckpointer(paths);
     settle = () => real.settle();
     return real;
   };

@@ -3,9 +3,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { openWriter } from '#db/writer/open-writer.ts';
+import { authorizeLog } from '#test/db/invariance/authorized-log.ts';
 import { drawFrom } from '../invariance/draw.ts';
 import { drawLog } from '../invariance/hostile-log.ts';
-import { authorizeLog } from '../invariance/judged-log.ts';
 import { capturing, effects, temporaryDirectory } from '../support.ts';
 import { storedEvents } from './events.ts';
 import { eventsBetween, isComparable, tablesIn } from './net-changes.ts';

@@ -10,8 +10,8 @@ import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import { effects, interactiveOf } from '../support.ts';
+import type { AuthorizedLog } from './authorized-log.ts';
 import type { Draw } from './draw.ts';
-import type { AuthorizedLog } from './judged-log.ts';
 
 /** What happens behind a batch. */
 export interface Stop {

@@ -6,10 +6,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { decodeOutcome } from '#protocol/outcome.ts';
+import { authorizeLog } from './authorized-log.ts';
 import { drawFrom } from './draw.ts';
 import { drawLog } from './hostile-log.ts';
 import { runSeed } from './invariance.ts';
-import { authorizeLog } from './judged-log.ts';
 import { Victims } from './victims.ts';
 
 const seeds = 20;

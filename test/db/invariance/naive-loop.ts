@@ -8,8 +8,8 @@ import { TextCache } from '#db/sqlite/text-cache.ts';
 import { planOf } from '#db/writer/plan.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
+import type { AuthorizedLog } from './authorized-log.ts';
 import { contentOn } from './database-content.ts';
-import type { AuthorizedLog } from './judged-log.ts';
 
 const attempt = (work: () => void): void => {
   try {

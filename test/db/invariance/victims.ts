@@ -5,9 +5,9 @@ import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import type { CommittedEntry } from '#db/writer/writer.ts';
+import type { AuthorizedLog } from './authorized-log.ts';
 import { drawStops, type Stop } from './course.ts';
 import type { Draw } from './draw.ts';
-import type { AuthorizedLog } from './judged-log.ts';
 
 /** What a victim is told; it answers `done` when the log is applied. */
 export interface VictimTask {

@@ -12,8 +12,8 @@ import type { CommittedEntry } from '#db/writer/writer.ts';
 import { Channel } from '#ipc/channel.ts';
 import { spawnChild } from '#ipc/child.ts';
 import { frameBytesMax } from '#limits.ts';
+import { authorizeLog } from '#test/db/invariance/authorized-log.ts';
 import { contentIn } from '#test/db/invariance/database-content.ts';
-import { authorizeLog } from '#test/db/invariance/judged-log.ts';
 import { applyEntries, startWriter, stopWriter } from '#workers/writer/writer-rpc.ts';
 
 /** How a writer is started, and how often it is started again. */

@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { bodyBytesPerSecondMin, connectionCheckMs } from '#http/limits.ts';
 import { requestTimeoutMs } from '#limits.ts';
-import { eventually } from '#test/e2e/cluster.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { metricOf, openTls, queryRequest } from '#test/http/raw-client.ts';
 import { openTestApiServer, type TestApiServer } from '#test/http/test-api-server.ts';

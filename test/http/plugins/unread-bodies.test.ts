@@ -11,7 +11,6 @@ import {
   unreadRefillBytesPerMs,
 } from '#http/limits.ts';
 import { BodyDiscarder } from '#http/plugins/bodies.ts';
-import { eventually } from '#test/e2e/cluster.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { basic, openTestApiServer, testPassword } from '#test/http/test-api-server.ts';
 

@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { type QueueFailure, type QueueSettings, queueStandard } from '#http/queue/write-queue.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
-import { eventually } from '#test/e2e/cluster.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import {
   jsonOf,

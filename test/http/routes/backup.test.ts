@@ -11,7 +11,6 @@ import Database from 'better-sqlite3';
 import { CodedError } from '#errors.ts';
 import type { ByteSource } from '#http/backend.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { eventually } from '#test/e2e/cluster.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import {
   basic,

@@ -6,7 +6,6 @@ import { type TestContext, test } from 'node:test';
 import { newToken } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
 import { cryptoRandom } from '#io/random.ts';
-import { eventually } from '#test/e2e/cluster.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import {
   basic,

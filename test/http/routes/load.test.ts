@@ -8,7 +8,6 @@ import { type TestContext, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { CodedError } from '#errors.ts';
 import { fileOf } from '#test/db/load/support.ts';
-import { eventually } from '#test/e2e/cluster.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import {
   type Answer,

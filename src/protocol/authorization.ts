@@ -11,6 +11,14 @@ export interface AuthorizationOptions {
   readonly foreignKeys?: boolean | undefined;
   /** Whether "text" is a string where no column has that name. Overrides the node's setting. */
   readonly doubleQuotedStrings?: boolean | undefined;
+  /** Asks for `Allowed.columns`. */
+  readonly describe?: boolean | undefined;
+}
+
+/** A result column and its declared type, which is null for an expression. */
+export interface ResultColumn {
+  readonly name: string;
+  readonly decltype: string | null;
 }
 
 /** A text that may run. It says what the text reaches, not who may send it. */
@@ -20,6 +28,8 @@ export interface Allowed {
   readonly access: 'read' | 'write' | 'schema';
   /** Whether its last statement yields rows (SELECT, RETURNING, EXPLAIN, PRAGMA). */
   readonly returnsRows: boolean;
+  /** With `describe`, for a single statement other than a PRAGMA. */
+  readonly columns?: readonly ResultColumn[];
   /** Number of parameters in the text. */
   readonly parameters: number;
   /** Tables read and written, also through views and triggers. */

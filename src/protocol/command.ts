@@ -67,7 +67,7 @@ export interface Command {
   /** If present, the command has no statements of its own. */
   readonly interactive?: Interactive;
   /** PRAGMA foreign_keys at the start of the request. Absent: the cluster's setting. */
-  readonly foreignKeys?: boolean;
+  readonly foreignKeys?: boolean | undefined;
 }
 
 // A parameter of a statement, as SQLite will store it.

@@ -33,13 +33,22 @@ export const forwardKinds = [
   'transaction-run',
   'transaction-commit',
   'transaction-rollback',
+  'describe',
+  'stream-save',
+  'stream-resume',
 ] as const;
 
 /** One of {@link forwardKinds}. */
 export type ForwardKind = (typeof forwardKinds)[number];
 
+/** Replace `db.foreignKeys` and `compat.doubleQuotedStrings` for one request. */
+export interface SqlOverrides {
+  foreignKeys?: boolean | undefined;
+  doubleQuotedStrings?: boolean | undefined;
+}
+
 /** What the leader is asked to do. */
-export interface ForwardRequest {
+export interface ForwardRequest extends SqlOverrides {
   readonly kind: ForwardKind;
   readonly user: string;
   readonly requestId: string;
@@ -129,6 +138,9 @@ export const encodeForwardRequest = (request: ForwardRequest): Buffer => {
   if (linearizableTimeoutMs !== 0) writer.varintField(13, linearizableTimeoutMs);
   if (dbTimeoutMs !== 0) writer.varintField(14, dbTimeoutMs);
   if (request.transactionId !== '') writer.stringField(16, request.transactionId);
+  const { foreignKeys, doubleQuotedStrings } = request;
+  if (foreignKeys !== undefined) writer.varintField(17, Number(foreignKeys));
+  if (doubleQuotedStrings !== undefined) writer.varintField(18, Number(doubleQuotedStrings));
   return writer.finish();
 };
 
@@ -150,6 +162,7 @@ export const decodeForwardRequest = (input: Uint8Array): ForwardRequest => {
   const reader = new WireReader(input);
   const texts: string[] = [];
   const statements: Statement[] = [];
+  const overrides: SqlOverrides = {};
   const numbers = {
     format: 0,
     kind: 0,
@@ -215,11 +228,17 @@ export const decodeForwardRequest = (input: Uint8Array): ForwardRequest => {
       case tagOf(16, bytes):
         strings.transactionId = reader.string();
         break;
+      case tagOf(17, varint):
+        overrides.foreignKeys = reader.varint() !== 0;
+        break;
+      case tagOf(18, varint):
+        overrides.doubleQuotedStrings = reader.varint() !== 0;
+        break;
       default:
-        reader.skip(tag, 16);
+        reader.skip(tag, 18);
     }
   }
-  return forwardRequestFrom(numbers, strings, { texts, statements });
+  return Object.assign(forwardRequestFrom(numbers, strings, { texts, statements }), overrides);
 };
 
 type NumberName =

@@ -40,6 +40,8 @@ export const renderBits = {
   qualifyColumns: 32,
   /** Declared types do not turn values into booleans or times. */
   rawValues: 64,
+  /** Results of libSQL's protocol instead of rqlite's; see db/sqlite/hrana-results.ts. */
+  hrana: 128,
 } as const;
 
 // The bytes of an Outcome (outcome.proto), on the way from the writer to whoever proposed.

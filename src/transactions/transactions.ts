@@ -16,11 +16,18 @@ import {
   type WriteRequest,
 } from '#protocol/write-request.ts';
 import type { WritePath, WriteTimeouts } from '#replication/write-path.ts';
+import { IdleStreams } from './idle-streams.ts';
 
 /** What a client can do with a transaction. */
 export type TransactionAction =
   /** Waits for the writer. `foreignKeys` overrides the cluster's setting. */
-  | { readonly kind: 'open'; readonly foreignKeys?: boolean }
+  | { readonly kind: 'open'; readonly foreignKeys?: boolean | undefined }
+  /** See `IdleStreams`. Resuming ignores `state`. */
+  | {
+      readonly kind: 'stream-save' | 'stream-resume';
+      readonly baton: string;
+      readonly state: string;
+    }
   /** Asks what the next statements have to be authorized against. */
   | { readonly kind: 'inspect'; readonly id: string }
   | ({
@@ -52,6 +59,8 @@ export type TransactionReply =
   | { readonly kind: 'ran'; readonly json: Uint8Array; readonly open: boolean }
   | { readonly kind: 'committed'; readonly index: number }
   | { readonly kind: 'rolled-back' }
+  /** Empty unless a stream was resumed. */
+  | { readonly kind: 'stream'; readonly state: string }
   /** Nothing ran: the statements must be authorized again, for this schema. */
   | { readonly kind: 'schema-changed'; readonly schemaIndex: number }
   /** `expired` is set with `transaction_ended` if a time limit ended it. */
@@ -99,6 +108,7 @@ export class Transactions {
   /** How many ended on this node, and how. */
   readonly ended = { committed: 0, rolled_back: 0, killed: 0, expired: 0, lost: 0 };
   readonly #writes: WritePath;
+  readonly #streams = new IdleStreams();
   readonly #random: Pick<Random, 'bytes'>;
   #open: OpenTransaction | undefined;
   /** By id and user, oldest first. */
@@ -118,6 +128,15 @@ export class Transactions {
   transact(step: TransactionStep, done: Done): void {
     if (step.kind === 'open') {
       this.#begin(step, done);
+      return;
+    }
+    if ('baton' in step) {
+      const { kind, user, baton } = step;
+      if (kind === 'stream-save') this.#streams.save(user, baton, step.state);
+      done({
+        kind: 'stream',
+        state: kind === 'stream-save' ? '' : this.#streams.resume(user, baton),
+      });
       return;
     }
     const open = this.#open;
@@ -165,7 +184,7 @@ export class Transactions {
       this.#awaitNextStep(this.#open);
       done({ kind: 'opened', id, blockMs: settings.transactionBlockMs });
     };
-    const request = this.#requestFor(step, id, foreignKeys === undefined ? {} : { foreignKeys });
+    const request = this.#requestFor(step, id, { foreignKeys });
     sequencer.hold(request, opened, (reason) => this.#lost(`${id} ${user}`, reason));
   }
 

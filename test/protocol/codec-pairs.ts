@@ -274,6 +274,9 @@ const kinds = [
   'transaction-run',
   'transaction-commit',
   'transaction-rollback',
+  'describe',
+  'stream-save',
+  'stream-resume',
 ] as const;
 const levels = ['none', 'weak', 'linearizable', 'strong'] as const;
 

@@ -54,7 +54,7 @@ export class ForwardedWrites {
     if (header.kind === 'broken') return 'declined';
     const kind = forwardKinds[header.value.varint(field.kind) - 1];
     if (kind === undefined) return 'declined';
-    if (kind === 'query') return undefined;
+    if (kind === 'query' || kind === 'describe') return undefined;
     const text = (number: number): string =>
       header.value.bytes(number).toString('utf8', 0, textBytesMax).replace(/\p{C}/gu, '?');
     const isAllowed = this.#replicaWrites || this.#members.otherVoters.includes(from);

@@ -41,6 +41,7 @@ export class Authorizer {
   readonly #foreignKeys: boolean;
   /** Of the request that is being authorized. */
   #state = initialState(false, false);
+  #describe = false;
 
   constructor(schema: readonly SchemaObject[], options: AuthorizerOptions = {}) {
     this.#origin = options.origin ?? 'request';
@@ -58,6 +59,7 @@ export class Authorizer {
     if (foreignKeys && prefix === undefined && disablesKeysInVain(texts)) {
       return texts.map(() => ({ ...refused(keysOffAlone), ofRequest: true }));
     }
+    this.#describe = request.describe === true;
     let state = initialState(foreignKeys, prefix !== undefined);
     for (const parsed of (prefix ?? []).flatMap((text) => parseText(text).statements)) {
       const next = stateAfter(state, parsed);
@@ -203,6 +205,12 @@ export class Authorizer {
       ...nothing,
       access: touchesSchema(sent) ? 'schema' : isRead ? 'read' : 'write',
       returnsRows: prepared.columns.length > 0,
+      ...(this.#describe && {
+        columns: prepared.columns.map((name, at) => ({
+          name,
+          decltype: prepared.types[at] ?? null,
+        })),
+      }),
       parameters: parsed.parameters.length,
       reads,
       writes: [...reach.writes],

@@ -37,7 +37,11 @@ export interface Report {
 type RequestAuthorizer = (report: Report) => Refusal | undefined;
 
 export type Preparation =
-  | { readonly kind: 'prepared'; readonly columns: readonly string[] }
+  | {
+      readonly kind: 'prepared';
+      readonly columns: readonly string[];
+      readonly types: readonly (string | null)[];
+    }
   | { readonly kind: 'refused'; readonly refusal: Refusal }
   | { readonly kind: 'error'; readonly message: string };
 
@@ -133,8 +137,12 @@ export class SchemaDb {
     this.#refusal = undefined;
     try {
       const statement = this.#database.prepare(text);
-      const columns = statement.columns().map(({ name }) => name);
-      return { kind: 'prepared', columns };
+      const columns = statement.columns();
+      return {
+        kind: 'prepared',
+        columns: columns.map(({ name }) => name),
+        types: columns.map(({ type }) => type),
+      };
     } catch (thrown) {
       return this.#refusal === undefined
         ? { kind: 'error', message: messageOf(thrown) }

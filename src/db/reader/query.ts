@@ -132,7 +132,8 @@ export class QueryRunner {
       return rows.finish(render, ms / 1000);
     } catch (thrown) {
       if (thrown instanceof ResultError) ready.prepared.wasTooLarge = true;
-      return errorText(render, messageFrom(thrown), true);
+      const error = thrown instanceof ResultError ? thrown : sqlErrorFrom(thrown);
+      return errorText(render, messageFrom(thrown), true, error?.code);
     }
   }
 
@@ -211,7 +212,8 @@ export class QueryRunner {
   /** Reads with plain numbers where they suffice, and again with exact ones where they did not. */
   #rowsOf(ready: Ready, render: number, bounds: ResultBounds): RowsText {
     const { shape } = ready;
-    if (shape.needsExact) return this.#read(ready, new RowsText(shape, render, bounds), true);
+    const needsExact = shape.needsExact || (render & renderBits.hrana) !== 0;
+    if (needsExact) return this.#read(ready, new RowsText(shape, render, bounds), true);
     try {
       return this.#read(ready, new RowsText(shape, render, bounds, false), false);
     } catch (thrown) {

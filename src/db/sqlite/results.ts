@@ -4,6 +4,7 @@
 import { isUtf8 } from 'node:buffer';
 import { renderBits } from '#protocol/outcome.ts';
 import type { EngineColumn, SqlValue } from './connection.ts';
+import { hranaError, hranaResult, hranaValue } from './hrana-results.ts';
 import { jsonBytes, jsonOfPlainRows, jsonReal, jsonString, textFromBytes } from './json-text.ts';
 
 /** Bounds of one request's results; beyond either an error takes the place of the result. */
@@ -13,6 +14,10 @@ export interface ResultBounds {
   /** They come from `db.rowsMax` and `db.bytesMax`, which the error then names. */
   readonly areSettings?: boolean;
 }
+
+const tooLargeCode = 'RESPONSE_TOO_LARGE';
+
+const isHrana = (render: number): boolean => (render & renderBits.hrana) !== 0;
 
 const tooLarge = (limit: number, unit: 'rows' | 'bytes', isSetting = false): string =>
   `result too large: more than ${limit} ${unit}${isSetting ? `; select less, or raise db.${unit}Max` : ''}`;
@@ -26,12 +31,13 @@ export const withinBytes = (
 ): string => {
   // A UTF-16 unit is at most three bytes of UTF-8, so most elements need no counting.
   if (element.length * 3 <= bytesMax || Buffer.byteLength(element) <= bytesMax) return element;
-  return errorText(render, tooLarge(bytesMax, 'bytes', isSetting), true);
+  return errorText(render, tooLarge(bytesMax, 'bytes', isSetting), true, tooLargeCode);
 };
 
 /** Raised while a row is encoded; the statement's result becomes this error. */
 export class ResultError extends Error {
   override readonly name = 'ResultError';
+  readonly code = tooLargeCode;
 }
 
 /**
@@ -59,6 +65,8 @@ export interface ResultShape {
   /** `names` and `types` as JSON. */
   readonly namesText: string;
   readonly typesText: string;
+  /** Hrana's `cols` as JSON, with the types as they were declared. */
+  readonly hranaColumns: string;
 }
 
 const timeTypes = new Set(['date', 'datetime', 'timestamp']);
@@ -87,6 +95,7 @@ export const shapeOf = (columns: readonly EngineColumn[]): ResultShape => {
     names,
     namesText: list(names),
     typesText: list(types),
+    hranaColumns: JSON.stringify(columns.map(({ name, type }) => ({ name, decltype: type }))),
     qualifiedNames: columns.map(({ name, table }) => (table === null ? name : `${table}.${name}`)),
     types,
     kinds,
@@ -148,6 +157,7 @@ export class RowsText {
   readonly #shape: ResultShape;
   readonly #associative: boolean;
   readonly #blobArray: boolean;
+  readonly #hrana: boolean;
   readonly #names: readonly string[];
   readonly #bounds: ResultBounds;
   readonly #keys: readonly Key[];
@@ -165,6 +175,7 @@ export class RowsText {
     this.#blobArray = (render & renderBits.blobArray) !== 0;
     this.#names = (render & renderBits.qualifyColumns) === 0 ? shape.names : shape.qualifiedNames;
     this.#bounds = bounds;
+    this.#hrana = isHrana(render);
     this.#types = shape.types;
     this.#kinds = (render & renderBits.rawValues) === 0 ? shape.kinds : [];
     this.#keys = this.#associative ? sortedKeys(this.#names) : [];
@@ -200,7 +211,7 @@ export class RowsText {
 
   /** Rows are arrays, and no type of a column has a say in how a value is written. */
   get isPlain(): boolean {
-    return !this.#shape.needsExact && !this.#associative;
+    return !this.#shape.needsExact && !this.#associative && !this.#hrana;
   }
 
   /** Rows so far. */
@@ -216,7 +227,10 @@ export class RowsText {
   }
 
   /** The element of `results`; `seconds` is written when timings are wanted. */
-  finish(render: number, seconds: number): string {
+  finish(render: number, seconds: number, rowsAffected = 0, lastInsertId = 0n): string {
+    if (this.#hrana) {
+      return hranaResult(this.#shape.hranaColumns, this.#text, rowsAffected, lastInsertId);
+    }
     const time = timing(render, seconds);
     if (this.#associative) {
       const types = this.#keys.map(([key, at]) => `${key}:${jsonString(this.#types[at] ?? '')}`);
@@ -261,7 +275,7 @@ export class RowsText {
   #value(value: SqlValue, kind: ColumnKind): string {
     // Before it is escaped or encoded: one value can be as long as a string can be.
     if (typeof value === 'string' || value instanceof Uint8Array) this.#checkBytes(value.length);
-    return jsonValue(value, kind, this.#blobArray);
+    return this.#hrana ? hranaValue(value) : jsonValue(value, kind, this.#blobArray);
   }
 
   #checkBytes(length: number): void {
@@ -277,6 +291,7 @@ export const writeText = (
   rowsAffected: number,
   seconds: number,
 ): string => {
+  if (isHrana(render)) return hranaResult('[]', '', rowsAffected, lastInsertId);
   const isBare = (render & (renderBits.timings | renderBits.associative)) === 0;
   if (isBare && rowsAffected === 1 && lastInsertId !== 0n) {
     // What a bulk has hundreds of; numbers are written faster than bigints.
@@ -291,12 +306,14 @@ export const writeText = (
 
 /** The element for a read of nothing: a text without a statement has no columns. */
 export const nothingRead = (render: number, seconds: number): string => {
+  if (isHrana(render)) return hranaResult('[]', '');
   const rows = (render & renderBits.associative) === 0 ? '' : ',"rows":[]';
   return `{${`${rows}${timing(render, seconds)}`.slice(1)}}`;
 };
 
 /** The element for a statement that failed; `asRead` adds the empty rows of associative reads. */
-export const errorText = (render: number, message: string, asRead: boolean): string => {
+export const errorText = (render: number, message: string, asRead: boolean, code = ''): string => {
+  if (isHrana(render)) return hranaError(message, code);
   const rows = asRead && (render & renderBits.associative) !== 0 ? '"rows":[],' : '';
   return `{${rows}"error":${jsonString(message)}}`;
 };

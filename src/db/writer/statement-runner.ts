@@ -438,24 +438,26 @@ export class StatementRunner {
     const seconds = this.#secondsSince(started);
     // The write stands; only its rows cannot be shown.
     if (tooMuch !== undefined) {
-      return { code: '', ...effect, text: errorText(render, tooMuch.message, true) };
+      return { code: '', ...effect, text: errorText(render, tooMuch.message, true, tooMuch.code) };
     }
     const plain = render === 0 ? '' : writeText(render, 0n, 0, seconds);
     return {
       code: '',
       ...effect,
-      text: rows === undefined ? plain : this.#element(rows, render, seconds),
+      text: rows === undefined ? plain : this.#element(rows, render, seconds, effect),
     };
   }
 
-  #element(rows: RowsText, render: number, seconds: number): string {
-    const text = withinBytes(rows.finish(render, seconds), this.#bytesLeft, render);
+  #element(rows: RowsText, render: number, seconds: number, effect: Effect): string {
+    const whole = rows.finish(render, seconds, effect.rowsAffected, effect.lastInsertId);
+    const text = withinBytes(whole, this.#bytesLeft, render);
     this.#bytesLeft = Math.max(0, this.#bytesLeft - Buffer.byteLength(text));
     return text;
   }
 
   #failed(render: number, code: string, message: string, asRead = false): StatementOutcome {
-    const text = render === 0 ? '' : errorText(render, shortened(message, this.#bytesLeft), asRead);
+    const text =
+      render === 0 ? '' : errorText(render, shortened(message, this.#bytesLeft), asRead, code);
     this.#bytesLeft = Math.max(0, this.#bytesLeft - Buffer.byteLength(text));
     return { code, message, ...noEffect, text };
   }

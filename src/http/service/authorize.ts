@@ -16,6 +16,7 @@ import {
 import type {
   AuthorizationOptions,
   AuthorizationResult,
+  ResultColumn,
   SeenSchema,
 } from '#protocol/authorization.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
@@ -39,6 +40,8 @@ export type RequestAuthorization =
       readonly vacuum: boolean;
       /** Some text cannot be prepared; its result is an error. */
       readonly faulty: boolean;
+      /** With `describe`: the result columns of the first text, or its error. */
+      readonly description: readonly ResultColumn[] | string | undefined;
       /** What to run. `texts` is the request's own array unless a text was replaced or repeated. */
       readonly texts: readonly string[];
       readonly statements: readonly Statement[];
@@ -95,15 +98,15 @@ export class RequestAuthorizer {
       this.#cache.clear();
     }
     this.advance(schemaIndex);
-    const hasPrefix = (request.prefix?.length ?? 0) > 0;
-    const known = hasPrefix ? undefined : this.#cached(request);
+    const skipsCache = (request.prefix?.length ?? 0) > 0 || request.describe === true;
+    const known = skipsCache ? undefined : this.#cached(request);
     if (known !== undefined) {
       this.hits += 1;
       done(decisionOf({ schemaIndex: this.#schemaIndex }, known, request));
       return;
     }
     this.misses += 1;
-    if (hasPrefix) {
+    if (skipsCache) {
       this.#authorizeInOrder(request, done);
       return;
     }
@@ -166,6 +169,7 @@ export class RequestAuthorizer {
         prefix,
         foreignKeys,
         doubleQuotedStrings,
+        describe: request.describe,
         deadlineMs,
       },
       caught(this.#onFault, requestId, fail, (reply: BackendAuthorizations | BackendRefusal) => {
@@ -201,6 +205,10 @@ const decisionOf = (
   let frees = true;
   let unordered = false;
   let vacuum = false;
+  let description: readonly ResultColumn[] | string | undefined;
+  if (request.foreignKeys === false && request.tables !== undefined) {
+    return refusal('permission_denied', 'A user with table rules may not turn foreign keys off');
+  }
   for (const [at, authorization] of authorizations.entries()) {
     if (authorization.kind === 'refused') {
       return refusal('statement_refused', `${authorization.reason}; ${authorization.hint}`);
@@ -209,6 +217,7 @@ const decisionOf = (
       texts ??= [...request.texts];
       texts[at] = authorization.instead;
     }
+    description ??= authorization.kind === 'error' ? authorization.message : authorization.columns;
     if (authorization.kind === 'error') {
       faulty = true;
       continue;
@@ -233,6 +242,7 @@ const decisionOf = (
     unordered,
     vacuum,
     faulty,
+    description,
     texts: texts ?? request.texts,
     statements: request.statements,
   };

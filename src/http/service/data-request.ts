@@ -4,11 +4,11 @@ import type { TableRules } from '#auth/principal.ts';
 import { codedAnswerFrom, type ErrorResponse } from '#http/error-response.ts';
 import { InvariantError } from '#invariant.ts';
 import type { Statement } from '#protocol/command.ts';
-import type { ForwardKind, Level } from '#protocol/forward.ts';
+import type { ForwardKind, Level, SqlOverrides } from '#protocol/forward.ts';
 import type { Running } from './running-requests.ts';
 
 /** What is asked. */
-export interface DataRequest {
+export interface DataRequest extends Readonly<SqlOverrides> {
   /**
    * `load`: as `execute`, with the permission `load`. `load-step`: the bytes of one are the one
    * parameter of the one statement.

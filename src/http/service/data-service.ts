@@ -298,6 +298,8 @@ export class DataService {
       {
         ...forwarded,
         ...bounds,
+        foreignKeys: request.foreignKeys,
+        doubleQuotedStrings: request.doubleQuotedStrings,
         ...{ statements, idempotencyKey, transactionId },
       },
       guarded(this.#onFault, request, done, answered),

@@ -165,7 +165,8 @@ const readReply = (request: DataRequest, reply: ReadReply, raftIndex: number): D
     const { json, error } = reply;
     return resultsReply(json, raftIndex, error);
   }
-  if (reply.code === 'timeout') return resultsReply(timedOut(request), raftIndex);
+  const isRqlite = (request.render & renderBits.hrana) === 0;
+  if (reply.code === 'timeout' && isRqlite) return resultsReply(timedOut(request), raftIndex);
   return errorOf(reply);
 };
 

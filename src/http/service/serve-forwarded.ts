@@ -90,6 +90,9 @@ const permissions: Readonly<Record<ForwardRequest['kind'], readonly Permission[]
   'transaction-run': transactionPermissions,
   'transaction-commit': transactionPermissions,
   'transaction-rollback': transactionPermissions,
+  describe: ['query'],
+  'stream-save': ['query'],
+  'stream-resume': ['query'],
 };
 
 const fromElsewhere = errorResponse(

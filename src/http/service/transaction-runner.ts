@@ -1,5 +1,6 @@
 // The API server's part of an interactive transaction, on the leader. Statements are authorized
 // against the schema as the transaction has changed it, then run by the node that holds it.
+
 import type { Auth } from '#auth/open-auth.ts';
 import type { Backend } from '#http/backend.ts';
 import { codedAnswerFrom, type ErrorResponse, errorResponse } from '#http/error-response.ts';
@@ -8,6 +9,7 @@ import { unreachable } from '#invariant.ts';
 import { transactionIdleMs, transactionTotalMs } from '#limits.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import type { ForwardKind } from '#protocol/forward.ts';
+import { renderBits } from '#protocol/outcome.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { TransactionAction, TransactionReply } from '#transactions/transactions.ts';
 import type { RequestAuthorizer, RequestAuthorization } from './authorize.ts';
@@ -15,8 +17,9 @@ import { type DataReply, type DataRequest, resultsReply } from './data-request.t
 import type { RunningRequests } from './running-requests.ts';
 import { timeoutsOf } from './write-runner.ts';
 
-/** Whether a request is a step of an interactive transaction. */
-export const isStep = (kind: ForwardKind): boolean => kind.startsWith('transaction-');
+/** Whether a request is a step of an interactive transaction or of a Hrana stream. */
+export const isStep = (kind: ForwardKind): boolean =>
+  kind.startsWith('transaction-') || kind.startsWith('stream-') || kind === 'describe';
 
 export class TransactionRunner {
   readonly #backend: Backend;
@@ -39,10 +42,27 @@ export class TransactionRunner {
   async run(request: DataRequest): Promise<DataReply> {
     const { kind, transactionId: id = '', idempotencyKey: key } = request;
     if (kind === 'transaction-run') return this.#runStatements(request, id);
-    let action: TransactionAction = { kind: 'open' };
+    if (kind === 'describe') return this.#describe(request, id);
+    let action: TransactionAction = { kind: 'open', foreignKeys: request.foreignKeys };
+    if (kind === 'stream-save' || kind === 'stream-resume') {
+      const [baton, state = ''] = request.statements[0]?.positional ?? [];
+      action = { kind, baton: String(baton), state: String(state) };
+    }
     if (kind === 'transaction-commit') action = { kind: 'commit', id, key };
     if (kind === 'transaction-rollback') action = { kind: 'rollback', id };
     return replyOf(await this.#transact(request, action));
+  }
+
+  /** Responds with the result columns as a JSON array, or with SQLite's error as a string. */
+  async #describe(request: DataRequest, id: string): Promise<DataReply> {
+    const state = id === '' ? undefined : await this.#transact(request, { kind: 'inspect', id });
+    if (state !== undefined && state.kind !== 'state') return replyOf(state);
+    const result = await new Promise<RequestAuthorization>((resolve) => {
+      this.#authorizer.authorize({ ...request, prefix: state?.prefix, describe: true }, resolve);
+    });
+    return result.kind === 'refused'
+      ? errorReply(result.answer)
+      : bodyReply(result.description ?? []);
   }
 
   async #runStatements(request: DataRequest, id: string): Promise<DataReply> {
@@ -65,7 +85,8 @@ export class TransactionRunner {
           statements,
           schemaIndex,
           changesSchema,
-          transaction: true,
+          // In Hrana a failed statement undoes only what it would undo in SQLite.
+          transaction: !isHrana(request),
           user,
           requestId,
         });
@@ -90,15 +111,22 @@ export class TransactionRunner {
     const { user, requestId } = request;
     return new Promise((resolve) => {
       const step = { ...action, user, requestId, deadlineMs: proposeDeadlineMs };
-      if (this.#running.enter(request, 'proposed')) this.#backend.transact(step, resolve);
+      const done = (reply: TransactionReply): void => {
+        // Hrana has an error code of its own for a transaction that ran out of time.
+        const timedOut = reply.kind === 'refused' && reply.expired === true && isHrana(request);
+        resolve(timedOut ? { ...reply, code: 'timeout' } : reply);
+      };
+      if (this.#running.enter(request, 'proposed')) this.#backend.transact(step, done);
       else resolve(refused('killed', 'the request was ended'));
     });
   }
 }
 
+const isHrana = ({ render }: DataRequest): boolean => (render & renderBits.hrana) !== 0;
+
 const errorReply = (answer: ErrorResponse): DataReply => ({ kind: 'error', answer });
 
-const bodyReply = (body: object, raftIndex = 0): DataReply =>
+const bodyReply = (body: unknown, raftIndex = 0): DataReply =>
   resultsReply(Buffer.from(JSON.stringify(body)), raftIndex);
 
 const keptChanging = 'The schema changed after the statements were authorized; send them again';
@@ -114,6 +142,8 @@ const replyOf = (reply: TransactionReply): DataReply => {
       });
     case 'state':
       return bodyReply({ state: 'open' });
+    case 'stream':
+      return resultsReply(Buffer.from(reply.state), 0);
     case 'ran':
       return resultsReply(reply.json, 0);
     case 'committed':

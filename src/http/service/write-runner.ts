@@ -80,6 +80,7 @@ export class WriteRunner {
       transaction,
       schemaIndex,
       changesSchema,
+      foreignKeys: request.foreignKeys,
       user,
       requestId,
     };

@@ -104,6 +104,18 @@ export declare type ForwardRequest = Message<"stockade.v1.ForwardRequest"> & {
    * @generated from field: string transaction_id = 16;
    */
   transactionId: string;
+
+  /**
+   * Absent: the leader's settings.
+   *
+   * @generated from field: optional bool foreign_keys = 17;
+   */
+  foreignKeys?: boolean | undefined;
+
+  /**
+   * @generated from field: optional bool double_quoted_strings = 18;
+   */
+  doubleQuotedStrings?: boolean | undefined;
 };
 
 /**
@@ -171,6 +183,25 @@ export enum ForwardRequest_Kind {
    * @generated from enum value: KIND_TRANSACTION_ROLLBACK = 9;
    */
   TRANSACTION_ROLLBACK = 9,
+
+  /**
+   * The result columns of the one statement, which is authorized but not run.
+   *
+   * @generated from enum value: KIND_DESCRIBE = 10;
+   */
+  DESCRIBE = 10,
+
+  /**
+   * The state of a Hrana stream. The parameters of the one statement are its baton and the state.
+   *
+   * @generated from enum value: KIND_STREAM_SAVE = 11;
+   */
+  STREAM_SAVE = 11,
+
+  /**
+   * @generated from enum value: KIND_STREAM_RESUME = 12;
+   */
+  STREAM_RESUME = 12,
 }
 
 /**

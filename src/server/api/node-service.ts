@@ -65,7 +65,7 @@ export const serveApiServer = (channel: Channel, context: ServeApiServerContext)
     else reply(closed);
   });
   channel.serve(transact, (step, reply) => {
-    const closed = step.kind === 'rollback' ? undefined : context.closed(false);
+    const closed = step.kind === 'rollback' || 'baton' in step ? undefined : context.closed(false);
     if (calls.raft.softState.role !== 'leader') reply(notLeader);
     else if (closed === undefined) context.transactions.transact(step, reply);
     else reply(closed);

@@ -1,0 +1,36 @@
+// Results in the JSON of libSQL's protocol, Hrana (`renderBits.hrana`). Every value keeps its
+// storage class. Each result ends with a newline, which JSON text has nowhere else, so that the API
+// server can separate results without parsing them.
+import type { SqlValue } from './connection.ts';
+
+/** Integers must have been read as bigint. */
+export const hranaValue = (value: SqlValue): string => {
+  if (value === null) return '{"type":"null"}';
+  if (typeof value === 'bigint') return `{"type":"integer","value":"${value}"}`;
+  if (typeof value === 'string') return `{"type":"text","value":${JSON.stringify(value)}}`;
+  if (typeof value === 'number') {
+    // Infinity as SQLite's JSON functions write it.
+    const text = Number.isFinite(value) ? String(value) : `${9 * Math.sign(value)}.0e+999`;
+    return `{"type":"float","value":${Object.is(value, -0) ? '-0.0' : text}}`;
+  }
+  // The Go client rejects padding.
+  const base64 = Buffer.from(value.buffer, value.byteOffset, value.length).toString('base64');
+  return `{"type":"blob","base64":"${base64.slice(0, Math.ceil((value.length * 4) / 3))}"}`;
+};
+
+/** A StmtResult. `columns` is a JSON array, and `rows` holds the elements of one. */
+export const hranaResult = (
+  columns: string,
+  rows: string,
+  rowsAffected = 0,
+  lastInsertId = 0n,
+): string => {
+  const rowid = lastInsertId === 0n ? 'null' : `"${lastInsertId}"`;
+  return `{"cols":${columns},"rows":[${rows}],"affected_row_count":${rowsAffected},"last_insert_rowid":${rowid}}\n`;
+};
+
+/** An Error with SQLite's primary result code, or with `RESPONSE_TOO_LARGE`. */
+export const hranaError = (message: string, extendedCode: string): string => {
+  const code = /^(?:SQLITE_[A-Z]+|RESPONSE_TOO_LARGE)/.exec(extendedCode)?.[0] ?? 'SQLITE_ERROR';
+  return `${JSON.stringify({ message, code })}\n`;
+};

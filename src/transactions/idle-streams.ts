@@ -1,0 +1,40 @@
+// The state of Hrana streams between their requests. The leader keeps it, so that any API server of
+// any node can serve the next request. The state is opaque here; see src/http/hrana/stream.ts.
+import { LRUCache } from 'lru-cache';
+import { transactionTotalMs } from '#limits.ts';
+
+/** Per user. Beyond either limit, the stream that has been idle longest expires. */
+export const idleStreamsMax = 1024;
+const charactersMax = 8 * 1024 * 1024;
+
+export class IdleStreams {
+  /** Only users of the auth file get here, which bounds the number of keys. */
+  readonly #byUser = new Map<string, LRUCache<string, string>>();
+  readonly #idleMs: number;
+
+  /** A stream outlives its transaction, so that the client learns why that ended. */
+  constructor(idleMs = transactionTotalMs) {
+    this.#idleMs = idleMs;
+  }
+
+  save(user: string, baton: string, state: string): void {
+    const streams =
+      this.#byUser.get(user) ??
+      new LRUCache<string, string>({
+        max: idleStreamsMax,
+        maxSize: charactersMax,
+        ttl: this.#idleMs,
+        ttlAutopurge: true,
+      });
+    this.#byUser.set(user, streams);
+    streams.set(baton, state, { size: 1 + baton.length + state.length });
+  }
+
+  /** Removes and returns the state, so a baton serves once. Empty if the user has no such baton. */
+  resume(user: string, baton: string): string {
+    const streams = this.#byUser.get(user);
+    const state = streams?.get(baton) ?? '';
+    streams?.delete(baton);
+    return state;
+  }
+}

@@ -52,7 +52,7 @@ export const parametersMax = 32_766;
 export const statementBytesMax = carriedBytesMax;
 
 /**
- * A result: an error beyond either, never a cut result (defaults of `db.rowsMax`, `db.bytesMax`).
+ * A result: an error beyond either, never a cut result (defaults of `db.maxRows`, `db.maxBytes`).
  */
 export const rowsMax = 1_000_000;
 export const resultBytesMax = 16 * mib;

@@ -175,7 +175,7 @@ export const exceptions: readonly Exception[] = [
   },
   {
     file: 'src/cluster/membership/step-down.ts',
-    module: '#server/api/cluster-rpc.ts',
+    module: '#server/api/node-rpc.ts',
     reason: 'declared in a higher layer',
   },
   {
@@ -195,7 +195,7 @@ export const exceptions: readonly Exception[] = [
   },
   {
     file: 'src/cluster/peers/peer-health.ts',
-    module: '#server/disk/disk-guard.ts',
+    module: '#server/disk/disk-monitor.ts',
     reason: 'declared in a higher layer',
   },
   {
@@ -210,7 +210,7 @@ export const exceptions: readonly Exception[] = [
   },
   {
     file: 'src/config/config.ts',
-    module: '#server/maintenance/maintenance.ts',
+    module: '#server/maintenance.ts',
     reason: 'declared in a higher layer',
   },
   {
@@ -240,7 +240,7 @@ export const exceptions: readonly Exception[] = [
   },
   {
     file: 'src/workers/writer/writer-supervisor.ts',
-    module: '#replication/watchdog.ts',
+    module: '#workers/writer/watchdog.ts',
     reason: 'declared in a higher layer',
   },
 ];

@@ -134,7 +134,7 @@ tests:
           - exp_labels: { severity: ticket, instance: n1 }
             exp_annotations:
               summary: n1 leads, and the receiver of changes is over 10,000 entries behind
-              action: "`/status` says why (`cdc`). Beyond `cdc.keptBytes` the oldest are lost to it; docs/CDC.md."
+              action: "`/status` says why (`cdc`). Beyond `cdc.retentionBytes` the oldest are lost to it; docs/CDC.md."
       - eval_time: 5m
         alertname: StockadeChangesNotCaptured
         exp_alerts: []

@@ -123,7 +123,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} leads, and the receiver of changes is over 10,000 entries behind"
-          action: "`/status` says why (`cdc`). Beyond `cdc.keptBytes` the oldest are lost to it; docs/CDC.md."
+          action: "`/status` says why (`cdc`). Beyond `cdc.retentionBytes` the oldest are lost to it; docs/CDC.md."
       - alert: StockadeChangesNotCaptured
         expr: stockade_raft_applied_index - stockade_changes_stored_index > 1000
         for: 5m

@@ -7,7 +7,7 @@ import type { Setting } from './settings.ts';
 /** Change data capture on this node. */
 export interface CdcConfig {
   /** Bytes of events that are kept; the oldest are dropped first. */
-  readonly keptBytes: number;
+  readonly retentionBytes: number;
   /** Undefined: nothing is posted. */
   readonly webhook: WebhookSettings | undefined;
 }
@@ -22,7 +22,7 @@ export const cdcSettings: readonly Setting[] = [
       'Capture what writes change (docs/CDC.md): GET /db/changes. Each entry is then applied in a transaction of its own.',
   },
   {
-    key: 'cdc.keptBytes',
+    key: 'cdc.retentionBytes',
     kind: 'whole',
     standard: String(keptEventBytesDefault),
     min: keptEventBytesMin,
@@ -36,5 +36,5 @@ export const cdcSettings: readonly Setting[] = [
 export const cdcConfigFrom = (text: (key: string) => string): CdcConfig | undefined => {
   const webhook = webhookFrom(text);
   if (text('cdc.enabled') !== 'true') return undefined;
-  return { keptBytes: Number(text('cdc.keptBytes')), webhook };
+  return { retentionBytes: Number(text('cdc.retentionBytes')), webhook };
 };

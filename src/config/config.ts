@@ -5,13 +5,14 @@ import { isIPv6 } from 'node:net';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
 import { addressRangeFrom } from '#auth/addresses.ts';
 import { isPermission, type Permission, permissionNames } from '#auth/principal.ts';
+import { settingsIn } from '#db/storage/cluster-settings.ts';
 import { durationMsOf } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import type { QueueSettings } from '#http/queue/write-queue.ts';
 import { isLoopbackAddress } from '#identity/loopback.ts';
 import { unreachable } from '#invariant.ts';
 import { parseYaml } from '#io/yaml-text.ts';
-import type { MaintenanceIntervals } from '#server/maintenance/maintenance.ts';
+import type { MaintenanceIntervals } from '#server/maintenance.ts';
 import {
   type BackupConfig,
   backupConfigFrom,
@@ -201,8 +202,8 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
       writeMemoryBytes: whole('db.writeMemoryBytes'),
       transactionBlockMs: whole('db.transactionBlockMs'),
       slowStatementMs: whole('db.slowStatementMs'),
-      rowsMax: whole('db.rowsMax'),
-      bytesMax: whole('db.bytesMax'),
+      rowsMax: whole('db.maxRows'),
+      bytesMax: whole('db.maxBytes'),
       quotaBytes: whole('db.quotaBytes'),
     },
     cdc: cdcConfigFrom(text),
@@ -385,3 +386,10 @@ const anonymousFrom = (text: string, listen: Address): readonly Permission[] => 
 /** `host:port`, with brackets around an IPv6 address. */
 export const addressText = ({ host, port }: Address): string =>
   host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
+
+// What a joining node must set as its cluster does: read from the record that came with its
+// admission.
+
+/** Whether the cluster of this record enforces foreign keys. */
+export const foreignKeysIn = (clusterRecord: Uint8Array): boolean =>
+  settingsIn(clusterRecord)?.foreignKeys ?? false;

@@ -336,10 +336,10 @@ export const settings: readonly Setting[] = [
     3_600_000,
     'A request for data that takes longer is written to the log; 0: none is.',
   ),
-  whole('db.rowsMax', rowsMax, 1, 100_000_000, 'Most rows of one result.'),
+  whole('db.maxRows', rowsMax, 1, 100_000_000, 'Most rows of one result.'),
   maintainedEvery('db.autoVacuum', 'VACUUM: the file without free pages, rowids as they are'),
   maintainedEvery('db.autoOptimize', 'ANALYZE: statistics for the plans of queries'),
-  whole('db.bytesMax', resultBytesMax, 1024, 30 * 2 ** 20, 'Most bytes of all results of a read.'),
+  whole('db.maxBytes', resultBytesMax, 1024, 30 * 2 ** 20, 'Most bytes of all results of a read.'),
   whole('db.quotaBytes', 0, 0, 2 ** 47, 'A leader whose database uses more takes no data; 0: off.'),
   whole(
     'consistency.checkHours',

@@ -1,5 +1,6 @@
 // The files a node reads before it serves: identity, certificates, keys. Whatever is missing, too
 // open or not ours is refused with the name of the file and the way out.
+
 import { join } from 'node:path';
 import { CodedError } from '#errors.ts';
 import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
@@ -122,3 +123,10 @@ export const forgetBootstrap = (directory: string, files: FileSystem): void => {
   files.remove(path);
   files.syncDirectory(directory);
 };
+
+// Where peers.json lies. A file of its own: a node that has none (all but a few, once) starts
+// without loading the engine that a recovery opens the database with.
+
+/** In this data directory; see peers-file.ts. */
+export const peersFilePath = (dataDirectory: string): string =>
+  join(dataDirectory, 'raft', 'peers.json');

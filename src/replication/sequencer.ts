@@ -23,9 +23,9 @@ import {
 import type { Entry } from '#raft/entry.ts';
 import { type LogIndex, logIndex } from '#raft/log-index.ts';
 import type { Raft } from '#raft/raft.ts';
+import { checkWallTime, Watchdog, type WriterUsage } from '#workers/writer/watchdog.ts';
 import { FairQueue, type QueuedWrite } from './fair-queue.ts';
 import { type EntryId, type EntryOutcome, ProposedWrites } from './proposed-writes.ts';
-import { checkWallTime, Watchdog, type WriterUsage } from './watchdog.ts';
 
 /** Requests to execute as the entries from `firstIndex` on. */
 export interface Batch {

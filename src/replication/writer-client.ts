@@ -24,8 +24,8 @@ import {
 } from '#protocol/write-request.ts';
 import type { Entry } from '#raft/entry.ts';
 import type { LogIndex } from '#raft/log-index.ts';
+import type { WriterUsage } from '#workers/writer/watchdog.ts';
 import type { Batch, Execution, SequencedWriter, StepDone } from './sequencer.ts';
-import type { WriterUsage } from './watchdog.ts';
 
 /** The leader's calls of `Writer`, made asynchronous. `done` is not called if the process dies. */
 export interface ExecutingWriter {

@@ -5,9 +5,9 @@ import type { ScheduledBackups } from '#backup/scheduled/scheduled-backups.ts';
 import type { Webhook } from '#cdc/webhook.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
-import type { Maintenance } from '#server/maintenance/maintenance.ts';
 import type { RestoreAtStart, RestoreLoop } from '#server/recovery/restore-at-start.ts';
 import type { Sample } from '#telemetry/exposition.ts';
+import type { Maintenance } from './maintenance.ts';
 
 /** What there is of it. */
 export interface OwnWorkParts {

@@ -23,12 +23,12 @@ import { RaftNumbers } from '#replication/raft-metrics.ts';
 import { newestTimeMs } from '#replication/raft-start.ts';
 import { ReadRounds } from '#replication/read-rounds.ts';
 import { WritePath } from '#replication/write-path.ts';
-import { DiskGuard } from '#server/disk/disk-guard.ts';
-import { Quota } from '#server/disk/quota.ts';
-import { Maintenance } from '#server/maintenance/maintenance.ts';
+import { DiskGuard } from '#server/disk/disk-monitor.ts';
+import { Quota } from '#server/disk/disk-space.ts';
 import { Snapshots } from '#snapshot/snapshots.ts';
 import { Transactions } from '#transactions/transactions.ts';
 import { OwnWork } from './background-tasks.ts';
+import { Maintenance } from './maintenance.ts';
 import type { NodeLoopOptions, Opened } from './node-loop-options.ts';
 
 /** The joined parts, once all are open. */

@@ -5,7 +5,7 @@ import type { AuditState } from '#audit/audit-log.ts';
 import { votingNames } from '#cluster/membership/members.ts';
 import type { NodeNumbers } from '#http/backend.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import { diskSamples } from '#server/disk/disk-metrics.ts';
+import { diskSamples } from '#server/disk/disk-monitor.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { ProcessNumbers } from '#telemetry/process-metrics.ts';
 import type { RefusedFor } from '#transport/transport.ts';

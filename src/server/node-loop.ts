@@ -21,11 +21,9 @@ import type { Message } from '#raft/message.ts';
 import { type NodeId, nodeId } from '#raft/node-id.ts';
 import type { SoftState } from '#raft/ready.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
-import type { StepDownRequest } from '#server/api/cluster-rpc.ts';
-import type { ViewPush } from '#server/api/node-rpc.ts';
-import { serveApiServer } from '#server/api/node-service.ts';
+import type { StepDownRequest, ViewPush } from '#server/api/node-rpc.ts';
+import { serveApiServer, viewOf } from '#server/api/node-service.ts';
 import { Permits } from '#server/api/permits.ts';
-import { viewOf } from '#server/api/view.ts';
 import { ProcessNumbers } from '#telemetry/process-metrics.ts';
 import { linkFields } from '#transport/link-fields.ts';
 import type {

@@ -32,7 +32,7 @@ import {
 } from '#server/admin/admin-rpc.ts';
 import type { Audited } from '#server/admin/audited.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
-import { recordAudit, reloadAuthFile } from '#server/api/users-rpc.ts';
+import { recordAudit, reloadAuthFile } from '#server/api/node-rpc.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { OpenedNodeLoop } from './open-node-loop.ts';
 

@@ -13,11 +13,11 @@ import { addressText, type NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import {
   forgetBootstrap,
+  peersFilePath,
   readBootstrap,
   readIdentity,
   readPrivateText,
 } from '#data-directory/node-files.ts';
-import { peersFilePath } from '#data-directory/peers-file-path.ts';
 import { openPeerMaterial } from '#data-directory/tls-material.ts';
 import { takeNodeLock } from '#db/storage/node-lock.ts';
 import { closingOnFailure } from '#io/closing-on-failure.ts';
@@ -27,7 +27,7 @@ import { openAdmin } from '#server/admin/open-admin.ts';
 import { ApiServers } from '#server/api/api-servers.ts';
 import { bindAddress, type ListeningHandle } from '#server/api/listening-handle.ts';
 import { type ApiServerStart, pushCertificates, pushDenied } from '#server/api/node-rpc.ts';
-import { freeReserveForStart } from '#server/disk/disk-guard.ts';
+import { freeReserveForStart } from '#server/disk/disk-monitor.ts';
 import { prepareRestore } from '#server/recovery/restore-at-start.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { endsOfPeer } from '#tls/certificate-expiry.ts';
@@ -37,10 +37,9 @@ import { OwnKnocks } from '#transport/tls-self-test.ts';
 import { version } from '#version.ts';
 import type { OpenWriter } from '#workers/writer/writer-process.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
-import { refuseAuthorityKeys } from './authority-keys.ts';
 import { NodeUsers } from './node-users.ts';
 import { type OpenedNodeLoop, openNodeLoop } from './open-node-loop.ts';
-import { requirePosture } from './require-posture.ts';
+import { refuseAuthorityKeys, requirePosture } from './startup-checks.ts';
 
 /** How long a stopping writer may take to close the database. */
 const writerStopMs = 10_000;
@@ -94,7 +93,7 @@ export const startNode = async (options: NodeOptions): Promise<RunningNode> => {
       directory: config.node.data,
       cluster: identity.cluster,
       foreignKeys: config.db.foreignKeys,
-      changeBytes: config.cdc?.keptBytes ?? 0,
+      changeBytes: config.cdc?.retentionBytes ?? 0,
     },
     log,
   );

@@ -10,8 +10,8 @@ import { goDurationText } from '#duration.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { ViewPush } from '#server/api/node-rpc.ts';
-import { looked } from '#server/disk/disk-metrics.ts';
-import type { DiskState } from '#server/disk/disk-watch.ts';
+import { looked } from '#server/disk/disk-monitor.ts';
+import type { DiskState } from '#server/disk/disk-space.ts';
 import type { Alarm } from '#telemetry/alarms.ts';
 
 /** What a status is made of. */
@@ -128,7 +128,7 @@ export const statusOf = (sources: StatusSources): Record<string, unknown> => {
     })),
     ...(sources.cdc === undefined ? {} : { cdc: sources.cdc }),
     ...(sources.backups === undefined ? {} : { backups: sources.backups }),
-    processes: { node: process.pid, writer: sources.writer, apiServers: sources.apiServers },
+    processes: { node: process.pid, writer: sources.writer, api_servers: sources.apiServers },
     disk: {
       level: sources.disk.level,
       free_bytes: sources.disk.freeBytes,

@@ -7,7 +7,7 @@ import type { Sample } from './exposition.ts';
 import { Histogram } from './histogram.ts';
 
 /** What a process is for. */
-export type ProcessKind = 'node' | 'writer' | 'apiServer' | 'reader';
+export type ProcessKind = 'node' | 'writer' | 'api' | 'reader';
 
 /** Often enough to see what holds a process up, too seldom to cost anything. */
 const timerMs = 100;

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { FairQueue, type QueuedWrite } from '#replication/fair-queue.ts';
-import { Watchdog } from '#replication/watchdog.ts';
+import { Watchdog } from '#workers/writer/watchdog.ts';
 
 const limit = { ms: 5000, name: 'db.writeTimeoutMs' };
 

@@ -2,10 +2,10 @@
 // taken for each other.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import * as apiServerAdminChannel from '#server/api/cluster-rpc.ts';
+import * as apiServerAdminChannel from '#server/api/node-rpc.ts';
 import * as apiServerChannel from '#server/api/node-rpc.ts';
-import * as queriesChannel from '#server/api/queries-rpc.ts';
-import * as usersChannel from '#server/api/users-rpc.ts';
+import * as queriesChannel from '#server/api/node-rpc.ts';
+import * as usersChannel from '#server/api/node-rpc.ts';
 import * as snapshotChannel from '#snapshot/snapshot-rpc.ts';
 import * as readerChannel from '#workers/reader/reader-rpc.ts';
 import * as writerChannel from '#workers/writer/writer-rpc.ts';

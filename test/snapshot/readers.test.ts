@@ -16,7 +16,7 @@ const openPool = (t: TestContext, directory: string): ReaderPool => {
     directory,
     readersMax: 2,
     now: () => performance.now(),
-    log: createLogger('fatal', 'json', { node: 'a', part: 'apiServer' }),
+    log: createLogger('fatal', 'json', { node: 'a', part: 'api' }),
   });
   t.after(() => pool.close());
   return pool;

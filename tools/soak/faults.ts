@@ -58,7 +58,7 @@ const killPart = async (stage: Stage): Promise<string> => {
   const [part, pid] =
     stage.below(2) === 0
       ? ['writer', processes.writer.pid]
-      : ['apiServer', processes.apiServers.pids[0] ?? 0];
+      : ['api', processes.api_servers.pids[0] ?? 0];
   if (pid !== 0) process.kill(pid, 'SIGKILL');
   return `${part} of ${named(at)}`;
 };

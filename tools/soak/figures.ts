@@ -7,7 +7,7 @@ const pageBytes = 4096;
 const mib = 1024 * 1024;
 
 /** What a process of a node is for. */
-export type Kind = 'node' | 'writer' | 'apiServer' | 'reader';
+export type Kind = 'node' | 'writer' | 'api' | 'reader';
 
 interface Sample {
   readonly atMs: number;
@@ -18,7 +18,7 @@ interface Sample {
 
 const kindOf = (command: string): Kind | undefined => {
   if (command.includes('writer-main')) return 'writer';
-  if (command.includes('api-server-main')) return 'apiServer';
+  if (command.includes('api-server-main')) return 'api';
   if (command.includes('reader-main')) return 'reader';
   return command.includes('main') && command.includes('run') ? 'node' : undefined;
 };
@@ -46,7 +46,7 @@ export class ProcessFigures {
   /** A Markdown table: for each kind and quarter of the run median and maximum. */
   table(): string {
     const last = Math.max(...this.#samples.map(({ atMs }) => atMs));
-    const rows = (['node', 'writer', 'apiServer', 'reader'] as const).map((kind) => {
+    const rows = (['node', 'writer', 'api', 'reader'] as const).map((kind) => {
       const of = this.#samples.filter((sample) => sample.kind === kind);
       const quarters = [0, 1, 2, 3].map((quarter) =>
         of.filter(({ atMs }) => Math.min(3, Math.floor((atMs / last) * 4)) === quarter),

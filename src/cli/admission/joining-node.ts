@@ -13,7 +13,7 @@ import {
 } from '#cli/atomic-directory.ts';
 import { type NodeDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { JoinAnswer } from '#cluster/join/join-messages.ts';
-import { foreignKeysIn } from '#config/joined-settings.ts';
+import { foreignKeysIn } from '#config/config.ts';
 import { identityFileName, identityFrom, identityText } from '#data-directory/identity-file.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';

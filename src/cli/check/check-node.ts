@@ -17,8 +17,8 @@ import type { NodeEffects } from '#io/effects.ts';
 import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
 import { requirePrivate } from '#io/private-path.ts';
 import { recoverSegments } from '#log/recover-log.ts';
-import { refuseAuthorityKeys } from '#server/authority-keys.ts';
 import { refuseWeakening } from '#server/environment.ts';
+import { refuseAuthorityKeys } from '#server/startup-checks.ts';
 import { ageOf, endsOfHttps, endsOfPeer, endText, type FileEnd } from '#tls/certificate-expiry.ts';
 
 /** One line: what was looked at and what came of it. */

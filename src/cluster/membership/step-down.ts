@@ -7,7 +7,7 @@ import type { NodeId } from '#raft/node-id.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Refusal } from '#raft/ready.ts';
 import type { ConsensusDriver } from '#replication/raft-driver.ts';
-import type { StepDownRequest } from '#server/api/cluster-rpc.ts';
+import type { StepDownRequest } from '#server/api/node-rpc.ts';
 import type { Transport } from '#transport/transport.ts';
 
 const lookEveryMs = 10;

@@ -5,7 +5,7 @@
 import { isNodeName, type NodeName } from '#identity/node-name.ts';
 import { nodeId } from '#raft/node-id.ts';
 import type { Raft } from '#raft/raft.ts';
-import type { DiskGuard } from '#server/disk/disk-guard.ts';
+import type { DiskGuard } from '#server/disk/disk-monitor.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Transport } from '#transport/transport.ts';
 import { peerCalls } from './peer-calls.ts';

@@ -11,7 +11,7 @@ import { jsonBytes, jsonOfPlainRows, jsonReal, jsonString, textFromBytes } from 
 export interface ResultBounds {
   readonly rowsMax: number;
   readonly bytesMax: number;
-  /** They come from `db.rowsMax` and `db.bytesMax`, which the error then names. */
+  /** They come from `db.maxRows` and `db.maxBytes`, which the error then names. */
   readonly areSettings?: boolean;
 }
 

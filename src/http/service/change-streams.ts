@@ -31,7 +31,7 @@ const textOf = ({ index, timeMs }: EntryChanges, events: readonly string[]): str
 
 const gone = (through: number): CodedError =>
   new CodedError('changes_gone', `changes up to entry ${through} are not kept here any more`, {
-    hint: 'Read the tables again, then ask without from, or raise cdc.keptBytes.',
+    hint: 'Read the tables again, then ask without from, or raise cdc.retentionBytes.',
   });
 
 export class ChangeStreams {

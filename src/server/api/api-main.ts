@@ -41,18 +41,20 @@ import { ApiServerBackend } from './node-client.ts';
 import {
   type ApiServerStart,
   type ApiServerStarted,
+  apiServerQueries,
   drainFront,
+  killInFront,
   pingApiServer,
   pushCertificates,
   pushDenied,
   pushView,
+  recordAudit,
   reloadApiServer,
+  replaceUsers,
   sampleApiServer,
   serveForwarded,
   startApiServer,
 } from './node-rpc.ts';
-import { apiServerQueries, killInFront } from './queries-rpc.ts';
-import { recordAudit, replaceUsers } from './users-rpc.ts';
 
 /** How often connections are cut whose certificate has ended, and reads whose client has gone. */
 const sweepMs = 1000;
@@ -179,7 +181,7 @@ const openApiServer = async (
   });
   channel.serve(apiServerQueries, (_request, reply) => reply(apiServer.queries()));
   channel.serve(killInFront, ({ id }, reply) => reply(apiServer.kill(id)));
-  const numbers = new ProcessNumbers('apiServer', systemEffects.files, nowMs);
+  const numbers = new ProcessNumbers('api', systemEffects.files, nowMs);
   channel.serve(sampleApiServer, (_request, reply) => {
     const readersMemory = residentSamples('reader', readers.pids(), systemEffects.files);
     reply([...apiServer.samples(), ...numbers.samples(), ...readersMemory]);
@@ -255,7 +257,7 @@ channel.serve(startApiServer, (start, reply) => {
   collectLessOften();
   const log = createLogger(start.logLevel, start.logFormat, {
     node: start.name,
-    part: 'apiServer',
+    part: 'api',
   });
   openApiServer(start, channel, log).then(
     (opened) => {

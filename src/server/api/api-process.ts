@@ -19,10 +19,10 @@ import {
   pushDenied,
   pushView,
   reloadApiServer,
+  replaceUsers,
   startApiServer,
   type ViewPush,
 } from './node-rpc.ts';
-import { replaceUsers } from './users-rpc.ts';
 
 /**
  * Seconds without an answer: no turn of an API server takes one, and a leader's API server serves

@@ -21,8 +21,14 @@ import {
   startApiServerProcess,
 } from './api-process.ts';
 import type { ListeningHandle } from './listening-handle.ts';
-import { type ApiServerStart, sampleApiServer, serveForwarded, type ViewPush } from './node-rpc.ts';
-import { apiServerQueries, killInFront } from './queries-rpc.ts';
+import {
+  type ApiServerStart,
+  apiServerQueries,
+  killInFront,
+  sampleApiServer,
+  serveForwarded,
+  type ViewPush,
+} from './node-rpc.ts';
 
 const restartPauseMs = 200;
 /** Half of the cores that the node and the writer leave free, between one and eight. */

@@ -20,28 +20,28 @@ import { ReadGate } from '#replication/read-gate.ts';
 import type { TransactionReply } from '#transactions/transactions.ts';
 import type { ReaderPool } from '#workers/reader/reader-pool.ts';
 import {
+  type ApiServerStart,
+  abandonQuery,
   beginWork,
   consistencyReport,
   endWork,
+  forward,
+  killQuery,
+  listQueries,
   nodeNumbers,
   nodeStatus,
   probeNodes,
+  propose,
+  readIndex,
   reapDisk,
+  reloadAuthFile,
   removeMember,
   stepDown,
   takeSnapshot,
-  type WorkKind,
-} from './cluster-rpc.ts';
-import {
-  type ApiServerStart,
-  forward,
-  propose,
-  readIndex,
   transact,
   type ViewPush,
+  type WorkKind,
 } from './node-rpc.ts';
-import { abandonQuery, killQuery, listQueries } from './queries-rpc.ts';
-import { reloadAuthFile } from './users-rpc.ts';
 
 /** A running node pushes its view every 20 ms. */
 const nodeSilenceMs = 30_000;

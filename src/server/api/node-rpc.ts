@@ -1,7 +1,19 @@
 // What the node and its API servers say to each other.
+import type { AuditEvent } from '#audit/audit-event.ts';
+import type { UsersReply } from '#auth/auth-file-watcher.ts';
+import type { Permission } from '#auth/principal.ts';
 import type { Applied, ErrorCode } from '#errors.ts';
-import type { BackendProposal, LeaderView, NodeView } from '#http/backend.ts';
+import type {
+  BackendProposal,
+  LeaderView,
+  NodeNumbers,
+  NodeView,
+  ReapReply,
+  RunningQuery,
+  SnapshotReply,
+} from '#http/backend.ts';
 import type { QueueSettings } from '#http/queue/write-queue.ts';
+import type { KillVerdict } from '#http/service/running-requests.ts';
 import {
   bytesCodec,
   type ChannelCodec,
@@ -11,13 +23,19 @@ import {
   jsonCodec,
   type Method,
 } from '#ipc/channel.ts';
-import type { BackendRefusal, ProposeReply, ReadIndexReply } from '#protocol/backend.ts';
+import type {
+  BackendRefusal,
+  ClusterNode,
+  DoneReply,
+  ProposeReply,
+  ReadIndexReply,
+  ReportReply,
+} from '#protocol/backend.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
 import { noBytes, WireReader, WireWriter, wireType } from '#protocol/wire.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { CertificateEnd } from '#tls/certificate-expiry.ts';
 import type { TransactionReply, TransactionStep } from '#transactions/transactions.ts';
-import type { UsersStart } from './users-rpc.ts';
 
 /** One writer for all: the link copies what it is lent, and no encoding calls another one. */
 const scratch = new WireWriter();
@@ -390,4 +408,153 @@ export const forward: Method<ApiServerForward, ApiServerForwarded> = {
   kind: 12,
   request: forwardCodec,
   reply: forwardedCodec,
+};
+
+// What API servers ask their node now and then: how the cluster is, administration, and leave for
+// work of which a node does little at once. Kinds of messages are shared with
+// api-server-channel.ts: 13 to 18 and from 21 on are here.
+
+/** API server to node: probe all members. */
+export const probeNodes: Method<
+  { readonly replicas: boolean; readonly timeoutMs: number },
+  readonly ClusterNode[]
+> = { kind: 13, request: jsonCodec(), reply: jsonCodec() };
+
+/** API server to node: its part of /status. */
+export const nodeStatus: Method<undefined, Record<string, unknown>> = {
+  kind: 14,
+  request: emptyCodec,
+  reply: jsonCodec(),
+};
+
+/** A wish for another leader: a node's name, empty for any, and how long to wait for it. */
+export interface StepDownRequest {
+  readonly to: string;
+  readonly waitMs: number;
+}
+
+/** API server to node: hand leadership over. */
+export const stepDown: Method<StepDownRequest, DoneReply> = {
+  kind: 15,
+  request: jsonCodec(),
+  reply: jsonCodec(),
+};
+
+/** Work of which a node does little at once. */
+export type WorkKind = 'backup' | 'load';
+
+/** API server to node: may one more begin? */
+export const beginWork: Method<{ readonly kind: WorkKind }, { readonly granted: boolean }> = {
+  kind: 17,
+  request: jsonCodec(),
+  reply: jsonCodec(),
+};
+
+/** API server to node: one that was granted is over. */
+export const endWork: ChannelEvent<{ readonly kind: WorkKind }> = { kind: 18, value: jsonCodec() };
+
+/** API server to node: make what is applied durable, trim the log. */
+export const takeSnapshot: Method<{ readonly trailing: number }, SnapshotReply> = {
+  kind: 19,
+  request: jsonCodec(),
+  reply: jsonCodec(),
+};
+
+/** API server to node: remove a member. */
+export const removeMember: Method<{ readonly name: string }, DoneReply> = {
+  kind: 21,
+  request: jsonCodec(),
+  reply: jsonCodec(),
+};
+
+/** API server to node: tidy up the disk. */
+export const reapDisk: Method<undefined, ReapReply> = {
+  kind: 22,
+  request: emptyCodec,
+  reply: jsonCodec(),
+};
+
+/** API server to node: what the node and all its API servers have counted. */
+export const nodeNumbers: Method<undefined, NodeNumbers> = {
+  kind: 16,
+  request: emptyCodec,
+  reply: jsonCodec(),
+};
+
+/**
+ * API server to node: how replicas compare; `check` asks for a content check, waited for so long.
+ */
+export const consistencyReport: Method<
+  { readonly check: boolean; readonly waitMs: number },
+  ReportReply
+> = { kind: 30, request: jsonCodec(), reply: jsonCodec() };
+
+// What node and API servers say to each other about requests that are under way. Goes over the same
+// pipe as the rest: its numbers start at 50.
+
+/** API server to node: what all API servers have under way. */
+export const listQueries: Method<undefined, readonly RunningQuery[]> = {
+  kind: 50,
+  request: emptyCodec,
+  reply: jsonCodec(),
+};
+
+/** API server to node: end a request. */
+export const killQuery: Method<{ readonly id: string }, DoneReply> = {
+  kind: 51,
+  request: jsonCodec(),
+  reply: jsonCodec(),
+};
+
+/** Node to API server: what it has under way. */
+export const apiServerQueries: Method<undefined, readonly RunningQuery[]> = {
+  kind: 52,
+  request: emptyCodec,
+  reply: jsonCodec(),
+};
+
+/** Node to API server: end a request, if it has it. */
+export const killInFront: Method<{ readonly id: string }, KillVerdict> = {
+  kind: 53,
+  request: jsonCodec(),
+  reply: jsonCodec(),
+};
+
+/** API server to node: nobody waits for this query, which the leader has. */
+export const abandonQuery: ChannelEvent<{ readonly id: string }> = { kind: 54, value: jsonCodec() };
+
+// What the node and its API servers say to each other about users and what they did. Goes over the
+// same pipe as the rest: its numbers start at 40.
+
+/** What an API server needs to know users by. */
+export interface UsersStart {
+  /** The text of the auth file. */
+  readonly authText: string;
+  /** `compat.plaintextPasswords`. */
+  readonly plaintextPasswords: boolean;
+  /** What the user `*` may hold: health, and what `insecure.anonymous` names. */
+  readonly anonymousPermissions: readonly Permission[];
+  /** `audit.onFailure` is `refuse`. */
+  readonly auditRefuses: boolean;
+}
+
+/** Node to API server: the text of the auth file, to be taken as a whole or not at all. */
+export const replaceUsers: Method<{ readonly text: string }, UsersReply> = {
+  kind: 40,
+  request: jsonCodec(),
+  reply: jsonCodec(),
+};
+
+/** API server to node: keep something in the audit log; the answer comes when it is durable. */
+export const recordAudit: Method<AuditEvent, { readonly durable: boolean }> = {
+  kind: 42,
+  request: jsonCodec(),
+  reply: jsonCodec(),
+};
+
+/** API server to node: read the auth file again, for all API servers. */
+export const reloadAuthFile: Method<{ readonly requestId: string }, UsersReply> = {
+  kind: 41,
+  request: jsonCodec(),
+  reply: jsonCodec(),
 };

@@ -1,5 +1,5 @@
 // What an API server may ask of its node, method by method.
-
+import { type Members, votingNames } from '#cluster/membership/members.ts';
 import type { MembershipChanges } from '#cluster/membership/membership-changes.ts';
 import { type HandOver, stepDown } from '#cluster/membership/step-down.ts';
 import {
@@ -10,31 +10,40 @@ import {
   probeMembers,
 } from '#cluster/peers/peer-calls.ts';
 import { CodedError } from '#errors.ts';
-import type { NodeNumbers } from '#http/backend.ts';
+import type { LeaderView, NodeNumbers, RunningQuery } from '#http/backend.ts';
 import type { Channel } from '#ipc/channel.ts';
-import type { BackendRefusal, ReadIndexReply, ReportReply } from '#protocol/backend.ts';
+import type { BackendRefusal, DoneReply, ReadIndexReply, ReportReply } from '#protocol/backend.ts';
 import { notLeader, refused, type WriteReply } from '#protocol/write-request.ts';
+import type { Raft } from '#raft/raft.ts';
+import type { LeaderContact } from '#replication/leader-contact.ts';
 import type { LogCompactor } from '#replication/log-compactor.ts';
 import type { ReadRounds } from '#replication/read-rounds.ts';
+import type { Sequencer } from '#replication/sequencer.ts';
 import type { WritePath } from '#replication/write-path.ts';
 import type { Transactions } from '#transactions/transactions.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
+import type { ApiServers } from './api-servers.ts';
 import {
+  abandonQuery,
   beginWork,
   consistencyReport,
   endWork,
+  forward,
+  killQuery as killQueryMethod,
+  listQueries,
   nodeNumbers,
   nodeStatus,
   probeNodes,
+  propose,
+  readIndex,
   reapDisk,
   removeMember,
   stepDown as stepDownMethod,
   takeSnapshot,
-} from './cluster-rpc.ts';
-import { forward, propose, readIndex, transact } from './node-rpc.ts';
+  transact,
+  type ViewPush,
+} from './node-rpc.ts';
 import type { Permits } from './permits.ts';
-import { killQuery, type QueriesContext, runningQueries } from './queries.ts';
-import { abandonQuery, killQuery as killQueryMethod, listQueries } from './queries-rpc.ts';
 
 /** What answers need of the node. */
 export interface ServeApiServerContext {
@@ -113,7 +122,7 @@ export const serveApiServer = (channel: Channel, context: ServeApiServerContext)
     void runningQueries(context.queries()).then(reply);
   });
   channel.serve(killQueryMethod, ({ id }, reply) => {
-    void killQuery(id, context.queries()).then(reply);
+    void killRunningQuery(id, context.queries()).then(reply);
   });
   channel.serve(nodeStatus, (_request, reply) => reply(context.status()));
 };
@@ -131,3 +140,105 @@ const answered =
     const whole = hint === undefined ? message : `${message}. ${hint}`;
     reply({ ...refused(error.code, whole), applied });
   };
+
+// What a node's API servers have under way, and how one of it is ended: by the API server that has
+// it, or here, when it is queued or executing. What is in the log is not ended by anybody.
+
+/** Where requests may be. */
+export interface QueriesContext {
+  readonly apiServers: ApiServers | undefined;
+  readonly sequencer: Sequencer;
+  /** Where the leader is asked, as a sentence has it; empty: unknown. */
+  readonly leader: string;
+}
+
+/** What a client hears whose write was ended before the log had it. */
+const killedWrite: BackendRefusal = refused(
+  'killed',
+  'somebody who may (permission kill) ended this write before it was in the log',
+);
+
+/** What all API servers have under way. */
+export const runningQueries = async ({
+  apiServers,
+  sequencer,
+}: QueriesContext): Promise<readonly RunningQuery[]> => {
+  const running = (await apiServers?.queries()) ?? [];
+  const executing = sequencer.running?.requestId;
+  return running.map((query) =>
+    query.state === 'proposed' && query.id === executing ? { ...query, state: 'executing' } : query,
+  );
+};
+
+/** Ends a request of this node. */
+export const killRunningQuery = async (id: string, context: QueriesContext): Promise<DoneReply> => {
+  const verdicts = (await context.apiServers?.kill(id)) ?? [];
+  if (verdicts.includes('killed')) return { kind: 'done' };
+  if (verdicts.includes('proposed')) {
+    const ended = context.sequencer.cancel(id, killedWrite);
+    return ended ? { kind: 'done' } : refused('not_killable', inTheLog);
+  }
+  if (verdicts.includes('forwarded')) {
+    const there = context.leader === '' ? '' : ` (${context.leader})`;
+    return refused('not_killable', `The leader${there} runs this request: end it there, by its id`);
+  }
+  return refused('not_found', 'No request of this id is under way at this node');
+};
+
+const inTheLog =
+  'The write is in the log: it is applied as soon as it is committed, and its client hears of it';
+
+// How the node stands, as its API servers are told.
+
+/** What a view is made of. */
+export interface ViewSources {
+  readonly raft: Raft;
+  readonly self: string;
+  readonly members: Members;
+  readonly contact: LeaderContact;
+  readonly appliedIndex: number;
+  readonly schemaIndex: number;
+  readonly ready: boolean;
+  readonly quarantined: boolean;
+  readonly catchingUp: boolean;
+  readonly generation: number;
+}
+
+const roles = {
+  follower: 'follower',
+  'pre-candidate': 'candidate',
+  candidate: 'candidate',
+  leader: 'leader',
+} as const;
+
+const leaderView = (name: string, members: Members): LeaderView | undefined => {
+  const record = members.record(name);
+  return record === undefined
+    ? undefined
+    : { name, apiUrl: record.apiUrl, peerAddress: record.peerAddress };
+};
+
+/** The view at this moment. */
+export const viewOf = (sources: ViewSources): ViewPush => {
+  const { raft, self, members, contact, appliedIndex } = sources;
+  const { role, term, leader } = raft.softState;
+  const { atMs, leaderContactMs, dataAgeMs, inheritedIndex } = contact.ages(appliedIndex);
+  return {
+    atMs,
+    role: roles[role],
+    voter: votingNames(raft.membership).has(self),
+    term,
+    leader: leader === undefined ? undefined : leaderView(leader, members),
+    commitIndex: raft.commitIndex,
+    appliedIndex,
+    schemaIndex: sources.schemaIndex,
+    leaderContactMs,
+    dataAgeMs,
+    inheritedIndex,
+    // Or a restart of one node after the other would go on while this one waits for its snapshot.
+    ready: sources.ready && !contact.isReturning,
+    quarantined: sources.quarantined,
+    catchingUp: sources.catchingUp,
+    generation: sources.generation,
+  };
+};

@@ -1,13 +1,17 @@
 // Replaces a committed entry that no writer can finish, on a majority of the nodes, by one that
 // only records an error. The other nodes notice that their log differs, and install a snapshot.
-
 import { votingNames } from '#cluster/membership/members.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { entryDigest } from '#log/entry-digest.ts';
+import type { Command } from '#protocol/command.ts';
+import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
+import { decodeLoadStep, encodeLoadStep, isLoadStep } from '#protocol/load-step.ts';
+import { isMaintenance } from '#protocol/maintenance-codec.ts';
+import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 import type { Entry } from '#raft/entry.ts';
 import { logIndex } from '#raft/log-index.ts';
-import { isNeutral, neutralEntry } from './neutral-entry.ts';
+import { recordedError } from '#sql/statement-text.ts';
 import { rewriteLog } from './rewrite-log.ts';
 import type { StoppedNode } from './stopped-node.ts';
 
@@ -104,3 +108,34 @@ export const neutralize = async (plan: NeutralizePlan, files: FileSystem): Promi
     );
   }
 };
+
+// What takes the place of an entry that no writer can finish: same place, time, seed and user.
+
+const nothing = recordedError('an operator neutralized this entry: nothing of it was applied');
+
+const onlyAnError = (of: Pick<Command, 'schemaIndex' | 'user' | 'requestId'>): Buffer =>
+  encodeCommand({
+    ...{ schemaIndex: of.schemaIndex, user: of.user, requestId: of.requestId },
+    ...{ transaction: false, changesSchema: false },
+    texts: [nothing],
+    statements: [{ text: 0, positional: [], named: [] }],
+  });
+
+const neutralOf = (bytes: Uint8Array): Uint8Array => {
+  if (isMaintenance(bytes)) return onlyAnError({ schemaIndex: 0, user: '', requestId: '' });
+  if (isLoadStep(bytes)) {
+    // Its pieces go with it.
+    const { load, user, requestId } = decodeLoadStep(bytes);
+    return encodeLoadStep({ kind: 'abandon', load, user, requestId });
+  }
+  return onlyAnError(decodeCommand(bytes));
+};
+
+/** The neutral form of an entry of the kind `command`. */
+export const neutralEntry = (entry: Entry): Entry => {
+  const { timeMs, seed, command } = decodeProposal(entry.data);
+  return { ...entry, data: encodeProposal({ timeMs, seed, command: neutralOf(command) }) };
+};
+
+export const isNeutral = (entry: Entry): boolean =>
+  Buffer.compare(neutralEntry(entry).data, entry.data) === 0;

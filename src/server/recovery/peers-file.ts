@@ -3,7 +3,7 @@
 // renamed to peers.info; what it does is what `stockade recover` does.
 import { join } from 'node:path';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
-import { peersFilePath } from '#data-directory/peers-file-path.ts';
+import { peersFilePath } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { readPrivateFile } from '#io/private-path.ts';

@@ -18,8 +18,7 @@ import { endWithParent } from '#ipc/orphan-guard.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import { ProcessNumbers } from '#telemetry/process-metrics.ts';
 import { backgroundCheckpointer } from './background-checkpoint.ts';
-import { maintainedSamples } from './maintained-samples.ts';
-import { capturedSamples, WriterNumbers } from './writer-metrics.ts';
+import { capturedSamples, maintainedSamples, WriterNumbers } from './writer-metrics.ts';
 import {
   applyEntries,
   beginHeld,

@@ -10,9 +10,9 @@ import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { processorMsOf, residentBytesOf } from '#io/proc-text.ts';
 import type { Child } from '#ipc/child.ts';
-import type { WriterUsage } from '#replication/watchdog.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
+import type { WriterUsage } from './watchdog.ts';
 import { type OpenWriter, spawnWriter, WriterProcess } from './writer-process.ts';
 import type { WriterStart } from './writer-rpc.ts';
 

@@ -144,7 +144,7 @@ test('rows and bytes beyond a bound are an error, never a cut result', (t) => {
   const { reader } = opened(t);
   assert.equal(
     queried(reader, ['SELECT a FROM t', 'SELECT 1 AS one'], { rowsMax: 1 }),
-    '[{"error":"result too large: more than 1 rows; select less, or raise db.rowsMax"},{"columns":["one"],"types":["integer"],"values":[[1]]}]',
+    '[{"error":"result too large: more than 1 rows; select less, or raise db.maxRows"},{"columns":["one"],"types":["integer"],"values":[[1]]}]',
   );
   assert.match(queried(reader, ['SELECT a FROM t'], { rowsMax: 2 }), /\[\[1\],\[2\]\]/);
   // Bytes are those of UTF-8: three for each of these.

@@ -89,7 +89,7 @@ test('a node that was used has a number for every family, but for what has not h
   assert.deepEqual(samplesOf(text, refused), [
     `${refused}{port="api",reason="handshake"} ${before + 1}`,
   ]);
-  for (const kind of ['node', 'writer', 'apiServer', 'reader']) {
+  for (const kind of ['node', 'writer', 'api', 'reader']) {
     assert.ok(
       numberOf(text, `stockade_process_resident_memory_bytes{process="${kind}"}`) > 1e7,
       kind,

@@ -26,7 +26,7 @@ const statusOf = (name: string): Promise<number> =>
 /** Process ids of the API servers, as /status shows them. */
 const apiServers = async (): Promise<readonly number[]> => {
   const { json } = await cluster.ask(0, '/status');
-  return (json as { processes: { apiServers: { pids: number[] } } }).processes.apiServers.pids;
+  return (json as { processes: { api_servers: { pids: number[] } } }).processes.api_servers.pids;
 };
 
 test('a user that is added to the file can log in, one that is removed cannot', async () => {

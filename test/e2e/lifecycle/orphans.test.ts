@@ -17,7 +17,7 @@ const runs = (pid: number): boolean => {
   }
 };
 
-for (const killed of ['node', 'apiServer']) {
+for (const killed of ['node', 'api']) {
   test(`a reader that is busy for ever ends with its ${killed}`, {
     skip: process.platform !== 'linux',
   }, async (t) => {

@@ -86,7 +86,7 @@ test('an API server counts requests by route and status, refusals by code, and w
     'stockade_raft_lag_entries 3',
     'stockade_raft_leader_contact_seconds 0.25',
     'stockade_raft_proposals_in_flight 3',
-    'stockade_process_restarts_total{process="apiServer"} 2',
+    'stockade_process_restarts_total{process="api"} 2',
     'stockade_process_restarts_total{process="writer"} 1',
   ]) {
     assert.ok(answer.text.includes(`\n${line}\n`), `${line} in\n${answer.text}`);

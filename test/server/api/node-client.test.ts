@@ -38,7 +38,7 @@ const unanswered = (context: TestContext, nowMs: () => number): ApiServerBackend
     doubleQuotedStrings: false,
     readersMax: 1,
     now: nowMs,
-    log: createLogger('error', 'json', { node: 'n1', part: 'apiServer' }),
+    log: createLogger('error', 'json', { node: 'n1', part: 'api' }),
   });
   context.after(() => {
     readers.close();

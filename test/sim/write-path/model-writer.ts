@@ -11,9 +11,9 @@ import {
   Sequencer,
   type StepDone,
 } from '#replication/sequencer.ts';
-import type { WriterUsage } from '#replication/watchdog.ts';
 import { type Life, runIn, type SimNode } from '#test/sim/sim-node.ts';
 import type { World } from '#test/sim/world.ts';
+import type { WriterUsage } from '#workers/writer/watchdog.ts';
 import {
   type Command,
   decodeCommand,

@@ -31,7 +31,7 @@ const openPool = (t: TestContext, readersMax: number): ReaderPool => {
     readersMax,
     now: () => performance.now(),
     residentBytes: (pid) => residentBytesOf(pid, systemEffects.files),
-    log: createLogger('error', 'json', { node: 'test', part: 'apiServer' }),
+    log: createLogger('error', 'json', { node: 'test', part: 'api' }),
   });
   t.after(() => {
     pool.close();

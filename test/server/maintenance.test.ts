@@ -3,10 +3,9 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { MaintenanceKind } from '#protocol/maintenance-codec.ts';
 import { encodeOutcome } from '#protocol/outcome.ts';
-import { againMs, maintainedBytesMax } from '#server/maintenance/bounds.ts';
-import { Maintenance } from '#server/maintenance/maintenance.ts';
+import { againMs, Maintenance, maintainedBytesMax } from '#server/maintenance.ts';
 import type { Sample } from '#telemetry/exposition.ts';
-import { maintainedSamples } from '#workers/writer/maintained-samples.ts';
+import { maintainedSamples } from '#workers/writer/writer-metrics.ts';
 
 const dayMs = 86_400_000;
 const noonMs = Date.UTC(2100, 0, 1, 12);

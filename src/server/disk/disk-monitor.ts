@@ -1,17 +1,27 @@
 // What a node does about a disk that fills up or does not answer: says it loudly, refuses writes,
 // holds its log, gives up leadership, frees the reserve; and takes everything back when it is over.
 
-import type { FileSystem } from '#io/file-system.ts';
+import { join } from 'node:path';
+import { databaseSizes, fileBytes } from '#db/storage/database-files.ts';
+import type { FileSystem, FileSystemSpace } from '#io/file-system.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
+import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import { handOverEveryMs, lookEveryMs, segmentsAhead } from './bounds.ts';
-import { type DiskState, DiskWatch, levelOf } from './disk-watch.ts';
-import { LogStall } from './log-stall.ts';
-import type { Quota } from './quota.ts';
-import { ReserveFile, reserveBytesOf } from './reserve-file.ts';
+import {
+  type DiskState,
+  DiskWatch,
+  handOverEveryMs,
+  levelOf,
+  lookEveryMs,
+  type Quota,
+  ReserveFile,
+  reserveBytesOf,
+  segmentsAhead,
+  stalledLooks,
+} from './disk-space.ts';
 
 /** What the guard works with. */
 export interface DiskGuardOptions {
@@ -283,4 +293,68 @@ export const freeReserveForStart = (files: FileSystem, directory: string): boole
   const space = files.space(directory);
   if (space.freeBytes >= reserveBytesOf(space)) return false;
   return new ReserveFile(files, directory).release();
+};
+
+// An append to the Raft log that is not on the disk for seconds: the disk does not answer, or has
+// no room for this user although it has some. Nothing fails then, and heartbeats need no disk: a
+// leader would keep its leadership, and no write of the cluster would end.
+
+/** Looks at the log of one node, whenever the disk is looked at. */
+export class LogStall {
+  readonly #waitsFor: () => number | undefined;
+  #oldest: number | undefined;
+  /** Looks in a row that found the same append: after a machine has stood still there was one. */
+  #looks = 0;
+
+  /** `waitsFor`: the number of the oldest append that is not durable, undefined when all are. */
+  constructor(waitsFor: () => number | undefined) {
+    this.#waitsFor = waitsFor;
+  }
+
+  /** Whether the last looks found an append that waits for too long. */
+  get isStalled(): boolean {
+    return this.#looks > stalledLooks;
+  }
+
+  /** Looks; what is held back on purpose (`held`) waits for nobody. */
+  look(held: boolean): void {
+    const oldest = held ? undefined : this.#waitsFor();
+    this.#looks = oldest === undefined ? 0 : oldest === this.#oldest ? this.#looks + 1 : 1;
+    this.#oldest = oldest;
+  }
+}
+
+// What lies on the disk of a node, looked at when somebody asks.
+
+/** Bytes of all files right in a directory; 0 for one that is gone meanwhile. */
+const bytesIn = (directory: string, files: FileSystem): number =>
+  files.list(directory).reduce((sum, name) => sum + fileBytes(join(directory, name), files), 0);
+
+/** A directory that cannot be looked at (a snapshot takes the database's place) is left out. */
+export const looked = (
+  look: () => Readonly<Record<string, number>>,
+): Readonly<Record<string, number>> => {
+  try {
+    return look();
+  } catch {
+    return {};
+  }
+};
+
+/** @param dataDirectory the node's data directory */
+export const diskSamples = (
+  dataDirectory: string,
+  { freeBytes, totalBytes }: FileSystemSpace,
+  files: FileSystem,
+): readonly Sample[] => {
+  const numbers = {
+    stockade_disk_free_bytes: freeBytes,
+    stockade_disk_total_bytes: totalBytes,
+    ...looked(() => ({ stockade_log_bytes: bytesIn(join(dataDirectory, 'raft'), files) })),
+    ...looked(() => {
+      const { databaseBytes, logBytes } = databaseSizes(dataDirectory, files);
+      return { stockade_database_bytes: databaseBytes, stockade_wal_bytes: logBytes };
+    }),
+  };
+  return Object.entries(numbers).map(([name, value]) => ({ name, labels: {}, value }));
 };

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { logIndex } from '#raft/log-index.ts';
 import { term } from '#raft/term.ts';
-import { neutralEntry } from '#server/recovery/neutral-entry.ts';
+import { neutralEntry } from '#server/recovery/neutralize.ts';
 import { commandEntry, execute, executed, temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 const request = [1, 2, 3].map((value) => `INSERT INTO u VALUES (${value})`);

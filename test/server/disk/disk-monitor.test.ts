@@ -5,10 +5,18 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
-import { DiskGuard, type DiskGuardOptions, freeReserveForStart } from '#server/disk/disk-guard.ts';
-import { type DiskLevel, levelOf } from '#server/disk/disk-watch.ts';
-import { Quota } from '#server/disk/quota.ts';
-import { ReserveFile, reserveFileName } from '#server/disk/reserve-file.ts';
+import {
+  DiskGuard,
+  type DiskGuardOptions,
+  freeReserveForStart,
+} from '#server/disk/disk-monitor.ts';
+import {
+  type DiskLevel,
+  levelOf,
+  Quota,
+  ReserveFile,
+  reserveFileName,
+} from '#server/disk/disk-space.ts';
 import { Alarms } from '#telemetry/alarms.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';

@@ -15,7 +15,7 @@ import { nodeId } from '#raft/node-id.ts';
 import type { Role, SoftState } from '#raft/ready.ts';
 import { term } from '#raft/term.ts';
 import { RaftNumbers } from '#replication/raft-metrics.ts';
-import { diskSamples } from '#server/disk/disk-metrics.ts';
+import { diskSamples } from '#server/disk/disk-monitor.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import { ProcessNumbers, residentSamples } from '#telemetry/process-metrics.ts';
 import { WriterNumbers } from '#workers/writer/writer-metrics.ts';

@@ -1,15 +1,27 @@
-// Periodic VACUUM and ANALYZE: the leader puts an entry into the log when it is time, and every
-// node does it there. When it was done last stands in the database, so a new leader goes on in
-// step.
-
+// How periodic maintenance is held in; docs/LIMITS.md has the numbers too.
 import type { ProposeReply } from '#protocol/backend.ts';
 import { encodeMaintenance, type MaintenanceKind } from '#protocol/maintenance-codec.ts';
 import { decodeOutcome, renderBits } from '#protocol/outcome.ts';
 import type { SubmittedWrite } from '#replication/write-path.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import { maintainedMetric, vacuumsSkippedIn } from '#workers/writer/maintained-samples.ts';
-import { againMs, lookEveryMs, maintainedBytesMax } from './bounds.ts';
+import { maintainedMetric, vacuumsSkippedIn } from '#workers/writer/writer-metrics.ts';
+
+const mib = 1024 * 1024;
+
+/**
+ * A larger database is left alone: all nodes stand still while they copy or read all of it, about a
+ * second for a hundred megabytes.
+ */
+export const maintainedBytesMax = 256 * mib;
+/** Whether it is time is looked at this often, by the leader. */
+export const lookEveryMs = 1000;
+/** Behind one that was refused or lost. */
+export const againMs = 60_000;
+
+// Periodic VACUUM and ANALYZE: the leader puts an entry into the log when it is time, and every
+// node does it there. When it was done last stands in the database, so a new leader goes on in
+// step.
 
 /** Between two of a kind, milliseconds; undefined: never. */
 export type MaintenanceIntervals = Readonly<Record<MaintenanceKind, number | undefined>>;

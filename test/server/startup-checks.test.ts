@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { createAuthority } from '#certs-tool/pki/authority.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
-import { refuseAuthorityKeys } from '#server/authority-keys.ts';
+import { refuseAuthorityKeys } from '#server/startup-checks.ts';
 import { cluster, issueHostile } from '#test/tls/hostile-certificates.ts';
 
 test('a key of a CA beside the certificates is refused; one that this user cannot read is passed over', (context) => {

@@ -1,12 +1,18 @@
 // Whether the key of a CA lies where a server can read it: whoever takes over the server could make
 // nodes and users with it.
+
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { dirname, join } from 'node:path';
 import type { NodeConfig } from '#config/config.ts';
+import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
+import type { NodeEffects } from '#io/effects.ts';
 import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
+import type { Logger } from '#telemetry/logger.ts';
 import { certificateBlocksIn } from '#tls/certificate.ts';
+import type { PeerMaterial } from '#tls/tls-options.ts';
+import { type OwnKnocks, type Probe, provePosture } from '#transport/tls-self-test.ts';
 
 const isKeyOf = (text: string, authorities: readonly X509Certificate[]): boolean => {
   // The certificate tool's own form for a key under a passphrase: only CA keys have it.
@@ -64,4 +70,52 @@ export const refuseAuthorityKeys = (
       });
     }
   }
+};
+
+// A node that starts knocks at its own peer port as a stranger would: whoever gets in stops the
+// start. Must run before anything is served.
+
+const described: Readonly<Record<Probe, string>> = {
+  'plain-tcp': 'plain TCP',
+  'no-certificate': 'no certificate',
+  'foreign-certificate': 'a foreign certificate',
+  'tls-1.2': 'TLS 1.2',
+};
+
+/** @throws CodedError `internal` when the port lets a stranger in or cannot be reached */
+export const requirePosture = async (
+  {
+    config,
+    effects,
+    log,
+  }: {
+    readonly config: NodeConfig;
+    readonly effects: NodeEffects;
+    readonly log: Logger;
+  },
+  { cluster, name }: DirectoryIdentity,
+  material: PeerMaterial,
+  port: number,
+  knocks: OwnKnocks,
+): Promise<void> => {
+  const probed = await provePosture({
+    host: config.peer.listen.host,
+    port,
+    cluster,
+    self: name,
+    material,
+    nowMs: effects.clock.wallMs(),
+    knocks,
+  });
+  await knocks.heard();
+  const wrong = probed.filter(({ outcome }) => outcome !== 'refused');
+  if (wrong.length === 0) {
+    const refused = probed.map(({ probe }) => described[probe]).join(', ');
+    log.info({ refused }, 'posture proved: the peer port refused this node as a stranger');
+    return;
+  }
+  const what = wrong.map(({ probe, outcome }) => `${probe} ${outcome}`).join(', ');
+  throw new CodedError('internal', `the peer port does not refuse strangers: ${what}`, {
+    hint: 'This node must not serve like this; report it as a security fault.',
+  });
 };

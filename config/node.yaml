@@ -43,8 +43,8 @@ cluster:
 #   Replicated: a node that differs from its cluster does not start.
 #   foreignKeys: false
 #   statementDeadlineMs: 30000
-#   rowsMax: 1000000
-#   bytesMax: 16777216
+#   maxRows: 1000000
+#   maxBytes: 16777216
 
 audit:
   # Without this file nothing is administered and nobody logs in.

@@ -92,7 +92,7 @@ groups:
           summary: The write-ahead log of {{ $labels.instance }} is not written back
           action: Reads that last for minutes hold it up; the node ends the oldest of them.
       - alert: StockadeHeldUp
-        expr: histogram_quantile(0.99, sum by (instance, process, le) (rate(stockade_process_loop_delay_seconds_bucket{process=~"node|API server"}[5m]))) > 0.5
+        expr: histogram_quantile(0.99, sum by (instance, process, le) (rate(stockade_process_loop_delay_seconds_bucket{process=~"node|api"}[5m]))) > 0.5
         for: 5m
         labels: { severity: ticket }
         annotations:

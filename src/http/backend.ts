@@ -206,7 +206,7 @@ export interface NodeNumbers {
   /** What the node and its writer count besides: consensus, log, database, disk, processes. */
   readonly samples: readonly Sample[];
   /** Processes that ended unasked and were replaced, by kind. */
-  readonly restarts: { readonly writer: number; readonly apiServer: number };
+  readonly restarts: { readonly writer: number; readonly api: number };
   /** What each running API server counts. */
   readonly apiServers: readonly (readonly Sample[])[];
 }

@@ -59,7 +59,7 @@ export const nodeNumbersOf = async (sources: NumberSources): Promise<NodeNumbers
     proposalsInFlight: parts.writes.sequencer.size,
     alarms: parts.agreement.alarms.standing.map(({ name }) => name),
     samples: [...ownSamples(sources), ...ofWriter],
-    restarts: { writer: writer.restarts, apiServer: apiServers?.restarts ?? 0 },
+    restarts: { writer: writer.restarts, api: apiServers?.restarts ?? 0 },
     apiServers: ofApiServers,
   };
 };

@@ -236,7 +236,7 @@ export class LocalBackend implements Backend {
     Promise.resolve({
       proposalsInFlight: 3,
       alarms: ['apply_stalled'],
-      restarts: { writer: 1, apiServer: 2 },
+      restarts: { writer: 1, api: 2 },
       samples: [{ name: 'stockade_backup_running', labels: {}, value: 1 }],
       apiServers: this.apiServerSamples(),
     });

@@ -18,7 +18,7 @@ interface Sample {
 
 const kindOf = (command: string): Kind | undefined => {
   if (command.includes('writer-main')) return 'writer';
-  if (command.includes('api-server-main')) return 'api';
+  if (command.includes('api-main')) return 'api';
   if (command.includes('reader-main')) return 'reader';
   return command.includes('main') && command.includes('run') ? 'node' : undefined;
 };

@@ -47,7 +47,7 @@ export interface Status {
   readonly processes: {
     readonly node: number;
     readonly writer: { readonly pid: number };
-    readonly apiServers: { readonly pids: readonly number[] };
+    readonly api_servers: { readonly pids: readonly number[] };
   };
   readonly alarms: readonly { readonly name: string; readonly message: string }[];
 }

@@ -2,7 +2,7 @@
 import { durationMsOf } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { hostPortFrom } from '#transport/peer-address.ts';
-import { isEverywhere } from './own-addresses.ts';
+import { isWildcardAddress } from './own-addresses.ts';
 
 /** Where addresses of other nodes come from. */
 export interface DiscoveryConfig {
@@ -56,7 +56,7 @@ export const clusterConfigFrom = (
       'Set cluster.join to their addresses, or cluster.discovery.mode.',
     );
   }
-  if (bootstrapExpect > 0 && isEverywhere(advertisedHost)) {
+  if (bootstrapExpect > 0 && isWildcardAddress(advertisedHost)) {
     throw invalid(
       `the others cannot reach this node at ${advertisedHost}`,
       'Set peer.advertise to the host that others reach it by.',

@@ -22,7 +22,7 @@ import {
 import { type CdcConfig, cdcConfigFrom } from './cdc-config.ts';
 import { type ClusterConfig, clusterConfigFrom } from './cluster-config.ts';
 import { nearestOf } from './nearest.ts';
-import { portBehind, requireApart } from './own-addresses.ts';
+import { nextPort, requireDistinctAddresses } from './own-addresses.ts';
 import { environmentNameOf, type Setting, settings } from './settings.ts';
 
 /** host and port of a listener or of something to be told. */
@@ -141,9 +141,9 @@ export const configFrom = (sources: ConfigSources): NodeConfig => {
   const own = {
     http: address('http.listen'),
     peer: address('peer.listen'),
-    join: text('join.listen') === '' ? portBehind(address('peer.listen')) : address('join.listen'),
+    join: text('join.listen') === '' ? nextPort(address('peer.listen')) : address('join.listen'),
   };
-  requireApart(own);
+  requireDistinctAddresses(own);
   return {
     node: {
       name: text('node.name'),

@@ -12,13 +12,13 @@ export interface OwnAddresses {
 }
 
 /** Where joining nodes are listened for unless told otherwise: the next port, or any. */
-export const portBehind = ({ host, port }: Address): Address => ({
+export const nextPort = ({ host, port }: Address): Address => ({
   host,
   port: port === 0 || port === 65_535 ? 0 : port + 1,
 });
 
 /** Whether a host stands for every address of a machine: nobody can dial it from elsewhere. */
-export const isEverywhere = (host: string): boolean => {
+export const isWildcardAddress = (host: string): boolean => {
   const url = `http://${host.includes(':') ? `[${host}]` : host}`;
   return URL.canParse(url) && everywhere.includes(new URL(url).hostname);
 };
@@ -31,12 +31,12 @@ const settingOf = { http: 'http.listen', peer: 'peer.listen', join: 'join.listen
 const overlap = (a: Address, b: Address): boolean =>
   a.port !== 0 &&
   a.port === b.port &&
-  (isEverywhere(a.host) || isEverywhere(b.host) || plain(a.host) === plain(b.host));
+  (isWildcardAddress(a.host) || isWildcardAddress(b.host) || plain(a.host) === plain(b.host));
 
 const plain = (host: string): string => (host === 'localhost' ? '127.0.0.1' : host.toLowerCase());
 
 /** @throws CodedError `config_invalid` when two of them are the same, or one holds the other */
-export const requireApart = (own: OwnAddresses): void => {
+export const requireDistinctAddresses = (own: OwnAddresses): void => {
   const pairs = [
     ['http', 'peer'],
     ['http', 'join'],

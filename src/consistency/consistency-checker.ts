@@ -184,7 +184,7 @@ export class ConsistencyChecker {
   }
 
   /** Whether apply pauses behind this entry: it is the one of a content check. */
-  pausesBehind({ kind, data }: Entry): boolean {
+  pausesAfter({ kind, data }: Entry): boolean {
     return kind === 'barrier' && this.#hasher.isAwaited(data);
   }
 

@@ -117,7 +117,7 @@ export const writeBootstrap = (
  * The cluster is created: its first entry is in the log. With the file still there, a node that
  * lost its log would create the cluster a second time.
  */
-export const forgetBootstrap = (directory: string, files: FileSystem): void => {
+export const removeBootstrap = (directory: string, files: FileSystem): void => {
   const path = join(directory, bootstrapFileName);
   if (files.status(path) === undefined) return;
   files.remove(path);

@@ -32,7 +32,7 @@ export interface ApplyFeedEvents {
   readonly renderOf: (entry: Entry) => number;
   readonly onApplied: (batch: AppliedBatch, entries: readonly Entry[]) => void;
   /** Whether apply stands still behind this entry, until `resume` is called. */
-  readonly pausesBehind: (entry: Entry) => boolean;
+  readonly pausesAfter: (entry: Entry) => boolean;
   /** The database holds that entry and nothing behind it. */
   readonly onPaused: (index: LogIndex, resume: () => void) => void;
   readonly onFailed: (error: Error) => void;
@@ -215,7 +215,7 @@ export class ApplyFeed {
   }
 
   #sendFrame(writer: ApplyingWriter, found: readonly Entry[]): void {
-    const pause = found.findIndex((entry) => this.#events.pausesBehind(entry));
+    const pause = found.findIndex((entry) => this.#events.pausesAfter(entry));
     const entries = pause < 0 ? found : found.slice(0, pause + 1);
     if (pause >= 0) this.#pausedBehind = found[pause]?.index;
     this.#sentToWriter += entries.length;

@@ -30,8 +30,8 @@ const notesPerWindow = 64;
 /** The database is asked for its durable index at least this rarely: each time costs a sync. */
 const stepEntriesMin = 1000;
 
-/** What the trimmer works with. */
-export interface LogTrimmerOptions {
+/** What the compactor works with. */
+export interface LogCompactorOptions {
   readonly raft: Pick<Raft, 'applied' | 'trimmed' | 'followers'>;
   readonly log: Pick<DurableLog, 'trim'>;
   /** Entries that stay although they are applied and durable. */
@@ -60,7 +60,7 @@ interface Note {
 
 /** Trims the log of one node; told of every applied batch. */
 export class LogCompactor {
-  readonly #options: LogTrimmerOptions;
+  readonly #options: LogCompactorOptions;
   /** Ascending; the first one is where counting began or the log was trimmed. */
   #notes: Note[];
   #appliedIndex: number;
@@ -73,7 +73,7 @@ export class LogCompactor {
   #commands = 0;
 
   /** Entries up to `appliedIndex` are applied; those before the start are not counted in bytes. */
-  constructor(options: LogTrimmerOptions, compactedIndex: LogIndex, appliedIndex: LogIndex) {
+  constructor(options: LogCompactorOptions, compactedIndex: LogIndex, appliedIndex: LogIndex) {
     this.#options = options;
     this.#compactedIndex = compactedIndex;
     this.#appliedIndex = appliedIndex;

@@ -36,7 +36,7 @@ interface Held {
 }
 
 /** Drives one core. */
-export class ConsensusDriver {
+export class RaftDriver {
   readonly #raft: Raft;
   readonly #log: DurableLog;
   readonly #transport: Pick<Transport, 'send'>;

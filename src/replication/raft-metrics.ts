@@ -16,7 +16,7 @@ interface Timed {
 }
 
 /** See the head of this file. */
-export class RaftNumbers {
+export class RaftMetrics {
   readonly #nowMs: () => number;
   readonly #syncs = new Histogram();
   readonly #commits = new Histogram();

@@ -10,7 +10,7 @@ import type { Sample } from '#telemetry/exposition.ts';
 import type { Maintenance } from './maintenance.ts';
 
 /** What there is of it. */
-export interface OwnWorkParts {
+export interface BackgroundTasksOptions {
   readonly backups: ScheduledBackups | undefined;
   readonly restore: RestoreAtStart | undefined;
   /** Undefined: changes are not captured here. */
@@ -21,10 +21,10 @@ export interface OwnWorkParts {
 }
 
 /** See the head of this file. */
-export class OwnWork {
-  readonly #parts: OwnWorkParts;
+export class BackgroundTasks {
+  readonly #parts: BackgroundTasksOptions;
 
-  constructor(parts: OwnWorkParts) {
+  constructor(parts: BackgroundTasksOptions) {
     this.#parts = parts;
   }
 

@@ -18,35 +18,35 @@ import { ApplyFeed } from '#replication/apply-feed.ts';
 import { CatchUp } from '#replication/catch-up.ts';
 import { LeaderContact } from '#replication/leader-contact.ts';
 import { LogCompactor } from '#replication/log-compactor.ts';
-import { ConsensusDriver } from '#replication/raft-driver.ts';
-import { RaftNumbers } from '#replication/raft-metrics.ts';
+import { RaftDriver } from '#replication/raft-driver.ts';
+import { RaftMetrics } from '#replication/raft-metrics.ts';
 import { newestTimeMs } from '#replication/raft-start.ts';
 import { ReadRounds } from '#replication/read-rounds.ts';
 import { WritePath } from '#replication/write-path.ts';
-import { DiskGuard } from '#server/disk/disk-monitor.ts';
+import { DiskMonitor } from '#server/disk/disk-monitor.ts';
 import { Quota } from '#server/disk/disk-space.ts';
 import { Snapshots } from '#snapshot/snapshots.ts';
 import { Transactions } from '#transactions/transactions.ts';
-import { OwnWork } from './background-tasks.ts';
+import { BackgroundTasks } from './background-tasks.ts';
 import { Maintenance } from './maintenance.ts';
 import type { NodeLoopOptions, Opened } from './node-loop-options.ts';
 
 /** The joined parts, once all are open. */
 export interface LoopParts extends Opened {
-  readonly driver: ConsensusDriver;
+  readonly driver: RaftDriver;
   readonly feed: ApplyFeed;
   readonly catchUp: CatchUp;
   readonly contact: LeaderContact;
   readonly writes: WritePath;
   readonly rounds: ReadRounds;
   readonly transactions: Transactions;
-  readonly trimmer: LogCompactor;
+  readonly compactor: LogCompactor;
   readonly snapshots: Snapshots;
   readonly agreement: ConsistencyChecker;
-  readonly disk: DiskGuard;
+  readonly disk: DiskMonitor;
   readonly vitals: PeerVitals;
-  readonly own: OwnWork;
-  readonly numbers: RaftNumbers;
+  readonly own: BackgroundTasks;
+  readonly numbers: RaftMetrics;
 }
 
 /** What the parts ask of the loop, and tell it. None is called before the loop starts. */
@@ -83,14 +83,14 @@ export const joinParts = (
   const { config, effects, supervisor, onFatal } = options;
   const { members, transport } = opened;
   const monotonicMs = (): number => effects.clock.monotonicMs();
-  const numbers = new RaftNumbers(monotonicMs);
+  const numbers = new RaftMetrics(monotonicMs);
   const feed: ApplyFeed = new ApplyFeed(raft, log, logIndex(0), monotonicMs, {
     renderOf: (entry) => writes.sequencer.renderOf(entry),
     onApplied: (batch, entries) => {
       agreement.applied(batch);
       hooks.applied(batch, entries);
     },
-    pausesBehind: (entry) => agreement.pausesBehind(entry),
+    pausesAfter: (entry) => agreement.pausesAfter(entry),
     onPaused: (index, resume) => agreement.paused(index, resume),
     onFailed: onFatal,
   });
@@ -121,7 +121,7 @@ export const joinParts = (
     onDamaged: (needy) => agreement.damaged(needy),
     repairs: {
       isWanted: () => agreement.quarantine.maySnapshot,
-      compactedIndex: () => trimmer.compactedIndex,
+      compactedIndex: () => compactor.compactedIndex,
       onTaken: (index) => {
         agreement.quarantine.snapshotTaken(index);
         writes.sequencer.outcomesUnknown(index);
@@ -138,7 +138,7 @@ export const joinParts = (
   const peers: Pick<ConsistencyChecker, 'send'> = {
     send: (messages) => agreement.send(contact.withCommit(messages)),
   };
-  const driver: ConsensusDriver = new ConsensusDriver(raft, log, peers, {
+  const driver: RaftDriver = new RaftDriver(raft, log, peers, {
     onCommit: (index) => {
       numbers.committed(index);
       writes.sequencer.committed(index);
@@ -174,7 +174,7 @@ export const joinParts = (
   writes.writer.observeTime(newestTimeMs(log.recovered, database.timeMs));
   const transactions = new Transactions(writes, effects.random);
   const databaseBytes = (): number => databaseSizes(config.node.data, effects.files).databaseBytes;
-  const trimmer = new LogCompactor(
+  const compactor = new LogCompactor(
     {
       raft,
       log,
@@ -188,7 +188,7 @@ export const joinParts = (
     log.recovered.compactedIndex,
     logIndex(database.appliedIndex),
   );
-  const disk = new DiskGuard({
+  const disk = new DiskMonitor({
     files: effects.files,
     directory: config.node.data,
     log: options.log,
@@ -226,7 +226,7 @@ export const joinParts = (
     writerIsWell: () =>
       supervisor.current !== undefined && supervisor.trouble === '' && !disk.isStalled,
   });
-  const own: OwnWork = new OwnWork({
+  const own: BackgroundTasks = new BackgroundTasks({
     restore,
     maintenance: new Maintenance({
       intervals: config.db.maintenance,
@@ -278,7 +278,7 @@ export const joinParts = (
     own,
     rounds,
     transactions,
-    trimmer,
+    compactor,
     vitals,
     writes,
   };

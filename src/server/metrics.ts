@@ -7,7 +7,7 @@ import type { NodeNumbers } from '#http/backend.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { diskSamples } from '#server/disk/disk-monitor.ts';
 import type { Sample } from '#telemetry/exposition.ts';
-import type { ProcessNumbers } from '#telemetry/process-metrics.ts';
+import type { ProcessMetrics } from '#telemetry/process-metrics.ts';
 import type { RefusedFor } from '#transport/transport.ts';
 import type { LoopParts } from './loop-parts.ts';
 
@@ -19,7 +19,7 @@ export interface NumberSources {
   readonly files: FileSystem;
   /** When the node began, milliseconds since 1970. */
   readonly startedMs: number;
-  readonly process: ProcessNumbers;
+  readonly process: ProcessMetrics;
   readonly refusals: PeerRefusals;
   /** Undefined until the audit log is open. */
   readonly audit: AuditState | undefined;
@@ -71,7 +71,7 @@ const ownSamples = (sources: NumberSources): readonly Sample[] => {
   const { raft } = parts.consensus;
   return [
     plain('stockade_raft_voters', votingNames(raft.membership).size),
-    plain('stockade_log_entries', Math.max(0, raft.lastIndex - parts.trimmer.compactedIndex)),
+    plain('stockade_log_entries', Math.max(0, raft.lastIndex - parts.compactor.compactedIndex)),
     ...parts.numbers.samples(),
     ...memberSamples(sources),
     ...killSamples(parts),

@@ -24,7 +24,7 @@ import type { ApiServers } from '#server/api/api-servers.ts';
 import type { StepDownRequest, ViewPush } from '#server/api/node-rpc.ts';
 import { serveApiServer, viewOf } from '#server/api/node-service.ts';
 import { Permits } from '#server/api/permits.ts';
-import { ProcessNumbers } from '#telemetry/process-metrics.ts';
+import { ProcessMetrics } from '#telemetry/process-metrics.ts';
 import { linkFields } from '#transport/link-fields.ts';
 import type {
   IncomingSnapshot,
@@ -64,7 +64,7 @@ export class NodeLoop {
   #schemaIndex = 0;
   #syncMicroseconds = 0;
   readonly #refusals = new PeerRefusals();
-  readonly #processNumbers: ProcessNumbers;
+  readonly #processNumbers: ProcessMetrics;
   #ready = false;
   #stopping = false;
   #setPeersScheduled = false;
@@ -75,7 +75,7 @@ export class NodeLoop {
     this.#self = nodeId(options.identity.name);
     this.#startedMs = options.effects.clock.wallMs();
     const { files, clock } = options.effects;
-    this.#processNumbers = new ProcessNumbers('node', files, () => clock.monotonicMs());
+    this.#processNumbers = new ProcessMetrics('node', files, () => clock.monotonicMs());
     this.#readyIndex = opened.consensus.raft.commitIndex;
     this.serving = new Promise((resolve) => {
       this.#onServing = resolve;
@@ -244,7 +244,7 @@ export class NodeLoop {
         const appliedIndex = logIndex(writer.started.appliedIndex);
         this.#parts.agreement.started(appliedIndex, writer.started.outcomeChain);
         feed.attach(writer, appliedIndex);
-        this.#parts.trimmer.forgetDoubted(feed.settledIndex);
+        this.#parts.compactor.forgetDoubted(feed.settledIndex);
         writes.writer.observeTime(writer.started.timeMs);
         this.#maybeReady();
         this.#apiServers?.push(this.view());
@@ -314,7 +314,7 @@ export class NodeLoop {
 
   /** A snapshot takes the place of the database; no entry behind it has been appended yet. */
   #restarted({ index, clusterRecord }: TakenSnapshot): void {
-    this.#parts.trimmer.restarted(logIndex(index));
+    this.#parts.compactor.restarted(logIndex(index));
     this.#parts.writes.sequencer.outcomesUnknown(index);
     this.#parts.membership.restarted(logIndex(index), Buffer.from(clusterRecord, 'base64'));
     this.setPeersLater();
@@ -327,7 +327,7 @@ export class NodeLoop {
     }
     this.#schemaIndex = batch.schemaIndex;
     this.#parts.consensus.raft.applied(logIndex(batch.appliedIndex));
-    this.#parts.trimmer.applied(entries);
+    this.#parts.compactor.applied(entries);
     this.#maybeReady();
     // API servers learn the new state before the outcomes: who reads next sees its own write.
     this.#apiServers?.push(this.view());

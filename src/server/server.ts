@@ -12,11 +12,11 @@ import { watchPeerCertificates } from '#cluster/peers/peer-certificates.ts';
 import { addressText, type NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import {
-  forgetBootstrap,
   peersFilePath,
   readBootstrap,
   readIdentity,
   readPrivateText,
+  removeBootstrap,
 } from '#data-directory/node-files.ts';
 import { openPeerMaterial } from '#data-directory/tls-material.ts';
 import { takeNodeLock } from '#db/storage/node-lock.ts';
@@ -39,7 +39,7 @@ import type { OpenWriter } from '#workers/writer/writer-process.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { NodeUsers } from './node-users.ts';
 import { type OpenedNodeLoop, openNodeLoop } from './open-node-loop.ts';
-import { refuseAuthorityKeys, requirePosture } from './startup-checks.ts';
+import { refuseAuthorityKeys, verifyPeerPort } from './startup-checks.ts';
 
 /** How long a stopping writer may take to close the database. */
 const writerStopMs = 10_000;
@@ -166,14 +166,14 @@ const startOn = async (options: NodeOptions, opened: Opened): Promise<RunningNod
     knocks,
     onFatal: options.onFatal,
   });
-  forgetBootstrap(config.node.data, effects.files);
+  removeBootstrap(config.node.data, effects.files);
   forgetPledge(config.node.data, effects.files);
   return closingOnFailure(
     () => peers.loop.stop(),
     async () => {
       const { peerPort } = peers.loop;
       // The API servers get ready meanwhile, and listen when nobody got in.
-      const proved = requirePosture(options, identity, material.current(), peerPort, knocks);
+      const proved = verifyPeerPort(options, identity, material.current(), peerPort, knocks);
       // Told there; here only in case that they fail first.
       proved.catch(() => undefined);
       return startApiServers(options, opened, peers, proved);

@@ -83,7 +83,7 @@ const described: Readonly<Record<Probe, string>> = {
 };
 
 /** @throws CodedError `internal` when the port lets a stranger in or cannot be reached */
-export const requirePosture = async (
+export const verifyPeerPort = async (
   {
     config,
     effects,

@@ -19,7 +19,7 @@ export interface StatusSources {
   readonly config: NodeConfig;
   readonly raft: Raft;
   readonly members: Members;
-  readonly trimmer: { readonly compactedIndex: number };
+  readonly compactor: { readonly compactedIndex: number };
   readonly engines: Engines;
   readonly view: ViewPush;
   readonly cluster: string;
@@ -103,7 +103,7 @@ export const statusOf = (sources: StatusSources): Record<string, unknown> => {
         applied_index: view.appliedIndex,
         fsm_pending: Math.max(0, view.commitIndex - view.appliedIndex),
         last_log_index: raft.lastIndex,
-        last_snapshot_index: sources.trimmer.compactedIndex,
+        last_snapshot_index: sources.compactor.compactedIndex,
         num_peers: Math.max(0, voting.size - 1),
         last_sync_us: sources.syncMicroseconds,
       },

@@ -11,7 +11,7 @@ import type { RecoveredLog } from '#log/durable-log.ts';
 import { nodeId } from '#raft/node-id.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Consensus } from '#replication/consensus.ts';
-import type { ConsensusDriver, DriverEvents } from '#replication/raft-driver.ts';
+import type { DriverEvents, RaftDriver } from '#replication/raft-driver.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { IncomingSnapshot, SnapshotAnnouncement, Transport } from '#transport/transport.ts';
@@ -29,7 +29,7 @@ export interface SnapshotsOptions {
   readonly transport: Transport;
   readonly supervisor: WriterSupervisor;
   readonly gate: PeerGate;
-  readonly driver: () => ConsensusDriver;
+  readonly driver: () => RaftDriver;
   /** The log starts again behind this snapshot, and soon the database with it. */
   readonly onRestart: (snapshot: TakenSnapshot) => void;
   readonly repairs: SnapshotRepairs;

@@ -15,7 +15,7 @@ const timerMs = 100;
 const kib = 1024;
 
 /** See the head of this file. */
-export class ProcessNumbers {
+export class ProcessMetrics {
   readonly #kind: ProcessKind;
   readonly #files: FileSystem;
   readonly #delays = new Histogram();

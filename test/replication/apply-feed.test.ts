@@ -22,7 +22,7 @@ const nodeOf = (bytes: number) => {
   const feed = new ApplyFeed(raft as unknown as Raft, {} as DurableLog, logIndex(0), () => 0, {
     renderOf: () => 0,
     onApplied: () => undefined,
-    pausesBehind: () => false,
+    pausesAfter: () => false,
     onPaused: () => undefined,
     onFailed: assert.ifError,
   });

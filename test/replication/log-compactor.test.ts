@@ -1,9 +1,9 @@
-// What the trimmer lets go of, with real cores: whatever it decides the core must be able to live
+// What the compactor lets go of, with real cores: whatever it decides the core must be able to live
 // with, so each trim is also one of its log.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { logIndex } from '#raft/log-index.ts';
-import { LogCompactor, type LogTrimmerOptions } from '#replication/log-compactor.ts';
+import { LogCompactor, type LogCompactorOptions } from '#replication/log-compactor.ts';
 import { type Cluster, command, createLedCluster } from '#test/raft/cluster.ts';
 
 const entryBytes = 1000;
@@ -13,18 +13,18 @@ interface Trimmed {
   /** Where the log begins now. */
   readonly compactedIndex: () => number;
   readonly appliedIndex: () => number;
-  /** Applies this many entries, in batches of ten, and waits for the trimmer each time. */
+  /** Applies this many entries, in batches of ten, and waits for the compactor each time. */
   readonly write: (count: number) => Promise<void>;
 }
 
 const trimmed = (
   voters: readonly string[],
-  options: Partial<LogTrimmerOptions>,
+  options: Partial<LogCompactorOptions>,
   cluster = createLedCluster(voters, { uncommittedBytesMax: 1e9, inFlightBytesMax: 1e9 }),
 ): Trimmed => {
   const { node } = cluster.member('a');
   let told = node.database.appliedIndex as number;
-  const trimmer = new LogCompactor(
+  const compactor = new LogCompactor(
     {
       raft: node.raft,
       log: node.disk,
@@ -52,7 +52,7 @@ const trimmed = (
         cluster.deliverAll();
         const entries = node.database.applied.filter(({ index }) => index > told);
         told = node.database.appliedIndex;
-        trimmer.applied(entries);
+        compactor.applied(entries);
         await new Promise(setImmediate);
       }
     },
@@ -184,7 +184,7 @@ test('an adopted snapshot takes the place of what was counted before it', async 
   const cluster = createLedCluster(['a']);
   const { raft, disk, database } = cluster.member('a').node;
   const trims: number[] = [];
-  const trimmer = new LogCompactor(
+  const compactor = new LogCompactor(
     {
       raft,
       log: { trim: (index) => trims.push(index) },
@@ -201,8 +201,8 @@ test('an adopted snapshot takes the place of what was counted before it', async 
     database.appliedIndex,
   );
   // Its answer comes when the log begins behind entry 1000 already.
-  trimmer.applied([...database.applied]);
-  trimmer.restarted(logIndex(1000));
+  compactor.applied([...database.applied]);
+  compactor.restarted(logIndex(1000));
   await new Promise(setImmediate);
   assert.deepEqual(trims, []);
 });

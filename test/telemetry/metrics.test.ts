@@ -14,11 +14,11 @@ import { logIndex } from '#raft/log-index.ts';
 import { nodeId } from '#raft/node-id.ts';
 import type { Role, SoftState } from '#raft/ready.ts';
 import { term } from '#raft/term.ts';
-import { RaftNumbers } from '#replication/raft-metrics.ts';
+import { RaftMetrics } from '#replication/raft-metrics.ts';
 import { diskSamples } from '#server/disk/disk-monitor.ts';
 import type { Sample } from '#telemetry/exposition.ts';
-import { ProcessNumbers, residentSamples } from '#telemetry/process-metrics.ts';
-import { WriterNumbers } from '#workers/writer/writer-metrics.ts';
+import { ProcessMetrics, residentSamples } from '#telemetry/process-metrics.ts';
+import { WriterMetrics } from '#workers/writer/writer-metrics.ts';
 
 const effects = { files: systemFiles, random: cryptoRandom, clock: systemClock };
 
@@ -40,7 +40,7 @@ const barriers = (...indexes: readonly number[]): readonly Entry[] =>
   }));
 
 test('a campaign counts once, whatever its rehearsal came to; a leader that stays counts once', () => {
-  const numbers = new RaftNumbers(() => 0);
+  const numbers = new RaftMetrics(() => 0);
   numbers.roleChanged(state('follower', 1, 'n2'));
   numbers.roleChanged(state('pre-candidate', 1));
   numbers.roleChanged(state('candidate', 2));
@@ -55,7 +55,7 @@ test('a campaign counts once, whatever its rehearsal came to; a leader that stay
 
 test('the leader times each batch from its append to its commit; what a follower appends is not timed', () => {
   let nowMs = 0;
-  const numbers = new RaftNumbers(() => nowMs);
+  const numbers = new RaftMetrics(() => nowMs);
   const count = (): number | undefined =>
     numberOf(numbers.samples(), 'stockade_raft_commit_duration_seconds_count');
   numbers.appended(barriers(1));
@@ -75,7 +75,7 @@ test('the leader times each batch from its append to its commit; what a follower
 });
 
 test('syncs are counted by how long they took', () => {
-  const numbers = new RaftNumbers(() => 0);
+  const numbers = new RaftMetrics(() => 0);
   numbers.synced(400);
   numbers.synced(30_000);
   const samples = numbers.samples();
@@ -89,7 +89,7 @@ test('syncs are counted by how long they took', () => {
 });
 
 test('a process tells its memory, CPU and descriptors; a process that is gone has no memory', () => {
-  const samples = new ProcessNumbers('writer', systemFiles, () => 0).samples();
+  const samples = new ProcessMetrics('writer', systemFiles, () => 0).samples();
   assert.ok((numberOf(samples, 'stockade_process_resident_memory_bytes') ?? 0) > 10_000_000);
   assert.ok((numberOf(samples, 'stockade_process_cpu_seconds_total') ?? 0) > 0);
   assert.ok(samples.every(({ labels }) => labels['process'] === 'writer'));
@@ -105,7 +105,7 @@ test('the writer counts batches, entries and write-backs; the disk is told by it
   context.after(() => rmSync(directory, { recursive: true }));
   prepareDatabaseFiles(directory, effects);
   const writer = openWriter({ dataDirectory: directory, ...effects });
-  const numbers = new WriterNumbers(() => 0);
+  const numbers = new WriterMetrics(() => 0);
   numbers.commit(0, () => writer.apply(barriers(1, 2).map((entry) => ({ ...entry, render: 0 }))));
   numbers.maintain(writer);
   const samples = numbers.samples();

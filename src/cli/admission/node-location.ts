@@ -3,7 +3,7 @@
 import { isIP } from 'node:net';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { type Address, addressText } from '#config/config.ts';
-import { isEverywhere, portBehind, requireApart } from '#config/own-addresses.ts';
+import { isWildcardAddress, nextPort, requireDistinctAddresses } from '#config/own-addresses.ts';
 import { CodedError } from '#errors.ts';
 import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
 import { hostPortFrom } from '#transport/peer-address.ts';
@@ -38,14 +38,14 @@ export const placesOf = (host: string, httpPort: number, peerPort: number): Plac
       hint: 'Name the host that others reach this machine by, without a port: --advertise n1.lan',
     });
   }
-  if (isEverywhere(host)) {
+  if (isWildcardAddress(host)) {
     throw new CodedError('config_invalid', `${host} is no address that others can dial`, {
       hint: 'Name the host that others reach this machine by: --advertise n1.lan. A node whose host is a name listens on all addresses.',
     });
   }
   const listen = listenHostOf(host);
   const peer = { host: listen, port: peerPort };
-  requireApart({ http: { host: listen, port: httpPort }, peer, join: portBehind(peer) });
+  requireDistinctAddresses({ http: { host: listen, port: httpPort }, peer, join: nextPort(peer) });
   return {
     host,
     httpListen: { host: listen, port: httpPort },

@@ -24,8 +24,8 @@ import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import {
-  type AdminCarriedIn,
-  adminAdmitCarried,
+  type AdminOfflineJoined,
+  adminAdmitOffline,
   adminStatus,
   type SignedCertificates,
 } from '#server/admin/admin-rpc.ts';
@@ -82,7 +82,7 @@ export const admitCarried = async (
       );
     }
     const { name, storeId, peerAddress, apiUrl } = request;
-    const given = await client.ask(adminAdmitCarried, {
+    const given = await client.ask(adminAdmitOffline, {
       ...{ name, storeId, peerAddress, apiUrl },
       peerCertificate: signed.peerCertificate,
       readReplica: input.on('read-replica'),
@@ -174,7 +174,7 @@ const writeAdmission = (
   path: string,
   { name, cluster }: CarriedRequest,
   signed: SignedCertificates,
-  given: AdminCarriedIn,
+  given: AdminOfflineJoined,
 ): void => {
   const text = carriedAdmissionText({ name, cluster, ...signed, ...given });
   const effects = { files: systemFiles, random: cryptoRandom };

@@ -16,10 +16,10 @@ import type { Channel } from '#ipc/channel.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import type { GrantRecord, MemberRecord } from '#protocol/member.ts';
 import {
-  type AdminCarried,
-  type AdminCarriedIn,
   type AdminGrant,
   type AdminGranted,
+  type AdminOfflineJoin,
+  type AdminOfflineJoined,
   type SignedCertificates,
   signCertificates,
 } from '#server/admin/admin-rpc.ts';
@@ -108,7 +108,7 @@ export class Admission {
    * signed certificate replaces the handshake's proof of the key.
    * @throws CodedError `bad_request`, `certificate_invalid`, or as MembershipChanges.admitCarried
    */
-  async admitCarried(carried: AdminCarried): Promise<AdminCarriedIn> {
+  async admitCarried(carried: AdminOfflineJoin): Promise<AdminOfflineJoined> {
     const { cluster, members, membership, log, authFile, material } = this.#context;
     const { peerCertificate, readReplica } = carried;
     const keyPin = keyPinOf(certificateFrom(peerCertificate));

@@ -6,7 +6,7 @@ import { backendRefusalOf, refused } from '#protocol/write-request.ts';
 import type { NodeId } from '#raft/node-id.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Refusal } from '#raft/ready.ts';
-import type { ConsensusDriver } from '#replication/raft-driver.ts';
+import type { RaftDriver } from '#replication/raft-driver.ts';
 import type { StepDownRequest } from '#server/api/node-rpc.ts';
 import type { Transport } from '#transport/transport.ts';
 
@@ -74,7 +74,7 @@ const handOverMs = 2000;
 
 export interface HandOver {
   readonly raft: Pick<Raft, 'softState' | 'membership' | 'followers' | 'transferLeadership'>;
-  readonly driver: Pick<ConsensusDriver, 'drain'>;
+  readonly driver: Pick<RaftDriver, 'drain'>;
   readonly transport: Pick<Transport, 'isUp'>;
   readonly self: NodeId;
   readonly clock: Clock;

@@ -5,7 +5,7 @@
 import { isNodeName, type NodeName } from '#identity/node-name.ts';
 import { nodeId } from '#raft/node-id.ts';
 import type { Raft } from '#raft/raft.ts';
-import type { DiskGuard } from '#server/disk/disk-monitor.ts';
+import type { DiskMonitor } from '#server/disk/disk-monitor.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Transport } from '#transport/transport.ts';
 import { peerCalls } from './peer-calls.ts';
@@ -34,7 +34,7 @@ export interface VitalsContext {
   readonly monotonicMs: () => number;
   /** How long this node's database has made no progress on committed entries. */
   readonly stalledMs: () => number;
-  readonly disk: Pick<DiskGuard, 'appends' | 'votersAreFull'>;
+  readonly disk: Pick<DiskMonitor, 'appends' | 'votersAreFull'>;
   /** Transfers leadership to another node. */
   readonly giveUpLeadership: () => void;
 }

@@ -145,7 +145,7 @@ export const adminDeny: Method<AdminDeny, AdminReply<readonly DeniedRecord[]>> =
 };
 
 /** A joining node whose certificate was made without this node: the operator vouches for it. */
-export interface AdminCarried {
+export interface AdminOfflineJoin {
   readonly name: string;
   readonly storeId: string;
   readonly peerAddress: string;
@@ -156,7 +156,7 @@ export interface AdminCarried {
 }
 
 /** What the joining node gets besides its certificates. */
-export interface AdminCarriedIn {
+export interface AdminOfflineJoined {
   readonly authFile: string;
   /** Encoded cluster record, base64. */
   readonly clusterRecord: string;
@@ -165,7 +165,7 @@ export interface AdminCarriedIn {
 /**
  * Makes it a member; answered when it is committed, and the same again for the same joining node.
  */
-export const adminAdmitCarried: Method<AdminCarried, AdminReply<AdminCarriedIn>> = {
+export const adminAdmitOffline: Method<AdminOfflineJoin, AdminReply<AdminOfflineJoined>> = {
   kind: 8,
   request: jsonCodec(),
   reply: reply(),

@@ -11,7 +11,7 @@ import { version } from '#version.ts';
 import {
   type AdminDeny,
   type AdminMember,
-  adminAdmitCarried,
+  adminAdmitOffline,
   adminDeny,
   adminGrant,
   adminPromote,
@@ -78,7 +78,7 @@ export const serveAdmin = (channel: Channel, context: AdminContext): void => {
     const names = grants.map(({ name }) => name).join(', ');
     audited(`admit ${names}`, reply, () => admission.grant(channel, grants, ttlMs));
   });
-  channel.serve(adminAdmitCarried, (carried, reply) => {
+  channel.serve(adminAdmitOffline, (carried, reply) => {
     audited(`admit ${carried.name} by file`, reply, () => admission.admitCarried(carried));
   });
   channel.serve(adminSignFor, ({ names }, reply) => {

@@ -21,7 +21,7 @@ import { exitNow } from '#ipc/exit.ts';
 import { consoleFileBytesMax, resultFrameBytesMax } from '#limits.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
 import { createLogger, type Logger } from '#telemetry/logger.ts';
-import { ProcessNumbers, residentBytesOf, residentSamples } from '#telemetry/process-metrics.ts';
+import { ProcessMetrics, residentBytesOf, residentSamples } from '#telemetry/process-metrics.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
 import { knownHosts } from '#tls/certificate.ts';
 import {
@@ -42,8 +42,8 @@ import {
   type ApiServerStart,
   type ApiServerStarted,
   apiServerQueries,
-  drainFront,
-  killInFront,
+  drainApiServer,
+  killInApiServer,
   pingApiServer,
   pushCertificates,
   pushDenied,
@@ -180,8 +180,8 @@ const openApiServer = async (
     apiServer.serveForwarded(Buffer.from(request), reply);
   });
   channel.serve(apiServerQueries, (_request, reply) => reply(apiServer.queries()));
-  channel.serve(killInFront, ({ id }, reply) => reply(apiServer.kill(id)));
-  const numbers = new ProcessNumbers('api', systemEffects.files, nowMs);
+  channel.serve(killInApiServer, ({ id }, reply) => reply(apiServer.kill(id)));
+  const numbers = new ProcessMetrics('api', systemEffects.files, nowMs);
   channel.serve(sampleApiServer, (_request, reply) => {
     const readersMemory = residentSamples('reader', readers.pids(), systemEffects.files);
     reply([...apiServer.samples(), ...numbers.samples(), ...readersMemory]);
@@ -280,7 +280,7 @@ channel.serve(replaceUsers, ({ text }, reply) => {
   reply(open?.replaceUsers(text) ?? { kind: 'kept', code: 'not_ready', message: 'not open' });
 });
 
-channel.serve(drainFront, (_request, reply) => {
+channel.serve(drainApiServer, (_request, reply) => {
   void (open?.apiServer.close(drainMs) ?? Promise.resolve()).then(() => {
     open?.readers.close();
     reply(undefined);

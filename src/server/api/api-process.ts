@@ -13,7 +13,7 @@ import type { CertificateEnd } from '#tls/certificate-expiry.ts';
 import type { ListeningHandle } from './listening-handle.ts';
 import {
   type ApiServerStart,
-  drainFront,
+  drainApiServer,
   pingApiServer,
   pushCertificates,
   pushDenied,
@@ -43,7 +43,7 @@ export interface ApiServerProcessEvents {
 }
 
 /** What an API server is told before it starts. */
-export interface ApiServerTold {
+export interface ApiServerState {
   readonly view: () => ViewPush;
   /** Whom the cluster shuts out. */
   readonly denied: () => readonly DeniedRecord[];
@@ -72,7 +72,7 @@ export interface ApiServerProcess {
 export const startApiServerProcess = async (
   start: ApiServerStart,
   handle: Promise<ListeningHandle>,
-  told: ApiServerTold,
+  told: ApiServerState,
   events: ApiServerProcessEvents,
   child = spawnApiServer(),
 ): Promise<ApiServerProcess> => {
@@ -117,7 +117,7 @@ export const startApiServerProcess = async (
     stop: async (graceMs) => {
       running = false;
       const timer = setTimeout(() => child.kill(), graceMs);
-      await channel.ask(drainFront, undefined).catch(() => undefined);
+      await channel.ask(drainApiServer, undefined).catch(() => undefined);
       child.kill();
       await child.ended;
       clearTimeout(timer);

@@ -16,7 +16,7 @@ import type { Logger } from '#telemetry/logger.ts';
 import type { CallAnswer } from '#transport/transport.ts';
 import {
   type ApiServerProcess,
-  type ApiServerTold,
+  type ApiServerState,
   spawnApiServer,
   startApiServerProcess,
 } from './api-process.ts';
@@ -24,7 +24,7 @@ import type { ListeningHandle } from './listening-handle.ts';
 import {
   type ApiServerStart,
   apiServerQueries,
-  killInFront,
+  killInApiServer,
   sampleApiServer,
   serveForwarded,
   type ViewPush,
@@ -36,7 +36,7 @@ const apiServerCount = (cores: number): number =>
   Math.max(1, Math.min(8, Math.floor((cores - 2) / 2)));
 
 /** How API servers are run. */
-export interface ApiServersOptions extends ApiServerTold {
+export interface ApiServersOptions extends ApiServerState {
   readonly start: Omit<ApiServerStart, 'authText'>;
   /** The text of the auth file that is in force. */
   readonly authText: () => string;
@@ -157,7 +157,7 @@ export class ApiServers {
     const running = this.#running.filter((apiServer) => apiServer !== undefined);
     return Promise.all(
       running.map(({ channel }) =>
-        channel.ask(killInFront, { id }).catch(() => 'unknown' as const),
+        channel.ask(killInApiServer, { id }).catch(() => 'unknown' as const),
       ),
     );
   }

@@ -28,7 +28,7 @@ import {
   forward,
   killQuery,
   listQueries,
-  nodeNumbers,
+  nodeMetrics,
   nodeStatus,
   probeNodes,
   propose,
@@ -267,7 +267,7 @@ export class ApiServerBackend implements Backend {
   reloadUsers: Backend['reloadUsers'] = (requestId) =>
     this.#channel.ask(reloadAuthFile, { requestId });
 
-  numbers: Backend['numbers'] = oneAtATime(() => this.#channel.ask(nodeNumbers, undefined));
+  numbers: Backend['numbers'] = oneAtATime(() => this.#channel.ask(nodeMetrics, undefined));
 
   queries: Backend['queries'] = oneAtATime(() => this.#channel.ask(listQueries, undefined));
   kill: Backend['kill'] = (id) => this.#channel.ask(killQuery, { id });

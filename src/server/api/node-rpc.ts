@@ -359,7 +359,7 @@ export const pingApiServer: Method<undefined, undefined> = {
 };
 
 /** Node to API server: take no new requests, finish the running ones, then answer. */
-export const drainFront: Method<undefined, undefined> = {
+export const drainApiServer: Method<undefined, undefined> = {
   kind: 4,
   request: emptyCodec,
   reply: emptyCodec,
@@ -475,7 +475,7 @@ export const reapDisk: Method<undefined, ReapReply> = {
 };
 
 /** API server to node: what the node and all its API servers have counted. */
-export const nodeNumbers: Method<undefined, NodeNumbers> = {
+export const nodeMetrics: Method<undefined, NodeNumbers> = {
   kind: 16,
   request: emptyCodec,
   reply: jsonCodec(),
@@ -514,7 +514,7 @@ export const apiServerQueries: Method<undefined, readonly RunningQuery[]> = {
 };
 
 /** Node to API server: end a request, if it has it. */
-export const killInFront: Method<{ readonly id: string }, KillVerdict> = {
+export const killInApiServer: Method<{ readonly id: string }, KillVerdict> = {
   kind: 53,
   request: jsonCodec(),
   reply: jsonCodec(),

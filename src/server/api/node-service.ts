@@ -31,7 +31,7 @@ import {
   forward,
   killQuery as killQueryMethod,
   listQueries,
-  nodeNumbers,
+  nodeMetrics,
   nodeStatus,
   probeNodes,
   propose,
@@ -56,7 +56,7 @@ export interface ServeApiServerContext {
   readonly membership: MembershipChanges;
   readonly supervisor: WriterSupervisor;
   readonly permits: Permits;
-  readonly trimmer: LogCompactor;
+  readonly compactor: LogCompactor;
   readonly handOver: () => HandOver;
   readonly queries: () => QueriesContext;
   readonly electionMs: number;
@@ -98,7 +98,7 @@ export const serveApiServer = (channel: Channel, context: ServeApiServerContext)
     void stepDown(context.handOver(), request, context.electionMs).then(reply);
   });
   channel.serve(takeSnapshot, ({ trailing }, reply) => {
-    context.trimmer.snapshot(trailing).then(
+    context.compactor.snapshot(trailing).then(
       (made) => reply({ kind: 'done', made }),
       () => reply(refused('not_ready', 'the database is not open now; try again')),
     );
@@ -114,7 +114,7 @@ export const serveApiServer = (channel: Channel, context: ServeApiServerContext)
   });
   channel.serve(beginWork, ({ kind }, reply) => reply({ granted: permits.take(channel, kind) }));
   channel.hear(endWork, ({ kind }) => permits.giveBack(channel, kind));
-  channel.serve(nodeNumbers, (_request, reply) => void context.numbers().then(reply));
+  channel.serve(nodeMetrics, (_request, reply) => void context.numbers().then(reply));
   channel.serve(consistencyReport, ({ check, waitMs }, reply) => {
     void context.report(check, waitMs).then(reply);
   });

@@ -20,11 +20,11 @@ import {
   ReserveFile,
   reserveBytesOf,
   segmentsAhead,
-  stalledLooks,
+  stalledChecks,
 } from './disk-space.ts';
 
 /** What the guard works with. */
-export interface DiskGuardOptions {
+export interface DiskMonitorOptions {
   readonly files: FileSystem;
   readonly directory: string;
   readonly log: Logger;
@@ -62,8 +62,8 @@ const noQuorum = (names: string): string =>
   `the disks of ${names} are full or do not answer, and without them no write is committed`;
 
 /** Watches the disk of one node. */
-export class DiskGuard {
-  readonly #options: DiskGuardOptions;
+export class DiskMonitor {
+  readonly #options: DiskMonitorOptions;
   readonly #watch: DiskWatch;
   readonly #reserve: ReserveFile;
   readonly #stall: LogStall;
@@ -84,7 +84,7 @@ export class DiskGuard {
   #looksSinceHandOver = 0;
 
   /** Looks once; what is to be done about it is done by `start`. */
-  constructor(options: DiskGuardOptions) {
+  constructor(options: DiskMonitorOptions) {
     this.#options = options;
     this.#watch = new DiskWatch(options.files, options.directory);
     this.#reserve = new ReserveFile(options.files, options.directory);
@@ -313,7 +313,7 @@ export class LogStall {
 
   /** Whether the last looks found an append that waits for too long. */
   get isStalled(): boolean {
-    return this.#looks > stalledLooks;
+    return this.#looks > stalledChecks;
   }
 
   /** Looks; what is held back on purpose (`held`) waits for nobody. */

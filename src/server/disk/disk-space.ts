@@ -28,7 +28,7 @@ export const hysteresisShare = 0.05;
 export const lookEveryMs = 1000;
 
 /** An append that so many looks behind the first still find on its way to the disk is an alarm. */
-export const stalledLooks = 5;
+export const stalledChecks = 5;
 
 /**
  * While the disk is critical, full or does not answer, a leader looks this often for somebody who
@@ -41,7 +41,7 @@ export const reserveBytesMax = 64 * mib;
 export const reserveShare = 0.01;
 
 /** Written at a time, so that making the reserve holds up nothing. */
-export const reservePieceBytes = 1 * mib;
+export const reserveChunkBytes = 1 * mib;
 
 // How much room the disk of the data directory has, in levels. It only looks and tells; what a
 // level means for writes and for leadership is the node's business.
@@ -132,7 +132,7 @@ export class ReserveFile {
     const wanted = reserveBytesOf(space);
     const filling = this.#filling ?? this.#open(wanted);
     if (filling === undefined) return false;
-    const bytes = Math.min(reservePieceBytes, wanted - filling.bytes);
+    const bytes = Math.min(reserveChunkBytes, wanted - filling.bytes);
     filling.file.writeZeros(bytes, filling.bytes);
     filling.bytes += bytes;
     if (filling.bytes < wanted) return true;

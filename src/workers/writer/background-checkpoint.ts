@@ -12,7 +12,7 @@ import type { BackgroundCheckpointer } from '#db/storage/write-ahead-log.ts';
 import { startThread } from '#io/start-thread.ts';
 
 /** What the thread is started with. */
-export interface AsideStart {
+export interface CheckpointThreadStart {
   readonly paths: DatabasePaths;
   /** Takes the error of each round that has failed. */
   readonly answers: MessagePort;
@@ -31,7 +31,7 @@ export const backgroundCheckpointer = (paths: DatabasePaths): BackgroundCheckpoi
   let begun = 0;
   const isRunning = (): boolean => Atomics.load(roundsDone, 0) !== begun;
   const start = (): Worker => {
-    const workerData: AsideStart = { paths, answers, roundsDone };
+    const workerData: CheckpointThreadStart = { paths, answers, roundsDone };
     const program = new URL('./checkpoint-thread.ts', import.meta.url);
     const started = startThread(program, {
       name: 'write-back',

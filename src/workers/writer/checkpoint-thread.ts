@@ -4,9 +4,9 @@ import { parentPort, workerData } from 'node:worker_threads';
 import { type SqlError, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { checkpointRound } from '#db/storage/checkpoint.ts';
 import { meansNoRoom, type OpenFile, systemErrorText, systemFiles } from '#io/file-system.ts';
-import type { AsideStart } from './background-checkpoint.ts';
+import type { CheckpointThreadStart } from './background-checkpoint.ts';
 
-const { paths, answers, roundsDone } = workerData as AsideStart;
+const { paths, answers, roundsDone } = workerData as CheckpointThreadStart;
 
 /** Closed with the thread: to close a file of the database drops the locks SQLite has on it. */
 let database: OpenFile | undefined;

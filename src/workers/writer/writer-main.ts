@@ -16,9 +16,9 @@ import { pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/exit.ts';
 import { endWithParent } from '#ipc/orphan-guard.ts';
 import { resultFrameBytesMax } from '#limits.ts';
-import { ProcessNumbers } from '#telemetry/process-metrics.ts';
+import { ProcessMetrics } from '#telemetry/process-metrics.ts';
 import { backgroundCheckpointer } from './background-checkpoint.ts';
-import { capturedSamples, maintainedSamples, WriterNumbers } from './writer-metrics.ts';
+import { capturedSamples, maintainedSamples, WriterMetrics } from './writer-metrics.ts';
 import {
   applyEntries,
   beginHeld,
@@ -51,8 +51,8 @@ let writer: Writer | undefined;
 let appliedIndex = 0;
 
 const nowMs = (): number => systemEffects.clock.monotonicMs();
-const numbers = new WriterNumbers(nowMs);
-const processNumbers = new ProcessNumbers('writer', systemEffects.files, nowMs);
+const numbers = new WriterMetrics(nowMs);
+const processNumbers = new ProcessMetrics('writer', systemEffects.files, nowMs);
 
 const maintain = (): void => {
   // Answers first: the checkpoint that may follow is nobody's wait.

@@ -16,7 +16,7 @@ export const capturedSamples = (captured: Writer['captured']): readonly Sample[]
 };
 
 /** Counts around a writer. */
-export class WriterNumbers {
+export class WriterMetrics {
   readonly #nowMs: () => number;
   readonly #batches = new Histogram();
   readonly #checkpoints = new Histogram();

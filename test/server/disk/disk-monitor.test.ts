@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
 import {
-  DiskGuard,
-  type DiskGuardOptions,
+  DiskMonitor,
+  type DiskMonitorOptions,
   freeReserveForStart,
 } from '#server/disk/disk-monitor.ts';
 import {
@@ -97,10 +97,10 @@ test('a start frees the reserve only when there is no room for one', () =>
 
 /** A guard whose log is on the disk, unless the test says otherwise. */
 const guardOf = (
-  options: Partial<DiskGuardOptions> & Pick<DiskGuardOptions, 'files' | 'directory'>,
-): DiskGuard => {
+  options: Partial<DiskMonitorOptions> & Pick<DiskMonitorOptions, 'files' | 'directory'>,
+): DiskMonitor => {
   const log = createLogger('silent', 'json', { node: 'n', part: 'node' });
-  return new DiskGuard({
+  return new DiskMonitor({
     log,
     alarms: new Alarms(log, () => 0),
     raftLog: { hold: () => undefined },

@@ -24,7 +24,7 @@ import type { TransactionReply, TransactionStep } from '#transactions/transactio
 /** The node behind an API server. `done` is called exactly once, never before the call returned. */
 export interface Backend {
   readonly view: NodeView;
-  /** Milliseconds since the view was said: a node that says nothing makes all in it older. */
+  /** Milliseconds since `view` was published. Add it to the ages in the view. */
   viewAgeMs(): number;
   /** `raft.electionMs`. */
   readonly electionMs: number;
@@ -50,55 +50,54 @@ export interface Backend {
   /** Probes every member; `replicas` includes learners. */
   nodes(replicas: boolean, timeoutMs: number): Promise<readonly ClusterNode[]>;
   /**
-   * Hands leadership over to a node, empty: to any. With `waitMs` over 0 it waits until another
-   * node leads, at most so long.
+   * Reports how the replicas compare. With `check`, first waits up to `waitMs` for a content check.
    */
-  /** How replicas compare; `check`: after a check of all content, waited for at most so long. */
   consistency(check: boolean, waitMs: number): Promise<ReportReply>;
+  /**
+   * Transfers leadership to `to`, or to any voter if it is empty. Waits up to `waitMs` for the new
+   * leader.
+   */
   stepDown(to: string, waitMs: number): Promise<DoneReply>;
-  /** Removes a member for good; this node takes over the leadership for it, if need be. */
+  /** Removes a member permanently. This node takes over leadership first if necessary. */
   removeMember(name: string): Promise<DoneReply>;
-  /** Removes databases that this node has no use for any more, and writes back its WAL. */
+  /** Deletes replaced database files and checkpoints the WAL. */
   reap(): Promise<ReapReply>;
   /** Reads the auth file again, for all API servers of this node. */
   reloadUsers(requestId: string): Promise<UsersReply>;
   /**
-   * Makes a backup of what this node's database holds now.
+   * Starts a backup of this node's database.
    *
-   * @throws CodedError `queue_full` while as many are made as may be, `disk_full`,
-   *   `storage_failed`, `bad_request`
+   * @throws CodedError `queue_full` if too many are running, `disk_full`, `storage_failed`,
+   *   `bad_request`
    */
   backup(request: BackendBackup, mayBeStale: boolean): Promise<ByteSource>;
   /**
    * Starts a load.
    *
-   * @throws CodedError `queue_full` while another one is taken in, `disk_full`, `storage_failed`
+   * @throws CodedError `queue_full` during another load, `disk_full`, `storage_failed`
    */
   openLoad(): Promise<LoadJob>;
-  /** Makes what is applied here durable and trims the log; `trailing` 0: to the usual length. */
+  /** Makes applied entries durable and compacts the log to `trailing` entries (0: the default). */
   snapshot(trailing: number): Promise<SnapshotReply>;
-  /** What all API servers of this node have under way. */
+  /** Lists the running requests of all API servers of this node. */
   queries(): Promise<readonly RunningQuery[]>;
-  /** Ends a request, whichever API server of this node has it. */
+  /** Kills a request in any API server of this node. */
   kill(id: string): Promise<DoneReply>;
-  /** Ends what runs in this API server's readers for a request; whether there was something. */
+  /** Cancels a request's jobs in this API server's readers. Returns whether there were any. */
   cancel(requestId: string): boolean;
-  /** Has the leader end a query that was forwarded to it; nobody hears whether it did. */
+  /** Asks the leader to cancel a forwarded query. There is no reply. */
   abandon(requestId: string): void;
   /** Readers killed because a read passed its deadline. */
   readonly readersKilled: number;
-  /** Readers that run now. */
+  /** The number of running readers. */
   readonly readers: number;
-  /** The numbers of the node and of all its API servers. */
+  /** The metrics of the node and of all its API servers. */
   numbers(): Promise<NodeNumbers>;
   /** The node's own part of `/status`: an object, keys in order. */
   status(): Promise<Record<string, unknown>>;
 }
 
-/**
- * What this node knows of itself and the cluster right now; pushed with every batch and every 20
- * ms.
- */
+/** The node's state, pushed to the API server with every batch and every 20 ms. */
 export interface NodeView {
   readonly name: string;
   readonly role: 'leader' | 'follower' | 'candidate';
@@ -108,17 +107,19 @@ export interface NodeView {
   readonly commitIndex: number;
   readonly appliedIndex: number;
   readonly schemaIndex: number;
-  /** Milliseconds since a leader was last heard, when this was said; 0 on one that runs. */
+  /** Time since the last contact with a leader; 0 on the leader. */
   readonly leaderContactMs: number;
-  /** So many milliseconds before this was said, nothing was committed that is not applied here. */
+  /** Everything that was committed this long ago has been applied here. */
   readonly dataAgeMs: number;
-  /** What a leader that has just taken leadership applies before its weak reads; otherwise 0. */
+  /** The index that a new leader must apply before it serves weak reads; otherwise 0. */
   readonly inheritedIndex: number;
   /** The database is open and everything committed before the start is applied. */
   readonly ready: boolean;
-  /** The data here is not that of the others: nobody reads it. */
+  /** This replica differs from the others and must not be read. */
   readonly quarantined: boolean;
-  /** How often the database was replaced: then even a schema's index may mean another one. */
+  /**
+   * Counts replacements of the database. Schema indexes are comparable only within a generation.
+   */
   readonly generation: number;
 }
 
@@ -130,7 +131,7 @@ export interface LeaderView {
   readonly peerAddress: string;
 }
 
-/** What the guard said. */
+/** One authorization result per text. */
 export interface BackendAuthorizations extends SeenSchema {
   readonly kind: 'authorizations';
   readonly authorizations: readonly AuthorizationResult[];
@@ -138,16 +139,16 @@ export interface BackendAuthorizations extends SeenSchema {
 
 /** A write for the leader to execute and replicate. */
 export interface BackendProposal extends SubmittedWrite {
-  /** It only frees space, so a nearly full disk takes it. */
+  /** The write only frees space, so it is accepted on a nearly full disk. */
   readonly frees: boolean;
 }
 
-/** A request for data that is under way at a node. */
+/** A running data request, as `/queries` lists it. */
 export interface RunningQuery {
-  /** Its request id, the same at every node that works for it. */
+  /** The request id, which forwarding preserves. */
   readonly id: string;
   readonly user: string;
-  /** The client's. */
+  /** The client's address. */
   readonly address: string;
   readonly kind: ForwardKind;
   /**
@@ -155,14 +156,14 @@ export interface RunningQuery {
    * `forwarded`: the leader has it.
    */
   readonly state: 'waiting' | 'authorizing' | 'reading' | 'executing' | 'proposed' | 'forwarded';
-  /** Its first text, cut, without the values in it. */
+  /** The first statement, truncated and with literals redacted. */
   readonly text: string;
   readonly statements: number;
-  /** Since it began. */
+  /** Elapsed time. */
   readonly ms: number;
 }
 
-/** Texts for the guard, in the order in which they would run. */
+/** SQL texts to authorize, in execution order. */
 export interface BackendAuthorize extends AuthorizationOptions {
   readonly user: string;
   readonly requestId: string;
@@ -174,9 +175,9 @@ export interface BackendAuthorize extends AuthorizationOptions {
 export interface BackendRead {
   readonly user: string;
   readonly requestId: string;
-  /** Its client has asked for whatever is here, however old. */
+  /** The client accepts data of any age. */
   readonly mayBeStale: boolean;
-  /** Those of `command`. */
+  /** The SQL texts in `command`. */
   readonly texts: readonly string[];
   readonly command: Uint8Array;
   readonly render: number;
@@ -195,60 +196,60 @@ export type ReadReply =
     })
   | BackendRefusal;
 
-/** What the leader answered to a forwarded request, or why it did not. */
+/** The leader's reply to a forwarded request. */
 export type ForwardedReply = ({ readonly kind: 'reply' } & ForwardReply) | BackendRefusal;
 
-/** What a node counts, for `/metrics`. */
+/** A node's contribution to `/metrics`. */
 export interface NodeNumbers {
   readonly proposalsInFlight: number;
-  /** Names of what is wrong at the moment. */
+  /** The names of the active alarms. */
   readonly alarms: readonly string[];
-  /** What the node and its writer count besides: consensus, log, database, disk, processes. */
+  /** Metrics of consensus, log, database, disk and processes. */
   readonly samples: readonly Sample[];
-  /** Processes that ended unasked and were replaced, by kind. */
+  /** Restarts after unexpected exits, by kind of process. */
   readonly restarts: { readonly writer: number; readonly api: number };
-  /** What each running API server counts. */
+  /** The metrics of each running API server. */
   readonly apiServers: readonly (readonly Sample[])[];
 }
 
-/** What tidying up a node's disk came to. */
+/** The result of `Backend.reap`. */
 export type ReapReply =
   | {
       readonly kind: 'reaped';
-      /** Databases that had been replaced, and were still there. */
+      /** Replaced databases that were deleted. */
       readonly generations: number;
-      /** WALs that held something that was not in the database file, and now is. */
+      /** Non-empty WALs that were checkpointed. */
       readonly checkpoints: number;
     }
   | BackendRefusal;
 
-/** Which backup. */
+/** The options of a backup. */
 export interface BackendBackup {
   /** A database file or SQL text. */
   readonly format: 'file' | 'sql';
-  /** Of a file: without free pages. */
+  /** For `file`: omit free pages. */
   readonly vacuum: boolean;
-  /** Of SQL: only these tables; none: all. */
+  /** For `sql`: the tables to dump; empty for all. */
   readonly tables: readonly string[];
   /** As a gzip file. */
   readonly compress: boolean;
 }
 
-/** Bytes, made as they are taken. What goes wrong on the way is an error, never an end. */
+/** A stream that is produced on demand. On failure `chunks` throws; it never just ends early. */
 export interface ByteSource {
-  /** Undefined: not known before the end. */
+  /** The total size, if it is known in advance. */
   readonly bytes: number | undefined;
   readonly chunks: AsyncIterable<Uint8Array>;
-  /** Nobody wants them (any longer); harmless when they were taken to the end. */
+  /** Cancels the stream. Harmless after it has ended. */
   release(): void;
 }
 
-/** Whether there was something new to make durable. */
+/** `made` is false if nothing was applied since the last snapshot. */
 export type SnapshotReply = { readonly kind: 'done'; readonly made: boolean } | BackendRefusal;
 
 /**
- * In milliseconds. It is 0 on the leader, unless the node has stalled for an election timeout and
- * may have been replaced.
+ * Time since the last contact with a leader. It is 0 on the leader, unless the node has stalled for
+ * an election timeout and may have been replaced.
  */
 export const leaderSilentMs = (backend: Backend): number => {
   const { role, leaderContactMs } = backend.view;
@@ -260,9 +261,9 @@ export const leaderSilentMs = (backend: Backend): number => {
 export interface BackendChanges {
   readonly user: string;
   readonly requestId: string;
-  /** Only those of entries behind this one. */
+  /** Read changes after this log index. */
   readonly after: number;
-  /** No further entry is begun when the ones before have so many bytes. */
+  /** Stop after the entry that reaches this size. */
   readonly bytesMax: number;
   readonly deadlineMs: number;
 }
@@ -285,7 +286,7 @@ export type ChangesReply =
   | {
       readonly kind: 'changes';
       readonly entries: readonly EntryChanges[];
-      /** The next look begins behind this entry. */
+      /** The `after` of the next poll. */
       readonly through: number;
       readonly storedIndex: number;
       /** Changes up to this entry are gone. */

@@ -13,7 +13,7 @@ export type RefusedFor = 'handshake' | 'certificate' | 'proxy' | 'displaced';
 /** Of one route. */
 interface RouteCounts {
   /** By status. */
-  readonly answers: Map<number, number>;
+  readonly responses: Map<number, number>;
   readonly durations: Histogram;
 }
 
@@ -38,8 +38,8 @@ export class ApiServerCounters {
   /** Its answer is on its way. */
   answered({ route, errorCode, startedMs }: RequestState, status: number): void {
     this.#inFlight -= 1;
-    const { answers, durations } = this.#countsOf(route ?? 'none');
-    count(answers, status);
+    const { responses, durations } = this.#countsOf(route ?? 'none');
+    count(responses, status);
     durations.observe((this.#nowMs() - startedMs) / 1000);
     if (errorCode !== undefined) count(this.#refusals, errorCode);
   }
@@ -51,8 +51,8 @@ export class ApiServerCounters {
 
   /** The numbers now. */
   samples(): readonly Sample[] {
-    const answers = [...this.#routes].flatMap(([route, counts]) =>
-      [...counts.answers].map(([status, value]) => ({
+    const responses = [...this.#routes].flatMap(([route, counts]) =>
+      [...counts.responses].map(([status, value]) => ({
         name: 'stockade_http_requests_total',
         labels: { route, status: String(status) },
         value,
@@ -72,7 +72,7 @@ export class ApiServerCounters {
       counts.durations.samples('stockade_http_request_duration_seconds', { route }),
     );
     return [
-      ...answers,
+      ...responses,
       ...refusals,
       ...refusedConnections,
       ...durations,
@@ -83,7 +83,7 @@ export class ApiServerCounters {
   #countsOf(path: string): RouteCounts {
     const known = this.#routes.get(path);
     if (known !== undefined) return known;
-    const made = { answers: new Map<number, number>(), durations: new Histogram() };
+    const made = { responses: new Map<number, number>(), durations: new Histogram() };
     this.#routes.set(path, made);
     return made;
   }

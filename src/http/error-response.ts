@@ -122,7 +122,7 @@ export const errorResponse = (
 /**
  * An answer for whatever was thrown; what is no CodedError is a fault of ours and is not described.
  */
-export const codedAnswerFrom = (error: unknown): ErrorResponse => {
+export const errorResponseFrom = (error: unknown): ErrorResponse => {
   if (!(error instanceof CodedError)) {
     return errorResponse(
       'internal',
@@ -138,16 +138,16 @@ export const codedAnswerFrom = (error: unknown): ErrorResponse => {
  * An answer that says what became of the data exactly when the request could have changed some;
  * what was turned away before anybody could say did not.
  */
-export const appliedSaid = (answer: ErrorResponse, changes: boolean): ErrorResponse => ({
-  ...answer,
-  applied: changes ? (answer.applied ?? 'no') : undefined,
+export const withApplied = (response: ErrorResponse, changes: boolean): ErrorResponse => ({
+  ...response,
+  applied: changes ? (response.applied ?? 'no') : undefined,
 });
 
 /**
  * The JSON body: what happened, the code, how to find it in the log, and what became of the data.
  */
-export const codedBody = (answer: ErrorResponse, requestId: string): Buffer => {
-  const { message: error, code, applied, sequence } = answer;
+export const codedBody = (response: ErrorResponse, requestId: string): Buffer => {
+  const { message: error, code, applied, sequence } = response;
   const json = JSON.stringify({ error, code, requestId, applied });
   return Buffer.from(
     sequence === undefined ? json : `${json.slice(0, -1)},"sequence_number":${sequence}}`,

@@ -12,13 +12,13 @@ export const leaderWaitMs = 3000;
 export const contactElections = 4;
 export const contactMsMin = 5000;
 /** Between two tries of a request that was refused because leadership changes hands. */
-export const leaderAgainMs = 40;
+export const leaderRetryMs = 40;
 /** During shutdown, idle connections stay open this long for requests that are in transit. */
 export const idleConnectionMs = 250;
 /** Requests waiting for a leader at once; beyond it they are told at once that there is none. */
 export const leaderWaitersMax = 1024;
 /** How often those that wait look again; the node pushes its view every 20 ms. */
-export const leaderLookMs = 20;
+export const leaderPollMs = 20;
 
 /** Requests under way that an API server shows: enough to find the ones that run long. */
 export const runningShownMax = 500;

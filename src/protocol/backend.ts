@@ -2,13 +2,13 @@
 // them is `Backend` in http/backend.ts.
 import type { WriteRefusal, WriteReply } from './write-request.ts';
 
-/** Why something was not done; becomes a coded error. */
+/** The reason why an operation failed. It becomes a coded error. */
 export type BackendRefusal = WriteRefusal;
 
-/** What a proposal became: an encoded Outcome, or a refusal. */
+/** The result of a proposal: an encoded Outcome, or a refusal. */
 export type ProposeReply = WriteReply;
 
-/** From which applied index on a read is allowed. */
+/** The index that must be applied before a read may run. */
 export type ReadIndexReply = { readonly kind: 'index'; readonly index: number } | BackendRefusal;
 
 /** One node as `/nodes` shows it. */
@@ -25,7 +25,7 @@ export interface ClusterNode {
   readonly error: string;
 }
 
-/** Whether an act of administration was done (or, a hand-over without waiting, begun). */
+/** The result of an administrative operation. A transfer without a wait is `done` once started. */
 export type DoneReply = { readonly kind: 'done' } | BackendRefusal;
 
 /** A checked database file, ready to be replicated. */
@@ -35,7 +35,7 @@ export interface LoadableFile {
   readonly bytes: number;
   /** SHA-256. */
   readonly digest: Uint8Array;
-  /** A piece of it. @throws CodedError `storage_failed` */
+  /** Reads a chunk. @throws CodedError `storage_failed` */
   read(position: number, bytes: number): Promise<Uint8Array>;
 }
 
@@ -55,12 +55,9 @@ export interface LoadJob {
   >;
   /** Builds and validates that file. `result` is the content of the response's `results`. */
   build(): Promise<LoadableFile & { readonly result: string }>;
-  /**
-   * Nobody wants it (any longer); harmless when it was done before. Resolves when nothing is left
-   * of it and the next one may come.
-   */
+  /** Ends the job; may be called twice. Resolves when its files are gone and another can start. */
   release(): Promise<void>;
 }
 
-/** How replicas compare: JSON, as docs/HTTP.md describes it; or why it is not known. */
+/** The JSON body of `/consistency`. */
 export type ReportReply = { readonly kind: 'report'; readonly report: string } | BackendRefusal;

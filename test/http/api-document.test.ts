@@ -148,10 +148,10 @@ test('every error that the gate is documented to answer, it answers at every rou
       // test/security/audit.test.ts an audit log that cannot be written.
       if (code === 'internal' || code === 'audit_failed') continue;
       if (isBodyless(method) && /body|queue|media/.test(code)) continue;
-      const answer = await requests[code]?.(route, method);
-      const what = `${method} ${route.path}: ${answer?.text}`;
-      assert.equal(answer?.status, statusOf(code), what);
-      if (method !== 'HEAD') assert.equal(codeOf(answer.text), code, what);
+      const response = await requests[code]?.(route, method);
+      const what = `${method} ${route.path}: ${response?.text}`;
+      assert.equal(response?.status, statusOf(code), what);
+      if (method !== 'HEAD') assert.equal(codeOf(response.text), code, what);
     }
   }
 });
@@ -165,10 +165,10 @@ test('every error that a route is documented to answer, it answers', async (cont
       refuse(refusing, code);
       const path = route.path.replace('/transaction/:id', `/transaction/${someId}`);
       const { query, sent } = rightFor(route, method);
-      const answer = await refusing.send(method, `${path}${query}&timeout=20ms`, sent);
-      const what = `${method} ${route.path} ${code}: ${answer.text}`;
-      assert.equal(answer.status, statusOf(code), what);
-      if (method !== 'HEAD') assert.equal(codeOf(answer.text), code, what);
+      const response = await refusing.send(method, `${path}${query}&timeout=20ms`, sent);
+      const what = `${method} ${route.path} ${code}: ${response.text}`;
+      assert.equal(response.status, statusOf(code), what);
+      if (method !== 'HEAD') assert.equal(codeOf(response.text), code, what);
     }
   }
 });
@@ -202,9 +202,9 @@ test('every success and redirect that is documented is answered, and no other', 
 
 const documentOf = async (context: TestContext): Promise<Readonly<Record<string, unknown>>> => {
   const { send } = await openTestApiServer(context);
-  const answer = await send('GET', '/openapi.json', { user: 'nothing' });
-  assert.equal(answer.status, 200);
-  return jsonOf(answer) as Readonly<Record<string, unknown>>;
+  const response = await send('GET', '/openapi.json', { user: 'nothing' });
+  assert.equal(response.status, 200);
+  return jsonOf(response) as Readonly<Record<string, unknown>>;
 };
 
 test('/openapi.json has every route with its methods and statuses, and nothing else', async (context) => {
@@ -249,9 +249,9 @@ test('an answer with a key, a type or a media type that the document does not kn
 
 test('a method that no server of ours knows is 405 like any other', async (context) => {
   const { send } = await openTestApiServer(context);
-  const answer = await send('QUERY', '/db/query', { user });
-  assert.equal(answer.status, 405);
-  assert.equal(answer.headers.allow, 'GET, POST');
+  const response = await send('QUERY', '/db/query', { user });
+  assert.equal(response.status, 405);
+  assert.equal(response.headers.allow, 'GET, POST');
   assert.equal((await send('QUERY', '/nowhere', { user })).status, 404);
 });
 

@@ -43,7 +43,7 @@ class InstantBackend extends LocalBackend {
     setImmediate(() => {
       const waiting = this.#waiting;
       this.#waiting = [];
-      for (const answer of waiting) answer();
+      for (const response of waiting) response();
     });
   };
 }
@@ -113,13 +113,13 @@ const roundTrip = (port: number, sent: Buffer): Promise<void> =>
 
 /** Keeps `count` connections busy until `untilMs`; the number of answers. */
 const load = async (sockets: readonly TLSSocket[], untilMs: number): Promise<number> => {
-  let answers = 0;
+  let responses = 0;
   await Promise.all(
     sockets.map(
       (socket) =>
         new Promise<void>((resolve) => {
           const next = (): void => {
-            answers += 1;
+            responses += 1;
             if (performance.now() < untilMs) socket.write(request);
             else {
               socket.off('data', next);
@@ -131,7 +131,7 @@ const load = async (sockets: readonly TLSSocket[], untilMs: number): Promise<num
         }),
     ),
   );
-  return answers;
+  return responses;
 };
 
 const child = async (variant: Variant, connections: number) => {
@@ -174,10 +174,10 @@ if (process.argv[2] === 'serve') {
     for (const { variant, sockets, cpu } of children) {
       const before = await cpu();
       const startedMs = performance.now();
-      const answers = await load(sockets, startedMs + seconds * 1000);
+      const responses = await load(sockets, startedMs + seconds * 1000);
       const tookMs = performance.now() - startedMs;
-      figures.get(variant)?.cpu.push(((await cpu()) - before) / answers);
-      figures.get(variant)?.rate.push((answers / tookMs) * 1000);
+      figures.get(variant)?.cpu.push(((await cpu()) - before) / responses);
+      figures.get(variant)?.rate.push((responses / tookMs) * 1000);
     }
   }
   for (const [variant, { cpu, rate }] of figures) {

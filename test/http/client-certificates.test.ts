@@ -101,7 +101,7 @@ test('REV-01 REV-02 a denied certificate names nobody, also beside a password, a
     new Promise((resolve, reject) => {
       const asked = get(
         { agent, host: '127.0.0.1', servername: 'localhost', port, path: '/whoami' },
-        (answer) => answer.resume().on('end', () => resolve(answer.statusCode ?? 0)),
+        (response) => response.resume().on('end', () => resolve(response.statusCode ?? 0)),
       );
       asked.on('error', reject);
     });

@@ -16,10 +16,10 @@ test('pretty is the layout of JSON.stringify, and a large result stays compact',
     ),
   );
   const { send } = await openTestApiServer(t);
-  const answer = await send('GET', '/db/query?pretty&q=SELECT+hex(zeroblob(5000000))', {
+  const response = await send('GET', '/db/query?pretty&q=SELECT+hex(zeroblob(5000000))', {
     user: 'admin',
   });
-  assert.match(answer.text.slice(0, 30), /^\{"results":\[\{"columns"/);
+  assert.match(response.text.slice(0, 30), /^\{"results":\[\{"columns"/);
 });
 
 test('stand-ins change neither what is JSON nor what it says', () => {
@@ -56,7 +56,7 @@ test('a full queue of writes that are refused at once is worked off', async () =
     ...queueStandard,
     ...{ depth, batch: depth, firstSequence: 1n, nowMs: () => 0, onFailure: () => undefined },
     run: (_request, done) =>
-      done({ kind: 'error', answer: errorResponse('permission_denied', 'no', 'no') }),
+      done({ kind: 'error', response: errorResponse('permission_denied', 'no', 'no') }),
   });
   const who = { user: 'eve', requestId: '', clientAddress: '', tables: undefined };
   const write = { ...who, texts: [], statements: [], whole: true, bytes: 1 };
@@ -81,12 +81,12 @@ test('only administrators are shown why a queued statement failed', async (t) =>
 test('a load of which a part stays is not said to have done nothing', async (t) => {
   const { send } = await openTestApiServer(t);
   const body = "BEGIN; CREATE TABLE k(a); COMMIT; ATTACH 'x' AS y";
-  const answer = await send('POST', '/db/load', {
+  const response = await send('POST', '/db/load', {
     user: 'admin',
     body,
     headers: { 'Content-Type': 'text/plain' },
   });
-  assert.match(answer.text, /"applied":"unknown"/);
+  assert.match(response.text, /"applied":"unknown"/);
 });
 
 test('a stranger gets no long path into the logs', async (t) => {

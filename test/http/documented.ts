@@ -38,9 +38,9 @@ export interface Documentable {
 export const undocumented = (
   method: string,
   path: string,
-  answer: Documentable,
+  response: Documentable,
 ): string | undefined => {
-  const { status, text } = answer;
+  const { status, text } = response;
   const route = routeOf(method, path);
   if (route === undefined) return undefined;
   const code = codeOf(text);
@@ -52,7 +52,7 @@ export const undocumented = (
   // The answer to a HEAD says no code.
   const known = codes?.some((one) => one === code || (method === 'HEAD' && text === '')) === true;
   if (!known && !plain) return `${method} ${path} answered ${status} ${code ?? ''}`;
-  return bodyFault(route, method, path, answer);
+  return bodyFault(route, method, path, response);
 };
 
 interface Response {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { CodedError, type ErrorCode, errorMeanings } from '#errors.ts';
-import { codedAnswerFrom, codedBody, statusOf } from '#http/error-response.ts';
+import { codedBody, errorResponseFrom, statusOf } from '#http/error-response.ts';
 
 test('the statuses of docs/ERRORS.md are the ones that are sent', () => {
   const page = readFileSync(new URL('../../docs/ERRORS.md', import.meta.url), 'utf8');
@@ -16,15 +16,15 @@ test('the statuses of docs/ERRORS.md are the ones that are sent', () => {
 });
 
 test('an error that is none of the catalogue is not described to clients', () => {
-  const answer = codedAnswerFrom(new TypeError('x of undefined'));
-  assert.equal(answer.code, 'internal');
-  assert.doesNotMatch(answer.message, /undefined/);
+  const response = errorResponseFrom(new TypeError('x of undefined'));
+  assert.equal(response.code, 'internal');
+  assert.doesNotMatch(response.message, /undefined/);
 });
 
 test('an error body says what to do, what became of the data and how to find it in the log', () => {
   const error = new CodedError('queue_full', 'Full', { hint: 'Wait', applied: 'no' });
   assert.equal(
-    codedBody(codedAnswerFrom(error), 'id-1').toString(),
+    codedBody(errorResponseFrom(error), 'id-1').toString(),
     '{"error":"Full. Wait","code":"queue_full","requestId":"id-1","applied":"no"}',
   );
 });

@@ -270,18 +270,18 @@ test('bodies that one user announces and never sends take no place from others',
     apiServer.apiServer.samples().find(({ name }) => name === inFlight)?.value ?? 0;
   const head = `POST /db/query HTTP/1.1\r\nHost: a\r\n${credentials}`;
   const { port, certificate } = apiServer;
-  const answers: string[] = [];
+  const responses: string[] = [];
   for (let count = 1; count <= 4; count++) {
     const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
     context.after(() => socket.destroy());
-    socket.on('data', (chunk: Buffer) => answers.push(chunk.toString()));
+    socket.on('data', (chunk: Buffer) => responses.push(chunk.toString()));
     socket.write(`${head}Content-Length: ${apiServerInFlightBytesMax / 4}\r\n\r\n[`);
-    while (inWork() < count && answers.length === 0) {
+    while (inWork() < count && responses.length === 0) {
       await new Promise((resolve) => setImmediate(resolve));
     }
   }
-  while (answers.length === 0) await new Promise((resolve) => setImmediate(resolve));
-  assert.match(answers.join(''), /^HTTP\/1\.1 429 /);
+  while (responses.length === 0) await new Promise((resolve) => setImmediate(resolve));
+  assert.match(responses.join(''), /^HTTP\/1\.1 429 /);
   assert.equal((await apiServer.send('POST', '/db/query', write)).status, 200);
 });
 
@@ -338,9 +338,9 @@ test('BIG-05..10 headers, paths and queries beyond their limits are refused', as
 test('PP-04 columns with the names of JavaScript’s own properties are data', async (context) => {
   const apiServer = await opened(context);
   const q = encodeURIComponent('SELECT 1 AS "__proto__", 2 AS "constructor", 3 AS "toString"');
-  const answer = await apiServer.send('GET', `/db/query?associative&q=${q}`, { user: 'admin' });
+  const response = await apiServer.send('GET', `/db/query?associative&q=${q}`, { user: 'admin' });
   const keys = '"__proto__":1,"constructor":2,"toString":3';
-  assert.match(answer.text, new RegExp(`"rows":\\[\\{${keys}\\}\\]`));
+  assert.match(response.text, new RegExp(`"rows":\\[\\{${keys}\\}\\]`));
 });
 
 test('PP-05 a user of such a name has no permission that nobody gave', async (context) => {
@@ -408,10 +408,10 @@ test('a client that hangs up while its password is looked at leaves nothing behi
 test('a fault of our own is a 500 that says nothing, and is reported', async (context) => {
   const apiServer = await opened(context);
   apiServer.backend.status = () => Promise.reject(new Error('secret detail'));
-  const answer = await apiServer.send('GET', '/status', { user: 'admin' });
-  assert.equal(answer.status, 500);
-  assert.equal((jsonOf(answer) as { code: string }).code, 'internal');
-  assert.doesNotMatch(answer.text, /secret/);
+  const response = await apiServer.send('GET', '/status', { user: 'admin' });
+  assert.equal(response.status, 500);
+  assert.equal((jsonOf(response) as { code: string }).code, 'internal');
+  assert.doesNotMatch(response.text, /secret/);
   assert.match(String(apiServer.faults[0]), /secret detail/);
   await apiServer.send('POST', '/db/execute', { user: 'admin', body: '["SELECT 1"]' });
   apiServer.backend.propose = () => {

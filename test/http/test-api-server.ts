@@ -200,12 +200,12 @@ export const openTestApiServer = async (
     },
     send: async (method, path, sent = {}) => {
       const own = agentFor(sent.identity);
-      const answer = await send(own, port, method, path, sent);
-      const type = answer.headers['content-type'] ?? '';
-      const fault = undocumented(method, path, { ...answer, type });
+      const response = await send(own, port, method, path, sent);
+      const type = response.headers['content-type'] ?? '';
+      const fault = undocumented(method, path, { ...response, type });
       if (fault !== undefined && options.apiServer?.alwaysUnauthorized !== true)
         throw new Error(fault);
-      return answer;
+      return response;
     },
   };
 };
@@ -245,7 +245,7 @@ const send = (
 };
 
 /** The JSON of an answer. */
-export const jsonOf = (answer: Answer): unknown => JSON.parse(answer.text);
+export const jsonOf = (response: Answer): unknown => JSON.parse(response.text);
 
 /** What an API server proposes from now on, as the log would have it. */
 export const proposedTo = (backend: LocalBackend): Command[] => {

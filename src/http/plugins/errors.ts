@@ -5,10 +5,10 @@ import { STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
 import type { FastifyInstance, FastifyReply } from 'fastify';
 import {
-  codedAnswerFrom,
   codedBody,
   type ErrorResponse,
   errorResponse,
+  errorResponseFrom,
 } from '#http/error-response.ts';
 import { jsonType } from '#http/go-json.ts';
 import { headerBytesMax, headersMax } from '#limits.ts';
@@ -52,7 +52,7 @@ const responseFor = (error: unknown): ErrorResponse => {
   if (error instanceof Error && 'statusCode' in error && Number(error.statusCode) < 500) {
     return errorResponse('bad_request', error.message);
   }
-  return codedAnswerFrom(error);
+  return errorResponseFrom(error);
 };
 
 /** Handles a request that Node's HTTP parser rejected, or whose headers timed out. */

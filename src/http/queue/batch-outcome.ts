@@ -1,17 +1,17 @@
-// What the reply to a batch means for the writes in it.
+// Interprets the reply to a batch of queued writes and decides whether to retry it.
 import { type Applied, type ErrorCode, errorMeanings } from '#errors.ts';
 import { queueDoubtMsMax, queueRetryMsMax } from '#http/limits.ts';
 import type { DataReply } from '#http/service/data-request.ts';
 import type { QueueFault } from './queued-write.ts';
 
 /** How a batch ended. */
-export type BatchEnd =
-  /** `faults`: number of a statement to its error, for those that failed. */
+export type BatchOutcome =
+  /** `faults` maps the index of each failed statement to its error. */
   | { readonly kind: 'written'; readonly faults: ReadonlyMap<number, string> }
-  /** `undone`: so the database has said, of whichever try it carried out. */
+  /** `undone`: the database confirmed the rollback, whichever attempt it executed. */
   | { readonly kind: 'failed'; readonly fault: QueueFault; readonly undone?: true };
 
-/** Refusals that hold for every batch until there is a leader that takes writes again. */
+/** Errors that affect every batch until a leader accepts writes again. */
 const leaderless: ReadonlySet<string> = new Set<ErrorCode>([
   'no_leader',
   'not_leader',
@@ -20,8 +20,7 @@ const leaderless: ReadonlySet<string> = new Set<ErrorCode>([
   'database_locked',
 ]);
 
-/** Others that may be gone a little later. */
-const passing: ReadonlySet<string> = new Set<ErrorCode>([
+const transientErrors: ReadonlySet<string> = new Set<ErrorCode>([
   'timeout',
   'queue_full',
   'not_ready',
@@ -30,8 +29,8 @@ const passing: ReadonlySet<string> = new Set<ErrorCode>([
   'disk_full',
 ]);
 
-/** Refusals of one statement: the others of its batch are not to blame. */
-const ofOneStatement: ReadonlySet<string> = new Set<ErrorCode>([
+/** Errors that a single statement can cause. */
+const statementErrors: ReadonlySet<string> = new Set<ErrorCode>([
   'statement_refused',
   'statement_too_expensive',
   'permission_denied',
@@ -39,37 +38,36 @@ const ofOneStatement: ReadonlySet<string> = new Set<ErrorCode>([
   'body_too_large',
 ]);
 
-/** Whether it is worth to try again; under its key a batch is applied once. */
-export const isPassing = ({ code, applied }: QueueFault): boolean =>
-  applied !== 'yes' && (passing.has(code) || leaderless.has(code));
+/** Whether a retry may succeed. The idempotency key makes it safe. */
+const isTransient = ({ code, applied }: QueueFault): boolean =>
+  applied !== 'yes' && (transientErrors.has(code) || leaderless.has(code));
 
-/** Whether to give up would help no batch behind this one. */
-export const isLeaderless = ({ code }: QueueFault): boolean => leaderless.has(code);
+/** Whether the following batches would fail too, so that giving up gains nothing. */
+const isLeaderless = ({ code }: QueueFault): boolean => leaderless.has(code);
 
 /**
- * The end of a batch of which an earlier try may have been applied: a refusal speaks of the last
- * one only.
+ * Marks a failure as unknown: it describes the last attempt, but an earlier one may have applied.
  */
-export const inDoubt = (end: BatchEnd): BatchEnd =>
+const inDoubt = (end: BatchOutcome): BatchOutcome =>
   end.kind === 'failed' && end.fault.applied === 'no' && end.undone !== true
     ? failed(end.fault.code, end.fault.message, 'unknown')
     : end;
 
 /** Whether the batch's writes should be tried one by one. */
-export const isOfOneStatement = ({ code, applied }: QueueFault): boolean =>
-  applied === 'no' && (ofOneStatement.has(code) || code === 'statement_failed');
+export const isStatementError = ({ code, applied }: QueueFault): boolean =>
+  applied === 'no' && (statementErrors.has(code) || code === 'statement_failed');
 
-/** Rows that cannot be shown: their statement has succeeded, and its transaction goes on. */
-const ofShownRows = /^result too large: /;
+/** The statement succeeded and its transaction continues; only its rows were dropped. */
+const resultTooLarge = /^result too large: /;
 
 const allUndone = /; nothing (?:of the request )?was applied$/;
 
 /** Reads a reply. In a transaction one fault means that nothing was applied. */
-export const batchEndFrom = (reply: DataReply, transaction: boolean): BatchEnd => {
+export const batchOutcomeFrom = (reply: DataReply, transaction: boolean): BatchOutcome => {
   switch (reply.kind) {
     case 'results': {
       const faults = faultsIn(reply.json);
-      const first = [...faults.values()].find((fault) => !ofShownRows.test(fault));
+      const first = [...faults.values()].find((fault) => !resultTooLarge.test(fault));
       if (reply.error !== '') {
         // Without an entry it was refused at once; without a transaction one may end midway.
         if (reply.raftIndex === 0) return failed('statement_failed', reply.error, 'no');
@@ -83,13 +81,13 @@ export const batchEndFrom = (reply: DataReply, transaction: boolean): BatchEnd =
       return { kind: 'written', faults };
     }
     case 'error': {
-      const { code, message, applied } = reply.answer;
+      const { code, message, applied } = reply.response;
       return failed(code, message, applied ?? 'no');
     }
     case 'relayed':
       return relayed(reply.json);
     case 'redirect':
-      return failed('not_leader', 'This node does not lead', 'no');
+      return failed('not_leader', 'This node is not the leader', 'no');
   }
 };
 
@@ -97,7 +95,7 @@ const failed = (
   code: QueueFault['code'],
   message: string,
   applied: Applied,
-): Extract<BatchEnd, { kind: 'failed' }> => ({
+): Extract<BatchOutcome, { kind: 'failed' }> => ({
   kind: 'failed',
   fault: { code, message, applied },
 });
@@ -108,20 +106,20 @@ const isObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
 const isErrorCode = (code: unknown): code is ErrorCode =>
   typeof code === 'string' && Object.hasOwn(errorMeanings, code);
 
-/** An error body of another node; what it does not say clearly counts as not known. */
-const relayed = (json: Uint8Array): BatchEnd => {
+/** Parses another node's error body. Anything unclear counts as an unknown outcome. */
+const relayed = (json: Uint8Array): BatchOutcome => {
   const body = parsed(Buffer.from(json).toString('utf8'));
   const { code, error, applied } = isObject(body) ? body : {};
   return failed(
     isErrorCode(code) ? code : 'internal',
-    typeof error === 'string' ? error : 'The leader gave an answer that cannot be read',
+    typeof error === 'string' ? error : 'The response from the leader is malformed',
     applied === 'no' || applied === 'yes' ? applied : 'unknown',
   );
 };
 
 const errorKey = Buffer.from('"error":');
 
-/** Parsed only when something looks like an error: nobody else reads the results. */
+/** Parses the results only if they may contain an error, since they are not otherwise used. */
 const faultsIn = (json: Uint8Array): ReadonlyMap<number, string> => {
   const faults = new Map<number, string>();
   const bytes = Buffer.from(json.buffer, json.byteOffset, json.byteLength);
@@ -144,36 +142,39 @@ const parsed = (text: string): unknown => {
   }
 };
 
-// Whether a batch is sent again, and what is known of it when it is not. All tries go under one
-// key, so that one of them at most is applied, as long as the key is remembered.
-
-/** The tries of one batch. */
-export class Tries {
-  /** One of them may have been applied. */
+/**
+ * The retry state of one batch. All attempts share an idempotency key, so at most one is applied
+ * for as long as the key is retained.
+ */
+export class Attempts {
+  /** An earlier attempt may have been applied. */
   #inDoubt = false;
   #untilMs: number | undefined;
-  /** Met in doubt. The others of the batch can go by themselves once no try is applied. */
-  #refusal: BatchEnd | undefined;
-  /** What the last try met. */
-  #failed: BatchEnd | undefined;
+  /**
+   * A statement error received while in doubt. The batch may be split only after a probe shows that
+   * no attempt was applied.
+   */
+  #refusal: BatchOutcome | undefined;
+  /** The failure of the latest attempt. */
+  #failed: BatchOutcome | undefined;
 
   /** Whether a probe is to be sent in the place of the batch. */
   get probes(): boolean {
     return this.#refusal !== undefined;
   }
 
-  /** Takes what came of a try; gives the end of the batch, undefined: try again. */
-  met(said: BatchEnd, sentMs: number, nowMs: number): BatchEnd | undefined {
-    // A probe may have found its key free because it is forgotten.
+  /** Records the result of an attempt. Returns the final outcome, or undefined to retry. */
+  record(result: BatchOutcome, sentMs: number, nowMs: number): BatchOutcome | undefined {
+    // The probe may have found the key unused only because it has expired.
     if (this.probes && this.#isOverdue(nowMs)) return this.overdue(nowMs);
-    if (said.kind === 'written' || this.#isOverdue(nowMs)) return this.last(said);
-    this.#failed = said;
-    const { fault } = said;
-    if (this.#inDoubt && !this.probes && said.undone !== true && isOfOneStatement(fault)) {
-      this.#refusal = said;
+    if (result.kind === 'written' || this.#isOverdue(nowMs)) return this.last(result);
+    this.#failed = result;
+    const { fault } = result;
+    if (this.#inDoubt && !this.probes && result.undone !== true && isStatementError(fault)) {
+      this.#refusal = result;
       return undefined;
     }
-    if (!isPassing(fault)) return this.last(said);
+    if (!isTransient(fault)) return this.last(result);
     if (fault.applied === 'unknown' && !this.#inDoubt) {
       this.#inDoubt = true;
       this.#untilMs = sentMs + queueDoubtMsMax;
@@ -183,11 +184,11 @@ export class Tries {
       return undefined;
     }
     this.#untilMs ??= nowMs + queueRetryMsMax;
-    return nowMs < this.#untilMs ? undefined : this.last(said);
+    return nowMs < this.#untilMs ? undefined : this.last(result);
   }
 
-  /** The end of a batch that is not to be sent any more; asked before each try. */
-  overdue(nowMs: number): BatchEnd | undefined {
+  /** Returns the final outcome if it is too late to retry. Call it before each attempt. */
+  overdue(nowMs: number): BatchOutcome | undefined {
     const end = this.#refusal ?? this.#failed;
     return end !== undefined && this.#isOverdue(nowMs) ? inDoubt(end) : undefined;
   }
@@ -196,9 +197,9 @@ export class Tries {
     return this.#inDoubt && nowMs >= (this.#untilMs ?? 0);
   }
 
-  /** The end of the batch behind a try that no other follows. */
-  last(said: BatchEnd): BatchEnd {
-    if (this.#refusal === undefined) return this.#inDoubt ? inDoubt(said) : said;
-    return said.kind === 'written' ? this.#refusal : inDoubt(this.#refusal);
+  /** Returns the final outcome, given the result of the last attempt. */
+  last(result: BatchOutcome): BatchOutcome {
+    if (this.#refusal === undefined) return this.#inDoubt ? inDoubt(result) : result;
+    return result.kind === 'written' ? this.#refusal : inDoubt(this.#refusal);
   }
 }

@@ -1,4 +1,4 @@
-// One queued write, and how several of one user become one request for data.
+// Queued writes, and how those of one user are merged into a single data request.
 import type { TableRules } from '#auth/principal.ts';
 import type { Applied, ErrorCode } from '#errors.ts';
 import { queueRunTimeoutMs } from '#http/limits.ts';
@@ -8,7 +8,7 @@ import { statementsMax } from '#limits.ts';
 import type { Statement } from '#protocol/command.ts';
 import { renderBits } from '#protocol/outcome.ts';
 
-/** Why a queued write was not done, or not as it was meant. */
+/** Why a queued write failed, wholly or in part. */
 export interface QueueFault {
   readonly code: ErrorCode | 'statement_failed';
   readonly message: string;
@@ -20,24 +20,23 @@ export interface QueuedWrite extends Statements {
   readonly user: string;
   readonly requestId: string;
   readonly clientAddress: string;
-  /** The user may write statements without a bound on their cost. */
-  /** The tables that the user may reach; undefined: all. */
+  /** The user's table rules; undefined if unrestricted. */
   readonly tables: TableRules | undefined;
-  /** All of its statements or none: it goes by itself, in a transaction. */
+  /** The write is atomic: it runs alone, in a transaction. */
   readonly whole: boolean;
   /** Size of its body. */
   readonly bytes: number;
-  /** Called once, when it is written (undefined) or failed, or a statement of it has. */
+  /** Called once, with undefined if every statement succeeded. */
   readonly done: (fault: QueueFault | undefined) => void;
 }
 
-/** A write with its number. */
+/** A write with its sequence number. */
 export interface NumberedWrite {
   readonly sequence: bigint;
   readonly write: QueuedWrite;
 }
 
-/** Most writes and bytes of one batch. */
+/** The maximum size of a batch. */
 export interface BatchLimits {
   readonly writes: number;
   readonly bytes: number;
@@ -50,8 +49,8 @@ const needsOwnRequest = ({ whole, texts }: QueuedWrite): boolean =>
 const mayChangeSchema = /\b(?:create|drop|alter)\b/i;
 
 /**
- * How many writes from the API server of the queue go together: in order, all of one user, so that
- * nobody's statements run under another's name.
+ * Returns how many writes at the head of the queue form the next batch. A batch has one user, so
+ * that no statement runs under another user's name.
  */
 export const batchLength = (waiting: readonly NumberedWrite[], limits: BatchLimits): number => {
   const first = waiting[0]?.write;
@@ -65,10 +64,10 @@ export const batchLength = (waiting: readonly NumberedWrite[], limits: BatchLimi
     if (length > 0 && (tooMuch || length === limits.writes)) break;
     if (needsOwnRequest(write)) return Math.max(length, 1);
     if (write.user !== first?.user) break;
-    // Of one user, but from before and after a reload.
+    // The user's rules were reloaded between the two writes.
     if (write.tables !== first.tables) break;
     length += 1;
-    // Nothing runs behind a change of the schema that fails.
+    // A failed schema change would stop the statements after it.
     if (write.texts.some((text) => mayChangeSchema.test(text))) break;
   }
   return length;
@@ -94,7 +93,7 @@ export const requestFrom = (batch: readonly NumberedWrite[], transaction: boolea
     clientAddress: first?.clientAddress ?? '',
     texts: [...table.keys()],
     statements,
-    // So that it can be sent again when its leader was lost.
+    // Allows a safe retry after a leader change.
     idempotencyKey: `queue-${batch[0]?.sequence ?? 0}-${batch.length}-${first?.requestId ?? ''}`,
     tables: first?.tables,
     transaction,
@@ -111,8 +110,7 @@ export const requestFrom = (batch: readonly NumberedWrite[], transaction: boolea
 };
 
 /**
- * Changes nothing, under the key of a batch. If it is carried out, that batch has not been and
- * never will be.
+ * A no-op under the batch's idempotency key. If it is applied, the batch was not and never will be.
  */
 export const probeOf = (batch: DataRequest): DataRequest => ({
   ...batch,

@@ -1,6 +1,6 @@
-// Queued writes: taken at once, written in order and in batches, one batch at a time. Whatever a
-// batch meets is said under its numbers, and the queue goes on. Held in memory only: what has not
-// been written when the process dies is lost, as rqlite's is.
+// The queue behind `?queue`. Writes are accepted immediately and executed in order, one batch at a
+// time. A failure is recorded by sequence number and does not stop the queue. As in rqlite, the
+// queue is in memory only and is lost if the process dies.
 
 import {
   queueBatchBytesMax,
@@ -12,7 +12,12 @@ import {
   queueWaitersMax,
 } from '#http/limits.ts';
 import type { DataDone, DataRequest } from '#http/service/data-request.ts';
-import { type BatchEnd, batchEndFrom, isOfOneStatement, Tries } from './batch-outcome.ts';
+import {
+  Attempts,
+  type BatchOutcome,
+  batchOutcomeFrom,
+  isStatementError,
+} from './batch-outcome.ts';
 import {
   batchLength,
   type NumberedWrite,
@@ -47,9 +52,8 @@ export interface QueueFailure extends QueueFault {
   readonly sequence: bigint;
 }
 
-/** What a queue works with. */
 export interface WriteQueueOptions extends QueueSettings {
-  /** The first number given out; a clock in nanoseconds, so that numbers grow over restarts. */
+  /** A time in nanoseconds, so that sequence numbers increase across restarts. */
   readonly firstSequence: bigint;
   readonly nowMs: () => number;
   readonly run: (request: DataRequest, done: DataDone) => void;
@@ -57,7 +61,7 @@ export interface WriteQueueOptions extends QueueSettings {
   readonly onFailure: (failure: QueueFailure, write: QueuedWrite) => void;
 }
 
-/** What became of a wish to queue something. */
+/** The result of `WriteQueue.push`. */
 export type Queued =
   | { readonly kind: 'queued'; readonly sequence: bigint }
   | { readonly kind: 'full' }
@@ -65,16 +69,15 @@ export type Queued =
 
 interface Waiter {
   readonly write: QueuedWrite;
-  readonly answer: (queued: Queued) => void;
+  readonly onQueued: (queued: Queued) => void;
   readonly untilMs: number;
 }
 
-/** See above. */
 export class WriteQueue {
   readonly settings: QueueSettings;
   readonly #options: WriteQueueOptions;
   #waiting: NumberedWrite[] = [];
-  /** Those that found the queue full, in order. */
+  /** Writes that wait for space in the queue, in order. */
   #waiters: Waiter[] = [];
   #running = 0;
   #bytes = 0;
@@ -84,11 +87,10 @@ export class WriteQueue {
   #flushTimer: NodeJS.Timeout | undefined;
   #fullTimer: NodeJS.Timeout | undefined;
   #closing = false;
-  /** The grace of `close` is over: what passes is not waited for any longer. */
+  /** The grace period of `close` is over, so transient errors are no longer retried. */
   #late = false;
-  /** How many failures there have been. */
   failuresTotal = 0;
-  /** Tries at once what waits to be tried again, for the last time. */
+  /** Runs the pending retry immediately. */
   #lastTry: (() => void) | undefined;
   #onEmpty: () => void = () => undefined;
 
@@ -98,7 +100,7 @@ export class WriteQueue {
     this.#next = options.firstSequence;
   }
 
-  /** The highest number that is done with; 0 before the first. */
+  /** The highest completed sequence number; initially 0. */
   get writtenSequence(): bigint {
     return this.#written;
   }
@@ -113,29 +115,29 @@ export class WriteQueue {
     return this.#failures;
   }
 
-  /** Queues a write; `answer` is called once, at once unless the queue is full. */
-  push(write: QueuedWrite, answer: (queued: Queued) => void): void {
+  /** Queues a write. `onQueued` is called once, immediately unless the queue is full. */
+  push(write: QueuedWrite, onQueued: (queued: Queued) => void): void {
     if (this.#closing) {
-      answer({ kind: 'closed' });
+      onQueued({ kind: 'closed' });
       return;
     }
     if (this.#waiters.length === 0 && this.#fits(write)) {
-      answer({ kind: 'queued', sequence: this.#take(write) });
+      onQueued({ kind: 'queued', sequence: this.#enqueue(write) });
       this.#maybeFlush();
       return;
     }
     if (this.#waiters.length >= queueWaitersMax) {
-      answer({ kind: 'full' });
+      onQueued({ kind: 'full' });
       return;
     }
-    this.#waiters.push({ write, answer, untilMs: this.#options.nowMs() + queueFullWaitMs });
-    this.#fullTimer ??= setTimeout(() => this.#lookForLate(), queueFullWaitMs);
+    this.#waiters.push({ write, onQueued, untilMs: this.#options.nowMs() + queueFullWaitMs });
+    this.#fullTimer ??= setTimeout(() => this.#expireWaiters(), queueFullWaitMs);
   }
 
-  /** Takes nothing more and writes what is queued; what is left after `graceMs` has failed. */
+  /** Stops accepting writes and drains the queue. Writes that remain after `graceMs` fail. */
   close(graceMs: number): Promise<void> {
     this.#closing = true;
-    for (const { answer } of this.#waiters.splice(0)) answer({ kind: 'closed' });
+    for (const { onQueued } of this.#waiters.splice(0)) onQueued({ kind: 'closed' });
     clearTimeout(this.#fullTimer);
     if (this.size === 0) return Promise.resolve();
     return new Promise((resolve) => {
@@ -158,7 +160,7 @@ export class WriteQueue {
     return this.size < this.settings.depth && this.#bytes + bytes <= queueBytesMax;
   }
 
-  #take(write: QueuedWrite): bigint {
+  #enqueue(write: QueuedWrite): bigint {
     const sequence = this.#next;
     this.#next += 1n;
     this.#bytes += write.bytes;
@@ -166,23 +168,22 @@ export class WriteQueue {
     return sequence;
   }
 
-  #lookForLate(): void {
+  #expireWaiters(): void {
     this.#fullTimer = undefined;
     const now = this.#options.nowMs();
     while ((this.#waiters[0]?.untilMs ?? Infinity) <= now) {
-      this.#waiters.shift()?.answer({ kind: 'full' });
+      this.#waiters.shift()?.onQueued({ kind: 'full' });
     }
     const first = this.#waiters[0];
     if (first === undefined) return;
-    this.#fullTimer = setTimeout(() => this.#lookForLate(), Math.max(1, first.untilMs - now));
+    this.#fullTimer = setTimeout(() => this.#expireWaiters(), Math.max(1, first.untilMs - now));
   }
 
-  /** There is room again: those that wait come in, in order. */
-  #letIn(): void {
+  #admitWaiters(): void {
     for (let first = this.#waiters[0]; first !== undefined; first = this.#waiters[0]) {
       if (!this.#fits(first.write)) return;
       this.#waiters.shift();
-      first.answer({ kind: 'queued', sequence: this.#take(first.write) });
+      first.onQueued({ kind: 'queued', sequence: this.#enqueue(first.write) });
     }
   }
 
@@ -202,63 +203,65 @@ export class WriteQueue {
     const batch = this.#waiting.splice(0, length);
     if (batch.length === 0) return;
     this.#running = batch.length;
-    this.#write(batch, new Tries(), () => {
-      this.#letIn();
+    this.#write(batch, new Attempts(), () => {
+      this.#admitWaiters();
       if (this.size === 0) this.#onEmpty();
-      // What came meanwhile has waited long enough.
+      // Writes that arrived during the batch have waited long enough.
       else this.#flush();
     });
   }
 
-  /** Writes a batch; `over` is called when each of its writes has ended. */
-  #write(batch: readonly NumberedWrite[], tries: Tries, over: () => void): void {
+  /** Writes a batch, and calls `done` when all its writes have ended. */
+  #write(batch: readonly NumberedWrite[], attempts: Attempts, done: () => void): void {
     const transaction = this.settings.transaction || batch[0]?.write.whole === true;
     const request = requestFrom(batch, transaction);
     const sentMs = this.#options.nowMs();
     let open = true;
-    this.#run(tries.probes ? probeOf(request) : request, (reply) => {
-      // A fault while the first reply was worked off brings another one.
+    this.#run(attempts.probes ? probeOf(request) : request, (reply) => {
+      // An exception while handling the first reply causes a second one.
       if (!open) return;
       open = false;
-      const said = batchEndFrom(reply, transaction);
-      const end = this.#late ? tries.last(said) : tries.met(said, sentMs, this.#options.nowMs());
-      if (end === undefined) this.#tryLater(batch, tries, over);
-      else if (end.kind === 'failed' && isOfOneStatement(end.fault) && batch.length > 1) {
-        this.#oneByOne(batch, over);
-      } else this.#endAll(batch, end, over);
+      const result = batchOutcomeFrom(reply, transaction);
+      const end = this.#late
+        ? attempts.last(result)
+        : attempts.record(result, sentMs, this.#options.nowMs());
+      if (end === undefined) this.#scheduleRetry(batch, attempts, done);
+      else if (end.kind === 'failed' && isStatementError(end.fault) && batch.length > 1) {
+        this.#oneByOne(batch, done);
+      } else this.#endAll(batch, end, done);
     });
   }
 
-  /** A refusal that is known comes at once: a thousand of them would be one within the other. */
+  /** Defers synchronous replies. A long series of cached refusals would overflow the stack. */
   #run(request: DataRequest, done: DataDone): void {
-    let isAtOnce = true;
+    let isSynchronous = true;
     this.#options.run(request, (reply) => {
-      if (isAtOnce) setImmediate(done, reply);
+      if (isSynchronous) setImmediate(done, reply);
       else done(reply);
     });
-    isAtOnce = false;
+    isSynchronous = false;
   }
 
-  #tryLater(batch: readonly NumberedWrite[], tries: Tries, over: () => void): void {
+  #scheduleRetry(batch: readonly NumberedWrite[], attempts: Attempts, done: () => void): void {
     const again = (): void => {
       clearTimeout(timer);
       this.#lastTry = undefined;
-      const end = tries.overdue(this.#options.nowMs());
-      if (end === undefined) this.#write(batch, tries, over);
-      else this.#endAll(batch, end, over);
+      const end = attempts.overdue(this.#options.nowMs());
+      if (end === undefined) this.#write(batch, attempts, done);
+      else this.#endAll(batch, end, done);
     };
     const timer = setTimeout(again, queueRetryMs);
     this.#lastTry = again;
   }
 
-  /** One statement can stop its whole batch: the others of the batch need not suffer from it. */
-  #oneByOne(batch: readonly NumberedWrite[], over: () => void): void {
+  /** Retries each write separately, so that one bad statement does not fail the others. */
+  #oneByOne(batch: readonly NumberedWrite[], done: () => void): void {
     const [first, ...rest] = batch;
-    if (first === undefined) over();
-    else this.#write([first], new Tries(), () => this.#oneByOne(rest, over));
+    if (first === undefined) done();
+    else this.#write([first], new Attempts(), () => this.#oneByOne(rest, done));
   }
 
-  #endAll(batch: readonly NumberedWrite[], end: BatchEnd, over: () => void): void {
+  #endAll(batch: readonly NumberedWrite[], end: BatchOutcome, done: () => void): void {
     this.#running -= batch.length;
     let from = 0;
     for (const numbered of batch) {
@@ -266,7 +269,7 @@ export class WriteQueue {
       this.#end(numbered, end.kind === 'failed' ? end.fault : faultBetween(end.faults, from, to));
       from = to;
     }
-    over();
+    done();
   }
 
   #end({ sequence, write }: NumberedWrite, fault: QueueFault | undefined): void {
@@ -291,7 +294,7 @@ const faultBetween = (
   const own = [...faults].filter(([at]) => at >= from && at < to);
   const message = own[0]?.[1];
   if (message === undefined) return undefined;
-  // A text that failed may have left rows: by statements before, or by OR FAIL.
+  // A failed text may have left rows, through its earlier statements or through OR FAIL.
   return {
     code: 'statement_failed',
     message,

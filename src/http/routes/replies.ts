@@ -50,7 +50,7 @@ export const elapsedSeconds = ({ state, server }: FastifyRequest): number | unde
 /** Waits briefly for an election to finish. @throws CodedError `no_leader` */
 export const awaitLeader = ({ state, server }: FastifyRequest): Promise<void> =>
   new Promise((resolve, reject) => {
-    server.services.data.whenLed(state.parameters.timeoutMs, (found) => {
+    server.services.data.waitForLeader(state.parameters.timeoutMs, (found) => {
       if (found) resolve();
       else reject(noLeaderError());
     });

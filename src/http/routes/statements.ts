@@ -3,7 +3,7 @@
 
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#errors.ts';
-import { appliedSaid, codedBody, type ErrorResponse, errorResponse } from '#http/error-response.ts';
+import { codedBody, type ErrorResponse, errorResponse, withApplied } from '#http/error-response.ts';
 import { goJsonString, jsonType, prettyParts } from '#http/go-json.ts';
 import {
   type BodyFault,
@@ -17,7 +17,7 @@ import { bodyOf } from '#http/plugins/bodies.ts';
 import { HttpError } from '#http/plugins/errors.ts';
 import type { Parameters } from '#http/query-parameters.ts';
 import type { QueueFault } from '#http/queue/queued-write.ts';
-import { type DataReply, type DataRequest, saidWithKey } from '#http/service/data-request.ts';
+import { type DataReply, type DataRequest, withRetryHint } from '#http/service/data-request.ts';
 import { unreachable } from '#invariant.ts';
 import { isIdempotencyKey } from '#protocol/command.ts';
 import { renderBits } from '#protocol/outcome.ts';
@@ -84,7 +84,7 @@ export const runStatements = (
     transactionId,
   };
   reply.server.services.data.run(dataRequest, (result) => {
-    sendDataReply(reply, kind, saidWithKey(result, dataRequest));
+    sendDataReply(reply, kind, withRetryHint(result, dataRequest));
   });
 };
 
@@ -117,7 +117,7 @@ const sendDataReply = (reply: FastifyReply, kind: DataRequest['kind'], result: D
       redirectTo(reply.type(jsonType), result.apiUrl);
       return;
     case 'error':
-      sendError(reply, result.answer);
+      sendError(reply, result.response);
       return;
     case 'relayed': {
       const body = Buffer.from(result.json);
@@ -157,7 +157,7 @@ export const sendResults = (
 };
 
 const sendError = (reply: FastifyReply, error: ErrorResponse): FastifyReply => {
-  const response = appliedSaid(error, reply.request.state.config.mutates === true);
+  const response = withApplied(error, reply.request.state.config.mutates === true);
   return response.applied === 'yes'
     ? sendAppliedError(reply, codedBody(response, reply.request.id))
     : reply.send(new HttpError(response));
@@ -271,11 +271,7 @@ export interface BodyTail {
 }
 
 /** The whole body, in parts that follow each other. */
-export const resultsBody = (
-  json: Uint8Array,
-  tail: BodyTail,
-  pretty: boolean,
-): readonly Buffer[] => {
+const resultsBody = (json: Uint8Array, tail: BodyTail, pretty: boolean): readonly Buffer[] => {
   const error = tail.error === '' ? '' : `,"error":${goJsonString(tail.error)}`;
   const time = tail.seconds === undefined || tail.seconds === 0 ? '' : `,"time":${tail.seconds}`;
   const index = tail.raftIndex === 0 ? '' : `,"raft_index":${tail.raftIndex}`;

@@ -46,7 +46,7 @@ export type RequestAuthorization =
       readonly texts: readonly string[];
       readonly statements: readonly Statement[];
     }
-  | { readonly kind: 'refused'; readonly answer: ErrorResponse };
+  | { readonly kind: 'refused'; readonly response: ErrorResponse };
 
 /** The distinct texts of a request and the statements that use them. */
 export interface RequestToAuthorize extends AuthorizationOptions {
@@ -110,7 +110,7 @@ export class RequestAuthorizer {
       this.#authorizeInOrder(request, done);
       return;
     }
-    this.#ask(request, done, (reply) => {
+    this.#requestFromReader(request, done, (reply) => {
       if (generation === this.#generation) this.#remember(request, reply);
       if (reply.authorizations.some(dependsOnOrder) && !isInOrder(request))
         this.#authorizeInOrder(request, done);
@@ -148,18 +148,20 @@ export class RequestAuthorizer {
     const texts = request.statements.map((statement) => request.texts[statement.text] ?? '');
     const statements = request.statements.map((statement, text) => ({ ...statement, text }));
     const inOrder = { ...request, texts, statements };
-    this.#ask(inOrder, done, (reply) => done(decisionOf(reply, reply.authorizations, inOrder)));
+    this.#requestFromReader(inOrder, done, (reply) =>
+      done(decisionOf(reply, reply.authorizations, inOrder)),
+    );
   }
 
-  #ask(
+  #requestFromReader(
     request: RequestToAuthorize,
     done: Done,
     authorized: (reply: BackendAuthorizations) => void,
   ): void {
     const { user, requestId, texts, prefix, foreignKeys, doubleQuotedStrings } = request;
     const deadlineMs = request.kind === 'query' ? authorizeDeadlineMs : authorizeWriteDeadlineMs;
-    const fail = (answer: ErrorResponse): void => {
-      done({ kind: 'refused', answer: { ...answer, applied: 'no' } });
+    const fail = (response: ErrorResponse): void => {
+      done({ kind: 'refused', response: { ...response, applied: 'no' } });
     };
     this.#backend.authorize(
       {
@@ -191,7 +193,7 @@ const isInOrder = ({ texts, statements }: RequestToAuthorize): boolean =>
 
 const refusal = (code: ErrorCode, message: string): RequestAuthorization => ({
   kind: 'refused',
-  answer: errorResponse(code, message, 'no'),
+  response: errorResponse(code, message, 'no'),
 });
 
 const decisionOf = (

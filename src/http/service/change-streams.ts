@@ -19,7 +19,7 @@ export interface StreamRequest {
   readonly requestId: string;
   /** Send changes after this log index. Undefined starts at the end of the log. */
   readonly after: number | undefined;
-  /** Only of these tables; empty: of all. */
+  /** The tables to include; empty for all. */
   readonly tables: readonly string[];
 }
 
@@ -29,10 +29,14 @@ const textOf = ({ index, timeMs }: EntryChanges, events: readonly string[]): str
   `id: ${index}\nevent: changes\ndata: {"index":${index},"commit_timestamp":${timeMs},` +
   `"events":[${events.join(',')}]}\n\n`;
 
-const gone = (through: number): CodedError =>
-  new CodedError('changes_gone', `changes up to entry ${through} are not kept here any more`, {
-    hint: 'Read the tables again, then ask without from, or raise cdc.retentionBytes.',
-  });
+const changesGone = (through: number): CodedError =>
+  new CodedError(
+    'changes_gone',
+    `changes up to entry ${through} are no longer retained on this node`,
+    {
+      hint: 'Read the tables again, then reconnect without "from", or raise cdc.retentionBytes.',
+    },
+  );
 
 export class ChangeStreams {
   readonly #backend: Backend;
@@ -53,7 +57,7 @@ export class ChangeStreams {
     const { name } = request.principal;
     const own = [...this.#open.values()].filter((user) => user === name).length;
     if (this.#open.size >= changeStreamsMax || own >= changeStreamsPerUserMax) {
-      throw new CodedError('queue_full', 'as many streams of changes are open as may be', {
+      throw new CodedError('queue_full', 'too many change streams are open', {
         hint: 'Close one, or ask another node.',
         applied: 'no',
       });
@@ -66,7 +70,7 @@ export class ChangeStreams {
       // Polling past the end returns the retained range without any events.
       const first = await this.#poll(request, Number.MAX_SAFE_INTEGER);
       const after = request.after ?? first.storedIndex;
-      if (after < first.droppedIndex) throw gone(first.droppedIndex);
+      if (after < first.droppedIndex) throw changesGone(first.droppedIndex);
       const isOpen = (): boolean => !this.#closed && this.#open.has(request);
       return { bytes: undefined, chunks: this.#chunks(request, after, isOpen), release };
     } catch (error) {
@@ -80,7 +84,7 @@ export class ChangeStreams {
     for (const [request, user] of this.#open) if (users.includes(user)) this.#outdated.add(request);
   }
 
-  /** Every stream ends at its next turn; none is opened any more. */
+  /** Ends every stream at its next poll. */
   close(): void {
     this.#closed = true;
   }
@@ -99,38 +103,38 @@ export class ChangeStreams {
   ): AsyncGenerator<Uint8Array> {
     let after = from;
     const wanted = new Set(request.tables.map((table) => table.toLowerCase()));
-    yield Buffer.from(`: changes behind entry ${after}\nid: ${after}\n\n`);
+    yield Buffer.from(`: changes after entry ${after}\nid: ${after}\n\n`);
     try {
-      for (let saidMs = this.#nowMs(); isOpen(); ) {
+      for (let sentMs = this.#nowMs(); isOpen(); ) {
         const { appliedIndex } = this.#backend.view;
         const found = await this.#poll(request, after);
         if (this.#outdated.has(request) || request.hasExpired?.() === true) {
-          throw new CodedError('unauthenticated', 'the login has changed or expired; ask again');
+          throw new CodedError('unauthenticated', 'the login has changed or expired; reconnect');
         }
-        if (after < found.droppedIndex) throw gone(found.droppedIndex);
+        if (after < found.droppedIndex) throw changesGone(found.droppedIndex);
         const text = found.entries
-          .map((entry) => this.#shown(request.principal, wanted, entry))
+          .map((entry) => this.#visibleEvents(request.principal, wanted, entry))
           .join('');
         const moved = found.through > after;
         after = found.through;
-        if (text !== '' || this.#nowMs() - saidMs >= changesKeepAliveMs) {
+        if (text !== '' || this.#nowMs() - sentMs >= changesKeepAliveMs) {
           // An id without data advances the position from which the client resumes.
           yield Buffer.from(text === '' ? `: nothing new\nid: ${after}\n\n` : text);
-          saidMs = this.#nowMs();
+          sentMs = this.#nowMs();
         }
-        // Capture may be behind what is applied, for good where it fails.
+        // Capture can lag behind the applied index, permanently if it has failed.
         if (!moved) await this.#applied(Math.max(after, appliedIndex) + 1);
       }
       yield errorText('shutting_down', 'this node is stopping');
     } catch (error) {
       const coded = error instanceof CodedError ? error : undefined;
-      yield errorText(coded?.code ?? 'internal', coded?.message ?? 'a fault of this program');
+      yield errorText(coded?.code ?? 'internal', coded?.message ?? 'internal error');
       if (coded === undefined) throw error;
     }
   }
 
   /** The events of an entry that the user asked for and may read. */
-  #shown(principal: Principal, wanted: ReadonlySet<string>, entry: EntryChanges): string {
+  #visibleEvents(principal: Principal, wanted: ReadonlySet<string>, entry: EntryChanges): string {
     const events = entry.events.flatMap(({ table, head, images }) => {
       // A gap cannot be recognized by its empty table name, because '' is a valid name.
       if (!head.startsWith('"op":"GAP"')) {
@@ -146,7 +150,7 @@ export class ChangeStreams {
 
   #poll({ principal, requestId }: StreamRequest, after: number): Promise<Found> {
     if (this.#backend.view.quarantined) {
-      throw new CodedError('replica_differs', 'The data of this node is not what the others have');
+      throw new CodedError('replica_differs', 'This replica differs from the others');
     }
     const request = { user: principal.name, requestId, after, bytesMax: changesBytesPerPoll };
     return new Promise((resolve, reject) => {

@@ -1,17 +1,17 @@
-// A request for data and what becomes of it, apart from HTTP: the same for a client's request and
-// for one that another node forwards.
+// Data requests and their replies, independent of HTTP. Requests from clients and requests
+// forwarded by other nodes have the same shape.
 import type { TableRules } from '#auth/principal.ts';
-import { codedAnswerFrom, type ErrorResponse } from '#http/error-response.ts';
+import { type ErrorResponse, errorResponseFrom } from '#http/error-response.ts';
 import { InvariantError } from '#invariant.ts';
 import type { Statement } from '#protocol/command.ts';
 import type { ForwardKind, Level, SqlOverrides } from '#protocol/forward.ts';
 import type { Running } from './running-requests.ts';
 
-/** What is asked. */
+/** A read, a write, or a step of a load or transaction. */
 export interface DataRequest extends Readonly<SqlOverrides> {
   /**
-   * `load`: as `execute`, with the permission `load`. `load-step`: the bytes of one are the one
-   * parameter of the one statement.
+   * `load` is `execute` under the permission `load`. A `load-step` has a single statement, whose
+   * only parameter is the encoded step.
    */
   readonly kind: ForwardKind;
   readonly user: string;
@@ -19,35 +19,35 @@ export interface DataRequest extends Readonly<SqlOverrides> {
   readonly clientAddress: string;
   readonly texts: readonly string[];
   readonly statements: readonly Statement[];
-  /** A write under it is applied once; '': none. */
+  /** Writes with the same key are applied once. Empty for none. */
   readonly idempotencyKey: string;
-  /** The tables that the user may reach; undefined: all. */
+  /** The user's table rules; undefined if unrestricted. */
   readonly tables: TableRules | undefined;
   readonly transaction: boolean;
   /** `renderBits`. */
   readonly render: number;
   readonly level: Level | 'auto';
-  /** For level `none` on a node that does not lead; 0: no matter how old. */
+  /** The staleness allowed at level `none`; 0 for no limit. */
   readonly freshnessMs: number;
   readonly freshnessStrict: boolean;
   readonly linearizableTimeoutMs: number;
-  /** Bound of the way to another node. */
+  /** The time limit for finding the leader and forwarding to it. */
   readonly timeoutMs: number;
   /** `db_timeout`: lowers the deadline of a read, or the CPU time limit of a write. */
   readonly dbTimeoutMs: number | undefined;
-  /** Not the leader: name the leader instead of asking it. */
+  /** On a follower, redirect to the leader instead of forwarding. */
   readonly redirect: boolean;
-  /** Another node sent it: it is never passed on. */
+  /** Another node forwarded the request, so it must not be forwarded again. */
   readonly forwarded: boolean;
-  /** The interactive transaction that this is a step of; '' or absent: none, or it opens one. */
+  /** The interactive transaction that the request continues, if any. */
   readonly transactionId?: string;
-  /** The connection that it came by; absent for one that another node has sent. */
+  /** The client's connection; absent for a forwarded request. */
   readonly client?: { readonly readable: boolean };
-  /** Set where it is begun (running-requests.ts). */
+  /** Set by `RunningRequests.begin`. */
   running?: Running;
 }
 
-/** What became of it. */
+/** The result of a `DataRequest`. */
 export type DataReply =
   | {
       readonly kind: 'results';
@@ -57,13 +57,13 @@ export type DataReply =
       readonly error: string;
       /** 0 when no log entry was made. */
       readonly raftIndex: number;
-      /** Peer address of the leader that answered; empty when this node did. */
+      /** The leader's peer address if the request was forwarded, otherwise empty. */
       readonly servedBy: string;
-      /** Something about the request that its user should know: a line; empty for nothing. */
+      /** A one-line warning for the client, or empty. */
       readonly warning: string;
     }
   | { readonly kind: 'redirect'; readonly apiUrl: string }
-  | { readonly kind: 'error'; readonly answer: ErrorResponse }
+  | { readonly kind: 'error'; readonly response: ErrorResponse }
   /** An error body that another node wrote. */
   | { readonly kind: 'relayed'; readonly status: number; readonly json: Uint8Array };
 
@@ -72,7 +72,9 @@ export type DataDone = (reply: DataReply) => void;
 
 const nothing = new Uint8Array(0);
 
-/** A reply of this node with elements of `results`; `error` as rqlite has it, in a success. */
+/**
+ * A successful reply. `json` holds the elements of `results`; `error` is rqlite's top-level field.
+ */
 export const resultsReply = (json: Uint8Array, raftIndex: number, error = ''): DataReply => ({
   kind: 'results',
   json,
@@ -82,40 +84,37 @@ export const resultsReply = (json: Uint8Array, raftIndex: number, error = ''): D
   warning: '',
 });
 
-/** A reply of this node that failed as a whole the way rqlite says so: status 200 and `error`. */
+/** A failure of the whole request in rqlite's form: status 200 with `error`. */
 export const failedReply = (error: string): DataReply => resultsReply(nothing, 0, error);
 
-/**
- * Whoever sent a key, or commits a transaction, can learn what became of a write of which that is
- * not known.
- */
-export const saidWithKey = (
+/** Tells the client how to retry safely if the outcome of a keyed write or a commit is unknown. */
+export const withRetryHint = (
   reply: DataReply,
   { kind, idempotencyKey }: Pick<DataRequest, 'kind' | 'idempotencyKey'>,
 ): DataReply => {
-  if (reply.kind !== 'error' || reply.answer.applied !== 'unknown') return reply;
+  if (reply.kind !== 'error' || reply.response.applied !== 'unknown') return reply;
   const isCommit = kind === 'transaction-commit';
   if (idempotencyKey === '' && !isCommit) return reply;
-  const message = `${reply.answer.message}; ${isCommit ? commitAgain : askAgain}`;
-  return { kind: 'error', answer: { ...reply.answer, message } };
+  const message = `${reply.response.message}; ${isCommit ? commitAgain : sendAgain}`;
+  return { kind: 'error', response: { ...reply.response, message } };
 };
 
-const commitAgain = 'commit again, at any node: it is carried out once';
+const commitAgain = 'commit again, at any node: it is applied once';
 
-const askAgain = 'send it again with the same Idempotency-Key: it is applied once';
+const sendAgain = 'send it again with the same Idempotency-Key: it is applied once';
 
-// Callbacks of the backend run outside of anything that could catch for them: what one of them
-// throws would end the API server and with it everybody's requests. Only a broken invariant may.
-
-/** Told of faults of our own; for the log. */
+/** Logs an internal error. */
 export type OnFault = (requestId: string, error: unknown) => void;
 
-/** The callback, except that what it throws is logged under the request and ends in `fail`. */
+/**
+ * Wraps a backend callback so that an exception is logged and passed to `fail`. Uncaught, it would
+ * end the API server with all its requests, which only a broken invariant may do.
+ */
 export const caught =
   <Reply>(
     onFault: OnFault,
     requestId: string,
-    fail: (answer: ErrorResponse) => void,
+    fail: (response: ErrorResponse) => void,
     callback: (reply: Reply) => void,
   ): ((reply: Reply) => void) =>
   (reply) => {
@@ -128,20 +127,17 @@ export const caught =
     }
   };
 
-const internalFault = codedAnswerFrom(undefined);
+const internalFault = errorResponseFrom(undefined);
 
-/**
- * {@link caught} for a request for data: it is answered that how far it came is not known. An
- * answer that was given before stays the only one.
- */
-export const guarded = <Reply>(
+/** {@link caught} for a data request. The outcome of a write is reported as unknown. */
+export const catchForRequest = <Reply>(
   onFault: OnFault,
   request: DataRequest,
   done: DataDone,
   callback: (reply: Reply) => void,
 ): ((reply: Reply) => void) => {
   const applied = request.kind === 'query' ? undefined : 'unknown';
-  const fail = (answer: ErrorResponse): void =>
-    done({ kind: 'error', answer: { ...answer, applied } });
+  const fail = (response: ErrorResponse): void =>
+    done({ kind: 'error', response: { ...response, applied } });
   return caught(onFault, request.requestId, fail, callback);
 };

@@ -1,21 +1,13 @@
-// Decides where a request for data is served (here, at the leader, nowhere) and hands it to whoever
-// does it: reads to `ReadRunner`, writes to `WriteRunner`, the rest to the leader.
+// Routes data requests: reads to `ReadRunner`, writes to `WriteRunner`, transaction steps to
+// `TransactionRunner`. A follower forwards whatever needs the leader.
 import type { Auth } from '#auth/open-auth.ts';
 import type { Backend, ForwardedReply } from '#http/backend.ts';
 import { errorResponse } from '#http/error-response.ts';
 import { leaderWaitMs, lockedRetryMs, schemaAttemptsMax } from '#http/limits.ts';
 import { type RequestAuthorization, RequestAuthorizer } from './authorize.ts';
-import {
-  type DataDone,
-  type DataReply,
-  type DataRequest,
-  failedReply,
-  guarded,
-  type OnFault,
-  resultsReply,
-} from './data-request.ts';
+import { type DataDone, type DataReply, type DataRequest, failedReply, type OnFault, resultsReply, catchForRequest } from './data-request.ts';
 import { LeaderWait } from './leader-wait.ts';
-import { proposeFileStep } from './load.ts';
+import { proposeLoadStep } from './load.ts';
 import { type ReadDone, ReadRunner } from './read-runner.ts';
 import type { RunningRequests } from './running-requests.ts';
 import { isStep, TransactionRunner } from './transaction-runner.ts';
@@ -28,18 +20,18 @@ export interface ReadLimits {
   readonly deadlineMs: number;
 }
 
-/** The times of one request on its way to the leader. */
-interface Tries {
+/** The timing of one request's attempts to reach the leader. */
+interface Timing {
   readonly sinceMs: number;
-  /** When it first found none: a leader that falls silent takes seconds to be given up. */
+  /** When it first found no leader. Detecting a silent leader can itself take seconds. */
   lookingSinceMs: number | undefined;
 }
 
 const nothing = new Uint8Array(0);
 const keptChanging =
-  'The schema changed each time between authorizing the statements and reading; send the request again';
+  'The schema changed repeatedly after the statements were authorized; send the request again';
 
-/** Nothing of it is ever done at a node that does not lead. */
+/** Whether the request needs the leader at every consistency level. */
 const isForLeader = ({ kind }: DataRequest): boolean =>
   kind === 'load' || kind === 'load-step' || isStep(kind);
 
@@ -75,38 +67,38 @@ export class DataService {
   }
 
   /** Serves a request; `done` is called once, perhaps before this returns. */
-  run(request: DataRequest, answered: DataDone): void {
+  run(request: DataRequest, onReply: DataDone): void {
     const leaderOnly = isForLeader(request);
     if (request.statements.length === 0 && (!leaderOnly || request.kind === 'transaction-run')) {
-      answered(resultsReply(nothing, 0));
+      onReply(resultsReply(nothing, 0));
       return;
     }
-    const atOnce = replyAtOnce(request);
-    if (atOnce !== undefined) {
-      answered(atOnce);
+    const expired = expiredTimeoutReply(request);
+    if (expired !== undefined) {
+      onReply(expired);
       return;
     }
-    const done = this.#running.begin(request, answered);
+    const done = this.#running.begin(request, onReply);
     const level = request.level === 'auto' ? this.#autoLevel() : request.level;
     if (leaderOnly) {
-      this.#atLeader(request, this.#firstTry(), done);
+      this.#atLeader(request, this.#startTiming(), done);
       return;
     }
-    if (request.kind !== 'execute' && level === 'none') this.#readHere(request, done);
-    else this.#atLeader(request, this.#firstTry(), done);
+    if (request.kind !== 'execute' && level === 'none') this.#readLocally(request, done);
+    else this.#atLeader(request, this.#startTiming(), done);
   }
 
-  /** How often verdicts were known. */
+  /** Statistics of the authorization cache. */
   get authorizations(): { readonly hits: number; readonly misses: number } {
     return { hits: this.#authorizer.hits, misses: this.#authorizer.misses };
   }
 
-  /** Waits a moment for a leader to be known; `done` gets whether one is. */
-  whenLed(timeoutMs: number, done: (found: boolean) => void): void {
+  /** Waits briefly for a leader. `done` receives whether one is known. */
+  waitForLeader(timeoutMs: number, done: (found: boolean) => void): void {
     this.#leaderWait.wait(timeoutMs, done);
   }
 
-  /** Ends the waiting for a leader. */
+  /** Fails the requests that are waiting for a leader. */
   close(): void {
     this.#leaderWait.close();
   }
@@ -115,26 +107,23 @@ export class DataService {
     return this.#backend.view.voter ? 'weak' : 'none';
   }
 
-  /**
-   * Level `none`: whatever is here, wherever here is; /db/request only if it holds nothing but
-   * reads.
-   */
-  #readHere(request: DataRequest, done: DataDone, attempts = schemaAttemptsMax): void {
+  /** Serves level `none` locally. A `/db/request` that may write goes to the leader instead. */
+  #readLocally(request: DataRequest, done: DataDone, attempts = schemaAttemptsMax): void {
     const authorized = (decision: RequestAuthorization): void => {
       if (decision.kind === 'refused') {
-        done({ kind: 'error', answer: decision.answer });
+        done({ kind: 'error', response: decision.response });
         return;
       }
       const onlyReads = decision.access === 'read' && !decision.faulty;
-      const again = (): void => this.#readHere(request, done, attempts - 1);
+      const again = (): void => this.#readLocally(request, done, attempts - 1);
       if (request.kind === 'query' || onlyReads) {
         this.#reads.local(
           asAllowed(request, decision),
           this.#ifSchemaUnchanged(request, decision, done, attempts, again),
         );
-      } else this.#atLeader(request, this.#firstTry(), done);
+      } else this.#atLeader(request, this.#startTiming(), done);
     };
-    this.#authorize(request, guarded(this.#onFault, request, done, authorized));
+    this.#authorize(request, catchForRequest(this.#onFault, request, done, authorized));
   }
 
   #authorize(request: DataRequest, authorized: (decision: RequestAuthorization) => void): void {
@@ -143,9 +132,9 @@ export class DataService {
   }
 
   /**
-   * Rows that were read under another schema than the statements were judged by may come from
-   * tables that nobody asked the user's rules about, and an error may be none any longer: they are
-   * judged and read once more.
+   * Repeats a read if the schema changed after it was authorized. Otherwise its rows could come
+   * from tables that were not checked against the user's rules, or a cached error could be out of
+   * date.
    */
   #ifSchemaUnchanged(
     request: DataRequest,
@@ -162,74 +151,77 @@ export class DataService {
       }
       this.#authorizer.advance(schemaIndex);
       if (attempts > 1) again();
-      else done({ kind: 'error', answer: errorResponse('schema_changed', keptChanging, 'no') });
+      else done({ kind: 'error', response: errorResponse('schema_changed', keptChanging, 'no') });
     };
   }
 
-  #firstTry(): Tries {
+  #startTiming(): Timing {
     return { sinceMs: this.#nowMs(), lookingSinceMs: undefined };
   }
 
-  #atLeader(request: DataRequest, tries: Tries, done: DataDone): void {
+  #atLeader(request: DataRequest, timing: Timing, done: DataDone): void {
     const { view } = this.#backend;
     if (view.role === 'leader') {
-      this.#asLeader(request, done, this.#again(request, tries, done));
+      this.#asLeader(request, done, this.#withRetries(request, timing, done));
       return;
     }
     if (request.forwarded) {
-      done({ kind: 'error', answer: errorResponse('not_leader', 'This node does not lead', 'no') });
+      done({
+        kind: 'error',
+        response: errorResponse('not_leader', 'This node is not the leader', 'no'),
+      });
       return;
     }
     if (view.leader !== undefined) {
       if (request.redirect) done({ kind: 'redirect', apiUrl: view.leader.apiUrl });
-      else this.#forward(request, tries, this.#again(request, tries, done));
+      else this.#forward(request, timing, this.#withRetries(request, timing, done));
       return;
     }
     const waited = (found: boolean): void => {
-      if (found) this.#atLeader(request, tries, done);
-      else done({ kind: 'error', answer: errorResponse('no_leader', 'leader not found', 'no') });
+      if (found) this.#atLeader(request, timing, done);
+      else done({ kind: 'error', response: errorResponse('no_leader', 'leader not found', 'no') });
     };
-    const leftMs = this.#leftMs(request, tries);
-    this.#leaderWait.wait(leftMs, guarded(this.#onFault, request, done, waited));
+    const leftMs = this.#leftMs(request, timing);
+    this.#leaderWait.wait(leftMs, catchForRequest(this.#onFault, request, done, waited));
   }
 
   /** How long the request may still look for a leader. */
-  #leftMs({ timeoutMs }: DataRequest, tries: Tries): number {
+  #leftMs({ timeoutMs }: DataRequest, timing: Timing): number {
     const nowMs = this.#nowMs();
-    tries.lookingSinceMs ??= nowMs;
-    const untilMs = Math.min(tries.sinceMs + timeoutMs, tries.lookingSinceMs + leaderWaitMs);
+    timing.lookingSinceMs ??= nowMs;
+    const untilMs = Math.min(timing.sinceMs + timeoutMs, timing.lookingSinceMs + leaderWaitMs);
     return Math.max(0, untilMs - nowMs);
   }
 
   /**
-   * Takes a reply; while leadership changes hands and nothing was done, the request is sent again.
-   * One that another node sent is answered: that node knows where to go next.
+   * Wraps `done` to retry during a leader change or a load. A forwarded request is not retried
+   * here, because the forwarding node does that.
    */
-  #again(request: DataRequest, tries: Tries, done: DataDone): DataDone {
+  #withRetries(request: DataRequest, timing: Timing, done: DataDone): DataDone {
     if (request.forwarded) return done;
     return (reply) => {
-      if (isLockedOut(reply) && this.#mayWaitForLoad(request, tries)) {
+      if (isLockedOut(reply) && this.#mayWaitForLoad(request, timing)) {
         this.#running.enter(request, 'waiting');
-        const retry = (): void => this.#atLeader(request, tries, done);
-        setTimeout(guarded(this.#onFault, request, done, retry), lockedRetryMs);
+        const retry = (): void => this.#atLeader(request, timing, done);
+        setTimeout(catchForRequest(this.#onFault, request, done, retry), lockedRetryMs);
         return;
       }
-      if (!nothingDone(reply, request.kind === 'query')) {
+      if (!isRetryable(reply, request.kind === 'query')) {
         done(reply);
         return;
       }
       this.#running.enter(request, 'waiting');
       const waited = (found: boolean): void => {
-        if (found) this.#atLeader(request, tries, done);
+        if (found) this.#atLeader(request, timing, done);
         else done(reply);
       };
-      const leftMs = this.#leftMs(request, tries);
-      this.#leaderWait.waitAgain(leftMs, guarded(this.#onFault, request, done, waited));
+      const leftMs = this.#leftMs(request, timing);
+      this.#leaderWait.waitAgain(leftMs, catchForRequest(this.#onFault, request, done, waited));
     };
   }
 
   /** The last attempt needs time of its own, or its outcome would be unknown. */
-  #mayWaitForLoad({ kind, timeoutMs, client }: DataRequest, { sinceMs }: Tries): boolean {
+  #mayWaitForLoad({ kind, timeoutMs, client }: DataRequest, { sinceMs }: Timing): boolean {
     const hasTime = this.#nowMs() + lockedRetryMs < sinceMs + 0.8 * timeoutMs;
     return hasTime && !isStep(kind) && client?.readable !== false;
   }
@@ -246,7 +238,7 @@ export class DataService {
       return;
     }
     if (isStep(request.kind)) {
-      const failed = guarded(this.#onFault, request, done, (error: unknown) => {
+      const failed = catchForRequest(this.#onFault, request, done, (error: unknown) => {
         throw error;
       });
       this.#transactions.run(request).then(retry).catch(failed);
@@ -254,12 +246,12 @@ export class DataService {
     }
     if (request.kind === 'load-step') {
       if (!this.#running.enter(request, 'proposed')) return;
-      void proposeFileStep(this.#backend, request).then((reply) => retry(reply));
+      void proposeLoadStep(this.#backend, request).then((reply) => retry(reply));
       return;
     }
     const authorized = (decision: RequestAuthorization): void => {
       if (decision.kind === 'refused') {
-        done({ kind: 'error', answer: decision.answer });
+        done({ kind: 'error', response: decision.response });
         return;
       }
       const again = (): void => this.#asLeader(request, done, retry, readAttempts - 1);
@@ -269,15 +261,15 @@ export class DataService {
         this.#reads.asLeader(asAllowed(request, decision), read);
       } else this.#writes.run(request, retry);
     };
-    this.#authorize(request, guarded(this.#onFault, request, done, authorized));
+    this.#authorize(request, catchForRequest(this.#onFault, request, done, authorized));
   }
 
-  #forward(request: DataRequest, tries: Tries, done: DataDone): void {
+  #forward(request: DataRequest, timing: Timing, done: DataDone): void {
     if (!this.#running.enter(request, 'forwarded')) return;
     const { kind, user, requestId, clientAddress, render, transaction, texts, statements } =
       request;
     const level = request.level === 'auto' ? this.#autoLevel() : request.level;
-    const timeoutMs = Math.max(1, Math.ceil(request.timeoutMs - (this.#nowMs() - tries.sinceMs)));
+    const timeoutMs = Math.max(1, Math.ceil(request.timeoutMs - (this.#nowMs() - timing.sinceMs)));
     const forwarded = { kind, user, requestId, clientAddress, level, render, transaction, texts };
     const bounds = {
       timeoutMs,
@@ -285,9 +277,9 @@ export class DataService {
       dbTimeoutMs: Math.ceil(request.dbTimeoutMs ?? 0),
     };
     const { idempotencyKey, transactionId = '' } = request;
-    const answered = (reply: ForwardedReply): void => {
+    const onReply = (reply: ForwardedReply): void => {
       if (reply.kind === 'refused') {
-        done({ kind: 'error', answer: errorResponse(reply.code, reply.message, reply.applied) });
+        done({ kind: 'error', response: errorResponse(reply.code, reply.message, reply.applied) });
         return;
       }
       const { status, json, error, raftIndex, servedBy, warning } = reply;
@@ -300,9 +292,11 @@ export class DataService {
         ...bounds,
         foreignKeys: request.foreignKeys,
         doubleQuotedStrings: request.doubleQuotedStrings,
-        ...{ statements, idempotencyKey, transactionId },
+        statements,
+        idempotencyKey,
+        transactionId,
       },
-      guarded(this.#onFault, request, done, answered),
+      catchForRequest(this.#onFault, request, done, onReply),
     );
   }
 }
@@ -313,54 +307,49 @@ const asAllowed = (
   { texts, statements }: Extract<RequestAuthorization, { kind: 'authorized' }>,
 ): DataRequest => (texts !== request.texts ? { ...request, texts, statements } : request);
 
-// Whether a reply says that nothing was done and that another node, or the same a moment later,
-// takes the request: leadership changes hands, and the client need not hear of it.
-
-/** They concern who leads, not what was asked. */
-const aboutLeadership: ReadonlySet<string> = new Set([
+const leadershipErrors: ReadonlySet<string> = new Set([
   'no_leader',
   'not_leader',
   'leadership_lost',
   'unreachable',
 ]);
 
-/** The status of all of them. */
+/** The HTTP status of every retried error. */
 const unavailable = 503;
 
-interface Said {
+interface ErrorSummary {
   readonly code: string;
   readonly applied: string | undefined;
 }
 
-const saidIn = (reply: DataReply): Said | undefined => {
-  if (reply.kind === 'error') return reply.answer;
+const errorIn = (reply: DataReply): ErrorSummary | undefined => {
+  if (reply.kind === 'error') return reply.response;
   if (reply.kind !== 'relayed' || reply.status !== unavailable) return undefined;
   try {
-    return JSON.parse(Buffer.from(reply.json).toString('utf8')) as Said;
+    return JSON.parse(Buffer.from(reply.json).toString('utf8')) as ErrorSummary;
   } catch {
     return undefined;
   }
 };
 
-/** A read can be asked again whatever became of it; a write only when it was not applied. */
-export const nothingDone = (reply: DataReply, isRead: boolean): boolean => {
-  const said = saidIn(reply);
-  if (said === undefined || !aboutLeadership.has(said.code)) return false;
-  return isRead || said.applied === 'no';
+/** Whether to retry after a leader change: always for a read, for a write only if not applied. */
+const isRetryable = (reply: DataReply, isRead: boolean): boolean => {
+  const error = errorIn(reply);
+  if (error === undefined || !leadershipErrors.has(error.code)) return false;
+  return isRead || error.applied === 'no';
 };
 
 /** Whether a write was refused because a load holds the write lock. */
-export const isLockedOut = (reply: DataReply): boolean => saidIn(reply)?.code === 'database_locked';
+const isLockedOut = (reply: DataReply): boolean => errorIn(reply)?.code === 'database_locked';
 
-// Requests that rqlite answers with a success that holds an error, wherever they arrive and before
-// anybody looks who leads. Its clients know these answers; nothing of such a request is done.
+/** No statement can start within this time. */
+const expiredTimeoutMs = 0.001;
 
-/** No statement ever began within so short a time. */
-const overAtOnceMs = 0.001;
-
-/** The reply to a request that need not be tried; undefined for the rest. */
-export const replyAtOnce = ({ kind, dbTimeoutMs }: DataRequest): DataReply | undefined => {
+/**
+ * Like rqlite, fails a request with an impossibly short `db_timeout` before looking for a leader.
+ */
+const expiredTimeoutReply = ({ kind, dbTimeoutMs }: DataRequest): DataReply | undefined => {
   if (kind !== 'execute' && kind !== 'query' && kind !== 'request') return undefined;
-  if (dbTimeoutMs === undefined || dbTimeoutMs > overAtOnceMs) return undefined;
+  if (dbTimeoutMs === undefined || dbTimeoutMs > expiredTimeoutMs) return undefined;
   return failedReply('context deadline exceeded');
 };

@@ -1,13 +1,12 @@
-// Requests that arrive while no node leads wait a moment for the next leader: an election takes
-// about a second, and a client that is told `no leader` would only ask again. One timer looks for
-// all.
+// Holds requests briefly while there is no leader. An election takes about a second, and a client
+// that received `no_leader` would only retry. One timer polls for all waiters.
 
 import type { Backend } from '#http/backend.ts';
-import { leaderAgainMs, leaderLookMs, leaderWaitersMax, leaderWaitMs } from '#http/limits.ts';
+import { leaderPollMs, leaderRetryMs, leaderWaitersMax, leaderWaitMs } from '#http/limits.ts';
 
 interface Waiter {
   readonly untilMs: number;
-  /** It was refused by who led then: whoever leads is asked again no sooner. */
+  /** The earliest retry of a request that the previous leader refused. */
   readonly notBeforeMs: number;
   readonly done: (found: boolean) => void;
 }
@@ -24,19 +23,19 @@ export class LeaderWait {
     this.#nowMs = nowMs;
   }
 
-  /** `done` is called once, at once when a leader is known; false when none came in time. */
+  /** Calls `done` once: immediately if a leader is known, with false on timeout. */
   wait(timeoutMs: number, done: (found: boolean) => void): void {
     if (this.#known()) done(true);
     else this.#push(timeoutMs, 0, done);
   }
 
-  /** The same for a request that was refused, because leadership changes hands. */
+  /** Like `wait`, after a short delay. For a request that was refused during a leader change. */
   waitAgain(timeoutMs: number, done: (found: boolean) => void): void {
-    if (timeoutMs <= leaderAgainMs) done(false);
-    else this.#push(timeoutMs, leaderAgainMs, done);
+    if (timeoutMs <= leaderRetryMs) done(false);
+    else this.#push(timeoutMs, leaderRetryMs, done);
   }
 
-  /** Tells all that wait that there is no leader. */
+  /** Fails all waiters. */
   close(): void {
     this.#finish(() => true, false);
   }
@@ -54,22 +53,22 @@ export class LeaderWait {
     const nowMs = this.#nowMs();
     const untilMs = nowMs + Math.min(timeoutMs, leaderWaitMs);
     this.#waiters.push({ untilMs, notBeforeMs: nowMs + pauseMs, done });
-    this.#timer ??= setInterval(() => this.#look(), leaderLookMs);
+    this.#timer ??= setInterval(() => this.#poll(), leaderPollMs);
   }
 
-  #look(): void {
+  #poll(): void {
     const now = this.#nowMs();
     if (this.#known()) this.#finish((waiter) => waiter.notBeforeMs <= now, true);
     this.#finish((waiter) => waiter.untilMs <= now, false);
   }
 
-  #finish(which: (waiter: Waiter) => boolean, found: boolean): void {
-    const over = this.#waiters.filter(which);
-    this.#waiters = this.#waiters.filter((waiter) => !over.includes(waiter));
+  #finish(matches: (waiter: Waiter) => boolean, found: boolean): void {
+    const finished = this.#waiters.filter(matches);
+    this.#waiters = this.#waiters.filter((waiter) => !finished.includes(waiter));
     if (this.#waiters.length === 0) {
       clearInterval(this.#timer);
       this.#timer = undefined;
     }
-    for (const waiter of over) waiter.done(found);
+    for (const waiter of finished) waiter.done(found);
   }
 }

@@ -122,7 +122,7 @@ const runText = async (
   text: string,
   { client, timings }: LoadOptions,
 ): Promise<LoadResults> => {
-  const reply = await askLeader(services, client, {
+  const reply = await sendToLeader(services, client, {
     kind: 'load',
     texts: [text],
     statements: [{ text: 0, positional: [], named: [] }],
@@ -145,7 +145,7 @@ const runText = async (
   );
 };
 
-const askLeader = async (
+const sendToLeader = async (
   { data }: ReplicationServices,
   client: LoadClient,
   content: Pick<DataRequest, 'kind' | 'texts' | 'statements' | 'render'>,
@@ -171,7 +171,7 @@ const askLeader = async (
     case 'results':
       return reply;
     case 'error': {
-      const { code, message, applied = 'no' } = reply.answer;
+      const { code, message, applied = 'no' } = reply.response;
       return new CodedError(code, message, { applied });
     }
     case 'relayed': {
@@ -282,7 +282,7 @@ export class LoadReplication {
   }
 
   #propose(step: LoadStep): Promise<LoadResults | CodedError> {
-    return askLeader(this.#services, this.#client, {
+    return sendToLeader(this.#services, this.#client, {
       kind: 'load-step',
       texts: [''],
       statements: [{ text: 0, positional: [encodeLoadStep(step)], named: [] }],
@@ -302,17 +302,14 @@ const refusalOf = (reason: string, mayHaveFinished: boolean): CodedError => {
   return new CodedError('result_lost', message, { applied: 'unknown' });
 };
 
-// Proposes one step of a load on the leader, for this node or for the one that forwarded it.
-
-/** What a proposal came to. */
 const dataReplyOf = (reply: ProposeReply): DataReply => {
   if (reply.kind === 'refused') {
-    return { kind: 'error', answer: errorResponse(reply.code, reply.message, reply.applied) };
+    return { kind: 'error', response: errorResponse(reply.code, reply.message, reply.applied) };
   }
   const outcome = outcomeFrom(reply.outcome);
   if (outcome?.kind !== 'results') {
     const message = 'It was applied, but its result cannot be read';
-    return { kind: 'error', answer: errorResponse('result_lost', message, 'yes') };
+    return { kind: 'error', response: errorResponse('result_lost', message, 'yes') };
   }
   const { json, error } = outcome;
   return resultsReply(json, reply.index, error);
@@ -326,18 +323,16 @@ const outcomeFrom = (bytes: Uint8Array): Outcome | undefined => {
   }
 };
 
-/**
- * Proposes a step of a file, this API server's own or one that another node's API server has sent.
- */
-export const proposeFileStep = (
+/** Proposes one step of a load on the leader, for this node or for the one that forwarded it. */
+export const proposeLoadStep = (
   backend: Pick<Backend, 'propose'>,
   request: DataRequest,
 ): Promise<DataReply> => {
   const step = stepOf(request);
   if (step === undefined) {
     const message = 'this step of a load cannot be read';
-    const answer = errorResponse('bad_request', message, 'no');
-    return Promise.resolve({ kind: 'error', answer });
+    const response = errorResponse('bad_request', message, 'no');
+    return Promise.resolve({ kind: 'error', response });
   }
   const proposal = {
     command: encodeLoadStep(step),

@@ -1,18 +1,17 @@
-// Reads at each level of consistency: what has to be known before a reader may answer, and what its
-// answer becomes. Statements are judged before they come here.
+// Runs authorized reads, after waiting for whatever their consistency level requires.
 import type { Auth } from '#auth/open-auth.ts';
 import { type Backend, leaderSilentMs, type ReadReply } from '#http/backend.ts';
-import { codedAnswerFrom, errorResponse } from '#http/error-response.ts';
+import { errorResponse, errorResponseFrom } from '#http/error-response.ts';
 import { takingLeadershipMs } from '#limits.ts';
 import type { SeenSchema } from '#protocol/authorization.ts';
 import type { BackendRefusal, ReadIndexReply } from '#protocol/backend.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import {
+  catchForRequest,
   type DataReply,
   type DataRequest,
   failedReply,
-  guarded,
   type OnFault,
   resultsReply,
 } from './data-request.ts';
@@ -46,7 +45,7 @@ export class ReadRunner {
     this.#limits = limits;
   }
 
-  /** Level `none`: the data as it is here, unless the client wants it fresher. */
+  /** Level `none`: reads local data, unless it is older than `freshness` allows. */
   local(request: DataRequest, done: ReadDone): void {
     if (this.#tooOld(request)) done(failedReply('stale read'));
     else this.#read(request, 0, done);
@@ -72,8 +71,10 @@ export class ReadRunner {
     if (leaderSilentMs(backend) > 0) this.#confirmed(request, 'linearizable', done);
     else if (appliedIndex >= inheritedIndex) this.#read(request, 0, done);
     else if (this.#running.enter(request, 'waiting')) {
-      // Behind a write that never ends no node has more, and reads go on.
-      const waited = guarded(this.#onFault, request, done, () => this.#read(request, 0, done));
+      // Read even on timeout: if a write is stuck, no other node has newer data.
+      const waited = catchForRequest(this.#onFault, request, done, () =>
+        this.#read(request, 0, done),
+      );
       backend.whenApplied(inheritedIndex, takingLeadershipMs, waited);
     }
   }
@@ -91,28 +92,29 @@ export class ReadRunner {
   #confirmed(request: DataRequest, level: 'strong' | 'linearizable', done: ReadDone): void {
     if (!this.#running.enter(request, 'waiting')) return;
     const deadlineMs = request.linearizableTimeoutMs;
-    const guard = <Reply>(callback: (reply: Reply) => void) =>
-      guarded(this.#onFault, request, done, callback);
-    const confirmed = guard((reply: ReadIndexReply) => {
+    const wrap = <Reply>(callback: (reply: Reply) => void) =>
+      catchForRequest(this.#onFault, request, done, callback);
+    const confirmed = wrap((reply: ReadIndexReply) => {
       if (reply.kind === 'refused') {
         done(errorOf(reply));
         return;
       }
       const { index } = reply;
-      const ready = guard((applied: boolean) => {
+      const ready = wrap((applied: boolean) => {
         if (applied) this.#read(request, level === 'strong' ? index : 0, done);
         else done(failedReply(`index ${index}: timeout waiting for fsm`));
       });
       this.#backend.whenApplied(index, deadlineMs, ready);
     });
-    // As in rqlite the client's bound is for the database; who leads has a moment at least.
+    // As in rqlite, the client's timeout is meant for applying. Confirming leadership gets a
+    // minimum.
     this.#backend.readIndex(level, Math.max(deadlineMs, confirmMsMin), confirmed);
   }
 
   #read(request: DataRequest, raftIndex: number, done: ReadDone): void {
     if (!this.#running.enter(request, 'reading')) return;
     if (this.#backend.view.quarantined) {
-      done({ kind: 'error', answer: errorResponse('replica_differs', differs) });
+      done({ kind: 'error', response: errorResponse('replica_differs', differs) });
       return;
     }
     const { texts, statements, transaction, user, requestId, render } = request;
@@ -131,7 +133,7 @@ export class ReadRunner {
         requestId,
       });
     } catch (error) {
-      done({ kind: 'error', answer: codedAnswerFrom(error) });
+      done({ kind: 'error', response: errorResponseFrom(error) });
       return;
     }
     this.#backend.read(
@@ -146,18 +148,18 @@ export class ReadRunner {
         bytesMax,
         deadlineMs: Math.min(dbTimeoutMs ?? deadlineMs, deadlineMs),
       },
-      guarded(this.#onFault, request, done, (reply) => {
+      catchForRequest(this.#onFault, request, done, (reply) => {
         done(readReply(request, reply, raftIndex), reply.kind === 'rows' ? reply : undefined);
       }),
     );
   }
 }
 
-const differs = 'The data of this node is not what the others have; ask another node';
+const differs = 'This replica differs from the others; send the request to another node';
 
 const errorOf = (refusal: BackendRefusal): DataReply => ({
   kind: 'error',
-  answer: errorResponse(refusal.code, refusal.message),
+  response: errorResponse(refusal.code, refusal.message),
 });
 
 const readReply = (request: DataRequest, reply: ReadReply, raftIndex: number): DataReply => {

@@ -1,5 +1,5 @@
-// The requests for data that are under way in this API server: who sent them, how far they are, for
-// how long. From here one is ended before it is done, and here it shows which were slow.
+// Tracks the data requests that run in this API server, for `/queries`, for killing them and for
+// the slow request log.
 
 import type { RunningQuery } from '#http/backend.ts';
 import { errorResponse } from '#http/error-response.ts';
@@ -7,10 +7,10 @@ import { runningShownMax } from '#http/limits.ts';
 import { Places } from '#places.ts';
 import type { DataDone, DataReply, DataRequest } from './data-request.ts';
 
-/** How far a request is: from `proposed` on the node has it, from `forwarded` on the leader. */
+/** A `proposed` request is with the node process, a `forwarded` one with the leader. */
 export type RunningState = RunningQuery['state'];
 
-/** What came of the wish to end a request. */
+/** The result of an attempt to kill a request. */
 export type KillVerdict = 'killed' | 'unknown' | 'proposed' | 'forwarded';
 
 /** A request that took long; for the log. */
@@ -20,34 +20,33 @@ export type SlowRequest = Omit<RunningQuery, 'state'>;
 export interface RunningOptions {
   /** A monotonic clock, milliseconds. */
   readonly nowMs: () => number;
-  /** From then on a request is slow; 0: none is. */
+  /** The threshold of the slow request log; 0 disables it. */
   readonly slowMs: number;
   /** `"text"` may be a string here. */
   readonly doubleQuotedStrings: boolean;
-  /** Ends what runs in readers for a request; whether there was something. */
+  /** Cancels a request's reader jobs. Returns whether there were any. */
   readonly cancel: (requestId: string) => boolean;
-  /** Tells the leader that nobody waits for a query that was forwarded to it. */
+  /** Asks the leader to cancel a forwarded query. */
   readonly abandon: (requestId: string) => void;
   readonly onSlow: (slow: SlowRequest) => void;
 }
 
-/** How far a request is; its own, for who has the request. */
+/** The tracking record of one request. */
 export interface Running {
   readonly request: DataRequest;
   readonly startedMs: number;
   readonly done: DataDone;
   state: RunningState;
-  /** -1: it has ended. */
+  /** The slot in the table, or -1 once the request has ended. */
   place: number;
-  /** Its text as it is shown, once somebody has asked. */
-  shown?: string;
+  /** The redacted SQL, computed on first use. */
+  redacted?: string;
 }
 
-/** All of them. */
 export class RunningRequests {
   readonly #options: RunningOptions;
   readonly #running = new Places<Running>();
-  /** Requests that were slow, and requests that were ended from here. */
+  /** Counts of slow and of killed requests. */
   slow = 0;
   killed = 0;
 
@@ -55,7 +54,7 @@ export class RunningRequests {
     this.#options = options;
   }
 
-  /** A request begins; the function that is returned ends it, and passes its reply on once. */
+  /** Registers a request. The returned function ends it and passes on only the first reply. */
   begin(request: DataRequest, done: DataDone): DataDone {
     const startedMs = this.#options.nowMs();
     const running: Running = { request, startedMs, done, state: 'waiting', place: -1 };
@@ -64,7 +63,7 @@ export class RunningRequests {
     return (reply) => this.#end(running, reply);
   }
 
-  /** A request has come so far; false: it was ended meanwhile, and nothing more is done for it. */
+  /** Records a new state. Returns false if the request has ended; the caller must then stop. */
   enter(request: DataRequest, state: RunningState): boolean {
     const { running } = request;
     if (running === undefined || running.place < 0) return false;
@@ -72,24 +71,21 @@ export class RunningRequests {
     return true;
   }
 
-  /** What is under way, oldest first; no more than so many are shown. */
+  /** Lists the oldest running requests. */
   list(): readonly RunningQuery[] {
     return this.#all()
       .sort((one, other) => one.startedMs - other.startedMs)
       .slice(0, runningShownMax)
-      .map((running) => ({ ...this.#shown(running), state: running.state }));
+      .map((running) => ({ ...this.#describe(running), state: running.state }));
   }
 
-  /**
-   * Ends the requests of an id, as far as that can be done here: what the node or the leader has
-   * is not ended, but named.
-   */
+  /** Kills the requests with this id. Proposed and forwarded requests are only reported. */
   kill(id: string): KillVerdict {
     let verdict: KillVerdict = 'unknown';
     for (const running of this.#all()) {
       if (running.request.requestId !== id) continue;
       if (running.state === 'proposed' || running.state === 'forwarded') {
-        // A load is judged piece by piece between its proposals.
+        // The steps of a load share one id, so another match may have been killed.
         if (verdict === 'unknown') verdict = running.state;
         continue;
       }
@@ -101,7 +97,7 @@ export class RunningRequests {
     return verdict;
   }
 
-  /** Ends reads that nobody waits for any more; a write goes on, as its client must expect. */
+  /** Cancels reads whose client has disconnected. Writes continue. */
   endAbandoned(): void {
     for (const running of this.#all()) {
       const { request, state, startedMs } = running;
@@ -123,80 +119,78 @@ export class RunningRequests {
   }
 
   #end(running: Running, reply: DataReply): void {
-    // Ended before: whatever comes later is nobody's.
     if (running.place < 0) return;
     this.#running.take(running.place);
     running.place = -1;
     const { slowMs, nowMs, onSlow } = this.#options;
     const isSlow = slowMs > 0 && nowMs() - running.startedMs >= slowMs;
-    // The leader tells of those that it ran.
+    // The leader logs forwarded requests.
     if (isSlow && running.state !== 'forwarded' && running.request.kind !== 'load-step') {
       this.slow += 1;
-      onSlow(this.#shown(running));
+      onSlow(this.#describe(running));
     }
     running.done(reply);
   }
 
-  #shown(running: Running): SlowRequest {
+  #describe(running: Running): SlowRequest {
     const { request, startedMs } = running;
     const { doubleQuotedStrings, nowMs } = this.#options;
-    running.shown ??= shownText(request.texts[0] ?? '', doubleQuotedStrings);
+    running.redacted ??= redactSql(request.texts[0] ?? '', doubleQuotedStrings);
     return {
       id: request.requestId,
       user: request.user,
       address: request.clientAddress,
       kind: request.kind,
-      text: running.shown,
+      text: running.redacted,
       statements: request.statements.length,
       ms: Math.round(nowMs() - startedMs),
     };
   }
 }
 
-/** Who has closed its side looks gone, and may still listen: for so long it is served. */
+/** A half-closed client looks disconnected but may still be reading, so it gets this long. */
 const halfClosedMs = 1000;
 
-const abandoned = 'The connection was closed while this was read; keep it open until the answer';
+const abandoned =
+  'The connection was closed during the read; keep it open until the response arrives';
 
 const killedReply = ({ kind }: DataRequest, message = killedMessage): DataReply => ({
   kind: 'error',
-  answer: errorResponse('killed', message, kind === 'query' ? undefined : 'no'),
+  response: errorResponse('killed', message, kind === 'query' ? undefined : 'no'),
 });
 
-/** For whoever sent a request that was ended. */
+/** The error message of a killed request. */
 export const killedMessage =
-  'Somebody who may (permission kill) ended this request; ask them before you send it again';
-
-// Formats a statement for logs and `/queries`: one short line, with its literals redacted.
+  'A user with the permission kill ended this request; check with them before you send it again';
 
 /** Longer texts are cut, in characters. */
-export const shownCharactersMax = 200;
+const shownCharactersMax = 200;
 
 /** Only this much is scanned. Whitespace and comments in it are dropped. */
 const readCharactersMax = 2000;
 
 /** Literals, quoted names, comments, numbers that are no part of a name or a parameter. */
-const pieces =
+const tokens =
   /[xX]?'(?:[^']|'')*'?|"(?:[^"]|"")*"?|`(?:[^`]|``)*`?|\[[^\]]*\]?|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$)|(?<![\w?:@$])\.?\d[\w.]*(?:(?<=[eE])[+-]\d+)?/g;
 
-const shownPiece = (piece: string, hidesDoubleQuoted: boolean): string => {
-  if (piece.startsWith('-') || piece.startsWith('/')) return ' ';
-  if (piece.startsWith('"')) return hidesDoubleQuoted ? '?' : piece;
-  return piece.startsWith('`') || piece.startsWith('[') ? piece : '?';
+const redactToken = (token: string, hidesDoubleQuoted: boolean): string => {
+  if (token.startsWith('-') || token.startsWith('/')) return ' ';
+  if (token.startsWith('"')) return hidesDoubleQuoted ? '?' : token;
+  return token.startsWith('`') || token.startsWith('[') ? token : '?';
 };
 
 /** White space and control characters. */
 const blanks = /[\s\p{Cc}]+/gu;
 
 /**
- * The text with a question mark for each value in it.
+ * Formats a statement as one short line, with `?` in place of each literal.
  *
- * @param hidesDoubleQuoted `"text"` may be a string here (`compat.doubleQuotedStrings`)
+ * @param hidesDoubleQuoted whether `"text"` may be a string (`compat.doubleQuotedStrings`)
  */
-export const shownText = (text: string, hidesDoubleQuoted: boolean): string => {
+export const redactSql = (text: string, hidesDoubleQuoted: boolean): string => {
   const read = text.slice(0, readCharactersMax);
   const line = read
-    .replace(pieces, (piece) => shownPiece(piece, hidesDoubleQuoted))
+    .replace(tokens, (token) => redactToken(token, hidesDoubleQuoted))
     .replace(blanks, ' ')
     .trim();
   const isWhole = line.length <= shownCharactersMax && read.length === text.length;

@@ -1,14 +1,14 @@
-// The leader's side of forwarding: another node vouches for the user's name and nothing else. What
-// that user may do is decided here, by this node's own auth file.
+// The leader's side of forwarding. The forwarding node authenticates the user; the leader checks
+// permissions against its own auth file.
 
 import type { Auth } from '#auth/open-auth.ts';
 import type { Permission } from '#auth/principal.ts';
 import {
-  appliedSaid,
-  codedAnswerFrom,
   codedBody,
   type ErrorResponse,
   errorResponse,
+  errorResponseFrom,
+  withApplied,
 } from '#http/error-response.ts';
 import { carriedBytesMax } from '#limits.ts';
 import {
@@ -17,10 +17,9 @@ import {
   type ForwardReply,
   type ForwardRequest,
 } from '#protocol/forward.ts';
-import { type DataReply, saidWithKey } from './data-request.ts';
+import { type DataReply, withRetryHint } from './data-request.ts';
 import type { DataService } from './data-service.ts';
 
-/** What the leader's side needs. */
 export interface ForwardedOptions {
   readonly auth: Auth;
   readonly data: DataService;
@@ -29,7 +28,7 @@ export interface ForwardedOptions {
   readonly nowMs: () => number;
 }
 
-/** How long a forwarded linearizable read may wait for the state machine when it does not say. */
+/** The default wait of a forwarded linearizable read for the state machine. */
 const linearizableTimeoutMs = 10_000;
 
 /** Serves an encoded ForwardRequest; `done` gets an encoded ForwardReply, once. */
@@ -43,19 +42,18 @@ export const serveForwarded = (
   try {
     request = decodeForwardRequest(bytes);
   } catch (error) {
-    done(errorReply({ ...codedAnswerFrom(error), applied: 'no' }, ''));
+    done(errorReply({ ...errorResponseFrom(error), applied: 'no' }, ''));
     return;
   }
   const { requestId } = request;
-  // The name is looked up again: what it may do is not the other node's to say.
   const principal = options.auth.principal(request.user);
   if (principal?.mayAll(permissions[request.kind]) !== true) {
-    done(errorReply(lacking(request.kind), requestId));
+    done(errorReply(permissionDenied(request.kind), requestId));
     return;
   }
-  // The address is what the other node says; the range is this node's own.
+  // The forwarding node reports the address. The allowed ranges come from this node.
   if (!principal.mayComeFrom(request.clientAddress)) {
-    done(errorReply(fromElsewhere, requestId));
+    done(errorReply(addressDenied, requestId));
     return;
   }
   options.data.run(
@@ -72,8 +70,8 @@ export const serveForwarded = (
     (reply) => {
       const microseconds = Math.round((options.nowMs() - startedMs) * 1000);
       const changes = request.kind !== 'query';
-      const told = saidWithKey(reply, request);
-      done(forwardReply(told, { requestId, changes, microseconds }, options.peerAddress));
+      const hinted = withRetryHint(reply, request);
+      done(forwardReply(hinted, { requestId, changes, microseconds }, options.peerAddress));
     },
   );
 };
@@ -95,20 +93,20 @@ const permissions: Readonly<Record<ForwardRequest['kind'], readonly Permission[]
   'stream-resume': ['query'],
 };
 
-const fromElsewhere = errorResponse(
+const addressDenied = errorResponse(
   'permission_denied',
-  "The leader's auth file does not let this user come from there",
+  "The leader's auth file does not allow this user from this address",
   'no',
 );
 
-const lacking = (kind: ForwardRequest['kind']): ErrorResponse =>
+const permissionDenied = (kind: ForwardRequest['kind']): ErrorResponse =>
   errorResponse(
     'permission_denied',
     `The leader's auth file does not give this user the permission ${permissions[kind].join(' and ')}`,
     'no',
   );
 
-const tooLarge = `A result of more than ${carriedBytesMax} bytes is shown by the leader only; ask it directly, or add ?redirect`;
+const tooLarge = `A result of more than ${carriedBytesMax} bytes cannot be forwarded; send the request to the leader, or add ?redirect`;
 
 const forwardReply = (
   reply: DataReply,
@@ -123,22 +121,25 @@ const forwardReply = (
         const applied = changes && raftIndex > 0 ? 'yes' : undefined;
         return errorReply(errorResponse('result_too_large', tooLarge, applied), requestId);
       }
-      const said = { json, error, raftIndex, warning };
-      return encodeForwardReply({ status: 200, ...said, servedBy, microseconds });
+      const results = { json, error, raftIndex, warning };
+      return encodeForwardReply({ status: 200, ...results, servedBy, microseconds });
     }
     case 'error':
-      return errorReply(appliedSaid(reply.answer, changes), requestId);
+      return errorReply(withApplied(reply.response, changes), requestId);
     case 'redirect':
     case 'relayed':
       // A forwarded request is never passed on, so neither can be its reply.
-      return errorReply(errorResponse('not_leader', 'This node does not lead', 'no'), requestId);
+      return errorReply(
+        errorResponse('not_leader', 'This node is not the leader', 'no'),
+        requestId,
+      );
   }
 };
 
-const errorReply = (answer: ErrorResponse, requestId: string): Uint8Array => {
+const errorReply = (response: ErrorResponse, requestId: string): Uint8Array => {
   const reply: ForwardReply = {
-    status: answer.status,
-    json: codedBody(answer, requestId),
+    status: response.status,
+    json: codedBody(response, requestId),
     error: '',
     raftIndex: 0,
     servedBy: '',

@@ -3,7 +3,7 @@
 
 import type { Auth } from '#auth/open-auth.ts';
 import type { Backend } from '#http/backend.ts';
-import { codedAnswerFrom, type ErrorResponse, errorResponse } from '#http/error-response.ts';
+import { type ErrorResponse, errorResponse, errorResponseFrom } from '#http/error-response.ts';
 import { proposeDeadlineMs, schemaAttemptsMax } from '#http/limits.ts';
 import { unreachable } from '#invariant.ts';
 import { transactionIdleMs, transactionTotalMs } from '#limits.ts';
@@ -12,7 +12,7 @@ import type { ForwardKind } from '#protocol/forward.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { TransactionAction, TransactionReply } from '#transactions/transactions.ts';
-import type { RequestAuthorizer, RequestAuthorization } from './authorize.ts';
+import type { RequestAuthorization, RequestAuthorizer } from './authorize.ts';
 import { type DataReply, type DataRequest, resultsReply } from './data-request.ts';
 import type { RunningRequests } from './running-requests.ts';
 import { timeoutsOf } from './write-runner.ts';
@@ -61,7 +61,7 @@ export class TransactionRunner {
       this.#authorizer.authorize({ ...request, prefix: state?.prefix, describe: true }, resolve);
     });
     return result.kind === 'refused'
-      ? errorReply(result.answer)
+      ? errorReply(result.response)
       : bodyReply(result.description ?? []);
   }
 
@@ -75,7 +75,7 @@ export class TransactionRunner {
       const decision = await new Promise<RequestAuthorization>((resolve) => {
         this.#authorizer.authorize({ ...request, prefix }, resolve);
       });
-      if (decision.kind === 'refused') return errorReply(decision.answer);
+      if (decision.kind === 'refused') return errorReply(decision.response);
       const { texts, statements, schemaIndex } = decision;
       const changesSchema = decision.access === 'schema';
       let command: Buffer;
@@ -91,7 +91,7 @@ export class TransactionRunner {
           requestId,
         });
       } catch (error) {
-        return errorReply({ ...codedAnswerFrom(error), applied: 'no' });
+        return errorReply({ ...errorResponseFrom(error), applied: 'no' });
       }
       const timeouts = timeoutsOf(request, changesSchema, this.#auth);
       const reply = await this.#transact(request, {
@@ -124,7 +124,7 @@ export class TransactionRunner {
 
 const isHrana = ({ render }: DataRequest): boolean => (render & renderBits.hrana) !== 0;
 
-const errorReply = (answer: ErrorResponse): DataReply => ({ kind: 'error', answer });
+const errorReply = (response: ErrorResponse): DataReply => ({ kind: 'error', response });
 
 const bodyReply = (body: unknown, raftIndex = 0): DataReply =>
   resultsReply(Buffer.from(JSON.stringify(body)), raftIndex);

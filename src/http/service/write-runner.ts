@@ -4,7 +4,7 @@
 import { createHash } from 'node:crypto';
 import type { Auth } from '#auth/open-auth.ts';
 import type { Backend } from '#http/backend.ts';
-import { codedAnswerFrom, errorResponse } from '#http/error-response.ts';
+import { errorResponse, errorResponseFrom } from '#http/error-response.ts';
 import { proposeDeadlineMs, schemaAttemptsMax } from '#http/limits.ts';
 import type { ProposeReply } from '#protocol/backend.ts';
 import type { Idempotency } from '#protocol/command.ts';
@@ -12,12 +12,12 @@ import { encodeCommand } from '#protocol/command-codec.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { decodeOutcome, type Outcome, renderBits } from '#protocol/outcome.ts';
 import type { WriteTimeouts } from '#replication/write-path.ts';
-import type { RequestAuthorizer, RequestAuthorization } from './authorize.ts';
+import type { RequestAuthorization, RequestAuthorizer } from './authorize.ts';
 import {
+  catchForRequest,
   type DataDone,
   type DataReply,
   type DataRequest,
-  guarded,
   type OnFault,
 } from './data-request.ts';
 import type { RunningRequests } from './running-requests.ts';
@@ -55,14 +55,14 @@ export class WriteRunner {
     this.#running = running;
   }
 
-  /** Judges and proposes. */
+  /** Authorizes and proposes a write. */
   run(request: DataRequest, done: DataDone, attempts: number = schemaAttemptsMax): void {
     if (!this.#running.enter(request, 'authorizing')) return;
     const authorized = (decision: RequestAuthorization): void => {
-      if (decision.kind === 'refused') done({ kind: 'error', answer: decision.answer });
+      if (decision.kind === 'refused') done({ kind: 'error', response: decision.response });
       else this.#propose(request, decision, attempts, done);
     };
-    this.#authorizer.authorize(request, guarded(this.#onFault, request, done, authorized));
+    this.#authorizer.authorize(request, catchForRequest(this.#onFault, request, done, authorized));
   }
 
   #propose(
@@ -91,7 +91,7 @@ export class WriteRunner {
       );
     } catch (error) {
       // A text with a lone surrogate, or a bound that only the codec knows.
-      done({ kind: 'error', answer: { ...codedAnswerFrom(error), applied: 'no' } });
+      done({ kind: 'error', response: { ...errorResponseFrom(error), applied: 'no' } });
       return;
     }
     const proposal = {
@@ -113,7 +113,7 @@ export class WriteRunner {
     const proposed = (reply: ProposeReply): void => {
       this.#proposed(request, reply, attempts - 1, warned, done);
     };
-    this.#backend.propose(proposal, guarded(this.#onFault, request, done, proposed));
+    this.#backend.propose(proposal, catchForRequest(this.#onFault, request, done, proposed));
   }
 
   /** VACUUM replaces the database file, so it is an entry of its own, after the request's. */
@@ -136,7 +136,7 @@ export class WriteRunner {
     };
     this.#backend.propose(
       { command, render, user, requestId, long: true, frees: true, deadlineMs: proposeDeadlineMs },
-      guarded(this.#onFault, request, done, vacuumed),
+      catchForRequest(this.#onFault, request, done, vacuumed),
     );
   }
 
@@ -151,14 +151,14 @@ export class WriteRunner {
     retried: DataDone,
   ): void {
     if (reply.kind === 'refused') {
-      done({ kind: 'error', answer: errorResponse(reply.code, reply.message, reply.applied) });
+      done({ kind: 'error', response: errorResponse(reply.code, reply.message, reply.applied) });
       return;
     }
     const outcome = outcomeFrom(reply.outcome);
     // Only the look-up of a transaction has the outcome `conflict`.
     if (outcome === undefined || outcome.kind === 'conflict') {
       const message = 'The write was applied, but its result cannot be read';
-      done({ kind: 'error', answer: errorResponse('result_lost', message, 'yes') });
+      done({ kind: 'error', response: errorResponse('result_lost', message, 'yes') });
       return;
     }
     if (outcome.kind === 'results') {
@@ -171,19 +171,19 @@ export class WriteRunner {
       return;
     }
     if (outcome.kind === 'key-reused') {
-      done({ kind: 'error', answer: errorResponse('key_reused', otherRequest, 'no') });
+      done({ kind: 'error', response: errorResponse('key_reused', otherRequest, 'no') });
       return;
     }
     this.#authorizer.advance(outcome.schemaIndex);
     if (attempts > 0) this.run(request, retried, attempts);
-    else done({ kind: 'error', answer: errorResponse('schema_changed', keptChanging, 'no') });
+    else done({ kind: 'error', response: errorResponse('schema_changed', keptChanging, 'no') });
   }
 }
 
 const unorderedLimit =
   'limit_unordered: LIMIT without ORDER BY on a unique key; which rows it takes may change with the query plan';
 
-/** What came of a request that was carried out before. */
+/** The stored reply to an earlier request with the same idempotency key. */
 const repeatedReply = ({
   index,
   json,
@@ -191,15 +191,14 @@ const repeatedReply = ({
   lost,
 }: Extract<Outcome, { kind: 'repeated' }>): DataReply => {
   if (!lost) return { kind: 'results', json, error, raftIndex: index, servedBy: '', warning: '' };
-  const message = `The write was carried out when it was sent first, as entry ${index}; its results were not kept`;
-  return { kind: 'error', answer: errorResponse('result_lost', message, 'yes') };
+  const message = `The write was already applied as entry ${index}; its results were not kept`;
+  return { kind: 'error', response: errorResponse('result_lost', message, 'yes') };
 };
 
-const otherRequest =
-  'This Idempotency-Key was used for another request; what was sent first under it stands';
+const otherRequest = 'This Idempotency-Key was used for another request; use a new key';
 
 const keptChanging =
-  'The schema changed each time between authorizing the statements and applying them; send the request again';
+  'The schema changed repeatedly after the statements were authorized; send the request again';
 
 const outcomeFrom = (bytes: Uint8Array): Outcome | undefined => {
   try {
@@ -209,19 +208,16 @@ const outcomeFrom = (bytes: Uint8Array): Outcome | undefined => {
   }
 };
 
-// What a request that may be sent again is recognised by, besides its key: a digest of what it
-// asks. How long it may take and at which node it was sent are no part of it.
-
 /**
- * Key and digest. Results are kept as they are first written, so how they are written is a part of
- * the digest too, but for the times in them, which are never kept.
+ * Identifies a request by its key and a digest of its content. Results are stored already rendered,
+ * so the digest covers the render options, except timings, which are never stored.
  *
  * @throws CodedError `bad_request` as `encodeCommand` does
  */
-export const idempotencyOf = (request: DataRequest): Idempotency => {
+const idempotencyOf = (request: DataRequest): Idempotency => {
   const { idempotencyKey: key, kind, texts, statements, transaction } = request;
   const render = request.render & ~renderBits.timings;
-  const asked = encodeCommand({
+  const command = encodeCommand({
     texts,
     statements,
     transaction,
@@ -230,6 +226,6 @@ export const idempotencyOf = (request: DataRequest): Idempotency => {
     user: '',
     requestId: '',
   });
-  const digest = createHash('sha256').update(`${kind} ${render} `).update(asked).digest();
+  const digest = createHash('sha256').update(`${kind} ${render} `).update(command).digest();
   return { key, digest, render };
 };

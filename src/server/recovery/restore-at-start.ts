@@ -11,7 +11,7 @@ import type { RestoreConfig } from '#config/backup-config.ts';
 import { CodedError } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
 import type { DataReply, DataRequest } from '#http/service/data-request.ts';
-import { LoadReplication, proposeFileStep } from '#http/service/load.ts';
+import { LoadReplication, proposeLoadStep } from '#http/service/load.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { type AtomicWriteEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
@@ -122,7 +122,7 @@ const answered = async (
   request: DataRequest,
   done: (reply: DataReply) => void,
 ): Promise<void> => {
-  done(await proposeFileStep(loop, request));
+  done(await proposeLoadStep(loop, request));
 };
 
 const originOf = ({ from }: RestoreConfig, effects: NodeEffects): BackupOrigin => {

@@ -4,8 +4,9 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
 import { hashPassword } from '#auth/hash-password.ts';
-import { Cluster, eventually, whenLed } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import type { AskOptions } from '#test/e2e/support/request.ts';
+import { waitForLeader } from './cluster.ts';
 
 const password = 'a password of the tests';
 const users = ['query', 'execute', 'status', 'ready', 'leader-ops'] as const;
@@ -71,7 +72,7 @@ test('AZ-01 with one permission each: exactly the routes that need no other, on 
     for (const { path, options, needs } of routes) {
       for (const name of users) {
         const user = { name, password };
-        const answer = await whenLed(() => cluster.ask(at, path, { ...options, user }));
+        const answer = await waitForLeader(() => cluster.ask(at, path, { ...options, user }));
         const allowed = needs.length === 1 && needs[0] === name;
         assert.equal(
           answer.status,
@@ -99,11 +100,11 @@ test('the exact bytes come back: 64-bit integers, blobs, nulls, Unicode, through
   await cluster.execute(1, ['CREATE TABLE v (i INTEGER, b BLOB, n, t TEXT, r REAL)']);
   const body =
     '[["INSERT INTO v VALUES (?, ?, ?, ?, ?)", 9223372036854775807, [0, 255, 16], null, "né \\u0000 🚀 \\"", 1.0]]';
-  const written = await whenLed(() => cluster.ask(2, '/db/execute', { body }));
+  const written = await waitForLeader(() => cluster.ask(2, '/db/execute', { body }));
   assert.equal(written.text, '{"results":[{"last_insert_id":1,"rows_affected":1}]}');
   for (let at = 0; at < 3; at++) {
     const path = '/db/query?level=strong&q=SELECT%20*%20FROM%20v';
-    const answer = await whenLed(() => cluster.ask(at, path));
+    const answer = await waitForLeader(() => cluster.ask(at, path));
     assert.equal(
       answer.text,
       '{"results":[{"columns":["i","b","n","t","r"],"types":["integer","blob","","text","real"],' +
@@ -114,7 +115,7 @@ test('the exact bytes come back: 64-bit integers, blobs, nulls, Unicode, through
 
 test('a statement error is a result, a bad request a 400 with a code, and nothing crashes', async () => {
   const nowhere = { body: json(['INSERT INTO nowhere VALUES (1)']) };
-  const wrong = await whenLed(() => cluster.ask(0, '/db/execute', nowhere));
+  const wrong = await waitForLeader(() => cluster.ask(0, '/db/execute', nowhere));
   assert.equal(wrong.text, '{"results":[{"error":"no such table: nowhere"}]}');
   for (const body of ['', '{', '[]', '[1]', '{"a":1}', '[["SELECT ?", {"a":{}}]]', '"x"']) {
     const answer = await cluster.ask(0, '/db/execute', { body });
@@ -122,7 +123,7 @@ test('a statement error is a result, a bad request a 400 with a code, and nothin
     assert.match(answer.text, /"code":"bad_request","requestId":"[^"]+","applied":"no"/);
   }
   const attach = { body: json(["ATTACH 'x' AS y"]) };
-  const forbidden = await whenLed(() => cluster.ask(1, '/db/execute', attach));
+  const forbidden = await waitForLeader(() => cluster.ask(1, '/db/execute', attach));
   assert.equal(forbidden.status, 400);
   assert.match(forbidden.text, /"code":"statement_refused"/);
 });

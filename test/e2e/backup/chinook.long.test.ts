@@ -8,7 +8,8 @@ import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { Cluster, eventually, patienceMs, whenLed } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, patienceMs } from '#test/e2e/support/cluster.ts';
+import { waitForLeader } from './cluster.ts';
 
 const pathOf = (path: string): string => fileURLToPath(new URL(path, import.meta.url));
 const script = pathOf('../../data/chinook/Chinook_Sqlite.sql');
@@ -79,7 +80,7 @@ test('15,607 rows in 11 tables: counts and ten joins are equal on all nodes and 
     }
     for (const sql of joins) {
       const path = `/db/query?level=none&q=${encodeURIComponent(sql)}`;
-      const asked = await whenLed(() => cluster.ask(at, path));
+      const asked = await waitForLeader(() => cluster.ask(at, path));
       const { results } = asked.json as { results: { types: string[]; values: unknown[][] }[] };
       const [result] = results;
       const expected = database.prepare(sql).all().map(Object.values);

@@ -10,8 +10,9 @@ import Database from 'better-sqlite3';
 import { hashContent } from '#db/reader/content-hash.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { Cluster, eventually, whenLed } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { endedPid, startNode } from '#test/e2e/support/run-node.ts';
+import { waitForLeader } from './cluster.ts';
 
 const script = fileURLToPath(new URL('../../data/chinook/Chinook_Sqlite.sql', import.meta.url));
 
@@ -71,7 +72,9 @@ const send = (
 
 /** A backup from a node, when somebody leads. */
 const backupOf = async (cluster: Cluster, at: number, query = ''): Promise<Buffer> => {
-  const sent = await whenLed(() => send(cluster, at, 'GET', `/db/backup?timeout=60s${query}`));
+  const sent = await waitForLeader(() =>
+    send(cluster, at, 'GET', `/db/backup?timeout=60s${query}`),
+  );
   assert.equal(sent.status, 200, sent.text);
   return sent.bytes;
 };
@@ -117,7 +120,7 @@ test('Chinook goes in as a file at a follower while others write, and every back
   const writer = (async (): Promise<void> => {
     while (writing) {
       const body = '["INSERT INTO old VALUES (2)"]';
-      const answer = await whenLed(() => cluster.ask(other, '/db/execute', { body }));
+      const answer = await waitForLeader(() => cluster.ask(other, '/db/execute', { body }));
       if (answer.text.includes('no such table: old')) written.refused += 1;
       else if (answer.status === 200 && !answer.text.includes('"error"')) written.old += 1;
       else failures.push(answer.text);

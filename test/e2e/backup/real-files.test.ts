@@ -18,9 +18,9 @@ import {
   freePortBase,
   steadyElectionMs,
   stockade,
-  whenLed,
 } from '#test/e2e/support/cluster.ts';
 import { Running } from '#test/e2e/support/running.ts';
+import { waitForLeader } from './cluster.ts';
 
 let cluster: Cluster;
 let follower: number;
@@ -39,7 +39,7 @@ const send = (body: string | Buffer, query = '') => {
   const headers = {
     'content-type': typeof body === 'string' ? 'text/plain' : 'application/octet-stream',
   };
-  return whenLed(() => cluster.ask(follower, `/db/load${query}`, { body, headers }));
+  return waitForLeader(() => cluster.ask(follower, `/db/load${query}`, { body, headers }));
 };
 
 const load = async (body: string | Buffer, query = ''): Promise<void> => {

@@ -16,10 +16,10 @@ import {
   patienceMs,
   removeDirectory,
   stockade,
-  whenLed,
 } from '#test/e2e/support/cluster.ts';
 import { Running } from '#test/e2e/support/running.ts';
 import { certsProgram } from '#test/programs.ts';
+import { waitForLeader } from './cluster.ts';
 
 const shell = (command: string): Promise<{ stdout: string }> =>
   promisify(execFile)('/bin/sh', ['-c', command], { timeout: patienceMs });
@@ -35,7 +35,7 @@ const pastedCommands = (stdout: string): readonly string[] =>
 
 /** What a command prints; again while the cluster elects. */
 const pasted = async (command: string): Promise<string> => {
-  const { text } = await whenLed(async () => {
+  const { text } = await waitForLeader(async () => {
     const { stdout } = await shell(command);
     return { status: stdout.startsWith('{"error"') ? 503 : 200, text: stdout };
   });

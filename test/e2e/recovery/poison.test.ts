@@ -3,10 +3,11 @@
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { test } from 'node:test';
-import { Cluster, eventually, stockade, whenLed } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { pageWords } from '#test/e2e/support/documented-commands.ts';
 import { endless, poisonLogs } from '#test/e2e/support/poison-log.ts';
 import { ended, startNode } from '#test/e2e/support/run-node.ts';
+import { waitForLeader } from './cluster.ts';
 
 interface Status {
   readonly alarms: readonly { readonly name: string; readonly message: string }[];
@@ -78,7 +79,7 @@ test('PILL-01 a committed write that never ends: alarm, votes go on, and neutral
   await t.test('it takes no writes, and elects a new leader when the old one dies', async () => {
     const { leader } = await ledBy(0, -1);
     const body = JSON.stringify(["INSERT INTO t VALUES ('while')"]);
-    const answer = await whenLed(() => cluster.ask(leader, '/db/execute', { body }));
+    const answer = await waitForLeader(() => cluster.ask(leader, '/db/execute', { body }));
     assert.equal(answer.status, 503, answer.text);
     assert.match(answer.text, /"code":"not_ready".*"applied":"no"/);
     const other = (leader + 1) % 3;

@@ -12,11 +12,12 @@ import { clusterIdFrom } from '#identity/cluster-id.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { storeIdFrom } from '#identity/store-id.ts';
 import { adminDeny } from '#server/admin/admin-rpc.ts';
-import { Cluster, eventually, stockade, whenLed } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { Running } from '#test/e2e/support/running.ts';
 import { allowEverything } from '#test/transport/nodes.ts';
 import { openTransport } from '#transport/peer-transport.ts';
 import type { Transport } from '#transport/transport.ts';
+import { waitForLeader } from './cluster.ts';
 
 /** What the design promises, from the command to the last cut connection. */
 const evictionMsMax = 1000;
@@ -99,7 +100,7 @@ const writing = (at: number) => {
     while (!stopped) {
       let answer = await cluster.ask(at, '/db/execute', insert);
       if (answer.status !== 200)
-        answer = await whenLed(() => cluster.ask(at, '/db/execute', insert));
+        answer = await waitForLeader(() => cluster.ask(at, '/db/execute', insert));
       if (answer.status === 200) done += 1;
       else failed.push(answer.text);
     }

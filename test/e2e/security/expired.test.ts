@@ -8,11 +8,12 @@ import { request } from 'node:https';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { oidServerAuth } from '#certs-tool/x509/oid.ts';
-import { eventually, whenLed } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import type { Running } from '#test/e2e/support/running.ts';
 import { certsProgram } from '#test/programs.ts';
 import { type Changes, issueHostile, namesOf, uriOf } from '#test/tls/hostile-certificates.ts';
+import { waitForLeader } from './cluster.ts';
 
 /** Certificates that end are valid for so long at first. */
 const lifeMsFirst = 4000;
@@ -154,7 +155,7 @@ test('EXP-01 EXP-02 EXP-03 all certificates end: said in words everywhere, and o
   // Links that were up stay for the grace: nothing stops by surprise.
   const insert = JSON.stringify(['INSERT INTO t VALUES (4)']);
   for (const at of three) {
-    const { status, text } = await whenLed(async () => {
+    const { status, text } = await waitForLeader(async () => {
       const [code, said] = await askBlindly(at, '/db/execute', insert);
       return { status: code, text: said };
     });

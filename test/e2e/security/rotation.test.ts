@@ -8,10 +8,11 @@ import { join } from 'node:path';
 import { after, before, type TestContext, test } from 'node:test';
 import { type ConnectionOptions, connect } from 'node:tls';
 import { promisify } from 'node:util';
-import { eventually, whenLed } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import { certsProgram } from '#test/programs.ts';
 import { peerDialOptions } from '#tls/tls-options.ts';
+import { waitForLeader } from './cluster.ts';
 
 const three = [0, 1, 2] as const;
 const taken = 'certificate files changed and are in use';
@@ -96,7 +97,7 @@ const writing = (at: number) => {
   const write = async (n: number, isSecond: boolean): Promise<string | undefined> => {
     const body = JSON.stringify([`INSERT INTO t VALUES (${at}, ${n})`]);
     const ask = () => cluster.ask(at, '/db/execute', body);
-    const text = await (isSecond ? whenLed(ask) : ask()).then(
+    const text = await (isSecond ? waitForLeader(ask) : ask()).then(
       (answer) => answer.text,
       (error: unknown) => String(error),
     );

@@ -6,8 +6,9 @@ import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { Cluster, eventually, whenLed } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { endedPid, startNode } from '#test/e2e/support/run-node.ts';
+import { waitForLeader } from './cluster.ts';
 
 /** Overwrites the first page of the table `t` of a node that does not run, or does nothing. */
 const rot = (data: string): void => {
@@ -55,7 +56,7 @@ test('a replica with a damaged page', async (t) => {
   await t.test('gets a snapshot when a write meets it', async () => {
     const at = await damaged((leader + 2) % 3);
     const body = JSON.stringify(['INSERT INTO t VALUES (2)']);
-    await whenLed(() => cluster.ask(leader, '/db/execute', { body }));
+    await waitForLeader(() => cluster.ask(leader, '/db/execute', { body }));
     await reads(at, /\[\[3\]\]/);
   });
 });

@@ -4,11 +4,12 @@ import assert from 'node:assert/strict';
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { test } from 'node:test';
-import { Cluster, eventually, whenLed } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
 import { ended, startNode } from '#test/e2e/support/run-node.ts';
 import { Running } from '#test/e2e/support/running.ts';
 import { mountSmallDisk } from '#test/small-disk.ts';
+import { waitForLeader } from './cluster.ts';
 
 const straceProgram = '/usr/bin/strace';
 
@@ -112,7 +113,7 @@ test('a cluster of three outlives what the disk of its leader does', async (t) =
     await write(other);
     await eventually('another one leads', async () => ((await cluster.leader(other)) ?? at) !== at);
     await eventually('it raises the alarm', async () => {
-      const { text } = await whenLed(() => cluster.ask(at, '/status'));
+      const { text } = await waitForLeader(() => cluster.ask(at, '/status'));
       return text.includes('log_stalled');
     });
     assert.equal((await cluster.ask(at, '/readyz')).status, 503);

@@ -6,8 +6,9 @@ import { basename, dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { eventually, stockade, whenLed } from '#test/e2e/support/cluster.ts';
+import { eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+import { waitForLeader } from './cluster.ts';
 
 process.umask(0o077);
 
@@ -42,7 +43,7 @@ test('three nodes vacuum and analyze at the same entries and hold the same after
     at,
     'x'.repeat(4000),
   ]);
-  await whenLed(() => cluster.ask(0, '/db/execute?transaction', JSON.stringify(rows)));
+  await waitForLeader(() => cluster.ask(0, '/db/execute?transaction', JSON.stringify(rows)));
   assert.match(await cluster.query(0, 'SELECT count(*) FROM t'), /200/);
   await eventually('most rows are gone', async () => {
     await cluster.execute(0, 'DELETE FROM t WHERE a > 3');

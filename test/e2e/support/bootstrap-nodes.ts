@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { prepareDirectory } from '#cli/up/prepare.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
-import { freePortBase, removeDirectory, whenLed } from './cluster.ts';
+import { freePortBase, removeDirectory, waitForLeader } from './cluster.ts';
 import { Running } from './running.ts';
 
 interface MeetingAnswer {
@@ -86,7 +86,7 @@ export class MeetingNodes {
   /** One request to node `at`, or to another port, as the administrator; when somebody leads. */
   async ask(at: number, path: string, body?: string, port?: number): Promise<string> {
     const there = port ?? this.portBase + 10 * at;
-    return (await whenLed(() => this.#askOnce(there, path, body))).text;
+    return (await waitForLeader(() => this.#askOnce(there, path, body))).text;
   }
 
   #askOnce(port: number, path: string, body?: string): Promise<MeetingAnswer> {

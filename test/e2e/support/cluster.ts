@@ -137,7 +137,7 @@ export const unanswered =
  * Asks until the answer is another one than that nothing was done because leadership changes hands:
  * a node waits three seconds for that, and a busy machine may need longer to elect.
  */
-export const whenLed = <Told extends Pick<Answer, 'status' | 'text'>>(
+export const waitForLeader = <Told extends Pick<Answer, 'status' | 'text'>>(
   ask: () => Promise<Told>,
 ): Promise<Told> =>
   eventually('somebody leads and takes the request', async () => {
@@ -152,12 +152,12 @@ export const whenLed = <Told extends Pick<Answer, 'status' | 'text'>>(
  */
 const isLate = /"code":"not_ready".*"applied":"no"|"error":"index \d+: timeout waiting for fsm"/;
 
-/** `whenLed`, and asked again while the database is late. */
+/** `waitForLeader`, and asked again while the database is late. */
 export const whenReady = <Told extends Pick<Answer, 'status' | 'text'>>(
   ask: () => Promise<Told>,
 ): Promise<Told> =>
   eventually('the database keeps up', async () => {
-    const answer = await whenLed(ask);
+    const answer = await waitForLeader(ask);
     return isLate.test(answer.text) ? undefined : answer;
   });
 

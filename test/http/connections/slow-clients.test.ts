@@ -38,9 +38,9 @@ test('DOS-09 results that nobody takes are bounded; small answers go on', async 
     sockets.push(await askAndLeave(apiServer, big(10 * mib)));
     while (reads() === before) await new Promise((resolve) => setImmediate(resolve));
   }
-  const answer = await apiServer.send('GET', big(10 * mib), { user: 'admin' });
-  assert.equal(answer.status, 422);
-  assert.equal((jsonOf(answer) as { code: string }).code, 'result_too_large');
+  const response = await apiServer.send('GET', big(10 * mib), { user: 'admin' });
+  assert.equal(response.status, 422);
+  assert.equal((jsonOf(response) as { code: string }).code, 'result_too_large');
   assert.equal(
     (await apiServer.send('GET', '/db/query?q=SELECT+1', { user: 'admin' })).status,
     200,
@@ -59,8 +59,8 @@ test('DOS-09 results that one user does not take leave room for those of others'
       await new Promise((resolve) => setImmediate(resolve));
     }
   }
-  const answer = await apiServer.send('GET', big(3 * mib), { user: 'reader-writer' });
-  assert.equal(answer.status, 200);
+  const response = await apiServer.send('GET', big(3 * mib), { user: 'reader-writer' });
+  assert.equal(response.status, 200);
   for (const socket of sockets) socket.destroy();
 });
 

@@ -42,10 +42,10 @@ test('CON-01 every file of the console comes as it is, with its type, its hash a
   const { send } = await openTestApiServer(context);
   const tags = new Set<string>();
   for (const name of consoleFileNames) {
-    const answer = await send('GET', pathOf(name), { user: 'only-ui' });
-    assert.equal(answer.status, 200, name);
-    assert.equal(answer.text, textOf(name), name);
-    const { headers } = answer;
+    const response = await send('GET', pathOf(name), { user: 'only-ui' });
+    assert.equal(response.status, 200, name);
+    assert.equal(response.text, textOf(name), name);
+    const { headers } = response;
     assert.equal(headers['content-type'], types.get(name.split('.')[1] ?? ''), name);
     assert.deepEqual(
       String(headers['content-security-policy']).split(';').sort(),
@@ -59,7 +59,9 @@ test('CON-01 every file of the console comes as it is, with its type, its hash a
     assert.equal(headers['cross-origin-opener-policy'], 'same-origin');
     assert.match(headers['strict-transport-security'] ?? '', /^max-age=\d{8}/);
     assert.match(headers.etag ?? '', /^"[\w-]{43}"$/, 'a strong tag');
-    const twice = answer.rawHeaders.filter((each) => /^(?:cache-control|content-sec)/i.test(each));
+    const twice = response.rawHeaders.filter((each) =>
+      /^(?:cache-control|content-sec)/i.test(each),
+    );
     assert.equal(twice.length, 2, name);
     tags.add(headers.etag ?? '');
   }
@@ -82,12 +84,12 @@ test('a browser that has a file’s version is told so without its bytes, and on
   const { headers } = await send('GET', '/console/main.js', { user: 'only-ui' });
   const tag = headers.etag ?? '';
   for (const match of [tag, `W/${tag}`, `"other", ${tag}`, '*']) {
-    const answer = await ask(match);
-    assert.equal(answer.status, 304, match);
-    assert.equal(answer.text, '');
-    assert.equal(answer.headers.etag, tag);
-    assert.equal(answer.headers['cache-control'], 'no-cache');
-    assert.equal(answer.headers['content-length'], undefined);
+    const response = await ask(match);
+    assert.equal(response.status, 304, match);
+    assert.equal(response.text, '');
+    assert.equal(response.headers.etag, tag);
+    assert.equal(response.headers['cache-control'], 'no-cache');
+    assert.equal(response.headers['content-length'], undefined);
   }
   assert.equal((await ask(tag, 'HEAD')).status, 304);
   for (const match of ['"other"', tag.slice(1, -1), '']) {
@@ -119,9 +121,9 @@ test('`/` and `/console` lead to the console, whoever asks, and say nothing of t
     ['/console', 301],
   ] as const) {
     for (const sent of [{}, { user: 'nothing' }]) {
-      const answer = await send('GET', path, sent);
-      assert.equal(answer.status, status, path);
-      assert.equal(answer.headers.location, '/console/');
+      const response = await send('GET', path, sent);
+      assert.equal(response.status, status, path);
+      assert.equal(response.headers.location, '/console/');
     }
     const { headers } = await send('GET', path);
     assert.equal(headers['x-rqlite-version'], undefined);
@@ -179,10 +181,10 @@ test('AZ-02 no path but those of the list is a file of the console', async (cont
     '//console/',
     '/console/?x/../../status/x',
   ]) {
-    const answer = await send('GET', path, { user: 'admin' });
+    const response = await send('GET', path, { user: 'admin' });
     const isPage = path.startsWith('/console/?');
-    assert.equal(answer.status, isPage ? 200 : 404, path);
-    if (!isPage) assert.match(answer.text, /^\{"error"/, path);
+    assert.equal(response.status, isPage ? 200 : 404, path);
+    if (!isPage) assert.match(response.text, /^\{"error"/, path);
   }
   // Not an escape at all.
   assert.equal((await send('GET', '/console/%zz', { user: 'admin' })).status, 400);
@@ -197,8 +199,8 @@ test('who holds `ui` alone gets the page and nothing of the cluster or its data'
     assert.equal((await send('GET', path, { user: 'only-ui' })).status, 403, path);
   }
   for (const path of ['/db/request', '/db/load']) {
-    const answer = await send('POST', path, { user: 'only-ui', body: '["SELECT 1"]' });
-    assert.equal(answer.status, 403, path);
+    const response = await send('POST', path, { user: 'only-ui', body: '["SELECT 1"]' });
+    assert.equal(response.status, 403, path);
   }
 });
 

@@ -39,10 +39,10 @@ test('a callback that throws is a 500 for its own request, is logged, and the AP
     backend.assumed = method === 'forward' ? { role: 'follower', leader } : {};
     const mend = breakMethod(backend, method);
     const verb = body === undefined ? 'GET' : 'POST';
-    const answer = await send(verb, path, body === undefined ? { user } : { user, body });
+    const response = await send(verb, path, body === undefined ? { user } : { user, body });
     mend();
-    assert.equal(answer.status, 500, `${method} ${path}: ${answer.text}`);
-    const said = jsonOf(answer) as Record<string, string | undefined>;
+    assert.equal(response.status, 500, `${method} ${path}: ${response.text}`);
+    const said = jsonOf(response) as Record<string, string | undefined>;
     assert.deepEqual([said['code'], said['applied']], ['internal', applied], `${method} ${path}`);
     assert.ok(faults.splice(0).length === 1, `${method} ${path}`);
     backend.assumed = {};
@@ -57,9 +57,9 @@ test('an exception during authentication is a 500 for that request only', async 
     throw new Error('a fault of ours');
   };
   Object.assign(auth, { remembered: fall });
-  const answer = await send('GET', path, { user });
+  const response = await send('GET', path, { user });
   Reflect.deleteProperty(auth, 'remembered');
-  assert.equal(answer.status, 500);
+  assert.equal(response.status, 500);
   assert.equal(faults.splice(0).length, 1);
   assert.equal((await send('GET', path, { user })).status, 200);
 });

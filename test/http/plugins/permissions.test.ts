@@ -87,10 +87,10 @@ test('AZ-01 every route opens to exactly the permissions it names', async (conte
       const all = await send(method, route.path, { ...sent, user: 'admin' });
       assert.equal(isDenied(all.status), false, `${what} by admin: ${all.text}`);
       for (const name of permissionNames.filter((permission) => permission !== 'all')) {
-        const answer = await send(method, route.path, { ...sent, user: `only-${name}` });
+        const response = await send(method, route.path, { ...sent, user: `only-${name}` });
         const enough = permissions.every((permission) => permission === name);
-        assert.equal(answer.status === 403, !enough, `${what} by only-${name}: ${answer.text}`);
-        assert.equal(isDenied(answer.status), !enough, `${what} by only-${name}`);
+        assert.equal(response.status === 403, !enough, `${what} by only-${name}: ${response.text}`);
+        assert.equal(isDenied(response.status), !enough, `${what} by only-${name}`);
       }
       const nothing = await send(method, route.path, { ...sent, user: 'nothing' });
       assert.equal(nothing.status === 403, permissions.length > 0, `${what} by nothing`);
@@ -102,12 +102,12 @@ test('AZ-01 a wrong password opens no route, not even one that nobody needs cred
   const { send } = await openTestApiServer(context);
   for (const route of routes) {
     for (const method of route.methods) {
-      const answer = await send(method, route.path, {
+      const response = await send(method, route.path, {
         ...bodyFor(route, method),
         user: 'admin',
         password: '',
       });
-      assert.equal(answer.status, 401, `${method} ${route.path}`);
+      assert.equal(response.status, 401, `${method} ${route.path}`);
     }
   }
 });
@@ -136,16 +136,19 @@ test('AZ-02 paths that only look like a route are no route, and methods it has n
     '/constructor',
     '/__proto__',
   ]) {
-    const answer = await send('GET', path, { user: 'admin' });
-    assert.equal(answer.status, 404, path);
+    const response = await send('GET', path, { user: 'admin' });
+    assert.equal(response.status, 404, path);
   }
   for (const route of routes) {
     for (const method of ['HEAD', 'OPTIONS', 'PUT', 'DELETE', 'PATCH', 'TRACE', 'POST', 'GET']) {
       const methods = methodsByPath.get(route.path) ?? '';
       if (methods.split(', ').includes(method)) continue;
-      const answer = await send(method, route.path, { user: 'admin' });
-      assert.ok([404, 405].includes(answer.status), `${method} ${route.path}: ${answer.status}`);
-      if (answer.status === 405) assert.equal(answer.headers.allow, methods);
+      const response = await send(method, route.path, { user: 'admin' });
+      assert.ok(
+        [404, 405].includes(response.status),
+        `${method} ${route.path}: ${response.status}`,
+      );
+      if (response.status === 405) assert.equal(response.headers.allow, methods);
     }
   }
   assert.equal(backend.calls.read, 0);
@@ -163,11 +166,11 @@ test('AZ-03 who may only query neither copies, loads nor administers, and each a
     ['POST', '/leader'],
   ] as const;
   for (const [method, path] of attempts) {
-    const answer = await send(method, path, {
+    const response = await send(method, path, {
       user: 'only-query',
       ...(method === 'GET' ? {} : { body: '{"id":"n2"}' }),
     });
-    assert.equal(answer.status, 403, `${method} ${path}: ${answer.text}`);
+    assert.equal(response.status, 403, `${method} ${path}: ${response.text}`);
   }
   assert.deepEqual(
     denials.map(({ method, path, user }) => `${user} ${method} ${path}`),
@@ -192,9 +195,9 @@ test('AZ-04 what a reload takes away is gone at the next request of an open conn
     ),
   );
   auth.reload();
-  const answer = await send('POST', '/db/request', sent);
-  assert.equal(answer.status, 403);
-  assert.deepEqual(Object.keys(jsonOf(answer) as object), [
+  const response = await send('POST', '/db/request', sent);
+  assert.equal(response.status, 403);
+  assert.deepEqual(Object.keys(jsonOf(response) as object), [
     'error',
     'code',
     'requestId',
@@ -239,19 +242,19 @@ test('BF-01 a guesser is told to wait, and for how long', async (context) => {
   for (let count = 0; count < 5; count++) {
     await send('GET', '/whoami', { user: 'admin', password: `wrong ${count}` });
   }
-  const answer = await send('GET', '/whoami', { user: 'admin', password: 'wrong again' });
-  assert.equal(answer.status, 429);
-  assert.equal(answer.headers['retry-after'], '1');
+  const response = await send('GET', '/whoami', { user: 'admin', password: 'wrong again' });
+  assert.equal(response.status, 429);
+  assert.equal(response.headers['retry-after'], '1');
 });
 
 test('BF-06 unknown users and wrong passwords are answered alike', async (context) => {
   const { send } = await openTestApiServer(context, { plaintextPasswords: false });
-  const answers = [
+  const responses = [
     await send('GET', '/whoami', { user: 'admin', password: 'wrong' }),
     await send('GET', '/whoami', { user: 'nobody', password: 'wrong' }),
     await send('GET', '/whoami'),
   ];
-  const shapes = answers.map(({ status, headers, text }) => {
+  const shapes = responses.map(({ status, headers, text }) => {
     const { date: _date, 'x-request-id': _id, ...others } = headers;
     return { status, others, text: text.replace(/"requestId":"[^"]*"/, '') };
   });

@@ -1,38 +1,38 @@
 // When a queued batch is sent again, and what its replies mean.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type BatchEnd, batchEndFrom, Tries } from '#http/queue/batch-outcome.ts';
+import { Attempts, type BatchOutcome, batchOutcomeFrom } from '#http/queue/batch-outcome.ts';
 import type { QueueFault } from '#http/queue/queued-write.ts';
 import { resultsReply } from '#http/service/data-request.ts';
 
-const failed = (code: QueueFault['code'], applied: QueueFault['applied'] = 'no'): BatchEnd => ({
+const failed = (code: QueueFault['code'], applied: QueueFault['applied'] = 'no'): BatchOutcome => ({
   kind: 'failed',
   fault: { code, message: '', applied },
 });
 
 test('the time without a leader does not count against a batch', () => {
-  const tries = new Tries();
-  assert.equal(tries.met(failed('shutting_down'), 0, 0), undefined);
-  assert.equal(tries.met(failed('no_leader'), 40_000, 40_000), undefined);
-  assert.equal(tries.met(failed('not_ready'), 41_000, 41_000), undefined);
-  assert.deepEqual(tries.met(failed('not_ready'), 71_000, 71_000), failed('not_ready'));
+  const attempts = new Attempts();
+  assert.equal(attempts.record(failed('shutting_down'), 0, 0), undefined);
+  assert.equal(attempts.record(failed('no_leader'), 40_000, 40_000), undefined);
+  assert.equal(attempts.record(failed('not_ready'), 41_000, 41_000), undefined);
+  assert.deepEqual(attempts.record(failed('not_ready'), 71_000, 71_000), failed('not_ready'));
 });
 
 test('a batch in doubt is not sent again behind a pause in which its key may have gone', () => {
   const lost = failed('unreachable', 'unknown');
-  assert.equal(new Tries().met(lost, 0, 30_000), undefined);
-  assert.deepEqual(new Tries().met(lost, 0, 7_200_000), lost);
-  const paused = new Tries();
-  paused.met(lost, 0, 1);
+  assert.equal(new Attempts().record(lost, 0, 30_000), undefined);
+  assert.deepEqual(new Attempts().record(lost, 0, 7_200_000), lost);
+  const paused = new Attempts();
+  paused.record(lost, 0, 1);
   assert.deepEqual([paused.overdue(251), paused.overdue(7_200_000)], [undefined, lost]);
-  assert.equal(paused.met(failed('statement_refused'), 251, 252), undefined);
-  const probed = paused.met({ kind: 'written', faults: new Map() }, 502, 7_200_000);
+  assert.equal(paused.record(failed('statement_refused'), 251, 252), undefined);
+  const probed = paused.record({ kind: 'written', faults: new Map() }, 502, 7_200_000);
   assert.deepEqual(probed, failed('statement_refused', 'unknown'));
 });
 
 test('an entry that ended midway is not said to have done nothing', () => {
   const appliedOf = (error: string, index: number, transaction = false): string | false => {
-    const end = batchEndFrom(resultsReply(Buffer.alloc(0), index, error), transaction);
+    const end = batchOutcomeFrom(resultsReply(Buffer.alloc(0), index, error), transaction);
     return end.kind === 'failed' && end.fault.applied;
   };
   assert.equal(appliedOf('2 GiB; those before it were run, none behind it', 7), 'unknown');

@@ -65,12 +65,12 @@ test('a queued write is answered with its number, in digits, before it is done',
     await queue('["INSERT INTO t VALUES(1)"]'),
     `{"results":[],"sequence_number":${first}}`,
   );
-  const answer = await send('POST', '/db/execute?queue', {
+  const response = await send('POST', '/db/execute?queue', {
     user,
     body: '["INSERT INTO t VALUES(2)"]',
   });
-  assert.equal(answer.text, `{"results":[],"sequence_number":${first + 1n}}`);
-  assert.equal(answer.headers['x-rqlite-served-by'], undefined);
+  assert.equal(response.text, `{"results":[],"sequence_number":${first + 1n}}`);
+  assert.equal(response.headers['x-rqlite-served-by'], undefined);
   assert.equal(backend.calls.propose, 1);
   const third = await queue('[["INSERT INTO t VALUES(?)",3]]', '&wait&raft_index&transaction');
   assert.equal(third, `{"results":[],"sequence_number":${first + 2n}}`);
@@ -80,17 +80,17 @@ test('a queued write is answered with its number, in digits, before it is done',
 
 test('a batch is written when its time is over, however small it is', async (context) => {
   const { queue, rows } = await queueApiServer(context, { timeoutMs: 10 });
-  const answer = await queue('["INSERT INTO t VALUES(1)"]', '&wait&timings');
-  assert.match(answer, /^\{"results":\[\],"time":[\d.e-]+,"sequence_number":\d{19}\}$/);
+  const response = await queue('["INSERT INTO t VALUES(1)"]', '&wait&timings');
+  assert.match(response, /^\{"results":\[\],"time":[\d.e-]+,"sequence_number":\d{19}\}$/);
   assert.equal(await rows(), values('1'));
 });
 
 test('bodies that cannot be read are 400 and not swallowed; none at all only marks with wait', async (context) => {
   const { send, rows, queue } = await queueApiServer(context);
   for (const body of ['bad', '[]', '', '[1]', '{"a":1}', '["SELECT 1"] x']) {
-    const answer = await send('POST', '/db/execute?queue', { user, body });
-    assert.equal(answer.status, 400, body);
-    assert.equal((jsonOf(answer) as { applied: string }).applied, 'no');
+    const response = await send('POST', '/db/execute?queue', { user, body });
+    assert.equal(response.status, 400, body);
+    assert.equal((jsonOf(response) as { applied: string }).applied, 'no');
   }
   await queue('["INSERT INTO t VALUES(1)"]');
   assert.equal(await queue('[]', '&wait'), `{"results":[],"sequence_number":${first + 1n}}`);
@@ -134,14 +134,14 @@ test('a full queue is 429 with Retry-After after a bounded wait, and nothing of 
 test('a wait that is over is 408 with rqlite’s words, and the write stays in the queue', async (context) => {
   const { send, backend, queue, rows } = await queueApiServer(context);
   backend.refusal = refusal('not_ready');
-  const answer = await send('POST', '/db/execute?queue&wait&timeout=20ms', {
+  const response = await send('POST', '/db/execute?queue&wait&timeout=20ms', {
     user,
     body: '["INSERT INTO t VALUES(1)"]',
   });
-  assert.equal(answer.status, 408);
-  const { error, applied } = jsonOf(answer) as Record<string, string>;
+  assert.equal(response.status, 408);
+  const { error, applied } = jsonOf(response) as Record<string, string>;
   assert.deepEqual([error, applied], ['queue wait timeout', 'unknown']);
-  assert.match(answer.text, /,"sequence_number":\d{19}}$/);
+  assert.match(response.text, /,"sequence_number":\d{19}}$/);
   backend.refusal = undefined;
   await queue('[]', '&wait');
   assert.equal(await rows(), values('1'));
@@ -171,12 +171,12 @@ test('a refused statement fails its own write only, is in the status, and the qu
 
 test('who waits for a write that is refused gets the refusal', async (context) => {
   const { send } = await queueApiServer(context);
-  const answer = await send('POST', '/db/execute?queue&wait', {
+  const response = await send('POST', '/db/execute?queue&wait', {
     user,
     body: '["ATTACH \'x\' AS y"]',
   });
-  assert.equal(answer.status, 400);
-  assert.equal((jsonOf(answer) as { code: string }).code, 'statement_refused');
+  assert.equal(response.status, 400);
+  assert.equal((jsonOf(response) as { code: string }).code, 'statement_refused');
 });
 
 test('an error of a statement is told to its own write, and other writes of the batch are done', async (context) => {
@@ -308,9 +308,9 @@ test('a queued write without a leader is 503, with noleader it is taken', async 
   const { send, backend, queue, rows } = await queueApiServer(context);
   backend.assumed = { role: 'follower', leader: undefined };
   const body = '["INSERT INTO t VALUES(1)"]';
-  const answer = await send('POST', '/db/execute?queue&timeout=10ms', { user, body });
-  assert.equal(answer.status, 503);
-  assert.match(answer.text, /"error":"leader not found","code":"no_leader"/);
+  const response = await send('POST', '/db/execute?queue&timeout=10ms', { user, body });
+  assert.equal(response.status, 503);
+  assert.match(response.text, /"error":"leader not found","code":"no_leader"/);
   const taken = queue(body, '&noleader&wait');
   backend.assumed = {};
   assert.equal(await taken, `{"results":[],"sequence_number":${first}}`);

@@ -40,9 +40,9 @@ test('/nodes is a map by name, or a list with ver=2', async (context) => {
 test('/leader without a leader is 503', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   backend.cluster = [node('n1')];
-  const answer = await send('GET', '/leader', { user });
-  assert.equal(answer.status, 503);
-  assert.equal((jsonOf(answer) as { code: string }).code, 'no_leader');
+  const response = await send('GET', '/leader', { user });
+  assert.equal(response.status, 503);
+  assert.equal((jsonOf(response) as { code: string }).code, 'no_leader');
 });
 
 test('/status holds the node’s part and the API server’s own behind `store`', async (context) => {
@@ -106,15 +106,17 @@ test('/readyz has rqlite’s lines for those who may know, and one word for stra
 
 test('/whoami tells a user its name and permissions', async (context) => {
   const { send } = await openTestApiServer(context);
-  const answer = await send('GET', '/whoami', { user: 'reader-writer' });
-  assert.equal(answer.text, '{"user":"reader-writer","permissions":["execute","query"]}');
+  const response = await send('GET', '/whoami', { user: 'reader-writer' });
+  assert.equal(response.text, '{"user":"reader-writer","permissions":["execute","query"]}');
 });
 
 test('answers of data and of ordinary routes carry the same headers', async (context) => {
   const { send } = await openTestApiServer(context);
   const names = async (path: string): Promise<readonly string[]> => {
-    const answer = await send('GET', path, { user });
-    return answer.rawHeaders.filter((_value, at) => at % 2 === 0).map((name) => name.toLowerCase());
+    const response = await send('GET', path, { user });
+    return response.rawHeaders
+      .filter((_value, at) => at % 2 === 0)
+      .map((name) => name.toLowerCase());
   };
   const data = await names('/db/query?q=SELECT+1');
   const ordinary = await names('/whoami');
@@ -158,14 +160,14 @@ test('POST /leader hands the leadership to the named node, or to any, and may wa
     ['?wait&timeout=2s', '{"id":null}', '', 2000],
     ['', '{}', '', 0],
   ] as const) {
-    const answer = await send(
+    const response = await send(
       'POST',
       `/leader${query}`,
       body === undefined ? { user } : { user, body },
     );
-    assert.equal(answer.status, 200, answer.text);
-    assert.equal(answer.text, '');
-    assert.equal(answer.headers['x-rqlite-served-by'], '127.0.0.1:4001');
+    assert.equal(response.status, 200, response.text);
+    assert.equal(response.text, '');
+    assert.equal(response.headers['x-rqlite-served-by'], '127.0.0.1:4001');
     assert.deepEqual(backend.stepDowns.at(-1), { to, waitMs });
   }
 });
@@ -180,9 +182,9 @@ test('POST /leader with a body that is no wish for a node is 400 and hands nothi
     '{"id":"a","id":"b"}',
     '[[[1]]]',
   ]) {
-    const answer = await send('POST', '/leader', { user, body });
-    assert.equal(answer.status, 400, body);
-    assert.match(answer.text, /"error":"invalid JSON: .*"applied":"no"\}$/);
+    const response = await send('POST', '/leader', { user, body });
+    assert.equal(response.status, 400, body);
+    assert.match(response.text, /"error":"invalid JSON: .*"applied":"no"\}$/);
   }
   assert.equal(backend.stepDowns.length, 0);
 });
@@ -236,17 +238,17 @@ test('/licenses names every package that a server holds, as the lock file has th
     const name = path.split('node_modules/').at(-1) ?? '';
     return `${name}: ${license}`;
   });
-  const answer = await send('GET', '/licenses', { user });
-  assert.equal(answer.headers['content-type'], 'text/plain; charset=utf-8');
-  const lines = answer.text.split('\n').filter((line) => /^[\w@./-]+: \S/.test(line));
+  const response = await send('GET', '/licenses', { user });
+  assert.equal(response.headers['content-type'], 'text/plain; charset=utf-8');
+  const lines = response.text.split('\n').filter((line) => /^[\w@./-]+: \S/.test(line));
   assert.deepEqual(lines.sort(), [...new Set(expected)].sort());
 });
 
 test('/status names the origins that are allowed, when there are any', async (context) => {
   const origins = ['https://a.example', 'https://b.example:8443'];
   const { send } = await openTestApiServer(context, { apiServer: { allowOrigins: origins } });
-  const answer = await send('GET', '/status?key=http.allow_origin', { user });
-  assert.equal(answer.text, '"https://a.example,https://b.example:8443"');
+  const response = await send('GET', '/status?key=http.allow_origin', { user });
+  assert.equal(response.text, '"https://a.example,https://b.example:8443"');
 });
 
 test('/consistency: GET tells what is known, POST checks first and is for administrators', async (context) => {
@@ -269,9 +271,9 @@ test('/consistency: GET tells what is known, POST checks first and is for admini
 
 test('DELETE /remove removes the named member, with an empty answer as rqlite gives it', async (context) => {
   const { send, backend } = await openTestApiServer(context);
-  const answer = await send('DELETE', '/remove', { user, body: '{"id":"n3"}' });
-  assert.deepEqual([answer.status, answer.text], [200, '']);
-  assert.equal(answer.headers['x-rqlite-served-by'], '127.0.0.1:4001');
+  const response = await send('DELETE', '/remove', { user, body: '{"id":"n3"}' });
+  assert.deepEqual([response.status, response.text], [200, '']);
+  assert.equal(response.headers['x-rqlite-served-by'], '127.0.0.1:4001');
   assert.deepEqual(backend.removed, ['n3']);
 });
 
@@ -289,9 +291,9 @@ test('DELETE /remove with a body that names no node is 400 and removes nothing',
   const { send, backend } = await openTestApiServer(context);
   const bodies = ['', '{}', '{"id":null}', '{"id":""}', '{"id":5}', '{"id":"a","x":1}', '["a"]'];
   for (const body of bodies) {
-    const answer = await send('DELETE', '/remove', { user, body });
-    assert.equal(answer.status, 400, body);
-    assert.match(answer.text, /"code":"bad_request".*"applied":"no"\}$/, body);
+    const response = await send('DELETE', '/remove', { user, body });
+    assert.equal(response.status, 400, body);
+    assert.match(response.text, /"code":"bad_request".*"applied":"no"\}$/, body);
   }
   assert.deepEqual(backend.removed, []);
 });

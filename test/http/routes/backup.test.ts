@@ -150,9 +150,9 @@ test('a backup of a node that cannot reach its leader, or not in time, is none',
 test('vacuum goes with a file only, and a full house is a 429', async (context) => {
   const apiServer = await filled(context);
   for (const path of ['/db/backup?fmt=sql&vacuum', '/db/backup?fmt=delete&vacuum']) {
-    const answer = await apiServer.send('GET', path, { user: 'only-backup' });
-    assert.equal(answer.status, 400);
-    assert.equal((jsonOf(answer) as { error: string }).error, 'invalid backup format');
+    const response = await apiServer.send('GET', path, { user: 'only-backup' });
+    assert.equal(response.status, 400);
+    assert.equal((jsonOf(response) as { error: string }).error, 'invalid backup format');
   }
   apiServer.backend.backup = () => Promise.reject(new CodedError('queue_full', 'enough'));
   const full = await apiServer.send('GET', '/db/backup', { user: 'only-backup' });
@@ -185,10 +185,10 @@ test('DOS-30 a client that takes nothing gets no more than a few chunks, and gon
   outgoing.on('error', () => undefined);
   outgoing.end();
   const incoming = await new Promise<{ readonly destroy: () => void }>((resolve) => {
-    outgoing.once('response', (answer) => {
-      answer.on('error', () => undefined);
-      answer.pause();
-      resolve(answer);
+    outgoing.once('response', (response) => {
+      response.on('error', () => undefined);
+      response.pause();
+      resolve(response);
     });
   });
   let seen = -1;
@@ -240,9 +240,9 @@ test('a client that goes away leaves no file behind', async (context) => {
   outgoing.on('error', () => undefined);
   outgoing.end();
   await new Promise((resolve) => {
-    outgoing.once('response', (answer) => {
-      answer.on('error', () => undefined);
-      answer.once('data', resolve);
+    outgoing.once('response', (response) => {
+      response.on('error', () => undefined);
+      response.once('data', resolve);
     });
   });
   outgoing.destroy();

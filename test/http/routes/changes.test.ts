@@ -70,11 +70,11 @@ const events = (stream: Stream): readonly string[] =>
   [...stream.text().matchAll(/^data: (.*)$/gm)].map(([, data]) => data ?? '');
 
 const write = async (apiServer: TestApiServer, ...statements: readonly string[]): Promise<void> => {
-  const answer = await apiServer.send('POST', '/db/execute', {
+  const response = await apiServer.send('POST', '/db/execute', {
     user: 'admin',
     body: JSON.stringify(statements),
   });
-  assert.equal(answer.status, 200, answer.text);
+  assert.equal(response.status, 200, response.text);
 };
 
 const capturing = (context: TestContext, authFile?: string): Promise<TestApiServer> =>
@@ -114,7 +114,7 @@ test('a stream tells of what was written before and after it began, and goes on 
   await until(() => events(again).length === 1);
   assert.deepEqual(events(again), events(stream).slice(1));
   const fresh = open(t, apiServer, '/db/changes');
-  await until(() => fresh.text().startsWith(': changes behind entry'));
+  await until(() => fresh.text().startsWith(': changes after entry'));
   await write(apiServer, 'DELETE FROM t');
   await until(() => events(fresh).length === 1);
   assert.match(events(fresh)[0] ?? '', /"op":"DELETE"/);
@@ -158,8 +158,8 @@ test('where nothing is captured, and from an index that is gone, a stream is ref
   const apiServer = await capturing(t);
   for (const seen of ['x', '-1', '1e3', '9'.repeat(16)]) {
     const headers = { 'Last-Event-ID': seen };
-    const answer = await apiServer.send('GET', '/db/changes', { user: 'only-changes', headers });
-    assert.equal(answer.status, 400, seen);
+    const response = await apiServer.send('GET', '/db/changes', { user: 'only-changes', headers });
+    assert.equal(response.status, 400, seen);
   }
 });
 
@@ -213,7 +213,7 @@ for (const end of ['its rights are taken away', 'its token expires']) {
     const stream = open(t, apiServer, '/db/changes', {
       headers: { Authorization: `Bearer ${token}` },
     });
-    await until(() => stream.text().startsWith(': changes behind entry'));
+    await until(() => stream.text().startsWith(': changes after entry'));
     if (end === 'its token expires') wallMs = Date.UTC(2100, 0);
     else {
       apiServer.writeAuthFile(fileOf('ready'));

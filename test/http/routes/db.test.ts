@@ -35,10 +35,10 @@ test('a write and a read come back with the keys of rqlite in their order', asyn
 test('requests without valid credentials reach neither database nor route', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   for (const sent of [{}, { user: 'admin', password: 'wrong' }, { user: 'nobody' }]) {
-    const answer = await send('POST', '/db/execute', { ...sent, body: '["CREATE TABLE t(a)"]' });
-    assert.equal(answer.status, 401);
-    assert.equal(answer.headers['www-authenticate'], 'Basic realm="rqlite"');
-    assert.equal(answer.headers['x-rqlite-version'], undefined);
+    const response = await send('POST', '/db/execute', { ...sent, body: '["CREATE TABLE t(a)"]' });
+    assert.equal(response.status, 401);
+    assert.equal(response.headers['www-authenticate'], 'Basic realm="rqlite"');
+    assert.equal(response.headers['x-rqlite-version'], undefined);
   }
   assert.deepEqual(backend.calls, {
     propose: 0,
@@ -72,9 +72,9 @@ test('/db/sql shows statements as they stand, runs none, and names what can neve
 
 test('GET /db/sql takes its statement from q, and without one is 400', async (context) => {
   const { send } = await openTestApiServer(context);
-  const answer = await send('GET', '/db/sql?q=SELECT+1', { user: 'admin' });
-  assert.equal(answer.text, '{"results":[{"original":"SELECT 1","rewritten":"SELECT 1"}]}');
-  assert.equal(answer.headers['x-rqlite-served-by'], undefined);
+  const response = await send('GET', '/db/sql?q=SELECT+1', { user: 'admin' });
+  assert.equal(response.text, '{"results":[{"original":"SELECT 1","rewritten":"SELECT 1"}]}');
+  assert.equal(response.headers['x-rqlite-served-by'], undefined);
   const none = await send('GET', '/db/sql', { user: 'admin' });
   assert.equal(none.status, 400);
   assert.match(none.text, /"error":"query not specified"/);
@@ -85,10 +85,10 @@ test('a db_timeout that is over before anything can begin is told at once, and n
   const user = 'admin';
   for (const path of ['/db/execute', '/db/query', '/db/request']) {
     const sent = { user, body: '["CREATE TABLE t(a)"]' };
-    const answer = await send('POST', `${path}?db_timeout=1ns`, sent);
-    assert.equal(answer.status, 200);
-    assert.equal(answer.text, '{"results":[],"error":"context deadline exceeded"}');
-    assert.equal(answer.headers['x-rqlite-served-by'], undefined);
+    const response = await send('POST', `${path}?db_timeout=1ns`, sent);
+    assert.equal(response.status, 200);
+    assert.equal(response.text, '{"results":[],"error":"context deadline exceeded"}');
+    assert.equal(response.headers['x-rqlite-served-by'], undefined);
   }
   assert.deepEqual(backend.calls, { ...backend.calls, propose: 0, authorize: 0, read: 0 });
   const none = await send('POST', '/db/execute?db_timeout=1ns', { user, body: '[""]' });
@@ -105,8 +105,8 @@ test('linearizable_timeout bounds the waiting for the database, not that for who
   };
   const path = '/db/query?q=SELECT+1&level=linearizable';
   for (const bound of ['1ns', '5s']) {
-    const answer = await send('GET', `${path}&linearizable_timeout=${bound}`, { user: 'admin' });
-    assert.match(answer.text, /"values":\[\[1\]\]/);
+    const response = await send('GET', `${path}&linearizable_timeout=${bound}`, { user: 'admin' });
+    assert.match(response.text, /"values":\[\[1\]\]/);
   }
   assert.deepEqual(asked, [1000, 5000]);
 });
@@ -123,19 +123,19 @@ test('bodies in chunks take no more room than they have, once they are there', a
   };
   assert.equal((await send('POST', '/db/query', sent)).status, 200);
   backend.assumed = { role: 'follower', leader: undefined };
-  const answers: Promise<number>[] = [];
+  const responses: Promise<number>[] = [];
   let answered = 0;
-  while (answers.length < 6) {
-    answers.push(
+  while (responses.length < 6) {
+    responses.push(
       send('POST', '/db/query', sent).then(({ status }) => {
         answered += 1;
         return status;
       }),
     );
-    while (apiServer.queries().length + answered < answers.length) {
+    while (apiServer.queries().length + answered < responses.length) {
       await new Promise((resolve) => setImmediate(resolve));
     }
   }
   backend.assumed = {};
-  assert.deepEqual(new Set(await Promise.all(answers)), new Set([200]));
+  assert.deepEqual(new Set(await Promise.all(responses)), new Set([200]));
 });

@@ -44,13 +44,13 @@ const uploads = (apiServer: TestApiServer): readonly string[] =>
 test('a file takes the place of the database; users of the old one get the new one', async (t) => {
   const apiServer = await openTestApiServer(t);
   await apiServer.send('POST', '/db/execute', { user: 'admin', body: '["CREATE TABLE old(x)"]' });
-  const answer = await load(
+  const response = await load(
     apiServer,
     file(t, 'CREATE TABLE new(x); INSERT INTO new VALUES (1), (2)'),
   );
-  assert.equal(answer.status, 200, answer.text);
-  assert.equal(answer.text, '{"results":[]}');
-  assert.equal(answer.headers['x-rqlite-served-by'], '127.0.0.1:4001');
+  assert.equal(response.status, 200, response.text);
+  assert.equal(response.text, '{"results":[]}');
+  assert.equal(response.headers['x-rqlite-served-by'], '127.0.0.1:4001');
   assert.equal(await ask(apiServer, 'SELECT group_concat(name) FROM sqlite_schema'), '[["new"]]');
   assert.equal(await ask(apiServer, 'SELECT count(*) FROM new'), '[[2]]');
   assert.deepEqual(uploads(apiServer), []);
@@ -69,9 +69,9 @@ test('a file is told by its first bytes, in chunks of any size, and is taken by 
     headers: { Authorization: basic('only-load', testPassword) },
   });
   const status = new Promise<number>((resolve, reject) => {
-    outgoing.on('response', (answer) => {
-      answer.resume();
-      resolve(answer.statusCode ?? 0);
+    outgoing.on('response', (response) => {
+      response.resume();
+      resolve(response.statusCode ?? 0);
     });
     outgoing.on('error', reject);
   });
@@ -108,9 +108,9 @@ test('LOAD-05 what is refused says why, changed nothing and leaves nothing on th
     [gzipSync(sound).subarray(0, -4), /gzip data is truncated/],
     ['BEGIN; CREATE TABLE t(a);\nROLLBACK; -- due to errors\n', /sqlite3 met an error/],
   ] as const) {
-    const answer = await load(apiServer, body);
-    assert.equal(answer.status, 400, answer.text);
-    const said = jsonOf(answer) as { error: string; code: string; applied: string };
+    const response = await load(apiServer, body);
+    assert.equal(response.status, 400, response.text);
+    const said = jsonOf(response) as { error: string; code: string; applied: string };
     assert.equal(said.code, 'bad_request');
     assert.equal(said.applied, 'no');
     assert.match(said.error, reason);
@@ -140,11 +140,11 @@ test('a dump runs as one transaction', async (t) => {
 test('text without a transaction is done up to the first statement that fails', async (t) => {
   const apiServer = await openTestApiServer(t);
   const rows = 'INSERT INTO t VALUES(1);'.repeat(3000);
-  const answer = await load(
+  const response = await load(
     apiServer,
     `CREATE TABLE t(a); ${rows} INSERT INTO nope VALUES(1); INSERT INTO t VALUES(2);`,
   );
-  assert.equal(answer.text, '{"results":[{"error":"no such table: nope"}]}');
+  assert.equal(response.text, '{"results":[{"error":"no such table: nope"}]}');
   assert.equal(await ask(apiServer, 'SELECT count(*), max(a) FROM t'), '[[3000,1]]');
 });
 
@@ -158,12 +158,12 @@ test('SQL-01 the guard judges each statement of a text, also in one too long for
     "SELECT load_extension('x');",
   ]) {
     for (const text of [bad, `BEGIN; CREATE TABLE t(a); ${padding} ${bad} COMMIT;`]) {
-      const answer = await load(apiServer, text);
+      const response = await load(apiServer, text);
       assert.ok(
-        [400, 422].includes(answer.status),
-        `${bad} ${answer.status} ${answer.text.slice(0, 200)}`,
+        [400, 422].includes(response.status),
+        `${bad} ${response.status} ${response.text.slice(0, 200)}`,
       );
-      assert.equal((jsonOf(answer) as { applied: string }).applied, 'no');
+      assert.equal((jsonOf(response) as { applied: string }).applied, 'no');
     }
   }
   assert.equal(await ask(apiServer, 'SELECT count(*) FROM sqlite_schema'), '[[0]]');
@@ -198,11 +198,11 @@ test('a second file at the same time is a 429', async (t) => {
   const apiServer = await openTestApiServer(t);
   apiServer.backend.openLoad = () =>
     Promise.reject(new CodedError('queue_full', 'another one', { applied: 'no' }));
-  const answer = await apiServer.send('POST', '/db/load?timeout=200ms', {
+  const response = await apiServer.send('POST', '/db/load?timeout=200ms', {
     user: 'admin',
     body: file(t, 'CREATE TABLE t(a)'),
   });
-  assert.equal(answer.status, 429);
+  assert.equal(response.status, 429);
 });
 
 test('a follower sends the steps of a file, and a text, to the leader, which asks its own auth file', async (t) => {
@@ -217,9 +217,9 @@ test('a follower sends the steps of a file, and a text, to the leader, which ask
   const away = await follower.send('POST', '/db/load?redirect', { user: 'only-load', body: bytes });
   assert.equal(away.status, 301);
   assert.equal(away.headers.location, 'https://127.0.0.1:4011/db/load?redirect');
-  const answer = await load(follower, bytes);
-  assert.equal(answer.status, 200, answer.text);
-  assert.equal(answer.headers['x-rqlite-served-by'], '127.0.0.1:4002');
+  const response = await load(follower, bytes);
+  assert.equal(response.status, 200, response.text);
+  assert.equal(response.headers['x-rqlite-served-by'], '127.0.0.1:4002');
   assert.equal(await ask(leader, 'SELECT length(x) FROM new'), '[[700000]]');
   const text = `CREATE TABLE u(a);${"INSERT INTO u VALUES('🦀🦀🦀🦀🦀🦀🦀🦀🦀🦀');".repeat(4000)}`;
   assert.equal(
@@ -255,9 +255,9 @@ test('a body with a Content-Encoding other than gzip is refused at /db/load and 
     });
   for (const path of ['/db/load', '/boot']) {
     for (const body of [text, gzipSync(text), file(t, text)]) {
-      const answer = await send(path, body, 'br');
-      assert.equal(answer.status, 415, `${path}: ${answer.text}`);
-      assert.match(answer.text, /uncompressed.*"code":"unsupported_media_type".*"applied":"no"/);
+      const response = await send(path, body, 'br');
+      assert.equal(response.status, 415, `${path}: ${response.text}`);
+      assert.match(response.text, /uncompressed.*"code":"unsupported_media_type".*"applied":"no"/);
     }
   }
   assert.equal(await ask(apiServer, 'SELECT count(*) FROM sqlite_schema'), '[[0]]');

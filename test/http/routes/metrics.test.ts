@@ -64,8 +64,8 @@ test('an API server counts requests by route and status, refusals by code, and w
   await send('GET', '/db/query?level=none&q=SELECT+1', { user });
   await send('GET', '/nowhere/123', { user });
   await send('GET', '/status');
-  const answer = await send('GET', '/metrics', { user: 'only-metrics' });
-  assert.equal(answer.headers['content-type'], 'text/plain; version=0.0.4; charset=utf-8');
+  const response = await send('GET', '/metrics', { user: 'only-metrics' });
+  assert.equal(response.headers['content-type'], 'text/plain; version=0.0.4; charset=utf-8');
   for (const line of [
     'stockade_build_info{version="9.9.9"} 1',
     'stockade_http_requests_total{route="/db/query",status="200"} 4',
@@ -89,9 +89,9 @@ test('an API server counts requests by route and status, refusals by code, and w
     'stockade_process_restarts_total{process="api"} 2',
     'stockade_process_restarts_total{process="writer"} 1',
   ]) {
-    assert.ok(answer.text.includes(`\n${line}\n`), `${line} in\n${answer.text}`);
+    assert.ok(response.text.includes(`\n${line}\n`), `${line} in\n${response.text}`);
   }
-  assert.doesNotMatch(answer.text, /nowhere|undefined|NaN/);
+  assert.doesNotMatch(response.text, /nowhere|undefined|NaN/);
 });
 
 test('connections that do not speak TLS and evicted connections are counted separately', async (context) => {

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { ReadReply } from '#http/backend.ts';
-import { type SlowRequest, shownText } from '#http/service/running-requests.ts';
+import { redactSql, type SlowRequest } from '#http/service/running-requests.ts';
 import { jsonOf, openTestApiServer, type TestApiServer } from '#test/http/test-api-server.ts';
 
 const user = 'admin';
@@ -17,9 +17,9 @@ interface Listed {
 }
 
 const listed = async ({ send }: TestApiServer): Promise<readonly Listed[]> => {
-  const answer = await send('GET', '/queries', { user: 'only-status' });
-  assert.equal(answer.status, 200, answer.text);
-  return (jsonOf(answer) as { readonly queries: readonly Listed[] }).queries;
+  const response = await send('GET', '/queries', { user: 'only-status' });
+  assert.equal(response.status, 200, response.text);
+  return (jsonOf(response) as { readonly queries: readonly Listed[] }).queries;
 };
 
 /** The one request that is under way, once it has come so far. */
@@ -60,10 +60,10 @@ test('a read that runs is listed by the id of its request, and ended for its cli
   assert.deepEqual([whose, text, statements], ['only-query', 'SELECT ? + ?, ?', 2]);
   const ended = await apiServer.send('DELETE', `/queries/${one.id}`, { user: 'only-kill' });
   assert.equal(ended.status, 200, ended.text);
-  const answer = await read;
-  assert.equal(answer.status, 409);
-  assert.equal(codeOf(answer.text), 'killed');
-  assert.equal(answer.headers['x-request-id'], one.id);
+  const response = await read;
+  assert.equal(response.status, 409);
+  assert.equal(codeOf(response.text), 'killed');
+  assert.equal(response.headers['x-request-id'], one.id);
   assert.deepEqual(apiServer.backend.cancelled, [one.id], 'the readers were told');
   answerReads();
   assert.deepEqual(await listed(apiServer), []);
@@ -81,9 +81,9 @@ test('a write that is ended while it is judged never reaches the log', async (co
   const write = apiServer.send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
   const { id } = await listedAs(apiServer, 'authorizing');
   assert.equal((await apiServer.send('DELETE', `/queries/${id}`, { user })).status, 200);
-  const answer = await write;
-  assert.equal(answer.status, 409);
-  assert.match(answer.text, /"code":"killed".*"applied":"no"/);
+  const response = await write;
+  assert.equal(response.status, 409);
+  assert.match(response.text, /"code":"killed".*"applied":"no"/);
   apiServer.backend.authorize = authorize;
   authorized?.();
   const tables = await apiServer.send('GET', '/db/query?q=SELECT+count(*)+FROM+sqlite_schema', {
@@ -123,9 +123,9 @@ test('a request that the leader runs is listed at both nodes under one id, and e
   const refused = await follower.send('DELETE', `/queries/${here.id}`, { user });
   assert.equal(codeOf(refused.text), 'not_killable');
   assert.equal((await leading.send('DELETE', `/queries/${here.id}`, { user })).status, 200);
-  const answer = await read;
-  assert.equal(answer.status, 409);
-  assert.equal(codeOf(answer.text), 'killed');
+  const response = await read;
+  assert.equal(response.status, 409);
+  assert.equal(codeOf(response.text), 'killed');
 });
 
 test('AUD-01 the end of a request is in the audit log before it is done, with its id and who did it', async (context) => {
@@ -182,7 +182,7 @@ test('LEAK-01 a request that takes long is told with its text, without values; a
 });
 
 test('texts are shown without values, comments and control characters, and are cut', () => {
-  const shown = (text: string): string => shownText(text, false);
+  const shown = (text: string): string => redactSql(text, false);
   assert.equal(
     shown("INSERT INTO t1(a, \"b 2\") VALUES('it''s', 1.5e-3,-7, x'ab', ?1, :p2)"),
     'INSERT INTO t1(a, "b 2") VALUES(?, ?,-?, ?, ?1, :p2)',
@@ -190,7 +190,7 @@ test('texts are shown without values, comments and control characters, and are c
   assert.equal(shown("SELECT 1 -- 'password'\n, /* hidden */ a\u001b[31m"), 'SELECT ? , a [31m');
   assert.equal(shown("SELECT 'unterminated secret"), 'SELECT ?');
   assert.equal(shown('SELECT .5, 0xff, [1 name], `2`'), 'SELECT ?, ?, [1 name], `2`');
-  assert.equal(shownText('SELECT "secret", a', true), 'SELECT ?, a');
+  assert.equal(redactSql('SELECT "secret", a', true), 'SELECT ?, a');
   assert.equal(shown('x'.repeat(300)), `${'x'.repeat(200)}…`);
   assert.equal(shown(`SELECT '${'s'.repeat(5000)}', 'behind'`), 'SELECT ?…');
   assert.equal(shown(''), '');

@@ -27,9 +27,9 @@ const stepsOf = (apiServer: TestApiServer): Steps => {
   return {
     ...apiServer,
     open: async (as = user) => {
-      const answer = await send('POST', '/db/transaction', { user: as });
-      assert.equal(answer.status, 200, answer.text);
-      return (JSON.parse(answer.text) as { readonly id: string }).id;
+      const response = await send('POST', '/db/transaction', { user: as });
+      assert.equal(response.status, 200, response.text);
+      return (JSON.parse(response.text) as { readonly id: string }).id;
     },
     run: (id, body, query = '', as = user) =>
       send('POST', `/db/transaction/${id}${query}`, {
@@ -54,9 +54,9 @@ const openWithTable = async (context: TestContext): Promise<Steps> => {
   return steps;
 };
 
-const ended = (answer: Answer, code: string): void => {
-  assert.equal(answer.status, 409, answer.text);
-  assert.match(answer.text, new RegExp(`"code":"${code}".*"applied":"no"\\}$`));
+const ended = (response: Answer, code: string): void => {
+  assert.equal(response.status, 409, response.text);
+  assert.match(response.text, new RegExp(`"code":"${code}".*"applied":"no"\\}$`));
 };
 
 test('a transaction sees its own writes, others see them from its commit on', async (context) => {
@@ -95,8 +95,8 @@ test('what is rolled back, or never committed, leaves nothing', async (context) 
   const { open, run, commit, rows, send } = await openWithTable(context);
   const id = await open();
   await run(id, ["INSERT INTO t(v) VALUES('gone')"]);
-  const answer = await send('DELETE', `/db/transaction/${id}`, { user });
-  assert.deepEqual([answer.status, answer.text], [200, '{"state":"rolled_back"}']);
+  const response = await send('DELETE', `/db/transaction/${id}`, { user });
+  assert.deepEqual([response.status, response.text], [200, '{"state":"rolled_back"}']);
   ended(await run(id, ['SELECT 1']), 'transaction_ended');
   ended(await commit(id), 'transaction_ended');
   assert.equal(await rows('SELECT count(*) FROM t'), '[[1]]');
@@ -190,8 +190,8 @@ test('forbidden statements and malformed ids are refused, and the transaction go
     ['PRAGMA writable_schema = ON', 'statement_refused'],
     ['SELECT * FROM _stockade_meta', 'statement_refused'],
   ] as const) {
-    const answer = await run(id, [statement]);
-    assert.match(answer.text, new RegExp(`"code":"${code}".*"applied":"no"`), statement);
+    const response = await run(id, [statement]);
+    assert.match(response.text, new RegExp(`"code":"${code}".*"applied":"no"`), statement);
   }
   for (const path of ['x', '..', `${id}x`, id.toUpperCase()]) {
     assert.match(
@@ -220,9 +220,9 @@ test('AZ-01 the table rules of a user hold in a transaction as in every request'
     'INSERT INTO log SELECT v FROM secret RETURNING v',
     'DELETE FROM log WHERE v IN (SELECT v FROM secret)',
   ]) {
-    const answer = await asClerk(text);
-    assert.equal(answer.status, 403, text);
-    assert.match(answer.text, /"code":"permission_denied".*"applied":"no"/, text);
+    const response = await asClerk(text);
+    assert.equal(response.status, 403, text);
+    assert.match(response.text, /"code":"permission_denied".*"applied":"no"/, text);
   }
 });
 
@@ -288,12 +288,12 @@ test('a deferred constraint that fails at COMMIT is said, and nothing is applied
   );
   const id = await open();
   assert.match((await run(id, ['INSERT INTO c VALUES(7)'])).text, /"rows_affected":1/);
-  const answer = await commit(id);
-  ended(answer, 'transaction_ended');
-  assert.match(answer.text, /FOREIGN KEY constraint failed/);
+  const response = await commit(id);
+  ended(response, 'transaction_ended');
+  assert.match(response.text, /FOREIGN KEY constraint failed/);
   assert.equal(
     (await commit(id)).text.replace(/"requestId":"[^"]*"/, ''),
-    answer.text.replace(/"requestId":"[^"]*"/, ''),
+    response.text.replace(/"requestId":"[^"]*"/, ''),
   );
   assert.equal(await rows('SELECT count(*) FROM c'), '[[0]]');
 });

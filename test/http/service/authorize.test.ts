@@ -4,7 +4,11 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { RequestAuthorizer, type RequestToAuthorize, type RequestAuthorization } from '#http/service/authorize.ts';
+import {
+  type RequestAuthorization,
+  RequestAuthorizer,
+  type RequestToAuthorize,
+} from '#http/service/authorize.ts';
 import { LocalBackend } from '#test/http/local-backend.ts';
 import { openTestApiServer, proposedTo } from '#test/http/test-api-server.ts';
 
@@ -30,13 +34,18 @@ const requestOf = (...ordered: readonly string[]): RequestToAuthorize => {
 };
 
 const authorized = async (authorizer: RequestAuthorizer, request: RequestToAuthorize) => {
-  const decision = await new Promise<RequestAuthorization>((resolve) => authorizer.authorize(request, resolve));
-  return decision.kind === 'authorized' ? decision : assert.fail(decision.answer.message);
+  const decision = await new Promise<RequestAuthorization>((resolve) =>
+    authorizer.authorize(request, resolve),
+  );
+  return decision.kind === 'authorized' ? decision : assert.fail(decision.response.message);
 };
 
 test('a text that cannot be prepared goes into the log as its stand-in only', async (context) => {
   const authorizer = new RequestAuthorizer(openBackend(context), () => {});
-  const { texts, faulty } = await authorized(authorizer, requestOf('SELECT 1', 'SELECT * FROM nope'));
+  const { texts, faulty } = await authorized(
+    authorizer,
+    requestOf('SELECT 1', 'SELECT * FROM nope'),
+  );
   assert.equal(faulty, true);
   assert.equal(texts[0], 'SELECT 1');
   assert.ok(!texts.includes('SELECT * FROM nope'));
@@ -46,8 +55,8 @@ test('a text that cannot be prepared now is not run when it can be at apply', as
   const { send, backend } = await openTestApiServer(context);
   const commands = proposedTo(backend);
   const body = '["INSERT INTO later VALUES(1)"]';
-  const answer = await send('POST', '/db/execute', { user: 'admin', body });
-  assert.equal(answer.text, '{"results":[{"error":"no such table: later"}]}');
+  const response = await send('POST', '/db/execute', { user: 'admin', body });
+  assert.equal(response.text, '{"results":[{"error":"no such table: later"}]}');
   const proposed = commands.flatMap(({ texts }) => texts);
   assert.equal(proposed.length, 1);
   assert.ok(!proposed.includes('INSERT INTO later VALUES(1)'));
@@ -118,11 +127,11 @@ test('a queued change of the schema that fails takes no later write with it', as
 
 test('odd parameters are errors, not the end of a writer', async (context) => {
   const { send } = await openTestApiServer(context);
-  for (const [body, answer] of [
+  for (const [body, response] of [
     ['[["SELECT :a, @a", 1, 2]]', /different values/],
     ['["PRAGMA table_info(?32766)"]', /leave too many out/],
   ] as const) {
-    assert.match((await send('POST', '/db/execute', { user: 'admin', body })).text, answer);
+    assert.match((await send('POST', '/db/execute', { user: 'admin', body })).text, response);
   }
 });
 
@@ -133,7 +142,10 @@ test('a result is cached for its schema and its options only', async (context) =
   await authorized(authorizer, lenient);
   assert.equal((await authorized(authorizer, lenient)).faulty, false);
   assert.equal(backend.calls.authorize, 1);
-  assert.equal((await authorized(authorizer, { ...lenient, doubleQuotedStrings: false })).faulty, true);
+  assert.equal(
+    (await authorized(authorizer, { ...lenient, doubleQuotedStrings: false })).faulty,
+    true,
+  );
   // The reader still has the older schema, so its results are not kept either.
   authorizer.advance(100);
   await authorized(authorizer, lenient);
@@ -145,6 +157,9 @@ test('a step of a held transaction sees its earlier DDL, and bypasses the cache'
   const authorizer = new RequestAuthorizer(openBackend(context), () => {});
   const request = requestOf('SELECT a FROM t');
   assert.equal((await authorized(authorizer, request)).faulty, true);
-  assert.equal((await authorized(authorizer, { ...request, prefix: ['CREATE TABLE t(a)'] })).faulty, false);
+  assert.equal(
+    (await authorized(authorizer, { ...request, prefix: ['CREATE TABLE t(a)'] })).faulty,
+    false,
+  );
   assert.equal((await authorized(authorizer, request)).faulty, true);
 });

@@ -85,11 +85,11 @@ test('AZ-05 FRM-11 the leader decides by its own auth file what a forwarded name
   const { follower, leading } = await pair(context, weaker);
   const sent = { user: 'reader-writer', body: '["CREATE TABLE t(a)"]' };
   for (const path of ['/db/execute', '/db/request']) {
-    const answer = await follower.send('POST', path, sent);
-    assert.equal(answer.status, 403);
-    assert.deepEqual(codeOf(answer.text), 'permission_denied');
-    const { requestId, applied } = jsonOf(answer) as { requestId: string; applied: string };
-    assert.equal(requestId, answer.headers['x-request-id']);
+    const response = await follower.send('POST', path, sent);
+    assert.equal(response.status, 403);
+    assert.deepEqual(codeOf(response.text), 'permission_denied');
+    const { requestId, applied } = jsonOf(response) as { requestId: string; applied: string };
+    assert.equal(requestId, response.headers['x-request-id']);
     assert.equal(applied, 'no');
   }
   assert.equal(leading.backend.calls.propose, 0);
@@ -102,19 +102,19 @@ test('AZ-05 a name that the leader does not know may do nothing there', async (c
     context,
     testUsers.filter(({ username }) => username !== 'reader-writer'),
   );
-  const answer = await follower.send('GET', one, { user: 'reader-writer' });
-  assert.equal(answer.status, 403);
+  const response = await follower.send('GET', one, { user: 'reader-writer' });
+  assert.equal(response.status, 403);
 });
 
 test('a forwarded request that meets no leader is not passed on', async (context) => {
   const { follower, leading } = await pair(context);
   leading.backend.assumed = { role: 'follower', leader };
-  const answer = await follower.send('POST', '/db/execute', {
+  const response = await follower.send('POST', '/db/execute', {
     user,
     body: '["CREATE TABLE t(a)"]',
   });
-  assert.equal(answer.status, 503);
-  assert.equal(codeOf(answer.text), 'not_leader');
+  assert.equal(response.status, 503);
+  assert.equal(codeOf(response.text), 'not_leader');
   assert.equal(leading.backend.calls.forward, 0);
 });
 
@@ -130,13 +130,16 @@ test('bytes that are no forwarded request are answered with an error, not with a
 
 test('with redirect a follower names the leader’s URL and does nothing', async (context) => {
   const { follower } = await pair(context);
-  const answer = await follower.send('POST', '/db/execute?redirect&timings&q=%20', {
+  const response = await follower.send('POST', '/db/execute?redirect&timings&q=%20', {
     user,
     body: '["CREATE TABLE t(a)"]',
   });
-  assert.equal(answer.status, 301);
-  assert.equal(answer.headers.location, 'https://127.0.0.1:4003/db/execute?redirect&timings&q=%20');
-  assert.equal(answer.text, '');
+  assert.equal(response.status, 301);
+  assert.equal(
+    response.headers.location,
+    'https://127.0.0.1:4003/db/execute?redirect&timings&q=%20',
+  );
+  assert.equal(response.text, '');
   assert.equal(follower.backend.calls.forward, 0);
 });
 
@@ -145,9 +148,9 @@ test('level none reads here without a leader; weak, linearizable and strong say 
   backend.assumed = { role: 'follower', leader: undefined };
   assert.equal((await send('GET', `${one}&level=none`, { user })).text, oneResult);
   for (const level of ['weak', 'linearizable', 'strong']) {
-    const answer = await send('GET', `${one}&level=${level}&timeout=10ms`, { user });
-    assert.equal(answer.status, 503, level);
-    assert.equal(codeOf(answer.text), 'no_leader');
+    const response = await send('GET', `${one}&level=${level}&timeout=10ms`, { user });
+    assert.equal(response.status, 503, level);
+    assert.equal(codeOf(response.text), 'no_leader');
   }
   const write = await send('POST', '/db/execute?timeout=10ms', { user, body: '["SELECT 1"]' });
   assert.equal((jsonOf(write) as { applied: string }).applied, 'no');
@@ -156,10 +159,10 @@ test('level none reads here without a leader; weak, linearizable and strong say 
 test('a request that finds no leader waits for the next one', async (context) => {
   const { send, backend } = await openTestApiServer(context, { apiServer: slowClock });
   backend.assumed = { role: 'follower', leader: undefined };
-  const answer = send('GET', one, { user });
+  const response = send('GET', one, { user });
   await send('GET', '/readyz');
   backend.assumed = {};
-  assert.equal((await answer).text, oneResult);
+  assert.equal((await response).text, oneResult);
 });
 
 const changing: BackendRefusal = {
@@ -176,20 +179,20 @@ test('a write at a leader that is handing over is done by whoever leads then', a
   resigning.backend.assumed = {};
   resigning.backend.refuseProposals = changing;
   const sent = { user, body: '["CREATE TABLE t(a)"]' };
-  const answer = resigning.send('POST', '/db/execute', sent);
+  const response = resigning.send('POST', '/db/execute', sent);
   while (resigning.backend.calls.propose < 2) await new Promise(setImmediate);
   resigning.backend.assumed = leaderThen;
-  assert.match((await answer).text, /table t already exists/, 'the other node knows the table');
+  assert.match((await response).text, /table t already exists/, 'the other node knows the table');
 });
 
 test('a write that the leader refuses because it hands over is forwarded again, a read too', async (context) => {
   const { follower, leading } = await pair(context, testUsers, slowClock);
   const sent = { user, body: '["CREATE TABLE t(a)"]' };
   leading.backend.refuseProposals = changing;
-  const answer = follower.send('POST', '/db/execute', sent);
+  const response = follower.send('POST', '/db/execute', sent);
   while (leading.backend.calls.propose < 2) await new Promise(setImmediate);
   leading.backend.refuseProposals = undefined;
-  assert.equal((await answer).text, '{"results":[{}]}');
+  assert.equal((await response).text, '{"results":[{}]}');
   leading.backend.refusal = { ...changing, code: 'not_leader' };
   leading.backend.onRefusal = () => {
     leading.backend.refusal = undefined;
@@ -201,12 +204,12 @@ test('a write that the leader refuses because it hands over is forwarded again, 
 test('a write of which it is not known whether it was applied is never sent again', async (context) => {
   const { follower, leading } = await pair(context);
   leading.backend.refuseProposals = { ...changing, code: 'leadership_lost', applied: 'unknown' };
-  const answer = await follower.send('POST', '/db/execute', {
+  const response = await follower.send('POST', '/db/execute', {
     user,
     body: '["CREATE TABLE t(a)"]',
   });
-  assert.equal(answer.status, 503);
-  assert.equal((jsonOf(answer) as { applied: string }).applied, 'unknown');
+  assert.equal(response.status, 503);
+  assert.equal((jsonOf(response) as { applied: string }).applied, 'unknown');
   assert.equal(leading.backend.calls.propose, 1);
 });
 
@@ -253,12 +256,12 @@ test('a read that outlives its deadline is rqlite’s error at each of its state
 
 test('a statement that the guard refuses refuses the whole request, and nothing is done', async (context) => {
   const { send, backend } = await openTestApiServer(context);
-  const answer = await send('POST', '/db/execute', {
+  const response = await send('POST', '/db/execute', {
     user,
     body: '["CREATE TABLE t(a)","ATTACH \'x\' AS y"]',
   });
-  assert.equal(answer.status, 400);
-  const body = jsonOf(answer) as { code: string; applied: string };
+  assert.equal(response.status, 400);
+  const body = jsonOf(response) as { code: string; applied: string };
   assert.equal(body.code, 'statement_refused');
   assert.equal(body.applied, 'no');
   assert.equal(backend.calls.propose, 0);
@@ -267,9 +270,9 @@ test('a statement that the guard refuses refuses the whole request, and nothing 
 test('a statement that cannot be prepared is an error at its place; the others run', async (context) => {
   const { send } = await openTestApiServer(context);
   const body = '["CREATE TABLE t(a)","INSERT INTO nope VALUES(1)","INSERT INTO t VALUES(1)"]';
-  const answer = await send('POST', '/db/execute', { user, body });
+  const response = await send('POST', '/db/execute', { user, body });
   assert.equal(
-    answer.text,
+    response.text,
     '{"results":[{},{"error":"no such table: nope"},{"last_insert_id":1,"rows_affected":1}]}',
   );
 });
@@ -294,8 +297,8 @@ test('a schema that changes between verdict and apply is judged again, and the w
   // Another API server's DDL: this one still holds verdicts for the schema before.
   backend.assumed = { schemaIndex: 1 };
   await send('POST', '/db/execute', { user, body: '["CREATE TABLE u(a)"]' });
-  const answer = await send('POST', '/db/execute', insert);
-  assert.equal(answer.text, '{"results":[{"last_insert_id":2,"rows_affected":1}]}');
+  const response = await send('POST', '/db/execute', insert);
+  assert.equal(response.text, '{"results":[{"last_insert_id":2,"rows_affected":1}]}');
 });
 
 test('a schema that never stops changing ends in 409 with nothing applied', async (context) => {
@@ -303,9 +306,9 @@ test('a schema that never stops changing ends in 409 with nothing applied', asyn
   await send('POST', '/db/execute', { user, body: '["CREATE TABLE t(a)"]' });
   backend.schemaMovesOn = true;
   const before = backend.calls.propose;
-  const answer = await send('POST', '/db/execute', { user, body: '["INSERT INTO t VALUES(1)"]' });
-  assert.equal(answer.status, 409);
-  const body = jsonOf(answer) as { code: string; applied: string };
+  const response = await send('POST', '/db/execute', { user, body: '["INSERT INTO t VALUES(1)"]' });
+  assert.equal(response.status, 409);
+  const body = jsonOf(response) as { code: string; applied: string };
   assert.deepEqual([body.code, body.applied], ['schema_changed', 'no']);
   assert.equal(backend.calls.propose - before, 4);
   backend.schemaMovesOn = false;
@@ -325,9 +328,9 @@ test('what the node refuses comes back with its code and with what became of the
   await send('POST', '/db/execute', { user, body: '["SELECT 1"]' });
   for (const [code, applied, status] of cases) {
     backend.refusal = { kind: 'refused', code, message: 'so it is', applied };
-    const answer = await send('POST', '/db/execute', { user, body: '["SELECT 1"]' });
-    assert.equal(answer.status, status, code);
-    const body = jsonOf(answer) as { code: string; applied: string };
+    const response = await send('POST', '/db/execute', { user, body: '["SELECT 1"]' });
+    assert.equal(response.status, status, code);
+    const body = jsonOf(response) as { code: string; applied: string };
     assert.deepEqual([body.code, body.applied], [code, applied]);
   }
 });
@@ -347,8 +350,8 @@ test('a write that meets a leader who has just resigned goes to the successor', 
     follower.backend.refusal = undefined;
     follower.backend.assumed = resigned;
   };
-  const answer = await follower.send('POST', '/db/execute', { user, body: '["SELECT 1"]' });
-  assert.equal(answer.status, 200);
+  const response = await follower.send('POST', '/db/execute', { user, body: '["SELECT 1"]' });
+  assert.equal(response.status, 200);
   assert.equal(leading.backend.calls.propose, 1);
 });
 
@@ -362,10 +365,10 @@ test('a write that is done but has no result is a success with an error, also wh
     applied: 'yes',
   };
   for (const { send } of [leading, follower]) {
-    const answer = await send('POST', '/db/execute', { user, body: '["SELECT 1"]' });
-    assert.equal(answer.status, 200);
-    assert.equal(answer.headers['x-rqlite-served-by'], undefined);
-    const { requestId: _id, ...others } = jsonOf(answer) as Record<string, unknown>;
+    const response = await send('POST', '/db/execute', { user, body: '["SELECT 1"]' });
+    assert.equal(response.status, 200);
+    assert.equal(response.headers['x-rqlite-served-by'], undefined);
+    const { requestId: _id, ...others } = jsonOf(response) as Record<string, unknown>;
     assert.deepEqual(others, {
       results: [],
       error: 'so it is',
@@ -387,8 +390,8 @@ test('a node whose data differs reads nothing at any level, and still passes on 
   // As a leader that found no heir yet.
   follower.backend.assumed = { quarantined: true };
   for (const level of ['weak', 'linearizable', 'strong', 'none']) {
-    const answer = await follower.send('GET', `${one}&level=${level}`, { user });
-    assert.equal(codeOf(answer.text), 'replica_differs', level);
+    const response = await follower.send('GET', `${one}&level=${level}`, { user });
+    assert.equal(codeOf(response.text), 'replica_differs', level);
   }
   const backup = await follower.send('GET', '/db/backup?noleader', { user });
   assert.equal(codeOf(backup.text), 'replica_differs');

@@ -47,8 +47,8 @@ test('two that are under way at once are one write', async (context) => {
   const sent = Array.from({ length: 20 }, () =>
     apiServer.send('POST', '/db/execute', keyed(insert)),
   );
-  const answers = new Set((await Promise.all(sent)).map(({ text }) => text));
-  assert.equal(answers.size, 1);
+  const responses = new Set((await Promise.all(sent)).map(({ text }) => text));
+  assert.equal(responses.size, 1);
   assert.match(await count(apiServer), one);
 });
 
@@ -61,9 +61,9 @@ test('another body, route or form of results under the same key is 422 and appli
     ['/db/execute?associative', insert],
     ['/db/request', insert],
   ] as const) {
-    const answer = await apiServer.send('POST', path, keyed(body));
-    assert.equal(answer.status, 422, path);
-    assert.match(answer.text, /"code":"key_reused".*"applied":"no"\}$/, path);
+    const response = await apiServer.send('POST', path, keyed(body));
+    assert.equal(response.status, 422, path);
+    assert.match(response.text, /"code":"key_reused".*"applied":"no"\}$/, path);
   }
   assert.match(await count(apiServer), one);
 });
@@ -82,14 +82,14 @@ test('each user has keys of its own', async (context) => {
 test('a key that is none is 400, and so is one for a queued write', async (context) => {
   const apiServer = await openWithTable(context);
   for (const key of ['', 'a b', 'x'.repeat(129), '\u00e9']) {
-    const answer = await apiServer.send('POST', '/db/execute', keyed(insert, key));
-    assert.equal(answer.status, 400, key);
-    assert.match(answer.text, /"code":"bad_request".*"applied":"no"\}$/, key);
+    const response = await apiServer.send('POST', '/db/execute', keyed(insert, key));
+    assert.equal(response.status, 400, key);
+    assert.match(response.text, /"code":"bad_request".*"applied":"no"\}$/, key);
   }
   for (const query of ['queue', 'queue&wait', 'queue&noleader']) {
     const queued = await apiServer.send('POST', `/db/execute?${query}`, keyed(insert));
     assert.equal(queued.status, 400);
-    assert.match(queued.text, /has no authorization of its own/);
+    assert.match(queued.text, /cannot be deduplicated/);
   }
   assert.match(await count(apiServer), /"values":\[\[0\]\]/);
 });
@@ -131,9 +131,9 @@ test('what is not known of a write can be asked again with its key, and only the
     message: 'the leader lost its leadership',
     applied: 'unknown',
   };
-  const answer = await apiServer.send('POST', '/db/execute', keyed(insert));
+  const response = await apiServer.send('POST', '/db/execute', keyed(insert));
   assert.match(
-    answer.text,
+    response.text,
     /"error":"the leader lost its leadership; send it again with the same Idempotency-Key.*"applied":"unknown"/,
   );
   const without = await apiServer.send('POST', '/db/execute', { user, body: insert });

@@ -28,7 +28,7 @@ test('a text whose last step is refused leaves nothing that keeps the next load 
 test('a file whose last answer was lost, and that replicas have forgotten, may be loaded', async () => {
   const replies: DataReply[] = [
     resultsReply(Buffer.alloc(0), 1),
-    { kind: 'error', answer: errorResponse('leadership_lost', 'lost', 'unknown') },
+    { kind: 'error', response: errorResponse('leadership_lost', 'lost', 'unknown') },
     resultsReply(Buffer.alloc(0), 9, 'another load took its place; load it again'),
     resultsReply(Buffer.alloc(0), 10),
   ];

@@ -45,11 +45,11 @@ test('a weak read of a new leader waits for what it has inherited, and reads whe
   const waited = new Promise<readonly [number, (applied: boolean) => void]>((resolve) => {
     backend.whenApplied = (index, _deadlineMs, done) => resolve([index, done]);
   });
-  const answer = send('GET', one, { user });
+  const response = send('GET', one, { user });
   const [index, done] = await waited;
   assert.deepEqual([index, backend.calls.read], [9, 0]);
   done(false);
-  assert.equal((await answer).text, oneResult);
+  assert.equal((await response).text, oneResult);
 });
 
 test('a read that its leader leaves without an answer for seconds is sent to the next', async (context) => {

@@ -1,6 +1,6 @@
-// A directory that is there as a whole or not at all: it is made beside its place and takes its
-// name when it is complete. What fails removes what it began; what a kill left behind, the next run
-// of the same command removes or names (unfinished-directories.ts), for it may hold keys.
+// Creates a directory atomically, by populating a temporary sibling and renaming it. A temporary
+// directory left by a killed process may contain unencrypted CA keys, so the next run removes or
+// reports it.
 
 import { createHash } from 'node:crypto';
 import { hostname } from 'node:os';
@@ -18,21 +18,19 @@ import { removeAll } from '#io/remove-all.ts';
 import { writeNewFile } from '#io/write-file-atomically.ts';
 import { say } from './process-io.ts';
 
-/** Readable by all: certificates. */
+/** The file mode for certificates. */
 export const publicMode = 0o644;
-/** Readable by the owner, changed by nobody: the keys of the CAs. */
+/** The file mode for CA keys. */
 export const authorityMode = 0o400;
 
-/** What the making needs. */
 export interface DirectoryEffects {
   readonly files: FileSystem;
   readonly random: Random;
 }
 
-/** Writes a new file, 0600 unless told otherwise. */
+/** Writes a new file. The default mode is 0600. */
 export type WriteText = (path: string, text: string, mode?: number) => void;
 
-/** A {@link WriteText} for these effects. */
 export const textWriter =
   (effects: DirectoryEffects): WriteText =>
   (path, text, mode) => {
@@ -41,9 +39,9 @@ export const textWriter =
   };
 
 /**
- * Makes `root`, which may exist when it is empty: `fill` gets the path to fill in its place.
+ * Creates `root`, which must be missing or empty. `fill` populates the temporary directory.
  *
- * @throws CodedError `file_permissions`, `disk_full`, `already_exists`, and what `fill` throws
+ * @throws CodedError `file_permissions`, `disk_full`, `already_exists`, or the error of `fill`
  */
 export const makeWholeDirectory = (
   root: string,
@@ -80,44 +78,40 @@ const unwritable = (root: string, error: unknown): unknown => {
   const code = systemErrorCode(error);
   if (code === 'EACCES' || code === 'EPERM' || code === 'EROFS') {
     return new CodedError('file_permissions', `${root} cannot be written by this user`, {
-      hint: 'Choose a directory of yours with --data DIR.',
+      hint: 'Choose a directory that you own with --data DIR.',
       cause: error,
     });
   }
   if (code === 'ENOTEMPTY') {
     return new CodedError('already_exists', `${root} was filled by another run meanwhile`, {
-      hint: 'Look at what is there, or choose another directory with --data DIR.',
+      hint: 'Inspect its contents, or choose another directory with --data DIR.',
       cause: error,
     });
   }
   if (meansNoRoom(error)) {
     return new CodedError('disk_full', `the disk of ${root} is full`, {
-      hint: 'Make room, or choose another disk with --data DIR.',
+      hint: 'Free some space, or choose another disk with --data DIR.',
       cause: error,
     });
   }
   return error;
 };
 
-// Directories that a command was making when it was killed. They may hold the keys of CAs,
-// unsealed, so the next run of the same command looks for them. It removes only what is surely such
-// a directory of a process that is gone; whatever else looks like one is named and left to the
-// operator.
 
 const othersWrite = 0o022;
 const sticky = 0o1000;
 const superuser = 0;
 
-/** The rest of a name behind that of its target: process, its place, random. */
+/** The suffix of a temporary directory: process ID, PID namespace hash, random part. */
 const suffix = /^\.(\d{1,10})-([0-9a-f]{8})-[0-9a-f]{8}\.tmp$/;
 
 /**
- * Where process ids mean what they mean here: this machine since its start, and this container
- * (whose first process began at a moment of its own). Others may share the disk.
+ * Identifies the scope in which process IDs are valid: this boot of this host, and this container
+ * (by the start time of PID 1). Other hosts and containers may share the disk.
  */
 const placeOf = (files: FileSystem): string => {
   const boot = procText('/proc/sys/kernel/random/boot_id', files);
-  // The 22nd field is the start.
+  // Field 22 of /proc/PID/stat is the start time.
   const began = statFieldsOf(1, files)[19] ?? '';
   return createHash('sha256')
     .update([hostname(), boot, began].join('\n'))
@@ -125,7 +119,7 @@ const placeOf = (files: FileSystem): string => {
     .slice(0, 8);
 };
 
-/** A new name beside `root` for a directory that this process makes. */
+/** A unique temporary name next to `root`. */
 export const unfinishedName = (
   root: string,
   { files, random }: { readonly files: FileSystem; readonly random: Random },
@@ -134,7 +128,7 @@ export const unfinishedName = (
   return `${root}.${process.pid}-${placeOf(files)}-${drawn}.tmp`;
 };
 
-/** Removes what this process could not complete; says so where that fails. */
+/** Removes a temporary directory, or prints a warning. */
 export const removeUnfinished = (path: string, files: FileSystem): void => {
   try {
     removeAll(path, files);
@@ -144,9 +138,9 @@ export const removeUnfinished = (path: string, files: FileSystem): void => {
 };
 
 const advice = (path: string): string =>
-  `it may hold keys; when nothing makes it any more: rm -r ${path}`;
+  `it may hold keys; once no command is using it, run: rm -r ${path}`;
 
-/** Removes or names what killed runs for the same `root` left; never what a living one makes. */
+/** Removes temporary directories whose creator is certainly dead, and reports the others. */
 export const clearUnfinished = (root: string, files: FileSystem): void => {
   const parent = dirname(root);
   const start = basename(root);
@@ -168,7 +162,7 @@ export const clearUnfinished = (root: string, files: FileSystem): void => {
   }
 };
 
-/** None where they cannot be read: such a parent may still take a directory. */
+/** Ignores errors: an unreadable parent may still be writable. */
 const namesIn = (parent: string, files: FileSystem): readonly string[] => {
   try {
     return files.list(parent);
@@ -177,7 +171,7 @@ const namesIn = (parent: string, files: FileSystem): readonly string[] => {
   }
 };
 
-/** A directory, no link, as this program makes them, of this very user. */
+/** Whether `path` is a real directory with our owner and mode. */
 const isOwn = (path: string, files: FileSystem): boolean => {
   const status = files.status(path);
   return (
@@ -187,7 +181,7 @@ const isOwn = (path: string, files: FileSystem): boolean => {
   );
 };
 
-/** Nobody else can put a link in the place of a directory of ours while it is being removed. */
+/** Whether other users are unable to swap our directory for a symbolic link during removal. */
 const isGuarded = (parent: string, files: FileSystem): boolean => {
   const status = files.status(parent);
   if (status?.kind !== 'directory') return false;
@@ -200,17 +194,16 @@ const isAlive = (pid: number): boolean => {
     process.kill(pid, 0);
     return true;
   } catch (error) {
-    // EPERM: it lives and belongs to somebody else. Whatever else is no proof that it is gone.
+    // Only ESRCH proves that the process is gone. EPERM means that another user owns it.
     return systemErrorCode(error) !== 'ESRCH';
   }
 };
 
-// Ctrl-C and the like wait for work that must not be left half done and takes a moment only.
 const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
 /**
- * Runs `work`, which must be synchronous; a signal that comes meanwhile acts behind it, as it would
- * have: on whoever listens by then, else it ends the process.
+ * Runs synchronous `work` and defers termination signals until it has finished. A deferred signal
+ * then reaches its listeners, or terminates the process if there are none.
  */
 export const whileSignalsWait = (work: () => void): void => {
   const act = (signal: NodeJS.Signals): void => {
@@ -221,8 +214,7 @@ export const whileSignalsWait = (work: () => void): void => {
   try {
     work();
   } finally {
-    // What came is handed out when the loop looks for events again. The next immediate may come
-    // before that, the one after it does not.
+    // Signals are delivered in the poll phase. Only the second immediate is sure to run after it.
     setImmediate(() =>
       setImmediate(() => {
         for (const signal of signals) process.removeListener(signal, act);

@@ -1,4 +1,4 @@
-// `stockade audit verify`: whether an audit log is as it was written. Works without a node.
+// `stockade audit verify`: verifies the hash chain of an audit log. Needs no running node.
 
 import { join, resolve } from 'node:path';
 import { auditFiles, changedFiles, firstOf } from '#audit/audit-writer.ts';
@@ -15,13 +15,13 @@ const expectedFrom = (text: string): ChainHead | undefined => {
   const [, sequence, hash] = /^(\d{1,15}):([0-9a-f]{64})$/.exec(text) ?? [];
   if (sequence !== undefined && hash !== undefined) return { sequence: Number(sequence), hash };
   throw new CodedError('usage', `--expect is ${JSON.stringify(text)}`, {
-    hint: "Use SEQUENCE:HASH as the node's log has it: the newest line of the audit log.",
+    hint: 'Use SEQUENCE:HASH as recorded in the node\'s log.',
   });
 };
 
 const pathOf = (input: CommandInput): string => {
   const [path, ...more] = input.words;
-  if (more.length > 0) throw new CodedError('usage', 'name the one file that is written');
+  if (more.length > 0) throw new CodedError('usage', 'specify only the current audit log file');
   if (path !== undefined) return resolve(path);
   return join(nodeDirectory(resolve(input.text('data'))).data, 'audit', 'audit.log');
 };
@@ -43,38 +43,37 @@ const verify = async (input: CommandInput): Promise<number> => {
   const { fault, first, head, tornBytes } = report;
   if (fault !== undefined) {
     throw new CodedError('audit_damaged', `${fault.file}, line ${fault.line}: ${fault.reason}`, {
-      hint: `The lines from ${first} to ${head.sequence} are as they were written.`,
+      hint: `The lines from ${first} to ${head.sequence} are intact.`,
     });
   }
   if (changed.length > 0) {
-    throw new CodedError('audit_damaged', `the node found changed: ${changed.join(', ')}`, {
-      hint: 'The lines in them are no part of the chain any longer; see docs/formats/audit-log.md.',
+    throw new CodedError('audit_damaged', `the node detected modified files: ${changed.join(', ')}`, {
+      hint: 'Their lines are no longer part of the chain; see docs/formats/audit-log.md.',
     });
   }
-  // One older file by itself begins where its name says.
+  // A rotated file, verified alone, starts at the sequence number in its name.
   if ((report.isBeginningCut && first !== firstOf(path)) || report.lines === 0) {
     const missing = report.lines === 0 ? 'all lines' : `lines before ${first}`;
     throw new CodedError(
       'audit_damaged',
-      `${missing} are missing, and not by the node's rotation`,
+      `${missing} are missing, and were not removed by rotation`,
       {
-        hint: 'Those that are there are as they were written; see docs/formats/audit-log.md.',
+        hint: 'The remaining lines are intact; see docs/formats/audit-log.md.',
       },
     );
   }
   const torn = tornBytes === 0 ? '' : `; ${tornBytes} bytes of writes that were cut off`;
   if (!input.on('json')) {
     process.stdout.write(
-      `lines ${first} to ${head.sequence} are as they were written${torn}\n${head.sequence}:${head.hash}\n`,
+      `lines ${first} to ${head.sequence} are intact${torn}\n${head.sequence}:${head.hash}\n`,
     );
   }
   return exitCodes.done;
 };
 
-/** The command. */
 export const auditVerifyCommand: Command = {
   name: 'audit verify',
-  summary: 'say whether the audit log is as it was written',
+  summary: 'verify that the audit log has not been modified',
   usage: 'stockade audit verify [FILE] [--expect SEQUENCE:HASH] [--json] [--data DIR]',
   example: 'stockade audit verify --data /srv/stockade',
   takesSettings: false,
@@ -84,7 +83,7 @@ export const auditVerifyCommand: Command = {
       kind: 'text',
       value: 'SEQUENCE:HASH',
       standard: '',
-      meaning: 'a line that must be there, as the log of the node named it',
+      meaning: 'require this line, as recorded in the node\'s log',
     },
     { name: 'json', kind: 'switch', value: '', standard: 'false', meaning: 'print JSON' },
     dataOption,

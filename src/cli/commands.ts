@@ -35,7 +35,6 @@ import { userEditCommands } from './users/edit-commands.ts';
 import { userListCommands } from './users/list-commands.ts';
 import { userTokenCommands } from './users/token-commands.ts';
 
-/** See the head of this file. */
 export const commands: readonly Command[] = [
   upCommand,
   initCommand,

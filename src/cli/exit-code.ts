@@ -1,8 +1,8 @@
-// Exit codes, the one place that maps error codes to them.
+// Maps error codes to process exit codes.
 import type { ErrorCode } from '#errors.ts';
 import { unreachable } from '#invariant.ts';
 
-/** What a script can rely on. */
+/** Part of the public interface: scripts depend on these values. */
 export const exitCodes = {
   done: 0,
   failed: 1,
@@ -13,7 +13,6 @@ export const exitCodes = {
   configuration: 78,
 } as const;
 
-/** The exit code of a coded error. */
 export const exitCodeOf = (code: ErrorCode): number => {
   switch (code) {
     case 'usage':

@@ -27,7 +27,7 @@ const importDatabase = async (input: CommandInput): Promise<void> => {
       'already_exists',
       'an import of a database file or of a large dump replaces what is in the database',
       {
-        hint: 'Give --force when that is what you want.',
+        hint: 'Give --force to confirm.',
       },
     );
   }
@@ -54,7 +54,6 @@ const text = (name: string, value: string, meaning: string) =>
 const on = (name: string, meaning: string) =>
   ({ name, kind: 'switch', value: '', standard: 'false', meaning }) as const;
 
-/** The command. */
 export const importCommand: Command = {
   name: 'import',
   summary: 'import users and data from rqlite',
@@ -62,11 +61,11 @@ export const importCommand: Command = {
   example,
   takesSettings: false,
   options: [
-    text('auth', 'FILE', "rqlite's auth file: its users get into --file, passwords hashed"),
+    text('auth', 'FILE', 'rqlite\'s auth file; passwords are hashed on import'),
     ...fileOptions,
     on('replace', 'replace users of the same name'),
     text('database', 'FILE', 'a backup of rqlite: an SQLite file or SQL, gzipped or not'),
-    on('force', 'yes: what is in the database now may be replaced'),
+    on('force', 'confirm that the current data may be replaced'),
     ...placeOptions,
   ],
   run,

@@ -1,19 +1,19 @@
-// The configuration file of a node whose directory a command made.
+// Generates the initial node.yaml and auth file for `up`, `init` and `join`.
 import { hashPassword } from '#auth/hash-password.ts';
 import { userNameFrom } from '#identity/user-name.ts';
 import type { Random } from '#io/random.ts';
 
-/** What differs from node to node; addresses as host:port. */
+/** The variable parts of node.yaml. Addresses are host:port. */
 export interface NodeConfigChoices {
   readonly madeBy: string;
   readonly name: string;
   readonly httpListen: string;
   readonly peerListen: string;
-  /** Left out where it is the address listened on. */
+  /** Omit when equal to the listen address. */
   readonly httpAdvertise?: string;
   readonly peerAdvertise?: string;
   readonly authFile: string;
-  /** Of the whole cluster; left out where it is off. */
+  /** Must be the same on all nodes. Off by default. */
   readonly foreignKeys?: boolean;
 }
 
@@ -40,22 +40,23 @@ auth:
   file: ${choices.authFile}
 ${choices.foreignKeys === true ? 'db:\n  foreignKeys: true\n' : ''}`;
 
-// The first administrator of a cluster: a name, a random password, and its line in the auth file.
 
-/** The administrator's name. */
 export const adminName = userNameFrom('admin');
 
-/** 144 bits: nobody guesses it, and it can be typed. */
+/** 144 bits, or 24 characters in base64url. */
 const passwordBytes = 18;
 
-/** What is made once and written down. */
 export interface Administrator {
   readonly password: string;
   /** The text of an auth file with this one user. */
   readonly authFile: string;
 }
 
-/** A new administrator. @param hashCost bcrypt's; by default that of all hashes made here */
+/**
+ * Creates an administrator with a random password.
+ *
+ * @param hashCost overrides the default bcrypt cost
+ */
 export const newAdministrator = (random: Random, hashCost?: number): Administrator => {
   const password = Buffer.from(random.bytes(passwordBytes)).toString('base64url');
   const users = [

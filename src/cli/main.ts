@@ -1,5 +1,5 @@
-// The main program of `stockade`. Small, because all that it names is loaded before its first line
-// runs: by then the program may not be one that this version of Node.js can read.
+// The entry point of `stockade`. The program is imported after the version check, because an old
+// Node.js might fail to parse it.
 import { useCodeCache } from '#io/code-cache.ts';
 import { exitCodes } from './exit-code.ts';
 
@@ -11,7 +11,7 @@ if (Number.parseInt(process.versions.node, 10) < oldestNodeMajor) {
   process.exit(exitCodes.configuration);
 }
 useCodeCache();
-// Unless it comes to its end and says otherwise.
+// Report failure if the event loop drains before the command finishes.
 process.exitCode = exitCodes.failed;
 void import('./program.ts').then(async ({ runProgram }) => {
   process.exitCode = await runProgram(process.argv.slice(2));

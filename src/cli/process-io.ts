@@ -1,14 +1,15 @@
-// What becomes of a command whose output ends before it does. A reader that has seen enough
-// (`| head -1`) is no failure, and what the command still does is done: it may be half-way through
-// a change of the cluster. Whatever else is wrong with the output is told once, and is a failure.
+// Standard streams and signals of a running command.
 import { exitCodes } from './exit-code.ts';
 
 let readerGone = false;
 
-/** Whether nobody takes what is said any more: then a command that only says things may end. */
+/** Whether the reader has closed standard output. A command that only prints may then exit. */
 export const hasNoReader = (): boolean => readerGone;
 
-/** For this process, from now on. */
+/**
+ * Keeps output errors from aborting a command, which may be in the middle of a cluster change. A
+ * closed pipe (`| head -1`) is ignored. Any other error is reported once and fails the exit code.
+ */
 export const surviveEndsOfOutput = (): void => {
   let failed = false;
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
@@ -24,22 +25,20 @@ export const surviveEndsOfOutput = (): void => {
   });
 };
 
-// What a command tells while it works: on standard error, so that standard output stays data.
 
-/** One line. */
+/** Prints a progress line on standard error; standard output is reserved for data. */
 export const say = (what: string): void => {
   process.stderr.write(`stockade: ${what}\n`);
 };
 
-// Ctrl-C or SIGTERM to a command that stays.
 
-/** Whether the command was asked to stop. */
+/** Tracks whether SIGINT or SIGTERM has been received. */
 export interface StopRequest {
   readonly asked: Promise<void>;
   isAsked(): boolean;
 }
 
-/** Listens for both signals from now on. */
+/** Installs the signal handlers. */
 export const stopRequest = (): StopRequest => {
   let asked = false;
   const promise = new Promise<void>((done) => {

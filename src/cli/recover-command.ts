@@ -1,5 +1,5 @@
-// `stockade recover`: what to do when a cluster cannot help itself any more. Works on the data
-// directories of stopped nodes. Without --apply it only looks and says what it would do.
+// `stockade recover`: offline repair of the data directories of stopped nodes. It is a dry run
+// unless --apply is given.
 
 import { resolve } from 'node:path';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
@@ -30,13 +30,13 @@ const names = (text: string): readonly string[] => (text === '' ? [] : text.spli
 const usage = (message: string, hint: string): CodedError =>
   new CodedError('usage', message, { hint });
 
-/** Other commands take the directory that `init` and `join` make; the data directory lies in it. */
+/** Accepts a data directory or, like other commands, the node directory that contains it. */
 const dataDirectoryOf = (word: string): string => {
   const { root, config, data } = nodeDirectory(resolve(word));
   return systemEffects.files.status(config) === undefined ? root : data;
 };
 
-/** To open its directory would make a log and a database there, without the node's settings. */
+/** Opening an unused directory would create a log and a database without the node's settings. */
 const requireStarted = (directory: string): void => {
   const { files } = systemEffects;
   if (readDirectoryIdentity(directory, files).hasLog || hasSegments(directory, files)) return;
@@ -53,7 +53,7 @@ const run = async (input: CommandInput): Promise<number> => {
     );
   }
   if (input.given('neutralize') && input.given('voters')) {
-    throw usage('--neutralize and --voters are two recoveries', 'Do one, start, look, then think.');
+throw usage('--neutralize and --voters cannot be combined', 'Run one recovery, then start the nodes and check whether the other is still needed.');
   }
   const nodes: StoppedNode[] = [];
   try {
@@ -79,7 +79,7 @@ const requireOneCluster = (nodes: readonly StoppedNode[]): void => {
   if (clusters.size === 1 && members.size === nodes.length) return;
   throw new CodedError(
     'recovery_refused',
-    'these directories are not of one cluster, each of a node',
+    'these directories do not belong to distinct nodes of one cluster',
     {
       hint: 'Name every directory once, all of one cluster.',
     },
@@ -100,20 +100,20 @@ const runNeutralize = async (
   const expected = input.text('expect');
   if (expected !== '' && expected !== plan.digest) {
     throw new CodedError('recovery_refused', `the entry here has another hash than ${expected}`, {
-      hint: 'It is not the entry that the other machine has: do not neutralize it there either.',
+      hint: 'The machines have different entries at this index. Do not neutralize either.',
     });
   }
   if (!plan.isMajority && expected === '') {
-    say(`these directories are of less than a majority of the voters (${plan.voters.join(', ')}).`);
+    say(`these directories belong to less than a majority of the voters (${plan.voters.join(', ')}).`);
     say(
-      'Name more directories. Where they are on other machines, look at all of them first; then run',
+      'Specify more directories. If they are on other machines, inspect all of them first; then run',
     );
     say('this on a majority of them:');
     say(`  stockade recover DIR --neutralize ${index} --expect ${plan.digest} --apply`);
     return exitCodes.guarded;
   }
   if (!input.on('apply')) {
-    say(`it would become an entry that records an error and does no more; add --apply to do so`);
+    say('it would be replaced by an entry that only records an error; add --apply to do so');
     return exitCodes.done;
   }
   await neutralize(plan, systemEffects.files);
@@ -139,34 +139,33 @@ const runEpoch = async (nodes: readonly StoppedNode[], input: CommandInput): Pro
   const [, { epoch, fenced, lifted, denied }] = first;
   say(`epoch ${epoch} would begin with ${survivors.map(({ name }) => name).join(', ')}`);
   if (fenced.length > 0) {
-    say(`never heard again: ${fenced.join(', ')} (their disks and keys; the names are free)`);
+    say(`permanently excluded: ${fenced.join(', ')} (their disks and keys; the names can be reused)`);
   }
   const kept = denied.map(({ name, serial }) => name || `certificate ${serial}`);
   if (lifted.length > 0) {
-    say(`denied no longer, because a voter would be kept away: ${lifted.join(', ')}`);
+    say(`no longer denied, because a voter would be blocked: ${lifted.join(', ')}`);
   }
   if (kept.length > 0) say(`still denied: ${kept.join(', ')}`);
   if (!input.on('apply')) {
-    say('What only they had is lost. Be sure that they are gone, or stopped; then add --apply.');
+    say('Writes that only the excluded nodes have will be lost. Make sure that they are stopped, then add --apply.');
     return exitCodes.done;
   }
   for (const [node, plan] of plans) {
     await beginEpoch(node.stopped, node.stopped.log.recovered, plan);
-    say(`${node.directory} is of epoch ${plan.epoch}${plan.isDone ? ' already' : ''}`);
+    say(`${node.directory} is in epoch ${plan.epoch}${plan.isDone ? ' already' : ''}`);
   }
   const here = new Set(nodes.map(({ identity }) => `${identity.name}`));
   const others = survivors.filter(({ name }) => !here.has(name)).map(({ name }) => name);
   if (others.length > 0) {
     say(`Run the same command on the directory of ${others.join(' and ')}, before any is started.`);
   }
-  say('Start the survivors. Make up the number with: stockade admit NAME, then join.');
+  say('Start the survivors. Add replacement nodes with: stockade admit NAME, then join.');
   return exitCodes.done;
 };
 
-/** The command. */
 export const recoverCommand: Command = {
   name: 'recover',
-  summary: 'repair data directories of stopped nodes: a lost quorum, an entry that never ends',
+  summary: 'repair stopped nodes after a lost quorum or an entry that cannot be applied',
   usage:
     'stockade recover DIR... [--voters N1,N2 [--read-replicas N3]] [--neutralize INDEX] [--apply]',
   example: 'stockade recover /var/lib/stockade/data --voters n1,n3',
@@ -177,14 +176,14 @@ export const recoverCommand: Command = {
       kind: 'text',
       value: 'NAMES',
       standard: '',
-      meaning: 'a quorum is lost for good: go on with these, in a new epoch',
+      meaning: 'after a permanent loss of quorum, start a new epoch with these voters',
     },
     {
       name: 'read-replicas',
       kind: 'text',
       value: 'NAMES',
       standard: '',
-      meaning: 'with --voters: who else is left, without a vote',
+      meaning: 'with --voters: the surviving read replicas',
     },
     {
       name: 'neutralize',
@@ -192,7 +191,7 @@ export const recoverCommand: Command = {
       value: 'INDEX',
       standard: '',
       min: 1,
-      meaning: 'this entry cannot be applied: record an error in its place',
+      meaning: 'replace this entry with one that records an error',
     },
     {
       name: 'expect',
@@ -206,14 +205,12 @@ export const recoverCommand: Command = {
       kind: 'switch',
       value: '',
       standard: 'false',
-      meaning: 'do it; without this the command only looks',
+      meaning: 'make the changes; the default is a dry run',
     },
   ],
   run,
 };
 
-// What data directories of stopped nodes hold, as a table for a person who has to choose among
-// them.
 
 const headings = ['node', 'epoch', 'last entry', 'its term', 'committed', 'applied', 'voters'];
 
@@ -230,6 +227,6 @@ const rowOf = (node: StoppedNode): readonly string[] => {
   ];
 };
 
-/** A line for each directory; `committed` is what the node knew when it last wrote. */
+/** One row per directory. `committed` is the last commit index that the node persisted. */
 export const directoriesText = (nodes: readonly StoppedNode[]): string =>
   tableText([headings, ...nodes.map(rowOf)]).trimEnd();

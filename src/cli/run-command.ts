@@ -14,16 +14,15 @@ const run = async (input: CommandInput): Promise<number> => {
       hint: 'Name the configuration file: stockade run --config node.yaml',
     });
   }
-  // SQLite and others make files by the umask: what a node and its processes make is nobody else's.
+  // Keeps the files that SQLite and child processes create private.
   process.umask(onlyOwner);
-  // Unheard, it would end the node. What it asks to be read again has not been read yet.
+  // An unhandled SIGHUP would terminate the node, and there is nothing to reload yet.
   process.on('SIGHUP', () => {});
   // Imported here so that other commands do not load the server.
   const { runNode } = await import('./run-node.ts');
   return runNode(input);
 };
 
-/** The command. */
 export const runCommand: Command = {
   name: 'run',
   takesNoWords: true,
@@ -44,7 +43,7 @@ export const runCommand: Command = {
       kind: 'switch',
       value: '',
       standard: 'false',
-      meaning: 'stop when standard input ends: whoever started this node is gone',
+      meaning: 'stop when the supervising process closes standard input',
     },
   ],
   run,

@@ -28,17 +28,17 @@ export const runNode = async (input: CommandInput): Promise<number> => {
     part: 'node',
   });
   if (!forbidCoreFiles()) {
-    log.warn('core files cannot be switched off from here: a crash may leave keys on a disk');
+    log.warn('cannot disable core dumps: a crash may write keys to disk');
   }
   const fatal = (error: Error): void => {
-    log.fatal({ err: error }, 'this node cannot go on and ends');
+    log.fatal({ err: error }, 'fatal error; the node is exiting');
     exitNow(exitCodes.failed);
   };
   process.on('uncaughtException', fatal);
   process.on('unhandledRejection', (reason) => {
     fatal(reason instanceof Error ? reason : new Error(String(reason)));
   });
-  // Unheard, a reload that is asked for while the node starts would end it.
+  // A reload requested during startup is deferred until the node is running.
   let isReloadOwed = false;
   let reload = (): void => {
     isReloadOwed = true;
@@ -52,14 +52,14 @@ export const runNode = async (input: CommandInput): Promise<number> => {
   });
   const notify = (word: Word): Promise<void> =>
     notifySystemd(word, processEnvironment(), (reason) => {
-      log.warn({ word, reason }, 'systemd could not be told how this node stands');
+      log.warn({ word, reason }, 'failed to notify systemd');
     });
   void node.serving.then(() => {
     log.info(
       { http: addressText(config.http.listen), peer: addressText(config.peer.listen) },
       'serving',
     );
-    // Each word is a process of its own: the first one has arrived before others are on their way.
+    // Each notification is a separate process, so wait for READY=1 to keep them in order.
     void notify('READY=1').then(() =>
       startWatchdog({
         environment: processEnvironment(),
@@ -83,7 +83,7 @@ export const runNode = async (input: CommandInput): Promise<number> => {
   exitNow(exitCodes.done);
 };
 
-/** SIGTERM, SIGINT, or the end of standard input where a supervisor holds it. */
+/** Resolves on SIGTERM, SIGINT or, under a supervisor, the end of standard input. */
 const stopAsked = (supervised: boolean): Promise<void> =>
   new Promise((resolve) => {
     process.once('SIGTERM', () => resolve());

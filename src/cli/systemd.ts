@@ -1,16 +1,15 @@
-// Tells systemd how a node stands (sd_notify), when systemd asked for it. Node.js has no datagram
-// sockets of the UNIX family, so systemd's own command carries the word; a service then needs
-// NotifyAccess=all, because the word comes from another process than the service's first.
+// Readiness and watchdog notifications for systemd. Node.js has no UNIX datagram sockets, so they
+// are sent through systemd-notify. The unit therefore needs NotifyAccess=all.
 import { spawn } from 'node:child_process';
 
 const command = '/usr/bin/systemd-notify';
 
-/** Assignments as sd_notify(3) has them. */
+/** See sd_notify(3). */
 export type Word = 'READY=1' | 'STOPPING=1' | 'WATCHDOG=1';
 
 /**
- * How long the command may take. A machine that starts is busy, and a service that systemd never
- * hears to be ready is ended; the other words come again, or are of no use later.
+ * READY=1 gets a long timeout: a booting machine is busy, and systemd kills a service that never
+ * reports readiness. The other notifications are repeated or soon obsolete.
  */
 const patienceMs: Readonly<Record<Word, number>> = {
   'READY=1': 60_000,
@@ -19,9 +18,9 @@ const patienceMs: Readonly<Record<Word, number>> = {
 };
 
 /**
- * Says it; resolves when systemd has it. Without `NOTIFY_SOCKET` nobody asked, and nothing is done.
+ * Sends a notification. Does nothing unless `NOTIFY_SOCKET` is set.
  *
- * @param onFailed told what went wrong: a word that does not arrive is no reason to end
+ * @param onFailed receives the reason for a failure, which is never fatal
  */
 export const notifySystemd = (
   word: Word,
@@ -47,22 +46,18 @@ export const notifySystemd = (
   });
 };
 
-// Tells systemd's watchdog that the node's loop turns (sd_watchdog_enabled(3)). It is fed only for
-// turns of the loop that ticks, logs and votes: timers that still fire prove nothing, and systemd
-// ends and starts again what is silent for too long.
 
-/** What it needs of the process. */
 export interface WatchdogOptions {
   readonly environment: Readonly<Record<string, string | undefined>>;
   readonly pid: number;
-  /** How often the node's loop went round so far. */
+  /** The number of iterations of the node's main loop so far. */
   readonly turns: () => number;
   readonly feed: () => void;
 }
 
 /**
- * How often to feed it, milliseconds: half of what systemd waits. Undefined: nobody asked for it,
- * or asked another process.
+ * Half the watchdog timeout in milliseconds, or undefined if the watchdog is not enabled for this
+ * process. See sd_watchdog_enabled(3).
  */
 export const watchdogEveryMs = (
   environment: WatchdogOptions['environment'],
@@ -74,7 +69,10 @@ export const watchdogEveryMs = (
   return Math.max(1, Math.floor(Number(microseconds) / 2000));
 };
 
-/** One look: feeds when the loop went round since the last one. */
+/**
+ * Returns a check that feeds the watchdog only if the main loop has advanced. A timer alone would
+ * keep firing in a node that is stuck.
+ */
 export const watchdogLook = ({
   turns,
   feed,
@@ -88,10 +86,10 @@ export const watchdogLook = ({
   };
 };
 
-/** Feeds it until the process ends, when systemd asked for that. */
+/** Feeds the watchdog, if enabled, until the process exits. */
 export const startWatchdog = (options: WatchdogOptions): void => {
   const everyMs = watchdogEveryMs(options.environment, options.pid);
   if (everyMs === undefined) return;
-  // The longest that a timer takes; nobody waits for 24 days.
+  // Timers support at most 2^31 - 1 ms.
   setInterval(watchdogLook(options), Math.min(everyMs, 2 ** 31 - 1)).unref();
 };

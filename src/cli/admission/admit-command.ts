@@ -1,5 +1,5 @@
-// `stockade admit`: lets further nodes in, where the CA's key is. Ends when all have joined or the
-// time is up.
+// `stockade admit`: admits new nodes. Runs on the machine that has the CA keys, until all nodes
+// have joined or their tokens expire.
 
 import { dirname, join, resolve } from 'node:path';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
@@ -31,7 +31,7 @@ const run = async (input: CommandInput): Promise<number> => {
   }
   const names = [...new Set(input.words)].map(typedName);
   if (names.length === 0) {
-    throw new CodedError('usage', 'name the nodes to let in', {
+    throw new CodedError('usage', 'specify the nodes to admit', {
       hint: 'For example: stockade admit n4',
     });
   }
@@ -49,18 +49,17 @@ const run = async (input: CommandInput): Promise<number> => {
   });
   if (missing.length === 0) return exitCodes.done;
   if (stop.isAsked()) {
-    say(`stopped; nobody signs for ${missing.join(' and ')} any more`);
+    say(`stopped before ${missing.join(' and ')} joined`);
     return exitCodes.failed;
   }
   throw new CodedError('timeout', `${missing.join(' and ')} did not join in time`, {
-    hint: 'The lines work no more; run the command again for new ones.',
+    hint: 'The tokens have expired. Run the command again to create new ones.',
   });
 };
 
-/** The command. */
 export const admitCommand: Command = {
   name: 'admit',
-  summary: 'let further nodes join; run it where the CA keys are',
+  summary: 'admit new nodes; run it on the machine that has the CA keys',
   usage:
     'stockade admit NAME... | --request FILE [--read-replica] [--ttl 15m] [--confirm] [--data DIR]',
   example: 'stockade admit n4',
@@ -71,7 +70,7 @@ export const admitCommand: Command = {
       kind: 'switch',
       value: '',
       standard: 'false',
-      meaning: 'they get the data and never vote',
+      meaning: 'admit them as non-voting read replicas',
     },
     hostsOption,
     passphraseOption,
@@ -91,43 +90,41 @@ export const admitCommand: Command = {
       value: 'FILE',
       standard: '',
       meaning:
-        'let in the joining node whose `stockade join --prepare` made this file, without a token',
+        'admit a node offline, using the file from `stockade join --prepare`',
     },
     {
       name: 'certificates',
       kind: 'text',
       value: 'DIR',
       standard: '',
-      meaning: 'with --request: what `stockade-certs sign` made of its two .csr files elsewhere',
+      meaning: 'with --request: use certificates already issued by `stockade-certs sign`',
     },
     {
       name: 'out',
       kind: 'text',
       value: 'FILE',
       standard: 'NAME.admission',
-      meaning: 'with --request: the file to carry to the joining node',
+      meaning: 'with --request: the admission file to copy to the joining node',
     },
   ],
   run,
 };
 
-// Which node `stockade admit` asks and where the CA keys are, from the directory it is given: one
-// node's, a whole cluster's of `stockade up`, or a node's inside such a one.
 
-/** See the head of this file. */
 export interface AdmittingPlace {
   /** The node's data directory. */
   readonly data: string;
   readonly authority: string;
 }
 
-/** The mark of `stockade up`. */
+/** Marks a directory created by `stockade up`. */
 const upMark = 'up.json';
 
 /**
- * Looks only at names; whether a node answers is found out by asking it.
+ * Finds the node and the CA keys. `root` may be a node directory, the directory of `stockade up`,
+ * or a node directory inside it.
  *
- * @throws CodedError `config_invalid` when there is nothing at `root`
+ * @throws CodedError `config_invalid` if `root` does not exist
  */
 export const admittingPlace = (root: string, files: FileSystem): AdmittingPlace => {
   if (files.status(root) === undefined) {

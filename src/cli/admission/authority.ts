@@ -1,5 +1,5 @@
-// The authority directory as `init` and `admit` use it: this is the process that holds the CA's
-// key; no server ever opens it.
+// Access to the CAs for `init` and `admit`. Only these commands hold the CA keys; a server process
+// never opens them.
 
 import { randomBytes } from 'node:crypto';
 import { resolve } from 'node:path';
@@ -24,7 +24,7 @@ import { nodeNameFrom } from '#identity/node-name.ts';
 import type { SignedCertificates, SignRequest } from '#server/admin/admin-rpc.ts';
 import { loopbackHosts } from './certified-hosts.ts';
 
-/** This machine, as the certificate tool wants it. */
+/** The system interface that the certificate tool needs. */
 export const authorityMachine: Machine = {
   files: diskFiles,
   now: () => new Date(),
@@ -34,20 +34,19 @@ export const authorityMachine: Machine = {
   pid: process.pid,
 };
 
-/** For keys that are not sealed. */
+/** The passphrase callback to use when none was given. It is called only for encrypted keys. */
 export const noPassphrase = (): string => {
-  throw new CodedError('certificate_invalid', 'the CA key is under a passphrase', {
+  throw new CodedError('certificate_invalid', 'the CA key is encrypted with a passphrase', {
     hint: 'Give it with --passphrase-file FILE, or with --passphrase-file - on standard input.',
   });
 };
 
-/** @throws CodedError `config_invalid` when there is no authority here */
+/** @throws CodedError `config_invalid` if `path` is not an authority directory */
 export const openAuthority = (path: string): AuthorityDirectory =>
   openAuthorityDirectory(path, authorityMachine);
 
 /**
- * Opens both CA keys and forgets them again, so that a wrong passphrase is told before a token is
- * handed out.
+ * Opens both CA keys, so that a wrong passphrase is reported before any token is printed.
  *
  * @throws CodedError `certificate_invalid`
  */
@@ -64,15 +63,15 @@ export const requireKeys = (directory: AuthorityDirectory, passphrase = noPassph
 };
 
 const rotating = (kind: AuthorityKind, where = ''): CodedError =>
-  new CodedError('config_invalid', `the ${kind} CA is being rotated: nobody can be admitted`, {
-    hint: `Finish the rotation first; where it stands: stockade-certs rotate --kind ${kind} --status${where}`,
+  new CodedError('config_invalid', `the ${kind} CA is being rotated: nodes cannot be admitted`, {
+    hint: `Finish the rotation first. To see its progress: stockade-certs rotate --kind ${kind} --status${where}`,
   });
 
 /**
- * A token pins one CA, and the node that answers must have a certificate of it: during a rotation
- * the joining node would take the true node for somebody in its place.
+ * A token pins one CA. During a rotation the admitting node may have a certificate from the other
+ * CA, and the joining node would reject it as an impostor.
  *
- * @throws CodedError `config_invalid` while one of the CAs is being rotated
+ * @throws CodedError `config_invalid` while a CA is being rotated
  */
 export const requireSettled = (directory: AuthorityDirectory): void => {
   for (const kind of ['peer', 'client'] as const) {
@@ -82,12 +81,12 @@ export const requireSettled = (directory: AuthorityDirectory): void => {
   }
 };
 
-/** The same, by the CA certificates that came with what was signed elsewhere: two are trusted. */
+/** Like {@link requireSettled}, for a PEM trust bundle: it has two CAs during a rotation. */
 export const requireSettledTrust = (kind: AuthorityKind, trust: string): void => {
   if (parseCertificates(trust).length > 1) throw rotating(kind);
 };
 
-/** What tokens pin: the public key of the peer CA that signs. */
+/** The pin of the issuing peer CA's public key, as embedded in join tokens. */
 export const authorityPin = (directory: AuthorityDirectory): string => {
   const { issuing } = stateOf(directory, 'peer');
   return keyPinOf(diskFiles.readText(certificatePath(directory.path, 'peer', issuing)));
@@ -95,14 +94,14 @@ export const authorityPin = (directory: AuthorityDirectory): string => {
 
 const refused = (name: string, why: string): CodedError =>
   new CodedError('certificate_invalid', `the request of ${name} is not signed: ${why}`, {
-    hint: 'Whoever sent it has the token but not this program; make a new token.',
+    hint: 'The request was not created by "stockade join". The token may have leaked; create a new one.',
   });
 
 /**
- * Signs for a joining node. Of its requests only the public keys are taken: the hosts come from
- * `certifiedHosts`, everything else is the profile's.
+ * Issues the peer and HTTPS certificates of a joining node. Only the public keys are taken from its
+ * CSRs. The hosts come from `certifiedHosts` and all other fields from the profile.
  *
- * @throws CodedError `certificate_invalid` when a request asks for more than it may
+ * @throws CodedError `certificate_invalid` if a CSR is invalid or violates the profile
  */
 export const signJoiningNode = (
   directory: AuthorityDirectory,
@@ -141,13 +140,10 @@ export const signJoiningNode = (
   };
 };
 
-// The passphrase of CA keys: from a file that only its owner reads, or from standard input. Never
-// an argument and never the environment, where others could see it.
 
-/** Gives the passphrase, every time the same. */
+/** Returns the passphrase of the CA keys. */
 export type Passphrase = () => string;
 
-/** The option. */
 export const passphraseOption: CommandOption = {
   name: 'passphrase-file',
   kind: 'text',
@@ -157,8 +153,9 @@ export const passphraseOption: CommandOption = {
 };
 
 /**
- * The passphrase that was given; undefined when none was. Read at once: standard input only once,
- * and a file that cannot be read is told before anything is done.
+ * Reads `--passphrase-file`, if given. It is read immediately, so that an error is reported before
+ * anything changes. Arguments and environment variables are not supported, because other processes
+ * can see them.
  *
  * @throws CodedError `usage`, `file_permissions`
  */
@@ -167,7 +164,7 @@ export const passphraseFrom = (input: CommandInput): Passphrase | undefined => {
   const path = input.text('passphrase-file');
   if (path === '-' && input.on('confirm')) {
     throw new CodedError('usage', 'standard input cannot both hold the passphrase and confirm', {
-      hint: 'Put the passphrase into a file of mode 0600 and name that.',
+      hint: 'Put the passphrase in a file with mode 0600 and pass its path.',
     });
   }
   const text = path === '-' ? readStandardInput() : diskFiles.readSecret(resolve(path));

@@ -1,9 +1,9 @@
-// Asks the person at the terminal whether two screens show the same words.
+// Lets the operator verify a joining node's key by comparing fingerprints on two screens.
 
 import { createInterface } from 'node:readline/promises';
 import { CodedError } from '#errors.ts';
 
-/** @throws CodedError `permission_denied` unless the person says yes */
+/** @throws CodedError `permission_denied` unless the operator enters "yes" */
 export const confirmed = async ({
   name,
   keyPin,
@@ -14,18 +14,18 @@ export const confirmed = async ({
 }): Promise<void> => {
   const terminal = createInterface({ input: process.stdin, output: process.stderr });
   const question = `Does the screen of ${name} show these words?\n  ${keyWordsOf(keyPin)}\nyes or no: `;
-  // The end of the input is no yes.
+  // End of input counts as "no".
   const ended = new Promise<string>((resolve) => terminal.once('close', () => resolve('no')));
   const said = await Promise.race([terminal.question(question), ended]);
   terminal.close();
   if (said.trim().toLowerCase() === 'yes') return;
   throw new CodedError('permission_denied', `the words of ${name} were not confirmed`, {
-    hint: 'Somebody else may hold the token; make a new one.',
+    hint: 'The token may have leaked. Create a new one.',
   });
 };
 
-// Six words of a key's hash, for two people to compare by voice. Each holds 16 bits as a
-// pronounceable row of consonants and vowels (Wilkerson, "Proquints", 2009): 96 bits in all.
+// A fingerprint is six pronounceable words of 16 bits each (Wilkerson, "Proquints", 2009), so that
+// it can be compared over the phone.
 const consonants = 'bdfghjklmnprstvz';
 const vowels = 'aiou';
 const words = 6;
@@ -39,7 +39,7 @@ const wordOf = (bits: number): string =>
     consonants.charAt(bits & 15),
   ].join('');
 
-/** The words of a pin (hexadecimal, at least 24 digits). */
+/** The fingerprint of a key pin (hexadecimal, at least 24 digits). */
 export const keyWordsOf = (pin: string): string =>
   Array.from({ length: words }, (_, at) =>
     wordOf(Number.parseInt(pin.slice(at * 4, at * 4 + 4), 16)),

@@ -1,5 +1,5 @@
-// `stockade init`: prepares this machine as the first node of a new cluster; with --admit it also
-// starts the node, prints a join line per name and stays as the signer for them.
+// `stockade init`: prepares the first node of a new cluster. With --admit it also starts the node,
+// prints a join command for each name, and issues their certificates.
 
 import { resolve } from 'node:path';
 import { type NodeDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
@@ -69,7 +69,7 @@ const namesFrom = (text: string, own: NodeName): readonly NodeName[] => {
   const names = text === '' ? [] : text.split(',').map((name) => typedName(name.trim()));
   if (new Set([...names, own]).size === names.length + 1) return names;
   throw new CodedError('usage', `--admit ${text} names a node twice`, {
-    hint: `Name each node once, and not ${own}, which is this one.`,
+    hint: `List each node once, and omit this node (${own}).`,
   });
 };
 
@@ -109,7 +109,7 @@ const startAndAdmit = async (
       say(
         missing.length === 0
           ? 'all have joined; Ctrl-C stops this node, `stockade run` starts it again'
-          : `${missing.join(' and ')} did not join in time; for a new line: stockade admit ${missing.join(' ')} --data ${directory.root}`,
+          : `${missing.join(' and ')} did not join in time; for a new token: stockade admit ${missing.join(' ')} --data ${directory.root}`,
       );
     }
     await stayBeside(node, stop);
@@ -120,7 +120,6 @@ const startAndAdmit = async (
   }
 };
 
-/** The command. */
 export const initCommand: Command = {
   name: 'init',
   takesNoWords: true,
@@ -135,21 +134,21 @@ export const initCommand: Command = {
       kind: 'text',
       value: 'HOST',
       standard: '',
-      meaning: 'the host or address that others reach this machine by',
+      meaning: 'the host name or address at which other nodes reach this machine',
     },
     {
       name: 'admit',
       kind: 'text',
       value: 'NAMES',
       standard: '',
-      meaning: 'start the node and let these join, separated by commas',
+      meaning: 'start the node and admit these nodes (comma-separated)',
     },
     {
       name: 'foreign-keys',
       kind: 'switch',
       value: '',
       standard: 'false',
-      meaning: 'enforce foreign keys in this cluster, for good',
+      meaning: 'enforce foreign keys in this cluster; cannot be changed later',
     },
     hostsOption,
     passphraseOption,

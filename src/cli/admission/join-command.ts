@@ -1,5 +1,5 @@
-// `stockade join`: makes this machine a member of the cluster in a token, starts the node and stays
-// beside it. Keys are made here and never leave.
+// `stockade join`: joins a cluster with a token, then starts and supervises the node. Private keys
+// are generated here and never leave this machine.
 
 import { connect } from 'node:net';
 import { resolve } from 'node:path';
@@ -45,15 +45,19 @@ const run = async (input: CommandInput): Promise<number> => {
   const { answer, by } = await becomeMember(token, places, joining);
   completeJoiningDirectory(joining.directory, token, places, answer, effects);
   say(
-    `${by} let ${token.name} in; certificates and configuration are in ${joining.directory.root}`,
+    `${by} admitted ${token.name}; certificates and configuration are in ${joining.directory.root}`,
   );
   return startMember(token.name, joining.directory, places, input.on('no-start'));
 };
 
-/** The token, from wherever it is given. @throws CodedError `usage` */
+/**
+ * Reads the token from a file, standard input or the argument.
+ *
+ * @throws CodedError `usage`
+ */
 const tokenLine = async (input: CommandInput): Promise<string> => {
   const [word, ...more] = input.words;
-  if (more.length > 0) throw new CodedError('usage', 'a token is one word');
+  if (more.length > 0) throw new CodedError('usage', 'specify exactly one token');
   if (input.given('token-file'))
     return readPublicText(resolve(input.text('token-file')), systemFiles);
   if (word === '-') return standardInput();
@@ -66,7 +70,7 @@ const tokenLine = async (input: CommandInput): Promise<string> => {
   return word;
 };
 
-/** The address from which this machine reaches the cluster: the likeliest one to be reached by. */
+/** The default for `--advertise`: the local address of a connection to the cluster. */
 const ownAddress = async (token: JoinToken): Promise<string> => {
   for (const address of token.addresses) {
     const place = hostPortFrom(address);
@@ -77,9 +81,9 @@ const ownAddress = async (token: JoinToken): Promise<string> => {
   }
   throw new CodedError(
     'unreachable',
-    `no node takes joining nodes at ${token.addresses.join(', ')}`,
+    `no node accepts join requests at ${token.addresses.join(', ')}`,
     {
-      hint: 'It does so only while `stockade admit` or `stockade init --admit` waits there; see that it does, and that the firewall lets this machine through.',
+      hint: 'Check that `stockade admit` or `stockade init --admit` is running there, and that the firewall allows the connection.',
     },
   );
 };
@@ -98,7 +102,7 @@ const localEnd = (host: string, port: number): Promise<string | undefined> =>
     socket.once('error', () => end(undefined));
   });
 
-/** First contact, and a check of what came back. */
+/** Sends the join request and validates the response. */
 const becomeMember = async (
   token: JoinToken,
   places: Places,
@@ -110,7 +114,7 @@ const becomeMember = async (
   const certificate = selfSignedCertificate({ identity, commonName: name, key: peerKey, nowMs });
   say(`the words of this machine's key: ${keyWordsOf(publicKeyPinOf(publicKeyFrom(peerKey)))}`);
   const probe = cryptoRandom.bytes(probeBytes);
-  // The API's port only to see that the node will get it: a member that cannot serve is of no use.
+  // Check that the API port is free, to avoid adding a member that cannot start.
   const api = { ...places.httpListen, what: 'port of the API', option: '--http-port' };
   await (await showProbe(api, Buffer.alloc(0))).close();
   const peer = { ...places.peerListen, what: 'peer port', option: '--peer-port' };
@@ -133,7 +137,6 @@ const becomeMember = async (
   }
 };
 
-/** The command. */
 export const joinCommand: Command = {
   name: 'join',
   summary: 'make this machine a member of a cluster',
@@ -154,7 +157,7 @@ export const joinCommand: Command = {
       kind: 'text',
       value: 'HOST',
       standard: '',
-      meaning: 'the host that others reach this machine by; else the address it dials from',
+      meaning: 'the host at which other nodes reach this machine (default: its outgoing address)',
     },
     {
       name: 'no-start',
@@ -168,7 +171,7 @@ export const joinCommand: Command = {
       kind: 'text',
       value: 'NAME',
       standard: '',
-      meaning: 'without a network to the cluster: make keys and a request file to carry to it',
+      meaning: 'join offline: create keys and a request file to copy to a member',
     },
     {
       name: 'cluster',
@@ -182,7 +185,7 @@ export const joinCommand: Command = {
       kind: 'text',
       value: 'FILE',
       standard: '',
-      meaning: 'the file that `stockade admit --request` made, in place of a token',
+      meaning: 'finish an offline join with the file from `stockade admit --request`',
     },
     dataOption,
     httpPortOption,
@@ -191,9 +194,8 @@ export const joinCommand: Command = {
   run,
 };
 
-// Standard input as a text: a token is one short line.
 
-/** All of it, or as much as a token can have. */
+/** Reads standard input, stopping once it exceeds the maximum token size. */
 export const standardInput = async (): Promise<string> => {
   const chunks: Buffer[] = [];
   let bytes = 0;

@@ -1,6 +1,6 @@
-// The directory of a node that joins: keys and disk identity are made before first contact and kept
-// when something goes wrong on the way, so that the same command can be run again and is the same
-// node. Configuration comes last: with it the directory is done.
+// The files of a joining node. Its keys and store ID are created before it contacts the cluster and
+// survive a failure, so a retry joins as the same node. The configuration is written last and marks
+// the directory as complete.
 
 import { join } from 'node:path';
 import { createRequest } from '#certs-tool/pki/csr.ts';
@@ -29,7 +29,7 @@ import { configText } from './prepare-first-node.ts';
 
 const storeIdBytes = 16;
 
-/** What is in it before first contact. */
+/** The state that exists before the cluster is contacted. */
 export interface JoiningDirectory {
   readonly directory: NodeDirectory;
   readonly store: StoreId;
@@ -42,9 +42,9 @@ const keyPath = (directory: NodeDirectory, name: 'peer' | 'https'): string =>
   join(directory.certs, `${name}.key`);
 
 /**
- * Makes the directory, or goes on with one that an interrupted join of the same node left.
+ * Creates the directory, or reopens one left by an interrupted join of the same node.
  *
- * @throws CodedError `already_exists` when something else is there
+ * @throws CodedError `already_exists` if the directory holds anything else
  */
 export const openJoiningDirectory = (
   root: string,
@@ -95,7 +95,7 @@ const fill = (
   );
 };
 
-/** Puts the answer's files into the directory, the configuration last. */
+/** Writes the certificates and users from the join response, and then the configuration. */
 export const completeJoiningDirectory = (
   directory: NodeDirectory,
   joiningNode: JoiningNodeName,
@@ -119,20 +119,18 @@ export const completeJoiningDirectory = (
   } catch (cause) {
     throw new CodedError('storage_failed', `${directory.root} could not be completed`, {
       cause,
-      hint: `The disk says ${systemErrorCode(cause) ?? 'no'}; mend it and run the same command again.`,
+      hint: `Fix the storage error (${systemErrorCode(cause) ?? 'unknown'}) and run the same command again.`,
     });
   }
 };
 
-// The two certificate requests of a joining node: for its peer port and for its API.
 
-/** Who a joining node will be. */
 export interface JoiningNodeName {
   readonly name: NodeName;
   readonly cluster: ClusterId;
 }
 
-/** PKCS#10, PEM. */
+/** Creates the CSRs (PKCS#10, PEM) for the peer port and the API. */
 export const joiningNodeRequests = (
   { name, cluster }: JoiningNodeName,
   { host, peerHosts, httpsHosts }: Places,
@@ -152,9 +150,12 @@ export const joiningNodeRequests = (
   }).request,
 });
 
-// What a joining node was given must be what its node can serve with: better now than at its start.
 
-/** @throws CodedError `certificate_invalid`, `certificate_expired` with what is wrong */
+/**
+ * Validates the issued certificates now, rather than failing at startup.
+ *
+ * @throws CodedError `certificate_invalid`, `certificate_expired`
+ */
 export const requireUsable = (
   answer: Omit<JoinAnswer, 'authFile' | 'clusterRecord'>,
   expected: JoiningNodeName,

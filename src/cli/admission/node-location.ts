@@ -1,4 +1,4 @@
-// Where a node listens and what others are told, from the one host that the operator names.
+// Validates where a new node will run: its network addresses and its directory.
 
 import { isIP } from 'node:net';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
@@ -13,35 +13,45 @@ export interface Places {
   readonly host: string;
   readonly httpListen: Address;
   readonly peerListen: Address;
-  /** host:port that others are told. */
+  /** The advertised host:port. */
   readonly httpAddress: string;
   readonly peerAddress: string;
   readonly peerHosts: readonly string[];
   readonly httpsHosts: readonly string[];
 }
 
-/** All addresses of the machine: a name may stand for any of them. */
 const everywhere = '0.0.0.0';
 
-/** An address is listened on by itself; for a name all of the machine's addresses are. */
+/** A host name may resolve to any local address, so it listens on all of them. */
 const listenHostOf = (host: string): string => {
   if (host === 'localhost') return '127.0.0.1';
   return isIP(host) === 0 ? everywhere : host;
 };
 
-/** @throws CodedError `config_invalid` when the host is none, has a port or is nobody's to dial, or
- * when ports of the node are the same */
+/**
+ * Derives the listen and advertised addresses from `--advertise`.
+ *
+ * @throws CodedError `config_invalid` if the host is invalid or a wildcard, or if ports collide
+ */
 export const placesOf = (host: string, httpPort: number, peerPort: number): Places => {
   const addressOf = (port: number): string => addressText({ host, port });
   if (hostPortFrom(addressOf(peerPort)) === undefined) {
-    throw new CodedError('config_invalid', `${JSON.stringify(host)} is no host name or address`, {
-      hint: 'Name the host that others reach this machine by, without a port: --advertise n1.lan',
-    });
+    throw new CodedError(
+      'config_invalid',
+      `${JSON.stringify(host)} is not a host name or address`,
+      {
+        hint: 'Specify the host at which other nodes reach this machine, without a port: --advertise n1.lan',
+      },
+    );
   }
   if (isWildcardAddress(host)) {
-    throw new CodedError('config_invalid', `${host} is no address that others can dial`, {
-      hint: 'Name the host that others reach this machine by: --advertise n1.lan. A node whose host is a name listens on all addresses.',
-    });
+    throw new CodedError(
+      'config_invalid',
+      `${host} is not an address that other nodes can connect to`,
+      {
+        hint: 'Specify the host at which other nodes reach this machine: --advertise n1.lan. With a host name, the node listens on all addresses.',
+      },
+    );
   }
   const listen = listenHostOf(host);
   const peer = { host: listen, port: peerPort };
@@ -57,16 +67,16 @@ export const placesOf = (host: string, httpPort: number, peerPort: number): Plac
   };
 };
 
-// Whether a directory may be made or filled: only when there is nothing in it.
-
 /**
- * Names in a directory; none when there is no such directory. @throws CodedError `file_permissions`
+ * Lists a directory; a missing one counts as empty.
+ *
+ * @throws CodedError `file_permissions`, `already_exists`
  */
 export const namesIn = (root: string, files: FileSystem): readonly string[] => {
   const status = files.status(root);
   if (status === undefined) return [];
   if (status.kind !== 'directory') {
-    throw new CodedError('already_exists', `${root} is there and is not a directory`, {
+    throw new CodedError('already_exists', `${root} exists and is not a directory`, {
       hint: 'Choose another directory with --data DIR.',
     });
   }
@@ -75,16 +85,16 @@ export const namesIn = (root: string, files: FileSystem): readonly string[] => {
   } catch (cause) {
     if (systemErrorCode(cause) !== 'EACCES') throw cause;
     throw new CodedError('file_permissions', `${root} cannot be read by this user`, {
-      hint: 'Choose a directory of yours with --data DIR.',
+      hint: 'Choose a directory that you own with --data DIR.',
       cause,
     });
   }
 };
 
 /**
- * Asked before anybody else is: the directory of a node that stopped needs a start, no invitation.
+ * Call this before contacting the cluster: a stopped member needs a restart, not another join.
  *
- * @throws CodedError `already_exists` when the directory is a node's
+ * @throws CodedError `already_exists` if the directory already holds a node
  */
 export const requireNoNode = (root: string, files: FileSystem): void => {
   if (!namesIn(root, files).includes('node.yaml')) return;
@@ -93,7 +103,7 @@ export const requireNoNode = (root: string, files: FileSystem): void => {
   });
 };
 
-/** @throws CodedError `already_exists` unless the directory is free */
+/** @throws CodedError `already_exists` unless the directory is missing or empty */
 export const requireFreeDirectory = (root: string, files: FileSystem): void => {
   requireNoNode(root, files);
   if (namesIn(root, files).length === 0) return;

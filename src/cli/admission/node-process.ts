@@ -1,5 +1,5 @@
-// A node that a command starts and stays beside: `init --admit` and `join`. The node is a process
-// of its own, so that it never sees what the command holds (the CA's key, the token).
+// Starts and supervises the node of `init --admit` and `join`. The node runs in a separate process,
+// so it never sees the CA keys or the join token.
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import type { NodeDirectory } from '#cli/cluster/node-directory.ts';
 import { exitCodes } from '#cli/exit-code.ts';
@@ -12,17 +12,14 @@ import type { Places } from './node-location.ts';
 
 const stopGraceMs = 15_000;
 const lookEveryMs = 100;
-/**
- * A node that has not come so far by then is told as a failure; a full copy of the data is slow.
- */
+/** Generous, because a new member must first receive a full copy of the data. */
 const startMsMax = 120_000;
-/** A node that ends this often before it served will not start. */
+/** Startup has failed after this many early exits. */
 const earlyDeathsMax = 3;
 
-/** A node beside this command. */
 export type NodeBeside = SupervisedNode<WatchedNode>;
 
-/** Starts the node of a directory and keeps it running. */
+/** Starts the node and restarts it whenever it exits. */
 export const startBeside = (name: string, directory: NodeDirectory): NodeBeside =>
   superviseNode(
     { name, config: directory.config, log: directory.log },
@@ -35,9 +32,9 @@ export const startBeside = (name: string, directory: NodeDirectory): NodeBeside 
   );
 
 /**
- * Waits until the node says that it is so far; undefined when the command is asked to stop before.
+ * Polls the node until its status meets the condition. Resolves to undefined if interrupted.
  *
- * @throws CodedError `not_ready` when it does not start, with the place of the reason
+ * @throws CodedError `not_ready` if the node fails to start
  */
 export const untilNode = async (
   node: NodeBeside,
@@ -50,7 +47,7 @@ export const untilNode = async (
     const status = await statusOf(directory);
     if (status !== undefined && isSoFar(status)) return status;
     if (performance.now() > until || node.diedEarly >= earlyDeathsMax) {
-      throw new CodedError('not_ready', `node ${node.layout.name} does not start`, {
+      throw new CodedError('not_ready', `node ${node.layout.name} failed to start`, {
         hint: `The reason is at the end of ${directory.log}`,
       });
     }
@@ -73,22 +70,21 @@ const statusOf = async (directory: NodeDirectory): Promise<AdminStatus | undefin
   }
 };
 
-/** Stays until Ctrl-C, then stops the node. */
+/** Waits for SIGINT or SIGTERM, then stops the node. */
 export const stayBeside = async (node: NodeBeside, stop: StopRequest): Promise<void> => {
   await stop.asked;
   await stopBeside(node);
 };
 
-/** Stops the node. */
 export const stopBeside = async (node: NodeBeside): Promise<void> => {
   say('stopping');
   await node.stop(stopGraceMs);
 };
 
-// The end of every way to join: the node is started, and the command stays beside it.
 
 /**
- * Starts the node, says when it is a member with everything, stays; or only says how to start it.
+ * Starts a newly admitted node, reports when it has caught up, and supervises it until interrupted.
+ * With `noStart` it only prints the start command.
  */
 export const startMember = async (
   name: string,

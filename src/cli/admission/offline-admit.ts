@@ -1,6 +1,5 @@
-// `stockade admit --request`: lets a joining node in whose request was carried here, and writes the
-// file to carry back. Signs with the CA keys beside it, or takes certificates that were signed
-// elsewhere.
+// `stockade admit --request`: admits a node from a request file and writes the admission file for
+// it. Certificates are either issued with the local CA keys or supplied by the operator.
 
 import { join, resolve } from 'node:path';
 import { validateCsr } from '#certs-tool/pki/csr.ts';
@@ -39,15 +38,18 @@ import {
 import { certifiedHosts, namedHosts } from './certified-hosts.ts';
 import { confirmed, keyWordsOf } from './confirmation.ts';
 
-/** Where things are, and how it is signed. */
 export interface CarriedAdmittance {
-  /** The data directory of the node of this machine. */
+  /** The local node's data directory. */
   readonly data: string;
   readonly authority: string;
   readonly passphrase: Passphrase | undefined;
 }
 
-/** Lets one joining node in. @throws CodedError with what is wrong, or what the node refuses */
+/**
+ * Admits one node.
+ *
+ * @throws CodedError if the request is invalid or the cluster rejects it
+ */
 export const admitCarried = async (
   input: CommandInput,
   { data, authority, passphrase }: CarriedAdmittance,
@@ -64,7 +66,7 @@ export const admitCarried = async (
     if (cluster !== request.cluster) {
       throw new CodedError(
         'config_invalid',
-        `${path} is of cluster ${request.cluster}, this node is of ${cluster}`,
+        `${path} is for cluster ${request.cluster}, but this node belongs to ${cluster}`,
         {
           hint: `On the joining node: stockade join --prepare ${request.name} --cluster ${cluster}`,
         },
@@ -83,12 +85,17 @@ export const admitCarried = async (
     }
     const { name, storeId, peerAddress, apiUrl } = request;
     const given = await client.ask(adminAdmitOffline, {
-      ...{ name, storeId, peerAddress, apiUrl },
+      name,
+      storeId,
+      peerAddress,
+      apiUrl,
       peerCertificate: signed.peerCertificate,
       readReplica: input.on('read-replica'),
     });
     writeAdmission(out, request, signed, given);
-    say(`${name} is on record; carry ${out} to it (it holds the password hashes of the users)`);
+    say(
+      `${name} is admitted; copy ${out} to it securely (it holds the password hashes of the users)`,
+    );
     say(`there: stockade join --certificate ${name}.admission`);
     process.stdout.write(`${out}\n`);
     return exitCodes.done;
@@ -97,10 +104,10 @@ export const admitCarried = async (
   }
 };
 
-/** Makes certificates for a request whose key has this pin, or takes those that were made. */
+/** Returns the certificates for a request whose key has this pin. */
 type Sign = (request: CarriedRequest, keyPin: string) => SignedCertificates;
 
-/** Where certificates come from. @throws CodedError when nobody can be signed for now */
+/** @throws CodedError `config_invalid` if the CA is missing or being rotated */
 const signerFor = (input: CommandInput, path: string, passphrase: Passphrase | undefined): Sign => {
   if (input.given('certificates')) {
     const signed = certificatesIn(resolve(input.text('certificates')));
@@ -118,12 +125,12 @@ const signerFor = (input: CommandInput, path: string, passphrase: Passphrase | u
   };
 };
 
-/** Nothing is overwritten but what an earlier run made for the same joining node. */
+/** Only an earlier admission file for the same node may be overwritten. */
 const requireReplaceable = (out: string, { name, cluster }: CarriedRequest): void => {
   if (systemFiles.status(out) === undefined) return;
   const earlier = admissionIn(out);
   if (earlier?.name === name && earlier.cluster === cluster) return;
-  throw new CodedError('already_exists', `${out} is there already`, {
+  throw new CodedError('already_exists', `${out} already exists`, {
     hint: 'Name another file with --out FILE.',
   });
 };
@@ -136,7 +143,11 @@ const admissionIn = (path: string): CarriedAdmission | undefined => {
   }
 };
 
-/** The key that the request asks for. @throws CodedError when it asks for more than it may */
+/**
+ * The pin of the peer CSR's key.
+ *
+ * @throws CodedError `certificate_invalid`
+ */
 const requestedPin = (request: CarriedRequest): string => {
   const holder = { kind: 'node', name: nodeNameFrom(request.name) } as const;
   const verdict = validateCsr(request.peerRequest, holder, clusterIdFrom(request.cluster));
@@ -144,7 +155,7 @@ const requestedPin = (request: CarriedRequest): string => {
   throw new CodedError(
     'certificate_invalid',
     `the request of ${request.name} is refused (${verdict.reason}): ${verdict.why}`,
-    { hint: 'Whoever made it did not use this program, or it was changed on its way.' },
+    { hint: 'The request was not created by "stockade join", or was modified. Create it again.' },
   );
 };
 
@@ -156,7 +167,7 @@ const pinOf = (certificate: string): string => {
   }
 };
 
-/** What `stockade-certs sign` made elsewhere. */
+/** Reads the output of `stockade-certs sign`. */
 const certificatesIn = (directory: string): SignedCertificates => {
   const text = (file: string): string => readPublicText(join(directory, file), systemFiles);
   const signed = {

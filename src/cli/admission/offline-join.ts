@@ -1,6 +1,6 @@
-// `stockade join` without a network to the cluster: `--prepare` makes keys, disk identity and a
-// request file here, `--certificate` takes the file that came back. No key leaves this machine, and
-// what comes back is checked as an answer over the network is.
+// `stockade join` without a connection to the cluster. `--prepare` creates the keys, the store ID
+// and a request file. `--certificate` reads the admission file and validates it like an online join
+// response. No private key leaves this machine.
 
 import { join, resolve } from 'node:path';
 import { publicKeyFrom, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
@@ -39,7 +39,11 @@ const requestFile = (root: string, name: string): string => join(root, `${name}.
 
 const pinOf = ({ peerKey }: JoiningDirectory): string => publicKeyPinOf(publicKeyFrom(peerKey));
 
-/** Makes the directory and the request file. @throws CodedError `usage`, `already_exists` */
+/**
+ * Creates the directory and the request file.
+ *
+ * @throws CodedError `usage`, `already_exists`
+ */
 export const prepareCarried = async (
   input: CommandInput,
   effects: DirectoryEffects,
@@ -75,17 +79,17 @@ export const prepareCarried = async (
   put(join(joining.directory.certs, 'peer.csr'), requests.peerRequest);
   put(join(joining.directory.certs, 'https.csr'), requests.httpsRequest);
   say(`the words of this machine's key: ${keyWordsOf(pinOf(joining))}`);
-  say(`carry ${path} to a member; there: stockade admit --request ${name}.request`);
-  say('then carry what that made back; here: stockade join --certificate FILE');
+  say(`copy ${path} to a member and run there: stockade admit --request ${name}.request`);
+  say('then copy the admission file back and run here: stockade join --certificate FILE');
   process.stdout.write(`${path}\n`);
   return exitCodes.done;
 };
 
 /**
- * Takes the file that came back, and starts the node. The file holds the users' password hashes: it
- * is refused when others can read it.
+ * Installs the admission file and starts the node. The file contains password hashes, so it is
+ * rejected if other users can read it.
  *
- * @throws CodedError with what is wrong
+ * @throws CodedError `config_invalid`, `certificate_invalid`, `file_permissions`
  */
 export const joinCarried = async (
   input: CommandInput,
@@ -102,7 +106,7 @@ export const joinCarried = async (
   ]) {
     if (own === given) continue;
     throw new CodedError('config_invalid', `${path} is for ${what} ${given}, not for ${own}`, {
-      hint: `Carry the file that was made for ${request.name}, or name its directory with --data DIR.`,
+      hint: `Use the admission file for ${request.name}, or select the right directory with --data DIR.`,
     });
   }
   const joiningNode = { name: nodeNameFrom(request.name), cluster: clusterIdFrom(request.cluster) };
@@ -116,7 +120,7 @@ export const joinCarried = async (
     { ...admission, clusterRecord },
     effects,
   );
-  say(`${path} lets ${joiningNode.name} in; certificates and configuration are in ${root}`);
+  say(`${path} admits ${joiningNode.name}; certificates and configuration are in ${root}`);
   return startMember(joiningNode.name, joining.directory, joining.places, input.on('no-start'));
 };
 
@@ -125,13 +129,17 @@ interface Prepared extends JoiningDirectory {
   readonly places: Places;
 }
 
-/** What `--prepare` left. @throws CodedError `config_invalid` when it was not run here */
+/**
+ * Opens the result of `--prepare`.
+ *
+ * @throws CodedError `config_invalid` if there is none
+ */
 const openPrepared = (root: string, effects: DirectoryEffects): Prepared => {
   const { data, config } = nodeDirectory(root);
   const { files } = effects;
   const identityPath = join(data, identityFileName);
   if (files.status(identityPath) === undefined || files.status(config) !== undefined) {
-    throw new CodedError('config_invalid', `nothing waits for a certificate in ${root}`, {
+    throw new CodedError('config_invalid', `there is no pending join request in ${root}`, {
       hint: 'First, on this machine: stockade join --prepare NAME --cluster ID --advertise HOST; or name its directory with --data DIR.',
     });
   }
@@ -141,7 +149,7 @@ const openPrepared = (root: string, effects: DirectoryEffects): Prepared => {
   const peer = hostPortFrom(request.peerAddress);
   const api = hostPortFrom(request.apiUrl.slice('https://'.length));
   if (peer === undefined || api === undefined) {
-    throw new CodedError('config_invalid', `${path} names addresses that are none`, {
+    throw new CodedError('config_invalid', `${path} contains an invalid address`, {
       hint: 'Run `stockade join --prepare` again.',
     });
   }
@@ -149,7 +157,7 @@ const openPrepared = (root: string, effects: DirectoryEffects): Prepared => {
   return { ...openJoiningDirectory(root, identity, effects), request, places };
 };
 
-/** The cluster must have this very node on record, by name, disk and key, at these addresses. */
+/** The cluster record must match this node's name, store ID, key and addresses. */
 const requireMember = (path: string, record: Uint8Array, joining: Prepared): void => {
   const { request, store } = joining;
   const member = decodeClusterRecord(record).members.find(({ name }) => name === request.name);
@@ -161,9 +169,9 @@ const requireMember = (path: string, record: Uint8Array, joining: Prepared): voi
   if (right) return;
   throw new CodedError(
     'config_invalid',
-    `${path} is of a cluster that has not admitted this node`,
+    `${path} is from a cluster that has not admitted this node`,
     {
-      hint: `Its disk, key or addresses are not those of ${request.name} there: carry the newest ${request.name}.request to a member, and remove the former ${request.name} first.`,
+      hint: `The cluster has a different store ID, key or address for ${request.name}. Remove that member, then admit the newest ${request.name}.request.`,
     },
   );
 };

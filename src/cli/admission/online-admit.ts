@@ -1,6 +1,5 @@
-// The signer: opens grants at the node of this machine, prints the line for each joining node,
-// signs as they come, and ends when all are members or the time is up. It holds the CA's key; the
-// node asks it over the node's own socket.
+// Admission with join tokens. Registers grants with the local node, prints a join command for each
+// new node, and signs the CSRs that the local node forwards over its admin socket.
 
 import { randomBytes } from 'node:crypto';
 import type { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
@@ -32,9 +31,8 @@ import { confirmed } from './confirmation.ts';
 const seedBytes = 32;
 const lookEveryMs = 300;
 
-/** Whom to let in, and how. */
 export interface Admittance {
-  /** The data directory of the node of this machine. */
+  /** The local node's data directory. */
   readonly data: string;
   readonly authority: AuthorityDirectory;
   readonly names: readonly NodeName[];
@@ -42,17 +40,17 @@ export interface Admittance {
   readonly hosts: readonly string[];
   readonly readReplica: boolean;
   readonly ttlMs: number;
-  /** Asks the person at the terminal to compare words before each signature. */
+  /** Ask the operator to compare key fingerprints before signing. */
   readonly confirm: boolean;
-  /** Opens CA keys that are sealed. */
+  /** Decrypts the CA keys. */
   readonly passphrase: Passphrase | undefined;
   readonly stop: StopRequest;
 }
 
 /**
- * Resolves to the names that did not join in time: none when all did.
+ * Runs until all nodes have joined or the tokens expire. Resolves to the nodes that did not join.
  *
- * @throws CodedError what the node refused, `unreachable` when it does not run
+ * @throws CodedError the local node's error, or `unreachable` if it is not running
  */
 export const admitJoiningNodes = async (options: Admittance): Promise<readonly string[]> => {
   const { data, authority, names, passphrase } = options;
@@ -80,7 +78,7 @@ export const admitJoiningNodes = async (options: Admittance): Promise<readonly s
 
 const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, lookEveryMs));
 
-/** It votes, or will never have to, and this node hears it. */
+/** The member is reachable and has its final role, voter or read replica. */
 const isThere = ({ role, up }: AdminMember): boolean => up && role !== 'learner';
 
 const requireSameCluster = async (
@@ -91,12 +89,12 @@ const requireSameCluster = async (
   if (cluster === authority.cluster) return;
   throw new CodedError(
     'config_invalid',
-    `the authority in ${authority.path} is of cluster ${authority.cluster}, this node is of ${cluster}`,
+    `the authority in ${authority.path} belongs to cluster ${authority.cluster}, but this node belongs to ${cluster}`,
     { hint: "Name the authority directory of this node's cluster with --authority DIR." },
   );
 };
 
-/** Opens the grants and prints the lines; gives the moment when they end. */
+/** Registers the grants and prints the join commands. Resolves to their expiry time (epoch ms). */
 const openGrants = async (
   client: AdminClient,
   signer: Signer,
@@ -125,7 +123,7 @@ const openGrants = async (
   return expiresMs;
 };
 
-/** The line to the node, opened again when it was restarted. */
+/** Reconnects if the node has restarted. */
 const lineTo = async (
   client: AdminClient,
   signer: Signer,
@@ -155,7 +153,7 @@ const membersOf = async (client: AdminClient): Promise<readonly AdminMember[]> =
   }
 };
 
-/** Signs what the node asks for, one joining node after the other. */
+/** Serves the node's signing requests one at a time. */
 class Signer {
   readonly #options: Admittance;
   #turn: Promise<unknown> = Promise.resolve();
@@ -164,7 +162,6 @@ class Signer {
     this.#options = options;
   }
 
-  /** Answers over this line. */
   serve(client: AdminClient): void {
     client.channel.serve(signCertificates, (wanted, reply) => {
       this.#turn = this.#turn.then(async () => {
@@ -183,7 +180,7 @@ class Signer {
   async #sign(wanted: SignRequest, client: AdminClient): Promise<SignedCertificates> {
     const { names, authority, confirm, passphrase } = this.#options;
     if (!names.some((name) => name === wanted.name)) {
-      throw new CodedError('permission_denied', `nobody here signs for ${wanted.name}`);
+      throw new CodedError('permission_denied', `${wanted.name} is not being admitted by this command`);
     }
     const { members } = await client.ask(adminStatus, undefined);
     const hosts = certifiedHosts(wanted, { named: this.#options.hosts, wasReached: true, members });

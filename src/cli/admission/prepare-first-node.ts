@@ -1,6 +1,5 @@
-// Makes the directory of a cluster's first node: authorities, certificates, the first
-// administrator, configuration, and the cluster's first entry. Nothing is there before all of it
-// is.
+// Atomically creates the directory of a cluster's first node: CAs, certificates, the administrator,
+// the configuration and the initial membership.
 
 import { join } from 'node:path';
 import { trustText } from '#certs-tool/ca/directory.ts';
@@ -31,17 +30,18 @@ import type { Places } from './node-location.ts';
 
 const storeIdBytes = 16;
 
-/** What the first node and its cluster are to be. */
 export interface FirstNode {
   readonly name: NodeName;
   readonly places: Places;
   readonly foreignKeys: boolean;
-  /** Seals the CA keys; undefined: they are not sealed. */
+  /** Encrypts the CA keys, if given. */
   readonly passphrase: Passphrase | undefined;
 }
 
 /**
- * Makes `root` and gives the new cluster's id. @throws CodedError `file_permissions`, `disk_full`
+ * Creates `root` and returns the new cluster's ID.
+ *
+ * @throws CodedError `file_permissions`, `disk_full`
  */
 export const prepareFirstNode = (
   root: string,
@@ -52,7 +52,7 @@ export const prepareFirstNode = (
   makeWholeDirectory(root, effects, (temporary) => {
     cluster = fill(nodeDirectory(temporary), wanted, effects);
   });
-  invariant(cluster !== undefined, 'a directory that was made was filled');
+  invariant(cluster !== undefined, 'the directory was populated');
   return cluster;
 };
 
@@ -81,7 +81,7 @@ const fill = (
     return issueFor(holder, { ...wish, hosts }, authority, authorityMachine);
   };
   const writePair = (base: string, { certificate, key }: IssuedFor): void => {
-    invariant(key !== undefined, 'a certificate that was issued without a key of its own has one');
+    invariant(key !== undefined, 'a key is generated when no public key is supplied');
     write(`${base}.crt`, certificate, publicMode);
     write(`${base}.key`, key);
   };
@@ -119,7 +119,7 @@ const fill = (
   return cluster;
 };
 
-/** node.yaml of a node in a directory of its own. */
+/** The node.yaml that `init` and `join` write. */
 export const configText = (
   madeBy: string,
   name: NodeName,

@@ -1,4 +1,4 @@
-// `stockade backups`: which backups a store holds, the newest first.
+// `stockade backups`: lists the backups in a store, newest first.
 
 import { resolve } from 'node:path';
 import type { BackupStore } from '#backup/store/backup-store.ts';
@@ -17,7 +17,7 @@ export const storeOption: CommandOption = {
   kind: 'text',
   value: 'FILE',
   standard: '',
-  meaning: 'file that says where backups are (docs/BACKUPS.md)',
+  meaning: 'configuration file of the backup store (docs/BACKUPS.md)',
 };
 
 const heads = ['TAKEN', 'CLUSTER', 'ENTRY', 'BYTES', 'NAME'] as const;
@@ -43,7 +43,6 @@ const run = async (input: CommandInput): Promise<number> => {
   return exitCodes.done;
 };
 
-/** The command. */
 export const backupsCommand: Command = {
   name: 'backups',
   takesNoWords: true,
@@ -53,12 +52,16 @@ export const backupsCommand: Command = {
   takesSettings: false,
   options: [
     storeOption,
-    { name: 'json', kind: 'switch', value: '', standard: 'false', meaning: 'for programs' },
+    { name: 'json', kind: 'switch', value: '', standard: 'false', meaning: 'print JSON' },
   ],
   run,
 };
 
-/** Works with the store and closes it. @throws CodedError `config_invalid`, `store_failed` */
+/**
+ * Runs `work` with the store that `--store` describes, then closes it.
+ *
+ * @throws CodedError `config_invalid`, `store_failed`
+ */
 export const withStore = async <Value>(
   input: CommandInput,
   work: (store: BackupStore) => Promise<Value>,

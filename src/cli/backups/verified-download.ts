@@ -1,5 +1,4 @@
-// A backup on this machine, uncompressed and checked, in a directory of its own that is gone
-// afterwards.
+// Downloads, decompresses and verifies backups in a private temporary directory.
 
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
@@ -18,7 +17,7 @@ import { removeAll } from '#io/remove-all.ts';
 
 const gzipStart = Buffer.from([0x1f, 0x8b]);
 
-/** Whether a file is compressed; false for what cannot be read: whoever reads it says so. */
+/** False for a missing file, which the subsequent read reports. */
 const isGzipFile = (path: string): boolean => {
   if (path === '-' || systemFiles.status(resolve(path))?.kind !== 'file') return false;
   const file = systemFiles.open(resolve(path), 'read');
@@ -31,7 +30,9 @@ const isGzipFile = (path: string): boolean => {
 };
 
 /**
- * Works with a copy of a database file, uncompressed and sound. @throws CodedError `backup_invalid`
+ * Runs `work` on a decompressed, verified copy.
+ *
+ * @throws CodedError `backup_invalid`
  */
 const withUncompressed = <Value>(
   file: string,
@@ -43,13 +44,21 @@ const withUncompressed = <Value>(
     return work(path, content);
   });
 
-/** What a backup holds, compressed or not, as it lies there. @throws CodedError `backup_invalid` */
+/**
+ * The row count and content hash of a backup file, gzipped or not.
+ *
+ * @throws CodedError `backup_invalid`
+ */
 export const contentOfBackup = (file: string): Promise<Pick<FetchedContent, 'rows' | 'digest'>> =>
   isGzipFile(file)
     ? withUncompressed(file, (_path, content) => Promise.resolve(content))
     : Promise.resolve().then(() => contentInPlace(resolve(file)));
 
-/** Works with a backup out of a store. @throws CodedError `backup_invalid`, `not_found` */
+/**
+ * Runs `work` on a verified copy of a stored backup, by default the newest.
+ *
+ * @throws CodedError `backup_invalid`, `not_found`
+ */
 export const withFetched = <Value>(
   store: BackupStore,
   wanted: string | undefined,
@@ -60,7 +69,6 @@ export const withFetched = <Value>(
     return work(path, name);
   });
 
-// A place for one file that nobody else may read, gone when the work ends, fails or is interrupted.
 
 const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
@@ -70,9 +78,9 @@ const create = (directory: string): void => {
   } catch (cause) {
     throw new CodedError(
       'storage_failed',
-      `${directory} cannot be made: ${systemErrorCode(cause)}`,
+      `${directory} cannot be created: ${systemErrorCode(cause)}`,
       {
-        hint: 'Name a directory with room for the database in TMPDIR.',
+        hint: 'Set TMPDIR to a directory with enough space for the database.',
         cause,
       },
     );
@@ -80,10 +88,10 @@ const create = (directory: string): void => {
 };
 
 /**
- * Works with a path where nothing is yet, in a new directory of mode 0700. A signal removes the
- * directory and then acts as it would have.
+ * Runs `work` with an unused path in a new directory of mode 0700. The directory is removed
+ * afterwards, even if a signal terminates the process.
  *
- * @throws CodedError `storage_failed`, and what `work` throws
+ * @throws CodedError `storage_failed`, or the error of `work`
  */
 export const withTemporaryFile = async <Value>(
   work: (path: string) => Promise<Value>,

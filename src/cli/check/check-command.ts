@@ -1,5 +1,5 @@
-// `stockade check`: everything about this machine's node that can be known before it starts, and
-// the security posture of its configuration in one table. Changes nothing.
+// `stockade check`: validates the local node without starting or changing it, and summarizes its
+// security posture.
 
 import { createServer, isIP } from 'node:net';
 import { join } from 'node:path';
@@ -87,11 +87,10 @@ const textOf = (
   );
 };
 
-/** The command. */
 export const checkCommand: Command = {
   name: 'check',
   takesNoWords: true,
-  summary: 'everything that can be known before a node starts, and its security posture',
+  summary: 'validate a node before starting it, and show its security posture',
   usage: 'stockade check [--config node.yaml] [--json] [--SETTING VALUE ...]',
   example: 'stockade check --config /etc/stockade/node.yaml',
   takesSettings: true,
@@ -108,13 +107,10 @@ export const checkCommand: Command = {
   run,
 };
 
-// The security posture of a configuration as a table: what each door asks of whom, and what was
-// loosened. Says what is; it changes and refuses nothing.
 
-/** One row. */
 export interface PostureRow {
   readonly what: string;
-  /** `loosened`: weaker than what nobody configured. */
+  /** `loosened` means weaker than the default. */
   readonly state: 'strict' | 'loosened';
   readonly detail: string;
 }
@@ -130,7 +126,7 @@ const strict = (what: string, detail: string): PostureRow => ({ what, state: 'st
 const flag = (what: string, on: boolean, loosened: string): PostureRow =>
   on ? { what, state: 'loosened', detail: loosened } : strict(what, 'off');
 
-/** The table; `users` of the auth file, when it can be read. */
+/** `users` is undefined if the auth file could not be read. */
 export const postureOf = (
   config: NodeConfig,
   users: ReadonlyMap<string, FileUser> | undefined,
@@ -140,11 +136,11 @@ export const postureOf = (
   return [
     strict(
       'peer port',
-      `${reach(peer.listen)}: TLS 1.3 with a certificate of the peer CA, no other way`,
+      `${reach(peer.listen)}: TLS 1.3 with a certificate of the peer CA required`,
     ),
     strict(
       'join listener',
-      `${reach(join.listen)}: open only while a grant is; token and proof of key`,
+      `${reach(join.listen)}: open only during admission; requires a token and proof of key`,
     ),
     strict(
       'API',
@@ -152,11 +148,11 @@ export const postureOf = (
     ),
     strict(
       'client certificates',
-      http.clientCa === undefined ? 'not asked for' : 'of the client CA name a user; never a node',
+http.clientCa === undefined ? 'not requested' : 'issued by the client CA; identify users only',
     ),
     strict('admin socket', 'in the data directory, mode 0600: the owner of the directory only'),
     anonymous.length === 0
-      ? strict('without a user', '/readyz says one word')
+      ? strict('without a user', '/readyz only, without details')
       : {
           what: 'without a user',
           state: 'loosened',
@@ -169,6 +165,6 @@ export const postureOf = (
           state: 'loosened',
           detail: `http.allowOrigins: ${http.allowOrigins.join(', ')}`,
         },
-    flag('compat.statusCodes', compat.statusCodes, '401 for everything that is turned away'),
+    flag('compat.statusCodes', compat.statusCodes, '401 for every denied request'),
   ];
 };

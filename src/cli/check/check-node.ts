@@ -1,5 +1,5 @@
-// Everything about a node that can be known before it starts, one line each. The start itself
-// refuses what is wrong here; this only says all of it at once, and what will be wrong soon.
+// The checks of `stockade check`. Startup stops at the first problem; these report all problems at
+// once, and warn about certificates that expire soon.
 
 import { join } from 'node:path';
 import { anonymousPermissionsDefault, authFileFrom, type FileUser } from '#auth/auth-file.ts';
@@ -21,31 +21,29 @@ import { refuseWeakening } from '#server/environment.ts';
 import { refuseAuthorityKeys } from '#server/startup-checks.ts';
 import { ageOf, endsOfHttps, endsOfPeer, endText, type FileEnd } from '#tls/certificate-expiry.ts';
 
-/** One line: what was looked at and what came of it. */
+/** The result of one check. */
 export interface CheckLine {
   readonly what: string;
-  /** `soon`: it works today. */
+  /** `soon` is a warning: the node still works. */
   readonly state: 'ok' | 'soon' | 'wrong';
   readonly detail: string;
-  /** What to do; empty when nothing is. */
+  /** How to fix the problem, or empty. */
   readonly hint: string;
 }
 
-/** What the lines say, and what the posture is made of. */
 export interface Checked {
   readonly lines: readonly CheckLine[];
-  /** Undefined when the auth file is wrong. */
+  /** Undefined if the auth file is invalid. */
   readonly users: ReadonlyMap<string, FileUser> | undefined;
 }
 
-/** What the check is made with. */
 export interface CheckOptions {
   readonly config: NodeConfig;
   readonly effects: NodeEffects;
   readonly environment: Readonly<Record<string, string | undefined>>;
-  /** The node itself runs: its ports are taken, by itself. */
+  /** A running node occupies its own ports. */
   readonly isRunning: boolean;
-  /** Why nothing can listen there; undefined: it can. */
+  /** Resolves to the reason why the address cannot be bound, if any. */
   readonly portProblem: (address: Address) => Promise<string | undefined>;
 }
 
@@ -54,7 +52,7 @@ interface Looked<T> {
   readonly value: T | undefined;
 }
 
-/** Looks at one thing; what it throws is a line. */
+/** Runs one check and turns a CodedError into a failed result. */
 const lookAt = <T>(what: string, look: () => T, detailOf: (value: T) => string): Looked<T> => {
   try {
     const value = look();
@@ -94,7 +92,7 @@ const portLines = async ({
       if (isRunning) return { what, state: 'ok', detail: `${place}: this node runs`, hint: '' };
       const problem = await portProblem(address);
       if (problem === undefined) return { what, state: 'ok', detail: `${place} is free`, hint: '' };
-      const hint = 'Stop the program that has it, or set another address of this machine.';
+      const hint = 'Stop the program that uses the port, or configure another address.';
       return { what, state: 'wrong', detail: `${place}: ${problem}`, hint };
     }),
   );
@@ -115,7 +113,7 @@ const dataDirectory = (config: NodeConfig, { files }: NodeEffects): DirectoryIde
 const storeFileOf = ({ restore }: NodeConfig): string | undefined =>
   restore?.from.kind === 'store' ? restore.from.storeFile : undefined;
 
-/** Looks at everything; nothing is changed. */
+/** Runs all checks without changing anything. */
 export const checkNode = async (options: CheckOptions): Promise<Checked> => {
   const { config, effects, environment } = options;
   const { files, clock } = effects;
@@ -126,7 +124,7 @@ export const checkNode = async (options: CheckOptions): Promise<Checked> => {
     ({ name, cluster }) => `node ${name} of cluster ${cluster}`,
   );
   const identity = data.value;
-  // Under a node that runs the log changes while it is read.
+  // A running node would modify the log while it is being read.
   const stored =
     identity === undefined || options.isRunning
       ? []
@@ -193,14 +191,11 @@ export const checkNode = async (options: CheckOptions): Promise<Checked> => {
   };
 };
 
-// What a start would find on the disk of a node that does not run. The whole Raft log is read; of
-// the database only its beginning, so the two are not compared. Nothing is changed, and no
-// lock is taken.
 
-/** The smallest page of SQLite; a file has whole ones, whatever crash it has met. */
+/** SQLite's smallest page size. Even after a crash, a database consists of whole pages. */
 const sectorBytes = 512;
 
-/** Whether there is one that has anything in it. */
+/** Whether a non-empty database exists. */
 const isFilled = (dataDirectory: string, files: FileSystem): boolean => {
   if (!hasDatabase(dataDirectory, files)) return false;
   const { database } = currentDatabaseFiles(dataDirectory, files);
@@ -213,7 +208,7 @@ const isFilled = (dataDirectory: string, files: FileSystem): boolean => {
   } finally {
     file.close();
   }
-  throw new CodedError('storage_failed', `${database} is no database`, {
+  throw new CodedError('storage_failed', `${database} is not a database`, {
     hint: `It is damaged; ${damageAdvice}.`,
   });
 };
@@ -226,25 +221,26 @@ const storedText = (dataDirectory: string, files: FileSystem): string => {
   if (isFilled(dataDirectory, files)) return `${logText}; a database, which was not read`;
   if (log === undefined || log.terms.compactedIndex === 0) return `${logText}; no database yet`;
   throw new CodedError('storage_failed', `the database of ${dataDirectory} is missing or empty`, {
-    hint: `The log has no more all that it held; ${damageAdvice}.`,
+    hint: `The log has been compacted and cannot rebuild it; ${damageAdvice}.`,
   });
 };
 
 /**
- * What is stored, in words.
+ * Describes the data of a stopped node, without locking it. Reads the entire Raft log but only the
+ * header of the database, so the two are not compared.
  *
  * @throws CodedError `log_damaged`, `data_directory_foreign`, `storage_failed`
  */
 export const describeStored = (dataDirectory: string, files: FileSystem): string => {
   try {
-    // Fails on a file system that is read-only.
+    // Detects a read-only file system.
     files.open(join(dataDirectory, identityFileName), 'write').close();
     return storedText(dataDirectory, files);
   } catch (cause) {
     if (cause instanceof CodedError || systemErrorCode(cause) === undefined) throw cause;
     const why = cause instanceof Error ? cause.message : '';
     throw new CodedError('storage_failed', `${dataDirectory} cannot be used: ${why}`, {
-      hint: 'The node must be able to read and write there: look at the mount, the owner, the disk.',
+      hint: 'The node needs read and write access. Check the mount, the owner and the disk.',
       cause,
     });
   }

@@ -1,5 +1,5 @@
-// A client of the HTTPS API, as any other: one kept connection, the authority it was told, errors
-// in words. Large bodies go to and from the caller as streams.
+// The HTTPS API client of the commands. It reuses connections, streams large bodies and converts
+// failures to coded errors.
 
 import type { Agent as HttpAgent, IncomingMessage } from 'node:http';
 import { Agent, request as httpsRequest, type RequestOptions } from 'node:https';
@@ -10,30 +10,29 @@ import { CodedError, type ErrorCode, isErrorCode } from '#errors.ts';
 import { plainHttp } from '#io/plain-http.ts';
 import { type ServerPlace, serverPlaceFrom } from './connection-options.ts';
 
-/** An answer whose body is still to be read. */
+/** A response whose body has not been read yet. */
 export interface OpenAnswer {
   readonly status: number;
   readonly headers: Readonly<Record<string, string | readonly string[] | undefined>>;
   readonly body: Readable;
 }
 
-/** What is sent. */
 export interface Question {
   readonly method?: 'GET' | 'POST' | 'DELETE';
   readonly path: string;
   readonly body?: string | Readable;
   readonly type?: string;
-  /** How long the connection may be silent; 0: without limit. */
+  /** The idle timeout; 0 disables it. */
   readonly timeoutMs?: number;
 }
 
-/** Nothing moves for this long: the server is gone, or the statement runs too long. */
+/** The default idle timeout. */
 const silenceMsMax = 120_000;
 
-/** Errors of a server are short; the rest of what somebody else may send is not read. */
+/** Limits how much of an error response is read. */
 const errorBytesMax = 64 * 1024;
 
-/** Asks one server. Not for use after `close`. */
+/** A client for one server. Do not use it after `close`. */
 export class ApiClient {
   readonly place: ServerPlace;
   readonly #agent: Agent | HttpAgent;
@@ -52,7 +51,11 @@ export class ApiClient {
         : new plainHttp.Agent(kept);
   }
 
-  /** The answer, whatever its status. @throws CodedError `unreachable`, `certificate_invalid` */
+  /**
+   * Resolves for any status.
+   *
+   * @throws CodedError `unreachable`, `certificate_invalid`
+   */
   open({ method, path, body, type, timeoutMs = silenceMsMax }: Question): Promise<OpenAnswer> {
     const { url, authorization } = this.place;
     const options: RequestOptions = {
@@ -73,7 +76,7 @@ export class ApiClient {
         url.protocol === 'https:'
           ? httpsRequest(target, options, take)
           : plainHttp.request(target, options, take);
-      asked.on('timeout', () => asked.destroy(new Error('it has not answered in time')));
+      asked.on('timeout', () => asked.destroy(new Error('the request timed out')));
       asked.on('error', fail);
       if (typeof body === 'object') {
         body.on('error', (error) => asked.destroy(error));
@@ -82,7 +85,11 @@ export class ApiClient {
     });
   }
 
-  /** The text of a good answer. @throws CodedError what the server says otherwise */
+  /**
+   * The body of a 2xx response.
+   *
+   * @throws CodedError the server's error
+   */
   async ask(question: Question): Promise<string> {
     const answer = await this.openGood(question);
     const chunks: Buffer[] = [];
@@ -90,7 +97,11 @@ export class ApiClient {
     return Buffer.concat(chunks).toString('utf8');
   }
 
-  /** A good answer. @throws CodedError what the server says otherwise */
+  /**
+   * A 2xx response.
+   *
+   * @throws CodedError the server's error
+   */
   async openGood(question: Question): Promise<OpenAnswer> {
     const answer = await this.open(question);
     if (answer.status >= 200 && answer.status < 300) return answer;
@@ -127,11 +138,11 @@ const notReached = (url: URL, error: Error & { readonly code?: string }): CodedE
   certificateErrors.has(error.code ?? '')
     ? new CodedError(
         'certificate_invalid',
-        `the certificate of ${url.host} is not to be trusted: ${error.message}`,
-        { hint: 'Name its authority with --ca FILE; nothing was sent to it.', cause: error },
+        `the certificate of ${url.host} is not trusted: ${error.message}`,
+        { hint: 'Specify its CA with --ca FILE. No request was sent.', cause: error },
       )
     : new CodedError('unreachable', `${url.origin} cannot be reached: ${error.message}`, {
-        hint: 'Does the node run, and is this its address? See: stockade status',
+        hint: 'Check the address and that the node is running: stockade status',
         cause: error,
       });
 
@@ -148,19 +159,22 @@ const refusedBy = (status: number, text: string): CodedError => {
   try {
     said = (JSON.parse(text) as typeof said | null) ?? {};
   } catch {
-    // rqlite answers plain text.
+    // rqlite returns errors as plain text.
   }
   const code =
     typeof said.code === 'string' && isErrorCode(said.code) ? said.code : codeOfStatus(status);
   const message = typeof said.error === 'string' ? said.error : text.trim().slice(0, 500);
-  return new CodedError(code, message === '' ? `the server answers ${status}` : message, {
+  return new CodedError(code, message === '' ? `the server responded with status ${status}` : message, {
     ...(typeof said.hint === 'string' ? { hint: said.hint } : {}),
   });
 };
 
-// A client of the server that the options of a command name, for as long as the command works.
 
-/** Works with a client, closes it; the exit code of what is done. @throws CodedError */
+/**
+ * Runs `work` with a client for the connection options, and resolves to the exit code.
+ *
+ * @throws CodedError
+ */
 export const withClient = async (
   input: CommandInput,
   work: (client: ApiClient) => Promise<void>,

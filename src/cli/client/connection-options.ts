@@ -1,5 +1,5 @@
-// Which server a client command talks to and as whom: a URL, a `cluster.json`, or a directory that
-// `up`, `init` or `join` made. Reads what is named there and nothing else.
+// Resolves the server and credentials of a client command from a URL, a `cluster.json`, or a
+// directory created by `up`, `init` or `join`.
 import { join, resolve } from 'node:path';
 import { diskFiles } from '#certs-tool/system.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
@@ -11,13 +11,13 @@ import { parseYaml } from '#io/yaml-text.ts';
 /** A server and the credentials for it. */
 export interface ServerPlace {
   readonly url: URL;
-  /** PEM of the authority that signed its certificate; undefined: the machine's own authorities. */
+  /** The trusted CA in PEM format; undefined selects the default CAs. */
   readonly ca: string | undefined;
   /** Client certificate and key, PEM. */
   readonly certificate: { readonly cert: string; readonly key: string } | undefined;
-  /** Value of the Authorization header; undefined: none. */
+  /** The value of the Authorization header, if any. */
   readonly authorization: string | undefined;
-  /** Where the credentials came from, for whoever is refused with them. */
+  /** The hint to show if the server rejects these credentials. */
   readonly whose: string;
 }
 
@@ -29,22 +29,22 @@ const text = (name: string, value: string, meaning: string): CommandOption => ({
   meaning,
 });
 
-/** What every client command takes. */
+/** The options common to all client commands. */
 export const placeOptions: readonly CommandOption[] = [
   text(
     'server',
     'PLACE',
     'https://host:port, a cluster.json, or the directory of up, init or join',
   ),
-  text('ca', 'FILE', 'authority that signed the certificate of the server'),
-  text('user', 'NAME', 'who asks; the password is asked for unless a file has it'),
+  text('ca', 'FILE', 'CA certificate used to verify the server'),
+  text('user', 'NAME', 'user name; prompts for the password unless --password-file is given'),
   text('password-file', 'FILE', 'file with the password (mode 0600), - for standard input'),
   text('token-file', 'FILE', 'file with a bearer token (mode 0600), in place of a password'),
   text('certificate', 'FILE', 'client certificate, with --key, in place of a password'),
   text('key', 'FILE', 'key of the client certificate'),
 ];
 
-/** Where servers are looked for when none is named. */
+/** Searched when `--server` is not given. */
 const standardPlaces = ['./stockade-data', './stockade'] as const;
 
 interface Found {
@@ -57,7 +57,7 @@ interface Found {
 const exists = (path: string): boolean => diskFiles.stateOf(path) !== undefined;
 
 const noClusterFile = (path: string, cause?: unknown): CodedError =>
-  new CodedError('usage', `${path} is no cluster.json`, {
+  new CodedError('usage', `${path} is not a valid cluster.json`, {
     hint: 'Name the file that stockade up wrote, or give a URL.',
     cause,
   });
@@ -99,7 +99,7 @@ const inNodeDirectory = (root: string): Found => {
   const config = parseYaml(diskFiles.readText(directory.config)) as {
     http?: { listen?: unknown; advertise?: unknown };
   } | null;
-  // Where others are told the address that is listened on, it stands there once.
+  // http.advertise defaults to http.listen.
   const advertise = config?.http?.advertise ?? config?.http?.listen;
   if (typeof advertise !== 'string') {
     throw new CodedError(
@@ -129,9 +129,9 @@ const find = (place: string): Found => {
   if (exists(path) && path.endsWith('.json')) return inClusterFile(path);
   throw new CodedError(
     'usage',
-    `${place} is no server, no cluster.json and no directory of a node`,
+    `${place} is not a URL, a cluster.json or a node directory`,
     {
-      hint: 'A cluster.json is there while stockade up runs. Else give --server https://host:port.',
+      hint: 'cluster.json exists only while stockade up runs. Otherwise use --server https://host:port.',
     },
   );
 };
@@ -141,12 +141,16 @@ const standardPlace = (): string => {
     (directory) => exists(join(directory, 'cluster.json')) || exists(join(directory, 'node.yaml')),
   );
   if (place !== undefined) return place;
-  throw new CodedError('usage', 'no server is named, and none of this directory is found', {
+  throw new CodedError('usage', 'no server was specified, and none was found in this directory', {
     hint: 'Give --server https://host:port --ca FILE --user NAME, or run stockade up.',
   });
 };
 
-/** The password in a file, or typed. @throws CodedError `usage` when nobody is there to type */
+/**
+ * Reads the password file, or prompts.
+ *
+ * @throws CodedError `usage` if there is no terminal
+ */
 const passwordOf = async (user: string, file: string): Promise<string> => {
   if (file !== '') return secretFromFile(file === '-' ? file : resolve(file));
   if (canAsk()) {
@@ -164,7 +168,7 @@ const authorizationOf = async (input: CommandInput, found: Found): Promise<strin
   }
   const user = input.given('user') ? input.text('user') : found.user;
   if (user === '') return undefined;
-  // The administrator's file is the administrator's: nobody else is logged in with it.
+  // Never send the administrator's password for another user.
   const known = user === found.user ? found.passwordFile : '';
   const file = input.given('password-file') ? input.text('password-file') : known;
   const password = await passwordOf(user, file);
@@ -175,9 +179,9 @@ const whoseOf = (input: CommandInput, { user, passwordFile }: Found): string => 
   const own = ['user', 'password-file', 'token-file', 'certificate'].some((name) =>
     input.given(name),
   );
-  if (own) return 'See that user, password, token or certificate are right: stockade user list';
+  if (own) return 'Check the user name, password, token or certificate: stockade user list';
   if (user === '')
-    return 'Nobody was named: give --user NAME, and --password-file FILE in a script.';
+    return 'No user was specified: give --user NAME, and --password-file FILE in a script.';
   return `The password is the one in ${passwordFile}: if ${user} has a new one, write it there, or give --user and --password-file.`;
 };
 

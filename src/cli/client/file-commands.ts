@@ -1,5 +1,4 @@
-// `stockade backup`, `dump`, `restore`: a database to a file and back, over the API like any
-// client.
+// `stockade backup`, `dump` and `restore`: save and load the database through the HTTPS API.
 import { storeOption, withStore } from '#cli/backups/backups-command.ts';
 import { contentOfBackup, withFetched } from '#cli/backups/verified-download.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
@@ -15,7 +14,7 @@ const say = (text: string): void => {
 const fileOf = (input: CommandInput, example: string): string => {
   const [file, ...more] = input.words;
   if (file !== undefined && more.length === 0) return file;
-  throw new CodedError('usage', 'name the one file; - is the standard stream', {
+  throw new CodedError('usage', 'specify one file, or - for standard input or output', {
     hint: `For example: ${example}`,
   });
 };
@@ -30,7 +29,7 @@ export const backupCommand: Command = {
   takesSettings: false,
   options: [
     { name: 'gzip', kind: 'switch', value: '', standard: 'false', meaning: 'compress the file' },
-    { name: 'vacuum', kind: 'switch', value: '', standard: 'false', meaning: 'without free pages' },
+    { name: 'vacuum', kind: 'switch', value: '', standard: 'false', meaning: 'omit free pages' },
     ...placeOptions,
   ],
   run: (input) => {
@@ -44,7 +43,7 @@ export const backupCommand: Command = {
       await saveBackup(client, `/db/backup${query}`, file, say);
       if (file === '-') return;
       const { rows, digest } = await contentOfBackup(file);
-      say(`it opens and is sound: ${rows} rows, content hash ${digest}\n`);
+      say(`verified: ${rows} rows, content hash ${digest}\n`);
     });
   },
 };
@@ -75,7 +74,7 @@ const restore = async (input: CommandInput, client: ApiClient): Promise<void> =>
     const wanted = input.given('name') ? input.text('name') : undefined;
     await withStore(input, (store) =>
       withFetched(store, wanted, async (path, name) => {
-        say(`${name} is here, and sound\n`);
+        say(`${name} is downloaded and verified\n`);
         await loadFile(client, path, say);
         say(`${name} is loaded\n`);
       }),
@@ -88,7 +87,7 @@ const restore = async (input: CommandInput, client: ApiClient): Promise<void> =>
 };
 
 const restoreExample = 'stockade restore before-upgrade.sqlite --force';
-/** Loads a SQLite file, SQL text, or a backup out of a store. */
+/** Loads a SQLite file, SQL text, or a backup from a store. */
 export const restoreCommand: Command = {
   name: 'restore',
   summary: 'load a SQLite file (it replaces the database) or SQL text (it adds to it)',
@@ -101,7 +100,7 @@ export const restoreCommand: Command = {
       kind: 'switch',
       value: '',
       standard: 'false',
-      meaning: 'yes: what is in the database now may be replaced',
+      meaning: 'confirm that the current data may be replaced',
     },
     {
       name: 'replace',
@@ -116,7 +115,7 @@ export const restoreCommand: Command = {
       kind: 'text',
       value: 'NAME',
       standard: '',
-      meaning: 'which backup of the store; the newest when there is none',
+      meaning: 'the backup to take from the store (default: the newest)',
     },
     ...placeOptions,
   ],
@@ -127,7 +126,7 @@ export const restoreCommand: Command = {
         'already_exists',
         'a restore of a database file replaces what is in the database',
         {
-          hint: 'Save that first, under a name of its own (stockade backup before-restore.sqlite), then give --force.',
+          hint: 'Back up the current data first (stockade backup before-restore.sqlite), then give --force.',
         },
       );
     }

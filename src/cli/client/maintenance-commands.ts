@@ -1,5 +1,4 @@
-// `stockade snapshot` and `stockade reap`: what a node does with its disk by itself, done now. Over
-// the API like any client, at the node that is named.
+// `stockade snapshot`, `reap`, `queries` and `kill`: maintenance of one node through the HTTPS API.
 import { jsonOption } from '#cli/cluster/options.ts';
 import type { Command } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
@@ -7,26 +6,33 @@ import { tableText } from '#table.ts';
 import { type ApiClient, withClient } from './api-client.ts';
 import { placeOptions } from './connection-options.ts';
 
-/** Has a node make durable what it has applied; says what came of it. @throws CodedError */
+/**
+ * Requests a snapshot and describes the outcome.
+ *
+ * @throws CodedError
+ */
 export const takeSnapshot = async (client: ApiClient, trailing: number): Promise<string> => {
   const path = trailing === 0 ? '/snapshot' : `/snapshot?trailing_logs=${trailing}`;
   const { status, body } = await client.openGood({ method: 'POST', path });
   body.resume();
   const nothingNew = 204;
   return status === nothingNew
-    ? 'nothing was applied since the last one\n'
-    : 'what was applied is durable, and the log let go of it\n';
+    ? 'nothing was applied since the last snapshot\n'
+    : 'applied entries are durable, and the log is compacted\n';
 };
 
-/** Has a node remove what it has no use for; its answer. @throws CodedError */
+/**
+ * Removes a node's obsolete files and returns the response body.
+ *
+ * @throws CodedError
+ */
 export const reap = (client: ApiClient): Promise<string> =>
   client.ask({ method: 'POST', path: '/reap' });
 
-/** Makes what is applied durable and trims the log. */
 export const snapshotCommand: Command = {
   name: 'snapshot',
   takesNoWords: true,
-  summary: 'make what a node has applied durable now, and let its log go of it',
+  summary: 'make applied entries durable and compact the Raft log',
   usage: 'stockade snapshot [--trailing N] [--server PLACE] [OPTIONS]',
   example: 'stockade snapshot --trailing 1000',
   takesSettings: false,
@@ -38,7 +44,7 @@ export const snapshotCommand: Command = {
       standard: '0',
       min: 0,
       max: 1_000_000_000,
-      meaning: 'entries that stay in the log all the same',
+      meaning: 'number of applied entries to keep in the log',
     },
     ...placeOptions,
   ],
@@ -48,11 +54,10 @@ export const snapshotCommand: Command = {
     }),
 };
 
-/** Removes what a node has no use for. */
 export const reapCommand: Command = {
   name: 'reap',
   takesNoWords: true,
-  summary: 'let a node remove replaced databases and write its WAL back now',
+  summary: 'remove replaced databases and checkpoint the WAL',
   usage: 'stockade reap [--server PLACE] [OPTIONS]',
   example: 'stockade reap --server https://10.0.0.1:4001 --ca client-ca.crt --user admin',
   takesSettings: false,
@@ -63,10 +68,8 @@ export const reapCommand: Command = {
     }),
 };
 
-// `stockade queries` and `stockade kill`: what a node has under way, and the end of one of it, over
-// the API like any client.
 
-/** As the server lists them. */
+/** An element of the response to GET /queries. */
 interface Running {
   readonly id: string;
   readonly user: string;
@@ -93,16 +96,16 @@ const isRunning = (value: unknown): value is Running => {
 const runningFrom = (text: string): readonly Running[] => {
   const { queries } = JSON.parse(text) as { readonly queries?: unknown };
   if (Array.isArray(queries) && queries.every(isRunning)) return queries;
-  throw new CodedError('bad_request', 'this is no list of requests', {
-    hint: 'Is there a Stockade of this version at this address?',
+  throw new CodedError('bad_request', 'the response is not a list of requests', {
+    hint: 'Check that this address belongs to a Stockade node of the same version.',
   });
 };
 
-/** Texts come from other users: what a terminal would obey is not shown to it. */
+/** Removes control characters, because the SQL comes from other users. */
 const shown = (text: string): string => text.replaceAll(/\p{Cc}/gu, ' ');
 
 const tableOf = (running: readonly Running[]): string => {
-  if (running.length === 0) return 'nothing is under way\n';
+  if (running.length === 0) return 'no requests are running\n';
   const rows = [
     ['id', 'user', 'from', 'state', 'seconds', 'statements', 'text'],
     ...running.map(({ id, user, address, state, ms, statements, text }) => [
@@ -112,11 +115,10 @@ const tableOf = (running: readonly Running[]): string => {
   return tableText(rows);
 };
 
-/** What is under way. */
 export const queriesCommand: Command = {
   name: 'queries',
   takesNoWords: true,
-  summary: 'the requests for data that a node has under way, the longest first',
+  summary: 'list the running requests of a node, longest-running first',
   usage: 'stockade queries [--json] [--server PLACE] [OPTIONS]',
   example: 'stockade queries --server https://n2.example:4001 --ca client-ca.crt --user ada',
   takesSettings: false,
@@ -130,10 +132,9 @@ export const queriesCommand: Command = {
 
 const killExample = 'stockade kill 9f86d081884c-7d';
 
-/** The end of one. */
 export const killCommand: Command = {
   name: 'kill',
-  summary: 'end a request for data that a node has under way, by its id',
+  summary: 'cancel a running request by its ID',
   usage: 'stockade kill ID [--server PLACE] [OPTIONS]',
   example: killExample,
   takesSettings: false,
@@ -141,13 +142,13 @@ export const killCommand: Command = {
   run: (input) => {
     const [id, ...more] = input.words;
     if (id === undefined || id === '' || more.length > 0) {
-      throw new CodedError('usage', 'name the one request', {
+      throw new CodedError('usage', 'specify exactly one request ID', {
         hint: `For example: ${killExample}`,
       });
     }
     return withClient(input, async (client) => {
       await client.ask({ method: 'DELETE', path: `/queries/${encodeURIComponent(id)}` });
-      process.stdout.write(`${id} is ended: nothing of it is applied\n`);
+      process.stdout.write(`${id} is cancelled; no changes were applied\n`);
     });
   },
 };

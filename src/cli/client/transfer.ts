@@ -1,5 +1,4 @@
-// Backups of a server to files, and files to a server: progress for what takes longer than a
-// second, one sentence at the end.
+// Streams backups from and to a server, with progress reports.
 
 import { resolve } from 'node:path';
 import { Readable } from 'node:stream';
@@ -10,16 +9,14 @@ import { openStream, saveStream } from '#io/file-streams.ts';
 import { systemErrorCode, systemFiles } from '#io/file-system.ts';
 import type { ApiClient } from './api-client.ts';
 
-/** Progress is told this often. */
 const progressMs = 1000;
 
 const mib = 1024 * 1024;
 
-/** Bytes for a person. */
 const bytesText = (bytes: number): string =>
   bytes < mib ? `${bytes} bytes` : `${(bytes / mib).toFixed(1)} MiB`;
 
-/** An error of the operating system about `path` as a coded one; any other as it is. */
+/** Converts a system error about `path` to a CodedError. Other errors are returned unchanged. */
 const fileError = (path: string, error: unknown): unknown =>
   systemErrorCode(error) === undefined || error instanceof CodedError
     ? error
@@ -28,7 +25,11 @@ const fileError = (path: string, error: unknown): unknown =>
         cause: error,
       });
 
-/** Saves what `path` of the API gives. @throws CodedError; nothing is left over then */
+/**
+ * Downloads the API path `path` to `file`.
+ *
+ * @throws CodedError, leaving no partial file
+ */
 export const saveBackup = async (
   client: ApiClient,
   path: string,
@@ -38,7 +39,7 @@ export const saveBackup = async (
   const answer = await client.openGood({ path });
   if (file === '-') {
     await pipeline(answer.body, process.stdout, { end: false }).catch((error: unknown) => {
-      // Whoever read it has seen enough.
+      // The reader closed the pipe, as `head` does.
       if (systemErrorCode(error) !== 'EPIPE') throw fileError('the backup', error);
     });
     return;
@@ -58,12 +59,12 @@ export const saveBackup = async (
   say(`${bytesText(saved)} saved to ${target}\n`);
 };
 
-/** Longest part of a server's words that stands in an error. */
+/** Limits the server's message when it is quoted in an error. */
 const saidCharactersMax = 500;
 
-/** What went wrong in a load that was taken: the request as a whole, or its first bad statement. */
+/** The error in a 2xx load response: that of the request, or of its first failed statement. */
 const failureIn = (answer: string): string | undefined => {
-  // The answer to a database file may be empty.
+  // The response to a database file may be empty.
   if (!answer.trim().startsWith('{')) return undefined;
   const { error, results = [] } = JSON.parse(answer) as {
     readonly error?: string;
@@ -84,7 +85,7 @@ const openInput = async (file: string): Promise<{ stream: Readable; bytes: numbe
 };
 
 const unusableInput = (message: string): CodedError =>
-  new CodedError('backup_invalid', message, { hint: 'Nothing was changed. Take another file.' });
+  new CodedError('backup_invalid', message, { hint: 'Nothing was changed. Choose another file.' });
 
 /**
  * Sends a database file or SQL text, gzipped or not, to `/db/load`; `-` is standard input.
@@ -133,7 +134,7 @@ export const loadFile = async (
   }
   const failure = failureIn(response)?.slice(0, saidCharactersMax);
   if (failure === undefined) return;
-  throw new CodedError('bad_request', `not loaded in whole: ${failure}`, {
+  throw new CodedError('bad_request', `the load did not complete: ${failure}`, {
     hint: 'SQL text adds to the database. To replace the database with a dump: stockade restore FILE --force --replace',
   });
 };

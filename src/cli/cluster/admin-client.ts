@@ -1,4 +1,4 @@
-// A command's line to the node of this machine: its own socket in the data directory.
+// A client for the admin socket in the local node's data directory.
 
 import { connect } from 'node:net';
 import { join, relative, resolve } from 'node:path';
@@ -11,23 +11,25 @@ import { type AdminReply, adminFrameBytesMax, adminSocketName } from '#server/ad
 import { nodeDirectory } from './node-directory.ts';
 import { typedName } from './options.ts';
 
-/** An open line. */
 export interface AdminClient {
   readonly channel: Channel;
-  /** Resolves when the node ends the line, or `close` was called. */
+  /** Resolves when either side closes the connection. */
   readonly closed: Promise<void>;
-  /** @throws CodedError what the node refused, `unreachable` when it is gone */
+  /** @throws CodedError the node's error, or `unreachable` if the connection is lost */
   ask<Request, Value>(method: Method<Request, AdminReply<Value>>, request: Request): Promise<Value>;
   close(): void;
 }
 
 const notRunning = (directory: string, cause: unknown): CodedError =>
-  new CodedError('unreachable', `the node of ${directory} does not run`, {
+  new CodedError('unreachable', `the node of ${directory} is not running`, {
     cause,
     hint: `Start it (stockade run --config ...), or name its directory with --data DIR.`,
   });
 
-/** @throws CodedError `unreachable` when no node runs there, `file_permissions` for others */
+/**
+ * @throws CodedError `unreachable` if the node is not running, `file_permissions` if another user
+ *   owns it
+ */
 export const openAdminClient = (dataDirectory: string): Promise<AdminClient> =>
   new Promise((resolve, reject) => {
     const path = join(dataDirectory, adminSocketName);
@@ -36,7 +38,7 @@ export const openAdminClient = (dataDirectory: string): Promise<AdminClient> =>
     socket.once('error', (error) => {
       reject(
         systemErrorCode(error) === 'EACCES'
-          ? new CodedError('file_permissions', `${path} is another user's`, {
+          ? new CodedError('file_permissions', `${path} belongs to another user`, {
               hint: 'Run this as the user who runs the node.',
             })
           : notRunning(dataDirectory, error),
@@ -77,9 +79,12 @@ const ask = async <Request, Value>(
 
 const isErrorCode = (code: string): code is ErrorCode => Object.hasOwn(errorMeanings, code);
 
-// One question to the node of this machine, over its own socket.
 
-/** Asks the node of `--data`. @throws CodedError what it refused, `unreachable` */
+/**
+ * Sends one request to the node of `--data`.
+ *
+ * @throws CodedError the node's error, or `unreachable`
+ */
 export const askNode = async <Request, Value>(
   input: CommandInput,
   method: Method<Request, AdminReply<Value>>,
@@ -93,11 +98,15 @@ export const askNode = async <Request, Value>(
   }
 };
 
-/** The one name among the words. @throws CodedError `usage` */
+/**
+ * The command's only argument, a node name.
+ *
+ * @throws CodedError `usage`
+ */
 export const oneNameOf = (input: CommandInput, what: string, example: string): NodeName => {
   const [word, ...more] = input.words;
   if (word !== undefined && more.length === 0) return typedName(word);
-  throw new CodedError('usage', `name the one member to ${what}`, {
+  throw new CodedError('usage', `specify one member to ${what}`, {
     hint: `For example: ${example}`,
   });
 };

@@ -1,5 +1,5 @@
-// `stockade deny`: shuts out a node or one certificate, at once and until it is lifted. Asks the
-// node of this machine, which takes over the leadership if it has to; no CA key is needed.
+// `stockade deny`: blocks a node or a certificate immediately. The local node takes over leadership
+// if necessary. No CA key is needed.
 
 import { X509Certificate } from 'node:crypto';
 import { resolve } from 'node:path';
@@ -17,7 +17,7 @@ import { openAdminClient } from './admin-client.ts';
 import { nodeDirectory } from './node-directory.ts';
 import { dataOption, typedName } from './options.ts';
 
-/** Bytes of a reason: it is in every configuration entry from then on. */
+/** Kept small, because every later configuration entry repeats the reason. */
 const reasonBytesMax = 200;
 
 type Deniable = AdminDeny['deny'][number];
@@ -71,10 +71,10 @@ const certificateOf = (input: CommandInput, data: string): readonly Deniable[] =
   }
 };
 
-/** Denying what shuts out nobody would only look like safety. */
+/** Rejects certificates that cannot authenticate here: denying them would give false assurance. */
 const deniableOf = (certificate: X509Certificate, path: string, cluster: ClusterId): Deniable => {
   const refused = (what: string, hint: string): CodedError =>
-    new CodedError('certificate_invalid', `${path} ${what}: denying it would shut out nobody`, {
+    new CodedError('certificate_invalid', `${path} ${what}: denying it would have no effect`, {
       hint,
     });
   const identity = certificateIdentityOf(certificate, [purpose.clientAuth]);
@@ -89,7 +89,7 @@ const deniableOf = (certificate: X509Certificate, path: string, cluster: Cluster
   }
   if (identity.cluster !== cluster) {
     throw refused(
-      `is of another cluster, ${identity.cluster}`,
+      `belongs to another cluster, ${identity.cluster}`,
       `This one is ${cluster}; see \`stockade-certs inspect\`.`,
     );
   }
@@ -108,16 +108,15 @@ const nameOf = ({ name, serial }: Deniable): string =>
 
 const doneLine = (what: Deniable, lifted: boolean): string =>
   lifted
-    ? `${nameOf(what)} is denied no longer`
-    : `${nameOf(what)} is denied: its connections are cut and none is taken until \`stockade deny --lift\``;
+    ? `${nameOf(what)} is no longer denied`
+    : `${nameOf(what)} is denied: its connections are closed and refused until \`stockade deny --lift\``;
 
 const lineOf = (denial: DeniedRecord): string =>
   [nameOf(denial), new Date(denial.deniedMs).toISOString(), denial.reason].join('  ').trimEnd();
 
-/** The command. */
 export const denyCommand: Command = {
   name: 'deny',
-  summary: 'shut out a node or a certificate at once, until it is lifted',
+  summary: 'block a node or a certificate immediately',
   usage:
     'stockade deny NAME...|--serial HEX|--certificate FILE [--reason TEXT] [--lift] [--data DIR]',
   example: 'stockade deny n3 --reason "disk stolen"',
@@ -135,23 +134,23 @@ export const denyCommand: Command = {
       kind: 'text',
       value: 'FILE',
       standard: '',
-      meaning: 'the certificate itself: its serial number and the authority that signed it',
+      meaning: 'a certificate file, identified by serial number and issuer',
     },
     {
       name: 'reason',
       kind: 'text',
       value: 'TEXT',
       standard: '',
-      meaning: 'kept in the list and told to whoever is turned away',
+      meaning: 'recorded in the deny list and reported to the denied party',
     },
     {
       name: 'lift',
       kind: 'switch',
       value: '',
       standard: 'false',
-      meaning: 'let in again what was denied',
+      meaning: 'remove the entry from the deny list',
     },
-    { name: 'list', kind: 'switch', value: '', standard: 'false', meaning: 'show what is denied' },
+    { name: 'list', kind: 'switch', value: '', standard: 'false', meaning: 'show the deny list' },
     dataOption,
   ],
   run,

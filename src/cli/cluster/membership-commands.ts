@@ -1,5 +1,5 @@
-// `stockade promote`: makes a read replica a voter. Asks the node of this machine, which takes over
-// the leadership if it has to.
+// `stockade promote`, `transfer` and `remove`. They use the admin socket of the local node, which
+// takes over leadership if a membership change requires it.
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError } from '#errors.ts';
@@ -10,11 +10,10 @@ import { dataOption, typedName } from './options.ts';
 const promote = async (input: CommandInput): Promise<number> => {
   const name = oneNameOf(input, 'promote', promoteCommand.example);
   await askNode(input, adminPromote, { name });
-  process.stdout.write(`${name} votes from now on\n`);
+  process.stdout.write(`${name} is now a voter\n`);
   return exitCodes.done;
 };
 
-/** The command. */
 export const promoteCommand: Command = {
   name: 'promote',
   summary: 'make a read replica a voter; run it on a voter',
@@ -25,12 +24,11 @@ export const promoteCommand: Command = {
   run: promote,
 };
 
-// `stockade transfer`: gives the leadership to another voter, from whichever member it is asked at.
 
 const transfer = async (input: CommandInput): Promise<number> => {
   const [word, ...more] = input.words;
   if (more.length > 0) {
-    throw new CodedError('usage', 'name one voter, or none', {
+    throw new CodedError('usage', 'specify at most one voter', {
       hint: `For example: ${transferCommand.example}`,
     });
   }
@@ -40,10 +38,9 @@ const transfer = async (input: CommandInput): Promise<number> => {
   return exitCodes.done;
 };
 
-/** The command. */
 export const transferCommand: Command = {
   name: 'transfer',
-  summary: 'give the leadership to another voter',
+  summary: 'transfer leadership to another voter',
   usage: 'stockade transfer [NAME] [--data DIR]',
   example: 'stockade transfer n2',
   takesSettings: false,
@@ -51,22 +48,19 @@ export const transferCommand: Command = {
   run: transfer,
 };
 
-// `stockade remove`: removes a member for good. Asks the node of this machine, which takes over the
-// leadership if it has to.
 
 const remove = async (input: CommandInput): Promise<number> => {
   const name = oneNameOf(input, 'remove', removeCommand.example);
   await askNode(input, adminRemove, { name });
   process.stdout.write(
-    `${name} is removed: its votes do not count and its key is refused for good\n`,
+    `${name} is removed: its votes do not count and its key is refused permanently\n`,
   );
   return exitCodes.done;
 };
 
-/** The command. */
 export const removeCommand: Command = {
   name: 'remove',
-  summary: 'remove a member for good; run it on another member',
+  summary: 'remove a member permanently; run it on another member',
   usage: 'stockade remove NAME [--data DIR]',
   example: 'stockade remove n3',
   takesSettings: false,

@@ -1,7 +1,7 @@
-// Where things are in the directory that `stockade init` and `stockade join` make for one node.
+// The layout of the directory that `stockade init` and `stockade join` create.
 import { join } from 'node:path';
 
-/** Paths of one node. Those of the authorities and of the administrator are on the first only. */
+/** The authority and administrator files exist only on the first node. */
 export interface NodeDirectory {
   readonly root: string;
   readonly config: string;
@@ -15,10 +15,9 @@ export interface NodeDirectory {
   readonly adminKey: string;
 }
 
-/** The directory a command works on unless told otherwise. */
+/** The default of `--data`. */
 export const standardDirectory = './stockade';
 
-/** The paths in `root`. */
 export const nodeDirectory = (root: string): NodeDirectory => ({
   root,
   config: join(root, 'node.yaml'),

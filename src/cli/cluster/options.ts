@@ -1,4 +1,4 @@
-// Options that several of the cluster's commands share.
+// Options and argument parsers shared by the cluster and admission commands.
 import type { CommandOption } from '#cli/command.ts';
 import { durationMsOf } from '#duration.ts';
 import { CodedError } from '#errors.ts';
@@ -15,7 +15,6 @@ const port = (name: string, standard: string, meaning: string): CommandOption =>
   meaning,
 });
 
-/** The directory of this machine's node. */
 export const dataOption: CommandOption = {
   name: 'data',
   kind: 'text',
@@ -24,54 +23,51 @@ export const dataOption: CommandOption = {
   meaning: "the directory of this machine's node",
 };
 
-/** Ports of a new node. */
 export const httpPortOption = port('http-port', '4001', 'port of the HTTPS API');
-/** Where other nodes connect. */
 export const peerPortOption = port(
   'peer-port',
   '4002',
-  'port of the other nodes; joining nodes use the one behind it',
+  'port for other nodes; the join listener uses the next port',
 );
 
-/** How long tokens live. */
 export const ttlOption: CommandOption = {
   name: 'ttl',
   kind: 'text',
   value: 'TIME',
   standard: '15m',
-  meaning: 'how long the join lines work, at most 60m',
+  meaning: 'lifetime of the join tokens, at most 60m',
 };
 
-/** Whether a person compares words. */
 export const confirmOption: CommandOption = {
   name: 'confirm',
   kind: 'switch',
   value: '',
   standard: 'false',
-  meaning: 'ask before each signature, showing six words that the new machine shows too',
+  meaning: 'confirm the six-word key fingerprint of each node before signing',
 };
 
-/** For programs. */
 export const jsonOption: CommandOption = {
   name: 'json',
   kind: 'switch',
   value: '',
   standard: 'false',
-  meaning: 'JSON instead of a table',
+  meaning: 'print JSON',
 };
 
-/** Again and again. */
 export const watchOption: CommandOption = {
   name: 'watch',
   kind: 'switch',
   value: '',
   standard: 'false',
-  meaning: 'show it again every second, until Ctrl-C',
+  meaning: 'refresh every second until Ctrl-C',
 };
 
-// Node names that somebody types: a wrong one is wrong usage, not a bad configuration.
 
-/** @throws CodedError `usage` with the rule when the word is not a node name */
+/**
+ * Parses a node name argument.
+ *
+ * @throws CodedError `usage`
+ */
 export const typedName = (word: string): NodeName => {
   try {
     return nodeNameFrom(word);
@@ -81,9 +77,12 @@ export const typedName = (word: string): NodeName => {
   }
 };
 
-// Command-line options that take a duration.
 
-/** Milliseconds within the bounds. @throws CodedError `usage` */
+/**
+ * Parses a duration option into milliseconds and checks its range.
+ *
+ * @throws CodedError `usage`
+ */
 export const durationMsFrom = (
   option: string,
   text: string,

@@ -1,5 +1,4 @@
-// `stockade status`, `nodes` and `ready`: what the node of this machine says of itself and of the
-// cluster; a table for people, JSON for programs, once or again and again.
+// `stockade status`, `nodes` and `ready`: the local node's view of itself and of the cluster.
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { hasNoReader, type StopRequest, stopRequest } from '#cli/process-io.ts';
@@ -9,9 +8,8 @@ import { tableText } from '#table.ts';
 import { askNode } from './admin-client.ts';
 import { dataOption, jsonOption, watchOption } from './options.ts';
 
-/** Between two looks of `--watch`. */
 const watchEveryMs = 1000;
-/** From the top left corner; what stands below the new text is wiped. */
+/** ANSI escape sequences for redrawing the screen. */
 const homeCode = '\u001b[H';
 const clearCode = '\u001b[2J';
 const wipeBelowCode = '\u001b[J';
@@ -32,7 +30,7 @@ const runWith =
 const render = (status: AdminStatus, input: CommandInput, { text, json }: Shown): string =>
   input.on('json') ? `${JSON.stringify(json(status))}\n` : text(status);
 
-/** Until Ctrl-C, or until nobody reads it; a node that is away for a while is waited for. */
+/** Runs until Ctrl-C or until standard output is closed, even if the node restarts. */
 const watch = async (input: CommandInput, shown: Shown): Promise<number> => {
   const stop = stopRequest();
   const screen = process.stdout.isTTY && !input.on('json');
@@ -66,11 +64,10 @@ const pauseUnless = async (stop: StopRequest): Promise<void> => {
 
 const options = [jsonOption, watchOption, dataOption];
 
-/** What a node says of itself and of the cluster. */
 export const statusCommand: Command = {
   name: 'status',
   takesNoWords: true,
-  summary: 'how the node of this machine and its cluster stand',
+  summary: 'show the status of the local node and its cluster',
   usage: 'stockade status [--watch] [--json] [--data DIR]',
   example: 'stockade status --watch',
   takesSettings: false,
@@ -78,11 +75,10 @@ export const statusCommand: Command = {
   run: runWith({ text: statusText, json: (status) => status }),
 };
 
-/** The members only. */
 export const nodesCommand: Command = {
   name: 'nodes',
   takesNoWords: true,
-  summary: 'the members of the cluster: who votes, who is up, who leads',
+  summary: 'list the members with their roles and states',
   usage: 'stockade nodes [--watch] [--json] [--data DIR]',
   example: 'stockade nodes --json',
   takesSettings: false,
@@ -94,11 +90,10 @@ export const nodesCommand: Command = {
   }),
 };
 
-/** Whether the node serves, for scripts: the exit code says it. */
 export const readyCommand: Command = {
   name: 'ready',
   takesNoWords: true,
-  summary: 'whether the node of this machine serves (exit code 0)',
+  summary: 'exit with code 0 if the local node is ready',
   usage: 'stockade ready [--json] [--data DIR]',
   example: 'stockade ready && echo serving',
   takesSettings: false,
@@ -111,14 +106,13 @@ export const readyCommand: Command = {
       throw new CodedError('not_ready', `${name} does not serve yet`, {
         hint:
           alarms?.[0] ??
-          (leader === '' ? 'No node leads: see stockade nodes.' : 'It is catching up.'),
+          (leader === '' ? 'There is no leader: see stockade nodes.' : 'It is catching up.'),
       });
     }
     return ready ? exitCodes.done : exitCodes.unreachable;
   },
 };
 
-// How a node and its cluster stand, as people read it.
 
 const heads = ['NAME', 'ROLE', 'STATE', 'BEHIND', 'PEER', 'API'] as const;
 
@@ -136,7 +130,7 @@ const secondsText = (ms: number): string => {
   return minutes < 120 ? `${minutes}m` : `${Math.round(minutes / 60)}h`;
 };
 
-/** The members as one node sees them. How far they are behind only the leader knows. */
+/** The member table. Only the leader knows the replication lag. */
 export const nodesText = ({ members, leader }: AdminStatus): string =>
   tableText([
     heads,
@@ -150,7 +144,6 @@ export const nodesText = ({ members, leader }: AdminStatus): string =>
     ]),
   ]);
 
-/** What a node says of itself. */
 export const statusText = (status: AdminStatus): string => {
   const { name, role, voter, ready, leader, appliedIndex, commitIndex } = status;
   const behind = commitIndex - appliedIndex;

@@ -1,4 +1,4 @@
-// The shell's own commands: a table of names, words and work, from which `.help` is made.
+// The shell's dot commands. `.help` and tab completion are generated from the table below.
 
 import { resolve } from 'node:path';
 import { reap, takeSnapshot } from '#cli/client/maintenance-commands.ts';
@@ -12,7 +12,6 @@ import { modes, safeText } from './render.ts';
 import { scriptLines } from './script.ts';
 import { levels, type RunCommand, type Session } from './session.ts';
 
-/** One command. */
 interface DotCommand {
   readonly name: string;
   readonly words: string;
@@ -21,7 +20,7 @@ interface DotCommand {
 }
 
 const wrong = (name: string, words: string): CodedError =>
-  new CodedError('usage', `that is not how ${name} is used`, { hint: `usage: ${name} ${words}` });
+new CodedError('usage', `invalid arguments for ${name}`, { hint: `usage: ${name} ${words}` });
 
 const one = (words: readonly string[], name: string, usage: string): string => {
   const [word, ...more] = words;
@@ -29,7 +28,7 @@ const one = (words: readonly string[], name: string, usage: string): string => {
   return word;
 };
 
-/** One of a list, or what holds now when no word is given. */
+/** Parses one of `choices`. Without an argument, prints and keeps the current value. */
 const choose = <Choice extends string>(
   session: Session,
   words: readonly string[],
@@ -56,7 +55,7 @@ const query = async (session: Session, sql: string): Promise<readonly (readonly 
 
 const ownTables = String.raw`name NOT LIKE 'sqlite\_%' ESCAPE '\'`;
 
-/** Names or texts out of the schema, one a line. */
+/** A command that prints one column of sqlite_schema. */
 const listed =
   (column: 'name' | 'sql', kinds: readonly string[]) =>
   async (session: Session, words: readonly string[]): Promise<void> => {
@@ -109,12 +108,12 @@ const dump = async (session: Session, words: readonly string[]): Promise<void> =
   await saveBackup(session.client, `/db/backup?fmt=sql${only}`, file, (said) => session.say(said));
 };
 
-/** Larger ones are for /db/load, which does not go through statements one by one. */
+/** Larger scripts belong in /db/load, which does not need a request per statement. */
 const scriptBytesMax = 16 * 1024 * 1024;
 
 const readLines = async (session: Session, chunks: AsyncIterable<Buffer>): Promise<void> => {
   const lines: string[] = [];
-  // All of it first: nothing is run of a file that cannot be read.
+  // Read everything first, so that a read error cannot leave the script half executed.
   try {
     for await (const line of scriptLines(chunks)) lines.push(line);
   } catch (error) {
@@ -122,7 +121,7 @@ const readLines = async (session: Session, chunks: AsyncIterable<Buffer>): Promi
     throw new CodedError('usage', `it cannot be read: ${(error as Error).message}`);
   }
   for (const line of lines) {
-    // A file that reads itself would never end.
+    // Prevents infinite recursion.
     if (/^\s*\.read\b/.test(line)) throw wrong('.read', 'FILE (files do not read others)');
     await session.line(line);
     if (session.hasStopped) return;
@@ -157,7 +156,7 @@ const output = async (session: Session, words: readonly string[]): Promise<void>
       appendText(path, text).catch((error: unknown) => {
         throw new CodedError('usage', `${path} cannot be written: ${(error as Error).message}`);
       });
-    // A name that cannot be written is told now and not in the middle of the data.
+    // Report an unwritable file before any query runs.
     await append('');
     session.state.output = append;
   }
@@ -174,13 +173,13 @@ const show = async (session: Session): Promise<void> => {
 const stepDown = async (session: Session, words: readonly string[]): Promise<void> => {
   const body = words[0] === undefined ? '{}' : JSON.stringify({ id: words[0] });
   await session.client.ask({ method: 'POST', path: '/leader?wait=true', body });
-  session.say('another node leads\n');
+  session.say('leadership was transferred\n');
 };
 
 const remove = async (session: Session, words: readonly string[]): Promise<void> => {
   const id = one(words, '.remove', 'NAME');
   await session.client.ask({ method: 'DELETE', path: '/remove', body: JSON.stringify({ id }) });
-  session.say(`${id} is no member any more\n`);
+  session.say(`${id} was removed\n`);
 };
 
 const snapshot = async (session: Session, words: readonly string[]): Promise<void> => {
@@ -207,102 +206,102 @@ export const dotCommands: readonly DotCommand[] = [
   command(
     '.bail',
     'on|off',
-    'end a script, or what was pasted, at its first error',
+    'stop a script or pasted input at its first error',
     switched('.bail', 'bail'),
   ),
   command(
     '.changes',
     'on|off',
-    'tell how many rows a write changed',
+    'show how many rows a write changed',
     switched('.changes', 'changes'),
   ),
-  command('.consistency', levels.join('|'), 'how fresh reads must be', (session, words) => {
+  command('.consistency', levels.join('|'), 'set the read consistency level', (session, words) => {
     const { state } = session;
     state.level = choose(session, words, '.consistency', levels, state.level);
     return Promise.resolve();
   }),
   command('.dump', 'FILE [TABLE,TABLE]', 'save the database, or some tables, as SQL', dump),
-  command('.exit', '', 'leave (also Ctrl-D)', exit),
+  command('.exit', '', 'exit the shell (also Ctrl-D)', exit),
   command('.help', '', 'this list', help),
   command('.indexes', '[TABLE]', 'names of indexes', listed('name', ['index'])),
   command(
     '.leader',
     '',
-    'which node leads',
+    'show the leader',
     shownJson(() => '/leader?pretty'),
   ),
-  command('.mode', modes.join('|'), 'how rows are shown', (session, words) => {
+  command('.mode', modes.join('|'), 'set the output format', (session, words) => {
     session.state.mode = choose(session, words, '.mode', modes, session.state.mode);
     return Promise.resolve();
   }),
   command(
     '.nodes',
     '[all]',
-    'the members of the cluster; all: with those that only read',
+    'list the members; "all" includes read replicas',
     shownJson((words) => (words[0] === 'all' ? '/nodes?pretty&nonvoters' : '/nodes?pretty')),
   ),
-  command('.output', '[FILE]', 'append data to a file; without a name to the screen again', output),
+  command('.output', '[FILE]', 'append results to FILE; without FILE, print them again', output),
   command('.quit', '', 'leave', exit),
   command('.read', 'FILE', 'run the statements and commands of a file', read),
   command(
     '.ready',
     '',
-    'whether this node serves',
+    'show whether this node is ready',
     shownJson(() => '/readyz'),
   ),
-  command('.reap', '', 'let this node remove databases it has no use for', async (session) =>
+  command('.reap', '', 'remove obsolete database files on this node', async (session) =>
     session.write(await reap(session.client)),
   ),
-  command('.remove', 'NAME', 'remove a member for good', remove),
+  command('.remove', 'NAME', 'remove a member permanently', remove),
   command(
     '.restore',
     'FILE',
-    'load a SQLite file or SQL text; what is there is replaced by a file',
+    'load SQL text, or replace the database with a SQLite file',
     restore,
   ),
   command(
     '.schema',
     '[TABLE]',
-    'the statements that made tables, views, indexes and triggers',
+    'show the CREATE statements of tables, views, indexes and triggers',
     listed('sql', ['table', 'view', 'index', 'trigger']),
   ),
   command('.show', '', 'the settings of this shell', show),
   command(
     '.snapshot',
     '[N]',
-    'make durable what this node has applied; N entries stay in its log',
+    'make applied entries durable and compact the log, keeping N entries',
     snapshot,
   ),
   command(
     '.status',
     '',
-    'what this node says of itself',
+    'show the status of this node',
     shownJson(() => '/status?pretty'),
   ),
-  command('.stepdown', '[NAME]', 'have another node lead', stepDown),
+  command('.stepdown', '[NAME]', 'transfer leadership to another node', stepDown),
   command(
     '.tables',
     '[TABLE]',
-    'names of tables and views; % stands for anything',
+    'list tables and views; % is a wildcard',
     listed('name', ['table', 'view']),
   ),
-  command('.timer', 'on|off', 'tell how long a statement took', switched('.timer', 'timer')),
+  command('.timer', 'on|off', 'show how long each statement takes', switched('.timer', 'timer')),
 ];
 
-/** Commands of rqlite's shell that are not here, and what to do in their place. */
+/** Hints for commands of rqlite's shell that Stockade does not have. */
 const elsewhere: ReadonlyMap<string, string> = new Map([
   ['.blobarray', "BLOBs are shown as x'0aff', and by .mode json in base64."],
-  ['.boot', '.restore FILE does it on one node as on many.'],
-  ['.expvar', 'The numbers of a node are at its path /metrics.'],
-  ['.extensions', 'No node loads any.'],
-  ['.forcewrites', 'Writes are told from reads by the server.'],
+  ['.boot', 'Use .restore FILE, which works with any number of nodes.'],
+  ['.expvar', 'Metrics are available at /metrics.'],
+  ['.extensions', 'Loadable extensions are not supported.'],
+  ['.forcewrites', 'The server detects writes automatically.'],
   ['.sysdump', '.output FILE, then .status and .nodes all write to that file.'],
 ]);
 
 /**
- * Runs the command of a name.
+ * Runs a dot command.
  *
- * @throws CodedError `usage` with what to do instead, or the nearest name
+ * @throws CodedError `usage` for an unknown command, with a suggestion
  */
 export const runDotCommand: RunCommand = async (name, session, words) => {
   const found = dotCommands.find((candidate) => candidate.name === name);

@@ -1,18 +1,16 @@
-// Rows as text: columns for people, CSV and JSON for programs. What comes out of a database may
-// hold anything: where people look, control characters are shown, never obeyed.
+// Formats result rows. The `column` and `line` modes escape control characters, so that database
+// content cannot control the terminal.
 import { type Cell, NumberText, type RowsResult } from './results.ts';
 
-/** How rows are shown. */
 export const modes = ['column', 'csv', 'json', 'line'] as const;
-/** One of them. */
 export type Mode = (typeof modes)[number];
 
-/** A column is not made wider than this; what is longer is cut in `column`, and only there. */
+/** Longer values are truncated, in `column` mode only. */
 const columnCharactersMax = 60;
 
 const blobType = /^blob$/i;
 
-/** Control characters and those that change the direction of writing. */
+/** Control characters, line separators and bidirectional formatting characters. */
 const unsafe = /[\p{Cc}\u200e\u200f\u2028-\u202e\u2066-\u2069]/gu;
 
 const shown = (text: string): string =>
@@ -22,7 +20,7 @@ const shown = (text: string): string =>
     return `\\u${character.codePointAt(0)?.toString(16).padStart(4, '0') ?? ''}`;
   });
 
-/** A column of BLOBs may hold a text; one that reads as base64 cannot be told from a BLOB. */
+/** A BLOB column may contain text. Text that is valid base64 is indistinguishable from a BLOB. */
 const hexOf = (cell: string): string => {
   const bytes = Buffer.from(cell, 'base64');
   return bytes.toString('base64') === cell ? `x'${bytes.toString('hex')}'` : cell;
@@ -38,7 +36,7 @@ const plain = (cell: Cell, type: string): string => {
 const forPeople = (cell: Cell, type: string): string =>
   cell === null ? 'NULL' : shown(plain(cell, type));
 
-/** Characters as wide as a terminal shows them, about: wide ones of East Asia count twice. */
+/** The approximate display width. East Asian wide characters and emoji take two cells. */
 const widthOf = (text: string): number => {
   let width = 0;
   for (const character of text) width += wide.test(character) ? 2 : 1;
@@ -101,7 +99,7 @@ const csvText = ({ columns, types, rows }: RowsResult): string =>
 const jsonCell = (cell: Cell): string =>
   cell instanceof NumberText ? cell.digits : JSON.stringify(cell);
 
-/** An array of objects; of columns with one name the last one counts, as in JSON. */
+/** An array of objects. Duplicate column names become duplicate keys. */
 const jsonText = ({ columns, rows }: RowsResult): string => {
   const objects = rows.map(
     (row) =>
@@ -139,5 +137,5 @@ export const rowsText = (result: RowsResult, mode: Mode): string => {
   }
 };
 
-/** A text of somebody else's, safe to show. */
+/** Escapes untrusted text for display in a terminal. */
 export const safeText = shown;

@@ -1,6 +1,5 @@
-// What the server says of statements, read from its JSON.
+// Parses the statement results in an API response.
 
-/** Rows of a statement. */
 export interface RowsResult {
   readonly kind: 'rows';
   readonly columns: readonly string[];
@@ -8,7 +7,6 @@ export interface RowsResult {
   readonly rows: readonly (readonly Cell[])[];
 }
 
-/** What became of one statement. */
 export type StatementResult =
   | RowsResult
   | { readonly kind: 'changed'; readonly rows: string; readonly lastInsertId: string }
@@ -45,17 +43,19 @@ const resultFrom = (value: unknown): StatementResult => {
   };
 };
 
-/** The results of a request, one a statement. @throws SyntaxError */
+/**
+ * Returns one result per statement.
+ *
+ * @throws SyntaxError
+ */
 export const resultsFrom = (text: string): readonly StatementResult[] => {
   const answer = exactJson(text) as { readonly results?: unknown; readonly error?: unknown };
   if (typeof answer.error === 'string') return [{ kind: 'failed', message: answer.error }];
   return Array.isArray(answer.results) ? answer.results.map(resultFrom) : [];
 };
 
-// JSON as it was written: numbers keep their digits, so that 64-bit integers and floating point are
-// shown as the server sent them.
 
-/** A number by its digits. */
+/** A number as the server wrote it, so that 64-bit integers and reals keep all their digits. */
 export class NumberText {
   readonly digits: string;
 
@@ -67,7 +67,11 @@ export class NumberText {
 /** One value of a row. */
 export type Cell = string | boolean | null | NumberText;
 
-/** A text of JSON; every number in it is a NumberText. @throws SyntaxError */
+/**
+ * Parses JSON, with every number as a NumberText.
+ *
+ * @throws SyntaxError
+ */
 export const exactJson = (text: string): unknown =>
   JSON.parse(text, (_key, value: unknown, context?: { readonly source?: string }) =>
     typeof value === 'number' ? new NumberText(context?.source ?? String(value)) : value,

@@ -1,5 +1,6 @@
-// The lines of a script with every character as it is: a carriage return or a separator of Unicode
-// may stand within a string, and a byte that is no UTF-8 must not be stored as another character.
+// Reads SQL scripts and detects statements that need a persistent connection. The shell sends each
+// statement as a separate request, so a script written for sqlite3 could otherwise change the wrong
+// rows.
 
 import { isUtf8 } from 'node:buffer';
 import { CodedError } from '#errors.ts';
@@ -10,12 +11,16 @@ const lineFeed = 0x0a;
 const textOf = (parts: readonly Buffer[], line: number): string => {
   const bytes = Buffer.concat(parts);
   if (isUtf8(bytes)) return bytes.toString();
-  throw new CodedError('bad_request', `line ${line} is no UTF-8`, {
+  throw new CodedError('bad_request', `line ${line} is not valid UTF-8`, {
     hint: 'Convert the script, for example with: iconv -f latin1 -t utf8',
   });
 };
 
-/** @throws CodedError `bad_request` at a line that is no UTF-8 */
+/**
+ * Splits at line feeds only: carriage returns and Unicode separators may be part of a string.
+ *
+ * @throws CodedError `bad_request` for invalid UTF-8, which decoding would silently alter
+ */
 export async function* scriptLines(chunks: AsyncIterable<Buffer>): AsyncGenerator<string> {
   let [parts, line]: [Buffer[], number] = [[], 1];
   for await (const chunk of chunks) {
@@ -29,12 +34,10 @@ export async function* scriptLines(chunks: AsyncIterable<Buffer>): AsyncGenerato
   yield textOf(parts, line);
 }
 
-// To the server each statement of the shell is a request of its own. Scripts that were written for
-// sqlite3 count on more, and would store or delete the wrong rows.
 
 const turnsOff = /^PRAGMA .*\bforeign_keys\W*[=(](?!\W*(?:on|yes|true|1)\b)/is;
 
-/** Whether what follows counts on this statement: to be undone, or not to cascade. */
+/** Whether later statements depend on this one, for rollback or to disable cascading. */
 export const isReliedOn = (statement: string): boolean =>
   /^(?:BEGIN|SAVEPOINT)\b/i.test(statement) ||
   (/^PRAGMA/i.test(statement) && turnsOff.test(piecesOf(statement).join(' ')));
@@ -45,7 +48,7 @@ export const createsTemporary = (statement: string): boolean =>
 
 const counter = /^["`[]?(?:last_insert_rowid|changes)["`\]]?$/i;
 
-/** Whether it asks what the statement before it has done. */
+/** Whether it calls last_insert_rowid() or changes(), which depend on the previous statement. */
 export const looksBack = (statement: string): boolean =>
   /last_insert_rowid|changes/i.test(statement) &&
   !/^CREATE\s+(?:TRIGGER|VIEW)\b/i.test(statement) &&

@@ -1,5 +1,5 @@
-// One session of the shell without its terminal: takes lines, runs statements and commands, writes
-// texts. The same for a person who types and for a file that is piped in.
+// A shell session: collects input lines, runs statements and dot commands, and prints results. It
+// is independent of the terminal and also runs piped scripts.
 import type { ApiClient } from '#cli/client/api-client.ts';
 import { CodedError } from '#errors.ts';
 import { type Mode, rowsText, safeText } from './render.ts';
@@ -7,26 +7,29 @@ import { resultsFrom, type StatementResult } from './results.ts';
 import { createsTemporary, isReliedOn, looksBack } from './script.ts';
 import { isComplete, splitSql } from './split-sql.ts';
 
-/** What a session can be told to do otherwise. */
+/** The settings that dot commands change. */
 export interface SessionState {
   mode: Mode;
   level: Level;
   timer: boolean;
   changes: boolean;
-  /** Nothing is run behind an error, of a script or of what was pasted with it. */
+  /** Skip the rest of a script or of pasted input after an error. */
   bail: boolean;
   /** Where data goes while `.output` names a file. */
   output: ((text: string) => Promise<void>) | undefined;
 }
 
-/** One of the shell's own commands at work. @throws CodedError */
+/**
+ * Runs a dot command.
+ *
+ * @throws CodedError
+ */
 export type RunCommand = (
   name: string,
   session: Session,
   words: readonly string[],
 ) => Promise<void>;
 
-/** What a session works with. */
 export interface SessionOptions {
   readonly runCommand: RunCommand;
   readonly client: ApiClient;
@@ -34,42 +37,41 @@ export interface SessionOptions {
   readonly dataPath: DataPath;
   readonly mode: Mode;
   readonly level: Level;
-  /** Data. */
+  /** Prints results. */
   readonly write: (text: string) => void;
-  /** Everything that is no data. */
+  /** Prints messages and errors. */
   readonly say: (text: string) => void;
   readonly nowMs: () => number;
 }
 
-/** A statement may be as long as the server takes. */
+/** Matches the server's limit on statement length. */
 const pendingCharactersMax = 1024 * 1024;
 
-/** Why nothing is run: an error, or one without which what follows would do harm. */
+/** Why execution is suspended: `.bail`, or the failure of a statement that later ones depend on. */
 type Hold = 'error' | 'relied-on';
 
 const heldAdvice: Readonly<Record<Hold, string>> = {
-  error: 'nothing more is run behind that error\n  With .bail off a script goes on, as in sqlite3',
+  error: 'nothing more is run after that error\n  With .bail off a script continues, as in sqlite3',
   'relied-on':
-    'this may count on what has failed, so nothing more is run (at a terminal: until Ctrl-C)\n  A script that needs one connection (BEGIN, PRAGMA foreign_keys=OFF, last_insert_rowid) is run by: .restore FILE',
+    'this may depend on the failed statement, so nothing more is run (at a terminal: until Ctrl-C)\n  A script that needs one connection (BEGIN, PRAGMA foreign_keys=OFF, last_insert_rowid) is run by: .restore FILE',
 };
 
 const noneBefore =
-  'last_insert_rowid() and changes() know nothing of the statement before: each is a request of its own\n  RETURNING shows what a write has done';
+  'last_insert_rowid() and changes() cannot see the previous statement: each is a separate request\n  Use RETURNING instead';
 
-/** They change nothing. */
+/** Harmless commands, allowed while execution is suspended. */
 const whileHeld = new Set(['.exit', '.quit', '.help']);
 
-/** See the head of this file. */
 export class Session {
   readonly client: ApiClient;
   readonly state: SessionState;
   readonly #options: SessionOptions;
   #pending = '';
-  /** Something failed; programs hear of it by the exit code. */
+  /** The number of errors, which determines the exit code of a script. */
   failures = 0;
-  /** `.exit` was said. */
+  /** Set by `.exit`. */
   over = false;
-  /** Something was left out because of an error: a script ends. */
+  /** Input was skipped because of an error, so a script should end. */
   hasStopped = false;
   #hold: Hold | undefined;
 
@@ -86,24 +88,24 @@ export class Session {
     };
   }
 
-  /** Whether a statement is begun and not ended. */
+  /** Whether an incomplete statement is buffered. */
   get pending(): boolean {
     return this.#pending.trim() !== '';
   }
 
-  /** Forgets what is begun. */
+  /** Discards buffered input and resumes execution. */
   abandon(): void {
     this.#hold = undefined;
     this.hasStopped = false;
     this.#pending = '';
   }
 
-  /** All that a person has typed or pasted is through: they have seen its errors. */
+  /** Called when all interactive input has been processed, so the user has seen any errors. */
   caughtUp(): void {
     if (this.#hold === 'error' && !this.pending) this.abandon();
   }
 
-  /** Takes a line; resolves when all that it ended is done. */
+  /** Adds a line and runs the statements that it completes. */
   async line(line: string): Promise<void> {
     if (!this.pending && line.trimStart().startsWith('.')) {
       await this.#guarded(() => this.#command(line.trim()));
@@ -112,13 +114,13 @@ export class Session {
     this.#pending += `${line}\n`;
     if (this.#pending.length > pendingCharactersMax) {
       this.#pending = '';
-      // Its rest would be taken for statements.
+      // The remainder would otherwise be parsed as new statements.
       this.#hold = 'relied-on';
       this.#fail('a statement is longer than 1 MiB; it was dropped');
     } else if (isComplete(this.#pending)) await this.finish();
   }
 
-  /** Runs what is begun as if it were ended. */
+  /** Runs the buffered input, even without a final semicolon. */
   async finish(): Promise<void> {
     const text = this.#pending;
     this.#pending = '';
@@ -129,18 +131,18 @@ export class Session {
     }
   }
 
-  /** Data: to the file of `.output`, else to standard output. */
+  /** Writes results to the `.output` file or to standard output. */
   async write(text: string): Promise<void> {
     if (this.state.output === undefined) this.#options.write(text);
     else await this.state.output(text);
   }
 
-  /** Words beside the data. */
+  /** Prints messages and errors. */
   say(text: string): void {
     this.#options.say(text);
   }
 
-  /** Results of a request to one of the `/db/` routes. */
+  /** Sends the statements in one request. */
   async run(statements: readonly string[]): Promise<readonly StatementResult[]> {
     const path = `${this.#options.dataPath}?level=${this.state.level}`;
     return resultsFrom(await this.client.ask({ path, body: JSON.stringify(statements) }));
@@ -163,7 +165,7 @@ export class Session {
     if (this.failures > failures && isReliedOn(statement)) this.#hold = 'relied-on';
   }
 
-  /** Whether what comes now is left out. */
+  /** Whether the next input must be skipped. Reports the reason if so. */
   #isHeld(): boolean {
     if (this.#hold === undefined) return false;
     this.#fail(heldAdvice[this.#hold]);
@@ -218,27 +220,23 @@ export class Session {
   }
 }
 
-/** Words of a command; one in quotes may hold blanks. */
+/** Splits a dot command into arguments. Quoted arguments may contain spaces. */
 const wordsOf = (line: string): readonly string[] =>
   [...line.matchAll(/"([^"]*)"|'([^']*)'|(\S+)/g)].map(
     (match) => match[1] ?? match[2] ?? match[3] ?? '',
   );
 
-// How fresh a read must be, by the names of the API.
 
 /** Read levels of the API. */
 export const levels = ['none', 'weak', 'linearizable', 'strong', 'auto'] as const;
-/** One of them. */
 export type Level = (typeof levels)[number];
 
-// Which route runs what is typed: the one that the user may use.
 
-/** A route for statements. */
 export type DataPath = '/db/request' | '/db/query' | '/db/execute';
 
 /**
- * The route for a user with these permissions. Who may neither read nor write gets the one for
- * both: its refusal names what is missing.
+ * Chooses the route that these permissions allow. A user with neither permission gets /db/request,
+ * whose error names what is missing.
  */
 export const dataPathFor = (permissions: readonly string[]): DataPath => {
   const may = (name: string): boolean => permissions.includes(name) || permissions.includes('all');

@@ -1,4 +1,4 @@
-// `stockade shell`: SQL at the terminal, or from a pipe for programs.
+// `stockade shell`: runs SQL interactively, from arguments or from standard input.
 import { ApiClient } from '#cli/client/api-client.ts';
 import { placeOptions, serverPlaceFrom } from '#cli/client/connection-options.ts';
 import type { Command, CommandInput, CommandOption } from '#cli/command.ts';
@@ -38,7 +38,7 @@ const shellInput = (input: CommandInput): { readonly mode: Mode; readonly level:
   level: choiceOf(input, 'level', levelsWeakFirst),
 });
 
-/** Every line of standard input; a statement without its semicolon counts at the end. */
+/** Runs standard input as a script. The last semicolon is optional. */
 const runPipe = async (session: Session): Promise<void> => {
   for await (const line of scriptLines(process.stdin)) {
     await session.line(line);
@@ -47,7 +47,7 @@ const runPipe = async (session: Session): Promise<void> => {
   await session.finish();
 };
 
-/** @throws CodedError when the server is not there or does not take these credentials */
+/** @throws CodedError if the server is unreachable or rejects the credentials */
 const dataPathOf = async (client: ApiClient): Promise<DataPath> => {
   const { permissions } = JSON.parse(await client.ask({ path: '/whoami' })) as {
     readonly permissions: readonly string[];
@@ -66,7 +66,7 @@ const run = async (input: CommandInput): Promise<number> => {
     const session = new Session({
       runCommand: runDotCommand,
       client,
-      // Whether the server is there and knows this user is said before the first statement.
+      // Also reports connection and authentication errors before the first statement.
       dataPath: await dataPathOf(client),
       mode,
       level,
@@ -74,7 +74,7 @@ const run = async (input: CommandInput): Promise<number> => {
       say: (text) => process.stderr.write(text),
       nowMs: () => performance.now(),
     });
-    // What a write changed is news to a person and noise in a script.
+    // Row counts would be noise in a script.
     session.state.changes = person;
     for (const word of input.words) {
       await session.line(word);
@@ -92,16 +92,15 @@ const run = async (input: CommandInput): Promise<number> => {
   }
 };
 
-/** The command. */
 export const shellCommand: Command = {
   name: 'shell',
-  summary: 'SQL at the terminal, or from words or a pipe',
+  summary: 'run SQL interactively, from arguments or from standard input',
   usage: 'stockade shell [--server PLACE] [OPTIONS] [STATEMENT...]',
   example: 'stockade shell --server stockade-data/cluster.json --mode csv "SELECT * FROM t"',
   takesSettings: false,
   options: [
-    chosen('mode', modes, 'how rows are shown'),
-    chosen('level', levelsWeakFirst, 'how fresh reads must be'),
+    chosen('mode', modes, 'output format'),
+    chosen('level', levelsWeakFirst, 'read consistency level'),
     ...placeOptions,
   ],
   run,

@@ -1,17 +1,16 @@
-// Splits SQL text into its statements, as SQLite's own shell does: a semicolon ends a statement
-// unless it stands in a string, a quoted name, a comment or the body of a trigger. Judges nothing
-// else.
+// Splits SQL text into statements like the sqlite3 shell. A semicolon ends a statement unless it is
+// inside a string, a quoted name, a comment or a trigger body. Syntax is not validated.
 
 /** A statement, without its semicolon and without comments before it. */
 export interface SqlStatement {
   readonly text: string;
-  /** Line of its first word, from 1. */
+  /** The line on which it starts, counted from 1. */
   readonly line: number;
   /** Its first keyword in upper case; empty when it starts with something else. */
   readonly verb: string;
 }
 
-/** One piece of SQL; what is not closed reaches to the end of the text. */
+/** Matches one token. An unterminated token extends to the end of the text. */
 const piece = new RegExp(
   [
     String.raw`\s+`,
@@ -33,9 +32,7 @@ const isBlank = (text: string): boolean => /^(?:\s|--|\/\*)/.test(text);
 const startsTrigger = (words: readonly string[]): boolean =>
   /^(?:EXPLAIN (?:QUERY PLAN )?)?CREATE (?:TEMP |TEMPORARY )?TRIGGER\b/.test(words.join(' '));
 
-/**
- * First words that are looked at to recognize a trigger: EXPLAIN QUERY PLAN CREATE TEMP TRIGGER.
- */
+/** Enough tokens to recognize EXPLAIN QUERY PLAN CREATE TEMP TRIGGER. */
 const wordsKept = 6;
 
 /** The statements of a text, in order; empty ones are left out. */
@@ -45,7 +42,7 @@ export const splitSql = (sql: string): readonly SqlStatement[] => {
   let line = 1;
   let startLine = 1;
   let words: string[] = [];
-  /** The two pieces before the current one, blanks aside. */
+  /** The previous two tokens, ignoring whitespace and comments. */
   let last = '';
   let beforeLast = '';
 
@@ -81,17 +78,13 @@ export const splitSql = (sql: string): readonly SqlStatement[] => {
   return statements;
 };
 
-/**
- * Whether everything in a text is ended: its last statement by a semicolon, or there is none. A
- * string, a name or a trigger that is open is not.
- */
+/** Whether the text has no unterminated statement, string, name or trigger. */
 export const isComplete = (sql: string): boolean => {
-  // Were it open, these words would be part of it; a whole text makes them a statement of their
-  // own.
+  // The probe becomes a separate statement only if the text before it is complete.
   const probe = splitSql(`${sql}\nprobe`).at(-1);
   return probe?.text === 'probe';
 };
 
-/** Words, strings and signs of a statement, without blanks and comments. */
+/** The tokens of a statement, without whitespace and comments. */
 export const piecesOf = (sql: string): readonly string[] =>
   (sql.match(piece) ?? []).filter((text) => !isBlank(text));

@@ -1,4 +1,4 @@
-// The shell at a terminal: prompt, history, completion. Ctrl-C drops what is begun, Ctrl-D leaves.
+// The interactive shell: prompt, tab completion and history.
 
 import { homedir } from 'node:os';
 import { join } from 'node:path';
@@ -11,7 +11,7 @@ import { levels, type Session } from './session.ts';
 const prompt = 'stockade> ';
 const morePrompt = '     ...> ';
 
-/** Runs until the person leaves. */
+/** Runs until Ctrl-D or `.exit`. Ctrl-C discards the current input. */
 export const runTerminal = async (
   session: Session,
   historyFile: string,
@@ -41,12 +41,12 @@ export const runTerminal = async (
     terminal.on('line', (line) => {
       const before = interrupts;
       waiting += 1;
-      // Pasted lines come together; each waits for the one before, and Ctrl-C drops the rest.
+      // Pasted lines arrive together. Run them in order; Ctrl-C discards the rest.
       work = work.then(async () => {
         waiting -= 1;
         if (session.over || interrupts > before) return;
         await session.line(line);
-        // The last line of a paste may lack its end, and wait for Enter.
+        // The last pasted line may still be waiting for Enter.
         if (waiting === 0 && terminal.line === '') session.caughtUp();
         if (session.over) terminal.close();
         else if (!isClosed) ask();
@@ -68,12 +68,10 @@ export const runTerminal = async (
   if (!session.over) process.stdout.write('\n');
 };
 
-// What the Tab key offers: the shell's commands, tables and columns of the database, words of SQL.
 
-/** How long names of tables are remembered. */
+/** How long table and column names are cached. */
 const namesMs = 5000;
 
-/** More names than this help nobody. */
 const namesMax = 2000;
 
 const keywords =
@@ -87,7 +85,7 @@ const namesText = `SELECT name FROM sqlite_schema WHERE type IN ('table', 'view'
 
 const wordBefore = /[\p{L}\p{N}_.$]*$/u;
 
-/** Completes for one session. */
+/** Completes dot commands, table and column names, and SQL keywords. */
 export class Completion {
   readonly #session: Session;
   readonly #nowMs: () => number;
@@ -99,7 +97,7 @@ export class Completion {
     this.#nowMs = nowMs;
   }
 
-  /** What may follow, and the end of the line that it stands for: as node:readline wants it. */
+  /** Returns the candidates and the prefix that they complete, as node:readline expects. */
   async complete(line: string): Promise<[string[], string]> {
     const word = wordBefore.exec(line)?.[0] ?? '';
     if (line.startsWith('.')) return [this.#ofCommand(line, word), word];
@@ -118,7 +116,7 @@ export class Completion {
     return choices.filter((choice) => choice.startsWith(word));
   }
 
-  /** Names of tables and columns; without an answer those of before. */
+  /** Table and column names. Falls back to the cached names if the query fails. */
   async #namesNow(): Promise<readonly string[]> {
     if (this.#nowMs() - this.#readMs < namesMs) return this.#names;
     this.#readMs = this.#nowMs();
@@ -128,7 +126,7 @@ export class Completion {
         this.#names = result.rows.flatMap(([name]) => (typeof name === 'string' ? [name] : []));
       }
     } catch {
-      // Whoever types hears of it from the next statement.
+      // The next statement will report the error.
     }
     return this.#names;
   }
@@ -142,17 +140,14 @@ const choicesOf: Readonly<Record<string, readonly string[]>> = {
   '.nodes': ['all'],
 };
 
-// What was typed before, kept for the next time: newest last, no statement that holds a password.
 
-/** Lines kept. */
 export const historyLinesMax = 1000;
 
 const fileBytesMax = 4 * 1024 * 1024;
 
-/** Where the history is. */
 export const historyPath = (): string => join(homedir(), '.stockade_history');
 
-/** Lines, oldest first; none when there is no file or it cannot be read. */
+/** Returns the lines oldest first. A missing or unreadable file counts as empty. */
 export const readHistory = async (path: string): Promise<readonly string[]> => {
   const text = await readTextFile(path, fileBytesMax).catch(() => '');
   return text
@@ -161,7 +156,7 @@ export const readHistory = async (path: string): Promise<readonly string[]> => {
     .slice(-historyLinesMax);
 };
 
-/** Keeps lines, oldest first. A history that cannot be kept is no reason to fail. */
+/** Saves the lines oldest first, ignoring write errors. */
 export const keepHistory = async (path: string, lines: readonly string[]): Promise<void> => {
   const kept = lines.slice(-historyLinesMax).filter((line) => !line.includes('\n'));
   await writePrivateText(path, kept.map((line) => `${line}\n`).join('')).catch(() => undefined);

@@ -1,4 +1,4 @@
-// Where things are in the directory of `stockade up`.
+// The paths, ports and metadata files of a `stockade up` cluster.
 
 import { createServer } from 'node:net';
 import { join } from 'node:path';
@@ -22,7 +22,7 @@ export interface NodeLayout {
 /** Paths of the whole directory. */
 export interface UpLayout {
   readonly root: string;
-  /** What made the directory and how: the mark that it is ours. */
+  /** up.json. A non-empty directory without this marker is never modified. */
   readonly mark: string;
   readonly clusterFile: string;
   readonly authority: string;
@@ -65,34 +65,31 @@ export const upLayout = (root: string, count: number, portBase: number): UpLayou
   }),
 });
 
-// `up.json`: the mark that a directory was made by `stockade up`, and how. A directory without it
-// that is not empty is somebody else's and is left alone.
 
 const formatVersion = 1;
 
-/** How the cluster in the directory was made. */
+/** The content of up.json. */
 export interface UpMark {
   readonly nodes: number;
   readonly portBase: number;
 }
 
-/** The text of up.json. */
 export const markText = (mark: UpMark): string =>
   `${JSON.stringify({ version: formatVersion, ...mark }, null, 2)}\n`;
 
-/** @throws CodedError `data_directory_foreign` when the text is not a mark of this version */
+/** @throws CodedError `data_directory_foreign` for an invalid file or an unsupported version */
 export const markFrom = (path: string, text: string): UpMark => {
   let fields: Record<string, unknown> = {};
   try {
     fields = { ...(JSON.parse(text) as object) };
   } catch {
-    // Falls through to the refusal below.
+    // Reported below.
   }
   const { version, nodes, portBase } = fields;
   if (version !== formatVersion || typeof nodes !== 'number' || typeof portBase !== 'number') {
     throw new CodedError(
       'data_directory_foreign',
-      `${path} is not of this version of stockade up`,
+      `${path} was not created by this version of stockade up`,
       {
         hint: 'Use the version that made the directory, or another directory: --data DIR.',
       },
@@ -101,10 +98,11 @@ export const markFrom = (path: string, text: string): UpMark => {
   return { nodes, portBase };
 };
 
-// `cluster.json`: where a running cluster of `stockade up` is found. Written when every node
-// serves, rewritten when a process id changes, removed at a clean stop.
 
-/** The text of cluster.json; all paths are absolute. */
+/**
+ * Formats cluster.json, with absolute paths. It is written once all nodes are ready, updated when a
+ * process ID changes, and removed on a clean stop.
+ */
 export const clusterFileText = (
   layout: UpLayout,
   nodes: readonly SupervisedNode<NodeLayout>[],
@@ -126,7 +124,7 @@ export const clusterFileText = (
         name: node.name,
         url: `https://127.0.0.1:${node.httpPort}`,
         peer: `127.0.0.1:${node.peerPort}`,
-        // Never 0 for a node that is down: a signal to that reaches the sender's whole group.
+        // Never 0: a script that signals PID 0 would hit its own process group.
         pid: pid === 0 ? null : pid,
         data: node.data,
         config: node.config,
@@ -136,9 +134,8 @@ export const clusterFileText = (
     2,
   )}\n`;
 
-// Whether the ports of a cluster are free, asked before anything is made or started.
 
-/** The error code of listening on a port of loopback, undefined when it works. */
+/** Tries to bind a loopback port and resolves to the error code, if any. */
 const listenFault = (port: number): Promise<string | undefined> =>
   new Promise((resolve) => {
     const server = createServer();

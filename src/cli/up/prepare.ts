@@ -1,5 +1,5 @@
-// Makes the directory of `stockade up`: two CAs, certificates, an administrator, one configuration
-// a node. An interrupted run leaves nothing half done (whole-directory.ts).
+// Atomically creates the directory of `stockade up`: two CAs, certificates, an administrator and a
+// configuration for each node.
 
 import { join } from 'node:path';
 import { type AuthorityDirectory, signingAuthority, trustText } from '#certs-tool/ca/directory.ts';
@@ -32,16 +32,15 @@ import { markText, type NodeLayout, type UpLayout, upLayout } from './layout.ts'
 
 const hosts: readonly string[] = ['127.0.0.1', 'localhost'];
 
-/** What the directory is made with. */
 export interface PrepareOptions {
   readonly root: string;
   readonly count: number;
   readonly portBase: number;
   readonly files: FileSystem;
   readonly random: Random;
-  /** Of the administrator's password; by default the usual one. */
+  /** Overrides the bcrypt cost of the administrator's password. */
   readonly hashCost?: number;
-  /** Told what happens, for the terminal. */
+  /** Receives progress messages. */
   readonly progress: (what: string) => void;
 }
 
@@ -65,7 +64,7 @@ const fill = (layout: UpLayout, options: PrepareOptions): void => {
   const writePair = (certificate: string, key: string, holder: Holder, at = hosts): IssuedFor => {
     const wish = { validDays: undefined, publicKey: undefined, passphrase: noPassphrase };
     const issued = issueFor(holder, { ...wish, hosts: at }, authority, authorityMachine);
-    invariant(issued.key !== undefined, 'a key is made with a certificate unless one was given');
+    invariant(issued.key !== undefined, 'a key is generated when no public key is supplied');
     write(certificate, issued.certificate, publicMode);
     write(key, issued.key);
     return issued;
@@ -101,7 +100,7 @@ const fill = (layout: UpLayout, options: PrepareOptions): void => {
       apiUrl: `https://127.0.0.1:${node.httpPort}`,
     };
   });
-  // One creator: the first node writes the first entry, the others wait for it.
+  // Only the first node bootstraps the cluster. The others wait to hear from it.
   const [creator] = layout.nodes;
   if (creator !== undefined) {
     write(join(creator.data, bootstrapFileName), bootstrapText(members));
@@ -110,8 +109,8 @@ const fill = (layout: UpLayout, options: PrepareOptions): void => {
 };
 
 /**
- * The two authorities, as `stockade admit` and `stockade-certs` want them. Their keys also stand
- * under the names without a generation, which others' scripts may know.
+ * Creates both CAs in the layout of `stockade-certs`. Each key is also written under a name without
+ * a generation number, for external scripts.
  */
 const authorityIn = (path: string, cluster: ClusterId, write: WriteText): AuthorityDirectory => {
   const kinds = ['peer', 'client'] as const;

@@ -1,5 +1,5 @@
-// Node processes of a command that stays beside them: started, watched, started again when they
-// die. A node ends by itself when this process is gone, because its standard input ends then.
+// Runs a node as a child process and restarts it with backoff. The node exits when its standard
+// input closes, so it cannot outlive the supervisor.
 import { type ChildProcess, spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { codeCacheEnvironment } from '#io/code-cache.ts';
@@ -9,36 +9,33 @@ const program = fileURLToPath(new URL('../main.ts', import.meta.url));
 
 const pauseMsMin = 200;
 const pauseMsMax = 5000;
-/** A node that ran this long starts again without delay when it dies. */
+/** A node that has run this long is restarted without delay. */
 const healthyMs = 10_000;
 
-/** What is known of a node to watch. */
 export interface WatchedNode {
   readonly name: string;
   readonly config: string;
-  /** Where its messages go. */
+  /** The path of the log file. */
   readonly log: string;
 }
 
-/** What the supervisor tells. */
 export interface SupervisorEvents {
   readonly onStarted: (node: WatchedNode, pid: number) => void;
   readonly onDied: (node: WatchedNode, how: string, restartsInMs: number | undefined) => void;
 }
 
-/** One watched node. */
 export interface SupervisedNode<Watched extends WatchedNode> {
   readonly layout: Watched;
   readonly pid: number;
-  /** How it ended, when it did and is not started again. */
+  /** The exit reason, if the node will not be restarted. */
   readonly ended: string | undefined;
-  /** How often it ended before it had run for ten seconds. */
+  /** The number of exits within ten seconds of starting. */
   readonly diedEarly: number;
-  /** Asks it to stop; resolves when it is gone, at last by force. */
+  /** Sends SIGTERM, and SIGKILL after `graceMs`. Resolves when the node has exited. */
   stop(graceMs: number): Promise<void>;
 }
 
-/** Starts a node and keeps it running. `openLog` gives the descriptor its messages go to. */
+/** Starts and supervises a node. `openLog` returns the file descriptor for its output. */
 export const superviseNode = <Watched extends WatchedNode>(
   layout: Watched,
   restart: boolean,
@@ -61,7 +58,7 @@ export const superviseNode = <Watched extends WatchedNode>(
       {
         stdio: ['pipe', log, log],
         env: { PATH: '/usr/bin:/bin', ...codeCacheEnvironment },
-        // The terminal's Ctrl-C is for the supervisor, which stops nodes in order.
+        // Ctrl-C must reach only the supervisor, which then stops the nodes cleanly.
         detached: true,
       },
     );

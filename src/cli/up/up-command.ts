@@ -1,5 +1,5 @@
-// `stockade up`: a whole secure cluster on loopback, for trying and testing. The first run makes
-// the directory, every run starts its nodes, watches them and stops them together.
+// `stockade up`: runs a secure cluster on loopback, for evaluation and testing. The first run
+// creates its directory and later runs resume it.
 
 import { request } from 'node:https';
 import { resolve } from 'node:path';
@@ -60,7 +60,7 @@ interface Directory {
   readonly resumed: boolean;
 }
 
-/** What the directory is: ours to resume, free to fill, or somebody else's. */
+/** Decides whether to create or resume a cluster, and rejects unrelated directories. */
 const directoryFor = (root: string, input: CommandInput): Directory => {
   const fresh = upLayout(root, input.whole('nodes'), input.whole('port-base'));
   const status = systemFiles.status(root);
@@ -68,7 +68,7 @@ const directoryFor = (root: string, input: CommandInput): Directory => {
   if (status.kind !== 'directory') throw foreign(root, 'it is not a directory');
   const names = listed(root);
   if (names.length === 0) return { layout: fresh, resumed: false };
-  if (!names.includes('up.json')) throw foreign(root, 'it holds files that are not of stockade up');
+  if (!names.includes('up.json')) throw foreign(root, 'it holds files that were not created by stockade up');
   const mark = markFrom(fresh.mark, readPublicText(fresh.mark, systemFiles));
   const portBase = input.given('port-base') ? input.whole('port-base') : mark.portBase;
   if (input.given('nodes') && input.whole('nodes') !== mark.nodes) {
@@ -94,7 +94,7 @@ const listed = (root: string): readonly string[] => {
   } catch (cause) {
     if (systemErrorCode(cause) !== 'EACCES') throw cause;
     throw new CodedError('file_permissions', `${root} cannot be read by this user`, {
-      hint: 'Choose a directory of yours with --data DIR.',
+      hint: 'Choose a directory that you own with --data DIR.',
       cause,
     });
   }
@@ -133,7 +133,6 @@ const startNodes = (layout: UpLayout, restart: boolean): readonly SupervisedNode
   return nodes;
 };
 
-/** A node that cannot start says why in its log within this time, or it is only slow. */
 const startMsMax = 120_000;
 
 const allServe = async (
@@ -157,13 +156,13 @@ const allServe = async (
   return ready.every(Boolean);
 };
 
-/** A node that ends this often before it served will not start. */
+/** Startup has failed after this many early exits. */
 const earlyDeathsMax = 3;
 
 const startFailed = (nodes: readonly SupervisedNode<NodeLayout>[]): CodedError => {
   const failed =
     nodes.find(({ ended, diedEarly }) => ended !== undefined || diedEarly > 0) ?? nodes[0];
-  return new CodedError('not_ready', `node ${failed?.layout.name ?? ''} does not start`, {
+  return new CodedError('not_ready', `node ${failed?.layout.name ?? ''} failed to start`, {
     hint: `The reason is at the end of ${failed?.layout.log ?? 'its log'}`,
   });
 };
@@ -179,11 +178,10 @@ const removeClusterFile = (layout: UpLayout): void => {
   if (systemFiles.status(layout.clusterFile) !== undefined) systemFiles.remove(layout.clusterFile);
 };
 
-/** The command. */
 export const upCommand: Command = {
   name: 'up',
   takesNoWords: true,
-  summary: 'run a whole secure cluster on this machine, for trying and testing',
+  summary: 'run a secure cluster on this machine, for evaluation and testing',
   usage: 'stockade up [--nodes 3] [--data DIR] [--port-base 4001] [--no-restart]',
   example: 'stockade up --nodes 3 --data ./stockade-data',
   takesSettings: false,
@@ -195,14 +193,14 @@ export const upCommand: Command = {
       standard: '3',
       min: 1,
       max: nodesMax,
-      meaning: 'how many nodes',
+      meaning: 'number of nodes',
     },
     {
       name: 'data',
       kind: 'text',
       value: 'DIR',
       standard: './stockade-data',
-      meaning: 'the directory for everything; made if it is not there',
+      meaning: 'the cluster directory; created if missing',
     },
     {
       name: 'port-base',
@@ -211,22 +209,21 @@ export const upCommand: Command = {
       standard: '4001',
       min: 1024,
       max: 65_000,
-      meaning: 'node i: HTTPS on PORT+10(i-1), peers on the port behind it',
+      meaning: 'node i uses PORT+10(i-1) for HTTPS and the next port for peers',
     },
     {
       name: 'no-restart',
       kind: 'switch',
       value: '',
       standard: 'false',
-      meaning: 'leave a node that dies dead',
+      meaning: 'do not restart nodes that exit',
     },
   ],
   run,
 };
 
-// Waits until a node of `stockade up` serves: asks its /readyz over HTTPS, trusting its CA only.
 
-/** One question; false for every answer but 200 and for every error. */
+/** Whether /readyz responds with 200. */
 const askReady = (port: number, ca: string): Promise<boolean> =>
   new Promise((resolve) => {
     const asked = request(
@@ -243,7 +240,7 @@ const askReady = (port: number, ca: string): Promise<boolean> =>
 
 const askEveryMs = 50;
 
-/** Resolves true when the node serves, false when `given up` says so first. */
+/** Polls until the node is ready (true) or `givenUp` returns true (false). */
 export const waitUntilReady = async (
   port: number,
   ca: string,
@@ -256,12 +253,11 @@ export const waitUntilReady = async (
   return false;
 };
 
-// What `stockade up` prints when all nodes serve: commands that can be pasted.
 
 const quoted = (path: string): string =>
   /^[A-Za-z0-9_./-]+$/.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`;
 
-/** The text for standard output. */
+/** The startup message, with example commands that can be pasted. */
 export const welcomeText = (layout: UpLayout, resumed: boolean): string => {
   const [first, second = first] = layout.nodes;
   if (first === undefined || second === undefined) return '';

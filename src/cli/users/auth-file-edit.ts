@@ -12,7 +12,7 @@ import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
 import { writeFileAtomically, writeNewFile } from '#io/write-file-atomically.ts';
 
-/** A token as the file has it. */
+/** A token in the auth file's JSON format. */
 export interface RawToken {
   readonly id: string;
   readonly sha256: string;
@@ -21,7 +21,7 @@ export interface RawToken {
   readonly perms?: readonly string[];
 }
 
-/** A user as the file has it. */
+/** A user in the auth file's JSON format. */
 export interface RawUser {
   readonly username: string;
   readonly password?: string | null;
@@ -33,7 +33,7 @@ export interface RawUser {
   readonly tokens?: readonly RawToken[];
 }
 
-/** Where the file is. */
+/** Options that select the auth file. */
 export const fileOptions: readonly CommandOption[] = [
   {
     name: 'file',
@@ -47,7 +47,7 @@ export const fileOptions: readonly CommandOption[] = [
     kind: 'text',
     value: 'FILE',
     standard: '',
-    meaning: 'the configuration of the node whose auth file it is',
+    meaning: 'use the auth file named in this configuration',
   },
   {
     name: 'data',
@@ -58,7 +58,7 @@ export const fileOptions: readonly CommandOption[] = [
   },
 ];
 
-/** The file that a command is about, and what its node allows where the configuration is named. */
+/** The selected auth file. The node's rules and data directory are known only with `--config`. */
 export const authFileOf = (
   input: CommandInput,
 ): { readonly path: string; readonly rules: AuthFileRules | undefined; readonly data?: string } => {
@@ -86,10 +86,10 @@ const textOf = (path: string): string => {
   return readPrivateText(path, systemEffects.files);
 };
 
-/** Who holds one of these can put the file right. */
+/** Permissions that allow managing users. */
 const administering: readonly string[] = ['all', 'admin'];
 
-/** The users of a text that has been judged. */
+/** Parses an auth file that has already been validated. */
 export const usersIn = (text: string): readonly RawUser[] => JSON.parse(text) as readonly RawUser[];
 
 /** The users of a file. @throws CodedError `auth_file_invalid`, `file_permissions`, `usage` */
@@ -99,14 +99,14 @@ export const readUsers = (path: string): readonly RawUser[] => {
   return usersIn(text);
 };
 
-/** How often a change is made again because another command changed the file meanwhile. */
+/** Limits retries after concurrent modifications. */
 const attemptsMax = 5;
 
 /**
- * Replaces the users of a file by what `change` makes of them.
+ * Applies `change` to the users of a file.
  *
- * @throws CodedError `last_administrator` when nobody would be left to administer,
- *   `auth_file_invalid` when a server would refuse the result, and what `change` throws
+ * @throws CodedError `last_administrator` if no administrator would remain, `auth_file_invalid` if
+ *   the result is invalid, or the error of `change`
  */
 export const editUsers = (
   path: string,
@@ -120,21 +120,19 @@ export const editUsers = (
     writeFileAtomically({ path, content: Buffer.from(after) }, systemEffects);
     return;
   }
-  throw new CodedError('storage_failed', `${path} changes all the time`, {
-    hint: 'Another program writes it; nothing was changed.',
+  throw new CodedError('storage_failed', `${path} keeps being modified`, {
+    hint: 'Stop the other program that writes it and try again. Nothing was changed.',
   });
 };
 
-/**
- * Whether a file may be made for this administrator: there is none, in a directory that is there.
- */
+/** A missing auth file is created only for an administrator, and only in an existing directory. */
 export const mayCreateFor = (path: string, { perms }: RawUser): boolean =>
   perms.some((name) => administering.includes(name)) &&
   systemEffects.files.status(path) === undefined &&
   systemEffects.files.status(dirname(path))?.kind === 'directory';
 
 /**
- * Makes the file, for the owner of its directory only: another one's could not be read by the node.
+ * Creates the file. The caller must own the directory, or the node could not read the file.
  *
  * @throws CodedError `already_exists`, `file_permissions`, and as {@link editUsers}
  */
@@ -156,7 +154,7 @@ export const formatUsers = (users: readonly RawUser[]): string => {
     ({ username, perms }) => username !== '*' && perms.some((name) => administering.includes(name)),
   );
   if (administrators.length === 0) {
-    throw new CodedError('last_administrator', 'nobody would hold "all" or "admin" then', {
+    throw new CodedError('last_administrator', 'no user with "all" or "admin" would remain', {
       hint: 'Give another user the permission admin first: stockade user grant NAME admin',
     });
   }
@@ -164,7 +162,11 @@ export const formatUsers = (users: readonly RawUser[]): string => {
   return text;
 };
 
-/** The user of this name. @throws CodedError `usage` with the nearest name */
+/**
+ * Finds a user.
+ *
+ * @throws CodedError `usage`, suggesting the closest name
+ */
 export const userNamed = (users: readonly RawUser[], name: string): RawUser => {
   const user = users.find(({ username }) => username === name);
   if (user !== undefined) return user;

@@ -29,7 +29,7 @@ const permsOption: CommandOption = {
   kind: 'text',
   value: 'NAMES',
   standard: '',
-  meaning: 'its permissions, with commas between',
+  meaning: 'comma-separated permissions',
 };
 
 const noPasswordOption: CommandOption = {
@@ -37,7 +37,7 @@ const noPasswordOption: CommandOption = {
   kind: 'switch',
   value: '',
   standard: 'false',
-  meaning: 'no password is right: a certificate or a token names this user',
+  meaning: 'authenticate with a certificate or a token only',
 };
 
 const hashOf = async (input: CommandInput, name: string): Promise<string | null> =>
@@ -45,7 +45,7 @@ const hashOf = async (input: CommandInput, name: string): Promise<string | null>
 
 const requireFree = (users: readonly RawUser[], name: string): void => {
   if (!users.some(({ username }) => username === name)) return;
-  throw new CodedError('already_exists', `there is a user ${name} already`, {
+  throw new CodedError('already_exists', `user ${name} already exists`, {
     hint: 'Change it with: stockade user passwd, grant, revoke, rules',
   });
 };
@@ -64,7 +64,7 @@ const add = async (input: CommandInput): Promise<number> => {
   const user = ruledBy(input, { username: name, password: await hashOf(input, name), perms });
   if (isNewFile) {
     await store.replace([user]);
-    return say(`${store.name} is made, with ${name} alone`);
+    return say(`created ${store.name} with the user ${name}`);
   }
   await store.edit((users) => {
     requireFree(users, name);
@@ -83,14 +83,14 @@ const passwd = async (input: CommandInput): Promise<number> => {
   const kept = nodeDirectory(dirname(authFileOf(input).path)).adminPassword;
   if (name === 'admin' && systemFiles.status(kept) !== undefined) {
     say(
-      `${kept} still has the old one: commands that take the directory for --server read it there`,
+      `${kept} still has the old one; update it, because client commands read the password there`,
     );
   }
   return exitCodes.done;
 };
 
 const requirePerson = ({ username }: RawUser): void => {
-  if (username === '*') throw new CodedError('usage', 'the user * stands for everybody');
+  if (username === '*') throw new CodedError('usage', 'the anonymous user * cannot have a password');
 };
 
 const remove = async (input: CommandInput): Promise<number> => {
@@ -103,7 +103,7 @@ const remove = async (input: CommandInput): Promise<number> => {
   return say(`${name} is removed from ${store.name}`);
 };
 
-/** A user and at least one permission. */
+/** Parses the arguments: a user name and at least one permission. */
 const namedPermissions = (
   input: CommandInput,
   verb: string,
@@ -140,7 +140,7 @@ const revoke = async (input: CommandInput): Promise<number> => {
     }
     return withUser(users, { ...user, perms: user.perms.filter((perm) => !perms.includes(perm)) });
   });
-  return say(`${name} does not hold ${perms.join(', ')} any longer`);
+  return say(`${name} no longer holds ${perms.join(', ')}`);
 };
 
 const rules = async (input: CommandInput): Promise<number> => {
@@ -175,7 +175,6 @@ const command = (
   run,
 });
 
-/** The commands. */
 export const userEditCommands: readonly Command[] = [
   command(
     'add',
@@ -187,17 +186,17 @@ export const userEditCommands: readonly Command[] = [
   ),
   command(
     'passwd',
-    'give a user another password',
+    'change a user\'s password',
     'NAME',
     'app',
     [...passwordOptions, noPasswordOption],
     passwd,
   ),
   command('remove', 'remove a user', 'NAME', 'app', [], remove),
-  command('grant', 'give a user permissions', 'NAME PERMISSION...', 'app query execute', [], grant),
+  command('grant', 'grant permissions to a user', 'NAME PERMISSION...', 'app query execute', [], grant),
   command(
     'revoke',
-    'take permissions from a user',
+    'revoke permissions from a user',
     'NAME PERMISSION...',
     'app execute',
     [],
@@ -205,7 +204,7 @@ export const userEditCommands: readonly Command[] = [
   ),
   command(
     'rules',
-    'say from where a user may come and which tables it may touch',
+    'restrict a user\'s source addresses, tables and statement times',
     'NAME',
     'app --read orders,customers --write orders',
     [
@@ -215,7 +214,7 @@ export const userEditCommands: readonly Command[] = [
         kind: 'switch',
         value: '',
         standard: 'false',
-        meaning: 'all tables again',
+        meaning: 'remove the table restrictions',
       },
     ],
     rules,

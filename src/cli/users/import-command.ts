@@ -15,7 +15,7 @@ import { oneName } from './user-options.ts';
 import { openUserStore } from './user-store.ts';
 
 /**
- * Takes the users of rqlite's file over into the auth file of the options; `replace` replaces.
+ * Imports the users of rqlite's auth file. Existing users are overwritten only with `--replace`.
  *
  * @throws CodedError `auth_file_invalid`, `already_exists`, `file_permissions`
  */
@@ -28,8 +28,8 @@ export const importUsersFrom = async (source: string, input: CommandInput): Prom
     await store.edit((before) => {
       const both = before.find(({ username }) => names.has(username));
       if (both !== undefined && !input.on('replace')) {
-        throw new CodedError('already_exists', `there is a user ${both.username} already`, {
-          hint: 'Use --replace to take the imported one in its place.',
+        throw new CodedError('already_exists', `user ${both.username} already exists`, {
+          hint: 'Use --replace to overwrite it.',
         });
       }
       return [...before.filter(({ username }) => !names.has(username)), ...users];
@@ -43,7 +43,7 @@ export const importUsersFrom = async (source: string, input: CommandInput): Prom
 
 const importUsers = async (input: CommandInput): Promise<number> => {
   await importUsersFrom(
-    oneName(input, "file of rqlite's", 'stockade user import /etc/rqlite/auth.json'),
+oneName(input, 'rqlite auth file', 'stockade user import /etc/rqlite/auth.json'),
     input,
   );
   return exitCodes.done;
@@ -51,7 +51,7 @@ const importUsers = async (input: CommandInput): Promise<number> => {
 
 export const userImportCommand: Command = {
   name: 'user import',
-  summary: "take over the users of rqlite's auth file, with their passwords hashed",
+  summary: 'import the users of rqlite\'s auth file and hash their passwords',
   usage: 'stockade user import FILE [--replace] [OPTIONS]',
   example: 'stockade user import /etc/rqlite/auth.json',
   takesSettings: false,
@@ -101,17 +101,14 @@ export const userExportCommand: Command = {
   },
 };
 
-// The users of rqlite's auth file as users of ours. rqlite lets an entry that leaves out password
-// or permissions inherit those of the entry before; nobody means that, so such a file is refused.
 
-/** What came of a file. */
 export interface RqliteUsers {
   readonly users: readonly RawUser[];
-  /** What the operator should know, a sentence each. */
+  /** Warnings for the operator. */
   readonly remarks: readonly string[];
 }
 
-/** Everybody's permissions; more of them only with `insecure.anonymous`. */
+/** The only anonymous permission allowed without `insecure.anonymous`. */
 const anonymousMay = 'ready';
 const depthMax = 4;
 const charactersGood = 15;
@@ -126,18 +123,23 @@ const text = (line: number, node: JsonNode | undefined, key: string): string => 
   if (node === undefined) {
     refuse(line, `"${key}" is missing; rqlite would give this user that of the user before`);
   }
-  if (node.kind !== 'string') refuse(node.line, `"${key}" is no string`);
+  if (node.kind !== 'string') refuse(node.line, `"${key}" must be a string`);
   return node.value;
 };
 
-/** @throws CodedError `auth_file_invalid` with the line of rqlite's file */
+/**
+ * Converts rqlite's auth file. In rqlite, an entry without a password or permissions inherits them
+ * from the previous entry. That is almost certainly unintended, so such a file is rejected.
+ *
+ * @throws CodedError `auth_file_invalid` with the line number
+ */
 export const rqliteUsersFrom = (source: string): RqliteUsers => {
   const parsed = parseStrictJson(source, depthMax);
   if (parsed.kind === 'fault') refuse(parsed.line, parsed.reason);
   const list = parsed.value;
-  if (list.kind !== 'array') refuse(list.line, 'it is no array of users');
+  if (list.kind !== 'array') refuse(list.line, 'expected an array of users');
   const remarks: string[] = [];
-  // Everything is read before the first hash is made: those take a third of a second each.
+  // Validate everything first, because hashing is slow.
   const read = list.items.map((item) => userFrom(item, remarks));
   const users = read.map(({ user, password }) =>
     password === undefined ? user : { ...user, password: hashPassword(password) },
@@ -152,10 +154,10 @@ interface ReadUser {
 }
 
 const userFrom = (item: JsonNode, remarks: string[]): ReadUser => {
-  if (item.kind !== 'object') refuse(item.line, 'a user is no object');
+  if (item.kind !== 'object') refuse(item.line, 'a user must be an object');
   const { line, members } = item;
   for (const [key, value] of members) {
-    if (!['username', 'password', 'perms'].includes(key)) refuse(value.line, `what is "${key}"?`);
+    if (!['username', 'password', 'perms'].includes(key)) refuse(value.line, `unknown key "${key}"`);
   }
   const username = text(line, members.get('username'), 'username');
   if (username !== '*' && !isUserName(username)) {
@@ -166,7 +168,7 @@ const userFrom = (item: JsonNode, remarks: string[]): ReadUser => {
   const password = text(line, members.get('password'), 'password');
   if (bcryptCostOf(password) !== undefined) return { user: { username, password, perms } };
   const fault = passwordFault(password);
-  if (fault !== undefined) refuse(line, `the password of ${username} cannot be taken: ${fault}`);
+  if (fault !== undefined) refuse(line, `the password of ${username} cannot be used: ${fault}`);
   if (Array.from(password).length < charactersGood) {
     remarks.push(
       `${username}: its password is short; give it another: stockade user passwd ${username}`,
@@ -179,7 +181,7 @@ const permsFrom = (line: number, node: JsonNode | undefined): readonly string[] 
   if (node === undefined) {
     refuse(line, '"perms" is missing; rqlite would give this user those of the user before');
   }
-  if (node.kind !== 'array') refuse(node.line, '"perms" is no array');
+  if (node.kind !== 'array') refuse(node.line, '"perms" must be an array');
   return node.items.map((item) => {
     const name = text(node.line, item, 'perms');
     if (!isPermission(name)) refuse(item.line, `unknown permission ${JSON.stringify(name)}`);
@@ -191,7 +193,7 @@ const anonymous = (perms: readonly string[], remarks: string[]): RawUser => {
   const left = perms.filter((perm) => perm !== anonymousMay);
   if (left.length > 0) {
     remarks.push(
-      `*: ${left.join(', ')} for everybody is not taken over; insecure.anonymous is needed for that`,
+      `*: ${left.join(', ')} for anonymous clients was not imported; it requires insecure.anonymous`,
     );
   }
   return { username: '*', perms: perms.filter((perm) => perm === anonymousMay) };

@@ -1,4 +1,4 @@
-// `stockade user list` and `check`: what is in the auth file, and whether a server would take it.
+// `stockade user list` and `stockade user check`.
 
 import { type AuthFileRules, authFileFrom, type FileUser } from '#auth/auth-file.ts';
 import { bcryptCostDefault } from '#auth/credentials.ts';
@@ -11,7 +11,7 @@ import { authFileOf, fileOptions, type RawUser } from './auth-file-edit.ts';
 import { jsonOption } from './user-options.ts';
 import { openUserStore } from './user-store.ts';
 
-/** What a server takes that was not told otherwise. */
+/** The rules of a server with default settings. */
 const strict: AuthFileRules = { plaintextPasswords: false, anonymousPermissions: ['ready'] };
 
 const passwordKind = ({ password }: RawUser): string => {
@@ -59,17 +59,17 @@ const check = async (input: CommandInput): Promise<number> => {
   for (const remark of users.flatMap((user) => remarksOn(user, Date.now()))) {
     process.stderr.write(`${remark}\n`);
   }
-  process.stdout.write(`${path}: ${users.length} users, a server takes this file\n`);
+  process.stdout.write(`${path}: ${users.length} users, the file is valid\n`);
   return exitCodes.done;
 };
 
-/** What is allowed and not good. */
+/** Warnings about a valid user entry. */
 const remarksOn = (user: FileUser, nowMs: number): readonly string[] => {
   const { name, line, credential, tokens } = user;
   const cheap = credential.kind === 'bcrypt' && credential.cost < bcryptCostDefault;
   const expired = tokens.filter(({ expiresMs }) => expiresMs <= nowMs);
   return [
-    ...(credential.kind === 'plaintext' ? ['its password stands there in plain text'] : []),
+    ...(credential.kind === 'plaintext' ? ['its password is stored in plain text'] : []),
     ...(cheap
       ? [`its hash has a cost below ${bcryptCostDefault}; a new password gets a better one`]
       : []),
@@ -77,7 +77,6 @@ const remarksOn = (user: FileUser, nowMs: number): readonly string[] => {
   ].map((remark) => `line ${line}: ${name}: ${remark}`);
 };
 
-/** The commands. */
 export const userListCommands: readonly Command[] = [
   {
     name: 'user list',
@@ -92,7 +91,7 @@ export const userListCommands: readonly Command[] = [
   {
     name: 'user check',
     takesNoWords: true,
-    summary: 'say whether a server would take the auth file',
+    summary: 'validate the auth file',
     usage: 'stockade user check [OPTIONS]',
     example: 'stockade user check --config /etc/stockade/node.yaml',
     takesSettings: false,

@@ -1,5 +1,5 @@
-// A new password for a user: from where it comes, and which are too weak to be taken. Lengths as
-// OWASP ASVS 5 has them (6.2.1: 15 characters, 8 when the operator insists).
+// Obtains a new password and rejects weak ones. The minimum length follows OWASP ASVS 5, 6.2.1: 15
+// characters, or 8 with --allow-short.
 import { passwordFault } from '#auth/credentials.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
@@ -11,14 +11,13 @@ const charactersMinAllowed = 8;
 /** 144 bits. */
 const generatedBytes = 18;
 
-/** The most used ones that are long enough; a guesser begins with them. */
+/** Common passwords that would pass the length check. */
 const known: ReadonlySet<string> = new Set([
   ...['password', 'password1', 'password123', 'passw0rd', '12345678', '123456789', '1234567890'],
   ...['qwertyuiop', 'qwerty123', 'iloveyou', 'administrator', 'letmein123', 'welcome1', 'changeme'],
   ...['123456789012345', 'passwordpassword', 'qwertyuiopasdfgh', 'correct horse battery staple'],
 ]);
 
-/** How a password comes in. */
 export const passwordOptions: readonly CommandOption[] = [
   {
     name: 'password-file',
@@ -32,18 +31,18 @@ export const passwordOptions: readonly CommandOption[] = [
     kind: 'switch',
     value: '',
     standard: 'false',
-    meaning: 'make a random password and print it',
+    meaning: 'generate a random password and print it',
   },
   {
     name: 'allow-short',
     kind: 'switch',
     value: '',
     standard: 'false',
-    meaning: `take a password of ${charactersMinAllowed} characters, not only of ${charactersMin}`,
+    meaning: `lower the minimum length from ${charactersMin} to ${charactersMinAllowed} characters`,
   },
 ];
 
-/** Why this is no good password for this user; undefined when it is. */
+/** The reason to reject the password, if any. */
 export const weaknessOf = (
   password: string,
   user: string,
@@ -54,12 +53,12 @@ export const weaknessOf = (
   const least = allowShort ? charactersMinAllowed : charactersMin;
   if (Array.from(password).length < least) return `it has less than ${least} characters`;
   const lower = password.toLowerCase();
-  if (known.has(lower) || new Set(lower).size < 4) return 'it is one that guessers try first';
-  if (lower.includes(user.toLowerCase())) return 'it holds the name of the user';
+  if (known.has(lower) || new Set(lower).size < 4) return 'it is too easy to guess';
+  if (lower.includes(user.toLowerCase())) return 'it contains the name of the user';
   return undefined;
 };
 
-/** @throws CodedError `usage` when there is none, or it is too weak */
+/** @throws CodedError `usage` if the password is missing or too weak */
 export const newPassword = async (input: CommandInput, user: string): Promise<string> => {
   if (input.on('generate')) {
     const password = Buffer.from(systemEffects.random.bytes(generatedBytes)).toString('base64url');
@@ -71,7 +70,7 @@ export const newPassword = async (input: CommandInput, user: string): Promise<st
     : await asked(user);
   const weakness = weaknessOf(password, user, input.on('allow-short'));
   if (weakness === undefined) return password;
-  throw new CodedError('usage', `this password is not taken: ${weakness}`, {
+  throw new CodedError('usage', `the password was rejected: ${weakness}`, {
     hint: `Choose one of ${charactersMin} to 72 bytes, or let --generate make one.`,
   });
 };
@@ -85,5 +84,5 @@ const asked = async (user: string): Promise<string> => {
   const questions = [`New password of ${user}: `, 'Once more: '];
   const [password = '', again] = await secretsFromTerminal(questions);
   if (again === password) return password;
-  throw new CodedError('usage', 'the two are not the same; nothing was changed');
+  throw new CodedError('usage', 'the passwords do not match; nothing was changed');
 };

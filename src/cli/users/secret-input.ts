@@ -1,5 +1,5 @@
-// Secrets that a person or a script hands to a command: typed without echo, or read from a file or
-// from standard input. Never from the command line, which everybody on the machine can see.
+// Reads secrets from the terminal, a file or standard input. They are never taken from arguments,
+// which other users of the machine can see.
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
 import { readPrivateFile } from '#io/private-path.ts';
@@ -15,7 +15,7 @@ const lineEnds: ReadonlySet<number> = new Set([0x0a, 0x0d]);
 /** The first line. */
 const lineOf = (bytes: Buffer): string => bytes.toString('utf8').replace(/\r?\n[\s\S]*$/, '');
 
-/** The secret in a file that others cannot read; `-` is standard input. */
+/** Reads the first line of a private file; `-` is standard input. */
 export const secretFromFile = async (path: string): Promise<string> => {
   if (path !== '-') return lineOf(readPrivateFile(path, secretBytesMax, systemEffects.files));
   const chunks: Buffer[] = [];
@@ -29,12 +29,13 @@ export const secretFromFile = async (path: string): Promise<string> => {
   return lineOf(Buffer.concat(chunks));
 };
 
-/** Whether a person sits there. */
+/** Whether there is a terminal to prompt on. */
 export const canAsk = (): boolean => process.stdin.isTTY && process.stderr.isTTY;
 
 /**
- * Asks on the terminal, one question after the other; nothing of what is typed appears, also not
- * what is typed ahead. @throws CodedError `usage` at Ctrl-C
+ * Prompts for each secret in turn. Echo stays off throughout, which also hides type-ahead.
+ *
+ * @throws CodedError `usage` on Ctrl-C
  */
 export const secretsFromTerminal = async (
   questions: readonly string[],
@@ -49,7 +50,7 @@ export const secretsFromTerminal = async (
   }
 };
 
-/** Lines as they are typed, less what was taken back. */
+/** Reads lines in raw mode and handles backspace. */
 const typedLines = (
   questions: readonly string[],
   show: (text: string) => void,
@@ -73,7 +74,7 @@ const typedLines = (
         if (lines.length === questions.length) return;
         if (byte === endOfText) {
           show('\n');
-          finish(() => reject(new CodedError('usage', 'given up; nothing was changed')));
+          finish(() => reject(new CodedError('usage', 'cancelled; nothing was changed')));
           return;
         }
         if (lineEnds.has(byte) || byte === endOfTransmission) endLine();
@@ -86,7 +87,7 @@ const typedLines = (
     show(questions[0] ?? '');
   });
 
-/** Without the last character, which may have several bytes. */
+/** Removes the last UTF-8 character. */
 const withoutLast = (bytes: readonly number[]): number[] => {
   const text = Array.from(Buffer.from(bytes).toString('utf8'));
   return [...Buffer.from(text.slice(0, -1).join(''))];

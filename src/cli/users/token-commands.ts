@@ -1,5 +1,5 @@
-// `stockade user token add`, `list`, `revoke`: bearer tokens. A token is shown once, when it is
-// made; the auth file holds its digest only.
+// `stockade user token add`, `list` and `revoke`. A bearer token is shown once, on creation; only
+// its digest is stored.
 
 import { newToken } from '#auth/credentials.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
@@ -12,10 +12,14 @@ import { fileOptions, type RawToken, userNamed, withUser } from './auth-file-edi
 import { jsonOption, listFrom, oneName, permissionsFrom } from './user-options.ts';
 import { openUserStore } from './user-store.ts';
 
-/** Longer than a year is for ever to those who hand tokens out. */
+/** A longer lifetime would defeat the purpose of expiry. */
 const lifeMsMax = 366 * 86_400_000;
 
-/** How long a token lives: 30d, 12h, 90m. @throws CodedError `usage` */
+/**
+ * Parses a lifetime such as 30d into milliseconds.
+ *
+ * @throws CodedError `usage`
+ */
 export const lifeMsFrom = (text: string): number => {
   const ms = durationMsOf(text) ?? 0;
   if (ms >= 60_000 && ms <= lifeMsMax) return ms;
@@ -75,7 +79,7 @@ const list = async (input: CommandInput): Promise<number> => {
 
 const revoke = async (input: CommandInput): Promise<number> => {
   const id = oneName(input, 'token by its id', 'stockade user token revoke 9f86d081884c7d65');
-  // Whoever pastes the whole token means it too.
+  // Accept the complete token as well as its ID.
   const wanted = /^stk_([0-9a-f]{16})_/.exec(id)?.[1] ?? id;
   const store = await openUserStore(input);
   await store.edit((users) => {
@@ -92,11 +96,10 @@ const revoke = async (input: CommandInput): Promise<number> => {
   return exitCodes.done;
 };
 
-/** The commands. */
 export const userTokenCommands: readonly Command[] = [
   {
     name: 'user token add',
-    summary: 'make a bearer token for a user',
+    summary: 'create a bearer token for a user',
     usage: 'stockade user token add NAME [--ttl 30d] [--perms NAMES] [--note TEXT] [OPTIONS]',
     example: 'stockade user token add ci --ttl 90d',
     takesSettings: false,
@@ -106,16 +109,16 @@ export const userTokenCommands: readonly Command[] = [
         kind: 'text',
         value: 'TIME',
         standard: '30d',
-        meaning: 'how long it lives: minutes (m), hours (h) or days (d), at most 366d',
+        meaning: 'lifetime in minutes (m), hours (h) or days (d), at most 366d',
       },
       {
         name: 'perms',
         kind: 'text',
         value: 'NAMES',
         standard: '',
-        meaning: 'no more than these of what its user may do; all of it unless given',
+        meaning: 'limit the token to these permissions (default: all that the user has)',
       },
-      { name: 'note', kind: 'text', value: 'TEXT', standard: '', meaning: 'what it is for' },
+      { name: 'note', kind: 'text', value: 'TEXT', standard: '', meaning: 'a description of the token' },
       ...fileOptions,
     ],
     run: add,
@@ -131,7 +134,7 @@ export const userTokenCommands: readonly Command[] = [
   },
   {
     name: 'user token revoke',
-    summary: 'take one token away',
+    summary: 'revoke a token',
     usage: 'stockade user token revoke ID [OPTIONS]',
     example: 'stockade user token revoke 9f86d081884c7d65',
     takesSettings: false,

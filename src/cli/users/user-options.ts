@@ -1,4 +1,4 @@
-// Options and words that several of the commands for users share.
+// Options and argument parsers shared by the `stockade user` commands.
 import { isPermission, permissionNames } from '#auth/principal.ts';
 import { durationMsFrom } from '#cli/cluster/options.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
@@ -14,20 +14,19 @@ const text = (name: string, value: string, meaning: string): CommandOption => ({
   meaning,
 });
 
-/** From where a user may come, and which tables it may touch. */
+/** Restrictions on a user's source addresses, tables and statement times. */
 export const ruleOptions: readonly CommandOption[] = [
   text(
     'allow-from',
     'RANGES',
     'only from these addresses, e.g. 10.0.0.0/8,::1; empty: from anywhere',
   ),
-  text('read', 'TABLES', 'read these tables only, with commas between'),
+  text('read', 'TABLES', 'read these tables only (comma-separated)'),
   text('write', 'TABLES', 'write these tables only'),
-  text('deadline', 'TIME', 'how long one read may run, e.g. 5s; empty: as the server has it'),
+  text('deadline', 'TIME', 'how long one read may run, e.g. 5s; empty: the server\'s limit'),
   text('write-timeout', 'TIME', "how long one write may run, e.g. 10m; empty: the server's limit"),
 ];
 
-/** JSON instead of a table. */
 export const jsonOption: CommandOption = {
   name: 'json',
   kind: 'switch',
@@ -36,14 +35,14 @@ export const jsonOption: CommandOption = {
   meaning: 'print JSON',
 };
 
-/** Parts of a list with commas between. */
+/** Splits a comma-separated list. */
 export const listFrom = (words: string): readonly string[] =>
   words
     .split(',')
     .map((part) => part.trim())
     .filter((part) => part !== '');
 
-/** @throws CodedError `usage` with the nearest name */
+/** @throws CodedError `usage` for an unknown permission, suggesting the closest name */
 export const permissionsFrom = (names: readonly string[]): readonly string[] => {
   for (const name of names) {
     if (isPermission(name)) continue;
@@ -66,7 +65,7 @@ const timeLimitFrom = (
   return value === '' ? undefined : durationMsFrom(option, value, 1000, deadlineMsMax);
 };
 
-/** What of a user the options change; options that are not given change nothing. */
+/** Applies {@link ruleOptions} to a user. Omitted options keep their previous values. */
 export const ruledBy = (input: CommandInput, user: RawUser): RawUser => {
   const {
     allow_from: oldRanges,
@@ -94,7 +93,11 @@ export const ruledBy = (input: CommandInput, user: RawUser): RawUser => {
   };
 };
 
-/** The one word that must be there. @throws CodedError `usage` */
+/**
+ * The command's only argument.
+ *
+ * @throws CodedError `usage`
+ */
 export const oneName = (input: CommandInput, what: string, example: string): string => {
   const [name, ...more] = input.words;
   if (name !== undefined && more.length === 0) return name;

@@ -16,7 +16,7 @@ import { procText, statFieldsOf } from '#io/proc-text.ts';
 import type { Random } from '#io/random.ts';
 import { removeAll } from '#io/remove-all.ts';
 import { writeNewFile } from '#io/write-file-atomically.ts';
-import { say } from './process-io.ts';
+import { report } from './process-io.ts';
 
 /** The file mode for certificates. */
 export const publicMode = 0o644;
@@ -43,7 +43,7 @@ export const textWriter =
  *
  * @throws CodedError `file_permissions`, `disk_full`, `already_exists`, or the error of `fill`
  */
-export const makeWholeDirectory = (
+export const createDirectoryAtomically = (
   root: string,
   { files, random }: DirectoryEffects,
   fill: (temporary: string) => void,
@@ -52,7 +52,7 @@ export const makeWholeDirectory = (
   try {
     createDirectories(dirname(root), files);
     clearUnfinished(root, files);
-    whileSignalsWait(() => {
+    withSignalsDeferred(() => {
       files.createDirectory(temporary);
       try {
         fill(temporary);
@@ -97,7 +97,6 @@ const unwritable = (root: string, error: unknown): unknown => {
   return error;
 };
 
-
 const othersWrite = 0o022;
 const sticky = 0o1000;
 const superuser = 0;
@@ -109,7 +108,7 @@ const suffix = /^\.(\d{1,10})-([0-9a-f]{8})-[0-9a-f]{8}\.tmp$/;
  * Identifies the scope in which process IDs are valid: this boot of this host, and this container
  * (by the start time of PID 1). Other hosts and containers may share the disk.
  */
-const placeOf = (files: FileSystem): string => {
+const pidScopeOf = (files: FileSystem): string => {
   const boot = procText('/proc/sys/kernel/random/boot_id', files);
   // Field 22 of /proc/PID/stat is the start time.
   const began = statFieldsOf(1, files)[19] ?? '';
@@ -125,7 +124,7 @@ export const unfinishedName = (
   { files, random }: { readonly files: FileSystem; readonly random: Random },
 ): string => {
   const drawn = Buffer.from(random.bytes(4)).toString('hex');
-  return `${root}.${process.pid}-${placeOf(files)}-${drawn}.tmp`;
+  return `${root}.${process.pid}-${pidScopeOf(files)}-${drawn}.tmp`;
 };
 
 /** Removes a temporary directory, or prints a warning. */
@@ -133,7 +132,9 @@ export const removeUnfinished = (path: string, files: FileSystem): void => {
   try {
     removeAll(path, files);
   } catch (error) {
-    say(`${path} could not be removed (${systemErrorCode(error) ?? 'unknown'}): ${advice(path)}`);
+    report(
+      `${path} could not be removed (${systemErrorCode(error) ?? 'unknown'}): ${advice(path)}`,
+    );
   }
 };
 
@@ -147,17 +148,17 @@ export const clearUnfinished = (root: string, files: FileSystem): void => {
   for (const name of namesIn(parent, files)) {
     if (!name.startsWith(start)) continue;
     const rest = name.slice(start.length);
-    const [, pid = '', place = ''] = suffix.exec(rest) ?? [];
+    const [, pid = '', scope = ''] = suffix.exec(rest) ?? [];
     const path = join(parent, name);
     if (pid === '' || !isOwn(path, files)) continue;
-    const fromHere = place === placeOf(files);
+    const fromHere = scope === pidScopeOf(files);
     if (fromHere && isAlive(Number(pid))) {
-      say(`${path} is being made by process ${pid}`);
-    } else if (fromHere && isGuarded(parent, files)) {
+      report(`${path} is being made by process ${pid}`);
+    } else if (fromHere && isSafeParent(parent, files)) {
       removeUnfinished(path, files);
-      if (files.status(path) === undefined) say(`removed ${path}, which a killed run had left`);
+      if (files.status(path) === undefined) report(`removed ${path}, which a killed run had left`);
     } else {
-      say(`${path} was left by another run: ${advice(path)}`);
+      report(`${path} was left by another run: ${advice(path)}`);
     }
   }
 };
@@ -182,7 +183,7 @@ const isOwn = (path: string, files: FileSystem): boolean => {
 };
 
 /** Whether other users are unable to swap our directory for a symbolic link during removal. */
-const isGuarded = (parent: string, files: FileSystem): boolean => {
+const isSafeParent = (parent: string, files: FileSystem): boolean => {
   const status = files.status(parent);
   if (status?.kind !== 'directory') return false;
   const safeOwner = status.owner === process.geteuid?.() || status.owner === superuser;
@@ -205,7 +206,7 @@ const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
  * Runs synchronous `work` and defers termination signals until it has finished. A deferred signal
  * then reaches its listeners, or terminates the process if there are none.
  */
-export const whileSignalsWait = (work: () => void): void => {
+export const withSignalsDeferred = (work: () => void): void => {
   const act = (signal: NodeJS.Signals): void => {
     process.removeListener(signal, act);
     if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);

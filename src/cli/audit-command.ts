@@ -15,12 +15,12 @@ const expectedFrom = (text: string): ChainHead | undefined => {
   const [, sequence, hash] = /^(\d{1,15}):([0-9a-f]{64})$/.exec(text) ?? [];
   if (sequence !== undefined && hash !== undefined) return { sequence: Number(sequence), hash };
   throw new CodedError('usage', `--expect is ${JSON.stringify(text)}`, {
-    hint: 'Use SEQUENCE:HASH as recorded in the node\'s log.',
+    hint: "Use SEQUENCE:HASH as recorded in the node's log.",
   });
 };
 
 const pathOf = (input: CommandInput): string => {
-  const [path, ...more] = input.words;
+  const [path, ...more] = input.args;
   if (more.length > 0) throw new CodedError('usage', 'specify only the current audit log file');
   if (path !== undefined) return resolve(path);
   return join(nodeDirectory(resolve(input.text('data'))).data, 'audit', 'audit.log');
@@ -39,7 +39,7 @@ const verify = async (input: CommandInput): Promise<number> => {
     expectedFrom(input.text('expect')),
   );
   const changed = changedFiles(path, systemFiles);
-  if (input.on('json')) process.stdout.write(`${JSON.stringify({ ...report, changed })}\n`);
+  if (input.flag('json')) process.stdout.write(`${JSON.stringify({ ...report, changed })}\n`);
   const { fault, first, head, tornBytes } = report;
   if (fault !== undefined) {
     throw new CodedError('audit_damaged', `${fault.file}, line ${fault.line}: ${fault.reason}`, {
@@ -47,9 +47,13 @@ const verify = async (input: CommandInput): Promise<number> => {
     });
   }
   if (changed.length > 0) {
-    throw new CodedError('audit_damaged', `the node detected modified files: ${changed.join(', ')}`, {
-      hint: 'Their lines are no longer part of the chain; see docs/formats/audit-log.md.',
-    });
+    throw new CodedError(
+      'audit_damaged',
+      `the node detected modified files: ${changed.join(', ')}`,
+      {
+        hint: 'Their lines are no longer part of the chain; see docs/formats/audit-log.md.',
+      },
+    );
   }
   // A rotated file, verified alone, starts at the sequence number in its name.
   if ((report.isBeginningCut && first !== firstOf(path)) || report.lines === 0) {
@@ -63,7 +67,7 @@ const verify = async (input: CommandInput): Promise<number> => {
     );
   }
   const torn = tornBytes === 0 ? '' : `; ${tornBytes} bytes of writes that were cut off`;
-  if (!input.on('json')) {
+  if (!input.flag('json')) {
     process.stdout.write(
       `lines ${first} to ${head.sequence} are intact${torn}\n${head.sequence}:${head.hash}\n`,
     );
@@ -82,10 +86,10 @@ export const auditVerifyCommand: Command = {
       name: 'expect',
       kind: 'text',
       value: 'SEQUENCE:HASH',
-      standard: '',
-      meaning: 'require this line, as recorded in the node\'s log',
+      defaultValue: '',
+      description: "require this line, as recorded in the node's log",
     },
-    { name: 'json', kind: 'switch', value: '', standard: 'false', meaning: 'print JSON' },
+    { name: 'json', kind: 'switch', value: '', defaultValue: 'false', description: 'print JSON' },
     dataOption,
   ],
   run: verify,

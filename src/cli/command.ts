@@ -3,11 +3,11 @@
 /** An option: `--name value`, or a switch. */
 export interface CommandOption {
   readonly name: string;
-  readonly kind: 'text' | 'whole' | 'switch';
+  readonly kind: 'text' | 'integer' | 'switch';
   /** The placeholder in the help text, such as `DIR`. */
   readonly value: string;
-  readonly standard: string;
-  readonly meaning: string;
+  readonly defaultValue: string;
+  readonly description: string;
   /** The range of an integer option. */
   readonly min?: number;
   readonly max?: number;
@@ -16,12 +16,12 @@ export interface CommandOption {
 /** The parsed command line. Omitted options have their default values. */
 export interface CommandInput {
   readonly text: (name: string) => string;
-  readonly whole: (name: string) => number;
-  readonly on: (name: string) => boolean;
+  readonly integer: (name: string) => number;
+  readonly flag: (name: string) => boolean;
   /** Whether the option was on the command line. */
   readonly given: (name: string) => boolean;
   /** Positional arguments. */
-  readonly words: readonly string[];
+  readonly args: readonly string[];
   /** `--a.b value` for settings, when the command takes settings. */
   readonly settings: ReadonlyMap<string, string>;
 }
@@ -33,7 +33,7 @@ export interface Command {
   readonly example: string;
   readonly options: readonly CommandOption[];
   /** Reject positional arguments. Otherwise `ready n2` would silently check the local node. */
-  readonly takesNoWords?: true;
+  readonly takesNoArguments?: true;
   /** Takes `--http.listen` and every other setting of a node as an option. */
   readonly takesSettings: boolean;
   /** Resolves to the exit code. @throws CodedError */

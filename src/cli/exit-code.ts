@@ -9,7 +9,7 @@ export const exitCodes = {
   usage: 2,
   refused: 3,
   unreachable: 4,
-  guarded: 5,
+  safetyCheck: 5,
   configuration: 78,
 } as const;
 
@@ -33,7 +33,7 @@ export const exitCodeOf = (code: ErrorCode): number => {
     case 'last_administrator':
     case 'data_directory_foreign':
     case 'data_directory_in_use':
-      return exitCodes.guarded;
+      return exitCodes.safetyCheck;
     case 'config_invalid':
     case 'certificate_invalid':
     case 'auth_file_invalid':

@@ -2,7 +2,7 @@
 // cluster.
 import { resolve } from 'node:path';
 import { withClient } from '#cli/client/api-client.ts';
-import { placeOptions } from '#cli/client/connection-options.ts';
+import { connectionOptions } from '#cli/client/connection-options.ts';
 import { loadFile } from '#cli/client/transfer.ts';
 import { fileOptions } from '#cli/users/auth-file-edit.ts';
 import { importUsersFrom } from '#cli/users/import-command.ts';
@@ -13,7 +13,7 @@ import { exitCodes } from './exit-code.ts';
 
 const example = 'stockade import --auth /etc/rqlite/auth.json --database backup.db --force';
 
-const say = (text: string): void => {
+const report = (text: string): void => {
   process.stderr.write(text);
 };
 
@@ -22,7 +22,7 @@ const importDatabase = async (input: CommandInput): Promise<void> => {
   if (systemFiles.status(file)?.kind !== 'file') {
     throw new CodedError('usage', `there is no file ${file}`, { hint: `For example: ${example}` });
   }
-  if (!input.on('force')) {
+  if (!input.flag('force')) {
     throw new CodedError(
       'already_exists',
       'an import of a database file or of a large dump replaces what is in the database',
@@ -32,14 +32,14 @@ const importDatabase = async (input: CommandInput): Promise<void> => {
     );
   }
   await withClient(input, async (client) => {
-    await loadFile(client, file, say);
-    say(`${file} is loaded\n`);
+    await loadFile(client, file, report);
+    report(`${file} is loaded\n`);
   });
 };
 
 const run = async (input: CommandInput): Promise<number> => {
   const parts = ['auth', 'database'].filter((name) => input.given(name));
-  if (parts.length === 0 || input.words.length > 0) {
+  if (parts.length === 0 || input.args.length > 0) {
     throw new CodedError('usage', 'specify --auth, --database or both', {
       hint: `For example: ${example}`,
     });
@@ -49,10 +49,10 @@ const run = async (input: CommandInput): Promise<number> => {
   return exitCodes.done;
 };
 
-const text = (name: string, value: string, meaning: string) =>
-  ({ name, kind: 'text', value, standard: '', meaning }) as const;
-const on = (name: string, meaning: string) =>
-  ({ name, kind: 'switch', value: '', standard: 'false', meaning }) as const;
+const text = (name: string, value: string, description: string) =>
+  ({ name, kind: 'text', value, defaultValue: '', description }) as const;
+const on = (name: string, description: string) =>
+  ({ name, kind: 'switch', value: '', defaultValue: 'false', description }) as const;
 
 export const importCommand: Command = {
   name: 'import',
@@ -61,12 +61,12 @@ export const importCommand: Command = {
   example,
   takesSettings: false,
   options: [
-    text('auth', 'FILE', 'rqlite\'s auth file; passwords are hashed on import'),
+    text('auth', 'FILE', "rqlite's auth file; passwords are hashed on import"),
     ...fileOptions,
     on('replace', 'replace users of the same name'),
     text('database', 'FILE', 'a backup of rqlite: an SQLite file or SQL, gzipped or not'),
     on('force', 'confirm that the current data may be replaced'),
-    ...placeOptions,
+    ...connectionOptions,
   ],
   run,
 };

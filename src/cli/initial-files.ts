@@ -40,7 +40,6 @@ auth:
   file: ${choices.authFile}
 ${choices.foreignKeys === true ? 'db:\n  foreignKeys: true\n' : ''}`;
 
-
 export const adminName = userNameFrom('admin');
 
 /** 144 bits, or 24 characters in base64url. */

@@ -4,13 +4,13 @@ import { exitCodes } from './exit-code.ts';
 let readerGone = false;
 
 /** Whether the reader has closed standard output. A command that only prints may then exit. */
-export const hasNoReader = (): boolean => readerGone;
+export const isOutputClosed = (): boolean => readerGone;
 
 /**
  * Keeps output errors from aborting a command, which may be in the middle of a cluster change. A
  * closed pipe (`| head -1`) is ignored. Any other error is reported once and fails the exit code.
  */
-export const surviveEndsOfOutput = (): void => {
+export const handleOutputErrors = (): void => {
   let failed = false;
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     // Node.js never closes this stream, so each write fails again.
@@ -25,29 +25,27 @@ export const surviveEndsOfOutput = (): void => {
   });
 };
 
-
 /** Prints a progress line on standard error; standard output is reserved for data. */
-export const say = (what: string): void => {
+export const report = (what: string): void => {
   process.stderr.write(`stockade: ${what}\n`);
 };
 
-
 /** Tracks whether SIGINT or SIGTERM has been received. */
 export interface StopRequest {
-  readonly asked: Promise<void>;
-  isAsked(): boolean;
+  readonly requested: Promise<void>;
+  isRequested(): boolean;
 }
 
 /** Installs the signal handlers. */
 export const stopRequest = (): StopRequest => {
-  let asked = false;
+  let requested = false;
   const promise = new Promise<void>((done) => {
     const stop = (): void => {
-      asked = true;
+      requested = true;
       done();
     };
     process.on('SIGINT', stop);
     process.on('SIGTERM', stop);
   });
-  return { asked: promise, isAsked: () => asked };
+  return { requested: promise, isRequested: () => requested };
 };

@@ -6,11 +6,11 @@ import { CodedError } from '#errors.ts';
 import { version } from '#version.ts';
 import type { Command, CommandInput, CommandOption } from './command.ts';
 import { exitCodeOf, exitCodes } from './exit-code.ts';
-import { surviveEndsOfOutput } from './process-io.ts';
+import { handleOutputErrors } from './process-io.ts';
 
 /** Runs the command line and resolves to the exit code. */
 export const runProgram = async (args: readonly string[]): Promise<number> => {
-  surviveEndsOfOutput();
+  handleOutputErrors();
   try {
     return await dispatch(await loadCommands(args[0]), args);
   } catch (error) {
@@ -63,13 +63,18 @@ const declareCommand = (parser: Parser, command: Command): (() => CommandInput) 
   parser
     .description(command.summary)
     .usage(command.usage.replace(`stockade ${command.name} `, ''))
-    .allowExcessArguments(command.takesNoWords !== true)
+    .allowExcessArguments(command.takesNoArguments !== true)
     .addHelpText('after', `\nExample: ${command.example}`);
 
   const given = new Map<string, string>();
-  for (const { name, kind, value, standard, meaning } of command.options) {
-    if (kind === 'switch') parser.option(`--${name}`, meaning);
-    else parser.option(`--${name} <${value}>`, meaning, standard === '' ? undefined : standard);
+  for (const { name, kind, value, defaultValue, description } of command.options) {
+    if (kind === 'switch') parser.option(`--${name}`, description);
+    else
+      parser.option(
+        `--${name} <${value}>`,
+        description,
+        defaultValue === '' ? undefined : defaultValue,
+      );
     parser.on(`option:${name}`, (text?: string) => given.set(name, text ?? 'true'));
   }
 
@@ -81,15 +86,15 @@ const declareCommand = (parser: Parser, command: Command): (() => CommandInput) 
   }
 
   const text = (name: string): string =>
-    given.get(name) ?? command.options.find((option) => option.name === name)?.standard ?? '';
+    given.get(name) ?? command.options.find((option) => option.name === name)?.defaultValue ?? '';
   return () => {
     for (const option of command.options) checkRange(option, text(option.name));
     return {
       text,
-      whole: (name) => Number(text(name)),
-      on: (name) => text(name) === 'true',
+      integer: (name) => Number(text(name)),
+      flag: (name) => text(name) === 'true',
       given: (name) => given.has(name),
-      words: parser.args,
+      args: parser.args,
       settings: givenSettings,
     };
   };
@@ -97,7 +102,7 @@ const declareCommand = (parser: Parser, command: Command): (() => CommandInput) 
 
 const checkRange = (option: CommandOption, text: string): void => {
   const { name, kind, min = 0, max = Number.MAX_SAFE_INTEGER } = option;
-  if (kind !== 'whole' || text === '') return;
+  if (kind !== 'integer' || text === '') return;
   if (/^\d{1,15}$/.test(text) && Number(text) >= min && Number(text) <= max) return;
   throw new CodedError('usage', `--${name} is ${JSON.stringify(text)}`, {
     hint: `Use ${min} to ${max}.`,

@@ -21,7 +21,7 @@ import { tableText } from '#table.ts';
 import type { Command, CommandInput } from './command.ts';
 import { exitCodes } from './exit-code.ts';
 
-const say = (text: string): void => {
+const print = (text: string): void => {
   process.stdout.write(`${text}\n`);
 };
 
@@ -46,25 +46,28 @@ const requireStarted = (directory: string): void => {
 };
 
 const run = async (input: CommandInput): Promise<number> => {
-  if (input.words.length === 0) {
+  if (input.args.length === 0) {
     throw usage(
       'name the data directories',
       'For example: stockade recover /var/lib/stockade/data',
     );
   }
   if (input.given('neutralize') && input.given('voters')) {
-throw usage('--neutralize and --voters cannot be combined', 'Run one recovery, then start the nodes and check whether the other is still needed.');
+    throw usage(
+      '--neutralize and --voters cannot be combined',
+      'Run one recovery, then start the nodes and check whether the other is still needed.',
+    );
   }
   const nodes: StoppedNode[] = [];
   try {
-    for (const word of input.words) {
+    for (const word of input.args) {
       const directory = dataDirectoryOf(word);
       finishRewrite(directory, systemEffects.files);
       requireStarted(directory);
       nodes.push(await openStoppedNode(directory, systemEffects));
     }
     requireOneCluster(nodes);
-    say(directoriesText(nodes));
+    print(directoriesText(nodes));
     if (input.given('neutralize')) return await runNeutralize(nodes, input);
     if (input.given('voters')) return await runEpoch(nodes, input);
     return exitCodes.done;
@@ -90,11 +93,11 @@ const runNeutralize = async (
   nodes: readonly StoppedNode[],
   input: CommandInput,
 ): Promise<number> => {
-  const index = input.whole('neutralize');
+  const index = input.integer('neutralize');
   const plan = await planNeutralize(nodes, index);
-  say(`entry ${index} has term ${plan.term} and hash ${plan.digest}`);
+  print(`entry ${index} has term ${plan.term} and hash ${plan.digest}`);
   if (plan.found.every(({ isNeutral }) => isNeutral)) {
-    say('it is neutral already');
+    print('it is neutral already');
     return exitCodes.done;
   }
   const expected = input.text('expect');
@@ -104,22 +107,24 @@ const runNeutralize = async (
     });
   }
   if (!plan.isMajority && expected === '') {
-    say(`these directories belong to less than a majority of the voters (${plan.voters.join(', ')}).`);
-    say(
+    print(
+      `these directories belong to less than a majority of the voters (${plan.voters.join(', ')}).`,
+    );
+    print(
       'Specify more directories. If they are on other machines, inspect all of them first; then run',
     );
-    say('this on a majority of them:');
-    say(`  stockade recover DIR --neutralize ${index} --expect ${plan.digest} --apply`);
-    return exitCodes.guarded;
+    print('this on a majority of them:');
+    print(`  stockade recover DIR --neutralize ${index} --expect ${plan.digest} --apply`);
+    return exitCodes.safetyCheck;
   }
-  if (!input.on('apply')) {
-    say('it would be replaced by an entry that only records an error; add --apply to do so');
+  if (!input.flag('apply')) {
+    print('it would be replaced by an entry that only records an error; add --apply to do so');
     return exitCodes.done;
   }
   await neutralize(plan, systemEffects.files);
-  say(`entry ${index} is neutral in ${nodes.map(({ directory }) => directory).join(' and ')}`);
+  print(`entry ${index} is neutral in ${nodes.map(({ directory }) => directory).join(' and ')}`);
   const when = plan.isMajority ? 'now, these' : 'when this is done on a majority, those';
-  say(`Start the nodes ${when} first. A node that was left out gets a snapshot by itself.`);
+  print(`Start the nodes ${when} first. A node that was left out gets a snapshot by itself.`);
   return exitCodes.done;
 };
 
@@ -137,29 +142,35 @@ const runEpoch = async (nodes: readonly StoppedNode[], input: CommandInput): Pro
   const [first] = plans;
   if (first === undefined) return exitCodes.usage;
   const [, { epoch, fenced, lifted, denied }] = first;
-  say(`epoch ${epoch} would begin with ${survivors.map(({ name }) => name).join(', ')}`);
+  print(`epoch ${epoch} would begin with ${survivors.map(({ name }) => name).join(', ')}`);
   if (fenced.length > 0) {
-    say(`permanently excluded: ${fenced.join(', ')} (their disks and keys; the names can be reused)`);
+    print(
+      `permanently excluded: ${fenced.join(', ')} (their disks and keys; the names can be reused)`,
+    );
   }
   const kept = denied.map(({ name, serial }) => name || `certificate ${serial}`);
   if (lifted.length > 0) {
-    say(`no longer denied, because a voter would be blocked: ${lifted.join(', ')}`);
+    print(`no longer denied, because a voter would be blocked: ${lifted.join(', ')}`);
   }
-  if (kept.length > 0) say(`still denied: ${kept.join(', ')}`);
-  if (!input.on('apply')) {
-    say('Writes that only the excluded nodes have will be lost. Make sure that they are stopped, then add --apply.');
+  if (kept.length > 0) print(`still denied: ${kept.join(', ')}`);
+  if (!input.flag('apply')) {
+    print(
+      'Writes that only the excluded nodes have will be lost. Make sure that they are stopped, then add --apply.',
+    );
     return exitCodes.done;
   }
   for (const [node, plan] of plans) {
     await beginEpoch(node.stopped, node.stopped.log.recovered, plan);
-    say(`${node.directory} is in epoch ${plan.epoch}${plan.isDone ? ' already' : ''}`);
+    print(`${node.directory} is in epoch ${plan.epoch}${plan.isDone ? ' already' : ''}`);
   }
   const here = new Set(nodes.map(({ identity }) => `${identity.name}`));
   const others = survivors.filter(({ name }) => !here.has(name)).map(({ name }) => name);
   if (others.length > 0) {
-    say(`Run the same command on the directory of ${others.join(' and ')}, before any is started.`);
+    print(
+      `Run the same command on the directory of ${others.join(' and ')}, before any is started.`,
+    );
   }
-  say('Start the survivors. Add replacement nodes with: stockade admit NAME, then join.');
+  print('Start the survivors. Add replacement nodes with: stockade admit NAME, then join.');
   return exitCodes.done;
 };
 
@@ -175,42 +186,41 @@ export const recoverCommand: Command = {
       name: 'voters',
       kind: 'text',
       value: 'NAMES',
-      standard: '',
-      meaning: 'after a permanent loss of quorum, start a new epoch with these voters',
+      defaultValue: '',
+      description: 'after a permanent loss of quorum, start a new epoch with these voters',
     },
     {
       name: 'read-replicas',
       kind: 'text',
       value: 'NAMES',
-      standard: '',
-      meaning: 'with --voters: the surviving read replicas',
+      defaultValue: '',
+      description: 'with --voters: the surviving read replicas',
     },
     {
       name: 'neutralize',
-      kind: 'whole',
+      kind: 'integer',
       value: 'INDEX',
-      standard: '',
+      defaultValue: '',
       min: 1,
-      meaning: 'replace this entry with one that records an error',
+      description: 'replace this entry with one that records an error',
     },
     {
       name: 'expect',
       kind: 'text',
       value: 'HASH',
-      standard: '',
-      meaning: 'with --neutralize: the hash that another machine printed for the entry',
+      defaultValue: '',
+      description: 'with --neutralize: the hash that another machine printed for the entry',
     },
     {
       name: 'apply',
       kind: 'switch',
       value: '',
-      standard: 'false',
-      meaning: 'make the changes; the default is a dry run',
+      defaultValue: 'false',
+      description: 'make the changes; the default is a dry run',
     },
   ],
   run,
 };
-
 
 const headings = ['node', 'epoch', 'last entry', 'its term', 'committed', 'applied', 'voters'];
 

@@ -25,7 +25,7 @@ const run = async (input: CommandInput): Promise<number> => {
 
 export const runCommand: Command = {
   name: 'run',
-  takesNoWords: true,
+  takesNoArguments: true,
   summary: 'run one node in the foreground',
   usage: 'stockade run --config node.yaml [--SETTING VALUE ...]',
   example: 'stockade run --config /etc/stockade/node.yaml',
@@ -35,15 +35,15 @@ export const runCommand: Command = {
       name: 'config',
       kind: 'text',
       value: 'FILE',
-      standard: '',
-      meaning: 'the configuration file',
+      defaultValue: '',
+      description: 'the configuration file',
     },
     {
       name: 'supervised',
       kind: 'switch',
       value: '',
-      standard: 'false',
-      meaning: 'stop when the supervising process closes standard input',
+      defaultValue: 'false',
+      description: 'stop when the supervising process closes standard input',
     },
   ],
   run,

@@ -13,7 +13,7 @@ import { startNode } from '#server/server.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import type { CommandInput } from './command.ts';
 import { exitCodes } from './exit-code.ts';
-import { notifySystemd, startWatchdog, type Word } from './systemd.ts';
+import { type Notification, notifySystemd, startWatchdog } from './systemd.ts';
 
 /** Runs a node until it is asked to stop. */
 export const runNode = async (input: CommandInput): Promise<number> => {
@@ -39,9 +39,9 @@ export const runNode = async (input: CommandInput): Promise<number> => {
     fatal(reason instanceof Error ? reason : new Error(String(reason)));
   });
   // A reload requested during startup is deferred until the node is running.
-  let isReloadOwed = false;
+  let isReloadPending = false;
   let reload = (): void => {
-    isReloadOwed = true;
+    isReloadPending = true;
   };
   process.on('SIGHUP', () => reload());
   const node = await startNode({
@@ -50,9 +50,9 @@ export const runNode = async (input: CommandInput): Promise<number> => {
     log,
     onFatal: fatal,
   });
-  const notify = (word: Word): Promise<void> =>
-    notifySystemd(word, processEnvironment(), (reason) => {
-      log.warn({ word, reason }, 'failed to notify systemd');
+  const notify = (notification: Notification): Promise<void> =>
+    notifySystemd(notification, processEnvironment(), (reason) => {
+      log.warn({ notification, reason }, 'failed to notify systemd');
     });
   void node.serving.then(() => {
     log.info(
@@ -72,8 +72,8 @@ export const runNode = async (input: CommandInput): Promise<number> => {
     collectLessOften();
   });
   reload = () => void node.reload();
-  if (isReloadOwed) reload();
-  await stopAsked(input.on('supervised'));
+  if (isReloadPending) reload();
+  await waitForStop(input.flag('supervised'));
   log.info('stopping: running requests finish, leadership is handed over');
   void notify('STOPPING=1');
   process.once('SIGTERM', () => exitNow(exitCodes.failed));
@@ -84,7 +84,7 @@ export const runNode = async (input: CommandInput): Promise<number> => {
 };
 
 /** Resolves on SIGTERM, SIGINT or, under a supervisor, the end of standard input. */
-const stopAsked = (supervised: boolean): Promise<void> =>
+const waitForStop = (supervised: boolean): Promise<void> =>
   new Promise((resolve) => {
     process.once('SIGTERM', () => resolve());
     process.once('SIGINT', () => resolve());

@@ -5,13 +5,13 @@ import { spawn } from 'node:child_process';
 const command = '/usr/bin/systemd-notify';
 
 /** See sd_notify(3). */
-export type Word = 'READY=1' | 'STOPPING=1' | 'WATCHDOG=1';
+export type Notification = 'READY=1' | 'STOPPING=1' | 'WATCHDOG=1';
 
 /**
  * READY=1 gets a long timeout: a booting machine is busy, and systemd kills a service that never
  * reports readiness. The other notifications are repeated or soon obsolete.
  */
-const patienceMs: Readonly<Record<Word, number>> = {
+const timeoutMs: Readonly<Record<Notification, number>> = {
   'READY=1': 60_000,
   'STOPPING=1': 5000,
   'WATCHDOG=1': 5000,
@@ -23,17 +23,17 @@ const patienceMs: Readonly<Record<Word, number>> = {
  * @param onFailed receives the reason for a failure, which is never fatal
  */
 export const notifySystemd = (
-  word: Word,
+  notification: Notification,
   environment: Readonly<Record<string, string | undefined>>,
   onFailed: (reason: string) => void,
 ): Promise<void> => {
   const socket = environment['NOTIFY_SOCKET'];
   if (socket === undefined || socket === '') return Promise.resolve();
   return new Promise((resolve) => {
-    const child = spawn(command, [word], {
+    const child = spawn(command, [notification], {
       stdio: 'ignore',
       env: { NOTIFY_SOCKET: socket },
-      timeout: patienceMs[word],
+      timeout: timeoutMs[notification],
     });
     child.once('error', (error) => {
       onFailed(error.message);
@@ -45,7 +45,6 @@ export const notifySystemd = (
     });
   });
 };
-
 
 export interface WatchdogOptions {
   readonly environment: Readonly<Record<string, string | undefined>>;
@@ -73,7 +72,7 @@ export const watchdogEveryMs = (
  * Returns a check that feeds the watchdog only if the main loop has advanced. A timer alone would
  * keep firing in a node that is stuck.
  */
-export const watchdogLook = ({
+export const watchdogCheck = ({
   turns,
   feed,
 }: Pick<WatchdogOptions, 'turns' | 'feed'>): (() => void) => {
@@ -91,5 +90,5 @@ export const startWatchdog = (options: WatchdogOptions): void => {
   const everyMs = watchdogEveryMs(options.environment, options.pid);
   if (everyMs === undefined) return;
   // Timers support at most 2^31 - 1 ms.
-  setInterval(watchdogLook(options), Math.min(everyMs, 2 ** 31 - 1)).unref();
+  setInterval(watchdogCheck(options), Math.min(everyMs, 2 ** 31 - 1)).unref();
 };

@@ -17,7 +17,7 @@ import {
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { makeWholeDirectory, textWriter } from '#cli/atomic-directory.ts';
+import { createDirectoryAtomically, textWriter } from '#cli/atomic-directory.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 
@@ -31,7 +31,7 @@ const parentFor = (t: TestContext): string => {
 
 /** Makes the directory as a command does. */
 const make = (root: string): void =>
-  makeWholeDirectory(root, effects, (directory) =>
+  createDirectoryAtomically(root, effects, (directory) =>
     textWriter(effects)(join(directory, 'ca.key'), 'secret'),
   );
 
@@ -45,12 +45,12 @@ const moduleUrl = (path: string): string =>
 const makerInside = async (t: TestContext, root: string) => {
   const text = `
     import { readFile } from 'node:fs/promises';
-    import { makeWholeDirectory, textWriter } from ${moduleUrl('cli/whole-directory.ts')};
+    import { createDirectoryAtomically, textWriter } from ${moduleUrl('cli/whole-directory.ts')};
     import { systemFiles } from ${moduleUrl('io/file-system.ts')};
     import { cryptoRandom } from ${moduleUrl('io/random.ts')};
     const effects = { files: systemFiles, random: cryptoRandom };
     await readFile(new URL(${moduleUrl('io/random.ts')}));
-    makeWholeDirectory(${JSON.stringify(root)}, effects, (directory) => {
+    createDirectoryAtomically(${JSON.stringify(root)}, effects, (directory) => {
       textWriter(effects)(directory + '/ca.key', 'secret');
       process.stdout.write('inside');
       const cell = new Int32Array(new SharedArrayBuffer(4));
@@ -78,7 +78,7 @@ test('what fails while a directory is made removes what it had begun, and says w
   const parent = parentFor(t);
   const root = join(parent, 'n1');
   const failing = (): void =>
-    makeWholeDirectory(root, effects, (directory) => {
+    createDirectoryAtomically(root, effects, (directory) => {
       mkdirSync(join(directory, 'authority'));
       writeFileSync(join(directory, 'authority', 'ca.key'), 'secret');
       throw new Error('the passphrase is too short');
@@ -91,7 +91,7 @@ test('of two runs that make the same directory the second is refused, and the fi
   const parent = parentFor(t);
   const root = join(parent, 'n1');
   const second = (): void =>
-    makeWholeDirectory(root, effects, (directory) => {
+    createDirectoryAtomically(root, effects, (directory) => {
       writeFileSync(join(directory, 'ca.key'), 'of the second');
       make(root);
     });

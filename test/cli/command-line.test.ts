@@ -17,7 +17,7 @@ const run = (...words: readonly string[]) =>
   spawnSync(process.execPath, [...options, ...words], { encoding: 'utf8', env: environment });
 
 test('a command that takes no words refuses one: `ready n2` would tell of another node', async () => {
-  const strict = commands.filter(({ takesNoWords }) => takesNoWords);
+  const strict = commands.filter(({ takesNoArguments }) => takesNoArguments);
   assert.deepEqual(strict.map(({ name }) => name).toSorted(), [
     ...['backups', 'check', 'init', 'nodes', 'queries', 'ready', 'reap', 'run', 'snapshot'],
     ...['status', 'up', 'user check', 'user export', 'user list'],
@@ -62,18 +62,18 @@ test('commands receive --no-* switches, defaults, settings and arguments', async
     );
     return picked;
   };
-  assert.equal(await read(['up', '--no-restart'], (input) => input.on('no-restart')), true);
-  assert.equal(await read(['up'], (input) => input.on('no-restart')), false);
-  assert.equal(await read(['up'], (input) => input.whole('port-base')), 4001);
+  assert.equal(await read(['up', '--no-restart'], (input) => input.flag('no-restart')), true);
+  assert.equal(await read(['up'], (input) => input.flag('no-restart')), false);
+  assert.equal(await read(['up'], (input) => input.integer('port-base')), 4001);
   assert.deepEqual(await read(['run', '--db.foreignKeys=true'], (input) => [...input.settings]), [
     ['db.foreignKeys', 'true'],
   ]);
-  assert.deepEqual(await read(['join', '-', '--data', 'x'], (input) => input.words), ['-']);
+  assert.deepEqual(await read(['join', '-', '--data', 'x'], (input) => input.args), ['-']);
 });
 
 test('help is there under every name that people try, the version too', () => {
   const help = run('status', '--help').stdout;
-  assert.match(help, /^how the node of this machine/m);
+  assert.match(help, /^show the status of the local node/m);
   assert.equal(run('status', '-h').stdout, help);
   assert.equal(run('help', 'status').stdout, help);
   assert.equal(run('-h').stdout, run('--help').stdout);

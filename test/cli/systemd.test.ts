@@ -5,7 +5,7 @@ import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { notifySystemd, watchdogEveryMs, watchdogLook } from '#cli/systemd.ts';
+import { notifySystemd, watchdogCheck, watchdogEveryMs } from '#cli/systemd.ts';
 import { MeetingNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { Running } from '#test/e2e/support/running.ts';
@@ -91,7 +91,7 @@ test('the watchdog is fed at half of its time, by the process that it is for, wh
   const feed = (): void => {
     fed += 1;
   };
-  const look = watchdogLook({ turns: () => turns, feed });
+  const look = watchdogCheck({ turns: () => turns, feed });
   look();
   assert.equal(fed, 0, 'no turn since it began');
   turns = 8;
@@ -124,7 +124,7 @@ test('systemd hears READY=1 when the node serves, WATCHDOG=1 while it does, STOP
   assert.equal(await run.stop(), 0);
   await eventually('STOPPING=1 is heard', () => Promise.resolve(heard().includes('STOPPING=1')));
   // One that feeds the watchdog may be given up: the next one follows.
-  assert.doesNotMatch(run.stdout, /"word":"(?!WATCHDOG)[^\n]*systemd could not be told/);
+  assert.doesNotMatch(run.stdout, /"notification":"(?!WATCHDOG)[^\n]*failed to notify systemd/);
 });
 
 test('the unit is one that systemd takes, and exposes 1.5 at most', (t) => {

@@ -147,9 +147,9 @@ test('passwords that are too weak are refused and nothing is written', async (co
   for (const [password, reason] of [
     ['', /it is empty/],
     ['short', /less than 15 characters/],
-    ['aaaaaaaaaaaaaaaaaaaa', /guessers try first/],
-    ['passwordpassword', /guessers try first/],
-    ['this is for app to use', /holds the name of the user/],
+    ['aaaaaaaaaaaaaaaaaaaa', /too easy to guess/],
+    ['passwordpassword', /too easy to guess/],
+    ['this is for app to use', /contains the name of the user/],
     [`${'x'.repeat(36)}${'y'.repeat(37)}`, /more than 72 bytes/],
   ] as const) {
     const { code, stderr } = await user('add app --password-file SECRET', password);
@@ -219,7 +219,7 @@ test('the last administrator is neither removed nor stripped: exit code 5, nothi
   for (const words of ['remove root', 'revoke root all']) {
     const { code, stderr } = await user(words);
     assert.equal(code, 5, words);
-    assert.match(stderr, /nobody would hold "all" or "admin"/);
+    assert.match(stderr, /no user with "all" or "admin"/);
   }
   assert.equal(text(), before);
   assert.equal((await user('add second --no-password --perms admin')).code, 0);
@@ -300,7 +300,7 @@ test("rqlite's auth file is taken over with its passwords hashed, and a server t
   assert.deepEqual(userOf('*').perms, ['ready']);
   assert.equal(authFileFrom(text(), strict).size, 4);
   assert.match(done.stderr, /bob: its password is short/);
-  assert.match(done.stderr, /\*: status for everybody is not taken over/);
+  assert.match(done.stderr, /\*: status for anonymous clients was not imported/);
   assert.doesNotMatch(text(), /secret1/);
   const before = text();
   assert.equal((await user(`import ${source}`)).code, 5, 'users are not replaced unasked');
@@ -308,7 +308,7 @@ test("rqlite's auth file is taken over with its passwords hashed, and a server t
     [[bob, { username: 'eve', perms: ['all'] }], /line 1 of rqlite's file: "password" is missing/],
     [[bob, { username: 'eve', password: 'x' }], /"perms" is missing; rqlite would give/],
     [[bob, { ...mary, perms: ['sudo'] }], /unknown permission "sudo"/],
-    [[bob, { ...mary, password: '' }], /cannot be taken: it is empty/],
+    [[bob, { ...mary, password: '' }], /cannot be used: it is empty/],
     [[bob, { ...mary, username: 'a b' }], /a user name has/],
   ] as const) {
     rqlite(users);
@@ -336,7 +336,7 @@ test('check reads the file as a server does and says the line', async (context) 
   const { file, user } = opened(context);
   const fine = await user('check');
   assert.equal(fine.code, 0, fine.stderr);
-  assert.match(fine.stdout, /1 users, a server takes this file/);
+  assert.match(fine.stdout, /1 users, the file is valid/);
   assert.match(fine.stderr, /line 1: root: its hash has a cost below 12/);
   writeFileSync(file, JSON.stringify([{ ...root, password: 'plain text here' }]));
   const wrong = await user('check');
@@ -395,10 +395,10 @@ test('on a terminal the password is asked for twice and never appears', async (c
     });
   const before = text();
   const different = await typing(`${good}\r`, 'something else entirely\r');
-  assert.match(different, /the two are not the same/);
+  assert.match(different, /the passwords do not match/);
   assert.match(different, /\|exit 2$/);
   const given = await typing(`${good}\u0003`);
-  assert.match(given, /given up/);
+  assert.match(given, /cancelled/);
   assert.equal(text(), before);
   const shown = await typing(`${good}x\u007f\r`, `${good}\r`);
   assert.match(shown, /New password of app: [\s\S]*Once more: [\s\S]*\|exit 0$/);

@@ -38,7 +38,11 @@ export interface LoadFigures {
 /** A running load. */
 export class Load {
   readonly figures: LoadFigures = {
-    ...{ acknowledged: 0, triedAgain: 0, triesMax: 0, reads: 0, readsFailed: 0 },
+    acknowledged: 0,
+    triedAgain: 0,
+    triesMax: 0,
+    reads: 0,
+    readsFailed: 0,
     latenciesMs: [],
     refusals: new Map(),
   };

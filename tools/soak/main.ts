@@ -153,7 +153,10 @@ const soak = async (nodes: Nodes, disk: string | undefined): Promise<void> => {
     figuresEveryMs,
   );
   const stage: Stage = {
-    ...{ nodes, below, disk, directory },
+    nodes,
+    below,
+    disk,
+    directory,
     straceFile: existsSync(straceFile) ? straceFile : undefined,
   };
   const repaired: Repaired[] = [];

@@ -240,7 +240,10 @@ export class Nodes {
     return new Promise((resolve, reject) => {
       const asked = request(
         {
-          ...{ host: '127.0.0.1', port: this.portBase + 10 * at, agent: this.#agent, path },
+          host: '127.0.0.1',
+          port: this.portBase + 10 * at,
+          agent: this.#agent,
+          path,
           method: wish.method ?? (body === undefined ? 'GET' : 'POST'),
           auth: this.#auth,
           timeout: timeoutMs,

@@ -7,12 +7,12 @@ import {
   confirmOption,
   dataOption,
   durationMsFrom,
+  parseNodeName,
   ttlOption,
-  typedName,
 } from '#cli/cluster/options.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
-import { say, stopRequest } from '#cli/process-io.ts';
+import { report, stopRequest } from '#cli/process-io.ts';
 import { tokenTtlMsMax, tokenTtlMsMin } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
 import { type FileSystem, systemFiles } from '#io/file-system.ts';
@@ -20,16 +20,16 @@ import { adminSocketName } from '#server/admin/admin-rpc.ts';
 import { openAuthority, passphraseFrom, passphraseOption } from './authority.ts';
 import { hostsOption, namedHosts } from './certified-hosts.ts';
 import { namesIn } from './node-location.ts';
-import { admitCarried } from './offline-admit.ts';
+import { admitOffline } from './offline-admit.ts';
 import { admitJoiningNodes } from './online-admit.ts';
 
 const run = async (input: CommandInput): Promise<number> => {
-  const place = admittingPlace(resolve(input.text('data')), systemFiles);
+  const place = admissionPaths(resolve(input.text('data')), systemFiles);
   const authority = input.given('authority') ? resolve(input.text('authority')) : place.authority;
   if (input.given('request')) {
-    return admitCarried(input, { data: place.data, authority, passphrase: passphraseFrom(input) });
+    return admitOffline(input, { data: place.data, authority, passphrase: passphraseFrom(input) });
   }
-  const names = [...new Set(input.words)].map(typedName);
+  const names = [...new Set(input.args)].map(parseNodeName);
   if (names.length === 0) {
     throw new CodedError('usage', 'specify the nodes to admit', {
       hint: 'For example: stockade admit n4',
@@ -41,15 +41,15 @@ const run = async (input: CommandInput): Promise<number> => {
     authority: openAuthority(authority),
     names,
     hosts: namedHosts(input),
-    readReplica: input.on('read-replica'),
+    readReplica: input.flag('read-replica'),
     ttlMs: durationMsFrom('ttl', input.text('ttl'), tokenTtlMsMin, tokenTtlMsMax),
-    confirm: input.on('confirm'),
+    confirm: input.flag('confirm'),
     passphrase: passphraseFrom(input),
     stop,
   });
   if (missing.length === 0) return exitCodes.done;
-  if (stop.isAsked()) {
-    say(`stopped before ${missing.join(' and ')} joined`);
+  if (stop.isRequested()) {
+    report(`stopped before ${missing.join(' and ')} joined`);
     return exitCodes.failed;
   }
   throw new CodedError('timeout', `${missing.join(' and ')} did not join in time`, {
@@ -69,8 +69,8 @@ export const admitCommand: Command = {
       name: 'read-replica',
       kind: 'switch',
       value: '',
-      standard: 'false',
-      meaning: 'admit them as non-voting read replicas',
+      defaultValue: 'false',
+      description: 'admit them as non-voting read replicas',
     },
     hostsOption,
     passphraseOption,
@@ -81,37 +81,35 @@ export const admitCommand: Command = {
       name: 'authority',
       kind: 'text',
       value: 'DIR',
-      standard: 'authority in --data',
-      meaning: 'the directory of the CA keys',
+      defaultValue: 'authority in --data',
+      description: 'the directory of the CA keys',
     },
     {
       name: 'request',
       kind: 'text',
       value: 'FILE',
-      standard: '',
-      meaning:
-        'admit a node offline, using the file from `stockade join --prepare`',
+      defaultValue: '',
+      description: 'admit a node offline, using the file from `stockade join --prepare`',
     },
     {
       name: 'certificates',
       kind: 'text',
       value: 'DIR',
-      standard: '',
-      meaning: 'with --request: use certificates already issued by `stockade-certs sign`',
+      defaultValue: '',
+      description: 'with --request: use certificates already issued by `stockade-certs sign`',
     },
     {
       name: 'out',
       kind: 'text',
       value: 'FILE',
-      standard: 'NAME.admission',
-      meaning: 'with --request: the admission file to copy to the joining node',
+      defaultValue: 'NAME.admission',
+      description: 'with --request: the admission file to copy to the joining node',
     },
   ],
   run,
 };
 
-
-export interface AdmittingPlace {
+export interface AdmissionPaths {
   /** The node's data directory. */
   readonly data: string;
   readonly authority: string;
@@ -126,7 +124,7 @@ const upMark = 'up.json';
  *
  * @throws CodedError `config_invalid` if `root` does not exist
  */
-export const admittingPlace = (root: string, files: FileSystem): AdmittingPlace => {
+export const admissionPaths = (root: string, files: FileSystem): AdmissionPaths => {
   if (files.status(root) === undefined) {
     throw new CodedError('config_invalid', `there is no directory ${root}`, {
       hint: "Name the directory of this machine's node with --data DIR.",

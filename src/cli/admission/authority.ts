@@ -118,17 +118,17 @@ export const signJoiningNode = (
   }
   const api = validateCsr(wanted.httpsRequest, https, directory.cluster);
   if (api.kind === 'refused') throw refused(wanted.name, api.why);
-  const wish = { validDays: undefined, passphrase };
+  const issueOptions = { validDays: undefined, passphrase };
   const issued = issueFor(
     node,
-    { ...wish, hosts, publicKey: peer.publicKey },
+    { ...issueOptions, hosts, publicKey: peer.publicKey },
     directory,
     authorityMachine,
   );
   const httpsHosts = [...new Set([...hosts, ...loopbackHosts])];
   const issuedApi = issueFor(
     https,
-    { ...wish, hosts: httpsHosts, publicKey: api.publicKey },
+    { ...issueOptions, hosts: httpsHosts, publicKey: api.publicKey },
     directory,
     authorityMachine,
   );
@@ -140,7 +140,6 @@ export const signJoiningNode = (
   };
 };
 
-
 /** Returns the passphrase of the CA keys. */
 export type Passphrase = () => string;
 
@@ -148,8 +147,8 @@ export const passphraseOption: CommandOption = {
   name: 'passphrase-file',
   kind: 'text',
   value: 'FILE',
-  standard: '',
-  meaning: 'file with the passphrase of the CA keys (mode 0600), - for standard input',
+  defaultValue: '',
+  description: 'file with the passphrase of the CA keys (mode 0600), - for standard input',
 };
 
 /**
@@ -162,7 +161,7 @@ export const passphraseOption: CommandOption = {
 export const passphraseFrom = (input: CommandInput): Passphrase | undefined => {
   if (!input.given('passphrase-file')) return undefined;
   const path = input.text('passphrase-file');
-  if (path === '-' && input.on('confirm')) {
+  if (path === '-' && input.flag('confirm')) {
     throw new CodedError('usage', 'standard input cannot both hold the passphrase and confirm', {
       hint: 'Put the passphrase in a file with mode 0600 and pass its path.',
     });

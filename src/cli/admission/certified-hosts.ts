@@ -12,8 +12,8 @@ export const hostsOption: CommandOption = {
   name: 'hosts',
   kind: 'text',
   value: 'HOSTS',
-  standard: '',
-  meaning: 'hosts to add to the certificates of the joining nodes, separated by commas',
+  defaultValue: '',
+  description: 'hosts to add to the certificates of the joining nodes, separated by commas',
 };
 
 /** The value of `--hosts`. @throws CodedError `config_invalid` for an invalid host */

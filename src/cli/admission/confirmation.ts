@@ -4,7 +4,7 @@ import { createInterface } from 'node:readline/promises';
 import { CodedError } from '#errors.ts';
 
 /** @throws CodedError `permission_denied` unless the operator enters "yes" */
-export const confirmed = async ({
+export const confirmFingerprint = async ({
   name,
   keyPin,
 }: {
@@ -13,12 +13,12 @@ export const confirmed = async ({
   readonly keyPin: string;
 }): Promise<void> => {
   const terminal = createInterface({ input: process.stdin, output: process.stderr });
-  const question = `Does the screen of ${name} show these words?\n  ${keyWordsOf(keyPin)}\nyes or no: `;
+  const question = `Does the screen of ${name} show these words?\n  ${fingerprintOf(keyPin)}\nyes or no: `;
   // End of input counts as "no".
   const ended = new Promise<string>((resolve) => terminal.once('close', () => resolve('no')));
-  const said = await Promise.race([terminal.question(question), ended]);
+  const reply = await Promise.race([terminal.question(question), ended]);
   terminal.close();
-  if (said.trim().toLowerCase() === 'yes') return;
+  if (reply.trim().toLowerCase() === 'yes') return;
   throw new CodedError('permission_denied', `the words of ${name} were not confirmed`, {
     hint: 'The token may have leaked. Create a new one.',
   });
@@ -40,7 +40,7 @@ const wordOf = (bits: number): string =>
   ].join('');
 
 /** The fingerprint of a key pin (hexadecimal, at least 24 digits). */
-export const keyWordsOf = (pin: string): string =>
+export const fingerprintOf = (pin: string): string =>
   Array.from({ length: words }, (_, at) =>
     wordOf(Number.parseInt(pin.slice(at * 4, at * 4 + 4), 16)),
   ).join(' ');

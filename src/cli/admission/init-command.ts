@@ -8,13 +8,13 @@ import {
   dataOption,
   durationMsFrom,
   httpPortOption,
+  parseNodeName,
   peerPortOption,
   ttlOption,
-  typedName,
 } from '#cli/cluster/options.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
-import { say, stopRequest } from '#cli/process-io.ts';
+import { report, stopRequest } from '#cli/process-io.ts';
 import { tokenTtlMsMax, tokenTtlMsMin } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeName } from '#identity/node-name.ts';
@@ -22,8 +22,8 @@ import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { openAuthority, type Passphrase, passphraseFrom, passphraseOption } from './authority.ts';
 import { hostsOption, namedHosts } from './certified-hosts.ts';
-import { placesOf, requireFreeDirectory } from './node-location.ts';
-import { startBeside, stayBeside, stopBeside, untilNode } from './node-process.ts';
+import { nodeAddresses, requireFreeDirectory } from './node-location.ts';
+import { runUntilStopped, startNodeProcess, stopNodeProcess, waitForNode } from './node-process.ts';
 import { admitJoiningNodes } from './online-admit.ts';
 import { prepareFirstNode } from './prepare-first-node.ts';
 
@@ -34,21 +34,21 @@ const required = (input: CommandInput, option: string, example: string): string 
 };
 
 const run = async (input: CommandInput): Promise<number> => {
-  const name = typedName(required(input, 'name', initCommand.example));
+  const name = parseNodeName(required(input, 'name', initCommand.example));
   const host = required(input, 'advertise', initCommand.example);
   const names = namesFrom(input.text('admit'), name);
   const hosts = namedHosts(input);
   const ttlMs = durationMsFrom('ttl', input.text('ttl'), tokenTtlMsMin, tokenTtlMsMax);
-  const places = placesOf(host, input.whole('http-port'), input.whole('peer-port'));
+  const addresses = nodeAddresses(host, input.integer('http-port'), input.integer('peer-port'));
   const directory = nodeDirectory(resolve(input.text('data')));
   requireFreeDirectory(directory.root, systemFiles);
   const effects = { files: systemFiles, random: cryptoRandom };
   const passphrase = passphraseFrom(input);
-  const wanted = { name, places, passphrase, foreignKeys: input.on('foreign-keys') };
+  const wanted = { name, addresses, passphrase, foreignKeys: input.flag('foreign-keys') };
   const cluster = prepareFirstNode(directory.root, wanted, effects);
-  say(`${name} is prepared in ${directory.root} as the first node of cluster ${cluster}`);
-  say(`administrator admin, password in ${directory.adminPassword}`);
-  say(
+  report(`${name} is prepared in ${directory.root} as the first node of cluster ${cluster}`);
+  report(`administrator admin, password in ${directory.adminPassword}`);
+  report(
     `the CA keys are in ${directory.authority}; move the directory to a safe place when all have joined`,
   );
   if (names.length === 0) {
@@ -59,14 +59,14 @@ const run = async (input: CommandInput): Promise<number> => {
     names,
     hosts,
     ttlMs,
-    confirm: input.on('confirm'),
+    confirm: input.flag('confirm'),
     passphrase,
-    url: `https://${places.httpAddress}`,
+    url: `https://${addresses.httpAddress}`,
   });
 };
 
 const namesFrom = (text: string, own: NodeName): readonly NodeName[] => {
-  const names = text === '' ? [] : text.split(',').map((name) => typedName(name.trim()));
+  const names = text === '' ? [] : text.split(',').map((name) => parseNodeName(name.trim()));
   if (new Set([...names, own]).size === names.length + 1) return names;
   throw new CodedError('usage', `--admit ${text} names a node twice`, {
     hint: `List each node once, and omit this node (${own}).`,
@@ -88,11 +88,11 @@ const startAndAdmit = async (
   { names, hosts, ttlMs, confirm, passphrase, url }: Admitted,
 ): Promise<number> => {
   const stop = stopRequest();
-  const node = startBeside(name, directory);
+  const node = startNodeProcess(name, directory);
   try {
-    const status = await untilNode(node, directory, stop, ({ ready }) => ready);
+    const status = await waitForNode(node, directory, stop, ({ ready }) => ready);
     if (status === undefined) return exitCodes.done;
-    say(`${name} serves ${url}; its log is ${directory.log}`);
+    report(`${name} serves ${url}; its log is ${directory.log}`);
     const authority = openAuthority(directory.authority);
     const missing = await admitJoiningNodes({
       data: directory.data,
@@ -105,50 +105,56 @@ const startAndAdmit = async (
       passphrase,
       stop,
     });
-    if (!stop.isAsked()) {
-      say(
+    if (!stop.isRequested()) {
+      report(
         missing.length === 0
           ? 'all have joined; Ctrl-C stops this node, `stockade run` starts it again'
           : `${missing.join(' and ')} did not join in time; for a new token: stockade admit ${missing.join(' ')} --data ${directory.root}`,
       );
     }
-    await stayBeside(node, stop);
+    await runUntilStopped(node, stop);
     return exitCodes.done;
   } catch (error) {
-    await stopBeside(node);
+    await stopNodeProcess(node);
     throw error;
   }
 };
 
 export const initCommand: Command = {
   name: 'init',
-  takesNoWords: true,
+  takesNoArguments: true,
   summary: 'prepare this machine as the first node of a new cluster',
   usage: 'stockade init --name NAME --advertise HOST [--admit NAME,NAME] [--data DIR]',
   example: 'stockade init --name n1 --advertise n1.lan --admit n2,n3',
   takesSettings: false,
   options: [
-    { name: 'name', kind: 'text', value: 'NAME', standard: '', meaning: 'the name of this node' },
+    {
+      name: 'name',
+      kind: 'text',
+      value: 'NAME',
+      defaultValue: '',
+      description: 'the name of this node',
+    },
     {
       name: 'advertise',
       kind: 'text',
       value: 'HOST',
-      standard: '',
-      meaning: 'the host name or address at which other nodes reach this machine',
+      defaultValue: '',
+      description: 'the host name or address at which other nodes reach this machine',
     },
     {
       name: 'admit',
       kind: 'text',
       value: 'NAMES',
-      standard: '',
-      meaning: 'start the node and admit these nodes (comma-separated)',
+      defaultValue: '',
+      description: 'start the node and admit these nodes (comma-separated)',
     },
     {
       name: 'foreign-keys',
       kind: 'switch',
       value: '',
-      standard: 'false',
-      meaning: 'enforce foreign keys in this cluster; cannot be changed later',
+      defaultValue: 'false',
+      description: 'enforce foreign keys in this cluster; cannot be changed later',
     },
     hostsOption,
     passphraseOption,

@@ -6,7 +6,7 @@ import { resolve } from 'node:path';
 import { publicKeyFrom, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { dataOption, httpPortOption, peerPortOption } from '#cli/cluster/options.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
-import { say } from '#cli/process-io.ts';
+import { report } from '#cli/process-io.ts';
 import { type Joined, joinCluster } from '#cluster/join/join-client.ts';
 import { showProbe } from '#cluster/join/reachability-check.ts';
 import { type JoinToken, requireUnexpired, tokenFrom } from '#cluster/join/token.ts';
@@ -18,7 +18,7 @@ import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';
 import { addressesOf, hostPortFrom } from '#transport/peer-address.ts';
-import { keyWordsOf } from './confirmation.ts';
+import { fingerprintOf } from './confirmation.ts';
 import {
   completeJoiningDirectory,
   type JoiningDirectory,
@@ -26,28 +26,28 @@ import {
   openJoiningDirectory,
   requireUsable,
 } from './joining-node.ts';
-import { type Places, placesOf, requireNoNode } from './node-location.ts';
+import { type NodeAddresses, nodeAddresses, requireNoNode } from './node-location.ts';
 import { startMember } from './node-process.ts';
-import { joinCarried, prepareCarried } from './offline-join.ts';
+import { completeOfflineJoin, prepareOfflineJoin } from './offline-join.ts';
 
 const effects = { files: systemFiles, random: cryptoRandom };
 
 const run = async (input: CommandInput): Promise<number> => {
-  if (input.given('prepare')) return prepareCarried(input, effects);
-  if (input.given('certificate')) return joinCarried(input, effects);
+  if (input.given('prepare')) return prepareOfflineJoin(input, effects);
+  if (input.given('certificate')) return completeOfflineJoin(input, effects);
   const token = tokenFrom(await tokenLine(input));
   const root = resolve(input.text('data'));
   requireNoNode(root, systemFiles);
   requireUnexpired(token, systemClock.wallMs());
   const host = input.text('advertise') === '' ? await ownAddress(token) : input.text('advertise');
-  const places = placesOf(host, input.whole('http-port'), input.whole('peer-port'));
+  const addresses = nodeAddresses(host, input.integer('http-port'), input.integer('peer-port'));
   const joining = openJoiningDirectory(root, token, effects);
-  const { answer, by } = await becomeMember(token, places, joining);
-  completeJoiningDirectory(joining.directory, token, places, answer, effects);
-  say(
+  const { answer, by } = await becomeMember(token, addresses, joining);
+  completeJoiningDirectory(joining.directory, token, addresses, answer, effects);
+  report(
     `${by} admitted ${token.name}; certificates and configuration are in ${joining.directory.root}`,
   );
-  return startMember(token.name, joining.directory, places, input.on('no-start'));
+  return startMember(token.name, joining.directory, addresses, input.flag('no-start'));
 };
 
 /**
@@ -56,7 +56,7 @@ const run = async (input: CommandInput): Promise<number> => {
  * @throws CodedError `usage`
  */
 const tokenLine = async (input: CommandInput): Promise<string> => {
-  const [word, ...more] = input.words;
+  const [word, ...more] = input.args;
   if (more.length > 0) throw new CodedError('usage', 'specify exactly one token');
   if (input.given('token-file'))
     return readPublicText(resolve(input.text('token-file')), systemFiles);
@@ -66,7 +66,7 @@ const tokenLine = async (input: CommandInput): Promise<string> => {
       hint: 'Paste the line that `stockade admit` or `stockade init --admit` printed.',
     });
   }
-  say('the token is in the process list while this runs; `stockade join -` reads it from input');
+  report('the token is in the process list while this runs; `stockade join -` reads it from input');
   return word;
 };
 
@@ -105,35 +105,37 @@ const localEnd = (host: string, port: number): Promise<string | undefined> =>
 /** Sends the join request and validates the response. */
 const becomeMember = async (
   token: JoinToken,
-  places: Places,
+  addresses: NodeAddresses,
   { store, peerKey, httpsKey }: JoiningDirectory,
 ): Promise<Joined> => {
   const { name, cluster } = token;
   const nowMs = systemClock.wallMs();
   const identity = { kind: 'node', cluster, name } as const;
   const certificate = selfSignedCertificate({ identity, commonName: name, key: peerKey, nowMs });
-  say(`the words of this machine's key: ${keyWordsOf(publicKeyPinOf(publicKeyFrom(peerKey)))}`);
+  report(
+    `the words of this machine's key: ${fingerprintOf(publicKeyPinOf(publicKeyFrom(peerKey)))}`,
+  );
   const probe = cryptoRandom.bytes(probeBytes);
   // Check that the API port is free, to avoid adding a member that cannot start.
-  const api = { ...places.httpListen, what: 'port of the API', option: '--http-port' };
+  const api = { ...addresses.httpListen, what: 'port of the API', option: '--http-port' };
   await (await showProbe(api, Buffer.alloc(0))).close();
-  const peer = { ...places.peerListen, what: 'peer port', option: '--peer-port' };
-  const door = await showProbe(peer, probe);
+  const peer = { ...addresses.peerListen, what: 'peer port', option: '--peer-port' };
+  const probeListener = await showProbe(peer, probe);
   try {
     const claim = {
       cluster,
       name,
       storeId: store,
-      peerAddress: places.peerAddress,
-      apiUrl: `https://${places.httpAddress}`,
-      ...joiningNodeRequests(token, places, { peerKey, httpsKey }),
+      peerAddress: addresses.peerAddress,
+      apiUrl: `https://${addresses.httpAddress}`,
+      ...joiningNodeRequests(token, addresses, { peerKey, httpsKey }),
       probe,
     };
     const joined = await joinCluster({ token, claim, certificate, key: peerKey });
     requireUsable(joined.answer, token, { peerKey, httpsKey });
     return joined;
   } finally {
-    await door.close();
+    await probeListener.close();
   }
 };
 
@@ -149,43 +151,44 @@ export const joinCommand: Command = {
       name: 'token-file',
       kind: 'text',
       value: 'FILE',
-      standard: '',
-      meaning: 'read the token from this file',
+      defaultValue: '',
+      description: 'read the token from this file',
     },
     {
       name: 'advertise',
       kind: 'text',
       value: 'HOST',
-      standard: '',
-      meaning: 'the host at which other nodes reach this machine (default: its outgoing address)',
+      defaultValue: '',
+      description:
+        'the host at which other nodes reach this machine (default: its outgoing address)',
     },
     {
       name: 'no-start',
       kind: 'switch',
       value: '',
-      standard: 'false',
-      meaning: 'only write the directory; print the command that starts the node',
+      defaultValue: 'false',
+      description: 'only write the directory; print the command that starts the node',
     },
     {
       name: 'prepare',
       kind: 'text',
       value: 'NAME',
-      standard: '',
-      meaning: 'join offline: create keys and a request file to copy to a member',
+      defaultValue: '',
+      description: 'join offline: create keys and a request file to copy to a member',
     },
     {
       name: 'cluster',
       kind: 'text',
       value: 'ID',
-      standard: '',
-      meaning: 'with --prepare: the id of the cluster, as `stockade status` shows it',
+      defaultValue: '',
+      description: 'with --prepare: the id of the cluster, as `stockade status` shows it',
     },
     {
       name: 'certificate',
       kind: 'text',
       value: 'FILE',
-      standard: '',
-      meaning: 'finish an offline join with the file from `stockade admit --request`',
+      defaultValue: '',
+      description: 'finish an offline join with the file from `stockade admit --request`',
     },
     dataOption,
     httpPortOption,
@@ -193,7 +196,6 @@ export const joinCommand: Command = {
   ],
   run,
 };
-
 
 /** Reads standard input, stopping once it exceeds the maximum token size. */
 export const standardInput = async (): Promise<string> => {

@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import { createRequest } from '#certs-tool/pki/csr.ts';
 import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
 import {
+  createDirectoryAtomically,
   type DirectoryEffects,
-  makeWholeDirectory,
   publicMode,
   textWriter,
 } from '#cli/atomic-directory.ts';
@@ -24,7 +24,7 @@ import { systemClock } from '#io/clock.ts';
 import { systemErrorCode } from '#io/file-system.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import { checkHttpsMaterial, checkPeerMaterial } from '#tls/material.ts';
-import { namesIn, type Places, requireFreeDirectory } from './node-location.ts';
+import { type NodeAddresses, namesIn, requireFreeDirectory } from './node-location.ts';
 import { configText } from './prepare-first-node.ts';
 
 const storeIdBytes = 16;
@@ -55,7 +55,7 @@ export const openJoiningDirectory = (
   const begun = names.includes('data') && !names.includes('node.yaml');
   if (!begun) {
     requireFreeDirectory(root, effects.files);
-    makeWholeDirectory(root, effects, (temporary) =>
+    createDirectoryAtomically(root, effects, (temporary) =>
       fill(nodeDirectory(temporary), joiningNode, effects),
     );
   }
@@ -99,8 +99,8 @@ const fill = (
 export const completeJoiningDirectory = (
   directory: NodeDirectory,
   joiningNode: JoiningNodeName,
-  places: Places,
-  answer: JoinAnswer,
+  addresses: NodeAddresses,
+  response: JoinAnswer,
   effects: DirectoryEffects,
 ): void => {
   const put = (path: string, text: string, mode?: number): void =>
@@ -109,13 +109,13 @@ export const completeJoiningDirectory = (
       effects,
     );
   try {
-    put(join(directory.certs, 'peer.crt'), answer.peerCertificate, publicMode);
-    put(join(directory.certs, 'peer-ca.crt'), answer.peerCa, publicMode);
-    put(join(directory.certs, 'https.crt'), answer.httpsCertificate, publicMode);
-    put(join(directory.certs, 'client-ca.crt'), answer.clientCa, publicMode);
-    put(directory.auth, answer.authFile);
-    const foreignKeys = foreignKeysIn(answer.clusterRecord);
-    put(directory.config, configText('stockade join', joiningNode.name, places, foreignKeys));
+    put(join(directory.certs, 'peer.crt'), response.peerCertificate, publicMode);
+    put(join(directory.certs, 'peer-ca.crt'), response.peerCa, publicMode);
+    put(join(directory.certs, 'https.crt'), response.httpsCertificate, publicMode);
+    put(join(directory.certs, 'client-ca.crt'), response.clientCa, publicMode);
+    put(directory.auth, response.authFile);
+    const foreignKeys = foreignKeysIn(response.clusterRecord);
+    put(directory.config, configText('stockade join', joiningNode.name, addresses, foreignKeys));
   } catch (cause) {
     throw new CodedError('storage_failed', `${directory.root} could not be completed`, {
       cause,
@@ -123,7 +123,6 @@ export const completeJoiningDirectory = (
     });
   }
 };
-
 
 export interface JoiningNodeName {
   readonly name: NodeName;
@@ -133,7 +132,7 @@ export interface JoiningNodeName {
 /** Creates the CSRs (PKCS#10, PEM) for the peer port and the API. */
 export const joiningNodeRequests = (
   { name, cluster }: JoiningNodeName,
-  { host, peerHosts, httpsHosts }: Places,
+  { host, peerHosts, httpsHosts }: NodeAddresses,
   { peerKey, httpsKey }: Pick<JoiningDirectory, 'peerKey' | 'httpsKey'>,
 ): { readonly peerRequest: string; readonly httpsRequest: string } => ({
   peerRequest: createRequest({
@@ -150,20 +149,19 @@ export const joiningNodeRequests = (
   }).request,
 });
 
-
 /**
  * Validates the issued certificates now, rather than failing at startup.
  *
  * @throws CodedError `certificate_invalid`, `certificate_expired`
  */
 export const requireUsable = (
-  answer: Omit<JoinAnswer, 'authFile' | 'clusterRecord'>,
+  response: Omit<JoinAnswer, 'authFile' | 'clusterRecord'>,
   expected: JoiningNodeName,
   { peerKey, httpsKey }: Pick<JoiningDirectory, 'peerKey' | 'httpsKey'>,
 ): void => {
   const nowMs = systemClock.wallMs();
-  const peer = { certificate: answer.peerCertificate, key: peerKey, ca: answer.peerCa };
+  const peer = { certificate: response.peerCertificate, key: peerKey, ca: response.peerCa };
   checkPeerMaterial(peer, expected, nowMs);
-  const { httpsCertificate, clientCa } = answer;
+  const { httpsCertificate, clientCa } = response;
   checkHttpsMaterial({ certificate: httpsCertificate, key: httpsKey, clientCa }, nowMs);
 };

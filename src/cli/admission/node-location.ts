@@ -9,7 +9,7 @@ import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
 import { hostPortFrom } from '#transport/peer-address.ts';
 
 /** Addresses of one node, and the hosts its certificates name. */
-export interface Places {
+export interface NodeAddresses {
   readonly host: string;
   readonly httpListen: Address;
   readonly peerListen: Address;
@@ -33,7 +33,7 @@ const listenHostOf = (host: string): string => {
  *
  * @throws CodedError `config_invalid` if the host is invalid or a wildcard, or if ports collide
  */
-export const placesOf = (host: string, httpPort: number, peerPort: number): Places => {
+export const nodeAddresses = (host: string, httpPort: number, peerPort: number): NodeAddresses => {
   const addressOf = (port: number): string => addressText({ host, port });
   if (hostPortFrom(addressOf(peerPort)) === undefined) {
     throw new CodedError(

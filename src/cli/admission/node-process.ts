@@ -3,31 +3,31 @@
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import type { NodeDirectory } from '#cli/cluster/node-directory.ts';
 import { exitCodes } from '#cli/exit-code.ts';
-import { type StopRequest, say, stopRequest } from '#cli/process-io.ts';
+import { report, type StopRequest, stopRequest } from '#cli/process-io.ts';
 import { type SupervisedNode, superviseNode, type WatchedNode } from '#cli/up/supervise.ts';
 import { CodedError } from '#errors.ts';
 import { openAppend } from '#io/open-append.ts';
 import { type AdminStatus, adminStatus } from '#server/admin/admin-rpc.ts';
-import type { Places } from './node-location.ts';
+import type { NodeAddresses } from './node-location.ts';
 
 const stopGraceMs = 15_000;
-const lookEveryMs = 100;
+const pollIntervalMs = 100;
 /** Generous, because a new member must first receive a full copy of the data. */
 const startMsMax = 120_000;
 /** Startup has failed after this many early exits. */
 const earlyDeathsMax = 3;
 
-export type NodeBeside = SupervisedNode<WatchedNode>;
+export type NodeProcess = SupervisedNode<WatchedNode>;
 
 /** Starts the node and restarts it whenever it exits. */
-export const startBeside = (name: string, directory: NodeDirectory): NodeBeside =>
+export const startNodeProcess = (name: string, directory: NodeDirectory): NodeProcess =>
   superviseNode(
     { name, config: directory.config, log: directory.log },
     true,
     (path) => openAppend(path).descriptor,
     {
       onStarted: () => undefined,
-      onDied: (_node, how) => say(`node ${name} ended (${how}) and is started again`),
+      onDied: (_node, how) => report(`node ${name} ended (${how}) and is started again`),
     },
   );
 
@@ -36,22 +36,22 @@ export const startBeside = (name: string, directory: NodeDirectory): NodeBeside 
  *
  * @throws CodedError `not_ready` if the node fails to start
  */
-export const untilNode = async (
-  node: NodeBeside,
+export const waitForNode = async (
+  node: NodeProcess,
   directory: NodeDirectory,
   stop: StopRequest,
-  isSoFar: (status: AdminStatus) => boolean,
+  condition: (status: AdminStatus) => boolean,
 ): Promise<AdminStatus | undefined> => {
   const until = performance.now() + startMsMax;
-  while (!stop.isAsked()) {
+  while (!stop.isRequested()) {
     const status = await statusOf(directory);
-    if (status !== undefined && isSoFar(status)) return status;
+    if (status !== undefined && condition(status)) return status;
     if (performance.now() > until || node.diedEarly >= earlyDeathsMax) {
       throw new CodedError('not_ready', `node ${node.layout.name} failed to start`, {
         hint: `The reason is at the end of ${directory.log}`,
       });
     }
-    await new Promise((resolve) => setTimeout(resolve, lookEveryMs));
+    await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
   }
   return undefined;
 };
@@ -60,7 +60,7 @@ const statusOf = async (directory: NodeDirectory): Promise<AdminStatus | undefin
   try {
     const client = await openAdminClient(directory.data);
     try {
-      return await client.ask(adminStatus, undefined);
+      return await client.request(adminStatus, undefined);
     } finally {
       client.close();
     }
@@ -71,16 +71,15 @@ const statusOf = async (directory: NodeDirectory): Promise<AdminStatus | undefin
 };
 
 /** Waits for SIGINT or SIGTERM, then stops the node. */
-export const stayBeside = async (node: NodeBeside, stop: StopRequest): Promise<void> => {
-  await stop.asked;
-  await stopBeside(node);
+export const runUntilStopped = async (node: NodeProcess, stop: StopRequest): Promise<void> => {
+  await stop.requested;
+  await stopNodeProcess(node);
 };
 
-export const stopBeside = async (node: NodeBeside): Promise<void> => {
-  say('stopping');
+export const stopNodeProcess = async (node: NodeProcess): Promise<void> => {
+  report('stopping');
   await node.stop(stopGraceMs);
 };
-
 
 /**
  * Starts a newly admitted node, reports when it has caught up, and supervises it until interrupted.
@@ -89,7 +88,7 @@ export const stopBeside = async (node: NodeBeside): Promise<void> => {
 export const startMember = async (
   name: string,
   directory: NodeDirectory,
-  places: Places,
+  addresses: NodeAddresses,
   noStart: boolean,
 ): Promise<number> => {
   if (noStart) {
@@ -97,23 +96,23 @@ export const startMember = async (
     return exitCodes.done;
   }
   const stop = stopRequest();
-  const node = startBeside(name, directory);
+  const node = startNodeProcess(name, directory);
   try {
-    const status = await untilNode(node, directory, stop, ({ ready, members }) => {
+    const status = await waitForNode(node, directory, stop, ({ ready, members }) => {
       const own = members.find((member) => member.name === name);
       return ready && own !== undefined && own.role !== 'learner';
     });
     if (status !== undefined) {
       const others = status.members.map(({ name, role }) => `${name} (${role})`).join(', ');
       process.stdout.write(`${name} is a member: ${others}\n`);
-      say(`it serves https://${places.httpAddress}; its log is ${directory.log}`);
-      say('Ctrl-C stops it; from now on it starts with:');
-      say(`  stockade run --config ${directory.config}`);
+      report(`it serves https://${addresses.httpAddress}; its log is ${directory.log}`);
+      report('Ctrl-C stops it; from now on it starts with:');
+      report(`  stockade run --config ${directory.config}`);
     }
-    await stayBeside(node, stop);
+    await runUntilStopped(node, stop);
     return exitCodes.done;
   } catch (error) {
-    await stopBeside(node);
+    await stopNodeProcess(node);
     throw error;
   }
 };

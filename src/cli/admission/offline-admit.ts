@@ -7,7 +7,7 @@ import { keyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import type { CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
-import { say } from '#cli/process-io.ts';
+import { report } from '#cli/process-io.ts';
 import {
   type CarriedAdmission,
   type CarriedRequest,
@@ -36,9 +36,9 @@ import {
   signJoiningNode,
 } from './authority.ts';
 import { certifiedHosts, namedHosts } from './certified-hosts.ts';
-import { confirmed, keyWordsOf } from './confirmation.ts';
+import { confirmFingerprint, fingerprintOf } from './confirmation.ts';
 
-export interface CarriedAdmittance {
+export interface OfflineAdmitOptions {
   /** The local node's data directory. */
   readonly data: string;
   readonly authority: string;
@@ -50,9 +50,9 @@ export interface CarriedAdmittance {
  *
  * @throws CodedError if the request is invalid or the cluster rejects it
  */
-export const admitCarried = async (
+export const admitOffline = async (
   input: CommandInput,
-  { data, authority, passphrase }: CarriedAdmittance,
+  { data, authority, passphrase }: OfflineAdmitOptions,
 ): Promise<number> => {
   const path = resolve(input.text('request'));
   const request = carriedRequestFrom(path, readPublicText(path, systemFiles));
@@ -62,7 +62,7 @@ export const admitCarried = async (
   const sign = signerFor(input, authority, passphrase);
   const client = await openAdminClient(data);
   try {
-    const { cluster } = await client.ask(adminStatus, undefined);
+    const { cluster } = await client.request(adminStatus, undefined);
     if (cluster !== request.cluster) {
       throw new CodedError(
         'config_invalid',
@@ -72,9 +72,11 @@ export const admitCarried = async (
         },
       );
     }
-    say(`${request.name} asks to join as ${request.peerAddress}`);
-    say(`the words of its key: ${keyWordsOf(keyPin)}; compare them with those on its own screen`);
-    if (input.on('confirm')) await confirmed({ name: request.name, keyPin });
+    report(`${request.name} asks to join as ${request.peerAddress}`);
+    report(
+      `the words of its key: ${fingerprintOf(keyPin)}; compare them with those on its own screen`,
+    );
+    if (input.flag('confirm')) await confirmFingerprint({ name: request.name, keyPin });
     const signed = sign(request, keyPin);
     if (pinOf(signed.peerCertificate) !== keyPin) {
       throw new CodedError(
@@ -84,19 +86,19 @@ export const admitCarried = async (
       );
     }
     const { name, storeId, peerAddress, apiUrl } = request;
-    const given = await client.ask(adminAdmitOffline, {
+    const given = await client.request(adminAdmitOffline, {
       name,
       storeId,
       peerAddress,
       apiUrl,
       peerCertificate: signed.peerCertificate,
-      readReplica: input.on('read-replica'),
+      readReplica: input.flag('read-replica'),
     });
     writeAdmission(out, request, signed, given);
-    say(
+    report(
       `${name} is admitted; copy ${out} to it securely (it holds the password hashes of the users)`,
     );
-    say(`there: stockade join --certificate ${name}.admission`);
+    report(`there: stockade join --certificate ${name}.admission`);
     process.stdout.write(`${out}\n`);
     return exitCodes.done;
   } finally {
@@ -150,11 +152,11 @@ const admissionIn = (path: string): CarriedAdmission | undefined => {
  */
 const requestedPin = (request: CarriedRequest): string => {
   const holder = { kind: 'node', name: nodeNameFrom(request.name) } as const;
-  const verdict = validateCsr(request.peerRequest, holder, clusterIdFrom(request.cluster));
-  if (verdict.kind === 'accepted') return verdict.keyPin;
+  const validation = validateCsr(request.peerRequest, holder, clusterIdFrom(request.cluster));
+  if (validation.kind === 'accepted') return validation.keyPin;
   throw new CodedError(
     'certificate_invalid',
-    `the request of ${request.name} is refused (${verdict.reason}): ${verdict.why}`,
+    `the request of ${request.name} is refused (${validation.reason}): ${validation.why}`,
     { hint: 'The request was not created by "stockade join", or was modified. Create it again.' },
   );
 };

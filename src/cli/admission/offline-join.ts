@@ -6,10 +6,10 @@ import { join, resolve } from 'node:path';
 import { publicKeyFrom, publicKeyPinOf } from '#certs-tool/x509/key-pair.ts';
 import { type DirectoryEffects, publicMode } from '#cli/atomic-directory.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
-import { typedName } from '#cli/cluster/options.ts';
+import { parseNodeName } from '#cli/cluster/options.ts';
 import type { CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
-import { say } from '#cli/process-io.ts';
+import { report } from '#cli/process-io.ts';
 import {
   type CarriedRequest,
   carriedAdmissionFrom,
@@ -24,7 +24,7 @@ import { nodeNameFrom } from '#identity/node-name.ts';
 import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { hostPortFrom } from '#transport/peer-address.ts';
-import { keyWordsOf } from './confirmation.ts';
+import { fingerprintOf } from './confirmation.ts';
 import {
   completeJoiningDirectory,
   type JoiningDirectory,
@@ -32,7 +32,7 @@ import {
   openJoiningDirectory,
   requireUsable,
 } from './joining-node.ts';
-import { type Places, placesOf } from './node-location.ts';
+import { type NodeAddresses, nodeAddresses } from './node-location.ts';
 import { startMember } from './node-process.ts';
 
 const requestFile = (root: string, name: string): string => join(root, `${name}.request`);
@@ -44,11 +44,11 @@ const pinOf = ({ peerKey }: JoiningDirectory): string => publicKeyPinOf(publicKe
  *
  * @throws CodedError `usage`, `already_exists`
  */
-export const prepareCarried = async (
+export const prepareOfflineJoin = async (
   input: CommandInput,
   effects: DirectoryEffects,
 ): Promise<number> => {
-  const name = typedName(input.text('prepare'));
+  const name = parseNodeName(input.text('prepare'));
   for (const option of ['cluster', 'advertise'] as const) {
     if (input.text(option) !== '') continue;
     throw new CodedError('usage', `--${option} is missing`, {
@@ -57,30 +57,30 @@ export const prepareCarried = async (
   }
   const cluster = clusterIdFrom(input.text('cluster'));
   const root = resolve(input.text('data'));
-  const places = placesOf(
+  const addresses = nodeAddresses(
     input.text('advertise'),
-    input.whole('http-port'),
-    input.whole('peer-port'),
+    input.integer('http-port'),
+    input.integer('peer-port'),
   );
   const joiningNode = { name, cluster };
   const joining = openJoiningDirectory(root, joiningNode, effects);
-  const requests = joiningNodeRequests(joiningNode, places, joining);
+  const requests = joiningNodeRequests(joiningNode, addresses, joining);
   const put = (path: string, text: string): void =>
     writeFileAtomically({ path, content: Buffer.from(text), mode: publicMode }, effects);
   const request: CarriedRequest = {
     ...joiningNode,
     storeId: joining.store,
-    peerAddress: places.peerAddress,
-    apiUrl: `https://${places.httpAddress}`,
+    peerAddress: addresses.peerAddress,
+    apiUrl: `https://${addresses.httpAddress}`,
     ...requests,
   };
   const path = requestFile(root, name);
   put(path, carriedRequestText(request));
   put(join(joining.directory.certs, 'peer.csr'), requests.peerRequest);
   put(join(joining.directory.certs, 'https.csr'), requests.httpsRequest);
-  say(`the words of this machine's key: ${keyWordsOf(pinOf(joining))}`);
-  say(`copy ${path} to a member and run there: stockade admit --request ${name}.request`);
-  say('then copy the admission file back and run here: stockade join --certificate FILE');
+  report(`the words of this machine's key: ${fingerprintOf(pinOf(joining))}`);
+  report(`copy ${path} to a member and run there: stockade admit --request ${name}.request`);
+  report('then copy the admission file back and run here: stockade join --certificate FILE');
   process.stdout.write(`${path}\n`);
   return exitCodes.done;
 };
@@ -91,7 +91,7 @@ export const prepareCarried = async (
  *
  * @throws CodedError `config_invalid`, `certificate_invalid`, `file_permissions`
  */
-export const joinCarried = async (
+export const completeOfflineJoin = async (
   input: CommandInput,
   effects: DirectoryEffects,
 ): Promise<number> => {
@@ -116,17 +116,22 @@ export const joinCarried = async (
   completeJoiningDirectory(
     joining.directory,
     joiningNode,
-    joining.places,
+    joining.addresses,
     { ...admission, clusterRecord },
     effects,
   );
-  say(`${path} admits ${joiningNode.name}; certificates and configuration are in ${root}`);
-  return startMember(joiningNode.name, joining.directory, joining.places, input.on('no-start'));
+  report(`${path} admits ${joiningNode.name}; certificates and configuration are in ${root}`);
+  return startMember(
+    joiningNode.name,
+    joining.directory,
+    joining.addresses,
+    input.flag('no-start'),
+  );
 };
 
 interface Prepared extends JoiningDirectory {
   readonly request: CarriedRequest;
-  readonly places: Places;
+  readonly addresses: NodeAddresses;
 }
 
 /**
@@ -153,8 +158,8 @@ const openPrepared = (root: string, effects: DirectoryEffects): Prepared => {
       hint: 'Run `stockade join --prepare` again.',
     });
   }
-  const places = placesOf(peer.host, api.port, peer.port);
-  return { ...openJoiningDirectory(root, identity, effects), request, places };
+  const addresses = nodeAddresses(peer.host, api.port, peer.port);
+  return { ...openJoiningDirectory(root, identity, effects), request, addresses };
 };
 
 /** The cluster record must match this node's name, store ID, key and addresses. */

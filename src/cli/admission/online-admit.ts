@@ -4,7 +4,7 @@
 import { randomBytes } from 'node:crypto';
 import type { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { type AdminClient, openAdminClient } from '#cli/cluster/admin-client.ts';
-import { type StopRequest, say } from '#cli/process-io.ts';
+import { report, type StopRequest } from '#cli/process-io.ts';
 import { grantKeyFrom } from '#cluster/join/grant-key.ts';
 import { tokenText } from '#cluster/join/token.ts';
 import { CodedError } from '#errors.ts';
@@ -26,12 +26,12 @@ import {
   signJoiningNode,
 } from './authority.ts';
 import { certifiedHosts } from './certified-hosts.ts';
-import { confirmed } from './confirmation.ts';
+import { confirmFingerprint } from './confirmation.ts';
 
 const seedBytes = 32;
-const lookEveryMs = 300;
+const pollIntervalMs = 300;
 
-export interface Admittance {
+export interface AdmitOptions {
   /** The local node's data directory. */
   readonly data: string;
   readonly authority: AuthorityDirectory;
@@ -52,7 +52,7 @@ export interface Admittance {
  *
  * @throws CodedError the local node's error, or `unreachable` if it is not running
  */
-export const admitJoiningNodes = async (options: Admittance): Promise<readonly string[]> => {
+export const admitJoiningNodes = async (options: AdmitOptions): Promise<readonly string[]> => {
   const { data, authority, names, passphrase } = options;
   requireSettled(authority);
   requireKeys(authority, passphrase);
@@ -62,12 +62,12 @@ export const admitJoiningNodes = async (options: Admittance): Promise<readonly s
     await requireSameCluster(client, authority);
     const expiresMs = await openGrants(client, signer, options);
     const left = new Set<string>(names);
-    while (left.size > 0 && !options.stop.isAsked() && Date.now() < expiresMs) {
-      await Promise.race([pause(), options.stop.asked]);
-      client = await lineTo(client, signer, options);
+    while (left.size > 0 && !options.stop.isRequested() && Date.now() < expiresMs) {
+      await Promise.race([pause(), options.stop.requested]);
+      client = await reconnect(client, signer, options);
       for (const member of await membersOf(client)) {
-        if (!isThere(member) || !left.delete(member.name)) continue;
-        say(`${member.name} is a member (${member.role})`);
+        if (!hasJoined(member) || !left.delete(member.name)) continue;
+        report(`${member.name} is a member (${member.role})`);
       }
     }
     return [...left];
@@ -76,16 +76,16 @@ export const admitJoiningNodes = async (options: Admittance): Promise<readonly s
   }
 };
 
-const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, lookEveryMs));
+const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
 
 /** The member is reachable and has its final role, voter or read replica. */
-const isThere = ({ role, up }: AdminMember): boolean => up && role !== 'learner';
+const hasJoined = ({ role, up }: AdminMember): boolean => up && role !== 'learner';
 
 const requireSameCluster = async (
   client: AdminClient,
   authority: AuthorityDirectory,
 ): Promise<void> => {
-  const { cluster } = await client.ask(adminStatus, undefined);
+  const { cluster } = await client.request(adminStatus, undefined);
   if (cluster === authority.cluster) return;
   throw new CodedError(
     'config_invalid',
@@ -98,11 +98,11 @@ const requireSameCluster = async (
 const openGrants = async (
   client: AdminClient,
   signer: Signer,
-  { names, authority, ttlMs, readReplica }: Admittance,
+  { names, authority, ttlMs, readReplica }: AdmitOptions,
 ): Promise<number> => {
   const seeds = names.map((name) => ({ name, seed: randomBytes(seedBytes) }));
   signer.serve(client);
-  const { expiresMs, address } = await client.ask(adminGrant, {
+  const { expiresMs, address } = await client.request(adminGrant, {
     ttlMs,
     grants: seeds.map(({ name, seed }) => ({
       name,
@@ -116,7 +116,7 @@ const openGrants = async (
     const token = tokenText({ name, cluster, caPin, seed, expiresMs, addresses: [address] });
     process.stdout.write(`stockade join ${token}\n`);
   }
-  say(
+  report(
     `waiting for ${names.join(' and ')} until ${new Date(expiresMs).toISOString()}; ` +
       'paste each line on its machine, each works once',
   );
@@ -124,16 +124,16 @@ const openGrants = async (
 };
 
 /** Reconnects if the node has restarted. */
-const lineTo = async (
+const reconnect = async (
   client: AdminClient,
   signer: Signer,
-  { data, names }: Admittance,
+  { data, names }: AdmitOptions,
 ): Promise<AdminClient> => {
   if (!client.channel.closed) return client;
   try {
     const again = await openAdminClient(data);
     signer.serve(again);
-    await again.ask(adminSignFor, { names }).catch((error: unknown) => {
+    await again.request(adminSignFor, { names }).catch((error: unknown) => {
       again.close();
       throw error;
     });
@@ -146,7 +146,7 @@ const lineTo = async (
 
 const membersOf = async (client: AdminClient): Promise<readonly AdminMember[]> => {
   try {
-    return (await client.ask(adminStatus, undefined)).members;
+    return (await client.request(adminStatus, undefined)).members;
   } catch (error) {
     if (error instanceof CodedError && error.code === 'unreachable') return [];
     throw error;
@@ -155,10 +155,10 @@ const membersOf = async (client: AdminClient): Promise<readonly AdminMember[]> =
 
 /** Serves the node's signing requests one at a time. */
 class Signer {
-  readonly #options: Admittance;
+  readonly #options: AdmitOptions;
   #turn: Promise<unknown> = Promise.resolve();
 
-  constructor(options: Admittance) {
+  constructor(options: AdmitOptions) {
     this.#options = options;
   }
 
@@ -169,7 +169,7 @@ class Signer {
           reply({ kind: 'done', value: await this.#sign(wanted, client) });
         } catch (error) {
           if (!(error instanceof CodedError)) throw error;
-          say(`${wanted.name} from ${wanted.from} is refused: ${error.message}`);
+          report(`${wanted.name} from ${wanted.from} is refused: ${error.message}`);
           const { code, message, details } = error;
           reply({ kind: 'failed', code, message, hint: details.hint ?? '' });
         }
@@ -180,12 +180,15 @@ class Signer {
   async #sign(wanted: SignRequest, client: AdminClient): Promise<SignedCertificates> {
     const { names, authority, confirm, passphrase } = this.#options;
     if (!names.some((name) => name === wanted.name)) {
-      throw new CodedError('permission_denied', `${wanted.name} is not being admitted by this command`);
+      throw new CodedError(
+        'permission_denied',
+        `${wanted.name} is not being admitted by this command`,
+      );
     }
-    const { members } = await client.ask(adminStatus, undefined);
+    const { members } = await client.request(adminStatus, undefined);
     const hosts = certifiedHosts(wanted, { named: this.#options.hosts, wasReached: true, members });
-    say(`${wanted.name} asks to join from ${wanted.from}, as ${hosts.join(', ')}`);
-    if (confirm) await confirmed(wanted);
+    report(`${wanted.name} asks to join from ${wanted.from}, as ${hosts.join(', ')}`);
+    if (confirm) await confirmFingerprint(wanted);
     return signJoiningNode(authority, wanted, hosts, passphrase);
   }
 }

@@ -7,8 +7,8 @@ import { createAuthorityDirectory } from '#certs-tool/ca/generations.ts';
 import { type IssuedFor, issueFor } from '#certs-tool/ca/issuance.ts';
 import type { Holder } from '#certs-tool/pki/holder.ts';
 import {
+  createDirectoryAtomically,
   type DirectoryEffects,
-  makeWholeDirectory,
   publicMode,
   textWriter,
 } from '#cli/atomic-directory.ts';
@@ -26,13 +26,13 @@ import type { NodeName } from '#identity/node-name.ts';
 import { storeIdFrom } from '#identity/store-id.ts';
 import { invariant } from '#invariant.ts';
 import { authorityMachine, noPassphrase, type Passphrase } from './authority.ts';
-import type { Places } from './node-location.ts';
+import type { NodeAddresses } from './node-location.ts';
 
 const storeIdBytes = 16;
 
 export interface FirstNode {
   readonly name: NodeName;
-  readonly places: Places;
+  readonly addresses: NodeAddresses;
   readonly foreignKeys: boolean;
   /** Encrypts the CA keys, if given. */
   readonly passphrase: Passphrase | undefined;
@@ -49,7 +49,7 @@ export const prepareFirstNode = (
   effects: DirectoryEffects,
 ): ClusterId => {
   let cluster: ClusterId | undefined;
-  makeWholeDirectory(root, effects, (temporary) => {
+  createDirectoryAtomically(root, effects, (temporary) => {
     cluster = fill(nodeDirectory(temporary), wanted, effects);
   });
   invariant(cluster !== undefined, 'the directory was populated');
@@ -61,7 +61,7 @@ const fill = (
   wanted: FirstNode,
   effects: DirectoryEffects,
 ): ClusterId => {
-  const { name, places, passphrase } = wanted;
+  const { name, addresses, passphrase } = wanted;
   const { files, random } = effects;
   const write = textWriter(effects);
   const authority = createAuthorityDirectory(
@@ -73,24 +73,24 @@ const fill = (
     authorityMachine,
   );
   const issue = (holder: Holder, hosts: readonly string[]): IssuedFor => {
-    const wish = {
+    const issueOptions = {
       validDays: undefined,
       publicKey: undefined,
       passphrase: passphrase ?? noPassphrase,
     };
-    return issueFor(holder, { ...wish, hosts }, authority, authorityMachine);
+    return issueFor(holder, { ...issueOptions, hosts }, authority, authorityMachine);
   };
   const writePair = (base: string, { certificate, key }: IssuedFor): void => {
     invariant(key !== undefined, 'a key is generated when no public key is supplied');
     write(`${base}.crt`, certificate, publicMode);
     write(`${base}.key`, key);
   };
-  const peer = issue({ kind: 'node', name }, places.peerHosts);
+  const peer = issue({ kind: 'node', name }, addresses.peerHosts);
   files.createDirectory(directory.certs);
   writePair(join(directory.certs, 'peer'), peer);
   writePair(
     join(directory.certs, 'https'),
-    issue({ kind: 'https', name: places.host }, places.httpsHosts),
+    issue({ kind: 'https', name: addresses.host }, addresses.httpsHosts),
   );
   for (const kind of ['peer', 'client'] as const) {
     const path = join(directory.certs, `${kind}-ca.crt`);
@@ -100,7 +100,7 @@ const fill = (
   write(directory.adminPassword, `${admin.password}\n`);
   write(directory.auth, admin.authFile);
   writePair(join(directory.root, 'admin'), issue({ kind: 'user', name: adminName }, []));
-  write(directory.config, configText('stockade init', name, places, wanted.foreignKeys));
+  write(directory.config, configText('stockade init', name, addresses, wanted.foreignKeys));
   const { cluster } = authority;
   const store = storeIdFrom(Buffer.from(random.bytes(storeIdBytes)).toString('hex'));
   files.createDirectory(directory.data);
@@ -112,8 +112,8 @@ const fill = (
     name,
     storeId: store,
     keyPin: peer.keyPin,
-    peerAddress: places.peerAddress,
-    apiUrl: `https://${places.httpAddress}`,
+    peerAddress: addresses.peerAddress,
+    apiUrl: `https://${addresses.httpAddress}`,
   };
   write(join(directory.data, bootstrapFileName), bootstrapText([member]));
   return cluster;
@@ -123,18 +123,18 @@ const fill = (
 export const configText = (
   madeBy: string,
   name: NodeName,
-  places: Places,
+  addresses: NodeAddresses,
   foreignKeys: boolean,
 ): string => {
-  const httpListen = addressText(places.httpListen);
-  const peerListen = addressText(places.peerListen);
+  const httpListen = addressText(addresses.httpListen);
+  const peerListen = addressText(addresses.peerListen);
   return nodeConfigText({
     madeBy,
     name,
     httpListen,
     peerListen,
-    ...(httpListen === places.httpAddress ? {} : { httpAdvertise: places.httpAddress }),
-    ...(peerListen === places.peerAddress ? {} : { peerAdvertise: places.peerAddress }),
+    ...(httpListen === addresses.httpAddress ? {} : { httpAdvertise: addresses.httpAddress }),
+    ...(peerListen === addresses.peerAddress ? {} : { peerAdvertise: addresses.peerAddress }),
     authFile: 'auth.json',
     foreignKeys,
   });

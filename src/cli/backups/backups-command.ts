@@ -16,8 +16,8 @@ export const storeOption: CommandOption = {
   name: 'store',
   kind: 'text',
   value: 'FILE',
-  standard: '',
-  meaning: 'configuration file of the backup store (docs/BACKUPS.md)',
+  defaultValue: '',
+  description: 'configuration file of the backup store (docs/BACKUPS.md)',
 };
 
 const heads = ['TAKEN', 'CLUSTER', 'ENTRY', 'BYTES', 'NAME'] as const;
@@ -36,7 +36,7 @@ const run = async (input: CommandInput): Promise<number> => {
   }
   const backups = completeBackups(await withStore(input, (store) => store.list()));
   process.stdout.write(
-    input.on('json')
+    input.flag('json')
       ? `${JSON.stringify(backups, undefined, 2)}\n`
       : tableText([heads, ...backups.map(cellsOf)]),
   );
@@ -45,14 +45,14 @@ const run = async (input: CommandInput): Promise<number> => {
 
 export const backupsCommand: Command = {
   name: 'backups',
-  takesNoWords: true,
+  takesNoArguments: true,
   summary: 'list the scheduled backups in a store',
   usage: 'stockade backups --store FILE [--json]',
   example,
   takesSettings: false,
   options: [
     storeOption,
-    { name: 'json', kind: 'switch', value: '', standard: 'false', meaning: 'print JSON' },
+    { name: 'json', kind: 'switch', value: '', defaultValue: 'false', description: 'print JSON' },
   ],
   run,
 };

@@ -69,7 +69,6 @@ export const withFetched = <Value>(
     return work(path, name);
   });
 
-
 const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
 const create = (directory: string): void => {

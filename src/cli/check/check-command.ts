@@ -5,7 +5,7 @@ import { createServer, isIP } from 'node:net';
 import { join } from 'node:path';
 import { anonymousName, type FileUser } from '#auth/auth-file.ts';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
-import { standardDirectory } from '#cli/cluster/node-directory.ts';
+import { defaultDirectory } from '#cli/cluster/node-directory.ts';
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { type Address, addressText, configFrom, type NodeConfig } from '#config/config.ts';
@@ -34,7 +34,7 @@ const run = async (input: CommandInput): Promise<number> => {
   const posture = postureOf(config, users);
   const isRight = lines.every(({ state }) => state !== 'wrong');
   process.stdout.write(
-    input.on('json')
+    input.flag('json')
       ? `${JSON.stringify({ ok: isRight, checks: lines, posture })}\n`
       : textOf(path, lines, posture),
   );
@@ -89,7 +89,7 @@ const textOf = (
 
 export const checkCommand: Command = {
   name: 'check',
-  takesNoWords: true,
+  takesNoArguments: true,
   summary: 'validate a node before starting it, and show its security posture',
   usage: 'stockade check [--config node.yaml] [--json] [--SETTING VALUE ...]',
   example: 'stockade check --config /etc/stockade/node.yaml',
@@ -99,14 +99,13 @@ export const checkCommand: Command = {
       name: 'config',
       kind: 'text',
       value: 'FILE',
-      standard: join(standardDirectory, 'node.yaml'),
-      meaning: 'the configuration file',
+      defaultValue: join(defaultDirectory, 'node.yaml'),
+      description: 'the configuration file',
     },
-    { name: 'json', kind: 'switch', value: '', standard: 'false', meaning: 'print JSON' },
+    { name: 'json', kind: 'switch', value: '', defaultValue: 'false', description: 'print JSON' },
   ],
   run,
 };
-
 
 export interface PostureRow {
   readonly what: string;
@@ -148,7 +147,9 @@ export const postureOf = (
     ),
     strict(
       'client certificates',
-http.clientCa === undefined ? 'not requested' : 'issued by the client CA; identify users only',
+      http.clientCa === undefined
+        ? 'not requested'
+        : 'issued by the client CA; identify users only',
     ),
     strict('admin socket', 'in the data directory, mode 0600: the owner of the directory only'),
     anonymous.length === 0

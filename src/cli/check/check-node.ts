@@ -47,15 +47,19 @@ export interface CheckOptions {
   readonly portProblem: (address: Address) => Promise<string | undefined>;
 }
 
-interface Looked<T> {
+interface CheckOutcome<T> {
   readonly line: CheckLine;
   readonly value: T | undefined;
 }
 
 /** Runs one check and turns a CodedError into a failed result. */
-const lookAt = <T>(what: string, look: () => T, detailOf: (value: T) => string): Looked<T> => {
+const runCheck = <T>(
+  what: string,
+  check: () => T,
+  detailOf: (value: T) => string,
+): CheckOutcome<T> => {
   try {
-    const value = look();
+    const value = check();
     return { value, line: { what, state: 'ok', detail: detailOf(value), hint: '' } };
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
@@ -118,7 +122,7 @@ export const checkNode = async (options: CheckOptions): Promise<Checked> => {
   const { config, effects, environment } = options;
   const { files, clock } = effects;
   const nowMs = clock.wallMs();
-  const data = lookAt(
+  const data = runCheck(
     'data directory',
     () => dataDirectory(config, effects),
     ({ name, cluster }) => `node ${name} of cluster ${cluster}`,
@@ -128,22 +132,22 @@ export const checkNode = async (options: CheckOptions): Promise<Checked> => {
   const stored =
     identity === undefined || options.isRunning
       ? []
-      : [lookAt('stored data', () => describeStored(config.node.data, files), String)];
+      : [runCheck('stored data', () => describeStored(config.node.data, files), String)];
   const peer =
     identity === undefined
       ? undefined
-      : lookAt(
+      : runCheck(
           'peer certificate',
           () => openPeerMaterial(config.peer, identity, effects).current(),
           () => 'chain, dates, name, purposes and key belong together; the key is private',
         );
-  const https = lookAt(
+  const https = runCheck(
     'HTTPS certificate',
     () => openHttpsMaterial(config.http, effects).current(),
     () => 'chain, dates, host names and key belong together; the key is private',
   );
   const rules = { plaintextPasswords: false, anonymousPermissions: anonymousPermissionsDefault };
-  const auth = lookAt(
+  const auth = runCheck(
     'auth file',
     () => authFileFrom(readPrivateText(config.auth.file, files), rules),
     (users) => `${users.size} users, passwords as bcrypt hashes; the file is private`,
@@ -152,12 +156,12 @@ export const checkNode = async (options: CheckOptions): Promise<Checked> => {
     ...(peer?.value === undefined ? [] : endsOfPeer(peer.value)),
     ...(https.value === undefined ? [] : endsOfHttps(https.value)),
   ];
-  const keys = lookAt(
+  const keys = runCheck(
     'CA keys',
     () => refuseAuthorityKeys(config, files),
     () => 'none beside the certificates of this node',
   );
-  const process = lookAt(
+  const process = runCheck(
     'environment',
     () => refuseWeakening(environment),
     () => 'nothing in it weakens a node',
@@ -166,7 +170,7 @@ export const checkNode = async (options: CheckOptions): Promise<Checked> => {
     path === undefined
       ? []
       : [
-          lookAt(
+          runCheck(
             'store of backups',
             () => readStoreSettings(path, files),
             (settings) => `${describeStore(settings)}; the file is private`,
@@ -190,7 +194,6 @@ export const checkNode = async (options: CheckOptions): Promise<Checked> => {
     ],
   };
 };
-
 
 /** SQLite's smallest page size. Even after a crash, a database consists of whole pages. */
 const sectorBytes = 512;

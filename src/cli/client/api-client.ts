@@ -8,16 +8,16 @@ import type { CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError, type ErrorCode, isErrorCode } from '#errors.ts';
 import { plainHttp } from '#io/plain-http.ts';
-import { type ServerPlace, serverPlaceFrom } from './connection-options.ts';
+import { connectionFrom, type ServerConnection } from './connection-options.ts';
 
 /** A response whose body has not been read yet. */
-export interface OpenAnswer {
+export interface ApiResponse {
   readonly status: number;
   readonly headers: Readonly<Record<string, string | readonly string[] | undefined>>;
   readonly body: Readable;
 }
 
-export interface Question {
+export interface ApiRequest {
   readonly method?: 'GET' | 'POST' | 'DELETE';
   readonly path: string;
   readonly body?: string | Readable;
@@ -27,26 +27,26 @@ export interface Question {
 }
 
 /** The default idle timeout. */
-const silenceMsMax = 120_000;
+const idleTimeoutMs = 120_000;
 
 /** Limits how much of an error response is read. */
 const errorBytesMax = 64 * 1024;
 
 /** A client for one server. Do not use it after `close`. */
 export class ApiClient {
-  readonly place: ServerPlace;
+  readonly connection: ServerConnection;
   readonly #agent: Agent | HttpAgent;
 
-  constructor(place: ServerPlace) {
-    this.place = place;
+  constructor(connection: ServerConnection) {
+    this.connection = connection;
     const kept = { keepAlive: true, maxSockets: 4 };
     this.#agent =
-      place.url.protocol === 'https:'
+      connection.url.protocol === 'https:'
         ? new Agent({
             ...kept,
             minVersion: 'TLSv1.2',
-            ...(place.ca === undefined ? {} : { ca: place.ca }),
-            ...(place.certificate ?? {}),
+            ...(connection.ca === undefined ? {} : { ca: connection.ca }),
+            ...(connection.certificate ?? {}),
           })
         : new plainHttp.Agent(kept);
   }
@@ -56,8 +56,8 @@ export class ApiClient {
    *
    * @throws CodedError `unreachable`, `certificate_invalid`
    */
-  open({ method, path, body, type, timeoutMs = silenceMsMax }: Question): Promise<OpenAnswer> {
-    const { url, authorization } = this.place;
+  open({ method, path, body, type, timeoutMs = idleTimeoutMs }: ApiRequest): Promise<ApiResponse> {
+    const { url, authorization } = this.connection;
     const options: RequestOptions = {
       method: method ?? (body === undefined ? 'GET' : 'POST'),
       agent: this.#agent,
@@ -69,19 +69,19 @@ export class ApiClient {
     };
     return new Promise((resolve, reject) => {
       const fail = (error: Error): void => reject(notReached(url, error));
-      const take = (answer: IncomingMessage): void =>
-        resolve({ status: answer.statusCode ?? 0, headers: answer.headers, body: answer });
+      const onResponse = (response: IncomingMessage): void =>
+        resolve({ status: response.statusCode ?? 0, headers: response.headers, body: response });
       const target = new URL(path, url);
-      const asked =
+      const outgoing =
         url.protocol === 'https:'
-          ? httpsRequest(target, options, take)
-          : plainHttp.request(target, options, take);
-      asked.on('timeout', () => asked.destroy(new Error('the request timed out')));
-      asked.on('error', fail);
+          ? httpsRequest(target, options, onResponse)
+          : plainHttp.request(target, options, onResponse);
+      outgoing.on('timeout', () => outgoing.destroy(new Error('the request timed out')));
+      outgoing.on('error', fail);
       if (typeof body === 'object') {
-        body.on('error', (error) => asked.destroy(error));
-        body.pipe(asked);
-      } else asked.end(body);
+        body.on('error', (error) => outgoing.destroy(error));
+        body.pipe(outgoing);
+      } else outgoing.end(body);
     });
   }
 
@@ -90,10 +90,10 @@ export class ApiClient {
    *
    * @throws CodedError the server's error
    */
-  async ask(question: Question): Promise<string> {
-    const answer = await this.openGood(question);
+  async request(request: ApiRequest): Promise<string> {
+    const response = await this.openSuccessful(request);
     const chunks: Buffer[] = [];
-    for await (const chunk of answer.body) chunks.push(chunk as Buffer);
+    for await (const chunk of response.body) chunks.push(chunk as Buffer);
     return Buffer.concat(chunks).toString('utf8');
   }
 
@@ -102,10 +102,10 @@ export class ApiClient {
    *
    * @throws CodedError the server's error
    */
-  async openGood(question: Question): Promise<OpenAnswer> {
-    const answer = await this.open(question);
-    if (answer.status >= 200 && answer.status < 300) return answer;
-    throw refusedBy(answer.status, await beginningOf(answer.body));
+  async openSuccessful(request: ApiRequest): Promise<ApiResponse> {
+    const response = await this.open(request);
+    if (response.status >= 200 && response.status < 300) return response;
+    throw refusedBy(response.status, await beginningOf(response.body));
   }
 
   close(): void {
@@ -155,20 +155,25 @@ const codeOfStatus = (status: number): ErrorCode => {
 };
 
 const refusedBy = (status: number, text: string): CodedError => {
-  let said: { readonly error?: unknown; readonly code?: unknown; readonly hint?: unknown } = {};
+  let parsed: { readonly error?: unknown; readonly code?: unknown; readonly hint?: unknown } = {};
   try {
-    said = (JSON.parse(text) as typeof said | null) ?? {};
+    parsed = (JSON.parse(text) as typeof parsed | null) ?? {};
   } catch {
     // rqlite returns errors as plain text.
   }
   const code =
-    typeof said.code === 'string' && isErrorCode(said.code) ? said.code : codeOfStatus(status);
-  const message = typeof said.error === 'string' ? said.error : text.trim().slice(0, 500);
-  return new CodedError(code, message === '' ? `the server responded with status ${status}` : message, {
-    ...(typeof said.hint === 'string' ? { hint: said.hint } : {}),
-  });
+    typeof parsed.code === 'string' && isErrorCode(parsed.code)
+      ? parsed.code
+      : codeOfStatus(status);
+  const message = typeof parsed.error === 'string' ? parsed.error : text.trim().slice(0, 500);
+  return new CodedError(
+    code,
+    message === '' ? `the server responded with status ${status}` : message,
+    {
+      ...(typeof parsed.hint === 'string' ? { hint: parsed.hint } : {}),
+    },
+  );
 };
-
 
 /**
  * Runs `work` with a client for the connection options, and resolves to the exit code.
@@ -179,14 +184,17 @@ export const withClient = async (
   input: CommandInput,
   work: (client: ApiClient) => Promise<void>,
 ): Promise<number> => {
-  const place = await serverPlaceFrom(input);
-  const client = new ApiClient(place);
+  const connection = await connectionFrom(input);
+  const client = new ApiClient(connection);
   try {
     await work(client);
     return exitCodes.done;
   } catch (error) {
     if (!(error instanceof CodedError) || error.code !== 'unauthenticated') throw error;
-    throw new CodedError(error.code, error.message, { hint: place.whose, cause: error });
+    throw new CodedError(error.code, error.message, {
+      hint: connection.credentialsHint,
+      cause: error,
+    });
   } finally {
     client.close();
   }

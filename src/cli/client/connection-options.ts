@@ -4,12 +4,12 @@ import { join, resolve } from 'node:path';
 import { diskFiles } from '#certs-tool/system.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
-import { canAsk, secretFromFile, secretsFromTerminal } from '#cli/users/secret-input.ts';
+import { canPrompt, secretFromFile, secretsFromTerminal } from '#cli/users/secret-input.ts';
 import { CodedError } from '#errors.ts';
 import { parseYaml } from '#io/yaml-text.ts';
 
 /** A server and the credentials for it. */
-export interface ServerPlace {
+export interface ServerConnection {
   readonly url: URL;
   /** The trusted CA in PEM format; undefined selects the default CAs. */
   readonly ca: string | undefined;
@@ -18,19 +18,19 @@ export interface ServerPlace {
   /** The value of the Authorization header, if any. */
   readonly authorization: string | undefined;
   /** The hint to show if the server rejects these credentials. */
-  readonly whose: string;
+  readonly credentialsHint: string;
 }
 
-const text = (name: string, value: string, meaning: string): CommandOption => ({
+const text = (name: string, value: string, description: string): CommandOption => ({
   name,
   kind: 'text',
   value,
-  standard: '',
-  meaning,
+  defaultValue: '',
+  description,
 });
 
 /** The options common to all client commands. */
-export const placeOptions: readonly CommandOption[] = [
+export const connectionOptions: readonly CommandOption[] = [
   text(
     'server',
     'PLACE',
@@ -45,7 +45,7 @@ export const placeOptions: readonly CommandOption[] = [
 ];
 
 /** Searched when `--server` is not given. */
-const standardPlaces = ['./stockade-data', './stockade'] as const;
+const defaultTargets = ['./stockade-data', './stockade'] as const;
 
 interface Found {
   readonly url: string;
@@ -119,28 +119,24 @@ const inNodeDirectory = (root: string): Found => {
   };
 };
 
-const isUrl = (place: string): boolean => /^https?:\/\//.test(place);
+const isUrl = (target: string): boolean => /^https?:\/\//.test(target);
 
-const find = (place: string): Found => {
-  if (isUrl(place)) return { url: place, ca: undefined, user: '', passwordFile: '' };
-  const path = resolve(place);
+const find = (target: string): Found => {
+  if (isUrl(target)) return { url: target, ca: undefined, user: '', passwordFile: '' };
+  const path = resolve(target);
   if (exists(join(path, 'cluster.json'))) return inClusterFile(join(path, 'cluster.json'));
   if (exists(join(path, 'node.yaml'))) return inNodeDirectory(path);
   if (exists(path) && path.endsWith('.json')) return inClusterFile(path);
-  throw new CodedError(
-    'usage',
-    `${place} is not a URL, a cluster.json or a node directory`,
-    {
-      hint: 'cluster.json exists only while stockade up runs. Otherwise use --server https://host:port.',
-    },
-  );
+  throw new CodedError('usage', `${target} is not a URL, a cluster.json or a node directory`, {
+    hint: 'cluster.json exists only while stockade up runs. Otherwise use --server https://host:port.',
+  });
 };
 
-const standardPlace = (): string => {
-  const place = standardPlaces.find(
+const defaultTarget = (): string => {
+  const target = defaultTargets.find(
     (directory) => exists(join(directory, 'cluster.json')) || exists(join(directory, 'node.yaml')),
   );
-  if (place !== undefined) return place;
+  if (target !== undefined) return target;
   throw new CodedError('usage', 'no server was specified, and none was found in this directory', {
     hint: 'Give --server https://host:port --ca FILE --user NAME, or run stockade up.',
   });
@@ -153,7 +149,7 @@ const standardPlace = (): string => {
  */
 const passwordOf = async (user: string, file: string): Promise<string> => {
   if (file !== '') return secretFromFile(file === '-' ? file : resolve(file));
-  if (canAsk()) {
+  if (canPrompt()) {
     const [password = ''] = await secretsFromTerminal([`Password of ${user}: `]);
     return password;
   }
@@ -175,7 +171,7 @@ const authorizationOf = async (input: CommandInput, found: Found): Promise<strin
   return `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
 };
 
-const whoseOf = (input: CommandInput, { user, passwordFile }: Found): string => {
+const credentialsHintOf = (input: CommandInput, { user, passwordFile }: Found): string => {
   const own = ['user', 'password-file', 'token-file', 'certificate'].some((name) =>
     input.given(name),
   );
@@ -186,8 +182,8 @@ const whoseOf = (input: CommandInput, { user, passwordFile }: Found): string => 
 };
 
 /** @throws CodedError `usage`, `file_permissions` */
-export const serverPlaceFrom = async (input: CommandInput): Promise<ServerPlace> => {
-  const found = find(input.given('server') ? input.text('server') : standardPlace());
+export const connectionFrom = async (input: CommandInput): Promise<ServerConnection> => {
+  const found = find(input.given('server') ? input.text('server') : defaultTarget());
   const url = new URL(found.url);
   const loopback = ['127.0.0.1', 'localhost', '[::1]'].includes(url.hostname);
   if (url.protocol !== 'https:' && !loopback) {
@@ -210,6 +206,6 @@ export const serverPlaceFrom = async (input: CommandInput): Promise<ServerPlace>
         }
       : undefined,
     authorization: await authorizationOf(input, found),
-    whose: whoseOf(input, found),
+    credentialsHint: credentialsHintOf(input, found),
   };
 };

@@ -4,15 +4,15 @@ import { contentOfBackup, withFetched } from '#cli/backups/verified-download.ts'
 import type { Command, CommandInput } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import { type ApiClient, withClient } from './api-client.ts';
-import { placeOptions } from './connection-options.ts';
+import { connectionOptions } from './connection-options.ts';
 import { loadFile, saveBackup } from './transfer.ts';
 
-const say = (text: string): void => {
+const report = (text: string): void => {
   process.stderr.write(text);
 };
 
 const fileOf = (input: CommandInput, example: string): string => {
-  const [file, ...more] = input.words;
+  const [file, ...more] = input.args;
   if (file !== undefined && more.length === 0) return file;
   throw new CodedError('usage', 'specify one file, or - for standard input or output', {
     hint: `For example: ${example}`,
@@ -28,22 +28,34 @@ export const backupCommand: Command = {
   example: backupExample,
   takesSettings: false,
   options: [
-    { name: 'gzip', kind: 'switch', value: '', standard: 'false', meaning: 'compress the file' },
-    { name: 'vacuum', kind: 'switch', value: '', standard: 'false', meaning: 'omit free pages' },
-    ...placeOptions,
+    {
+      name: 'gzip',
+      kind: 'switch',
+      value: '',
+      defaultValue: 'false',
+      description: 'compress the file',
+    },
+    {
+      name: 'vacuum',
+      kind: 'switch',
+      value: '',
+      defaultValue: 'false',
+      description: 'omit free pages',
+    },
+    ...connectionOptions,
   ],
   run: (input) => {
     const file = fileOf(input, backupExample);
-    const wishes = [
-      ...(input.on('gzip') ? ['compress'] : []),
-      ...(input.on('vacuum') ? ['vacuum'] : []),
+    const parameters = [
+      ...(input.flag('gzip') ? ['compress'] : []),
+      ...(input.flag('vacuum') ? ['vacuum'] : []),
     ];
-    const query = wishes.length === 0 ? '' : `?${wishes.join('&')}`;
+    const query = parameters.length === 0 ? '' : `?${parameters.join('&')}`;
     return withClient(input, async (client) => {
-      await saveBackup(client, `/db/backup${query}`, file, say);
+      await saveBackup(client, `/db/backup${query}`, file, report);
       if (file === '-') return;
       const { rows, digest } = await contentOfBackup(file);
-      say(`verified: ${rows} rows, content hash ${digest}\n`);
+      report(`verified: ${rows} rows, content hash ${digest}\n`);
     });
   },
 };
@@ -57,14 +69,20 @@ export const dumpCommand: Command = {
   example: dumpExample,
   takesSettings: false,
   options: [
-    { name: 'tables', kind: 'text', value: 'A,B', standard: '', meaning: 'only these tables' },
-    ...placeOptions,
+    {
+      name: 'tables',
+      kind: 'text',
+      value: 'A,B',
+      defaultValue: '',
+      description: 'only these tables',
+    },
+    ...connectionOptions,
   ],
   run: (input) => {
     const file = fileOf(input, dumpExample);
     const only = input.given('tables') ? `&tables=${encodeURIComponent(input.text('tables'))}` : '';
     return withClient(input, (client) =>
-      saveBackup(client, `/db/backup?fmt=sql${only}`, file, say),
+      saveBackup(client, `/db/backup?fmt=sql${only}`, file, report),
     );
   },
 };
@@ -74,16 +92,16 @@ const restore = async (input: CommandInput, client: ApiClient): Promise<void> =>
     const wanted = input.given('name') ? input.text('name') : undefined;
     await withStore(input, (store) =>
       withFetched(store, wanted, async (path, name) => {
-        say(`${name} is downloaded and verified\n`);
-        await loadFile(client, path, say);
-        say(`${name} is loaded\n`);
+        report(`${name} is downloaded and verified\n`);
+        await loadFile(client, path, report);
+        report(`${name} is loaded\n`);
       }),
     );
     return;
   }
   const file = fileOf(input, restoreExample);
-  await loadFile(client, file, say, input.on('replace'));
-  say(`${file} is loaded\n`);
+  await loadFile(client, file, report, input.flag('replace'));
+  report(`${file} is loaded\n`);
 };
 
 const restoreExample = 'stockade restore before-upgrade.sqlite --force';
@@ -99,29 +117,29 @@ export const restoreCommand: Command = {
       name: 'force',
       kind: 'switch',
       value: '',
-      standard: 'false',
-      meaning: 'confirm that the current data may be replaced',
+      defaultValue: 'false',
+      description: 'confirm that the current data may be replaced',
     },
     {
       name: 'replace',
       kind: 'switch',
       value: '',
-      standard: 'false',
-      meaning: 'a dump replaces the database instead of adding to it',
+      defaultValue: 'false',
+      description: 'a dump replaces the database instead of adding to it',
     },
     storeOption,
     {
       name: 'name',
       kind: 'text',
       value: 'NAME',
-      standard: '',
-      meaning: 'the backup to take from the store (default: the newest)',
+      defaultValue: '',
+      description: 'the backup to take from the store (default: the newest)',
     },
-    ...placeOptions,
+    ...connectionOptions,
   ],
   run: (input) => {
     if (!input.given('store')) fileOf(input, restoreExample);
-    if (!input.on('force')) {
+    if (!input.flag('force')) {
       throw new CodedError(
         'already_exists',
         'a restore of a database file replaces what is in the database',

@@ -4,7 +4,7 @@ import type { Command } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import { tableText } from '#table.ts';
 import { type ApiClient, withClient } from './api-client.ts';
-import { placeOptions } from './connection-options.ts';
+import { connectionOptions } from './connection-options.ts';
 
 /**
  * Requests a snapshot and describes the outcome.
@@ -13,7 +13,7 @@ import { placeOptions } from './connection-options.ts';
  */
 export const takeSnapshot = async (client: ApiClient, trailing: number): Promise<string> => {
   const path = trailing === 0 ? '/snapshot' : `/snapshot?trailing_logs=${trailing}`;
-  const { status, body } = await client.openGood({ method: 'POST', path });
+  const { status, body } = await client.openSuccessful({ method: 'POST', path });
   body.resume();
   const nothingNew = 204;
   return status === nothingNew
@@ -27,11 +27,11 @@ export const takeSnapshot = async (client: ApiClient, trailing: number): Promise
  * @throws CodedError
  */
 export const reap = (client: ApiClient): Promise<string> =>
-  client.ask({ method: 'POST', path: '/reap' });
+  client.request({ method: 'POST', path: '/reap' });
 
 export const snapshotCommand: Command = {
   name: 'snapshot',
-  takesNoWords: true,
+  takesNoArguments: true,
   summary: 'make applied entries durable and compact the Raft log',
   usage: 'stockade snapshot [--trailing N] [--server PLACE] [OPTIONS]',
   example: 'stockade snapshot --trailing 1000',
@@ -39,35 +39,34 @@ export const snapshotCommand: Command = {
   options: [
     {
       name: 'trailing',
-      kind: 'whole',
+      kind: 'integer',
       value: 'N',
-      standard: '0',
+      defaultValue: '0',
       min: 0,
       max: 1_000_000_000,
-      meaning: 'number of applied entries to keep in the log',
+      description: 'number of applied entries to keep in the log',
     },
-    ...placeOptions,
+    ...connectionOptions,
   ],
   run: (input) =>
     withClient(input, async (client) => {
-      process.stdout.write(await takeSnapshot(client, input.whole('trailing')));
+      process.stdout.write(await takeSnapshot(client, input.integer('trailing')));
     }),
 };
 
 export const reapCommand: Command = {
   name: 'reap',
-  takesNoWords: true,
+  takesNoArguments: true,
   summary: 'remove replaced databases and checkpoint the WAL',
   usage: 'stockade reap [--server PLACE] [OPTIONS]',
   example: 'stockade reap --server https://10.0.0.1:4001 --ca client-ca.crt --user admin',
   takesSettings: false,
-  options: placeOptions,
+  options: connectionOptions,
   run: (input) =>
     withClient(input, async (client) => {
       process.stdout.write(await reap(client));
     }),
 };
-
 
 /** An element of the response to GET /queries. */
 interface Running {
@@ -102,14 +101,16 @@ const runningFrom = (text: string): readonly Running[] => {
 };
 
 /** Removes control characters, because the SQL comes from other users. */
-const shown = (text: string): string => text.replaceAll(/\p{Cc}/gu, ' ');
+const printable = (text: string): string => text.replaceAll(/\p{Cc}/gu, ' ');
 
 const tableOf = (running: readonly Running[]): string => {
   if (running.length === 0) return 'no requests are running\n';
   const rows = [
     ['id', 'user', 'from', 'state', 'seconds', 'statements', 'text'],
     ...running.map(({ id, user, address, state, ms, statements, text }) => [
-      ...[id, user, address, state, (ms / 1000).toFixed(1), String(statements), text].map(shown),
+      ...[id, user, address, state, (ms / 1000).toFixed(1), String(statements), text].map(
+        printable,
+      ),
     ]),
   ];
   return tableText(rows);
@@ -117,16 +118,16 @@ const tableOf = (running: readonly Running[]): string => {
 
 export const queriesCommand: Command = {
   name: 'queries',
-  takesNoWords: true,
+  takesNoArguments: true,
   summary: 'list the running requests of a node, longest-running first',
   usage: 'stockade queries [--json] [--server PLACE] [OPTIONS]',
   example: 'stockade queries --server https://n2.example:4001 --ca client-ca.crt --user ada',
   takesSettings: false,
-  options: [jsonOption, ...placeOptions],
+  options: [jsonOption, ...connectionOptions],
   run: (input) =>
     withClient(input, async (client) => {
-      const text = await client.ask({ path: '/queries' });
-      process.stdout.write(input.on('json') ? `${text}\n` : tableOf(runningFrom(text)));
+      const text = await client.request({ path: '/queries' });
+      process.stdout.write(input.flag('json') ? `${text}\n` : tableOf(runningFrom(text)));
     }),
 };
 
@@ -138,16 +139,16 @@ export const killCommand: Command = {
   usage: 'stockade kill ID [--server PLACE] [OPTIONS]',
   example: killExample,
   takesSettings: false,
-  options: placeOptions,
+  options: connectionOptions,
   run: (input) => {
-    const [id, ...more] = input.words;
+    const [id, ...more] = input.args;
     if (id === undefined || id === '' || more.length > 0) {
       throw new CodedError('usage', 'specify exactly one request ID', {
         hint: `For example: ${killExample}`,
       });
     }
     return withClient(input, async (client) => {
-      await client.ask({ method: 'DELETE', path: `/queries/${encodeURIComponent(id)}` });
+      await client.request({ method: 'DELETE', path: `/queries/${encodeURIComponent(id)}` });
       process.stdout.write(`${id} is cancelled; no changes were applied\n`);
     });
   },

@@ -34,11 +34,11 @@ export const saveBackup = async (
   client: ApiClient,
   path: string,
   file: string,
-  say: (text: string) => void,
+  report: (text: string) => void,
 ): Promise<void> => {
-  const answer = await client.openGood({ path });
+  const response = await client.openSuccessful({ path });
   if (file === '-') {
-    await pipeline(answer.body, process.stdout, { end: false }).catch((error: unknown) => {
+    await pipeline(response.body, process.stdout, { end: false }).catch((error: unknown) => {
       // The reader closed the pipe, as `head` does.
       if (systemErrorCode(error) !== 'EPIPE') throw fileError('the backup', error);
     });
@@ -46,9 +46,9 @@ export const saveBackup = async (
   }
   const target = resolve(file);
   let saved = 0;
-  const progress = setInterval(() => say(`backup: ${bytesText(saved)}\n`), progressMs);
+  const progress = setInterval(() => report(`backup: ${bytesText(saved)}\n`), progressMs);
   try {
-    await saveStream(target, answer.body, (bytes) => {
+    await saveStream(target, response.body, (bytes) => {
       saved += bytes;
     });
   } catch (error) {
@@ -56,17 +56,17 @@ export const saveBackup = async (
   } finally {
     clearInterval(progress);
   }
-  say(`${bytesText(saved)} saved to ${target}\n`);
+  report(`${bytesText(saved)} saved to ${target}\n`);
 };
 
 /** Limits the server's message when it is quoted in an error. */
-const saidCharactersMax = 500;
+const messageCharactersMax = 500;
 
 /** The error in a 2xx load response: that of the request, or of its first failed statement. */
-const failureIn = (answer: string): string | undefined => {
+const failureIn = (response: string): string | undefined => {
   // The response to a database file may be empty.
-  if (!answer.trim().startsWith('{')) return undefined;
-  const { error, results = [] } = JSON.parse(answer) as {
+  if (!response.trim().startsWith('{')) return undefined;
+  const { error, results = [] } = JSON.parse(response) as {
     readonly error?: string;
     readonly results?: readonly { readonly error?: string }[];
   };
@@ -96,7 +96,7 @@ const unusableInput = (message: string): CodedError =>
 export const loadFile = async (
   client: ApiClient,
   file: string,
-  say: (text: string) => void,
+  report: (text: string) => void,
   replace = false,
 ): Promise<void> => {
   const { stream, bytes } = await openInput(file);
@@ -113,16 +113,18 @@ export const loadFile = async (
   const total = bytes > 0 ? ` of ${bytesText(bytes)}` : '';
   let waited = 0;
   const progress = setInterval(() => {
-    if (!body.readableEnded) say(`sent: ${bytesText(sent)}${total}\n`);
+    if (!body.readableEnded) report(`sent: ${bytesText(sent)}${total}\n`);
     else if (waited++ % 10 === 0) {
-      say(`sent ${bytesText(sent)}; the cluster is validating and replicating it (${waited} s)\n`);
+      report(
+        `sent ${bytesText(sent)}; the cluster is validating and replicating it (${waited} s)\n`,
+      );
     }
   }, progressMs);
   let response: string;
   try {
     const path = replace ? '/db/load?replace' : '/db/load';
     const type = 'application/octet-stream';
-    response = await client.ask({ method: 'POST', path, body, type, timeoutMs: 0 });
+    response = await client.request({ method: 'POST', path, body, type, timeoutMs: 0 });
   } catch (error) {
     if (body.errored instanceof CodedError) throw body.errored;
     const { syscall, path } = (stream.errored ?? {}) as NodeJS.ErrnoException;
@@ -132,7 +134,7 @@ export const loadFile = async (
     body.destroy();
     stream.destroy();
   }
-  const failure = failureIn(response)?.slice(0, saidCharactersMax);
+  const failure = failureIn(response)?.slice(0, messageCharactersMax);
   if (failure === undefined) return;
   throw new CodedError('bad_request', `the load did not complete: ${failure}`, {
     hint: 'SQL text adds to the database. To replace the database with a dump: stockade restore FILE --force --replace',

@@ -9,14 +9,17 @@ import { systemErrorCode } from '#io/file-system.ts';
 import { Channel, type Method } from '#ipc/channel.ts';
 import { type AdminReply, adminFrameBytesMax, adminSocketName } from '#server/admin/admin-rpc.ts';
 import { nodeDirectory } from './node-directory.ts';
-import { typedName } from './options.ts';
+import { parseNodeName } from './options.ts';
 
 export interface AdminClient {
   readonly channel: Channel;
   /** Resolves when either side closes the connection. */
   readonly closed: Promise<void>;
   /** @throws CodedError the node's error, or `unreachable` if the connection is lost */
-  ask<Request, Value>(method: Method<Request, AdminReply<Value>>, request: Request): Promise<Value>;
+  request<Request, Value>(
+    method: Method<Request, AdminReply<Value>>,
+    request: Request,
+  ): Promise<Value>;
   close(): void;
 }
 
@@ -56,13 +59,13 @@ export const openAdminClient = (dataDirectory: string): Promise<AdminClient> =>
       resolve({
         channel,
         closed,
-        ask: (method, request) => ask(channel, dataDirectory, method, request),
+        request: (method, request) => send(channel, dataDirectory, method, request),
         close: () => channel.close(),
       });
     });
   });
 
-const ask = async <Request, Value>(
+const send = async <Request, Value>(
   channel: Channel,
   directory: string,
   method: Method<Request, AdminReply<Value>>,
@@ -79,20 +82,19 @@ const ask = async <Request, Value>(
 
 const isErrorCode = (code: string): code is ErrorCode => Object.hasOwn(errorMeanings, code);
 
-
 /**
  * Sends one request to the node of `--data`.
  *
  * @throws CodedError the node's error, or `unreachable`
  */
-export const askNode = async <Request, Value>(
+export const requestLocalNode = async <Request, Value>(
   input: CommandInput,
   method: Method<Request, AdminReply<Value>>,
   request: Request,
 ): Promise<Value> => {
   const client = await openAdminClient(nodeDirectory(resolve(input.text('data'))).data);
   try {
-    return await client.ask(method, request);
+    return await client.request(method, request);
   } finally {
     client.close();
   }
@@ -104,8 +106,8 @@ export const askNode = async <Request, Value>(
  * @throws CodedError `usage`
  */
 export const oneNameOf = (input: CommandInput, what: string, example: string): NodeName => {
-  const [word, ...more] = input.words;
-  if (word !== undefined && more.length === 0) return typedName(word);
+  const [word, ...more] = input.args;
+  if (word !== undefined && more.length === 0) return parseNodeName(word);
   throw new CodedError('usage', `specify one member to ${what}`, {
     hint: `For example: ${example}`,
   });

@@ -15,7 +15,7 @@ import { certificateIdentityOf, keyPinOf, purpose } from '#tls/certificate.ts';
 import { canonicalSerial, marksOf } from '#tls/deny-list.ts';
 import { openAdminClient } from './admin-client.ts';
 import { nodeDirectory } from './node-directory.ts';
-import { dataOption, typedName } from './options.ts';
+import { dataOption, parseNodeName } from './options.ts';
 
 /** Kept small, because every later configuration entry repeats the reason. */
 const reasonBytesMax = 200;
@@ -24,22 +24,22 @@ type Deniable = AdminDeny['deny'][number];
 
 const run = async (input: CommandInput): Promise<number> => {
   const { data } = nodeDirectory(resolve(input.text('data')));
-  const what = [...input.words.map(node), ...serialOf(input), ...certificateOf(input, data)];
+  const what = [...input.args.map(node), ...serialOf(input), ...certificateOf(input, data)];
   const reason = reasonFrom(input);
-  if ((what.length === 0) !== input.on('list')) {
+  if ((what.length === 0) !== input.flag('list')) {
     throw new CodedError('usage', 'name the nodes or the certificate to deny', {
       hint: 'For example: stockade deny n3, or --serial HEX, or --certificate FILE; --list alone shows the list',
     });
   }
   const client = await openAdminClient(data);
   try {
-    const lift = input.on('lift');
-    const denied = await client.ask(adminDeny, {
+    const lift = input.flag('lift');
+    const denied = await client.request(adminDeny, {
       deny: lift ? [] : what,
       lift: lift ? what : [],
       reason,
     });
-    const lines = input.on('list') ? denied.map(lineOf) : what.map((one) => doneLine(one, lift));
+    const lines = input.flag('list') ? denied.map(lineOf) : what.map((one) => doneLine(one, lift));
     process.stdout.write(lines.map((line) => `${line}\n`).join(''));
     return exitCodes.done;
   } finally {
@@ -47,7 +47,7 @@ const run = async (input: CommandInput): Promise<number> => {
   }
 };
 
-const node = (word: string): Deniable => ({ name: typedName(word), serial: '', issuer: '' });
+const node = (word: string): Deniable => ({ name: parseNodeName(word), serial: '', issuer: '' });
 
 const serialOf = (input: CommandInput): readonly Deniable[] => {
   if (!input.given('serial')) return [];
@@ -126,31 +126,37 @@ export const denyCommand: Command = {
       name: 'serial',
       kind: 'text',
       value: 'HEX',
-      standard: '',
-      meaning: 'the serial number of one certificate, of a node or a user',
+      defaultValue: '',
+      description: 'the serial number of one certificate, of a node or a user',
     },
     {
       name: 'certificate',
       kind: 'text',
       value: 'FILE',
-      standard: '',
-      meaning: 'a certificate file, identified by serial number and issuer',
+      defaultValue: '',
+      description: 'a certificate file, identified by serial number and issuer',
     },
     {
       name: 'reason',
       kind: 'text',
       value: 'TEXT',
-      standard: '',
-      meaning: 'recorded in the deny list and reported to the denied party',
+      defaultValue: '',
+      description: 'recorded in the deny list and reported to the denied party',
     },
     {
       name: 'lift',
       kind: 'switch',
       value: '',
-      standard: 'false',
-      meaning: 'remove the entry from the deny list',
+      defaultValue: 'false',
+      description: 'remove the entry from the deny list',
     },
-    { name: 'list', kind: 'switch', value: '', standard: 'false', meaning: 'show the deny list' },
+    {
+      name: 'list',
+      kind: 'switch',
+      value: '',
+      defaultValue: 'false',
+      description: 'show the deny list',
+    },
     dataOption,
   ],
   run,

@@ -4,12 +4,12 @@ import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError } from '#errors.ts';
 import { adminPromote, adminRemove, adminTransfer } from '#server/admin/admin-rpc.ts';
-import { askNode, oneNameOf } from './admin-client.ts';
-import { dataOption, typedName } from './options.ts';
+import { oneNameOf, requestLocalNode } from './admin-client.ts';
+import { dataOption, parseNodeName } from './options.ts';
 
 const promote = async (input: CommandInput): Promise<number> => {
   const name = oneNameOf(input, 'promote', promoteCommand.example);
-  await askNode(input, adminPromote, { name });
+  await requestLocalNode(input, adminPromote, { name });
   process.stdout.write(`${name} is now a voter\n`);
   return exitCodes.done;
 };
@@ -24,16 +24,15 @@ export const promoteCommand: Command = {
   run: promote,
 };
 
-
 const transfer = async (input: CommandInput): Promise<number> => {
-  const [word, ...more] = input.words;
+  const [word, ...more] = input.args;
   if (more.length > 0) {
     throw new CodedError('usage', 'specify at most one voter', {
       hint: `For example: ${transferCommand.example}`,
     });
   }
-  const to = word === undefined ? '' : typedName(word);
-  const { leader } = await askNode(input, adminTransfer, { to });
+  const to = word === undefined ? '' : parseNodeName(word);
+  const { leader } = await requestLocalNode(input, adminTransfer, { to });
   process.stdout.write(`${leader} leads\n`);
   return exitCodes.done;
 };
@@ -48,10 +47,9 @@ export const transferCommand: Command = {
   run: transfer,
 };
 
-
 const remove = async (input: CommandInput): Promise<number> => {
   const name = oneNameOf(input, 'remove', removeCommand.example);
-  await askNode(input, adminRemove, { name });
+  await requestLocalNode(input, adminRemove, { name });
   process.stdout.write(
     `${name} is removed: its votes do not count and its key is refused permanently\n`,
   );

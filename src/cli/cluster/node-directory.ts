@@ -16,7 +16,7 @@ export interface NodeDirectory {
 }
 
 /** The default of `--data`. */
-export const standardDirectory = './stockade';
+export const defaultDirectory = './stockade';
 
 export const nodeDirectory = (root: string): NodeDirectory => ({
   root,

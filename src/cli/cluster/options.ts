@@ -3,24 +3,24 @@ import type { CommandOption } from '#cli/command.ts';
 import { durationMsOf } from '#duration.ts';
 import { CodedError } from '#errors.ts';
 import { type NodeName, nodeNameFrom } from '#identity/node-name.ts';
-import { standardDirectory } from './node-directory.ts';
+import { defaultDirectory } from './node-directory.ts';
 
-const port = (name: string, standard: string, meaning: string): CommandOption => ({
+const port = (name: string, defaultValue: string, description: string): CommandOption => ({
   name,
-  kind: 'whole',
+  kind: 'integer',
   value: 'PORT',
-  standard,
+  defaultValue,
   min: 1,
   max: 65_534,
-  meaning,
+  description,
 });
 
 export const dataOption: CommandOption = {
   name: 'data',
   kind: 'text',
   value: 'DIR',
-  standard: standardDirectory,
-  meaning: "the directory of this machine's node",
+  defaultValue: defaultDirectory,
+  description: "the directory of this machine's node",
 };
 
 export const httpPortOption = port('http-port', '4001', 'port of the HTTPS API');
@@ -34,41 +34,40 @@ export const ttlOption: CommandOption = {
   name: 'ttl',
   kind: 'text',
   value: 'TIME',
-  standard: '15m',
-  meaning: 'lifetime of the join tokens, at most 60m',
+  defaultValue: '15m',
+  description: 'lifetime of the join tokens, at most 60m',
 };
 
 export const confirmOption: CommandOption = {
   name: 'confirm',
   kind: 'switch',
   value: '',
-  standard: 'false',
-  meaning: 'confirm the six-word key fingerprint of each node before signing',
+  defaultValue: 'false',
+  description: 'confirm the six-word key fingerprint of each node before signing',
 };
 
 export const jsonOption: CommandOption = {
   name: 'json',
   kind: 'switch',
   value: '',
-  standard: 'false',
-  meaning: 'print JSON',
+  defaultValue: 'false',
+  description: 'print JSON',
 };
 
 export const watchOption: CommandOption = {
   name: 'watch',
   kind: 'switch',
   value: '',
-  standard: 'false',
-  meaning: 'refresh every second until Ctrl-C',
+  defaultValue: 'false',
+  description: 'refresh every second until Ctrl-C',
 };
-
 
 /**
  * Parses a node name argument.
  *
  * @throws CodedError `usage`
  */
-export const typedName = (word: string): NodeName => {
+export const parseNodeName = (word: string): NodeName => {
   try {
     return nodeNameFrom(word);
   } catch (error) {
@@ -76,7 +75,6 @@ export const typedName = (word: string): NodeName => {
     throw new CodedError('usage', error.message, error.details);
   }
 };
-
 
 /**
  * Parses a duration option into milliseconds and checks its range.

@@ -1,11 +1,11 @@
 // `stockade status`, `nodes` and `ready`: the local node's view of itself and of the cluster.
 import type { Command, CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
-import { hasNoReader, type StopRequest, stopRequest } from '#cli/process-io.ts';
+import { isOutputClosed, type StopRequest, stopRequest } from '#cli/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { type AdminMember, type AdminStatus, adminStatus } from '#server/admin/admin-rpc.ts';
 import { tableText } from '#table.ts';
-import { askNode } from './admin-client.ts';
+import { requestLocalNode } from './admin-client.ts';
 import { dataOption, jsonOption, watchOption } from './options.ts';
 
 const watchEveryMs = 1000;
@@ -22,23 +22,25 @@ interface Shown {
 const runWith =
   (shown: Shown) =>
   async (input: CommandInput): Promise<number> => {
-    if (input.on('watch')) return watch(input, shown);
-    process.stdout.write(render(await askNode(input, adminStatus, undefined), input, shown));
+    if (input.flag('watch')) return watch(input, shown);
+    process.stdout.write(
+      render(await requestLocalNode(input, adminStatus, undefined), input, shown),
+    );
     return exitCodes.done;
   };
 
 const render = (status: AdminStatus, input: CommandInput, { text, json }: Shown): string =>
-  input.on('json') ? `${JSON.stringify(json(status))}\n` : text(status);
+  input.flag('json') ? `${JSON.stringify(json(status))}\n` : text(status);
 
 /** Runs until Ctrl-C or until standard output is closed, even if the node restarts. */
 const watch = async (input: CommandInput, shown: Shown): Promise<number> => {
   const stop = stopRequest();
-  const screen = process.stdout.isTTY && !input.on('json');
+  const screen = process.stdout.isTTY && !input.flag('json');
   if (screen) process.stdout.write(clearCode);
-  while (!stop.isAsked() && !hasNoReader()) {
+  while (!stop.isRequested() && !isOutputClosed()) {
     const text = await textNow(input, shown);
     process.stdout.write(screen ? `${homeCode}${text}${wipeBelowCode}` : text);
-    if (!screen && !input.on('json')) process.stdout.write('\n');
+    if (!screen && !input.flag('json')) process.stdout.write('\n');
     await pauseUnless(stop);
   }
   return exitCodes.done;
@@ -46,10 +48,10 @@ const watch = async (input: CommandInput, shown: Shown): Promise<number> => {
 
 const textNow = async (input: CommandInput, shown: Shown): Promise<string> => {
   try {
-    return render(await askNode(input, adminStatus, undefined), input, shown);
+    return render(await requestLocalNode(input, adminStatus, undefined), input, shown);
   } catch (error) {
     if (!(error instanceof CodedError) || error.code !== 'unreachable') throw error;
-    return input.on('json') ? '' : `${error.message}; waiting for it\n`;
+    return input.flag('json') ? '' : `${error.message}; waiting for it\n`;
   }
 };
 
@@ -58,61 +60,9 @@ const pauseUnless = async (stop: StopRequest): Promise<void> => {
   const pause = new Promise<void>((resolve) => {
     timer = setTimeout(resolve, watchEveryMs);
   });
-  await Promise.race([pause, stop.asked]);
+  await Promise.race([pause, stop.requested]);
   clearTimeout(timer);
 };
-
-const options = [jsonOption, watchOption, dataOption];
-
-export const statusCommand: Command = {
-  name: 'status',
-  takesNoWords: true,
-  summary: 'show the status of the local node and its cluster',
-  usage: 'stockade status [--watch] [--json] [--data DIR]',
-  example: 'stockade status --watch',
-  takesSettings: false,
-  options,
-  run: runWith({ text: statusText, json: (status) => status }),
-};
-
-export const nodesCommand: Command = {
-  name: 'nodes',
-  takesNoWords: true,
-  summary: 'list the members with their roles and states',
-  usage: 'stockade nodes [--watch] [--json] [--data DIR]',
-  example: 'stockade nodes --json',
-  takesSettings: false,
-  options,
-  run: runWith({
-    text: nodesText,
-    json: ({ members, leader }) =>
-      members.map((member) => ({ ...member, leader: member.name === leader })),
-  }),
-};
-
-export const readyCommand: Command = {
-  name: 'ready',
-  takesNoWords: true,
-  summary: 'exit with code 0 if the local node is ready',
-  usage: 'stockade ready [--json] [--data DIR]',
-  example: 'stockade ready && echo serving',
-  takesSettings: false,
-  options: [jsonOption, dataOption],
-  run: async (input) => {
-    const { name, ready, leader, alarms } = await askNode(input, adminStatus, undefined);
-    if (input.on('json')) process.stdout.write(`${JSON.stringify({ name, ready, leader })}\n`);
-    else if (ready) process.stdout.write(`${name} serves\n`);
-    else {
-      throw new CodedError('not_ready', `${name} does not serve yet`, {
-        hint:
-          alarms?.[0] ??
-          (leader === '' ? 'There is no leader: see stockade nodes.' : 'It is catching up.'),
-      });
-    }
-    return ready ? exitCodes.done : exitCodes.unreachable;
-  },
-};
-
 
 const heads = ['NAME', 'ROLE', 'STATE', 'BEHIND', 'PEER', 'API'] as const;
 
@@ -159,3 +109,54 @@ export const statusText = (status: AdminStatus): string => {
 };
 
 const readyText = (ready: boolean): string => (ready ? 'ready' : 'not ready');
+
+const options = [jsonOption, watchOption, dataOption];
+
+export const statusCommand: Command = {
+  name: 'status',
+  takesNoArguments: true,
+  summary: 'show the status of the local node and its cluster',
+  usage: 'stockade status [--watch] [--json] [--data DIR]',
+  example: 'stockade status --watch',
+  takesSettings: false,
+  options,
+  run: runWith({ text: statusText, json: (status) => status }),
+};
+
+export const nodesCommand: Command = {
+  name: 'nodes',
+  takesNoArguments: true,
+  summary: 'list the members with their roles and states',
+  usage: 'stockade nodes [--watch] [--json] [--data DIR]',
+  example: 'stockade nodes --json',
+  takesSettings: false,
+  options,
+  run: runWith({
+    text: nodesText,
+    json: ({ members, leader }) =>
+      members.map((member) => ({ ...member, leader: member.name === leader })),
+  }),
+};
+
+export const readyCommand: Command = {
+  name: 'ready',
+  takesNoArguments: true,
+  summary: 'exit with code 0 if the local node is ready',
+  usage: 'stockade ready [--json] [--data DIR]',
+  example: 'stockade ready && echo serving',
+  takesSettings: false,
+  options: [jsonOption, dataOption],
+  run: async (input) => {
+    const { name, ready, leader, alarms } = await requestLocalNode(input, adminStatus, undefined);
+    if (input.flag('json')) process.stdout.write(`${JSON.stringify({ name, ready, leader })}\n`);
+    else if (ready) process.stdout.write(`${name} serves\n`);
+    else {
+      throw new CodedError('not_ready', `${name} does not serve yet`, {
+        hint:
+          alarms?.[0] ??
+          (leader === '' ? 'There is no leader: see stockade nodes.' : 'It is catching up.'),
+      });
+    }
+    return ready ? exitCodes.done : exitCodes.unreachable;
+  },
+};

@@ -14,34 +14,34 @@ import { levels, type RunCommand, type Session } from './session.ts';
 
 interface DotCommand {
   readonly name: string;
-  readonly words: string;
-  readonly meaning: string;
-  readonly run: (session: Session, words: readonly string[]) => Promise<void>;
+  readonly args: string;
+  readonly description: string;
+  readonly run: (session: Session, args: readonly string[]) => Promise<void>;
 }
 
-const wrong = (name: string, words: string): CodedError =>
-new CodedError('usage', `invalid arguments for ${name}`, { hint: `usage: ${name} ${words}` });
+const usageError = (name: string, args: string): CodedError =>
+  new CodedError('usage', `invalid arguments for ${name}`, { hint: `usage: ${name} ${args}` });
 
-const one = (words: readonly string[], name: string, usage: string): string => {
-  const [word, ...more] = words;
-  if (word === undefined || more.length > 0) throw wrong(name, usage);
+const one = (args: readonly string[], name: string, usage: string): string => {
+  const [word, ...more] = args;
+  if (word === undefined || more.length > 0) throw usageError(name, usage);
   return word;
 };
 
 /** Parses one of `choices`. Without an argument, prints and keeps the current value. */
 const choose = <Choice extends string>(
   session: Session,
-  words: readonly string[],
+  args: readonly string[],
   name: string,
   choices: readonly Choice[],
   now: Choice,
 ): Choice => {
-  if (words.length === 0) {
-    session.say(`${name.slice(1)} is ${now}; there are ${choices.join(', ')}\n`);
+  if (args.length === 0) {
+    session.printMessage(`${name.slice(1)} is ${now}; there are ${choices.join(', ')}\n`);
     return now;
   }
-  const found = choices.find((choice) => choice === words[0]);
-  if (found === undefined || words.length > 1) throw wrong(name, choices.join('|'));
+  const found = choices.find((choice) => choice === args[0]);
+  if (found === undefined || args.length > 1) throw usageError(name, choices.join('|'));
   return found;
 };
 
@@ -58,8 +58,8 @@ const ownTables = String.raw`name NOT LIKE 'sqlite\_%' ESCAPE '\'`;
 /** A command that prints one column of sqlite_schema. */
 const listed =
   (column: 'name' | 'sql', kinds: readonly string[]) =>
-  async (session: Session, words: readonly string[]): Promise<void> => {
-    const like = words[0] === undefined ? '' : ` AND tbl_name LIKE ${quoted(words[0])}`;
+  async (session: Session, args: readonly string[]): Promise<void> => {
+    const like = args[0] === undefined ? '' : ` AND tbl_name LIKE ${quoted(args[0])}`;
     const types = kinds.map(quoted).join(',');
     const sql = `SELECT ${column} FROM sqlite_schema WHERE type IN (${types}) AND ${ownTables}${like} AND sql IS NOT NULL ORDER BY tbl_name, type DESC, name`;
     for (const [text = ''] of await query(session, sql)) {
@@ -69,9 +69,9 @@ const listed =
   };
 
 const shownJson =
-  (path: (words: readonly string[]) => string) =>
-  async (session: Session, words: readonly string[]): Promise<void> => {
-    const text = await session.client.ask({ path: path(words) });
+  (path: (args: readonly string[]) => string) =>
+  async (session: Session, args: readonly string[]): Promise<void> => {
+    const text = await session.client.request({ path: path(args) });
     await session.write(text.endsWith('\n') ? text : `${text}\n`);
   };
 
@@ -79,33 +79,35 @@ const onOff = ['on', 'off'] as const;
 
 const switched =
   (name: string, key: 'timer' | 'changes' | 'bail') =>
-  (session: Session, words: readonly string[]): Promise<void> => {
+  (session: Session, args: readonly string[]): Promise<void> => {
     const now = session.state[key] ? 'on' : 'off';
-    session.state[key] = choose(session, words, name, onOff, now) === 'on';
+    session.state[key] = choose(session, args, name, onOff, now) === 'on';
     return Promise.resolve();
   };
 
 const exit = (session: Session): Promise<void> => {
-  session.over = true;
+  session.exited = true;
   return Promise.resolve();
 };
 
-const restore = async (session: Session, words: readonly string[]): Promise<void> => {
-  const file = one(words, '.restore', 'FILE');
-  await loadFile(session.client, file, (said) => session.say(said));
-  session.say(`loaded ${file}\n`);
+const restore = async (session: Session, args: readonly string[]): Promise<void> => {
+  const file = one(args, '.restore', 'FILE');
+  await loadFile(session.client, file, (message) => session.printMessage(message));
+  session.printMessage(`loaded ${file}\n`);
 };
 
-const backup = async (session: Session, words: readonly string[]): Promise<void> => {
-  const file = one(words, '.backup', 'FILE');
-  await saveBackup(session.client, '/db/backup', file, (said) => session.say(said));
+const backup = async (session: Session, args: readonly string[]): Promise<void> => {
+  const file = one(args, '.backup', 'FILE');
+  await saveBackup(session.client, '/db/backup', file, (message) => session.printMessage(message));
 };
 
-const dump = async (session: Session, words: readonly string[]): Promise<void> => {
-  const [file, tables, ...more] = words;
-  if (file === undefined || more.length > 0) throw wrong('.dump', 'FILE [TABLE,TABLE]');
+const dump = async (session: Session, args: readonly string[]): Promise<void> => {
+  const [file, tables, ...more] = args;
+  if (file === undefined || more.length > 0) throw usageError('.dump', 'FILE [TABLE,TABLE]');
   const only = tables === undefined ? '' : `&tables=${encodeURIComponent(tables)}`;
-  await saveBackup(session.client, `/db/backup?fmt=sql${only}`, file, (said) => session.say(said));
+  await saveBackup(session.client, `/db/backup?fmt=sql${only}`, file, (message) =>
+    session.printMessage(message),
+  );
 };
 
 /** Larger scripts belong in /db/load, which does not need a request per statement. */
@@ -122,15 +124,15 @@ const readLines = async (session: Session, chunks: AsyncIterable<Buffer>): Promi
   }
   for (const line of lines) {
     // Prevents infinite recursion.
-    if (/^\s*\.read\b/.test(line)) throw wrong('.read', 'FILE (files do not read others)');
+    if (/^\s*\.read\b/.test(line)) throw usageError('.read', 'FILE (files do not read others)');
     await session.line(line);
     if (session.hasStopped) return;
   }
   await session.finish();
 };
 
-const read = async (session: Session, words: readonly string[]): Promise<void> => {
-  const path = resolve(one(words, '.read', 'FILE'));
+const read = async (session: Session, args: readonly string[]): Promise<void> => {
+  const path = resolve(one(args, '.read', 'FILE'));
   const { stream, bytes } = await openStream(path).catch((error: unknown) => {
     throw new CodedError('usage', `${path} cannot be read: ${(error as Error).message}`);
   });
@@ -146,9 +148,9 @@ const read = async (session: Session, words: readonly string[]): Promise<void> =
   }
 };
 
-const output = async (session: Session, words: readonly string[]): Promise<void> => {
-  const file = words[0] ?? 'stdout';
-  if (words.length > 1) throw wrong('.output', '[FILE]');
+const output = async (session: Session, args: readonly string[]): Promise<void> => {
+  const file = args[0] ?? 'stdout';
+  if (args.length > 1) throw usageError('.output', '[FILE]');
   if (file === 'stdout') session.state.output = undefined;
   else {
     const path = resolve(file);
@@ -165,40 +167,43 @@ const output = async (session: Session, words: readonly string[]): Promise<void>
 const show = async (session: Session): Promise<void> => {
   const { mode, level, timer, changes } = session.state;
   await session.write(
-    `server ${session.client.place.url.origin}\nmode ${mode}\nlevel ${level}\n` +
+    `server ${session.client.connection.url.origin}\nmode ${mode}\nlevel ${level}\n` +
       `timer ${timer ? 'on' : 'off'}\nchanges ${changes ? 'on' : 'off'}\n`,
   );
 };
 
-const stepDown = async (session: Session, words: readonly string[]): Promise<void> => {
-  const body = words[0] === undefined ? '{}' : JSON.stringify({ id: words[0] });
-  await session.client.ask({ method: 'POST', path: '/leader?wait=true', body });
-  session.say('leadership was transferred\n');
+const stepDown = async (session: Session, args: readonly string[]): Promise<void> => {
+  const body = args[0] === undefined ? '{}' : JSON.stringify({ id: args[0] });
+  await session.client.request({ method: 'POST', path: '/leader?wait=true', body });
+  session.printMessage('leadership was transferred\n');
 };
 
-const remove = async (session: Session, words: readonly string[]): Promise<void> => {
-  const id = one(words, '.remove', 'NAME');
-  await session.client.ask({ method: 'DELETE', path: '/remove', body: JSON.stringify({ id }) });
-  session.say(`${id} was removed\n`);
+const remove = async (session: Session, args: readonly string[]): Promise<void> => {
+  const id = one(args, '.remove', 'NAME');
+  await session.client.request({ method: 'DELETE', path: '/remove', body: JSON.stringify({ id }) });
+  session.printMessage(`${id} was removed\n`);
 };
 
-const snapshot = async (session: Session, words: readonly string[]): Promise<void> => {
-  const [trailing = '0', ...more] = words;
-  if (!/^\d{1,9}$/.test(trailing) || more.length > 0) throw wrong('.snapshot', '[N]');
-  session.say(await takeSnapshot(session.client, Number(trailing)));
+const snapshot = async (session: Session, args: readonly string[]): Promise<void> => {
+  const [trailing = '0', ...more] = args;
+  if (!/^\d{1,9}$/.test(trailing) || more.length > 0) throw usageError('.snapshot', '[N]');
+  session.printMessage(await takeSnapshot(session.client, Number(trailing)));
 };
 
 const help = async (session: Session): Promise<void> => {
-  const rows = dotCommands.map(({ name, words, meaning }) => [`${name} ${words}`.trim(), meaning]);
+  const rows = dotCommands.map(({ name, args, description }) => [
+    `${name} ${args}`.trim(),
+    description,
+  ]);
   await session.write(tableText(rows));
 };
 
 const command = (
   name: string,
-  words: string,
-  meaning: string,
+  args: string,
+  description: string,
   run: DotCommand['run'],
-): DotCommand => ({ name, words, meaning, run });
+): DotCommand => ({ name, args, description, run });
 
 /** Every command, in the order of `.help`. */
 export const dotCommands: readonly DotCommand[] = [
@@ -215,9 +220,9 @@ export const dotCommands: readonly DotCommand[] = [
     'show how many rows a write changed',
     switched('.changes', 'changes'),
   ),
-  command('.consistency', levels.join('|'), 'set the read consistency level', (session, words) => {
+  command('.consistency', levels.join('|'), 'set the read consistency level', (session, args) => {
     const { state } = session;
-    state.level = choose(session, words, '.consistency', levels, state.level);
+    state.level = choose(session, args, '.consistency', levels, state.level);
     return Promise.resolve();
   }),
   command('.dump', 'FILE [TABLE,TABLE]', 'save the database, or some tables, as SQL', dump),
@@ -230,15 +235,15 @@ export const dotCommands: readonly DotCommand[] = [
     'show the leader',
     shownJson(() => '/leader?pretty'),
   ),
-  command('.mode', modes.join('|'), 'set the output format', (session, words) => {
-    session.state.mode = choose(session, words, '.mode', modes, session.state.mode);
+  command('.mode', modes.join('|'), 'set the output format', (session, args) => {
+    session.state.mode = choose(session, args, '.mode', modes, session.state.mode);
     return Promise.resolve();
   }),
   command(
     '.nodes',
     '[all]',
     'list the members; "all" includes read replicas',
-    shownJson((words) => (words[0] === 'all' ? '/nodes?pretty&nonvoters' : '/nodes?pretty')),
+    shownJson((args) => (args[0] === 'all' ? '/nodes?pretty&nonvoters' : '/nodes?pretty')),
   ),
   command('.output', '[FILE]', 'append results to FILE; without FILE, print them again', output),
   command('.quit', '', 'leave', exit),
@@ -253,12 +258,7 @@ export const dotCommands: readonly DotCommand[] = [
     session.write(await reap(session.client)),
   ),
   command('.remove', 'NAME', 'remove a member permanently', remove),
-  command(
-    '.restore',
-    'FILE',
-    'load SQL text, or replace the database with a SQLite file',
-    restore,
-  ),
+  command('.restore', 'FILE', 'load SQL text, or replace the database with a SQLite file', restore),
   command(
     '.schema',
     '[TABLE]',
@@ -303,10 +303,10 @@ const elsewhere: ReadonlyMap<string, string> = new Map([
  *
  * @throws CodedError `usage` for an unknown command, with a suggestion
  */
-export const runDotCommand: RunCommand = async (name, session, words) => {
+export const runDotCommand: RunCommand = async (name, session, args) => {
   const found = dotCommands.find((candidate) => candidate.name === name);
   if (found !== undefined) {
-    await found.run(session, words);
+    await found.run(session, args);
     return;
   }
   const names = dotCommands.map((candidate) => candidate.name);

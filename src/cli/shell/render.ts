@@ -13,7 +13,7 @@ const blobType = /^blob$/i;
 /** Control characters, line separators and bidirectional formatting characters. */
 const unsafe = /[\p{Cc}\u200e\u200f\u2028-\u202e\u2066-\u2069]/gu;
 
-const shown = (text: string): string =>
+const escapeControls = (text: string): string =>
   text.replace(unsafe, (character) => {
     if (character === '\n') return '\\n';
     if (character === '\t') return '\\t';
@@ -33,8 +33,8 @@ const plain = (cell: Cell, type: string): string => {
   return blobType.test(type) ? hexOf(cell) : cell;
 };
 
-const forPeople = (cell: Cell, type: string): string =>
-  cell === null ? 'NULL' : shown(plain(cell, type));
+const displayText = (cell: Cell, type: string): string =>
+  cell === null ? 'NULL' : escapeControls(plain(cell, type));
 
 /** The approximate display width. East Asian wide characters and emoji take two cells. */
 const widthOf = (text: string): number => {
@@ -58,14 +58,14 @@ const cut = (text: string): string => {
 };
 
 const padded = (text: string, width: number, right: boolean): string => {
-  const room = ' '.repeat(Math.max(0, width - widthOf(text)));
-  return right ? room + text : text + room;
+  const padding = ' '.repeat(Math.max(0, width - widthOf(text)));
+  return right ? padding + text : text + padding;
 };
 
 const columnText = ({ columns, types, rows }: RowsResult): string => {
-  const heads = columns.map((name) => cut(shown(name)));
+  const heads = columns.map((name) => cut(escapeControls(name)));
   const cells = rows.map((row) =>
-    heads.map((_, at) => cut(forPeople(row[at] ?? null, types[at] ?? ''))),
+    heads.map((_, at) => cut(displayText(row[at] ?? null, types[at] ?? ''))),
   );
   const numeric = heads.map((_, at) => rows.some((row) => row[at] instanceof NumberText));
   const widths = heads.map((head, at) =>
@@ -109,14 +109,14 @@ const jsonText = ({ columns, rows }: RowsResult): string => {
 };
 
 const lineText = ({ columns, types, rows }: RowsResult): string => {
-  const heads = columns.map(shown);
+  const heads = columns.map(escapeControls);
   const width = heads.reduce((most, head) => Math.max(most, widthOf(head)), 0);
   return rows
     .map((row) =>
       heads
         .map(
           (head, at) =>
-            `${padded(head, width, true)} = ${forPeople(row[at] ?? null, types[at] ?? '')}\n`,
+            `${padded(head, width, true)} = ${displayText(row[at] ?? null, types[at] ?? '')}\n`,
         )
         .join(''),
     )
@@ -138,4 +138,4 @@ export const rowsText = (result: RowsResult, mode: Mode): string => {
 };
 
 /** Escapes untrusted text for display in a terminal. */
-export const safeText = shown;
+export const safeText = escapeControls;

@@ -49,11 +49,10 @@ const resultFrom = (value: unknown): StatementResult => {
  * @throws SyntaxError
  */
 export const resultsFrom = (text: string): readonly StatementResult[] => {
-  const answer = exactJson(text) as { readonly results?: unknown; readonly error?: unknown };
-  if (typeof answer.error === 'string') return [{ kind: 'failed', message: answer.error }];
-  return Array.isArray(answer.results) ? answer.results.map(resultFrom) : [];
+  const response = exactJson(text) as { readonly results?: unknown; readonly error?: unknown };
+  if (typeof response.error === 'string') return [{ kind: 'failed', message: response.error }];
+  return Array.isArray(response.results) ? response.results.map(resultFrom) : [];
 };
-
 
 /** A number as the server wrote it, so that 64-bit integers and reals keep all their digits. */
 export class NumberText {

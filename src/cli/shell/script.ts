@@ -4,7 +4,7 @@
 
 import { isUtf8 } from 'node:buffer';
 import { CodedError } from '#errors.ts';
-import { piecesOf } from './split-sql.ts';
+import { tokensOf } from './split-sql.ts';
 
 const lineFeed = 0x0a;
 
@@ -34,13 +34,12 @@ export async function* scriptLines(chunks: AsyncIterable<Buffer>): AsyncGenerato
   yield textOf(parts, line);
 }
 
-
 const turnsOff = /^PRAGMA .*\bforeign_keys\W*[=(](?!\W*(?:on|yes|true|1)\b)/is;
 
 /** Whether later statements depend on this one, for rollback or to disable cascading. */
 export const isReliedOn = (statement: string): boolean =>
   /^(?:BEGIN|SAVEPOINT)\b/i.test(statement) ||
-  (/^PRAGMA/i.test(statement) && turnsOff.test(piecesOf(statement).join(' ')));
+  (/^PRAGMA/i.test(statement) && turnsOff.test(tokensOf(statement).join(' ')));
 
 /** Whether it creates a TEMP object, which would be gone before the next statement. */
 export const createsTemporary = (statement: string): boolean =>
@@ -49,9 +48,9 @@ export const createsTemporary = (statement: string): boolean =>
 const counter = /^["`[]?(?:last_insert_rowid|changes)["`\]]?$/i;
 
 /** Whether it calls last_insert_rowid() or changes(), which depend on the previous statement. */
-export const looksBack = (statement: string): boolean =>
+export const usesPreviousStatement = (statement: string): boolean =>
   /last_insert_rowid|changes/i.test(statement) &&
   !/^CREATE\s+(?:TRIGGER|VIEW)\b/i.test(statement) &&
-  piecesOf(statement).some(
+  tokensOf(statement).some(
     (text, at, all) => counter.test(text) && all[at + 1] === '(' && all[at + 2] === ')',
   );

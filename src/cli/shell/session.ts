@@ -4,7 +4,7 @@ import type { ApiClient } from '#cli/client/api-client.ts';
 import { CodedError } from '#errors.ts';
 import { type Mode, rowsText, safeText } from './render.ts';
 import { resultsFrom, type StatementResult } from './results.ts';
-import { createsTemporary, isReliedOn, looksBack } from './script.ts';
+import { createsTemporary, isReliedOn, usesPreviousStatement } from './script.ts';
 import { isComplete, splitSql } from './split-sql.ts';
 
 /** The settings that dot commands change. */
@@ -24,11 +24,7 @@ export interface SessionState {
  *
  * @throws CodedError
  */
-export type RunCommand = (
-  name: string,
-  session: Session,
-  words: readonly string[],
-) => Promise<void>;
+export type RunCommand = (name: string, session: Session, args: readonly string[]) => Promise<void>;
 
 export interface SessionOptions {
   readonly runCommand: RunCommand;
@@ -40,7 +36,7 @@ export interface SessionOptions {
   /** Prints results. */
   readonly write: (text: string) => void;
   /** Prints messages and errors. */
-  readonly say: (text: string) => void;
+  readonly printMessage: (text: string) => void;
   readonly nowMs: () => number;
 }
 
@@ -70,7 +66,7 @@ export class Session {
   /** The number of errors, which determines the exit code of a script. */
   failures = 0;
   /** Set by `.exit`. */
-  over = false;
+  exited = false;
   /** Input was skipped because of an error, so a script should end. */
   hasStopped = false;
   #hold: Hold | undefined;
@@ -108,7 +104,7 @@ export class Session {
   /** Adds a line and runs the statements that it completes. */
   async line(line: string): Promise<void> {
     if (!this.pending && line.trimStart().startsWith('.')) {
-      await this.#guarded(() => this.#command(line.trim()));
+      await this.#reportErrors(() => this.#command(line.trim()));
       return;
     }
     this.#pending += `${line}\n`;
@@ -138,14 +134,14 @@ export class Session {
   }
 
   /** Prints messages and errors. */
-  say(text: string): void {
-    this.#options.say(text);
+  printMessage(text: string): void {
+    this.#options.printMessage(text);
   }
 
   /** Sends the statements in one request. */
   async run(statements: readonly string[]): Promise<readonly StatementResult[]> {
     const path = `${this.#options.dataPath}?level=${this.state.level}`;
-    return resultsFrom(await this.client.ask({ path, body: JSON.stringify(statements) }));
+    return resultsFrom(await this.client.request({ path, body: JSON.stringify(statements) }));
   }
 
   async #attempt(statement: string): Promise<void> {
@@ -155,13 +151,13 @@ export class Session {
       );
       return;
     }
-    if (looksBack(statement)) {
+    if (usesPreviousStatement(statement)) {
       this.#fail(noneBefore);
       if (!/^SELECT\b/i.test(statement)) this.#hold = 'relied-on';
       return;
     }
     const { failures } = this;
-    await this.#guarded(() => this.#statement(statement));
+    await this.#reportErrors(() => this.#statement(statement));
     if (this.failures > failures && isReliedOn(statement)) this.#hold = 'relied-on';
   }
 
@@ -177,7 +173,7 @@ export class Session {
     const begunMs = this.#options.nowMs();
     for (const result of await this.run([statement])) await this.#show(result);
     if (this.state.timer) {
-      this.say(`${((this.#options.nowMs() - begunMs) / 1000).toFixed(3)} s\n`);
+      this.printMessage(`${((this.#options.nowMs() - begunMs) / 1000).toFixed(3)} s\n`);
     }
   }
 
@@ -188,7 +184,7 @@ export class Session {
         return;
       case 'changed':
         if (this.state.changes)
-          this.say(`${result.rows} ${result.rows === '1' ? 'row' : 'rows'} changed\n`);
+          this.printMessage(`${result.rows} ${result.rows === '1' ? 'row' : 'rows'} changed\n`);
         return;
       case 'nothing':
         return;
@@ -198,11 +194,11 @@ export class Session {
   }
 
   async #command(line: string): Promise<void> {
-    const [name = '', ...words] = wordsOf(line);
-    if (whileHeld.has(name) || !this.#isHeld()) await this.#options.runCommand(name, this, words);
+    const [name = '', ...args] = wordsOf(line);
+    if (whileHeld.has(name) || !this.#isHeld()) await this.#options.runCommand(name, this, args);
   }
 
-  async #guarded(work: () => Promise<void>): Promise<void> {
+  async #reportErrors(work: () => Promise<void>): Promise<void> {
     try {
       await work();
     } catch (error) {
@@ -216,7 +212,7 @@ export class Session {
     this.failures += 1;
     if (this.state.bail) this.#hold ??= 'error';
     const lines = message.split('\n').map(safeText);
-    this.say(`Error: ${lines.join('\n')}\n`);
+    this.printMessage(`Error: ${lines.join('\n')}\n`);
   }
 }
 
@@ -226,11 +222,9 @@ const wordsOf = (line: string): readonly string[] =>
     (match) => match[1] ?? match[2] ?? match[3] ?? '',
   );
 
-
 /** Read levels of the API. */
 export const levels = ['none', 'weak', 'linearizable', 'strong', 'auto'] as const;
 export type Level = (typeof levels)[number];
-
 
 export type DataPath = '/db/request' | '/db/query' | '/db/execute';
 

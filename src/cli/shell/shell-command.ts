@@ -1,6 +1,6 @@
 // `stockade shell`: runs SQL interactively, from arguments or from standard input.
 import { ApiClient } from '#cli/client/api-client.ts';
-import { placeOptions, serverPlaceFrom } from '#cli/client/connection-options.ts';
+import { connectionFrom, connectionOptions } from '#cli/client/connection-options.ts';
 import type { Command, CommandInput, CommandOption } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { CodedError } from '#errors.ts';
@@ -10,12 +10,12 @@ import { scriptLines } from './script.ts';
 import { type DataPath, dataPathFor, type Level, levels, Session } from './session.ts';
 import { historyPath, runTerminal } from './terminal.ts';
 
-const chosen = (name: string, choices: readonly string[], meaning: string): CommandOption => ({
+const chosen = (name: string, choices: readonly string[], description: string): CommandOption => ({
   name,
   kind: 'text',
   value: choices.join('|'),
-  standard: choices[0] ?? '',
-  meaning,
+  defaultValue: choices[0] ?? '',
+  description,
 });
 
 const choiceOf = <Choice extends string>(
@@ -42,26 +42,26 @@ const shellInput = (input: CommandInput): { readonly mode: Mode; readonly level:
 const runPipe = async (session: Session): Promise<void> => {
   for await (const line of scriptLines(process.stdin)) {
     await session.line(line);
-    if (session.over || session.hasStopped) return;
+    if (session.exited || session.hasStopped) return;
   }
   await session.finish();
 };
 
 /** @throws CodedError if the server is unreachable or rejects the credentials */
 const dataPathOf = async (client: ApiClient): Promise<DataPath> => {
-  const { permissions } = JSON.parse(await client.ask({ path: '/whoami' })) as {
+  const { permissions } = JSON.parse(await client.request({ path: '/whoami' })) as {
     readonly permissions: readonly string[];
   };
   return dataPathFor(permissions);
 };
 
 const welcome = (session: Session): string =>
-  `${session.client.place.url.origin}; a statement ends with a semicolon, .help lists commands, Ctrl-D leaves\n`;
+  `${session.client.connection.url.origin}; a statement ends with a semicolon, .help lists commands, Ctrl-D leaves\n`;
 
 const run = async (input: CommandInput): Promise<number> => {
   const { mode, level } = shellInput(input);
-  const client = new ApiClient(await serverPlaceFrom(input));
-  const person = process.stdin.isTTY && process.stdout.isTTY && input.words.length === 0;
+  const client = new ApiClient(await connectionFrom(input));
+  const interactive = process.stdin.isTTY && process.stdout.isTTY && input.args.length === 0;
   try {
     const session = new Session({
       runCommand: runDotCommand,
@@ -71,21 +71,21 @@ const run = async (input: CommandInput): Promise<number> => {
       mode,
       level,
       write: (text) => process.stdout.write(text),
-      say: (text) => process.stderr.write(text),
+      printMessage: (text) => process.stderr.write(text),
       nowMs: () => performance.now(),
     });
     // Row counts would be noise in a script.
-    session.state.changes = person;
-    for (const word of input.words) {
+    session.state.changes = interactive;
+    for (const word of input.args) {
       await session.line(word);
       await session.finish();
     }
-    if (person) {
+    if (interactive) {
       process.stderr.write(welcome(session));
       await runTerminal(session, historyPath(), () => performance.now());
       return exitCodes.done;
     }
-    if (input.words.length === 0) await runPipe(session);
+    if (input.args.length === 0) await runPipe(session);
     return session.failures === 0 ? exitCodes.done : exitCodes.failed;
   } finally {
     client.close();
@@ -101,7 +101,7 @@ export const shellCommand: Command = {
   options: [
     chosen('mode', modes, 'output format'),
     chosen('level', levelsWeakFirst, 'read consistency level'),
-    ...placeOptions,
+    ...connectionOptions,
   ],
   run,
 };

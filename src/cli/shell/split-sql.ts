@@ -11,7 +11,7 @@ export interface SqlStatement {
 }
 
 /** Matches one token. An unterminated token extends to the end of the text. */
-const piece = new RegExp(
+const tokenPattern = new RegExp(
   [
     String.raw`\s+`,
     String.raw`--[^\n]*`,
@@ -56,7 +56,7 @@ export const splitSql = (sql: string): readonly SqlStatement[] => {
     beforeLast = '';
   };
 
-  for (const match of sql.matchAll(piece)) {
+  for (const match of sql.matchAll(tokenPattern)) {
     const text = match[0];
     if (!isBlank(text)) {
       const inTrigger = startsTrigger(words);
@@ -86,5 +86,5 @@ export const isComplete = (sql: string): boolean => {
 };
 
 /** The tokens of a statement, without whitespace and comments. */
-export const piecesOf = (sql: string): readonly string[] =>
-  (sql.match(piece) ?? []).filter((text) => !isBlank(text));
+export const tokensOf = (sql: string): readonly string[] =>
+  (sql.match(tokenPattern) ?? []).filter((text) => !isBlank(text));

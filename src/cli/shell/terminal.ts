@@ -31,7 +31,7 @@ export const runTerminal = async (
   terminal.on('history', (lines: string[]) => {
     history = [...lines].reverse();
   });
-  const ask = (): void => {
+  const showPrompt = (): void => {
     terminal.setPrompt(session.pending ? morePrompt : prompt);
     terminal.prompt();
   };
@@ -44,30 +44,29 @@ export const runTerminal = async (
       // Pasted lines arrive together. Run them in order; Ctrl-C discards the rest.
       work = work.then(async () => {
         waiting -= 1;
-        if (session.over || interrupts > before) return;
+        if (session.exited || interrupts > before) return;
         await session.line(line);
         // The last pasted line may still be waiting for Enter.
         if (waiting === 0 && terminal.line === '') session.caughtUp();
-        if (session.over) terminal.close();
-        else if (!isClosed) ask();
+        if (session.exited) terminal.close();
+        else if (!isClosed) showPrompt();
       });
     });
     terminal.on('SIGINT', () => {
       interrupts += 1;
       session.abandon();
       process.stdout.write('\n');
-      ask();
+      showPrompt();
     });
     terminal.on('close', () => {
       isClosed = true;
       void work.then(resolve);
     });
-    ask();
+    showPrompt();
   });
   if (history.length > 0) await keepHistory(historyFile, history);
-  if (!session.over) process.stdout.write('\n');
+  if (!session.exited) process.stdout.write('\n');
 };
-
 
 /** How long table and column names are cached. */
 const namesMs = 5000;
@@ -139,7 +138,6 @@ const choicesOf: Readonly<Record<string, readonly string[]>> = {
   '.changes': ['on', 'off'],
   '.nodes': ['all'],
 };
-
 
 export const historyLinesMax = 1000;
 

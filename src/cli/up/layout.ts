@@ -65,7 +65,6 @@ export const upLayout = (root: string, count: number, portBase: number): UpLayou
   }),
 });
 
-
 const formatVersion = 1;
 
 /** The content of up.json. */
@@ -97,7 +96,6 @@ export const markFrom = (path: string, text: string): UpMark => {
   }
   return { nodes, portBase };
 };
-
 
 /**
  * Formats cluster.json, with absolute paths. It is written once all nodes are ready, updated when a
@@ -133,7 +131,6 @@ export const clusterFileText = (
     null,
     2,
   )}\n`;
-
 
 /** Tries to bind a loopback port and resolves to the error code, if any. */
 const listenFault = (port: number): Promise<string | undefined> =>

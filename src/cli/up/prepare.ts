@@ -9,7 +9,7 @@ import type { Holder } from '#certs-tool/pki/holder.ts';
 import { authorityMachine, noPassphrase } from '#cli/admission/authority.ts';
 import {
   authorityMode,
-  makeWholeDirectory,
+  createDirectoryAtomically,
   publicMode,
   textWriter,
   type WriteText,
@@ -47,7 +47,7 @@ export interface PrepareOptions {
 /** @throws CodedError `file_permissions` when the directory cannot be written */
 export const prepareDirectory = (options: PrepareOptions): void => {
   const { root, count, portBase } = options;
-  makeWholeDirectory(root, options, (temporary) => {
+  createDirectoryAtomically(root, options, (temporary) => {
     fill(upLayout(temporary, count, portBase), options);
   });
 };
@@ -62,8 +62,8 @@ const fill = (layout: UpLayout, options: PrepareOptions): void => {
   write(layout.peerCa, trustText(authority, 'peer', authorityMachine), publicMode);
   write(layout.httpsCa, trustText(authority, 'client', authorityMachine), publicMode);
   const writePair = (certificate: string, key: string, holder: Holder, at = hosts): IssuedFor => {
-    const wish = { validDays: undefined, publicKey: undefined, passphrase: noPassphrase };
-    const issued = issueFor(holder, { ...wish, hosts: at }, authority, authorityMachine);
+    const issueOptions = { validDays: undefined, publicKey: undefined, passphrase: noPassphrase };
+    const issued = issueFor(holder, { ...issueOptions, hosts: at }, authority, authorityMachine);
     invariant(issued.key !== undefined, 'a key is generated when no public key is supplied');
     write(certificate, issued.certificate, publicMode);
     write(key, issued.key);

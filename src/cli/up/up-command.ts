@@ -36,14 +36,14 @@ const run = async (input: CommandInput): Promise<number> => {
   await requireFreePorts(layout);
   if (!resumed) prepare(layout, input);
   const stop = stopRequest();
-  const nodes = startNodes(layout, !input.on('no-restart'));
+  const nodes = startNodes(layout, !input.flag('no-restart'));
   try {
     progress(`starting ${nodes.length === 1 ? 'the node' : `${nodes.length} nodes`}`);
     if (await allServe(layout, nodes, stop)) {
       writeClusterFile(layout, nodes);
       process.stdout.write(welcomeText(layout, resumed));
-      await stop.asked;
-    } else if (!stop.isAsked()) {
+      await stop.requested;
+    } else if (!stop.isRequested()) {
       throw startFailed(nodes);
     }
   } finally {
@@ -62,16 +62,17 @@ interface Directory {
 
 /** Decides whether to create or resume a cluster, and rejects unrelated directories. */
 const directoryFor = (root: string, input: CommandInput): Directory => {
-  const fresh = upLayout(root, input.whole('nodes'), input.whole('port-base'));
+  const fresh = upLayout(root, input.integer('nodes'), input.integer('port-base'));
   const status = systemFiles.status(root);
   if (status === undefined) return { layout: fresh, resumed: false };
   if (status.kind !== 'directory') throw foreign(root, 'it is not a directory');
   const names = listed(root);
   if (names.length === 0) return { layout: fresh, resumed: false };
-  if (!names.includes('up.json')) throw foreign(root, 'it holds files that were not created by stockade up');
+  if (!names.includes('up.json'))
+    throw foreign(root, 'it holds files that were not created by stockade up');
   const mark = markFrom(fresh.mark, readPublicText(fresh.mark, systemFiles));
-  const portBase = input.given('port-base') ? input.whole('port-base') : mark.portBase;
-  if (input.given('nodes') && input.whole('nodes') !== mark.nodes) {
+  const portBase = input.given('port-base') ? input.integer('port-base') : mark.portBase;
+  if (input.given('nodes') && input.integer('nodes') !== mark.nodes) {
     throw new CodedError('config_invalid', `the cluster in ${root} has ${mark.nodes} nodes`, {
       hint: 'Leave --nodes out to resume it, or choose another directory with --data DIR.',
     });
@@ -109,7 +110,7 @@ const prepare = (layout: UpLayout, input: CommandInput): void => {
   prepareDirectory({
     root: layout.root,
     count: layout.nodes.length,
-    portBase: input.whole('port-base'),
+    portBase: input.integer('port-base'),
     files: systemFiles,
     random: cryptoRandom,
     progress,
@@ -142,13 +143,13 @@ const allServe = async (
 ): Promise<boolean> => {
   const ca = readPublicText(layout.httpsCa, systemFiles);
   const until = performance.now() + startMsMax;
-  const givenUp = (): boolean =>
-    stop.isAsked() ||
+  const shouldStop = (): boolean =>
+    stop.isRequested() ||
     performance.now() > until ||
     nodes.some(({ ended, diedEarly }) => ended !== undefined || diedEarly >= earlyDeathsMax);
   const ready = await Promise.all(
     layout.nodes.map(async ({ name, httpPort }) => {
-      const serves = await waitUntilReady(httpPort, ca, givenUp);
+      const serves = await waitUntilReady(httpPort, ca, shouldStop);
       if (serves) progress(`node ${name} serves`);
       return serves;
     }),
@@ -180,7 +181,7 @@ const removeClusterFile = (layout: UpLayout): void => {
 
 export const upCommand: Command = {
   name: 'up',
-  takesNoWords: true,
+  takesNoArguments: true,
   summary: 'run a secure cluster on this machine, for evaluation and testing',
   usage: 'stockade up [--nodes 3] [--data DIR] [--port-base 4001] [--no-restart]',
   example: 'stockade up --nodes 3 --data ./stockade-data',
@@ -188,71 +189,69 @@ export const upCommand: Command = {
   options: [
     {
       name: 'nodes',
-      kind: 'whole',
+      kind: 'integer',
       value: 'N',
-      standard: '3',
+      defaultValue: '3',
       min: 1,
       max: nodesMax,
-      meaning: 'number of nodes',
+      description: 'number of nodes',
     },
     {
       name: 'data',
       kind: 'text',
       value: 'DIR',
-      standard: './stockade-data',
-      meaning: 'the cluster directory; created if missing',
+      defaultValue: './stockade-data',
+      description: 'the cluster directory; created if missing',
     },
     {
       name: 'port-base',
-      kind: 'whole',
+      kind: 'integer',
       value: 'PORT',
-      standard: '4001',
+      defaultValue: '4001',
       min: 1024,
       max: 65_000,
-      meaning: 'node i uses PORT+10(i-1) for HTTPS and the next port for peers',
+      description: 'node i uses PORT+10(i-1) for HTTPS and the next port for peers',
     },
     {
       name: 'no-restart',
       kind: 'switch',
       value: '',
-      standard: 'false',
-      meaning: 'do not restart nodes that exit',
+      defaultValue: 'false',
+      description: 'do not restart nodes that exit',
     },
   ],
   run,
 };
 
-
 /** Whether /readyz responds with 200. */
-const askReady = (port: number, ca: string): Promise<boolean> =>
+const isReady = (port: number, ca: string): Promise<boolean> =>
   new Promise((resolve) => {
-    const asked = request(
+    const probe = request(
       { host: '127.0.0.1', port, path: '/readyz', method: 'GET', ca, timeout: 2000, agent: false },
       (response) => {
         response.resume();
         resolve(response.statusCode === 200);
       },
     );
-    asked.on('timeout', () => asked.destroy());
-    asked.on('error', () => resolve(false));
-    asked.end();
+    probe.on('timeout', () => probe.destroy());
+    probe.on('error', () => resolve(false));
+    probe.end();
   });
 
-const askEveryMs = 50;
+const pollIntervalMs = 50;
 
-/** Polls until the node is ready (true) or `givenUp` returns true (false). */
+/** Polls until the node is ready (true) or `shouldStop` returns true (false). */
 export const waitUntilReady = async (
   port: number,
   ca: string,
-  givenUp: () => boolean,
+  shouldStop: () => boolean,
 ): Promise<boolean> => {
-  while (!givenUp()) {
-    if (await askReady(port, ca)) return true;
-    await new Promise((resolve) => setTimeout(resolve, askEveryMs));
+  while (!shouldStop()) {
+    if (await isReady(port, ca)) return true;
+    await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
   }
   return false;
 };
-
 
 const quoted = (path: string): string =>
   /^[A-Za-z0-9_./-]+$/.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`;

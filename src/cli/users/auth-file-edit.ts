@@ -2,7 +2,7 @@
 
 import { dirname, resolve } from 'node:path';
 import { type AuthFileRules, authFileFrom, lenientRules } from '#auth/auth-file.ts';
-import { nodeDirectory, standardDirectory } from '#cli/cluster/node-directory.ts';
+import { defaultDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { configFrom } from '#config/config.ts';
 import { nearestOf } from '#config/nearest.ts';
@@ -39,22 +39,22 @@ export const fileOptions: readonly CommandOption[] = [
     name: 'file',
     kind: 'text',
     value: 'FILE',
-    standard: '',
-    meaning: 'the auth file',
+    defaultValue: '',
+    description: 'the auth file',
   },
   {
     name: 'config',
     kind: 'text',
     value: 'FILE',
-    standard: '',
-    meaning: 'use the auth file named in this configuration',
+    defaultValue: '',
+    description: 'use the auth file named in this configuration',
   },
   {
     name: 'data',
     kind: 'text',
     value: 'DIR',
-    standard: standardDirectory,
-    meaning: "the directory of this machine's node",
+    defaultValue: defaultDirectory,
+    description: "the directory of this machine's node",
   },
 ];
 

@@ -16,10 +16,10 @@ import {
   withUser,
 } from './auth-file-edit.ts';
 import { newPassword, passwordOptions } from './new-password.ts';
-import { listFrom, oneName, permissionsFrom, ruledBy, ruleOptions } from './user-options.ts';
+import { applyRules, listFrom, oneName, permissionsFrom, ruleOptions } from './user-options.ts';
 import { openUserStore } from './user-store.ts';
 
-const say = (sentence: string): number => {
+const report = (sentence: string): number => {
   process.stderr.write(`${sentence}\n`);
   return exitCodes.done;
 };
@@ -28,20 +28,20 @@ const permsOption: CommandOption = {
   name: 'perms',
   kind: 'text',
   value: 'NAMES',
-  standard: '',
-  meaning: 'comma-separated permissions',
+  defaultValue: '',
+  description: 'comma-separated permissions',
 };
 
 const noPasswordOption: CommandOption = {
   name: 'no-password',
   kind: 'switch',
   value: '',
-  standard: 'false',
-  meaning: 'authenticate with a certificate or a token only',
+  defaultValue: 'false',
+  description: 'authenticate with a certificate or a token only',
 };
 
 const hashOf = async (input: CommandInput, name: string): Promise<string | null> =>
-  input.on('no-password') ? null : hashPassword(await newPassword(input, name));
+  input.flag('no-password') ? null : hashPassword(await newPassword(input, name));
 
 const requireFree = (users: readonly RawUser[], name: string): void => {
   if (!users.some(({ username }) => username === name)) return;
@@ -61,36 +61,37 @@ const add = async (input: CommandInput): Promise<number> => {
   const perms = permissionsFrom(listFrom(input.text('perms')));
   const isNewFile = !store.exists && mayCreateFor(store.name, { username: name, perms });
   if (!isNewFile) requireFree(store.read(), name);
-  const user = ruledBy(input, { username: name, password: await hashOf(input, name), perms });
+  const user = applyRules(input, { username: name, password: await hashOf(input, name), perms });
   if (isNewFile) {
     await store.replace([user]);
-    return say(`created ${store.name} with the user ${name}`);
+    return report(`created ${store.name} with the user ${name}`);
   }
   await store.edit((users) => {
     requireFree(users, name);
     return [...users, user];
   });
-  return say(`${name} is added to ${store.name}`);
+  return report(`${name} is added to ${store.name}`);
 };
 
 const passwd = async (input: CommandInput): Promise<number> => {
   const name = oneName(input, 'user', 'stockade user passwd app');
   const store = await openUserStore(input);
-  requirePerson(userNamed(store.read(), name));
+  requireNamedUser(userNamed(store.read(), name));
   const password = await hashOf(input, name);
   await store.edit((users) => withUser(users, { ...userNamed(users, name), password }));
-  say(`${name} has ${password === null ? 'no password any longer' : 'a new password'}`);
+  report(`${name} has ${password === null ? 'no password any longer' : 'a new password'}`);
   const kept = nodeDirectory(dirname(authFileOf(input).path)).adminPassword;
   if (name === 'admin' && systemFiles.status(kept) !== undefined) {
-    say(
+    report(
       `${kept} still has the old one; update it, because client commands read the password there`,
     );
   }
   return exitCodes.done;
 };
 
-const requirePerson = ({ username }: RawUser): void => {
-  if (username === '*') throw new CodedError('usage', 'the anonymous user * cannot have a password');
+const requireNamedUser = ({ username }: RawUser): void => {
+  if (username === '*')
+    throw new CodedError('usage', 'the anonymous user * cannot have a password');
 };
 
 const remove = async (input: CommandInput): Promise<number> => {
@@ -100,7 +101,7 @@ const remove = async (input: CommandInput): Promise<number> => {
     userNamed(users, name);
     return users.filter(({ username }) => username !== name);
   });
-  return say(`${name} is removed from ${store.name}`);
+  return report(`${name} is removed from ${store.name}`);
 };
 
 /** Parses the arguments: a user name and at least one permission. */
@@ -108,7 +109,7 @@ const namedPermissions = (
   input: CommandInput,
   verb: string,
 ): { readonly name: string; readonly perms: readonly string[] } => {
-  const [name, ...words] = input.words;
+  const [name, ...words] = input.args;
   const perms = permissionsFrom(words.flatMap(listFrom));
   if (name !== undefined && perms.length > 0) return { name, perms };
   throw new CodedError('usage', 'name a user and its permissions', {
@@ -123,7 +124,7 @@ const grant = async (input: CommandInput): Promise<number> => {
     const user = userNamed(users, name);
     return withUser(users, { ...user, perms: [...new Set([...user.perms, ...perms])] });
   });
-  return say(`${name} holds ${perms.join(', ')}`);
+  return report(`${name} holds ${perms.join(', ')}`);
 };
 
 const revoke = async (input: CommandInput): Promise<number> => {
@@ -140,7 +141,7 @@ const revoke = async (input: CommandInput): Promise<number> => {
     }
     return withUser(users, { ...user, perms: user.perms.filter((perm) => !perms.includes(perm)) });
   });
-  return say(`${name} no longer holds ${perms.join(', ')}`);
+  return report(`${name} no longer holds ${perms.join(', ')}`);
 };
 
 const rules = async (input: CommandInput): Promise<number> => {
@@ -153,9 +154,9 @@ const rules = async (input: CommandInput): Promise<number> => {
   await store.edit((users) => {
     const user = userNamed(users, name);
     const { tables: _tables, ...everywhere } = user;
-    return withUser(users, ruledBy(input, input.on('all-tables') ? everywhere : user));
+    return withUser(users, applyRules(input, input.flag('all-tables') ? everywhere : user));
   });
-  return say(`the rules of ${name} are changed`);
+  return report(`the rules of ${name} are changed`);
 };
 
 const command = (
@@ -186,14 +187,21 @@ export const userEditCommands: readonly Command[] = [
   ),
   command(
     'passwd',
-    'change a user\'s password',
+    "change a user's password",
     'NAME',
     'app',
     [...passwordOptions, noPasswordOption],
     passwd,
   ),
   command('remove', 'remove a user', 'NAME', 'app', [], remove),
-  command('grant', 'grant permissions to a user', 'NAME PERMISSION...', 'app query execute', [], grant),
+  command(
+    'grant',
+    'grant permissions to a user',
+    'NAME PERMISSION...',
+    'app query execute',
+    [],
+    grant,
+  ),
   command(
     'revoke',
     'revoke permissions from a user',
@@ -204,7 +212,7 @@ export const userEditCommands: readonly Command[] = [
   ),
   command(
     'rules',
-    'restrict a user\'s source addresses, tables and statement times',
+    "restrict a user's source addresses, tables and statement times",
     'NAME',
     'app --read orders,customers --write orders',
     [
@@ -213,8 +221,8 @@ export const userEditCommands: readonly Command[] = [
         name: 'all-tables',
         kind: 'switch',
         value: '',
-        standard: 'false',
-        meaning: 'remove the table restrictions',
+        defaultValue: 'false',
+        description: 'remove the table restrictions',
       },
     ],
     rules,

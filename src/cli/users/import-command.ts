@@ -21,13 +21,13 @@ import { openUserStore } from './user-store.ts';
  */
 export const importUsersFrom = async (source: string, input: CommandInput): Promise<void> => {
   const store = await openUserStore(input);
-  const { users, remarks } = rqliteUsersFrom(readPrivateText(source, systemEffects.files));
+  const { users, warnings } = rqliteUsersFrom(readPrivateText(source, systemEffects.files));
   const names = new Set(users.map(({ username }) => username));
   if (!store.exists) await store.replace(users);
   else {
     await store.edit((before) => {
       const both = before.find(({ username }) => names.has(username));
-      if (both !== undefined && !input.on('replace')) {
+      if (both !== undefined && !input.flag('replace')) {
         throw new CodedError('already_exists', `user ${both.username} already exists`, {
           hint: 'Use --replace to overwrite it.',
         });
@@ -35,7 +35,7 @@ export const importUsersFrom = async (source: string, input: CommandInput): Prom
       return [...before.filter(({ username }) => !names.has(username)), ...users];
     });
   }
-  for (const remark of remarks) process.stderr.write(`${remark}\n`);
+  for (const warning of warnings) process.stderr.write(`${warning}\n`);
   process.stderr.write(
     `${users.length} users are in ${store.name}; ${source} still holds their passwords in plain text\n`,
   );
@@ -43,7 +43,7 @@ export const importUsersFrom = async (source: string, input: CommandInput): Prom
 
 const importUsers = async (input: CommandInput): Promise<number> => {
   await importUsersFrom(
-oneName(input, 'rqlite auth file', 'stockade user import /etc/rqlite/auth.json'),
+    oneName(input, 'rqlite auth file', 'stockade user import /etc/rqlite/auth.json'),
     input,
   );
   return exitCodes.done;
@@ -51,7 +51,7 @@ oneName(input, 'rqlite auth file', 'stockade user import /etc/rqlite/auth.json')
 
 export const userImportCommand: Command = {
   name: 'user import',
-  summary: 'import the users of rqlite\'s auth file and hash their passwords',
+  summary: "import the users of rqlite's auth file and hash their passwords",
   usage: 'stockade user import FILE [--replace] [OPTIONS]',
   example: 'stockade user import /etc/rqlite/auth.json',
   takesSettings: false,
@@ -60,8 +60,8 @@ export const userImportCommand: Command = {
       name: 'replace',
       kind: 'switch',
       value: '',
-      standard: 'false',
-      meaning: 'replace users of the same name',
+      defaultValue: 'false',
+      description: 'replace users of the same name',
     },
     ...fileOptions,
   ],
@@ -89,7 +89,7 @@ export const userApplyCommand: Command = {
 
 export const userExportCommand: Command = {
   name: 'user export',
-  takesNoWords: true,
+  takesNoArguments: true,
   summary: 'print the users as an auth file, including password hashes',
   usage: 'stockade user export [OPTIONS]',
   example: 'stockade user export',
@@ -101,11 +101,10 @@ export const userExportCommand: Command = {
   },
 };
 
-
 export interface RqliteUsers {
   readonly users: readonly RawUser[];
   /** Warnings for the operator. */
-  readonly remarks: readonly string[];
+  readonly warnings: readonly string[];
 }
 
 /** The only anonymous permission allowed without `insecure.anonymous`. */
@@ -138,13 +137,13 @@ export const rqliteUsersFrom = (source: string): RqliteUsers => {
   if (parsed.kind === 'fault') refuse(parsed.line, parsed.reason);
   const list = parsed.value;
   if (list.kind !== 'array') refuse(list.line, 'expected an array of users');
-  const remarks: string[] = [];
+  const warnings: string[] = [];
   // Validate everything first, because hashing is slow.
-  const read = list.items.map((item) => userFrom(item, remarks));
+  const read = list.items.map((item) => userFrom(item, warnings));
   const users = read.map(({ user, password }) =>
     password === undefined ? user : { ...user, password: hashPassword(password) },
   );
-  return { users, remarks };
+  return { users, warnings };
 };
 
 /** A user, and the password that still has to be hashed. */
@@ -153,24 +152,25 @@ interface ReadUser {
   readonly password?: string;
 }
 
-const userFrom = (item: JsonNode, remarks: string[]): ReadUser => {
+const userFrom = (item: JsonNode, warnings: string[]): ReadUser => {
   if (item.kind !== 'object') refuse(item.line, 'a user must be an object');
   const { line, members } = item;
   for (const [key, value] of members) {
-    if (!['username', 'password', 'perms'].includes(key)) refuse(value.line, `unknown key "${key}"`);
+    if (!['username', 'password', 'perms'].includes(key))
+      refuse(value.line, `unknown key "${key}"`);
   }
   const username = text(line, members.get('username'), 'username');
   if (username !== '*' && !isUserName(username)) {
     refuse(line, 'a user name has 1 to 64 letters, digits and the characters . _ @ -');
   }
   const perms = permsFrom(line, members.get('perms'));
-  if (username === '*') return { user: anonymous(perms, remarks) };
+  if (username === '*') return { user: anonymous(perms, warnings) };
   const password = text(line, members.get('password'), 'password');
   if (bcryptCostOf(password) !== undefined) return { user: { username, password, perms } };
   const fault = passwordFault(password);
   if (fault !== undefined) refuse(line, `the password of ${username} cannot be used: ${fault}`);
   if (Array.from(password).length < charactersGood) {
-    remarks.push(
+    warnings.push(
       `${username}: its password is short; give it another: stockade user passwd ${username}`,
     );
   }
@@ -189,10 +189,10 @@ const permsFrom = (line: number, node: JsonNode | undefined): readonly string[] 
   });
 };
 
-const anonymous = (perms: readonly string[], remarks: string[]): RawUser => {
+const anonymous = (perms: readonly string[], warnings: string[]): RawUser => {
   const left = perms.filter((perm) => perm !== anonymousMay);
   if (left.length > 0) {
-    remarks.push(
+    warnings.push(
       `*: ${left.join(', ')} for anonymous clients was not imported; it requires insecure.anonymous`,
     );
   }

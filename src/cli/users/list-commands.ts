@@ -33,7 +33,7 @@ const shown = (user: RawUser) => ({
 
 const list = async (input: CommandInput): Promise<number> => {
   const users = (await openUserStore(input)).read().map(shown);
-  if (input.on('json')) {
+  if (input.flag('json')) {
     process.stdout.write(`${JSON.stringify(users, null, 2)}\n`);
     return exitCodes.done;
   }
@@ -56,8 +56,8 @@ const list = async (input: CommandInput): Promise<number> => {
 const check = async (input: CommandInput): Promise<number> => {
   const { path, rules = strict } = authFileOf(input);
   const users = [...authFileFrom(readPrivateText(path, systemEffects.files), rules).values()];
-  for (const remark of users.flatMap((user) => remarksOn(user, Date.now()))) {
-    process.stderr.write(`${remark}\n`);
+  for (const warning of users.flatMap((user) => remarksOn(user, Date.now()))) {
+    process.stderr.write(`${warning}\n`);
   }
   process.stdout.write(`${path}: ${users.length} users, the file is valid\n`);
   return exitCodes.done;
@@ -74,13 +74,13 @@ const remarksOn = (user: FileUser, nowMs: number): readonly string[] => {
       ? [`its hash has a cost below ${bcryptCostDefault}; a new password gets a better one`]
       : []),
     ...expired.map(({ id }) => `its token ${id} has expired`),
-  ].map((remark) => `line ${line}: ${name}: ${remark}`);
+  ].map((warning) => `line ${line}: ${name}: ${warning}`);
 };
 
 export const userListCommands: readonly Command[] = [
   {
     name: 'user list',
-    takesNoWords: true,
+    takesNoArguments: true,
     summary: 'list the users',
     usage: 'stockade user list [--json] [OPTIONS]',
     example: 'stockade user list',
@@ -90,7 +90,7 @@ export const userListCommands: readonly Command[] = [
   },
   {
     name: 'user check',
-    takesNoWords: true,
+    takesNoArguments: true,
     summary: 'validate the auth file',
     usage: 'stockade user check [OPTIONS]',
     example: 'stockade user check --config /etc/stockade/node.yaml',

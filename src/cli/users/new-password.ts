@@ -4,7 +4,7 @@ import { passwordFault } from '#auth/credentials.ts';
 import type { CommandInput, CommandOption } from '#cli/command.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
-import { canAsk, secretFromFile, secretsFromTerminal } from './secret-input.ts';
+import { canPrompt, secretFromFile, secretsFromTerminal } from './secret-input.ts';
 
 const charactersMin = 15;
 const charactersMinAllowed = 8;
@@ -13,9 +13,24 @@ const generatedBytes = 18;
 
 /** Common passwords that would pass the length check. */
 const known: ReadonlySet<string> = new Set([
-  ...['password', 'password1', 'password123', 'passw0rd', '12345678', '123456789', '1234567890'],
-  ...['qwertyuiop', 'qwerty123', 'iloveyou', 'administrator', 'letmein123', 'welcome1', 'changeme'],
-  ...['123456789012345', 'passwordpassword', 'qwertyuiopasdfgh', 'correct horse battery staple'],
+  'password',
+  'password1',
+  'password123',
+  'passw0rd',
+  '12345678',
+  '123456789',
+  '1234567890',
+  'qwertyuiop',
+  'qwerty123',
+  'iloveyou',
+  'administrator',
+  'letmein123',
+  'welcome1',
+  'changeme',
+  '123456789012345',
+  'passwordpassword',
+  'qwertyuiopasdfgh',
+  'correct horse battery staple',
 ]);
 
 export const passwordOptions: readonly CommandOption[] = [
@@ -23,22 +38,22 @@ export const passwordOptions: readonly CommandOption[] = [
     name: 'password-file',
     kind: 'text',
     value: 'FILE',
-    standard: '',
-    meaning: 'read the password from a file, or from standard input with -',
+    defaultValue: '',
+    description: 'read the password from a file, or from standard input with -',
   },
   {
     name: 'generate',
     kind: 'switch',
     value: '',
-    standard: 'false',
-    meaning: 'generate a random password and print it',
+    defaultValue: 'false',
+    description: 'generate a random password and print it',
   },
   {
     name: 'allow-short',
     kind: 'switch',
     value: '',
-    standard: 'false',
-    meaning: `lower the minimum length from ${charactersMin} to ${charactersMinAllowed} characters`,
+    defaultValue: 'false',
+    description: `lower the minimum length from ${charactersMin} to ${charactersMinAllowed} characters`,
   },
 ];
 
@@ -60,23 +75,23 @@ export const weaknessOf = (
 
 /** @throws CodedError `usage` if the password is missing or too weak */
 export const newPassword = async (input: CommandInput, user: string): Promise<string> => {
-  if (input.on('generate')) {
+  if (input.flag('generate')) {
     const password = Buffer.from(systemEffects.random.bytes(generatedBytes)).toString('base64url');
     process.stdout.write(`${password}\n`);
     return password;
   }
   const password = input.given('password-file')
     ? await secretFromFile(input.text('password-file'))
-    : await asked(user);
-  const weakness = weaknessOf(password, user, input.on('allow-short'));
+    : await promptForPassword(user);
+  const weakness = weaknessOf(password, user, input.flag('allow-short'));
   if (weakness === undefined) return password;
   throw new CodedError('usage', `the password was rejected: ${weakness}`, {
     hint: `Choose one of ${charactersMin} to 72 bytes, or let --generate make one.`,
   });
 };
 
-const asked = async (user: string): Promise<string> => {
-  if (!canAsk()) {
+const promptForPassword = async (user: string): Promise<string> => {
+  if (!canPrompt()) {
     throw new CodedError('usage', 'there is no terminal to ask for the password', {
       hint: 'Use --password-file FILE, --password-file - for standard input, or --generate.',
     });

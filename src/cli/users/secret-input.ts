@@ -30,7 +30,7 @@ export const secretFromFile = async (path: string): Promise<string> => {
 };
 
 /** Whether there is a terminal to prompt on. */
-export const canAsk = (): boolean => process.stdin.isTTY && process.stderr.isTTY;
+export const canPrompt = (): boolean => process.stdin.isTTY && process.stderr.isTTY;
 
 /**
  * Prompts for each secret in turn. Echo stays off throughout, which also hides type-ahead.

@@ -13,16 +13,16 @@ import { jsonOption, listFrom, oneName, permissionsFrom } from './user-options.t
 import { openUserStore } from './user-store.ts';
 
 /** A longer lifetime would defeat the purpose of expiry. */
-const lifeMsMax = 366 * 86_400_000;
+const ttlMsMax = 366 * 86_400_000;
 
 /**
  * Parses a lifetime such as 30d into milliseconds.
  *
  * @throws CodedError `usage`
  */
-export const lifeMsFrom = (text: string): number => {
+export const ttlMsFrom = (text: string): number => {
   const ms = durationMsOf(text) ?? 0;
-  if (ms >= 60_000 && ms <= lifeMsMax) return ms;
+  if (ms >= 60_000 && ms <= ttlMsMax) return ms;
   throw new CodedError('usage', `--ttl is ${JSON.stringify(text)}`, {
     hint: 'Use 1m to 366d, for example 30d.',
   });
@@ -30,13 +30,15 @@ export const lifeMsFrom = (text: string): number => {
 
 const add = async (input: CommandInput): Promise<number> => {
   const name = oneName(input, 'user', 'stockade user token add ci --ttl 30d');
-  const expiresMs = systemEffects.clock.wallMs() + lifeMsFrom(input.text('ttl'));
+  const expiresMs = systemEffects.clock.wallMs() + ttlMsFrom(input.text('ttl'));
   const expires = `${new Date(expiresMs).toISOString().slice(0, 19)}Z`;
   const { id, token, digest } = newToken(systemEffects.random);
   const note = input.text('note');
   const perms = permissionsFrom(listFrom(input.text('perms')));
   const listed: RawToken = {
-    ...{ id, sha256: digest, expires },
+    id,
+    sha256: digest,
+    expires,
     ...(note === '' ? {} : { note }),
     ...(perms.length === 0 ? {} : { perms }),
   };
@@ -54,22 +56,28 @@ const add = async (input: CommandInput): Promise<number> => {
 };
 
 const list = async (input: CommandInput): Promise<number> => {
-  const [name] = input.words;
+  const [name] = input.args;
   const users = (await openUserStore(input)).read();
   const chosen = name === undefined ? users : [userNamed(users, name)];
   const tokens = chosen.flatMap(({ username, tokens: own = [] }) =>
     own.map(({ id, expires, note = '', perms = [] }) => ({
-      ...{ id, user: username, expires, note },
+      id,
+      user: username,
+      expires,
+      note,
       perms: perms.length === 0 ? ['all of its user'] : perms,
     })),
   );
   process.stdout.write(
-    input.on('json')
+    input.flag('json')
       ? `${JSON.stringify(tokens, null, 2)}\n`
       : tableText([
-          ['TOKEN', 'USER', 'EXPIRES', 'OPENS', 'NOTE'],
+          ['TOKEN', 'USER', 'EXPIRES', 'PERMISSIONS', 'NOTE'],
           ...tokens.map(({ id, user, expires, perms, note }) => [
-            ...[id, user, expires, perms.join(',')],
+            id,
+            user,
+            expires,
+            perms.join(','),
             note,
           ]),
         ]),
@@ -108,17 +116,23 @@ export const userTokenCommands: readonly Command[] = [
         name: 'ttl',
         kind: 'text',
         value: 'TIME',
-        standard: '30d',
-        meaning: 'lifetime in minutes (m), hours (h) or days (d), at most 366d',
+        defaultValue: '30d',
+        description: 'lifetime in minutes (m), hours (h) or days (d), at most 366d',
       },
       {
         name: 'perms',
         kind: 'text',
         value: 'NAMES',
-        standard: '',
-        meaning: 'limit the token to these permissions (default: all that the user has)',
+        defaultValue: '',
+        description: 'limit the token to these permissions (default: all that the user has)',
       },
-      { name: 'note', kind: 'text', value: 'TEXT', standard: '', meaning: 'a description of the token' },
+      {
+        name: 'note',
+        kind: 'text',
+        value: 'TEXT',
+        defaultValue: '',
+        description: 'a description of the token',
+      },
       ...fileOptions,
     ],
     run: add,

@@ -6,12 +6,12 @@ import { nearestOf } from '#config/nearest.ts';
 import { CodedError } from '#errors.ts';
 import type { RawUser } from './auth-file-edit.ts';
 
-const text = (name: string, value: string, meaning: string): CommandOption => ({
+const text = (name: string, value: string, description: string): CommandOption => ({
   name,
   kind: 'text',
   value,
-  standard: '',
-  meaning,
+  defaultValue: '',
+  description,
 });
 
 /** Restrictions on a user's source addresses, tables and statement times. */
@@ -23,7 +23,7 @@ export const ruleOptions: readonly CommandOption[] = [
   ),
   text('read', 'TABLES', 'read these tables only (comma-separated)'),
   text('write', 'TABLES', 'write these tables only'),
-  text('deadline', 'TIME', 'how long one read may run, e.g. 5s; empty: the server\'s limit'),
+  text('deadline', 'TIME', "how long one read may run, e.g. 5s; empty: the server's limit"),
   text('write-timeout', 'TIME', "how long one write may run, e.g. 10m; empty: the server's limit"),
 ];
 
@@ -31,8 +31,8 @@ export const jsonOption: CommandOption = {
   name: 'json',
   kind: 'switch',
   value: '',
-  standard: 'false',
-  meaning: 'print JSON',
+  defaultValue: 'false',
+  description: 'print JSON',
 };
 
 /** Splits a comma-separated list. */
@@ -66,7 +66,7 @@ const timeLimitFrom = (
 };
 
 /** Applies {@link ruleOptions} to a user. Omitted options keep their previous values. */
-export const ruledBy = (input: CommandInput, user: RawUser): RawUser => {
+export const applyRules = (input: CommandInput, user: RawUser): RawUser => {
   const {
     allow_from: oldRanges,
     tables: oldTables,
@@ -99,7 +99,7 @@ export const ruledBy = (input: CommandInput, user: RawUser): RawUser => {
  * @throws CodedError `usage`
  */
 export const oneName = (input: CommandInput, what: string, example: string): string => {
-  const [name, ...more] = input.words;
+  const [name, ...more] = input.args;
   if (name !== undefined && more.length === 0) return name;
   throw new CodedError('usage', `name the ${what}`, { hint: `For example: ${example}` });
 };

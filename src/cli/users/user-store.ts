@@ -52,7 +52,7 @@ export const openUserStore = async (input: CommandInput): Promise<UserStore> => 
   if (input.given('file') && !isReplicated) return fileStore(path);
   for (const directory of directories) {
     try {
-      const users = await ask(directory, adminGetUsers, undefined);
+      const users = await adminRequest(directory, adminGetUsers, undefined);
       return users === null ? fileStore(path) : clusterStore(directory, users.text);
     } catch (error) {
       if (!(error instanceof CodedError) || error.code !== 'unreachable') throw error;
@@ -100,7 +100,7 @@ const clusterStore = (directory: string, text: string): UserStore => ({
         const isConflict = error instanceof CodedError && error.code === 'users_changed';
         if (!isConflict || attempt === attemptsMax) throw error;
       }
-      before = (await ask(directory, adminGetUsers, undefined))?.text ?? before;
+      before = (await adminRequest(directory, adminGetUsers, undefined))?.text ?? before;
     }
   },
   replace: (users) => commit(directory, { text: formatUsers(users.map(withHash)) }),
@@ -114,21 +114,21 @@ const withHash = (user: RawUser): RawUser => {
 };
 
 const commit = async (directory: string, change: UsersChange): Promise<void> => {
-  const { unconfirmed } = await ask(directory, adminSetUsers, change);
+  const { unconfirmed } = await adminRequest(directory, adminSetUsers, change);
   if (unconfirmed.length === 0) return;
   process.stderr.write(
     `not yet in force on ${unconfirmed.join(', ')}: a node applies the change when it catches up, unless its auth.source is "file"\n`,
   );
 };
 
-const ask = async <Request, Value>(
+const adminRequest = async <Request, Value>(
   directory: string,
   method: Method<Request, AdminReply<Value>>,
   request: Request,
 ): Promise<Value> => {
   const client = await openAdminClient(directory);
   try {
-    return await client.ask(method, request);
+    return await client.request(method, request);
   } finally {
     client.close();
   }

@@ -43,7 +43,10 @@ test('admit without the passphrase, or with a wrong one, is refused before a tok
   const none = await stockade(words);
   assert.equal(none.code, 78);
   assert.equal(none.stdout, '');
-  assert.match(none.stderr, /the CA key is under a passphrase\n {2}Give it with --passphrase-file/);
+  assert.match(
+    none.stderr,
+    /the CA key is encrypted with a passphrase\n {2}Give it with --passphrase-file/,
+  );
   const wrong = join(cluster.directory, 'wrong');
   writeFileSync(wrong, 'a wrong passphrase, long enough\n', { mode: 0o600 });
   const refused = await stockade([...words, '--passphrase-file', wrong]);

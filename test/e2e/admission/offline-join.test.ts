@@ -124,7 +124,7 @@ test('ID-04 a request that was changed or made up on its way is refused, and nob
   refused(otherName, 78, /the request of n5 is refused \(other_name\)/);
   refused(await altered({ cluster: 'f'.repeat(32) }), 78, /the request of n4 is refused/);
   assert.equal((await prepare(5, 'n5', 'f'.repeat(32))).code, 0);
-  refused(await admit(request(5, 'n5'), out), 78, /of cluster f{32}, this node is of/);
+  refused(await admit(request(5, 'n5'), out), 78, /for cluster f{32}, but this node belongs to/);
   refused(await altered({ peerRequest: 'x' }), 78, /the request of n4 is refused \(malformed\)/);
   refused(await altered({ peerAddress: 'nowhere' }), 1, /"nowhere" is not a valid address/);
   refused(await altered({ storeId: second.storeId }), 3, /the disk or the key of n4 is another/);
@@ -173,7 +173,7 @@ test('ID-04 an admission that is not of this node, or was changed, is refused be
   const again = await admit(request(3, 'n4'), carried('n4.again'));
   assert.equal(again.code, 0, 'the same request again is answered again');
   assert.equal((await joinFour(carried('n4.again'))).code, 0);
-  refused(await joinFour(out), 78, /nothing waits for a certificate in/);
+  refused(await joinFour(out), 78, /no pending join request in/);
 });
 
 test('ID-05 a name that is a member is given to nobody else', async () => {
@@ -212,7 +212,7 @@ test('while a CA is being rotated nobody is admitted, by token or by file, where
     ]);
   const where = ['--data', cluster.data(0), '--authority', authority];
   const says =
-    /the peer CA is being rotated: nobody can be admitted\n.*stockade-certs rotate --kind peer --status/;
+    /the peer CA is being rotated: nodes cannot be admitted\n.*stockade-certs rotate --kind peer --status/;
   for (const stage of ['trust-both', 'reissue']) {
     await rotate(...(stage === 'reissue' ? ['--force'] : []));
     assert.match((await rotate('--status')).stdout, new RegExp(stage));

@@ -124,7 +124,7 @@ test('backups: taken by the leader when something changed; a new cluster begins 
       assert.equal(existsSync(join(second.data(0), 'data', 'raft')), false, 'nothing was created');
       server.fault = () => undefined;
       const killed = second.start(['run', '--config', config]);
-      await killed.says(/is here, and sound/);
+      await killed.says(/is downloaded and verified/);
       await killed.stop('SIGKILL');
       const run = await serving(second, config);
       assert.match(killed.stderr + run.stderr, /the cluster begins with a backup/);
@@ -155,7 +155,7 @@ test('backups: taken by the leader when something changed; a new cluster begins 
       assert.match(listed.stdout, /stockade-\d{8}T\d{6}Z-/, listed.stderr);
       const done = await stockade(pageWords('restore-backup', values));
       assert.equal(done.code, 0, done.stderr);
-      assert.match(done.stderr, /is here, and sound[\s\S]*is loaded/);
+      assert.match(done.stderr, /is downloaded and verified[\s\S]*is loaded/);
       await eventually('both have it', async () => /\[\[4,8\]\]/.test(await rows(second, 1)));
       assert.deepEqual(await second.digests(2), [content, content]);
     },
@@ -178,7 +178,7 @@ test('backups: taken by the leader when something changed; a new cluster begins 
       assert.match(await rows(second, 0), /\[\[3,5\]\]/);
       const snapshot = await stockade(['snapshot', '--server', second.data(0)]);
       assert.equal(snapshot.code, 0, snapshot.stderr);
-      assert.match(snapshot.stdout, /the log let go of it/);
+      assert.match(snapshot.stdout, /the log is compacted/);
       const reaped = await stockade(['reap', '--server', second.data(0)]);
       assert.match(reaped.stdout, /^\{"snapshots_reaped":\d+,"wals_checkpointed":\d+\}\n$/);
     },
@@ -216,7 +216,7 @@ test('backups: taken by the leader when something changed; a new cluster begins 
         ['bob', 'root', '*'],
       );
       assert.match(taken[0]?.password ?? '', /^\$2[aby]\$/);
-      assert.match(done.stderr, /status for everybody is not taken over/);
+      assert.match(done.stderr, /status for anonymous clients was not imported/);
       writeFileSync(
         place('dump.sql'),
         "PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\nCREATE TABLE bar(a);\nINSERT INTO bar VALUES('x');\nCOMMIT;\n",

@@ -128,7 +128,8 @@ test('three processes find each other in Consul (a stand-in) and form one cluste
   context.after(() => consul.close());
   const flags = discovery(nodes, 'consul', 'stockade/one', {
     endpoints: [consul.endpoint],
-    ...{ token: 'a token', datacenter: 'dc1' },
+    token: 'a token',
+    datacenter: 'dc1',
   });
   await assertOneCluster(nodes, () => flags);
   assert.ok([...consul.keys.keys()].some((key) => key.endsWith('founding')));

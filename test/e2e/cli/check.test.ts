@@ -63,7 +63,7 @@ test('a node that may start: every line is ok, the posture is strict, the exit c
     /^ok +CA keys +none beside the certificates of this node$/m,
     /^ok +auth file +1 users/m,
     /^ok +peer\.listen +127\.0\.0\.1:\d+ is free$/m,
-    /^strict +peer port +127\.0\.0\.1:\d+, this machine only: TLS 1\.3 with a certificate of the peer CA, no other way$/m,
+    /^strict +peer port +127\.0\.0\.1:\d+, this machine only: TLS 1\.3 with a certificate of the peer CA required$/m,
   ]) {
     assert.match(stdout, line);
   }
@@ -183,7 +183,7 @@ test('a log or a database that is damaged is wrong, and run refuses it too', asy
   const segment = readdirSync(at('data', 'raft')).find((name) => name.endsWith('.log')) ?? '';
   for (const [path, why] of [
     [at('data', 'raft', segment), /first page cannot be read/],
-    [at('data', 'db', '00000001', 'state.sqlite'), /is no database/],
+    [at('data', 'db', '00000001', 'state.sqlite'), /is not a database/],
     [at('data', 'db', 'CURRENT'), /names no generation/],
   ] as const) {
     const bytes = readFileSync(path);

@@ -81,7 +81,7 @@ test('a script ends at its first error: a copy that was refused is followed by n
   for (const between of ['\n', ' ']) {
     const { code, stderr } = await shell([], `${copy}${between}DROP TABLE greeting;\n`);
     assert.equal(code, 1);
-    assert.match(stderr, /temporary objects.*nothing more is run behind that error/s);
+    assert.match(stderr, /temporary objects.*nothing more is run after that error/s);
   }
   assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM greeting'), [[2]]);
 });
@@ -197,10 +197,10 @@ test('who may only read, or only write, has a shell all the same', async () => {
 test("commands of rqlite's shell are there, or say what to do in their place", async () => {
   const done = await shell([], '.snapshot 10\n.reap\n');
   assert.equal(done.code, 0, done.stderr);
-  assert.match(done.stderr, /^(?:what was applied is durable|nothing was applied since)/);
+  assert.match(done.stderr, /^(?:applied entries are durable|nothing was applied since)/);
   assert.match(done.stdout, /^\{"snapshots_reaped":\d+,"wals_checkpointed":\d+\}\n$/);
   const elsewhere = await shell([], '.bail off\n.boot file\n.snapshot many\n');
-  assert.match(elsewhere.stderr, /no command \.boot\n {2}\.restore FILE does it/);
+  assert.match(elsewhere.stderr, /no command \.boot\n {2}Use \.restore FILE/);
   assert.match(elsewhere.stderr, /usage: \.snapshot \[N\]/);
 });
 
@@ -223,7 +223,7 @@ test('mistakes are one sentence with what to do, and tell themselves apart by th
     'SELECT 1',
   ]);
   assert.equal(untrusted.code, 78);
-  assert.match(untrusted.stderr, /is not to be trusted.*\n.*--ca FILE; nothing was sent/);
+  assert.match(untrusted.stderr, /is not trusted.*\n.*--ca FILE\. No request was sent/);
   const wrong = join(directory, 'wrong');
   writeFileSync(wrong, 'not the password\n', { mode: 0o600 });
   const refused = await stockade([
@@ -256,7 +256,7 @@ test('a backup is a database that opens, private, and in place only when it is w
   const saved = await stockade(['backup', file, '--server', cluster.directory]);
   assert.equal(saved.code, 0, saved.stderr);
   assert.equal(statSync(file).mode & 0o777, 0o600);
-  const hash = /it opens and is sound: \d+ rows, content hash ([0-9a-f]{64})\n/.exec(saved.stderr);
+  const hash = /verified: \d+ rows, content hash ([0-9a-f]{64})\n/.exec(saved.stderr);
   const digest = await eventually('the node tells what it holds', async () => {
     const { json } = await cluster.ask(0, '/consistency', { body: '' });
     const { content } = json as {
@@ -297,7 +297,7 @@ test('a backup is a database that opens, private, and in place only when it is w
   const text = join(directory, 'dump.sql.gz');
   writeFileSync(text, gzipSync(dumped.stdout));
   const unpacked = await shell([], `.restore ${text}\n`);
-  assert.match(unpacked.stderr, /not loaded in whole: table greeting already exists/);
+  assert.match(unpacked.stderr, /the load did not complete: table greeting already exists/);
   const careful = await stockade(['restore', file, '--server', cluster.directory]);
   assert.equal(careful.code, 5);
   assert.match(careful.stderr, /stockade backup before-restore\.sqlite\), then give --force/);
@@ -312,7 +312,7 @@ test('a backup is a database that opens, private, and in place only when it is w
   assert.equal(nobody.code, 3);
   assert.match(
     nobody.stderr,
-    /Valid credentials are needed .*\n {2}Nobody was named: give --user NAME/,
+    /Valid credentials are needed .*\n {2}No user was specified: give --user NAME/,
   );
 });
 
@@ -332,7 +332,7 @@ test('a text that is loaded in whole is told from one that is not, by restore an
     assert.equal(loaded.code, 0, loaded.stderr);
     const refused = await way(bad);
     assert.notEqual(refused.code, 0);
-    assert.match(refused.stderr, /not loaded in whole: no such table: nowhere/);
+    assert.match(refused.stderr, /the load did not complete: no such table: nowhere/);
     const nothing = await way(empty);
     assert.notEqual(nothing.code, 0);
     assert.match(nothing.stderr, /empty\.sqlite is empty: there is nothing in it/);

@@ -145,7 +145,7 @@ test('a directory that is not ours is left alone', async (t) => {
   assert.equal(ended.code, 5);
   assert.match(
     ended.stderr,
-    /is left alone: it holds files that are not of stockade up\n {2}Choose/,
+    /is left alone: it holds files that were not created by stockade up\n {2}Choose/,
   );
   assert.equal(readFileSync(join(directory, 'thesis.txt'), 'utf8'), 'three years of work');
 });

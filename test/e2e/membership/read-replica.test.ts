@@ -128,7 +128,7 @@ test('a promotion is made by a voter, once; the replica votes then, and can lead
   const unknown = await asked(0, ['promote', 'r9']);
   assert.match(unknown.stderr, /there is no member r9/);
   const done = await asked(0, ['promote', 'r1']);
-  assert.deepEqual([done.code, done.stdout], [0, 'r1 votes from now on\n'], done.stderr);
+  assert.deepEqual([done.code, done.stdout], [0, 'r1 is now a voter\n'], done.stderr);
   await hasRoles(0, { n1: 'voter', n2: 'voter', r1: 'voter' });
   const again = await asked(0, ['promote', 'r1']);
   assert.equal(again.code, 5);

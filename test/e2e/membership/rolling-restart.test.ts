@@ -90,8 +90,13 @@ class Writer {
     return new Promise((resolve) => {
       const asked = request(
         {
-          ...{ host: '127.0.0.1', port: this.#nodes.portBase + 10 * at, agent: this.#agent },
-          ...{ path: '/db/execute', method: 'POST', auth: this.#auth, timeout: 20_000 },
+          host: '127.0.0.1',
+          port: this.#nodes.portBase + 10 * at,
+          agent: this.#agent,
+          path: '/db/execute',
+          method: 'POST',
+          auth: this.#auth,
+          timeout: 20_000,
           headers: { 'content-type': 'application/json' },
         },
         (response) => {

@@ -106,5 +106,5 @@ test('a read replica that is silent for the time that is set is removed, and a n
   });
   assert.match(alone, /^node +n1: \w+, votes, not ready$/m);
   const ready = await stockade(['ready', '--data', cluster.data(0)]);
-  assert.match(ready.stderr, /n1 does not serve yet\n {2}No node leads/);
+  assert.match(ready.stderr, /n1 does not serve yet\n {2}There is no leader/);
 });

@@ -54,7 +54,7 @@ test('DISASTERS: a quorum that is lost for good, and peers.json as rqlite has it
     const [recover, directory, voters, name] = pageWords('epoch', { SURVIVOR: n1.data });
     const dry = await stockade([recover ?? '', directory ?? '', voters ?? '', name ?? '']);
     assert.equal(dry.code, 0, dry.stderr);
-    assert.match(dry.stdout, /never heard again: n2, n3[\s\S]*add --apply/);
+    assert.match(dry.stdout, /permanently excluded: n2, n3[\s\S]*add --apply/);
     const stranger = await stockade(['recover', n1.data, '--voters', 'n1,n9', '--apply']);
     assert.equal(stranger.code, 5, stranger.stdout);
   });
@@ -63,7 +63,7 @@ test('DISASTERS: a quorum that is lost for good, and peers.json as rqlite has it
     const since = performance.now();
     const done = await stockade(pageWords('epoch', { SURVIVOR: n1.data }));
     assert.equal(done.code, 0, done.stderr);
-    assert.match(done.stdout, /is of epoch 1/);
+    assert.match(done.stdout, /is in epoch 1/);
     survivor = startNode(t, n1.config);
     await eventually('the survivor is ready', isReady);
     await cluster.execute(0, ["INSERT INTO t VALUES ('alone')"]);

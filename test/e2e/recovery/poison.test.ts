@@ -142,7 +142,9 @@ test('PILL-01 a committed write that never ends: alarm, votes go on, and neutral
     assert.equal(alone.code, 0, alone.stderr + alone.stdout);
     assert.match(alone.stdout, /is neutral in/);
     const words = pageWords('neutralize', {
-      ...{ FIRST: first ?? '', SECOND: second ?? '', INDEX: String(index) },
+      FIRST: first ?? '',
+      SECOND: second ?? '',
+      INDEX: String(index),
     });
     const done = await stockade(words);
     assert.equal(done.code, 0, done.stderr + done.stdout);

@@ -251,7 +251,7 @@ test('a denial that would leave no quorum is refused, and so is one of the node 
     assert.match((await deny(0, ...words)).stderr, /n1 is this node itself/);
   }
   for (const [name, what] of [
-    ['peer-ca.crt', /is the certificate of an authority: denying it would shut out nobody/],
+    ['peer-ca.crt', /is the certificate of an authority: denying it would have no effect/],
     ['https.crt', /names no node and no user/],
   ] as const) {
     const refused = await deny(0, '--certificate', join(certs(0), name));
@@ -273,7 +273,7 @@ test('what is denied is listed, and let in again when it is lifted', async () =>
     /^\[\{"name":"n3","since":"\S+","reason":"stolen"\}\]$/,
   );
   const lifted = await deny(1, 'n3', '--lift');
-  assert.equal(lifted.stdout, 'n3 is denied no longer\n', lifted.stderr);
+  assert.equal(lifted.stdout, 'n3 is no longer denied\n', lifted.stderr);
   await startThird();
   for (const at of [0, 1]) await eventually('n3 is back', () => reachable(at, 'n3'));
 });

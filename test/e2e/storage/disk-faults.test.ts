@@ -90,7 +90,7 @@ test('a cluster of three outlives what the disk of its leader does', async (t) =
       await inject(child.pid ?? 0, calls, `error=${code}`);
       await write(other);
       assert.deepEqual(await closed, [1, null]);
-      assert.match(said[at] ?? '', new RegExp(`${code.split(':')[0]}.*cannot go on and ends`));
+      assert.match(said[at] ?? '', new RegExp(`${code.split(':')[0]}.*the node is exiting`));
       await write(other);
       running[at] = start(at);
       await allHaveAll();

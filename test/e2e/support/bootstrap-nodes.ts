@@ -33,7 +33,11 @@ export class MeetingNodes {
     const directory = join(mkdtempSync(join(tmpdir(), 'stockade-meet-')), 'nodes');
     const portBase = await freePortBase(count);
     prepareDirectory({
-      ...{ root: directory, count, portBase, files: systemFiles, random: cryptoRandom },
+      root: directory,
+      count,
+      portBase,
+      files: systemFiles,
+      random: cryptoRandom,
       progress: () => undefined,
     });
     const nodes = new MeetingNodes(directory, portBase);
@@ -94,7 +98,11 @@ export class MeetingNodes {
     return new Promise((resolve, reject) => {
       const asked = request(
         {
-          ...{ host: '127.0.0.1', port, path, agent: false, timeout: 90_000 },
+          host: '127.0.0.1',
+          port,
+          path,
+          agent: false,
+          timeout: 90_000,
           ca: readFileSync(join(this.directoryOf(0), 'certs', 'client-ca.crt')),
           auth: `admin:${password}`,
           method: body === undefined ? 'GET' : 'POST',

@@ -21,6 +21,11 @@ export interface ResultColumn {
   readonly decltype: string | null;
 }
 
+/** Texts to authorize in order. DDL in one text applies to those after it. */
+export interface AuthorizeRequest extends AuthorizationOptions {
+  readonly texts: readonly string[];
+}
+
 /** A text that may run. It says what the text reaches, not who may send it. */
 export interface Allowed {
   readonly kind: 'allowed';

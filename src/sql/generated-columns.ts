@@ -1,11 +1,11 @@
-// The generated columns in the text of a table, and what ALTER TABLE may not compute.
+// Parses generated columns, and refuses DDL that would compute them inconsistently.
 import { replacedFunctions } from './functions.ts';
 import { argumentsOf, closeOf, createdKind } from './schema-rules.ts';
 import type { Refusal } from './statement-class.ts';
 import type { ParsedStatement } from './statement-text.ts';
 import { keywordOf, nameOf, type Token, tokensOf } from './tokenizer.ts';
 
-/** One of them; its name in lower case. */
+/** A generated column. Its name is in lower case. */
 export interface GeneratedColumn {
   readonly name: string;
   /** Without its parentheses. */
@@ -19,7 +19,7 @@ export const definitionsOf = (tokens: readonly Token[]): readonly (readonly Toke
     tokens.findIndex(({ kind }) => kind === 'open'),
   );
 
-/** In their order. An AS within a CHECK is none: SQLite drops subqueries that it never runs. */
+/** The generated columns of a CREATE TABLE, in order. An AS inside a CHECK is not one. */
 export const generatedColumnsOf = (sql: string): readonly GeneratedColumn[] =>
   definitionsOf(tokensOf(sql)).flatMap((tokens) => {
     for (let at = 0; at < tokens.length; at++) {
@@ -40,8 +40,8 @@ const replacedIn = (text: string, tokens: readonly Token[]): string | undefined 
     .find((name) => replacedFunctions.has(name));
 
 /**
- * ADD CHECK and SET NOT NULL go through the rows with SQLite's own functions, whatever the
- * connection has in their place: with the random numbers, zone and mathematics of a machine.
+ * ADD CHECK and SET NOT NULL check existing rows with SQLite's built-in functions, bypassing the
+ * deterministic replacements. Refuses them if they would call a replaced function.
  */
 export const refuseBuiltins = (
   { verb, text, tokens }: ParsedStatement,
@@ -49,7 +49,7 @@ export const refuseBuiltins = (
 ): Refusal | undefined => {
   if (verb !== 'ALTER') return undefined;
   const table = tokens[3]?.kind === 'dot' ? 4 : 2;
-  const [what, next] = [1, 2].map((behind) => keywordOf(text, tokens[table + behind]));
+  const [what, next] = [1, 2].map((offset) => keywordOf(text, tokens[table + offset]));
   const addsCheck = what === 'ADD' && (next === 'CHECK' || next === 'CONSTRAINT');
   const sets = what === 'ALTER' && tokens.some((token) => keywordOf(text, token) === 'SET');
   if (!addsCheck && !sets) return undefined;
@@ -59,11 +59,11 @@ export const refuseBuiltins = (
   if (name === undefined) return undefined;
   return {
     reason: `the rows would be checked with a ${name}() that may differ between nodes`,
-    hint: 'make the table again with this constraint, and copy its rows',
+    hint: 'recreate the table with this constraint, and copy its rows',
   };
 };
 
-/** It is a REAL while the row is written, and an INTEGER once it is stored. */
+/** Such a value can be a REAL while the row is written and an INTEGER once it is stored. */
 const keepsGeneratedAsAny = (text: string, tokens: readonly Token[]): boolean => {
   const untyped = new Set(
     definitionsOf(tokens)
@@ -79,7 +79,7 @@ const keepsGeneratedAsAny = (text: string, tokens: readonly Token[]): boolean =>
   );
 };
 
-/** It becomes a part of the column's type when a constraint in front of it is dropped. */
+/** The comment becomes part of the column's type when a preceding constraint is dropped. */
 const hasCommentBeforeAlways = (text: string, tokens: readonly Token[]): boolean =>
   tokens.some(
     (token, at) =>
@@ -88,18 +88,18 @@ const hasCommentBeforeAlways = (text: string, tokens: readonly Token[]): boolean
       text.slice(tokens[at - 1]?.end, token.start).trim() !== '',
   );
 
-/** Of a table with columns that would have one value in an index and another one in the row. */
-export const refuseUnsteady = (parsed: ParsedStatement): Refusal | undefined => {
+/** Refuses generated columns whose value in an index could differ from that in the row. */
+export const refuseUnstableColumns = (parsed: ParsedStatement): Refusal | undefined => {
   const { verb, text, tokens } = parsed;
   const makesTable = createdKind(parsed) === 'TABLE';
   if (!makesTable && verb !== 'ALTER') return undefined;
   if (hasCommentBeforeAlways(text, tokens)) {
-    return { reason: 'a comment stands within GENERATED ALWAYS', hint: 'put it elsewhere' };
+    return { reason: 'a comment is not allowed within GENERATED ALWAYS', hint: 'move the comment' };
   }
   if (!makesTable || !keepsGeneratedAsAny(text, tokens)) return undefined;
   return {
     reason:
-      'a generated column of type ANY is made of another generated one: SQLite would spoil its indexes',
+      'a generated column of type ANY depends on another generated column: SQLite would corrupt its indexes',
     hint: 'give it another type',
   };
 };

@@ -1,23 +1,23 @@
-// Names as SQLite compares and quotes them. Beyond ASCII case counts: `É` and `é` are two tables,
-// and `ſelect` is no keyword, whatever JavaScript makes of them.
+// Compares and quotes names as SQLite does. Only ASCII letters are case-insensitive: `É` and `é`
+// are different tables, and `ſelect` is not a keyword.
 
 const notAscii = /\P{ASCII}/u;
 
-/** In lower case: names that are equal then are one to SQLite. */
+/** Converts ASCII letters to lower case, for comparing names. */
 export const folded = (name: string): string =>
   notAscii.test(name)
     ? name.replaceAll(/[A-Z]+/g, (part) => part.toLowerCase())
     : name.toLowerCase();
 
-/** In upper case, where the word may be a keyword. */
+/** Converts a word to upper case if it could be a keyword. */
 export const asKeyword = (word: string): string =>
   notAscii.test(word) ? word : word.toUpperCase();
 
-/** For a statement of our own making. */
+/** Quotes an identifier. */
 export const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
 
-/** A text, for such a statement. */
+/** Quotes a string literal. */
 export const literal = (text: string): string => `'${text.replaceAll("'", "''")}'`;
 
-/** What a rowid is called, unless a column is. */
+/** The aliases of the rowid. A column of the same name hides an alias. */
 export const rowidNames: readonly string[] = ['rowid', '_rowid_', 'oid'];

@@ -1,5 +1,5 @@
-// What a schema statement may not put into the schema, read from its tokens: SQLite reports the
-// functions of defaults, views and triggers only when they are used, and never what a string names.
+// Token-level rules for DDL. SQLite's authorizer is not enough: it reports the functions in
+// defaults, views and triggers only when they run, and never a table named by a string.
 import { functionRuleOf } from './functions.ts';
 import { isDeniedName, type Refusal } from './statement-class.ts';
 import type { ParsedStatement } from './statement-text.ts';
@@ -7,10 +7,10 @@ import { keywordOf, nameOf, type Token } from './tokenizer.ts';
 
 const refusal = (reason: string, hint: string): Refusal => ({ reason, hint });
 
-/** Words behind which a name with a parenthesis is a table or a module, not a call. */
+/** After these keywords, `name(` is a table or a module rather than a function call. */
 const beforeNames = new Set(['TABLE', 'EXISTS', 'INTO', 'ON', 'REFERENCES', 'USING']);
 
-/** Whether token `at` is called: by a name in quotes as well as by a word. */
+/** Whether token `at`, quoted or not, is the name in a function call. */
 const isCall = ({ text, tokens }: ParsedStatement, at: number): boolean => {
   const before = tokens[at - 1];
   return (
@@ -31,7 +31,7 @@ const forbiddenFunction = (parsed: ParsedStatement): string | undefined => {
   return undefined;
 };
 
-/** A string can name a table: the content table of a full-text index, a quoted name. */
+/** A string can name a table, for example the content table of a full-text index. */
 const forbiddenString = (parsed: ParsedStatement): string | undefined =>
   parsed.tokens
     .filter(({ kind }) => kind === 'string')
@@ -49,7 +49,7 @@ export const closeOf = (tokens: readonly Token[], open: number): number => {
   return tokens.length;
 };
 
-/** What a definition in a table begins with that is no column. */
+/** The keywords that start a table constraint. */
 export const tableConstraints: ReadonlySet<string> = new Set([
   'CONSTRAINT',
   'PRIMARY',
@@ -97,9 +97,7 @@ export const createdKind = ({ text, tokens }: ParsedStatement): string => {
 /** What CREATE TABLE AS selects. */
 export interface SelectedText {
   readonly select: string;
-  /**
-   * The statement for a database without rows: the query of a table is not run, it could never end.
-   */
+  /** The statement with LIMIT 0, for the schema-only database: the query might never end. */
   readonly emptied: string;
 }
 
@@ -112,12 +110,12 @@ export const selectedText = (parsed: ParsedStatement): SelectedText | undefined 
   return { select, emptied: `${parsed.text.slice(0, end)} SELECT * FROM (${select}\n) LIMIT 0` };
 };
 
-/** And the virtual table whose shadow tables would be taken for this program's own. */
+/** Includes `_stockade`, whose shadow tables would get reserved names. */
 const builtinTable = /^(?:_stockade$|pragma_|jsonb?_(?:each|tree)$)/;
 
 /**
- * Of a statement that was tried out: it made what hides a table-valued function of SQLite. Our own
- * statements ask for these behind `temp.`, but table rules go by the name.
+ * Refuses a statement whose trial run created an object that hides a table-valued function.
+ * Internal queries avoid such objects with `temp.`, but table rules match by name.
  */
 export const refuseHiding = (
   { text, tokens }: ParsedStatement,
@@ -132,7 +130,7 @@ export const refuseHiding = (
 
 const beforeColumns = new Set(['ADD', 'DROP', 'COLUMN', 'TO']);
 
-/** TRUE and FALSE mean a column where there is one of that name, also in indexes made before. */
+/** A column named true or false changes the meaning of that word, even in existing indexes. */
 export const refuseTruthColumn = ({ verb, text, tokens }: ParsedStatement): Refusal | undefined => {
   const isTruth = (token: Token, at: number): boolean =>
     ['true', 'false'].includes(nameOf(text, token)) &&
@@ -155,13 +153,13 @@ export const refuseSchemaText = (parsed: ParsedStatement): Refusal | undefined =
   return undefined;
 };
 
-// Schema statements that only add an object: what they do follows from their text, the names that
-// are taken and the table that they name. They have no plan and fire no trigger, so neither
-// statistics nor the order of objects in memory show in them.
-
 const plainKinds: ReadonlySet<string> = new Set(['TABLE', 'INDEX', 'UNIQUE', 'VIEW', 'TRIGGER']);
 
-/** Whether it makes an index, a view, a trigger, or a table that is neither virtual nor filled. */
+/**
+ * Whether a statement creates an index, a view, a trigger or an empty ordinary table. These have no
+ * query plan and fire no trigger, so their effect does not depend on statistics or on the order of
+ * objects in memory.
+ */
 export const isPlainCreate = (parsed: ParsedStatement | undefined): boolean =>
   parsed?.verb === 'CREATE' &&
   !parsed.explained &&

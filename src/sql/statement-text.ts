@@ -1,17 +1,15 @@
-// One text of a request, taken apart: its statements, what each is, and which parameters it wants.
-// A pure function of the text, so that every replica comes to the same; callers keep the result.
+// Splits an SQL text into classified statements and finds their parameters. The result depends only
+// on the text, so it is the same on every replica and can be cached.
 import { classify, type Refusal, type StatementClass, substituteFor } from './statement-class.ts';
 import { keywordOf, type Token, tokensOf } from './tokenizer.ts';
 
 /** One statement of a text. */
 export interface ParsedStatement extends StatementClass {
   readonly text: string;
-  /** Comments and spaces up to the next statement: SQLite has them in the names of columns. */
+  /** Trailing comments and white space, which SQLite includes in result column names. */
   readonly behind: string;
   readonly tokens: readonly Token[];
-  /**
-   * Names of the parameters by index less one, without their prefix; undefined for anonymous ones.
-   */
+  /** Parameter names without their prefix, in index order; undefined for anonymous ones. */
   readonly parameters: readonly (string | undefined)[];
   readonly named: boolean;
   /** A RETURNING clause: its rows are the result. */
@@ -30,11 +28,11 @@ export const touchesSchema = ({ access, explained }: ParsedStatement): boolean =
 export const affectsAuthorization = ({ access }: ParsedStatement): boolean =>
   access === 'schema' || access === 'connection';
 
-/** A text, taken apart. */
+/** A parsed SQL text. */
 export interface StatementText {
   /** Its statements; none for a text of comments and white space only. */
   readonly statements: readonly ParsedStatement[];
-  /** Something no statement may hold anywhere. */
+  /** Set if the text as a whole is refused. */
   readonly refusal: Refusal | undefined;
 }
 
@@ -71,7 +69,7 @@ const statementEnd = (text: string, tokens: readonly Token[], from: number): num
   return tokens.length;
 };
 
-/** SQLite numbers them from 1: `?` the next, `?NNN` that one, a name the first free or its own. */
+/** As in SQLite, `?` and a new name take the next index, and `?NNN` takes index NNN. */
 const parametersOf = (text: string, tokens: readonly Token[]): (string | undefined)[] => {
   const names: (string | undefined)[] = [];
   const indexByName = new Map<string, number>();
@@ -94,18 +92,18 @@ const parametersOf = (text: string, tokens: readonly Token[]): (string | undefin
 /** SQLITE_MAX_VARIABLE_NUMBER: beyond it SQLite refuses the statement. */
 const parameterIndexMax = 32_766;
 
-/** Of `?NNN`; one that SQLite refuses takes no room. */
+/** The index of `?NNN`. No slots are allocated for one that SQLite will reject. */
 const indexFrom = (raw: string): number => {
   const index = Number(raw.slice(1));
   return index <= parameterIndexMax ? index : 1;
 };
 
-/** Places for parameters that a text may have besides one a character: each takes memory. */
+/** Limits memory use: a text may have one parameter slot per character, plus this many. */
 const sparePlacesMax = 256;
 
 const tooSparse: Refusal = {
-  reason: 'the numbers of its parameters leave too many out',
-  hint: 'number them from 1 on',
+  reason: 'the parameter numbers have too many gaps',
+  hint: 'number them consecutively from 1',
 };
 
 const parseStatement = (text: string, tokens: readonly Token[], until: number): ParsedStatement => {
@@ -131,16 +129,14 @@ const parseStatement = (text: string, tokens: readonly Token[], until: number): 
   };
 };
 
-/**
- * Begins the part of a text that stands for an error; no text of a user may hold this character.
- */
+/** Starts a recorded error within a text. User texts may not contain this character. */
 const errorMark = '\0';
 
 /** A text that does nothing but fail with `message`, on every replica. */
 export const recordedError = (message: string): string => `${errorMark}${message}`;
 
 const holdsNul: Refusal = {
-  reason: 'the text holds a NUL character',
+  reason: 'the text contains a NUL character',
   hint: 'pass such a value as a parameter',
 };
 
@@ -156,13 +152,13 @@ const refusalOfText = (text: string): Refusal | undefined => {
 
 const noStatements: readonly ParsedStatement[] = [];
 
-/** Takes apart what a user sent: it stands for no error, whatever it begins with. */
+/** Parses a text from a client, which may not contain a recorded error. */
 export const parseUserText = (text: string): StatementText =>
   text.includes(errorMark)
     ? { statements: noStatements, refusal: holdsNul }
     : partsOf(text, text.length + sparePlacesMax);
 
-/** Takes a text apart. Its cost grows with the length of the text; keep the result by text. */
+/** Parses an authorized text, which may end in a {@link recordedError}. */
 export const parseText = (text: string): StatementText => {
   const errorAt = text.indexOf(errorMark);
   if (errorAt <= 0) return partsOf(text, Number.POSITIVE_INFINITY);

@@ -1,6 +1,6 @@
-// SQL text to tokens, by SQLite's own rules (its tokenizer is the reference): what counts as white
-// space, as a comment, as a name or as a literal here must count as the same there, or the guard
-// judges another statement than the one that runs. Deviations err towards `illegal`.
+// Tokenizes SQL by the rules of SQLite's tokenize.c. The two must agree on white space, comments,
+// names and literals, or the statement that is authorized is not the one that runs. Where they
+// differ, this one produces an `illegal` token.
 import { asKeyword, folded } from './names.ts';
 
 /** What a token is. `word` is unquoted (keyword or name), `name` is quoted with ", ` or []. */
@@ -151,7 +151,7 @@ const tokenAt = (text: string, start: number): Token => {
   return isNameCode(code) ? wordToken(text, start) : otherToken(text, start);
 };
 
-/** The first token at or behind the offset `from`, which is within no token and no comment. */
+/** The first token at or after `from`, which must not be inside a token or a comment. */
 export const tokenFrom = (text: string, from: number): Token | undefined => {
   const at = skipBlank(text, from);
   return at < text.length ? tokenAt(text, at) : undefined;

@@ -1,19 +1,19 @@
-// Whether a statement takes some of the rows by LIMIT in an order that nothing fixes. Every replica
-// takes the same ones, because query plans are replicated; but another plan (an index, an ANALYZE)
-// takes others, which whoever writes it should know. Reads tokens only; refuses nothing.
+// Detects a LIMIT without an ORDER BY that determines the selected rows. All replicas select the
+// same rows because their query plans are equal, but a new index or an ANALYZE can change the
+// selection. The client gets a warning; nothing is refused.
 import type { ParsedStatement } from './statement-text.ts';
 import { keywordOf, nameOf, type Token } from './tokenizer.ts';
 
 /** Whether no two rows of a table can be equal in all of these columns. */
 export type IsUnique = (table: string, columns: readonly string[]) => boolean;
 
-/** A SELECT, or the parentheses that hold one; where its clauses begin, -1 for none. */
+/** A SELECT or a pair of parentheses, with the token index of each clause (-1 if absent). */
 interface Scope {
   from: number;
-  /** FROM comes again: a compound, whose rows come from several tables. */
+  /** A second FROM was seen, so the rows come from several tables. */
   compound: boolean;
   order: number;
-  /** EXISTS asks whether there is a row, not for which. */
+  /** Under EXISTS it does not matter which row is selected. */
   readonly exists: boolean;
 }
 
@@ -21,15 +21,18 @@ const scopeOf = (exists: boolean): Scope => ({ from: -1, compound: false, order:
 
 const clauses = new Set(['WHERE', 'GROUP', 'HAVING', 'WINDOW', 'ORDER', 'LIMIT', 'UNION']);
 
-const ofName = (token: Token | undefined): boolean =>
+const isName = (token: Token | undefined): boolean =>
   token?.kind === 'word' || token?.kind === 'name';
 
-/** The one table that rows come from; undefined when there are more, or none by name. */
-const loneTable = ({ text, tokens }: ParsedStatement, { from, compound }: Scope): string | undefined => {
+/** The table in the FROM clause; undefined unless it is a single named table. */
+const loneTable = (
+  { text, tokens }: ParsedStatement,
+  { from, compound }: Scope,
+): string | undefined => {
   if (compound) return undefined;
   const qualified = tokens[from + 2]?.kind === 'dot';
   const table = tokens[qualified ? from + 3 : from + 1];
-  if (!ofName(table)) return undefined;
+  if (!isName(table)) return undefined;
   for (let at = from + 1; at < tokens.length; at += 1) {
     const token = tokens[at];
     if (clauses.has(keywordOf(text, token))) return nameOf(text, table);
@@ -40,8 +43,12 @@ const loneTable = ({ text, tokens }: ParsedStatement, { from, compound }: Scope)
   return nameOf(text, table);
 };
 
-/** Columns that the rows are ordered by; terms that are more than a column are left out. */
-const orderedBy = ({ text, tokens }: ParsedStatement, order: number, end: number): readonly string[] => {
+/** The ORDER BY terms that are plain columns. */
+const orderedBy = (
+  { text, tokens }: ParsedStatement,
+  order: number,
+  end: number,
+): readonly string[] => {
   const columns: string[] = [];
   let depth = 0;
   let begins = order + 2;
@@ -51,7 +58,7 @@ const orderedBy = ({ text, tokens }: ParsedStatement, order: number, end: number
     if (at < end && !(tokens[at]?.kind === 'comma' && depth === 0)) continue;
     const column = tokens[begins + 1]?.kind === 'dot' ? begins + 2 : begins;
     const follows = column + 1 < at ? keywordOf(text, tokens[column + 1]) : 'ASC';
-    if (ofName(tokens[column]) && ['ASC', 'DESC', 'NULLS'].includes(follows)) {
+    if (isName(tokens[column]) && ['ASC', 'DESC', 'NULLS'].includes(follows)) {
       columns.push(nameOf(text, tokens[column]));
     }
     begins = at + 1;
@@ -59,7 +66,12 @@ const orderedBy = ({ text, tokens }: ParsedStatement, order: number, end: number
   return columns;
 };
 
-const unordered = (parsed: ParsedStatement, scope: Scope, limit: number, isUnique: IsUnique): boolean => {
+const unordered = (
+  parsed: ParsedStatement,
+  scope: Scope,
+  limit: number,
+  isUnique: IsUnique,
+): boolean => {
   if (scope.exists || scope.from < 0) return false;
   if (scope.order < 0) return true;
   const table = loneTable(parsed, scope);

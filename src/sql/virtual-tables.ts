@@ -1,4 +1,4 @@
-// What CREATE VIRTUAL TABLE says, read as SQLite's modules read it.
+// Parses the arguments of CREATE VIRTUAL TABLE as SQLite's modules do.
 
 import { folded } from './names.ts';
 import { argumentsOf } from './schema-rules.ts';
@@ -9,8 +9,8 @@ import { keywordOf, nameOf, type Token, tokensOf } from './tokenizer.ts';
 export interface VirtualTable {
   readonly module: string;
   /**
-   * Of a full-text index, the table or view whose text it shows (SQLite's authorizer does not
-   * tell); '' when it keeps no text, undefined when it keeps its own.
+   * The external content table or view of a full-text index, which SQLite's authorizer does not
+   * report. Empty for a contentless index, undefined for one that stores its own content.
    */
   readonly content: string | undefined;
   /** A further column that it fetches from there: FTS5's `content_rowid`, FTS4's `languageid`. */
@@ -19,15 +19,15 @@ export interface VirtualTable {
   readonly isDerived?: boolean;
   /** It may have `contentless_delete`. */
   readonly keepsTombstones?: boolean;
-  /** Its table of unindexed columns has places for locales that SQLite does not fill. */
+  /** Its table of unindexed columns has locale columns that SQLite does not fill. */
   readonly lacksLocales?: boolean;
-  /** Names that SQLite takes for its shadow tables, whoever made them. */
+  /** Names that SQLite treats as its shadow tables, even if a user created them. */
   readonly reserved: readonly string[];
-  /** Those of them that it makes. */
+  /** The shadow tables that it creates. */
   readonly made: readonly string[];
 }
 
-/** In the order in which FTS5 tries them: it takes the beginning of a word for all of it. */
+/** FTS5 accepts any prefix of an option name, and tries the names in this order. */
 const optionNames = [
   'content',
   'contentless_delete',
@@ -75,7 +75,7 @@ export const fts4ArgumentsOf = (
   return { options, columns };
 };
 
-/** Of a table's name and text in the schema; undefined for an ordinary table. */
+/** Parses a table's row in sqlite_schema; undefined for an ordinary table. */
 export const virtualTableFrom = (name: string, sql: string): VirtualTable | undefined => {
   if (sql.startsWith('CREATE TABLE ')) return undefined;
   const tokens = tokensOf(sql);

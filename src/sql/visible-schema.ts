@@ -1,32 +1,34 @@
-// Hides this program's own tables from queries about the schema: tools that list tables, copy or
-// drop them should see what users made. A query that names sqlite_schema, or asks for the list of
-// tables, gets a common table of that name in front, so that its own text stays as it is; one that
-// names a rowid is left alone, a common table has none. Of temporary objects there are none to see:
-// Rails and SQLAlchemy look there.
+// Hides Stockade's own tables from schema queries, so that tools see only user objects.
+//
+// A query that names sqlite_schema or pragma_table_list is prefixed with a filtered common table
+// expression (CTE) of the same name. A query that names a rowid is left alone, because a CTE has
+// none. The temp schema, which Rails and SQLAlchemy query, appears empty.
 
 import { literal, rowidNames } from './names.ts';
 import type { ParsedStatement } from './statement-text.ts';
 import { keywordOf, nameOf, type Token } from './tokenizer.ts';
 
 const objects = 'SELECT type, name, tbl_name, rootpage, sql FROM main.sqlite_schema';
-const ofUsers = `${objects} WHERE substr(lower(tbl_name), 1, 10) <> '_stockade_'`;
+const userObjects = `${objects} WHERE substr(lower(tbl_name), 1, 10) <> '_stockade_'`;
 const noObjects = `${objects} WHERE false`;
 const tableList = `SELECT schema, name, type, ncol, wr, strict FROM temp.pragma_table_list
   WHERE (name = 'sqlite_temp_schema' OR schema = 'main' AND substr(lower(name), 1, 10) <> '_stockade_')`;
 
-/** What is read in the place of a table, and the columns for which it is read as it is. */
-const standIns: ReadonlyMap<string, readonly [query: string, unless: readonly string[]]> = new Map([
-  ['sqlite_schema', [ofUsers, rowidNames]],
-  ['sqlite_master', [ofUsers, rowidNames]],
-  ['sqlite_temp_schema', [noObjects, []]],
-  ['sqlite_temp_master', [noObjects, []]],
-  ['pragma_table_list', [tableList, [...rowidNames, 'arg']]],
-]);
+/** For each table, the query that replaces it and the column names that prevent replacement. */
+const replacements: ReadonlyMap<string, readonly [query: string, unless: readonly string[]]> =
+  new Map([
+    ['sqlite_schema', [userObjects, rowidNames]],
+    ['sqlite_master', [userObjects, rowidNames]],
+    ['sqlite_temp_schema', [noObjects, []]],
+    ['sqlite_temp_master', [noObjects, []]],
+    ['pragma_table_list', [tableList, [...rowidNames, 'arg']]],
+  ]);
 
 /** Whether a table (lower case) is the schema of temporary objects. */
-export const isTemporarySchema = (table: string): boolean => standIns.get(table)?.[0] === noObjects;
+export const isTemporarySchema = (table: string): boolean =>
+  replacements.get(table)?.[0] === noObjects;
 
-/** `PRAGMA table_list`, perhaps of one table; other PRAGMAs as they are. */
+/** Rewrites `PRAGMA table_list`, with or without an argument. Other pragmas are unchanged. */
 const pragmaText = ({ text, tokens }: ParsedStatement): string => {
   const name = (token: Token | undefined): string => (token ? nameOf(text, token) : '');
   const at = tokens[2]?.kind === 'dot' ? 3 : 1;
@@ -43,37 +45,41 @@ interface Mention {
   readonly end: number;
   /** It is called with an argument, or the query has a common table of that name. */
   readonly isOwn: boolean;
-  /** It is one token, which stays as it is: it may be a text, or name a column of the result. */
+  /** A single token is not rewritten: it may be a string or the name of a result column. */
   readonly isAlone: boolean;
-  /** It stands in front of a column. */
+  /** It qualifies a column name. */
   readonly qualifies: boolean;
 }
 
-const mentionAt = ({ text, tokens }: ParsedStatement, at: number, token: Token): Mention | undefined => {
+const mentionAt = (
+  { text, tokens }: ParsedStatement,
+  at: number,
+  token: Token,
+): Mention | undefined => {
   const name = nameOf(text, token);
-  if (!standIns.has(name)) return undefined;
+  if (!replacements.has(name)) return undefined;
   const qualifier = tokens[at - 1]?.kind === 'dot' ? tokens[at - 2] : undefined;
   const database = qualifier === undefined ? 'main' : nameOf(text, qualifier);
   if (database !== 'main' && database !== 'temp') return undefined;
-  const [next, behind] = [tokens[at + 1], tokens[at + 2]];
-  const isEmptyCall = next?.kind === 'open' && behind?.kind === 'close';
+  const [next, afterNext] = [tokens[at + 1], tokens[at + 2]];
+  const isEmptyCall = next?.kind === 'open' && afterNext?.kind === 'close';
   const isDefined =
     keywordOf(text, next) === 'AS' &&
-    (behind?.kind === 'open' || ['NOT', 'MATERIALIZED'].includes(keywordOf(text, behind)));
+    (afterNext?.kind === 'open' || ['NOT', 'MATERIALIZED'].includes(keywordOf(text, afterNext)));
   return {
     table: database === 'temp' && name.startsWith('sqlite_') ? 'sqlite_temp_schema' : name,
     start: (qualifier ?? token).start,
-    end: (isEmptyCall ? behind : token).end,
+    end: (isEmptyCall ? afterNext : token).end,
     isOwn: isDefined || (next?.kind === 'open' && !isEmptyCall),
     isAlone: qualifier === undefined && !isEmptyCall,
     qualifies: next?.kind === 'dot',
   };
 };
 
-/** In front of a column SQLite takes either name of a schema's table for the other. */
+/** As column qualifiers, sqlite_schema and sqlite_master are interchangeable; CTEs are not. */
 const asInFrom = (mentions: readonly Mention[]): readonly Mention[] => {
   const read = new Set(mentions.filter(({ qualifies }) => !qualifies).map(({ table }) => table));
-  const queryOf = (table: string) => standIns.get(table)?.[0];
+  const queryOf = (table: string) => replacements.get(table)?.[0];
   return mentions.map((mention) => {
     const table = [...read].find((other) => queryOf(other) === queryOf(mention.table));
     const stays = table === undefined || read.has(mention.table);
@@ -89,7 +95,7 @@ export const withVisibleSchema = (parsed: ParsedStatement): string => {
   const mentions = asInFrom(tokens.flatMap((token, at) => mentionAt(parsed, at, token) ?? []));
   if (mentions.length === 0) return text;
   const names = tokens.map((token) => (token.kind === 'string' ? '' : nameOf(text, token)));
-  const common = [...standIns].filter(([table, [, unless]]) => {
+  const common = [...replacements].filter(([table, [, unless]]) => {
     const own = mentions.filter((mention) => mention.table === table);
     const isWanted = own.length > 0 && !own.some(({ isOwn }) => isOwn);
     return isWanted && !unless.some((column) => names.includes(column));

@@ -3,9 +3,8 @@
 // database. A statement is refused only if it reaches outside the database, would make replicas
 // differ or corrupt the file, or needs connection state that outlives its request.
 
-import type { AuthorizeRequest } from '#db/reader/reader.ts';
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
-import type { Allowed, AuthorizationResult } from '#protocol/authorization.ts';
+import type { Allowed, AuthorizationResult, AuthorizeRequest } from '#protocol/authorization.ts';
 import { folded } from '#sql/names.ts';
 import { isPragmaOn, type Pragma } from '#sql/pragmas.ts';
 import { createdKind } from '#sql/schema-rules.ts';

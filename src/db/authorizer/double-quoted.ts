@@ -31,8 +31,7 @@ export const singleQuotedSchema = <Row extends SchemaObject>(
   objects: readonly Row[],
 ): readonly Row[] => {
   if (!objects.some(({ sql }) => sql.includes('"'))) return [];
-  // The file is not trusted yet: run nothing but single CREATE statements that pass the token
-  // rules.
+  // The file is untrusted: run only single CREATE statements that pass the token rules.
   const plain = objects.filter(({ sql }) => {
     const [parsed, ...others] = parseText(sql).statements;
     return parsed?.verb === 'CREATE' && parsed.refusal === undefined && others.length === 0;

@@ -4,10 +4,10 @@
 import type { Refusal } from '#sql/statement-class.ts';
 import { keywordOf, nameOf, type Token } from '#sql/tokenizer.ts';
 
-/** Segments of a level before they are merged: an index is full after 256 to the eighth writes. */
+/** Limit on segments per level. With it, an index is full only after 256^8 writes. */
 export const crisisMergeMax = 256;
 
-/** Of `pgsz`: offsets within a page have 16 bits, and a word may add 32 KiB to it. */
+/** Limit on `pgsz`. Offsets within a page have 16 bits, and one term can add 32 KiB. */
 export const indexPageBytesMax = 16_384;
 
 const settingsMax: ReadonlyMap<string, number> = new Map([
@@ -15,8 +15,8 @@ const settingsMax: ReadonlyMap<string, number> = new Map([
   ['pgsz', indexPageBytesMax],
 ]);
 
-/** Index of the token behind the parenthesis that closes the one at `open`. */
-const behind = (tokens: readonly Token[], open: number): number => {
+/** Index of the token after the parenthesis that closes the one at `open`. */
+const afterClose = (tokens: readonly Token[], open: number): number => {
   let depth = 0;
   for (let at = open; at < tokens.length; at += 1) {
     if (tokens[at]?.kind === 'open') depth += 1;
@@ -26,7 +26,7 @@ const behind = (tokens: readonly Token[], open: number): number => {
   return tokens.length;
 };
 
-/** Tokens cut at the commas between them. */
+/** Splits tokens at top-level commas. */
 const listOf = (tokens: readonly Token[]): readonly (readonly Token[])[] => {
   const list: Token[][] = [[]];
   let depth = 0;
@@ -39,16 +39,16 @@ const listOf = (tokens: readonly Token[]): readonly (readonly Token[])[] => {
   return list;
 };
 
-/** What stands between the parenthesis at `open` and its close. */
+/** The items of the parenthesised list that starts at `open`. */
 const listAt = (tokens: readonly Token[], open: number): readonly (readonly Token[])[] =>
-  listOf(tokens.slice(open + 1, behind(tokens, open) - 1));
+  listOf(tokens.slice(open + 1, afterClose(tokens, open) - 1));
 
-/** Words behind which a SELECT has more results, or has none any longer. */
+/** Keywords that add further rows to a SELECT. */
 const compounds = new Set(['UNION', 'EXCEPT', 'INTERSECT', 'VALUES']);
 
 type Row = readonly (readonly Token[])[];
 
-/** The rows that are inserted, as far as the text says; undefined when it does not. */
+/** The expressions of each inserted row; undefined if the tokens do not determine them. */
 const rowsFrom = (
   text: string,
   tokens: readonly Token[],
@@ -62,7 +62,7 @@ const rowsFrom = (
       const word = keywordOf(text, tokens[at]);
       if (compounds.has(word)) return undefined;
       if (word === 'FROM' && end < 0) end = at;
-      at = tokens[at]?.kind === 'open' ? behind(tokens, at) : at + 1;
+      at = tokens[at]?.kind === 'open' ? afterClose(tokens, at) : at + 1;
     }
     return [listOf(tokens.slice(from + 1, end < 0 ? at : end))];
   }
@@ -71,7 +71,7 @@ const rowsFrom = (
   let at = from;
   while (at === from || tokens[at]?.kind === 'comma') {
     rows.push(listAt(tokens, at + 1));
-    at = behind(tokens, at + 1);
+    at = afterClose(tokens, at + 1);
   }
   return compounds.has(keywordOf(text, tokens[at])) ? undefined : rows;
 };
@@ -82,17 +82,16 @@ const unreadable: Refusal = {
 };
 
 const tooHigh: Refusal = {
-  reason: `crisismerge goes up to ${crisisMergeMax}, pgsz to ${indexPageBytesMax}`,
-  hint: 'give a smaller number, in the text',
+  reason: `crisismerge is limited to ${crisisMergeMax}, pgsz to ${indexPageBytesMax}`,
+  hint: 'use a smaller number, written as a literal',
 };
 
 const twoSpellings: Refusal = {
-  reason:
-    'a setting of a full-text index in capitals would be kept beside the one in small letters',
-  hint: 'write its name in small letters',
+  reason: 'an FTS5 setting in upper case would be stored separately from the one in lower case',
+  hint: 'write its name in lower case',
 };
 
-/** What the text commands; `value` is NaN where that is no plain number. */
+/** An FTS5 command. `value` is NaN unless it is a numeric literal. */
 interface IndexCommand {
   readonly name: string;
   readonly value: number;
@@ -124,7 +123,7 @@ const commandsAt = (
   if (command < 0 || !columns.includes('rank') || !isIndex(index)) return [];
   if (new Set(columns).size < columns.length) return undefined;
   const rank = columns.indexOf('rank');
-  const rows = rowsFrom(text, tokens, behind(tokens, open));
+  const rows = rowsFrom(text, tokens, afterClose(tokens, open));
   const found = rows?.flatMap((row) => {
     const [name, ...more] = row[command] ?? [];
     // `*` stands for any number of results.
@@ -146,7 +145,7 @@ const isTooHigh = ({ name, value }: IndexCommand): boolean =>
 /** All others are settings. */
 const actions = /^(?:delete|delete-all|rebuild|optimize|merge|integrity-check|flush)$/;
 
-/** Of two spellings a writer has the last that was set, and one that starts the last by order. */
+/** With two spellings, a running writer uses the one set last, a restarted one the last sorted. */
 const refusalOf = (command: IndexCommand): Refusal | undefined => {
   if (isTooHigh(command)) return tooHigh;
   return command.hasCapitals && !actions.test(command.name) ? twoSpellings : undefined;

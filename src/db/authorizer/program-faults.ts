@@ -1,6 +1,5 @@
-// Faults of SQLite where triggers or foreign keys change a table while a statement is at one of its
-// rows. Its cursor keeps the result of an old search and puts the next row in the wrong place, so
-// that the table's own tree is damaged on all replicas; or an index is left with a stale entry.
+// Inspects bytecode for three patterns with which SQLite would corrupt a table or make replicas
+// differ: stale cursors, FTS5 cursor ids, and REPLACE on a computed partial index.
 import { type Instruction, programsOf } from '#db/sqlite/explain.ts';
 import { generatedColumnsOf } from '#sql/generated-columns.ts';
 import { rowidNames } from '#sql/names.ts';
@@ -9,7 +8,7 @@ import { keywordOf, nameOf, type Token, tokensOf } from '#sql/tokenizer.ts';
 
 type Program = readonly Instruction[];
 
-/** Flags of SQLite's: OPFLAG_ISUPDATE, OPFLAG_USESEEKRESULT, and OPFLAG_ISNOOP for a hook. */
+/** OPFLAG_ISUPDATE, OPFLAG_USESEEKRESULT and OPFLAG_ISNOOP. */
 const [isUpdate, usesSeek, noChange] = [0x04, 0x10, 0x40];
 
 const deletes = ({ opcode, p2 }: Instruction): boolean =>
@@ -21,7 +20,7 @@ const inserts =
 
 type Test = (one: Instruction, at: number) => boolean;
 
-/** Tables with a cursor for which each of these holds somewhere. */
+/** Root pages of the tables that have a write cursor matching all tests. */
 const tablesWith = (program: Program, ...tests: readonly Test[]): readonly number[] => {
   const cursors = tests.map((test) => new Set(program.filter(test).map(({ p1 }) => p1)));
   return program.flatMap(({ opcode, p1, p2 }) =>
@@ -29,9 +28,9 @@ const tablesWith = (program: Program, ...tests: readonly Test[]): readonly numbe
   );
 };
 
-const numbers = ({ opcode }: Instruction): boolean => opcode === 'NewRowid';
+const allocatesRowid = ({ opcode }: Instruction): boolean => opcode === 'NewRowid';
 
-/** A write behind a REPLACE by the same cursor, with what foreign keys do between the two. */
+/** Matches a write that follows a REPLACE's delete and a foreign key action, on one cursor. */
 const actsBefore = (writes: (one: Instruction) => boolean): Test => {
   const deletedAt = new Map<number, number>();
   let calledAt = -1;
@@ -42,11 +41,11 @@ const actsBefore = (writes: (one: Instruction) => boolean): Test => {
   };
 };
 
-/** OPFLAG_NCHANGE: this index is a table without rowids. */
+/** OPFLAG_NCHANGE on an index means that it is a WITHOUT ROWID table. */
 const insertsKeyed = ({ opcode, p5 = 0 }: Instruction): boolean =>
   opcode === 'IdxInsert' && (p5 & 0x01) !== 0;
 
-/** No flag tells an UPDATE of such a table: it looks for its row again behind the last call. */
+/** No flag marks an UPDATE of such a table, but it seeks its row again after a subprogram. */
 const updatesKeyed = (): ((one: Instruction) => boolean) => {
   const sought = new Set<number>();
   return (one) => {
@@ -57,9 +56,9 @@ const updatesKeyed = (): ((one: Instruction) => boolean) => {
 };
 
 interface Fault extends Refusal {
-  /** Tables that a program is at in such a way; `at` 0 is the statement's own. */
+  /** Root pages on which the program's cursor could go stale. `at` is 0 for the main program. */
   readonly exposes: (program: Program, at: number) => readonly number[];
-  /** Those to which another program does what harms then. */
+  /** Root pages that a subprogram changes in a way that invalidates such a cursor. */
   readonly harms: (program: Program) => readonly number[];
 }
 
@@ -71,7 +70,7 @@ const faults: readonly Fault[] = [
     exposes: (program) =>
       tablesWith(
         program,
-        numbers,
+        allocatesRowid,
         ({ opcode }, at) => opcode === 'NotExists' && program[at - 1]?.opcode === 'Program',
       ),
     harms: (program) => [
@@ -84,13 +83,13 @@ const faults: readonly Fault[] = [
       'a trigger replaces rows whose foreign keys may write to the same table: SQLite would damage it',
     hint: 'have the trigger DELETE, then INSERT',
     exposes: (program, at) =>
-      at === 0 ? [] : tablesWith(program, numbers, actsBefore(inserts(usesSeek))),
+      at === 0 ? [] : tablesWith(program, allocatesRowid, actsBefore(inserts(usesSeek))),
     harms: (program) => tablesWith(program, inserts(0)),
   },
   {
     reason:
-      'an UPDATE replaces rows whose foreign keys may update the same table: SQLite would spoil its indexes',
-    hint: 'DELETE the row that is in the way, then UPDATE',
+      'an UPDATE replaces rows whose foreign keys may update the same table: SQLite would corrupt its indexes',
+    hint: 'DELETE the conflicting row, then UPDATE',
     exposes: (program) => [
       ...tablesWith(program, actsBefore(inserts(isUpdate))),
       ...tablesWith(program, actsBefore(updatesKeyed())),
@@ -102,7 +101,11 @@ const faults: readonly Fault[] = [
   },
 ];
 
-/** Why a statement with this program may not run. */
+/**
+ * Refuses a program in which triggers or foreign key actions change a table under an open cursor.
+ * SQLite would reuse an old seek result and misplace the next row, or leave a stale index entry, on
+ * every replica.
+ */
 export const refuseStaleCursor = (code: Program): Refusal | undefined => {
   const programs = programsOf(code);
   if (programs.length < 2) return undefined;
@@ -117,21 +120,21 @@ export const refuseStaleCursor = (code: Program): Refusal | undefined => {
   return fault && { reason: fault.reason, hint: fault.hint };
 };
 
-// The hidden column that a full-text index has under its own name holds the number of a cursor,
-// counted since the connection was opened. It is there for bm25() and its kin, and for them alone.
+// The hidden column named after an FTS5 table holds a cursor id, counted since the connection was
+// opened. A write may only pass it to auxiliary functions such as bm25().
 
 const auxiliary = /^(?:bm25|highlight|snippet|fts5_get_locale)\(/;
 
-/** OPFLAG_NOCHNG: an UPDATE hands the value back as it is. */
+/** OPFLAG_NOCHNG: an UPDATE passes the value back unchanged. */
 const unchanged = 1;
 
 /**
- * Whether a program uses such a number in another way, or gives these functions something else.
- * Under `MATCH '*reads'` the column holds another count, which they take for a cursor as well: so
- * there must be no other one that it could name.
+ * Whether a program uses a cursor id elsewhere, or passes another value to an auxiliary function.
+ * Under `MATCH '*reads'` the column holds a count that is also read as a cursor id, so no second
+ * cursor may be open.
  *
- * @param hidden the place of that column, by the address of each index
- * @param isFetched an index runs it, with a cursor of its own open
+ * @param hidden index of the hidden column, by virtual table address
+ * @param isFetched the program is the content query of an index, whose own cursor is open
  */
 export const usesCursorNumbers = (
   code: readonly Instruction[],
@@ -153,27 +156,26 @@ export const usesCursorNumbers = (
   return registers.size > 0;
 };
 
-// SQLite has several faults by which an expression is one thing while a row is written and another
-// once it is stored. Where that is the condition of a partial index, an entry outlives its row and
-// nothing fails. A REPLACE that meets it puts its row in the wrong place: the table's own tree is
-// damaged on all replicas. So none may rely on such a condition, whatever fault is yet to be found.
+// Several SQLite bugs give an expression one value while a row is written and another once it is
+// stored. In the WHERE clause of a partial index, this silently leaves a stale entry. A REPLACE
+// that finds the entry corrupts the table, so REPLACE may not rely on any computed condition.
 
 const joining = new Set(['WHERE', 'AND', 'OR', 'NOT', 'IS', 'ISNULL', 'NOTNULL', 'BETWEEN']);
 const computing = new Set(['CAST', 'CASE', 'LIKE', 'GLOB', 'MATCH', 'REGEXP']);
 
-/** `j` joins or compares, `n` names, `v` is a value, `i` is IN; `x` may compute. */
-const letterOf = (sql: string, token: Token, unsteady: ReadonlySet<string>): string => {
+/** Token classes: `j` logic or comparison, `n` name, `v` literal, `i` IN, `x` computation. */
+const letterOf = (sql: string, token: Token, unstable: ReadonlySet<string>): string => {
   const [raw, word] = [sql.slice(token.start, token.end), keywordOf(sql, token)];
   if (joining.has(word) || /^[<>=!]+$/.test(raw.replace(/<<|>>/, 'x'))) return 'j';
   if (word === 'IN') return 'i';
   if (/^[(),.-]$/.test(raw)) return raw;
   if (token.kind === 'word' || token.kind === 'name') {
-    return computing.has(word) || unsteady.has(nameOf(sql, token)) ? 'x' : 'n';
+    return computing.has(word) || unstable.has(nameOf(sql, token)) ? 'x' : 'n';
   }
   return ['string', 'number', 'blob'].includes(token.kind) ? 'v' : 'x';
 };
 
-/** All but comparisons of stored columns and values: calls, operators, a column in a list. */
+/** Matches anything beyond comparing stored columns and literals. */
 const computed = /x|n\(|\.v|[^j(,]-|-[^v]|i(?!\([-v,]*\))/;
 
 const hasComputedCondition = (sql: string, tableSql: string): boolean => {
@@ -181,15 +183,15 @@ const hasComputedCondition = (sql: string, tableSql: string): boolean => {
   const where = tokens.findIndex((token) => keywordOf(sql, token) === 'WHERE');
   if (where < 0) return false;
   // A column that is added may take a name of the rowid.
-  const unsteady = new Set([
+  const unstable = new Set([
     ...rowidNames,
     ...generatedColumnsOf(tableSql).map(({ name }) => name),
   ]);
-  const letters = tokens.slice(where).map((token) => letterOf(sql, token, unsteady));
+  const letters = tokens.slice(where).map((token) => letterOf(sql, token, unstable));
   return computed.test(letters.join(''));
 };
 
-/** Of the rows of `partialText`, the root pages of those whose condition computes anything. */
+/** Given rows of `root`, `sql` and `tableSql`, the root pages of indexes with a computed WHERE. */
 export const computedAmong = (
   rows: readonly Readonly<Record<string, unknown>>[],
 ): ReadonlySet<number> =>
@@ -199,7 +201,7 @@ export const computedAmong = (
       .map(({ root }) => Number(root)),
   );
 
-/** At a conflict a row is deleted, and none is stored as by an upsert; lists of IN are filled. */
+/** Whether a conflict on one of `roots` deletes a row without storing one, unlike an upsert. */
 const replacesBy = (program: readonly Instruction[], roots: ReadonlySet<number>): boolean => {
   const opened = program.filter(({ opcode }) => opcode === 'OpenWrite');
   const stored = new Set(opened.map(({ p1 }) => p1));
@@ -213,7 +215,7 @@ const replacesBy = (program: readonly Instruction[], roots: ReadonlySet<number>)
   });
 };
 
-/** Why a statement with this program may not run beside the indexes with these root pages. */
+/** Refuses a program that resolves conflicts on the indexes in `roots` by REPLACE. */
 export const refuseComputedReplace = (
   code: readonly Instruction[],
   roots: ReadonlySet<number>,

@@ -1,10 +1,9 @@
-// Tries a schema statement on the schema-only database and judges the schema that comes of it: it
-// must open again, and pass in a snapshot or a backup, where each object is judged by the text that
-// it has by then.
+// Runs DDL on the schema-only database and validates the resulting schema. It must open again, and
+// its stored SQL must still be accepted when a snapshot or a backup is checked.
 import { hasRowids, isVirtual, type SchemaObject } from '#db/sqlite/schema-objects.ts';
 import { statementBytesMax } from '#limits.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
-import { refuseBuiltins, refuseUnsteady } from '#sql/generated-columns.ts';
+import { refuseBuiltins, refuseUnstableColumns } from '#sql/generated-columns.ts';
 import { folded, quoted, rowidNames } from '#sql/names.ts';
 import {
   argumentsOf,
@@ -19,16 +18,13 @@ import type { Refusal } from '#sql/statement-class.ts';
 import { type ParsedStatement, parseText, recordedError } from '#sql/statement-text.ts';
 import { keywordOf, nameOf, type Token } from '#sql/tokenizer.ts';
 import { fts4ArgumentsOf, virtualTableFrom } from '#sql/virtual-tables.ts';
-import { refuseJsonMarks, refuseWideDefault } from './column-faults.ts';
+import { refuseJsonSubtype, refuseWideDefault } from './column-faults.ts';
 import { refuseIndexSettings } from './index-commands.ts';
 import type { SchemaChange } from './request-state.ts';
 import { SchemaDb } from './schema-database.ts';
 import { reachOf } from './table-access.ts';
 
-/**
- * Where statements are from: a `request`, a `file` that is loaded, or an `snapshot` of what the
- * cluster has already.
- */
+/** The source of statements: a client request, a loaded file, or a snapshot from the cluster. */
 export type Origin = 'request' | 'file' | 'snapshot';
 
 const firstOf = <Item>(items: Iterable<Item>, refuse: (item: Item) => Refusal | undefined) => {
@@ -43,34 +39,34 @@ const strayReference = (table: string | undefined): Refusal | undefined =>
   table === undefined
     ? undefined
     : {
-        reason: `a foreign key would refer to ${table}, which is no table of users`,
+        reason: `a foreign key would refer to ${table}, which is not a user table`,
         hint: 'refer to an ordinary table',
       };
 
-const namesBehind = ({ text, tokens }: ParsedStatement, keyword: string): readonly string[] =>
+const namesAfter = ({ text, tokens }: ParsedStatement, keyword: string): readonly string[] =>
   tokens
     .filter((_token, at) => keywordOf(text, tokens[at - 1]) === keyword)
     .map((token) => nameOf(text, token));
 
-/** A unique one would fail by how a virtual table cuts its rows into pieces. */
+/** A unique index on a shadow table could fail on some nodes only. */
 const refuseShadowIndex = (schemaDb: SchemaDb, parsed: ParsedStatement): Refusal | undefined => {
-  const table = namesBehind(parsed, 'INDEX').length > 0 ? namesBehind(parsed, 'ON')[0] : undefined;
-  if (table === undefined || !schemaDb.isKept(table)) return undefined;
+  const table = namesAfter(parsed, 'INDEX').length > 0 ? namesAfter(parsed, 'ON')[0] : undefined;
+  if (table === undefined || !schemaDb.isSystemTable(table)) return undefined;
   return { reason: `${table} belongs to a virtual table`, hint: 'index an ordinary table' };
 };
 
-/** SQLite takes it in a branch that is never run, and VACUUM then fails or changes rowids. */
+/** SQLite accepts RAISE in a dead branch, and VACUUM then fails or changes rowids. */
 const refuseRaise = (parsed: ParsedStatement): Refusal | undefined => {
   const { text, tokens } = parsed;
   const raises = tokens.some(
     (token, at) => keywordOf(text, token) === 'RAISE' && tokens[at + 1]?.kind === 'open',
   );
   if (!raises || createdKind(parsed) === 'TRIGGER') return undefined;
-  return { reason: 'RAISE is for triggers', hint: 'leave it out' };
+  return { reason: 'RAISE is only allowed in triggers', hint: 'leave it out' };
 };
 
-/** What CREATE TABLE AS stores is judged as what INSERT does; its names are stored too. */
-const refuseFill = (schemaDb: SchemaDb, select: string): Refusal | undefined =>
+/** Authorizes the query of CREATE TABLE AS like that of an INSERT, and checks its column names. */
+const refuseTableQuery = (schemaDb: SchemaDb, select: string): Refusal | undefined =>
   firstOf(parseText(select).statements, (parsed) => {
     const { prepared } = reachOf(schemaDb, { ...parsed, access: 'write' });
     if (prepared.kind === 'refused') return prepared.refusal;
@@ -83,16 +79,16 @@ const refuseFill = (schemaDb: SchemaDb, select: string): Refusal | undefined =>
     return { reason, hint: 'give each column a name of its own with AS, without a colon' };
   });
 
-/** ALTER TABLE takes what CREATE TABLE would not, such as a misspelt name in double quotes. */
-const refuseRemaking = ({ sql }: SchemaObject): Refusal | undefined => {
-  // With room to spare: where a program is too long depends on the allocator, by a factor of two.
+/** ALTER TABLE accepts SQL that CREATE TABLE rejects, such as a misspelt double-quoted name. */
+const refuseUnrecreatable = ({ sql }: SchemaObject): Refusal | undefined => {
+  // Leave a margin: the effective limit varies with the allocator, by a factor of two.
   const empty = new SchemaDb([], { instructionsMax: 250_000 });
   const reason = empty.execute(sql);
   empty.close();
-  return reason ? { reason, hint: 'the table could not be made again from its text' } : undefined;
+  return reason ? { reason, hint: 'the table could not be recreated from its SQL' } : undefined;
 };
 
-/** Of a table that is new, or has another text now. */
+/** Checks a new or altered table. */
 const refuseTable = (schemaDb: SchemaDb, table: SchemaObject): Refusal | undefined => {
   const prepared = schemaDb.prepare(`SELECT * FROM ${quoted(table.name)}`, () => undefined);
   if (prepared.kind === 'error') {
@@ -101,10 +97,10 @@ const refuseTable = (schemaDb: SchemaDb, table: SchemaObject): Refusal | undefin
   }
   const columns = prepared.kind === 'prepared' ? prepared.columns.map(folded) : [];
   if (!hasRowids(table) || !rowidNames.every((name) => columns.includes(name))) return undefined;
-  return { reason: 'columns would have all names of the rowid', hint: 'rename one of them' };
+  return { reason: 'columns would hide all names of the rowid', hint: 'rename one of them' };
 };
 
-/** Of any object that is new, or has another text now. */
+/** Checks any new or altered object. */
 const refuseObject = (schemaDb: SchemaDb, object: SchemaObject): Refusal | undefined => {
   if (Buffer.byteLength(object.sql) > statementBytesMax) {
     const reason = `a text in the schema would have more than ${statementBytesMax} bytes`;
@@ -116,12 +112,12 @@ const refuseObject = (schemaDb: SchemaDb, object: SchemaObject): Refusal | undef
       (parsed) => parsed.refusal ?? refuseSchemaText(parsed),
     ) ??
     (object.type === 'table'
-      ? (refuseTable(schemaDb, object) ?? refuseRemaking(object))
+      ? (refuseTable(schemaDb, object) ?? refuseUnrecreatable(object))
       : undefined)
   );
 };
 
-/** Of a name that has come to stand for a virtual table: others may have used it before. */
+/** Checks a new or renamed virtual table against existing objects that use its names. */
 const refuseVirtual = (
   schemaDb: SchemaDb,
   name: string,
@@ -138,7 +134,10 @@ const refuseVirtual = (
     return { reason, hint: 'give one of them another name' };
   }
   if (virtual.module === 'fts5' && near.length < virtual.made.length) {
-    return { reason: 'SQLite would leave a table of this index behind', hint: 'make it again' };
+    return {
+      reason: 'SQLite would leave a table of this index behind',
+      hint: 'drop and recreate the index',
+    };
   }
   const triggers = objects.filter(({ type }) => type === 'trigger');
   return (
@@ -166,13 +165,10 @@ const refuseTemporary = (schemaDb: SchemaDb, object: SchemaObject): Refusal | un
   return { reason, hint: 'use another name' };
 };
 
-/** Other statements add their own text to the schema and nothing else: no need to compare. */
+/** Other statements only add their own SQL to the schema, so they need no comparison. */
 const mayDoMore = /\b(?:alter|virtual|_rowid_)\b/i;
 
-/**
- * Applies a statement to the schema-only database; the verdict where it fails or is refused, else
- * undefined.
- */
+/** Applies DDL to the schema-only database. Returns a result only if it fails or is refused. */
 export const trySchema = (
   schemaDb: SchemaDb,
   parsed: ParsedStatement,
@@ -183,11 +179,13 @@ export const trySchema = (
   const early =
     refuseSchemaText(parsed) ??
     (origin === 'request'
-      ? (refuseUnsteady(parsed) ?? refuseWideDefault(parsed) ?? refuseJsonMarks(schemaDb, parsed))
+      ? (refuseUnstableColumns(parsed) ??
+        refuseWideDefault(parsed) ??
+        refuseJsonSubtype(schemaDb, parsed))
       : undefined) ??
     refuseBuiltins(parsed, (name) => schemaDb.textOfTable(name)) ??
     (origin === 'snapshot' ? undefined : refuseVirtualText(parsed, origin === 'request')) ??
-    (selected && refuseFill(schemaDb, selected.select));
+    (selected && refuseTableQuery(schemaDb, selected.select));
   if (early !== undefined) return refused(early);
   const compares = origin === 'request' && (selected !== undefined || mayDoMore.test(parsed.text));
   const before = compares ? new Set(schemaDb.objects().map(({ sql }) => sql)) : undefined;
@@ -199,15 +197,13 @@ export const trySchema = (
     refuseHiding(parsed, (name) => schemaDb.has(name)) ??
     refuseTruthColumn(parsed) ??
     refuseRaise(parsed) ??
-    strayReference(namesBehind(parsed, 'REFERENCES').find(schemaDb.isKept)) ??
+    strayReference(namesAfter(parsed, 'REFERENCES').find(schemaDb.isSystemTable)) ??
     refuseShadowIndex(schemaDb, parsed) ??
     (before && refuseChanged(schemaDb, before));
   return later && refused(later);
 };
 
-// What CREATE VIRTUAL TABLE may not say, although SQLite's modules take it.
-
-/** A constraint in a column's place only misleads: a file that has one still loads. */
+/** A constraint in place of a column is harmless, so it is accepted in loaded files. */
 const namesColumn = (text: string, [first, second]: readonly Token[], isNew: boolean): boolean => {
   if (first === undefined) return true;
   const isAuxiliary = text.slice(first.start, first.end) === '+' && second?.start === first.end;
@@ -216,8 +212,8 @@ const namesColumn = (text: string, [first, second]: readonly Token[], isNew: boo
 };
 
 /**
- * An R-tree pastes the first token of each argument into a CREATE TABLE and trusts that each has
- * become a column. Behind `+--` the others are a comment, and an INSERT ends the process.
+ * An R-tree pastes the first token of each argument into a CREATE TABLE and assumes that each
+ * becomes a column. `+--` comments out the rest, and an INSERT then crashes the process.
  */
 const refuseOddColumns = (
   { text, tokens }: ParsedStatement,
@@ -227,8 +223,8 @@ const refuseOddColumns = (
   if (open < 0 || argumentsOf(tokens, open).every((one) => namesColumn(text, one, isNew)))
     return undefined;
   return {
-    reason: 'an argument of this R-tree is no column',
-    hint: 'begin each with a name, or with + and directly behind it a name',
+    reason: 'an argument of this R-tree is not a column',
+    hint: 'begin each with a name, or with + directly followed by a name',
   };
 };
 
@@ -245,7 +241,7 @@ const refuseFts4Options = ({ text, tokens }: ParsedStatement): Refusal | undefin
 };
 
 /** Why a virtual table may not be created. `isNew` is false for one in a loaded file. */
-export const refuseVirtualText = (parsed: ParsedStatement, isNew: boolean): Refusal | undefined => {
+const refuseVirtualText = (parsed: ParsedStatement, isNew: boolean): Refusal | undefined => {
   const made = parsed.verb === 'CREATE' ? virtualTableFrom('', parsed.text) : undefined;
   if (made === undefined) return undefined;
   if (made.module === 'fts4') return refuseFts4Options(parsed);
@@ -254,8 +250,6 @@ export const refuseVirtualText = (parsed: ParsedStatement, isNew: boolean): Refu
   const reason = 'with locale and contentless_unindexed, SQLite reports every row as corrupt';
   return { reason, hint: 'remove locale' };
 };
-
-// Authorization results that let nothing run.
 
 export const refused = ({
   reason,

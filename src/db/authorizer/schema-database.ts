@@ -34,7 +34,7 @@ export interface Report {
 }
 
 /** Decides on one report; undefined allows it. */
-type RequestAuthorizer = (report: Report) => Refusal | undefined;
+type AuthorizerCallback = (report: Report) => Refusal | undefined;
 
 export type Preparation =
   | {
@@ -67,7 +67,7 @@ export class SchemaDb {
   #database: DatabaseSync;
   #changes: SchemaChange[] = [];
   #settings: Settings = {};
-  #authorizer: RequestAuthorizer | undefined;
+  #authorizer: AuthorizerCallback | undefined;
   #refusal: Refusal | undefined;
   /** Caches, cleared when the schema changes. */
   #computed: ReadonlySet<number> | undefined;
@@ -130,8 +130,8 @@ export class SchemaDb {
     this.#settings = settings;
   }
 
-  /** Prepares a statement and shows each report to `judge`. */
-  prepare(text: string, authorizer: RequestAuthorizer): Preparation {
+  /** Prepares a statement and passes each report to `authorizer`. */
+  prepare(text: string, authorizer: AuthorizerCallback): Preparation {
     this.virtualTables();
     this.#authorizer = authorizer;
     this.#refusal = undefined;
@@ -214,7 +214,7 @@ export class SchemaDb {
 
   /** Parent tables of foreign keys that only SQLite or a virtual table writes to. */
   strayReferences(): readonly string[] {
-    return this.#column(parentsQuery).filter(this.isKept);
+    return this.#column(parentsQuery).filter(this.isSystemTable);
   }
 
   /** Root pages of the partial UNIQUE indexes whose WHERE clause computes a value. */
@@ -224,7 +224,7 @@ export class SchemaDb {
   }
 
   /** Whether a table (lower case) belongs to SQLite or to a virtual table. */
-  readonly isKept = (name: string): boolean =>
+  readonly isSystemTable = (name: string): boolean =>
     name.startsWith('sqlite_') || this.shadowTables().has(name);
 
   /** Whether a table (lower case) is an FTS5 index. */

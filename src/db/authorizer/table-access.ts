@@ -1,6 +1,6 @@
-// All that a statement reaches on a schema-only database. The authorizer says nothing of what a
-// full-text index with `content=` fetches as it runs: a table, another index, or a view with
-// anything in it.
+// Finds every table that a statement accesses. SQLite's authorizer callback omits the external
+// content of full-text indexes, tables joined only by USING or NATURAL, and the source of `INSERT
+// INTO a SELECT * FROM b`. Those are found from the schema and the bytecode.
 
 import { constants } from 'node:sqlite';
 import type { Instruction } from '#db/sqlite/explain.ts';
@@ -12,11 +12,11 @@ import { Reach } from './action-rules.ts';
 import { refuseComputedReplace, refuseStaleCursor, usesCursorNumbers } from './program-faults.ts';
 import type { Preparation, SchemaDb } from './schema-database.ts';
 
-/** A statement on a schema-only database. */
+/** The result of preparing a statement on the schema-only database. */
 export interface Reached {
   readonly prepared: Preparation;
   readonly reach: Reach;
-  /** What its full-text indexes show, views taken apart. */
+  /** The content tables of its full-text indexes, with views expanded. */
   readonly contents: readonly string[];
 }
 
@@ -34,7 +34,7 @@ const prepare = (
 
 const readBy = ({ reads, bare }: Reach): readonly string[] => [...reads, ...bare];
 
-/** Columns are fetched by name, so also the one of another index that `*` does not show. */
+/** Content is fetched by column name, which can select another index's hidden column. */
 const fetchesHidden = (schemaDb: SchemaDb, index: string, content: string): boolean => {
   if (!schemaDb.isFullText(content)) return false;
   if (schemaDb.virtualTables().get(index)?.contentRowid === content) return true;
@@ -42,7 +42,7 @@ const fetchesHidden = (schemaDb: SchemaDb, index: string, content: string): bool
   return all.kind !== 'prepared' || all.columns.map(folded).includes(content);
 };
 
-/** The queries that indexes among `tables` run, and those within them, judged as `access`. */
+/** Authorizes, as `access`, the content queries of the indexes in `tables`, recursively. */
 const queriesOf = (
   schemaDb: SchemaDb,
   tables: readonly string[],
@@ -56,7 +56,7 @@ const queriesOf = (
     const hidden = fetchesHidden(schemaDb, table, content) ? `, ${quoted(content)}` : '';
     for (const parsed of parseText(`SELECT *${hidden} FROM ${quoted(content)}`).statements) {
       const { prepared, reach } = prepare(schemaDb, { ...parsed, access }, true);
-      // The index answers what it can without.
+      // An index remains partly usable without its content table.
       if (prepared.kind === 'error' && prepared.message === `no such table: ${content}`) continue;
       reach.reads.add(content);
       queries.push({ prepared, reach });
@@ -66,7 +66,7 @@ const queriesOf = (
   return queries;
 };
 
-/** Prepares a statement. */
+/** Prepares and authorizes a statement, and collects the tables that it accesses. */
 export const reachOf = (schemaDb: SchemaDb, parsed: ParsedStatement): Reached => {
   const { prepared, reach } = prepare(schemaDb, parsed, false);
   if (prepared.kind !== 'prepared' || schemaDb.virtualTables().size === 0) {
@@ -76,31 +76,27 @@ export const reachOf = (schemaDb: SchemaDb, parsed: ParsedStatement): Reached =>
   const tables = [...readBy(reach), ...reach.changes];
   const run = queriesOf(schemaDb, tables, parsed.access === 'read' ? 'read' : 'write');
   return {
-    // What fails on the schema-only database may run on the database, and has not been seen to its
-    // end.
+    // A content query that fails here is not fully authorized, yet might run on the real database.
     prepared: run.find((query) => query.prepared.kind !== 'prepared')?.prepared ?? prepared,
     reach,
     contents: shown.flatMap((query) => readBy(query.reach)),
   };
 };
 
-// What a statement reads by its program. The authorizer does not report a table of which only
-// USING or NATURAL take columns, nor one that `INSERT INTO a SELECT * FROM b` copies as it is.
-
 const schemaRoot = 1;
 const tableFunction = /^(?:pragma_|jsonb?_(?:each|tree)$)/;
 
 const unknownTable: Refusal = {
-  reason: 'it reads a virtual table that is not open to statements',
+  reason: 'it reads a virtual table that is not accessible',
   hint: 'read another table',
 };
 
 const cursorNumber: Refusal = {
   reason: 'the column that has the name of its full-text index may differ between nodes',
-  hint: 'use it for MATCH, and as the first argument of bm25, highlight and snippet where no index is opened a second time, not by a trigger either; or use rank',
+  hint: 'use it only with MATCH, or as the first argument of bm25, highlight or snippet if the statement and its triggers open just one index cursor; or use rank',
 };
 
-/** It comes behind those that `*` shows. */
+/** The index of each FTS5 table's hidden column, which follows the visible ones. */
 const hiddenColumns = (schemaDb: SchemaDb, virtual: ReadonlyMap<string, string>) => {
   const places = new Map<string, number>();
   for (const [address, name] of virtual) {
@@ -123,7 +119,7 @@ const storedIn = (schemaDb: SchemaDb, code: readonly Instruction[]): readonly st
 const addressesIn = (code: readonly Instruction[]): readonly string[] =>
   code.filter(({ opcode }) => opcode === 'VOpen').map(({ p4 }) => p4);
 
-/** Names by address, which is all that a program has. Undefined: one has no name we know. */
+/** Maps the virtual table addresses in bytecode to names. Undefined if one is unknown. */
 const virtualIn = (
   schemaDb: SchemaDb,
   code: readonly Instruction[],
@@ -143,7 +139,7 @@ const virtualIn = (
   return unknown.size === 0 ? found : undefined;
 };
 
-/** Of a change of the schema only the triggers that it fires: the rest is SQLite's own work. */
+/** The bytecode to check. For DDL that is only the triggers; the rest is SQLite's own work. */
 const codeOf = (schemaDb: SchemaDb, parsed: ParsedStatement): readonly Instruction[] => {
   const at = nameOf(parsed.text, parsed.tokens[1]) === 'query' ? 3 : 1;
   const [inner = parsed] = parsed.explained
@@ -161,8 +157,8 @@ const refuseFaults = (schemaDb: SchemaDb, parsed: ParsedStatement, code: readonl
     : (refuseStaleCursor(code) ?? refuseComputedReplace(code, schemaDb.computedIndexes()));
 
 /**
- * Whether a statement without triggers may meet one of these faults. Actions of foreign keys are no
- * triggers to the authorizer, and may change the row of an UPDATE.
+ * Whether a statement without triggers needs the checks of program-faults.ts. Foreign key actions
+ * are not reported as triggers, but can change the row that is being updated.
  */
 const mayReplace = (
   schemaDb: SchemaDb,
@@ -207,7 +203,7 @@ const refuseTemporaryTriggers = (
   };
 };
 
-/** Of its own text, and of the views and triggers that it runs. */
+/** All names in the statement and in the views and triggers that it runs. */
 const namesIn = (
   schemaDb: SchemaDb,
   { text, tokens }: ParsedStatement,
@@ -221,11 +217,11 @@ const namesIn = (
   ]);
 
 /**
- * Has `reach` judge what a statement that prepares opens besides all that was reported.
+ * Authorizes the tables that a statement's bytecode opens but SQLite did not report.
  *
- * @param isFetched it is the query by which a full-text index fetches its content
+ * @param isFetched the statement is the content query of a full-text index
  */
-export const authorizeOpened = (
+const authorizeOpened = (
   schemaDb: SchemaDb,
   parsed: ParsedStatement,
   reach: Reach,
@@ -255,7 +251,7 @@ export const authorizeOpened = (
   ) {
     return cursorNumber;
   }
-  // To change a row SQLite opens its table, and the counters of AUTOINCREMENT.
+  // A write opens its own table and sqlite_sequence. That does not count as reading them.
   const known = new Set(
     [
       ...(touchesSchema(parsed) ? [] : read),

@@ -1,6 +1,5 @@
-// Replaces, on the writer's connection, every SQL function whose result is not a function of its
-// arguments alone: time, random numbers, mathematics that differs by CPU. What cannot be replaced
-// is refused by the guard.
+// Replaces the writer's SQL functions whose results could differ between nodes: time, random
+// numbers and CPU-dependent mathematics. The authorizer refuses those that cannot be replaced.
 
 import { createCipheriv, hash } from 'node:crypto';
 import { type Engine, openEngine, type SqlValue, StatementError } from '#db/sqlite/connection.ts';
@@ -12,12 +11,12 @@ import {
   timeFunctions,
 } from './time-functions.ts';
 
-/** The functions of one connection: set before each entry and each statement. */
+/** Supplies the replaced functions with the current log entry and statement. */
 export interface DeterministicFunctions {
   startEntry(timeMs: number, seed: Uint8Array): void;
   /** `storesTimes`: it builds an index or alters a table, so 'now' is an error, as in SQLite. */
   startStatement(number: number, storesTimes?: boolean): void;
-  /** How often 'now' was asked for so far. */
+  /** How many times 'now' has been read. */
   clockReads(): number;
   close(): void;
 }
@@ -51,7 +50,7 @@ const randomFunctions = (source: RandomSource): readonly NamedFunction[] => [
   },
 ];
 
-/** Differs by what this connection did since it was opened. */
+/** Always fails, because the real result depends on the history of the connection. */
 const totalChanges: NamedFunction = {
   name: 'total_changes',
   parameters: 0,
@@ -63,9 +62,7 @@ const totalChanges: NamedFunction = {
   },
 };
 
-/**
- * Replaces the functions of `engine`; opens a side connection in memory and keeps it until `close`.
- */
+/** Replaces the functions of `engine`. Keeps an in-memory connection open until `close`. */
 export const defineDeterministicFunctions = (engine: Engine): DeterministicFunctions => {
   const side = openEngine(':memory:', { readonly: false, busyTimeoutMs: 0 });
   const clock: EntryClock = { timeMs: 0, reads: 0, isForbidden: false };
@@ -96,30 +93,30 @@ export const defineDeterministicFunctions = (engine: Engine): DeterministicFunct
   };
 };
 
-// random() and randomblob() while an entry is applied: a function of the entry's seed, the number
-// of the statement in its command and the number of the call in that statement, so that every
-// replica draws the same. Version 1 of the derivation, big-endian: block = SHA-256(seed, statement
-// u32, call u32); random() is its first 8 bytes; up to 32 random bytes are its first ones, more are
-// the stream of AES-256-CTR with the block as its key and a counter from 0. Changing it forks
-// history: it would need a new version of the command.
-
 const seedBytes = 16;
 const blockBytes = 32;
 const counterFromZero = Buffer.alloc(16);
 
-/** The source of one connection. */
-export class RandomSource {
+/**
+ * Derives random() and randomblob() from the entry's seed, identically on every replica.
+ *
+ * Each call computes block = SHA-256(seed, statement u32, call u32), big-endian. random() is its
+ * first 8 bytes. A blob of up to 32 bytes is a prefix of the block; a longer one is the AES-256-CTR
+ * key stream with the block as key and a counter from 0. Changing this derivation requires a new
+ * version of the command format.
+ */
+class RandomSource {
   readonly #input = Buffer.alloc(seedBytes + 8);
   #statement = 0;
   #call = 0;
 
-  /** Before an entry: 16 bytes. */
+  /** `seed` has 16 bytes. */
   startEntry(seed: Uint8Array): void {
     this.#input.set(seed.subarray(0, seedBytes));
     this.startStatement(0);
   }
 
-  /** Before each statement: its number in the command, from 0. */
+  /** `number` is the 0-based position of the statement in its command. */
   startStatement(number: number): void {
     this.#statement = number;
     this.#call = 0;
@@ -130,7 +127,6 @@ export class RandomSource {
     return this.#nextBlock().readBigInt64BE(0);
   }
 
-  /** That many bytes. */
   bytes(length: number): Buffer {
     const block = this.#nextBlock();
     if (length <= blockBytes) return block.subarray(0, length);

@@ -1,14 +1,13 @@
-// Mathematics that differs by CPU or C library: sines, logarithms, powers. Math's are V8's own
-// code, the same everywhere, but for pow. What SQLite computes exactly (sqrt, floor, mod) stays
-// SQLite's.
+// Replaces the math functions whose results vary by CPU or C library. V8 implements them portably,
+// except for pow (see power.ts). Exact functions such as sqrt and floor are not replaced.
 import type { Engine, SqlFunction, SqlValue } from '#db/sqlite/connection.ts';
 import { power } from './power.ts';
 import type { NamedFunction } from './time-functions.ts';
 
-/** Undefined is NULL. */
+/** Returns undefined for SQL NULL. */
 type Conversion = (value: SqlValue) => number | undefined;
 
-/** SQLite's own conversion to REAL: of text it need not be JavaScript's to the last bit. */
+/** Converts with SQLite, whose parsing may differ from JavaScript's in the last bit. */
 const castOn = (side: Engine): Conversion => {
   const cast = side.prepare('SELECT CAST(? AS REAL)');
   return (value) => {
@@ -17,10 +16,10 @@ const castOn = (side: Engine): Conversion => {
   };
 };
 
-/** Each digit matches in one way only, or a long text would take the square of its length. */
+/** Each digit can match in only one way, which avoids quadratic backtracking. */
 const numeral = /^[ \t\n\f\r\v]*[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?[ \t\n\f\r\v]*$/;
 
-/** A number as SQLite's mathematics takes it: text that is no numeral, BLOB and NULL are none. */
+/** Converts an argument as SQLite does: non-numeric text and BLOBs become NULL. */
 const numberOf =
   (cast: Conversion): Conversion =>
   (value) => {
@@ -31,7 +30,7 @@ const numberOf =
 
 type Unary = (x: number) => number;
 
-/** Logarithms of what is not positive are NULL. */
+/** The logarithm of a non-positive number is NULL. */
 const positive =
   (log: Unary): Unary =>
   (x) =>
@@ -57,14 +56,10 @@ const unary: Readonly<Record<string, Unary>> = {
 const logarithmToBase = (base: number, x: number): number =>
   base > 1 && x > 0 ? Math.log(x) / Math.log(base) : Number.NaN;
 
-/** Beyond this an exponent overflows within `power`; all that are so large give the same. */
+/** Larger exponents would overflow inside `power`, and give the same result as this one. */
 const exponentMax = 1e300;
 
-/**
- * All of them.
- *
- * @param side an open `:memory:` connection that nothing else uses
- */
+/** The replacements. `side` is a `:memory:` connection with SQLite's built-in functions. */
 export const mathFunctions = (side: Engine): readonly NamedFunction[] => {
   const log10 = positive(Math.log10);
   const log2 = positive(Math.log2);
@@ -95,7 +90,7 @@ export const mathFunctions = (side: Engine): readonly NamedFunction[] => {
     {
       name: 'log',
       parameters: 2,
-      // Of the second operand SQLite takes whatever number its conversion makes.
+      // SQLite casts the second argument even if it is not numeric.
       call: (left = null, right = null) => {
         const [base, x] = [number(left), cast(right)];
         return base === undefined || x === undefined ? null : logarithmToBase(base, x);

@@ -33,13 +33,12 @@ const add = ([aHigh, aLow]: Double2, [bHigh, bLow]: Double2): Double2 => {
   return twoSum(sum, rest + lowLow);
 };
 
-/** Where {@link polynomial} leaves the second half of its result. */
+/** The low part of the last result of {@link polynomial}. */
 const lowHalf = new Float64Array(1);
 
 /**
- * A polynomial at `x` by Horner's rule, each step `add(multiply(sum, x), term)` to the last bit.
- * The coefficients are highs and lows in turn, the last one that of x^0. Nearly all time goes here,
- * so nothing is made in it.
+ * Evaluates a polynomial by Horner's rule. Coefficients are (high, low) pairs, highest degree
+ * first. This is the hot loop, so `add(multiply(sum, x), term)` is inlined to avoid allocation.
  */
 const polynomial = (coefficients: Float64Array, [xHigh, xLow]: Double2): number => {
   const xBig = splitter * xHigh;
@@ -50,7 +49,7 @@ const polynomial = (coefficients: Float64Array, [xHigh, xLow]: Double2): number 
   for (let at = 0; at < coefficients.length; at += 2) {
     const termHigh = coefficients[at] ?? 0;
     const termLow = coefficients[at + 1] ?? 0;
-    // The product of sum and x, as twoProduct has it.
+    // multiply(sum, x)
     const product = high * xHigh;
     const big = splitter * high;
     const top = big - (big - high);
@@ -60,7 +59,7 @@ const polynomial = (coefficients: Float64Array, [xHigh, xLow]: Double2): number 
     const timesHigh = product + more;
     let part = timesHigh - product;
     const timesLow = product - (timesHigh - part) + (more - part);
-    // The term on top: four exact sums, as add has them.
+    // add(product, term)
     const sum = timesHigh + termHigh;
     part = sum - timesHigh;
     const sumRest = timesHigh - (sum - part) + (termHigh - part);
@@ -93,7 +92,7 @@ const divide = (a: Double2, b: Double2): Double2 => {
 };
 
 const ln2: Double2 = [Math.LN2, 2.3190468138462996e-17];
-/** The rest of ln 2 behind {@link ln2}. */
+/** The remainder of ln 2 after {@link ln2}. */
 const ln2Rest = 5.707708438416212e-34;
 
 const bits = new DataView(new ArrayBuffer(8));
@@ -142,13 +141,13 @@ const exponentialTerms = ((): Float64Array => {
   return Float64Array.from(terms.reverse().flat());
 })();
 
-/** e to a double-double that neither overflows nor vanishes. */
+/** e^value. The caller has ruled out overflow and underflow to zero. */
 const exponential = (value: Double2): number => {
   const k = Math.round(value[0] / ln2[0]);
   const rest = add(add(value, multiply(ln2, [-k, 0])), [-k * ln2Rest, 0]);
   const high = polynomial(exponentialTerms, rest);
   const sum: Double2 = [high, lowHalf[0] ?? 0];
-  // Two steps, because 2^1024 and the subnormal powers are no doubles of their own.
+  // Scale in two steps, because 2^k itself may not be a normal double.
   const half = Math.trunc(k / 2);
   if (k >= -1021) return (sum[0] + sum[1]) * powerOfTwo(half) * powerOfTwo(k - half);
   return scaledDown(sum, k);

@@ -11,7 +11,7 @@ import { argumentsOf, closeOf } from '#sql/schema-rules.ts';
 import { keywordOf, nameOf, type Token, tokensOf } from '#sql/tokenizer.ts';
 import { pureVariantOf, timeFunctionNames } from './time-functions.ts';
 
-export const timeGuardPrefix = '_stockade_times_';
+export const timeTriggerPrefix = '_stockade_times_';
 
 const possibleCall = new RegExp(`(?:${timeFunctionNames.join('|')})["'\`\\]\\s]*[(/-]`, 'i');
 
@@ -25,8 +25,8 @@ export const storesTime = ({
 }): boolean => checkOf(type, sql) !== undefined;
 
 /** The triggers that the schema needs, by name, with their SQL as SQLite stores it. */
-export const timeGuardsOf = (engine: Engine): ReadonlyMap<string, string> => {
-  const guards = new Map<string, string>();
+export const timeTriggersOf = (engine: Engine): ReadonlyMap<string, string> => {
+  const triggers = new Map<string, string>();
   for (const schema of ['main', 'temp']) {
     const rows = engine
       .prepare(
@@ -42,20 +42,20 @@ export const timeGuardsOf = (engine: Engine): ReadonlyMap<string, string> => {
       const conditions = keyOf(engine, schema, table, tableSql).map((key) => `${key} = new.${key}`);
       const query = `SELECT ${check} FROM ${target} WHERE ${conditions.join(' AND ') || '1'}`;
       for (const event of ['INSERT', 'UPDATE']) {
-        const trigger = `${timeGuardPrefix}${schema}_${event}_${name}`;
-        guards.set(
+        const trigger = `${timeTriggerPrefix}${schema}_${event}_${name}`;
+        triggers.set(
           trigger,
           `CREATE TRIGGER ${quoted(trigger)} AFTER ${event} ON ${target} BEGIN ${query}; END`,
         );
       }
     }
   }
-  return guards;
+  return triggers;
 };
 
 /** Before ALTER TABLE: SQLite would not drop a column that one of the triggers names. */
 export const dropTimeTriggers = (engine: Engine): void => {
-  const query = `SELECT name FROM temp.sqlite_schema WHERE name GLOB '${timeGuardPrefix}*'`;
+  const query = `SELECT name FROM temp.sqlite_schema WHERE name GLOB '${timeTriggerPrefix}*'`;
   for (const [name] of engine.prepare(query).all(noBindings, false)) {
     engine.execute(`DROP TRIGGER temp.${quoted(String(name))}`);
   }

@@ -1,6 +1,6 @@
-// Date and time functions while an entry is applied: 'now' (said or left out) is the entry's time
-// and 'localtime' is UTC; everything else is left to SQLite's own functions on a side connection,
-// so that every modifier gives the same value and storage class as it always did.
+// The writer's date and time functions. 'now', explicit or implied, is the log entry's time, and
+// local time is UTC. The computation is delegated to SQLite's built-in functions on a side
+// connection, so modifiers and storage classes behave as usual.
 import {
   type Engine,
   type EngineStatement,
@@ -12,13 +12,13 @@ import {
 /** The time that 'now' means, milliseconds since 1970 UTC. */
 export interface EntryClock {
   timeMs: number;
-  /** How often it was asked for. */
+  /** How many times the clock has been read. */
   reads: number;
   /** The statement builds an index or alters a table, so every call must be pure. */
   isForbidden: boolean;
 }
 
-/** SQLite reads these words to the first NUL: what stands behind it must not hide one. */
+/** Compares up to the first NUL, as SQLite does. */
 const isText = (value: SqlValue | undefined, ...words: readonly string[]): boolean => {
   const text = value instanceof Uint8Array ? Buffer.from(value).toString('latin1') : value;
   if (typeof text !== 'string') return false;
@@ -26,7 +26,7 @@ const isText = (value: SqlValue | undefined, ...words: readonly string[]): boole
   return words.includes((end < 0 ? text : text.slice(0, end)).toLowerCase());
 };
 
-/** Does nothing at any place where a modifier may stand, and keeps the others' places. */
+/** A modifier without effect. Using it keeps the positions of the other modifiers. */
 const noModifier = '+0 seconds';
 
 const withoutZone = (value: SqlValue): SqlValue =>
@@ -89,11 +89,11 @@ const currentWords: Readonly<Record<string, string>> = {
   current_timestamp: 'datetime',
 };
 
-/** CURRENT_DATE and its kin, which SQLite keeps out of indexes and checks by itself. */
+/** CURRENT_DATE, CURRENT_TIME and CURRENT_TIMESTAMP. SQLite itself keeps them out of indexes. */
 export const currentFunctions = (side: Engine, clock: EntryClock): readonly NamedFunction[] =>
   Object.entries(currentWords).map(([name, delegate]) => {
     const call = native(side, delegate);
-    // They are called for each row, and the same for all of an entry.
+    // Cached: they are called for each row, but are constant within an entry.
     let last: { readonly timeMs: number; readonly value: SqlValue } | undefined;
     const current = (): SqlValue => {
       if (last?.timeMs === clock.timeMs) clock.reads += 1;
@@ -126,7 +126,7 @@ export const timeFunctions = (side: Engine, clock: EntryClock): readonly NamedFu
         explicit.some((value, place) => value !== values[place])
       ) {
         const message = `non-deterministic use of ${name}() in an index, a generated column or a CHECK constraint`;
-        // The same code as a rowid guard's: which of the two triggers fires first differs by node.
+        // The same code as a rowid check: which of the two triggers fires first differs by node.
         throw new StatementError('SQLITE_CONSTRAINT_TRIGGER', message);
       }
       return result;
@@ -138,5 +138,5 @@ export const timeFunctions = (side: Engine, clock: EntryClock): readonly NamedFu
     ];
   });
 
-/** The functions behind CURRENT_DATE and its kin. */
+/** The names of {@link currentFunctions}. */
 export const currentFunctionNames: readonly string[] = Object.keys(currentWords);

@@ -1,6 +1,5 @@
-// A digest of all that users stored, in one snapshot: equal on replicas that agree, whatever their
-// files look like. The layout is on the page docs/formats/database.md; changing it makes replicas
-// of two versions differ, so it has a version.
+// Hashes the logical content of a database, independently of its page layout. The encoding is
+// specified in docs/formats/database.md and is versioned, because replicas compare the digests.
 
 import { createHash, type Hash } from 'node:crypto';
 import { type Engine, noBindings, type SqlValue, sqlErrorFrom } from '#db/sqlite/connection.ts';
@@ -17,7 +16,7 @@ import { folded, quoted } from '#sql/names.ts';
 import { isInternalName } from '#sql/statement-class.ts';
 import { nameOf, tokensOf } from '#sql/tokenizer.ts';
 
-/** One table's part. */
+/** The digest of one table. */
 export interface TableHash {
   readonly name: string;
   readonly rows: number;
@@ -25,28 +24,28 @@ export interface TableHash {
   readonly digest: string;
 }
 
-/** What a database holds, as digests. */
+/** The digests of a database. */
 export interface Content {
   /** SHA-256 over schema and tables, hexadecimal. */
   readonly digest: string;
   /** SHA-256 of the schema, hexadecimal. */
   readonly schemaDigest: string;
   readonly rows: number;
-  /** By name, in the order of its bytes. */
+  /** Sorted by the UTF-8 bytes of the name. */
   readonly tables: readonly TableHash[];
 }
 
 const version = 'stockade content 1';
 
-/** Values are collected in it before they are hashed; longer ones are hashed by themselves. */
+/** Size of the buffer that batches values. Longer values are hashed directly. */
 const chunkBytes = 256 * 1024;
 
 const kind = { null: 0, integer: 1, real: 2, text: 3, blob: 4 } as const;
 
-/** Kind and length of a value, or kind and eight bytes. */
+/** A type byte, followed by an 8-byte length or number. */
 const headBytes = 9;
 
-/** Hashes values one behind the other. */
+/** Hashes a sequence of rows. */
 class ValueHash {
   rows = 0;
   readonly #hash: Hash = createHash('sha256');
@@ -120,7 +119,7 @@ class ValueHash {
 type Rows = Iterable<readonly SqlValue[]>;
 type Table = SchemaObject & TableKind;
 
-/** SQLITE_MAX_COLUMN: beside so many a result has no room for the rowid. */
+/** SQLITE_MAX_COLUMN. A table this wide needs a second query for its rowid. */
 const columnsMax = 2000;
 
 function* sideBySide(left: IterableIterator<readonly SqlValue[]>, right: Rows): Rows {
@@ -134,10 +133,10 @@ function* sideBySide(left: IterableIterator<readonly SqlValue[]>, right: Rows): 
   }
 }
 
-/** In the order of their keys. Generated columns follow from the others, and may fail. */
+/** Reads rows in key order. Generated columns are skipped: they are redundant and may fail. */
 const rowsOf = (engine: Engine, table: Table): Rows => {
   const { stored, rowid } = columnsOf(engine, table.name);
-  // A table that no index may be used for is read in the order of its rowid or primary key.
+  // NOT INDEXED forces a scan in rowid or primary key order.
   const order = table.kind === 'virtual' ? `ORDER BY ${rowid ?? '1'}` : 'NOT INDEXED';
   const select = (columns: readonly string[]) =>
     engine
@@ -148,7 +147,7 @@ const rowsOf = (engine: Engine, table: Table): Rows => {
   return sideBySide(select([rowid]), select(stored));
 };
 
-/** What a full-text index shows of a view may differ each time, or never end. */
+/** Whether an index's content is stored data. A view may be non-deterministic or endless. */
 const showsStored = (
   engine: Engine,
   { sql }: Table,
@@ -166,7 +165,7 @@ const showsStored = (
 const schemaText = `SELECT type, name, tbl_name, sql FROM main.sqlite_schema
   WHERE substr(lower(tbl_name), 1, 10) <> '_stockade_' ORDER BY type, name`;
 
-/** Tables of ANALYZE: no user stored them, and a file that is loaded leaves its own behind. */
+/** The tables of ANALYZE, which are not user data. */
 const isStatistics = (name: string): boolean => /^sqlite_stat\d$/.test(name);
 const schemaOfUsersText = schemaText.replace('ORDER', "AND tbl_name NOT LIKE 'sqlite_stat_' ORDER");
 
@@ -189,8 +188,8 @@ const byBytes = (left: TableHash, right: TableHash): number =>
   Buffer.compare(Buffer.from(left.name), Buffer.from(right.name));
 
 /**
- * Reads everything within the snapshot that is open on this connection; `statistics`: those of
- * ANALYZE as well, as replicas compare them.
+ * Hashes the database within the connection's open transaction. With `statistics`, the tables of
+ * ANALYZE are included, as they are when replicas are compared.
  *
  * @throws CodedError `storage_failed` when rows cannot be read
  */
@@ -211,7 +210,7 @@ const contentOf = (engine: Engine, statistics: boolean): Content => {
   const schema = engine.prepare(statistics ? schemaText : schemaOfUsersText);
   const schemaDigest = hashOf(schema.iterate(noBindings, true)).digest;
   const listed = tablesOf(engine);
-  // Shadow tables hold what their virtual table makes of batches; it is read itself.
+  // Shadow tables depend on batching, so their virtual table is hashed instead.
   const tables = listed
     .filter(({ kind, name }) => kind !== 'shadow' && !isInternalName(folded(name)))
     .filter(({ name }) => statistics || !isStatistics(name))

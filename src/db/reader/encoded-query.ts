@@ -1,6 +1,6 @@
-// A query whose rows SQLite itself writes as JSON: handing values over one by one costs more than
-// finding them. It writes integers, texts and NULL as we do; for any other value, and any doubt,
-// there is no result here, and the query is run as it was sent.
+// Has SQLite encode a query's rows as JSON, which is faster than passing each value to JavaScript.
+// Its encoding matches ours only for integers, text and NULL. In every other case the caller falls
+// back to the original query.
 import {
   type Bindings,
   type Engine,
@@ -10,15 +10,14 @@ import {
 } from '#db/sqlite/connection.ts';
 import { escapeMarkup, plainCharactersMax } from '#db/sqlite/json-text.ts';
 
-/** Rows as JSON arrays with a comma between. */
+/** Rows as comma-separated JSON arrays. */
 export interface EncodedRows {
   readonly text: string;
   readonly count: number;
 }
 
-/** What is to be encoded. */
 export interface QueryToEncode {
-  /** One SELECT, and the statement that was prepared of it. */
+  /** A single SELECT. */
   readonly text: string;
   readonly statement: EngineStatement;
   /** Any values for its parameters. */
@@ -29,20 +28,20 @@ export interface QueryToEncode {
 export const encodedRowsMax = 5000;
 const rowBytesMax = 1024;
 
-/** No user has a table whose name begins so. */
+/** The reserved prefix prevents collisions with user tables. */
 const sent = '_stockade_sent';
 const bounded = '_stockade_bounded';
 
-/** Fails, and so ends the query at the first row that is not for it. */
+/** Raises an error, which ends the query at the first unsuitable row. */
 const giveUp = "json_array(x'ff')";
 
-/** How SQLite's REALs end; a text may look so, too. */
+/** Detects a REAL in the output. A string may match too, which only causes a fallback. */
 const endOfReal = /\.\d+(?:e[+-]?\d+)?[,\]]/;
 
-/** Steps that give values of tables as they are: no compound, subquery or virtual table. */
+/** Plan steps that read stored values: no compound, subquery or virtual table. */
 const plainStep = /^(?:SCAN|SEARCH|USE TEMP B-TREE|BLOOM FILTER) (?!.*VIRTUAL TABLE)/s;
 
-/** SQLite takes what a JSON function has generated for JSON, not for a text. */
+/** Excludes generated columns: SQLite would embed their JSON instead of quoting it. */
 const storedText = 'SELECT 1 FROM temp.pragma_table_xinfo(?) WHERE name = ? AND hidden = 0';
 
 const areStored = (engine: Engine, statement: EngineStatement): boolean => {
@@ -54,11 +53,11 @@ const areStored = (engine: Engine, statement: EngineStatement): boolean => {
 
 const wrapped = ({ text, statement }: QueryToEncode): string => {
   const names = statement.columns().map((_column, at) => `_stockade_${at}`);
-  // BLOBs sort behind all else. Some would be taken for binary JSON.
+  // Detects BLOBs, which sort after all other values and might be read as JSONB.
   const unfit = names.map((name) => `${name} >= x''`);
   const bytes = names.map((name) => `iif(${name} >= '', octet_length(${name}), 0)`);
   unfit.push(`${bytes.join(' + ')} > ${rowBytesMax}`);
-  // A sum: by a number SQLite may choose another index for other values, which reorders ties.
+  // With a literal LIMIT, SQLite might choose another index and reorder ties.
   const rows = `(SELECT * FROM ${sent} LIMIT ${encodedRowsMax} + 1) AS ${bounded}`;
   // Under an aggregate other than count, min and max a subquery keeps its ORDER BY.
   const json = `group_concat(iif(${unfit.join(' OR ')}, ${giveUp}, json_array(${names.join()})))`;
@@ -75,7 +74,7 @@ const planOf = (engine: Engine, text: string, bindings: Bindings): readonly stri
     .map((row) => String(row[3]))
     .filter((step) => !ownStep.test(step));
 
-/** The statement for {@link readEncoded}; undefined unless it walks the same rows in one order. */
+/** Prepares the statement for {@link readEncoded}; undefined if its rows or order could differ. */
 export const prepareEncoded = (
   engine: Engine,
   query: QueryToEncode,
@@ -98,7 +97,7 @@ const runEncoded = (statement: EngineStatement, bindings: Bindings): readonly Sq
   try {
     return statement.all(bindings, false)[0] ?? [];
   } catch (thrown) {
-    // After others the snapshot may be gone.
+    // Other errors may have ended the read transaction.
     if (!/^SQLITE_(?:ERROR|TOOBIG)$/.test(sqlErrorFrom(thrown)?.code ?? '')) throw thrown;
     return [];
   }

@@ -31,14 +31,14 @@ export interface QueryResult {
 }
 
 /**
- * SQLite encodes the rows of a query that has run so often and with so many rows that preparing it
- * pays, and so quickly that it does no harm if it has to be run twice.
+ * Thresholds for encoded-query.ts. A query must be frequent and large enough to repay the
+ * preparation, and fast enough to be run twice if encoding fails.
  */
 const encodedFrom = { runs: 3, rows: 32, msMax: 50 };
 
 const writeInQuery = 'attempt to change database via query operation';
 
-/** A statement's error before any row was asked for, or while rows came. */
+/** A statement error. `running` distinguishes execution errors from preparation errors. */
 type Failure = { readonly message: string; readonly running: boolean };
 
 /** A statement that is ready to run. */
@@ -51,7 +51,7 @@ type Ready = {
 
 const spillError = 'SQLITE_IOERR_WRITE';
 
-/** Errors of the file itself end the request; one statement's memory or lock is its own error. */
+/** File errors fail the request. Memory and lock errors fail only the statement. */
 const endsRequest = (code: string): boolean =>
   isMachineError(code) &&
   code !== spillError &&
@@ -67,7 +67,7 @@ const messageFrom = (thrown: unknown): string => {
       cause: thrown,
     });
   }
-  // A reader writes nothing but what it sorts.
+  // A reader writes only temporary files.
   if (error.code === spillError) return 'the query needs too much temporary space';
   return error.code.startsWith('SQLITE_READONLY') ? writeInQuery : error.message;
 };
@@ -172,8 +172,8 @@ export class QueryRunner {
     const { shape } = prepared;
     if (parsed.verb === 'PRAGMA' && parsed.access === 'read' && shape === undefined)
       return undefined;
-    // SQLite says of EXPLAIN what it says of the statement behind it, which is not run, and takes
-    // any PRAGMA for a write that could be one with an argument; the list of PRAGMAs knows better.
+    // sqlite3_stmt_readonly() is false for EXPLAIN of a write and for some harmless pragmas, so our
+    // own classification decides for those.
     const reads = parsed.explained || parsed.verb === 'PRAGMA' || prepared.statement.readonly;
     if (parsed.access !== 'read' || !reads || shape === undefined) {
       return { message: writeInQuery, running: true };
@@ -200,7 +200,7 @@ export class QueryRunner {
     if (typeof statement === 'string') return undefined;
     const rows = new RowsText(shape, render, bounds);
     if (!rows.isPlain) return undefined;
-    // Unless this goes well: no text is run twice more than once.
+    // Reset on success, so that a statement falls back at most once.
     prepared.encoded = 'unfit';
     const found = readEncoded(statement, bindings, bounds.bytesMax);
     if (found === undefined || found.count > bounds.rowsMax) return undefined;
@@ -224,13 +224,13 @@ export class QueryRunner {
 
   #read({ prepared, bindings }: Ready, rows: RowsText, exact: boolean): RowsText {
     const { statement, fewRows, wasTooLarge } = prepared;
-    // All at once is faster by half, but it is one block of memory: only where few rows can come.
+    // `all` is faster but its memory use is unbounded, so it is used only for few rows.
     if (fewRows && !wasTooLarge) rows.addAll(statement.all(bindings, exact));
     else for (const row of statement.iterate(bindings, exact)) rows.add(row);
     return rows;
   }
 
-  /** When a text comes again, finds out whether it has no loop, as a lookup by key has none. */
+  /** On the second run, checks whether the program is free of loops, like a lookup by key. */
   #countRun({ parsed, prepared }: Ready): void {
     prepared.runs += 1;
     if (prepared.runs !== 2 || parsed.explained || parsed.verb === 'PRAGMA') return;

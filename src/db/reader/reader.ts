@@ -1,20 +1,11 @@
-// The interface of a reader: judges statements and runs reads, in a process that is killed when a
-// deadline passes. Every method is synchronous.
+// The interface of a reader, which authorizes statements and runs queries. All methods are
+// synchronous; deadlines are enforced by killing the reader process.
 
-import type {
-  AuthorizationOptions,
-  AuthorizationResult,
-  SeenSchema,
-} from '#protocol/authorization.ts';
+import type { AuthorizationResult, AuthorizeRequest, SeenSchema } from '#protocol/authorization.ts';
 import type { Statement } from '#protocol/command.ts';
 import type { Content } from './content-hash.ts';
 
-/** Texts to judge together: DDL of an earlier one is in force for the later ones. */
-export interface AuthorizeRequest extends AuthorizationOptions {
-  readonly texts: readonly string[];
-}
-
-/** Verdicts in the order of the texts, and the schema they hold for. */
+/** One result per text, and the schema version for which they are valid. */
 export interface AuthorizeReply extends SeenSchema {
   readonly authorizations: readonly AuthorizationResult[];
 }
@@ -39,7 +30,7 @@ export interface ReadReply extends SeenSchema {
   readonly microseconds: number;
 }
 
-/** A digest of everything that users stored, and at which point of the log. */
+/** The content digests at one position in the log. */
 export interface ContentHash extends Content {
   readonly appliedIndex: number;
   readonly appliedTerm: number;
@@ -53,22 +44,22 @@ export interface Reader {
   authorize(request: AuthorizeRequest): AuthorizeReply;
   read(request: ReadRequest): ReadReply;
   /**
-   * Reads within `work` may share a snapshot, which costs more than a read by key. All of them must
-   * have been asked for before this is called: each then sees all that was committed before it was.
+   * Lets the reads in `work` share a read transaction, which costs more than a lookup by key. All
+   * of them must have arrived before this call, so that each sees every earlier commit.
    */
   together(work: () => void): void;
   /**
-   * Reads all rows: some 500 a millisecond. `onSnapshot` is told the index that is hashed before
-   * that begins: from then on what is applied makes no difference.
+   * Hashes all rows, at about 500 per millisecond. `onSnapshot` receives the applied index once the
+   * read transaction is open; later writes do not affect the result.
    *
    * @throws CodedError `storage_failed`
    */
   contentHash(onSnapshot?: (appliedIndex: number) => void): ContentHash;
   /** The cluster's setting. */
   enforcesForeignKeys(): boolean;
-  /** Between requests: gives memory back that has piled up. */
+  /** Frees unused prepared statements if many have accumulated. Call between requests. */
   tidy(): void;
-  /** False when a request left the connection in another state: replace this reader. */
+  /** False if a request changed the connection's state. The reader must then be replaced. */
   intact(): boolean;
   close(): void;
 }

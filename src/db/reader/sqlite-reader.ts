@@ -1,6 +1,5 @@
-// Opens a reader: a read-only connection on the current generation that judges statements and runs
-// queries. Every layer here stops the main attacks by itself: the classification by tokens, the
-// filled attach slots, query_only, the read-only file.
+// Implements `Reader` on a connection to the current database generation. Its defences are
+// independent: token classification, occupied ATTACH slots, query_only and a read-only file.
 import { Authorizer } from '#db/authorizer/authorizer.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
@@ -9,32 +8,25 @@ import { openQueryConnection, type QueryConnection } from '#db/storage/query-con
 import type { Clock } from '#io/clock.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import type { Random } from '#io/random.ts';
+import type { AuthorizeRequest } from '#protocol/authorization.ts';
 import { isInternalName } from '#sql/statement-class.ts';
 import { hashContent } from './content-hash.ts';
 import { QueryRunner } from './query.ts';
-import type {
-  AuthorizeReply,
-  AuthorizeRequest,
-  ContentHash,
-  Reader,
-  ReadReply,
-  ReadRequest,
-} from './reader.ts';
+import type { AuthorizeReply, ContentHash, Reader, ReadReply, ReadRequest } from './reader.ts';
 
-/** How to open a reader. */
 export interface ReaderOptions {
-  /** The data directory; a writer has made the database. */
+  /** The writer must already have created the database in this directory. */
   readonly dataDirectory: string;
   readonly files: FileSystem;
-  /** Unpredictable: makes names that no statement can guess. */
+  /** A secure source, for names that statements must not be able to guess. */
   readonly random: Random;
   /** For durations. */
   readonly clock: Clock;
-  /** Runs the garbage collector, all of it; nothing unless given. */
+  /** Runs a full garbage collection. Does nothing by default. */
   readonly collect?: () => void;
 }
 
-/** No read joins an older snapshot: it would keep the write-ahead log from beginning again. */
+/** Maximum age of a shared read transaction. A long one would prevent a WAL reset. */
 const sharedMsMax = 2;
 
 /** A read transaction that is open. */
@@ -44,13 +36,13 @@ interface Snapshot {
   readonly sinceMs: number;
 }
 
-class OpenReader implements Reader {
+class SqliteReader implements Reader {
   readonly #connection: QueryConnection;
   readonly #options: ReaderOptions;
   readonly #store: PositionStore;
   readonly #queries: QueryRunner;
   readonly #garbage: StatementGarbage;
-  #lookedAfter = -1;
+  #checkedPreparations = -1;
   #isTogether = false;
   /** Left open by a read for the next one. */
   #shared: Snapshot | undefined;
@@ -121,14 +113,14 @@ class OpenReader implements Reader {
   }
 
   intact(): boolean {
-    // Only what was prepared since the last look can have changed anything; most texts come again.
+    // Only a newly prepared statement can have changed the connection.
     const { preparations } = this.#queries;
-    if (preparations === this.#lookedAfter) {
+    if (preparations === this.#checkedPreparations) {
       return this.#shared !== undefined || !this.#connection.engine.inTransaction;
     }
     if (this.#shared !== undefined) this.#end();
     if (!this.#connection.unchanged()) return false;
-    this.#lookedAfter = preparations;
+    this.#checkedPreparations = preparations;
     return true;
   }
 
@@ -137,7 +129,7 @@ class OpenReader implements Reader {
   }
 
   tidy(): void {
-    this.#garbage.collectWhenMuch();
+    this.#garbage.maybeCollect();
   }
 
   close(): void {
@@ -181,7 +173,7 @@ class OpenReader implements Reader {
     this.#authorizer?.close();
     this.#authorizer = undefined;
     this.#queries.forgetPrepared();
-    // SQLite notices other tables by itself, but not other statistics.
+    // SQLite detects schema changes by itself, but not new statistics.
     this.#connection.engine.readSchemaAgain();
   }
 }
@@ -195,28 +187,27 @@ export const openReader = (options: ReaderOptions): Reader => {
   const { database } = currentDatabaseFiles(options.dataDirectory, options.files);
   const connection = openQueryConnection(database, options.random);
   try {
-    return new OpenReader(connection, options);
+    return new SqliteReader(connection, options);
   } catch (thrown) {
     connection.engine.close();
     throw thrown;
   }
 };
 
-// Prepared statements are freed with their JavaScript objects, and most of what they hold is memory
-// of SQLite, which V8's collector does not see: it waits while hundreds of megabytes pile up. So
-// characters of what was prepared are counted, and the collector is called when they are many.
-
 /**
- * Characters between two collections: some 50 bytes each in the end, so about 50 MB; a collection
- * costs some 20 ms, which is a thirtieth of what preparing so much takes.
+ * Characters prepared between collections, about 50 MB of memory. A collection takes about 20 ms,
+ * 3% of the time spent preparing.
  */
 const charactersMax = 1024 * 1024;
 
-/** What a statement costs besides its characters, as characters. */
+/** The fixed cost of a statement, in characters. */
 const statementCharacters = 60;
 
-/** Counts what was prepared by one connection and its guard. */
-export class StatementGarbage {
+/**
+ * Triggers garbage collection by the amount of SQL prepared. A statement is freed with its
+ * JavaScript object, but V8 does not see SQLite's memory and would let hundreds of MB accumulate.
+ */
+class StatementGarbage {
   readonly #collect: () => void;
   #characters = 0;
 
@@ -224,13 +215,11 @@ export class StatementGarbage {
     this.#collect = collect;
   }
 
-  /** These texts were prepared; most of their statements are garbage soon. */
   count(texts: readonly string[]): void {
     for (const text of texts) this.#characters += text.length + statementCharacters;
   }
 
-  /** Collects when enough has piled up. */
-  collectWhenMuch(): void {
+  maybeCollect(): void {
     if (this.#characters < charactersMax) return;
     this.#characters = 0;
     this.#collect();

@@ -1,6 +1,5 @@
-// Parameters of a request to the bindings of one statement, by the rules of rqlite's driver: too
-// few are an error, extra ones are ignored, a name that matches nothing is ignored, a place that no
-// name fills is NULL.
+// Binds request parameters by the rules of rqlite's driver: too few values are an error, extra
+// values and unknown names are ignored, and a parameter without a matching name is NULL.
 import type { Statement, Value } from '#protocol/command.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { type Bindings, noBindings, type SqlValue } from './connection.ts';
@@ -12,7 +11,7 @@ export type Bound =
 
 const none: Bound = { kind: 'bound', bindings: noBindings };
 
-/** What is bound for a parameter. */
+/** Converts a request value to an SQL value. Booleans become 0 and 1. */
 export const sqlValue = (value: Value): SqlValue =>
   typeof value === 'boolean' ? (value ? 1n : 0n) : value;
 
@@ -29,11 +28,11 @@ const plainValues = (values: readonly Value[], count: number): readonly SqlValue
 const startsWithLetter = /^\p{L}/u;
 const isBadName = ([name]: readonly [string, Value]): boolean => !startsWithLetter.test(name);
 
-/** What was given with a statement, to be looked up by each of the pieces of its text. */
+/** The supplied values, indexed once for all statements of a text. */
 interface Given {
   readonly badName: string | undefined;
   readonly byName: ReadonlyMap<string | undefined, Value>;
-  /** From 1, among all that were given: names in front of a value count. */
+  /** By 1-based position among all values, including named ones. */
   readonly byPlace: ReadonlyMap<number, Value>;
 }
 
@@ -50,10 +49,10 @@ const givenWith = (statement: Statement): Given => {
   return given;
 };
 
-/** So few are quicker gone through again than remembered. */
+/** Up to this many values, rebuilding the index is faster than caching it. */
 const fewValuesMax = 32;
 
-/** Values by index less one, as the driver assigns them: a name goes to all its places. */
+/** The value of each parameter, in index order. */
 const valuesByIndex = (
   parsed: ParsedStatement,
   { byName, byPlace }: Given,
@@ -81,8 +80,11 @@ export const nullBindings = (parsed: ParsedStatement): Bindings =>
     parsed.parameters.map(() => null),
   );
 
-/** The engine binds `:a` and `@a` by one name. */
-const boundTwice = ({ parameters }: ParsedStatement, values: readonly SqlValue[]): string | undefined => {
+/** Finds a name with conflicting values: better-sqlite3 binds `:a` and `@a` by the same key. */
+const boundTwice = (
+  { parameters }: ParsedStatement,
+  values: readonly SqlValue[],
+): string | undefined => {
   const last = new Map(parameters.map((name, at) => [name, values[at]]));
   return parameters.find(
     (name, at) => name !== undefined && !Object.is(last.get(name), values[at]),
@@ -92,10 +94,14 @@ const boundTwice = ({ parameters }: ParsedStatement, values: readonly SqlValue[]
 const error = (message: string): Bound => ({ kind: 'error', message });
 
 /**
- * Binds the parameters of `statement` to one of its pieces; `taken` is how many earlier pieces of
- * the same text have used up; a named parameter counts as one place.
+ * Binds the values of `statement` to one statement of its text. `taken` is the number of values
+ * consumed by earlier statements; a named parameter counts once.
  */
-export const bindParameters = (parsed: ParsedStatement, statement: Statement, taken: number): Bound => {
+export const bindParameters = (
+  parsed: ParsedStatement,
+  statement: Statement,
+  taken: number,
+): Bound => {
   const { positional, named } = statement;
   const wanted = parsed.parameters.length;
   const given = positional.length + named.length;

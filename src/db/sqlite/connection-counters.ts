@@ -1,23 +1,23 @@
-// last_insert_rowid() and changes() of a connection. Nothing but a write sets them, and changes()
-// only by writing so many rows: a third of a microsecond each.
+// The counters behind last_insert_rowid() and changes(). Only a write can set them, and setting
+// changes() to N takes a write of N rows, at about 0.3 microseconds each.
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { nameOf } from '#sql/tokenizer.ts';
 import { type Engine, type EngineStatement, noBindings } from './connection.ts';
 import { ofMachine } from './machine-errors.ts';
 import type { SchemaObject } from './schema-objects.ts';
 
-/** What the two functions say. */
+/** The results of changes() and last_insert_rowid(). */
 export interface Counters {
   readonly changes: bigint;
   readonly rowid: bigint;
 }
 
-/** Of this connection only, so in no file and no snapshot. */
+/** Temporary, so it is not part of the database file or of snapshots. */
 const table = 'temp._stockade_counters';
 const setText = `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)
   REPLACE INTO ${table}(rowid) SELECT ? FROM n`;
 
-/** Reads and sets them. */
+/** Reads and sets the counters of one connection. */
 export class ConnectionCounters {
   readonly #read: EngineStatement;
   readonly #set: EngineStatement;
@@ -54,45 +54,44 @@ export class ConnectionCounters {
       this.#clear.run(noBindings);
       this.#set.run({ anonymous: [changes, rowid] });
       if (changes > 0n) return;
-      // The second one finds no row.
+      // The second DELETE finds no row, which sets changes() to 0.
       this.#clear.run(noBindings);
       this.#clear.run(noBindings);
     });
   }
 }
 
-// Whether a command could see what last_insert_rowid() and changes() were left at by whatever ran
-// before it, which differs between replicas. Setting them again costs as much as a small write, so
-// it is done only then. Letters decide, wherever they stand: a false alarm costs a little speed.
+// The values left by earlier commands differ between replicas. Resetting them costs as much as a
+// small write, so it is done only if a command could observe them. The checks below match
+// substrings: a false positive only costs time.
 
-/** By its first word: behind WITH, a table named `replace` is taken for the verb. */
+/** Excludes WITH, after which a table named `replace` would be mistaken for the verb. */
 const plainStart = /^\s*(?:insert|replace|update|delete)\s/i;
 
-/** It asks for them, or is an INSERT that may change rows without setting an id: an upsert. */
+/** A call of either function, or an upsert, which can change rows without setting the rowid. */
 const inStatement = /changes|last_insert_rowid|conflict/i;
 
-/** The same of triggers, views and defaults; and of what takes rows without a rowid. */
+/** A call in a trigger, view or default, or an object whose inserts do not set the rowid. */
 const inSchema = /changes|last_insert_rowid|without|instead|virtual/i;
 
 const usersObjects = "SELECT sql FROM sqlite_schema WHERE substr(name, 1, 10) <> '_stockade_'";
 
-/** Whether a statement could, whatever the schema. */
+/** Whether a statement could observe the counters, regardless of the schema. */
 export const statementSeesCounters = ({ text }: ParsedStatement): boolean =>
   !plainStart.test(text) || inStatement.test(text);
 
-/** Whether its own text calls a function of this name. */
 const statementCalls = ({ text, tokens }: ParsedStatement, name: string): boolean =>
   tokens.some((token, at) => tokens[at + 1]?.kind === 'open' && nameOf(text, token) === name);
 
-/** Whether its own text asks for one of them. */
+/** Whether the statement itself calls changes() or last_insert_rowid(). */
 export const statementCallsCounters = (parsed: ParsedStatement): boolean =>
   inStatement.test(parsed.text) &&
   (statementCalls(parsed, 'changes') || statementCalls(parsed, 'last_insert_rowid'));
 
-/** Whether any statement could, once the schema has this object. */
+/** Whether this object could let a statement observe the counters. */
 export const objectSeesCounters = ({ sql }: SchemaObject): boolean => inSchema.test(sql);
 
-/** Whether any statement could under the present schema. */
+/** Whether any object in the schema could let a statement observe the counters. */
 export const schemaSeesCounters = (engine: Engine): boolean =>
   engine
     .prepare(usersObjects)

@@ -1,10 +1,9 @@
-// The one place that touches better-sqlite3: open, prepare, run, iterate, define a function, close.
-// Everything else in this directory speaks this interface, so that the engine can be changed in a
-// week. It judges nothing: text that users wrote goes through the guard first.
+// Wraps better-sqlite3 in the `Engine` interface that all other database code uses. Nothing is
+// checked here: SQL from users must pass the authorizer first.
 import Database from 'better-sqlite3';
 import { invariant } from '#invariant.ts';
 
-/** What the engine stores and returns; `bigint` only where exact integers were asked for. */
+/** An SQL value. Integers are returned as `bigint` only in exact mode. */
 export type SqlValue = null | number | bigint | string | Uint8Array;
 
 /** Values of anonymous parameters in their order, and of named ones by name without its prefix. */
@@ -16,7 +15,7 @@ export interface Bindings {
 /** No parameters. */
 export const noBindings: Bindings = { anonymous: [] };
 
-/** A column of a result: its name, and what SQLite knows of where it comes from. */
+/** A result column and its origin. */
 export interface EngineColumn {
   readonly name: string;
   /** Origin column and table; null for expressions. */
@@ -38,7 +37,7 @@ export interface RunResult {
 export interface EngineStatement {
   /** It has columns. */
   readonly returnsRows: boolean;
-  /** SQLite's own opinion; not a permission check. */
+  /** sqlite3_stmt_readonly(); not a permission check. */
   readonly readonly: boolean;
   run(bindings: Bindings): RunResult;
   /** All rows at once; `exact` gives integers as bigint, else as number. */
@@ -48,28 +47,28 @@ export interface EngineStatement {
   columns(): readonly EngineColumn[];
 }
 
-/** What a function written here may return to SQL. */
+/** An application-defined SQL function. */
 export type SqlFunction = (...values: SqlValue[]) => SqlValue;
 
 /** An open connection. */
 export interface Engine {
   readonly inTransaction: boolean;
-  /** @throws SqlError's source, see {@link sqlErrorFrom} */
+  /** @throws an error that {@link sqlErrorFrom} recognises */
   prepare(text: string): EngineStatement;
-  /** Runs statements of our own making; of a user's only the rows that `dumpStepFrom` passed. */
+  /** Runs trusted SQL and discards any rows. */
   execute(text: string): void;
-  /** The same without SQLite's defences against users: it lets nobody touch shadow tables. */
+  /** As `execute`, with SQLITE_DBCONFIG_DEFENSIVE off, so that shadow tables can be changed. */
   executeUndefended(text: string): void;
   /** Forgets the schema and the statistics in memory and reads them again. */
   readSchemaAgain(): void;
-  /** The first value of the first row of a statement of our own making. */
+  /** Runs a trusted query and returns the first column of its first row. */
   value(text: string): SqlValue;
   /** Replaces a function for this connection; `parameters` undefined takes any number. */
   define(name: string, parameters: number | undefined, definition: FunctionDefinition): void;
   /**
-   * Copies the database page by page into a new file, as the transaction sees it that is open here.
-   * Others may write meanwhile. Must be in a transaction; nobody else uses the connection until the
-   * copy is done; `onStep` is called behind each MiB or so. The file is not durable.
+   * Copies the database, as the open transaction sees it, to a new file with the backup API. Other
+   * connections may write meanwhile, but this one must stay idle. `onStep` is called after about
+   * each MiB. The caller must sync the file.
    */
   copyTo(path: string, onStep: () => void): Promise<void>;
   close(): void;
@@ -82,24 +81,19 @@ export interface FunctionDefinition {
   readonly call: SqlFunction;
 }
 
-/** How to open. */
 export interface EngineOptions {
   readonly readonly: boolean;
   /** How long to wait for a lock, milliseconds. */
   readonly busyTimeoutMs: number;
 }
 
-/**
- * An error of SQLite: its extended result code by name (`SQLITE_CONSTRAINT_UNIQUE`) and its text.
- */
+/** An SQLite error. `code` is the extended result code, such as `SQLITE_CONSTRAINT_UNIQUE`. */
 export interface SqlError {
   readonly code: string;
   readonly message: string;
 }
 
-/**
- * A statement's error that is raised here, not by SQLite; from a function SQLite passes it through.
- */
+/** A statement error raised by Stockade. SQLite passes it through when a function throws it. */
 export class StatementError extends Error {
   override readonly name = 'StatementError';
   readonly code: string;
@@ -110,7 +104,7 @@ export class StatementError extends Error {
   }
 }
 
-/** The SQL error in what was thrown, or undefined when that is something else: a fault of ours. */
+/** Converts an exception to an SQL error; undefined for any other exception. */
 export const sqlErrorFrom = (thrown: unknown): SqlError | undefined => {
   if (thrown instanceof Database.SqliteError || thrown instanceof StatementError) {
     return { code: thrown.code, message: thrown.message };
@@ -120,26 +114,26 @@ export const sqlErrorFrom = (thrown: unknown): SqlError | undefined => {
     return { code: 'SQLITE_TOOBIG', message: 'string or blob too big' };
   }
   if (thrown instanceof RangeError && thrown.message.includes('more than one statement')) {
-    return { code: 'SQLITE_ERROR', message: 'the text holds more than one statement' };
+    return { code: 'SQLITE_ERROR', message: 'the text contains more than one statement' };
   }
-  // Should SQLite count parameters in another way than we do, it does so on all replicas.
+  // If SQLite counts parameters differently from our parser, it does so on every replica.
   if (
     (thrown instanceof RangeError || thrown instanceof TypeError) &&
-    ofBinding.test(thrown.message)
+    bindingError.test(thrown.message)
   ) {
     return { code: 'SQLITE_RANGE', message: thrown.message };
   }
   return undefined;
 };
 
-const ofBinding = /^(?:Too (?:many|few) parameter values|Missing named parameter)/;
+const bindingError = /^(?:Too (?:many|few) parameter values|Missing named parameter)/;
 
-/** A step of a copy is synced, and a sync of the Raft log may wait for that: 4 ms a MiB. */
+/** Small, because an fsync of the Raft log may wait for that of a step: about 4 ms per MiB. */
 const pagesPerStep = 256;
 
 type Prepared = Database.Statement<unknown[], unknown>;
 
-/** So many values are passed one by one: the binding is slow to take them out of an array. */
+/** Up to this many values are passed as arguments, which is faster than passing an array. */
 const spreadMax = 1024;
 
 const bound = ({ anonymous, named }: Bindings): readonly unknown[] => {
@@ -205,7 +199,7 @@ export const openEngine = (path: string, options: EngineOptions): Engine => {
     },
     executeUndefended,
     readSchemaAgain: () => {
-      // With its defences up SQLite leaves triggers on shadow tables out as it reads.
+      // In defensive mode SQLite skips triggers on shadow tables when it loads the schema.
       executeUndefended('PRAGMA writable_schema = RESET; SELECT count(*) FROM sqlite_schema');
     },
     value: (text) => database.prepare(text).pluck().get() as SqlValue,
@@ -220,8 +214,8 @@ export const openEngine = (path: string, options: EngineOptions): Engine => {
       database.function(name, options, call);
     },
     copyTo: async (path, onStep) => {
-      // In a transaction all steps read one snapshot; without, a write would start the copy again.
-      invariant(database.inTransaction, 'a copy is made of one snapshot');
+      // Outside a transaction, every concurrent write would restart the copy.
+      invariant(database.inTransaction, 'copyTo requires an open transaction');
       const progress = (): number => {
         onStep();
         return pagesPerStep;
@@ -234,10 +228,10 @@ export const openEngine = (path: string, options: EngineOptions): Engine => {
   };
 };
 
-// Where SQLite puts what does not fit into memory. It has one way to be told: a variable of the
-// environment, which it looks at when it is used first.
-
-/** From now on into `directory`, not where other programs and users put theirs. */
+/**
+ * Makes SQLite create its temporary files in `directory` instead of the shared system directory.
+ * Call it before the first connection is opened: SQLite reads the variable once.
+ */
 export const spillInto = (directory: string): void => {
   process.env['SQLITE_TMPDIR'] = directory;
 };

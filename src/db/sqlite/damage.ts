@@ -1,14 +1,13 @@
-// A database file that SQLite calls damaged. For the node's process too, which loads no engine.
+// Recognises database corruption. The node process imports this, so it must not load SQLite.
 
-/** Whether a message names an error by which SQLite calls the file itself damaged, or cut short. */
+/** Whether a message contains SQLite's code for a corrupt or truncated file. */
 export const tellsOfDamage = (message: string): boolean =>
   /\(SQLITE_(?:CORRUPT|NOTADB|IOERR_SHORT_READ)\)/.test(message);
 
-/** What is to be done with a node whose database is damaged. */
-export const damageAdvice = 'no restart mends that: see "A damaged database" in docs/DISASTERS.md';
+/** The hint for a corrupt database. */
+export const damageAdvice =
+  'a restart will not fix this: see "A damaged database" in docs/DISASTERS.md';
 
-/**
- * What is to be done with a node whose log or database is lost; its directory may be the last one.
- */
+/** The hint for an unreadable log or database. The directory may hold the last copy. */
 export const rejoinAdvice =
-  'Where other nodes go on, remove this one there and let it join again with an empty directory; keep its authority directory, if it has one. Where none does, keep this directory: "A log or a database cannot be read" in docs/DISASTERS.md.';
+  'If the cluster is still available, remove this node from it and let it join again with an empty directory; keep its authority directory, if it has one. Otherwise keep this directory and see "A log or a database cannot be read" in docs/DISASTERS.md.';

@@ -1,4 +1,4 @@
-// The program that SQLite makes of a statement, sub-programs of triggers and foreign keys included.
+// Reads a statement's bytecode with EXPLAIN and finds its loops and subprograms.
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { nullBindings } from './bind-parameters.ts';
 import type { Engine } from './connection.ts';
@@ -35,12 +35,31 @@ export const explain = (engine: Engine, parsed: ParsedStatement): readonly Instr
     .all(nullBindings(parsed), false)
     .map(instructionFrom);
 
-// The loops and sub-programs of a statement's bytecode.
-
 const backwardJumps = new Set([
-  ...['Next', 'Prev', 'SorterNext', 'VNext'],
-  ...['Goto', 'IfPos', 'IfNotZero', 'DecrJumpZero', 'If', 'IfNot', 'IsNull', 'NotNull', 'Once'],
-  ...['Eq', 'Ne', 'Lt', 'Le', 'Gt', 'Ge', 'Found', 'NotFound', 'NotExists', 'RowSetTest', 'Filter'],
+  'Next',
+  'Prev',
+  'SorterNext',
+  'VNext',
+  'Goto',
+  'IfPos',
+  'IfNotZero',
+  'DecrJumpZero',
+  'If',
+  'IfNot',
+  'IsNull',
+  'NotNull',
+  'Once',
+  'Eq',
+  'Ne',
+  'Lt',
+  'Le',
+  'Gt',
+  'Ge',
+  'Found',
+  'NotFound',
+  'NotExists',
+  'RowSetTest',
+  'Filter',
 ]);
 
 /** The addresses of a backward jump's target and of the jump itself. */
@@ -54,22 +73,21 @@ const targetOf = ({ opcode, p1, p2, p3 }: Instruction): number => {
   return backwardJumps.has(opcode) ? p2 : 0;
 };
 
-/** All jumps back, in the order of their addresses. */
+/** The backward jumps, in address order. */
 export const loopsOf = (code: readonly Instruction[]): readonly Loop[] => {
-  // A program begins with a jump to its prologue behind the last instruction, which jumps back to
-  // 1.
+  // A program starts by jumping to a prologue at its end, which jumps back to address 1.
   const prologue = code[0]?.opcode === 'Init' && code[0].p2 > 1 ? code[0].p2 : code.length;
   return code.flatMap((jump) => {
     const [start, end] = [targetOf(jump), jump.address];
     if (start <= 0 || start > end || end >= prologue) return [];
-    // A shared way out of a subroutine is no loop; at its LIMIT a GROUP BY sets a flag before.
+    // A jump to a subroutine's shared exit is not a loop. GROUP BY with LIMIT sets a flag first.
     const out =
       code[start]?.opcode === 'Integer' && jump.opcode === 'DecrJumpZero' ? start + 1 : start;
     return code[out]?.opcode === 'Return' ? [] : [{ start, end }];
   });
 };
 
-/** The statement's own, then those of triggers and foreign keys. */
+/** Splits bytecode into the main program, then those of triggers and foreign key actions. */
 export const programsOf = (code: readonly Instruction[]): readonly (readonly Instruction[])[] => {
   const programs: Instruction[][] = [];
   for (const instruction of code) {

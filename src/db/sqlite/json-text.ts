@@ -1,7 +1,6 @@
-// Values as JSON text, the way Go's encoder writes them: clients of rqlite compare bytes. It knows
-// JSON and nothing of results.
+// Encodes values as JSON exactly as Go's encoding/json does, for compatibility with rqlite.
 
-// Go escapes what would be markup in a page, and the two line ends that JavaScript once refused.
+// Go also escapes HTML markup, U+2028 and U+2029.
 const special = /[\p{Cc}"\\<>&\u2028\u2029]/u;
 
 const unicodeEscape = (character: string): string =>
@@ -22,16 +21,16 @@ const markup = /[<>&\u2028\u2029]/g;
 
 const markupCharacters = ['<', '>', '&', '\u2028', '\u2029'];
 
-/** JSON of another encoder as Go's. Most has nothing to escape, and needs no pattern. */
+/** Adds Go's extra escapes to JSON. Most input needs none, and `includes` is faster. */
 export const escapeMarkup = (json: string): string =>
   markupCharacters.some((one) => json.includes(one)) ? json.replace(markup, unicodeEscape) : json;
 
-/** Escapes make a text six times as long at most: far from what a string can hold. */
+/** Escaping grows a text at most sixfold, which stays far below V8's string limit. */
 export const plainCharactersMax = 4 * 1024 * 1024;
 
 /**
- * Arrays with a comma between, at less cost than value by value. Undefined unless they hold only
- * null, numbers below 2^53 but -0, and texts that have `charactersMax` together at most.
+ * Fast path: encodes rows as comma-separated arrays. Returns undefined unless they contain only
+ * null, numbers below 2^53 other than -0, and strings totalling at most `charactersMax`.
  */
 export const jsonOfPlainRows = (
   rows: readonly (readonly unknown[])[],
@@ -65,7 +64,7 @@ export const textFromBytes = (bytes: Uint8Array): string => {
 const sequenceLength = (first: number): number =>
   first < 0x80 ? 1 : first < 0xc2 ? 0 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : first < 0xf5 ? 4 : 0;
 
-/** Bytes of the character that begins there; 0: none does. Table 3-7 of the Unicode Standard. */
+/** Length of the UTF-8 sequence at `at`, or 0 if invalid (Unicode Standard, table 3-7). */
 const characterLength = (bytes: Uint8Array, at: number): number => {
   const first = bytes[at] ?? 0;
   const length = sequenceLength(first);
@@ -78,7 +77,7 @@ const characterLength = (bytes: Uint8Array, at: number): number => {
   return isOverlong || isNoScalar ? 0 : length;
 };
 
-/** The texts between the bytes that are no part of a character. */
+/** Splits the input at each invalid byte. */
 const validRunsOf = (bytes: Uint8Array): readonly string[] => {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const runs: string[] = [];

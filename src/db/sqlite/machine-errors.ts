@@ -1,5 +1,5 @@
-// Which errors of SQLite say something about this machine and which about the statement. The first
-// are never a command's result: another replica would not see them. Judged by extended result code.
+// Separates errors of the local machine from statement errors, by extended result code. A machine
+// error must never become a command's result, because other replicas would not see it.
 import { CodedError } from '#errors.ts';
 import { type SqlError, sqlErrorFrom } from './connection.ts';
 import { damageAdvice, tellsOfDamage } from './damage.ts';
@@ -20,11 +20,15 @@ const machineFamilies = ['IOERR', 'BUSY', 'LOCKED', 'CANTOPEN', 'READONLY'];
  * The same on every replica: corruption of a user's virtual table or index content, and a write to
  * an R-tree that the statement itself is reading.
  */
-const ofTheData = new Set(['SQLITE_CORRUPT_VTAB', 'SQLITE_CORRUPT_INDEX', 'SQLITE_LOCKED_VTAB']);
+const deterministicCodes = new Set([
+  'SQLITE_CORRUPT_VTAB',
+  'SQLITE_CORRUPT_INDEX',
+  'SQLITE_LOCKED_VTAB',
+]);
 
-/** Whether this error is of the machine. */
+/** Whether a result code reports a local condition, such as an I/O error or a lock. */
 export const isMachineError = (code: string): boolean => {
-  if (ofTheData.has(code)) return false;
+  if (deterministicCodes.has(code)) return false;
   const short = code.replace(/^SQLITE_/, '');
   return (
     machineCodes.includes(short) ||
@@ -33,7 +37,7 @@ export const isMachineError = (code: string): boolean => {
   );
 };
 
-/** An error of this machine, on its way past everything that handles a statement's errors. */
+/** A machine error. It has its own class so that handlers of statement errors pass it on. */
 export class MachineError extends Error {
   override readonly name = 'MachineError';
   readonly code: string;
@@ -47,29 +51,29 @@ export class MachineError extends Error {
 const adviceFor = ({ code }: SqlError): string =>
   tellsOfDamage(`(${code})`)
     ? damageAdvice
-    : 'check that the disk is sound and not read-only, then restart';
+    : 'check that the disk is healthy and not read-only, then restart';
 
-/** What an operator is told of an error of this machine: what could not be done, and why. */
+/** Builds `disk_full` or `storage_failed` for the operator. `what` names the failed action. */
 export const machineFault = (what: string, cause: SqlError): CodedError => {
   const full = cause.code === 'SQLITE_FULL';
   return new CodedError(
     full ? 'disk_full' : 'storage_failed',
     `${what}: ${cause.message} (${cause.code})`,
-    { hint: full ? 'make room on the disk, then restart' : adviceFor(cause), cause },
+    { hint: full ? 'free some disk space, then restart' : adviceFor(cause), cause },
   );
 };
 
-/** Throws again what is no error of a statement; gives the error of one with this verb. */
+/** Returns the error of a statement with this verb. Throws MachineError, or rethrows, otherwise. */
 export const statementErrorFrom = (thrown: unknown, verb = ''): SqlError => {
   const error = sqlErrorFrom(thrown);
   if (error === undefined) throw thrown;
-  // Its foreign keys have fired a trigger, and an R-tree that it read holds a page open.
+  // Deterministic: a foreign key action fired a trigger whose R-tree still holds a page.
   if (verb === 'DROP' && error.code === 'SQLITE_LOCKED') return error;
   if (isMachineError(error.code)) throw new MachineError(error);
   return error;
 };
 
-/** What `work` gives; undefined where it fails by what users made, as it does on every replica. */
+/** Runs `work`. Returns undefined after a statement error, and rethrows any other error. */
 export const unlessFailing = <Result>(work: () => Result): Result | undefined => {
   try {
     return work();
@@ -80,7 +84,7 @@ export const unlessFailing = <Result>(work: () => Result): Result | undefined =>
   }
 };
 
-/** Runs statements of this program, which only the machine can fail. @throws MachineError */
+/** Runs internal SQL, for which every SQL error is a machine error. @throws MachineError */
 export const ofMachine = <Value>(work: () => Value): Value => {
   try {
     return work();

@@ -1,5 +1,4 @@
-// Results as JSON text, in rqlite's shapes (which keys, in which order, which are left out). It is
-// given rows and columns and runs nothing.
+// Encodes statement results as JSON, with the same keys, order and omissions as rqlite.
 
 import { isUtf8 } from 'node:buffer';
 import { renderBits } from '#protocol/outcome.ts';
@@ -7,7 +6,7 @@ import type { EngineColumn, SqlValue } from './connection.ts';
 import { hranaError, hranaResult, hranaValue } from './hrana-results.ts';
 import { jsonBytes, jsonOfPlainRows, jsonReal, jsonString, textFromBytes } from './json-text.ts';
 
-/** Bounds of one request's results; beyond either an error takes the place of the result. */
+/** Limits on the results of one request. A result that exceeds one is replaced by an error. */
 export interface ResultBounds {
   readonly rowsMax: number;
   readonly bytesMax: number;
@@ -40,9 +39,7 @@ export class ResultError extends Error {
   readonly code = tooLargeCode;
 }
 
-/**
- * Raised when a number cannot be told from an integer that was read inexactly: read again, exactly.
- */
+/** Raised when a number may be a rounded integer. The caller must read again in exact mode. */
 export class NeedsExact extends Error {
   override readonly name = 'NeedsExact';
 }
@@ -53,14 +50,14 @@ const inexactFrom = 2 ** 53;
 /** How a column's values are written. */
 type ColumnKind = 'plain' | 'boolean' | 'time' | 'text-blob';
 
-/** What is known of a result before its first row; made once per prepared statement. */
+/** Column metadata, computed once per prepared statement. */
 export interface ResultShape {
   readonly names: readonly string[];
   readonly qualifiedNames: readonly string[];
   /** Declared types in lower case, '' where there is none. */
   readonly types: readonly string[];
   readonly kinds: readonly ColumnKind[];
-  /** Only storage classes tell what to write: integers have to be read as bigint. */
+  /** The encoding depends on storage classes, so integers must be read as bigint. */
   readonly needsExact: boolean;
   /** `names` and `types` as JSON. */
   readonly namesText: string;
@@ -139,7 +136,7 @@ const list = (texts: readonly string[]): string => `[${texts.map(jsonString).joi
 const byBytes = (left: string, right: string): number =>
   Buffer.compare(Buffer.from(left), Buffer.from(right));
 
-/** A key and the column it shows: sorted, and of equal names the last. */
+/** An object key and its column. Of columns with the same name, the last one wins. */
 type Key = readonly [json: string, column: number];
 
 const sortedKeys = (names: readonly string[]): readonly Key[] => {
@@ -167,7 +164,7 @@ export class RowsText {
   #text = '';
   #rows = 0;
 
-  /** `exact` says that integers come as bigint; without it they have to be told from REALs. */
+  /** `exact` means that integers arrive as bigint. */
   constructor(shape: ResultShape, render: number, bounds: ResultBounds, exact = true) {
     this.#exact = exact;
     this.#shape = shape;
@@ -197,7 +194,7 @@ export class RowsText {
     this.#checkBytes(this.#text.length);
   }
 
-  /** All rows at once, in place of {@link add}; throws as that does. */
+  /** Equivalent to calling {@link add} for every row of the result. */
   addAll(rows: readonly (readonly SqlValue[])[]): void {
     const { rowsMax, bytesMax } = this.#bounds;
     const isPlain = this.isPlain && rows.length <= rowsMax;
@@ -209,7 +206,7 @@ export class RowsText {
     this.addEncoded(text, rows.length);
   }
 
-  /** Rows are arrays, and no type of a column has a say in how a value is written. */
+  /** Whether rows are arrays and no column type affects the encoding. */
   get isPlain(): boolean {
     return !this.#shape.needsExact && !this.#associative && !this.#hrana;
   }
@@ -219,7 +216,7 @@ export class RowsText {
     return this.#rows;
   }
 
-  /** All plain rows, no more than may be, as JSON. @throws ResultError when it is too long */
+  /** Sets all rows from JSON. The caller checks the row limit. @throws ResultError if too long */
   addEncoded(text: string, count: number): void {
     this.#rows = count;
     this.#text = text;
@@ -273,7 +270,7 @@ export class RowsText {
   }
 
   #value(value: SqlValue, kind: ColumnKind): string {
-    // Before it is escaped or encoded: one value can be as long as a string can be.
+    // Check first: encoding a huge value could exceed V8's string limit.
     if (typeof value === 'string' || value instanceof Uint8Array) this.#checkBytes(value.length);
     return this.#hrana ? hranaValue(value) : jsonValue(value, kind, this.#blobArray);
   }
@@ -294,7 +291,7 @@ export const writeText = (
   if (isHrana(render)) return hranaResult('[]', '', rowsAffected, lastInsertId);
   const isBare = (render & (renderBits.timings | renderBits.associative)) === 0;
   if (isBare && rowsAffected === 1 && lastInsertId !== 0n) {
-    // What a bulk has hundreds of; numbers are written faster than bigints.
+    // Fast path for bulk inserts: numbers are formatted faster than bigints.
     const id = Number(lastInsertId);
     return `{"last_insert_id":${Number.isSafeInteger(id) ? id : lastInsertId},"rows_affected":1}`;
   }
@@ -304,7 +301,7 @@ export const writeText = (
   return lastInsertId === 0n ? `{${rest.slice(1)}}` : `{"last_insert_id":${lastInsertId}${rest}}`;
 };
 
-/** The element for a read of nothing: a text without a statement has no columns. */
+/** The element for a query text that contains no statement. */
 export const nothingRead = (render: number, seconds: number): string => {
   if (isHrana(render)) return hranaResult('[]', '');
   const rows = (render & renderBits.associative) === 0 ? '' : ',"rows":[]';
@@ -318,20 +315,20 @@ export const errorText = (render: number, message: string, asRead: boolean, code
   return `{${rows}"error":${jsonString(message)}}`;
 };
 
-/** A message may hold a name or a value of any length, for each of 10,000 statements. */
+/** A message can quote a value of any length, and a request can have 10,000 of them. */
 const messageCharactersMax = 1000;
 
-/** Of each, once the results of a command have used up their bytes. */
+/** The limit once a command has used up its result budget. */
 const messageCharactersMin = 60;
 
-/** The message of a write's error, where its results may have so many bytes more. */
+/** Truncates the error message of a write. `bytesLeft` is the remaining result budget. */
 export const shortened = (message: string, bytesLeft: number): string => {
   const length = bytesLeft > 0 ? messageCharactersMax : messageCharactersMin;
   return message.length > length ? `${message.slice(0, length).toWellFormed()}...` : message;
 };
 
-// Values of columns declared `date`, `datetime` or `timestamp`, as RFC 3339 text. rqlite's driver
-// does the same; text that is no time stays as it is stored (rqlite answers with year 1).
+// Like rqlite, columns declared `date`, `datetime` or `timestamp` are returned as RFC 3339. Text
+// that is not a time is returned unchanged, where rqlite returns the year 1.
 
 const layout =
   /^(\d{4})-(\d\d)-(\d\d)(?:[ T](\d{1,2}):(\d\d)(?::(\d\d)(?:[.,](\d+))?([+-]\d\d:\d\d)?)?)?$/;
@@ -353,8 +350,8 @@ const offsetOf = (offset: string | undefined): string =>
 const offsetValid = (offset: string | undefined): boolean =>
   offset === undefined || (Number(offset.slice(1, 3)) <= 24 && Number(offset.slice(4)) < 60);
 
-/** The text as RFC 3339, or as it is when it is no date or time. */
-export const timeFromText = (text: string): string => {
+/** Converts to RFC 3339, or returns the text unchanged if it is not a valid time. */
+const timeFromText = (text: string): string => {
   const match = layout.exec(text.endsWith('Z') ? text.slice(0, -1) : text);
   if (match === null) return text;
   const [, year = '', month = '', day = '', hour = '0', minute = '00', second = '00'] = match;
@@ -371,14 +368,14 @@ export const timeFromText = (text: string): string => {
   return `${year}-${month}-${day}T${clock}${offsetOf(offset)}`;
 };
 
-/** Beyond this an integer counts milliseconds, up to it seconds. */
+/** Larger integers are read as milliseconds instead of seconds. */
 const secondsMax = 1_000_000_000_000n;
-/** Start of year 0 and end of year 9999, milliseconds since 1970: what RFC 3339 can say. */
+/** The range of RFC 3339, years 0 to 9999, in milliseconds since 1970. */
 const msMin = -62_167_219_200_000n;
 const msMax = 253_402_300_799_999n;
 
 /** A Unix time as RFC 3339; undefined outside the years 0 to 9999. */
-export const timeFromInteger = (value: bigint): string | undefined => {
+const timeFromInteger = (value: bigint): string | undefined => {
   const seconds = value >= -secondsMax && value <= secondsMax;
   const ms = seconds ? value * 1000n : value;
   if (ms < msMin || ms > msMax) return undefined;

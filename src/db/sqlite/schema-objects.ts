@@ -1,5 +1,5 @@
-// What a schema holds, read from its rows. `PRAGMA table_list` would say the same, but prepares
-// every view first, and views may take as long as their maker likes.
+// Lists schema objects from sqlite_schema. `PRAGMA table_list` is avoided because it prepares every
+// view, which can take arbitrarily long.
 import { folded, rowidNames } from '#sql/names.ts';
 import { keywordOf, tokensOf } from '#sql/tokenizer.ts';
 import { type VirtualTable, virtualTableFrom } from '#sql/virtual-tables.ts';
@@ -12,23 +12,22 @@ export interface SchemaObject {
   readonly sql: string;
 }
 
-/** The same, with the table or view that it belongs to. */
+/** An object and the table or view that it belongs to. */
 export interface StoredObject extends SchemaObject {
   readonly table: string;
 }
 
-/** What a table is besides. */
 export interface TableKind {
-  /** `shadow`: by its name a virtual table keeps its rows there. */
+  /** `shadow` means that a virtual table reserves the name for its storage. */
   readonly kind: 'table' | 'virtual' | 'shadow';
   readonly virtual: VirtualTable | undefined;
 }
 
-/** A file from elsewhere may have anything in these columns that SQLite reads as text. */
+/** The casts are for loaded files, which may store other types in these columns. */
 const objectsText = `SELECT lower(type), CAST(name AS TEXT), CAST(tbl_name AS TEXT),
   CAST(sql AS TEXT) FROM main.sqlite_schema WHERE sql IS NOT NULL ORDER BY rowid`;
 
-/** All that were made by a text, the oldest first; this program's own too. */
+/** All objects that have SQL, oldest first, including Stockade's own. */
 export const objectsOf = (engine: Engine): readonly StoredObject[] =>
   engine
     .prepare(objectsText)
@@ -58,7 +57,7 @@ export const tablesAmong = <Row extends SchemaObject>(
 export const tablesOf = (engine: Engine): readonly (StoredObject & TableKind)[] =>
   tablesAmong(objectsOf(engine));
 
-/** Of a table: WITHOUT ROWID does not stand behind its columns. */
+/** False for a WITHOUT ROWID table. */
 export const hasRowids = ({ sql }: SchemaObject): boolean => {
   if (!/without/i.test(sql)) return true;
   const tokens = tokensOf(sql);
@@ -68,7 +67,7 @@ export const hasRowids = ({ sql }: SchemaObject): boolean => {
 
 /** Names of a table's columns. */
 export interface Columns {
-  /** Those that hold a value of their own. */
+  /** Columns that are neither generated nor hidden. */
   readonly stored: readonly string[];
   /** Generated ones that are computed when they are read, which may fail. */
   readonly computed: readonly string[];
@@ -79,7 +78,7 @@ export interface Columns {
 const columnsText = "SELECT name, hidden FROM temp.pragma_table_xinfo(?, 'main') ORDER BY cid";
 const hiddenAs = { stored: 0, computed: 2 };
 
-/** Of a table. @throws what SQLite says of a virtual table that it cannot open */
+/** Lists a table's columns. @throws SQLite's error for a virtual table that it cannot open */
 export const columnsOf = (engine: Engine, table: string): Columns => {
   const rows = engine.prepare(columnsText).all({ anonymous: [table] }, false);
   const named = (kind: number): readonly string[] =>
@@ -95,7 +94,7 @@ const loadOrder = ['table', 'index', 'view', 'trigger'];
 export const isVirtual = ({ type, name, sql }: SchemaObject): boolean =>
   type === 'table' && virtualTableFrom(name, sql) !== undefined;
 
-/** As they can be made. Virtual tables first: they make their shadow tables themselves. */
+/** Sorts objects for creation. Virtual tables come first: they create their shadow tables. */
 export const inLoadOrder = (objects: readonly SchemaObject[]): readonly SchemaObject[] => [
   ...objects.filter(isVirtual),
   ...loadOrder.flatMap((type) =>
@@ -103,14 +102,14 @@ export const inLoadOrder = (objects: readonly SchemaObject[]): readonly SchemaOb
   ),
 ];
 
-// Shadow tables: where virtual tables keep what they store. How full-text indexes cut it into
-// pieces depends on more than the rows (a change that was undone leaves traces), so nothing that is
-// replicated may be computed from them.
-
 const statisticsText = `SELECT name FROM sqlite_schema
   WHERE type = 'table' AND name IN ('sqlite_stat1', 'sqlite_stat4')`;
 
-/** Behind an ANALYZE, in its transaction: what it found out about shadow tables is left out. */
+/**
+ * Deletes the statistics of shadow tables. Call it after ANALYZE, in the same transaction. The
+ * segments of a full-text index depend on rolled-back changes, so replicated state must not be
+ * derived from them.
+ */
 export const forgetShadowStatistics = (engine: Engine): void => {
   const shadows = tablesOf(engine).filter(({ kind }) => kind === 'shadow');
   const names = { anonymous: [JSON.stringify(shadows.map(({ name }) => name))] };

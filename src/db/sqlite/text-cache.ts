@@ -1,5 +1,5 @@
-// Texts that were taken apart, with their prepared statements: a bulk of equal INSERTs costs one of
-// each. Nothing that is computed from data may depend on what is in here.
+// Caches parsed texts and their prepared statements. Its contents differ between nodes, so no
+// result may depend on them.
 import { LRUCache } from 'lru-cache';
 import { invariant } from '#invariant.ts';
 import { type ParsedStatement, parseText, type StatementText } from '#sql/statement-text.ts';
@@ -12,37 +12,37 @@ export interface CachedStatement {
   readonly statement: EngineStatement;
   /** Undefined when it returns no rows. */
   readonly shape: ResultShape | undefined;
-  /** How often it was run, and whether a reader then got few rows at most. */
+  /** Number of runs. On the second, a reader sets `fewRows` if the program has no loop. */
   runs: number;
   fewRows: boolean;
-  /** A result of it could not be given: few rows may be large ones. */
+  /** A result exceeded the size limit, which even a few rows can do. */
   wasTooLarge: boolean;
-  /** See writes-last.ts; undefined until a writer has found that worth a look. */
+  /** Computed on demand by the writer. */
   writesLast: boolean | undefined;
-  /** Its form of encoded-query.ts, once a reader has found that worth trying. */
+  /** The variant that returns JSON (encoded-query.ts), prepared on demand by a reader. */
   encoded: EngineStatement | 'untried' | 'unfit';
 }
 
 /** A text with its statements, prepared when first run. */
 export interface CachedText extends StatementText {
   readonly prepared: (CachedStatement | undefined)[];
-  /** How many changes of the schema they were prepared behind. */
+  /** The schema generation for which `prepared` is valid. */
   generation: number;
-  /** See leftover-counters.ts. */
+  /** See connection-counters.ts. */
   readonly seesCounters: boolean;
   readonly asksForCounters: boolean;
 }
 
-/** Texts kept; each costs some 3 kB, and 50 bytes a character (tokens, SQLite's program). */
+/** An entry costs about 3 kB, plus 50 bytes per character for tokens and bytecode. */
 const textsMax = 1024;
-/** Characters of all texts kept: with it some 30 MB at most, whatever the texts are. */
+/** Limits the cache to about 30 MB. */
 const charactersMax = 512 * 1024;
 /** Longer texts are one-off loads with literals; keeping them would only push others out. */
 const cachedTextLengthMax = 16_384;
 
 /**
- * Preparing a PRAGMA runs it. What is no known kind of statement and holds a token that nobody can
- * read does not even get that far: SQLite would refuse it, but only if it reads it as we do.
+ * Keeps unclassified statements with an illegal token away from SQLite. It might read one as a
+ * PRAGMA, and preparing a PRAGMA runs it.
  */
 const refuseUnreadable = ({ access, text, tokens }: ParsedStatement): void => {
   if (access !== 'unknown') return;
@@ -65,7 +65,7 @@ export class TextCache {
   });
   #generation = 0;
 
-  /** `textOf` gives what is prepared for a piece, when that is not its own text. */
+  /** `textOf` can rewrite a statement before it is prepared. */
   constructor(
     engine: Engine,
     textOf: (parsed: ParsedStatement) => string = (parsed) => parsed.text,
@@ -96,15 +96,15 @@ export class TextCache {
     return made;
   }
 
-  /** The prepared statement of piece `at`. @throws what `sqlErrorFrom` understands */
+  /** Prepares statement `at` of a text, if necessary. @throws what `sqlErrorFrom` understands */
   prepare(text: CachedText, at: number): CachedStatement {
-    // A command may hold a text that is not kept here, or no longer.
+    // The caller may hold a text that was evicted or never cached.
     if (text.generation !== this.#generation) text.prepared.length = 0;
     text.generation = this.#generation;
     const known = text.prepared[at];
     if (known !== undefined) return known;
     const parsed = text.statements[at];
-    invariant(parsed !== undefined, 'what is prepared is a parsed of its text');
+    invariant(parsed !== undefined, 'the statement index is within the text');
     refuseUnreadable(parsed);
     this.#preparations += 1;
     const statement = this.#engine.prepare(this.#textOf(parsed));
@@ -122,7 +122,7 @@ export class TextCache {
     return made;
   }
 
-  /** After a change of the schema: columns and types may be others. */
+  /** Call after a schema change, which may alter result columns and types. */
   forgetPrepared(): void {
     this.#generation += 1;
     for (const text of this.#texts.values()) text.prepared.length = 0;

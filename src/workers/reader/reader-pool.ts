@@ -8,8 +8,9 @@
 // twice). A flood of slow ones would be done many times each; so only that much is under way to a
 // reader as will not take long, going by what reads of each user took before.
 import type { ChangesFound, ChangesWanted } from '#db/changes/read-changes.ts';
-import type { AuthorizeReply, AuthorizeRequest } from '#db/reader/reader.ts';
+import type { AuthorizeReply } from '#db/reader/reader.ts';
 import type { Child } from '#ipc/child.ts';
+import type { AuthorizeRequest } from '#protocol/authorization.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { Holding } from '#workers/writer/wal-watch.ts';

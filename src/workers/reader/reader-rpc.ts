@@ -1,7 +1,7 @@
 // What an API server and its readers say to each other.
 
 import type { ChangesFound, ChangesWanted } from '#db/changes/read-changes.ts';
-import type { AuthorizeReply, AuthorizeRequest, ContentHash } from '#db/reader/reader.ts';
+import type { AuthorizeReply, ContentHash } from '#db/reader/reader.ts';
 import {
   type ChannelCodec,
   type ChannelEvent,
@@ -9,7 +9,7 @@ import {
   jsonCodec,
   type Method,
 } from '#ipc/channel.ts';
-import type { SeenSchema } from '#protocol/authorization.ts';
+import type { AuthorizeRequest, SeenSchema } from '#protocol/authorization.ts';
 import { noBytes, WireReader, WireWriter, wireType } from '#protocol/wire.ts';
 
 /** One writer for all: the link copies what it is lent, and no encoding calls another one. */

@@ -219,11 +219,6 @@ export const exceptions: readonly Exception[] = [
     reason: 'declared in a higher layer',
   },
   {
-    file: 'src/db/authorizer/authorizer.ts',
-    module: '#db/reader/reader.ts',
-    reason: 'declared in a higher layer',
-  },
-  {
     file: 'src/db/changes/open-capture.ts',
     module: '#db/writer/vacuum.ts',
     reason: 'declared in a higher layer',

@@ -1,7 +1,7 @@
 // The leader's side of a content check: every member hashes all that users stored, at one and the
 // same entry. The entry is a barrier with the check's id, so that it is the log itself that says
 // where; members that are not there, or too far behind, are told as unknown.
-import { tellsOfDamage } from '#db/sqlite/damage.ts';
+import { indicatesCorruption } from '#db/sqlite/damage.ts';
 import { isNodeName } from '#identity/node-name.ts';
 import type { Random } from '#io/random.ts';
 import type { Raft } from '#raft/raft.ts';
@@ -106,7 +106,7 @@ export const reportOf = (
   };
   const own = contentOf(self);
   // It differs from whoever can read all. Where nobody can, nobody has anything better to give.
-  const isDamaged = (name: string): boolean => tellsOfDamage(parts.get(name)?.reason ?? '');
+  const isDamaged = (name: string): boolean => indicatesCorruption(parts.get(name)?.reason ?? '');
   const found = verdictOf({
     self,
     voters,

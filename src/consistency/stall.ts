@@ -3,7 +3,7 @@
 // to a node that has applied the entry. A follower asks for a snapshot, which ends its writer, if
 // the leader has applied the entry long ago, or has a different one (`stockade recover
 // --neutralize`).
-import { damageAdvice, tellsOfDamage } from '#db/sqlite/damage.ts';
+import { damageAdvice, indicatesCorruption } from '#db/sqlite/damage.ts';
 import { isNodeName } from '#identity/node-name.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import { entryDigest } from '#log/entry-digest.ts';
@@ -98,7 +98,7 @@ export class Stall {
 
   #sentence({ from, through, suspects }: StuckEntries): string {
     const trouble = this.#options.trouble();
-    if (tellsOfDamage(trouble)) {
+    if (indicatesCorruption(trouble)) {
       return `the database of this node is damaged: ${trouble}; it votes and logs, and gets a snapshot from a leader that is past this; ${damageAdvice}`;
     }
     if (trouble !== '') {
@@ -126,7 +126,10 @@ export class Stall {
     const other = ours.find(({ index, digest }) => (digests.get(index) ?? digest) !== digest);
     if (other !== undefined && this.isStalled) {
       quarantine.begin(`entry ${other.index} of its log is not the one of the leader`, other.index);
-    } else if (tellsOfDamage(this.#options.trouble()) && (theirs?.appliedIndex ?? 0) >= through) {
+    } else if (
+      indicatesCorruption(this.#options.trouble()) &&
+      (theirs?.appliedIndex ?? 0) >= through
+    ) {
       quarantine.begin('its database is damaged', from);
     } else if (this.#isHopeless && (theirs?.appliedIndex ?? 0) >= through) {
       quarantine.begin(`it does not finish entry ${from}, which the leader has applied`, from);

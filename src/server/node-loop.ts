@@ -8,7 +8,7 @@ import { answerPeer, type PeerCallsContext, peerCalls } from '#cluster/peers/pee
 import { askEveryMs } from '#cluster/peers/peer-health.ts';
 import { addressText } from '#config/config.ts';
 import type { TakenSnapshot } from '#db/snapshot/receive-snapshot.ts';
-import { tellsOfDamage } from '#db/sqlite/damage.ts';
+import { indicatesCorruption } from '#db/sqlite/damage.ts';
 import type { AppliedBatch } from '#db/writer/writer.ts';
 import type { NodeName } from '#identity/node-name.ts';
 import type { Channel } from '#ipc/channel.ts';
@@ -258,7 +258,8 @@ export class NodeLoop {
         this.#ready = false;
         writes.probeDatabase();
         // The write that found the damage is not in the log, so no entry will stall on it.
-        if (leads() && tellsOfDamage(failure?.message ?? '')) this.#parts.agreement.damaged('');
+        if (leads() && indicatesCorruption(failure?.message ?? ''))
+          this.#parts.agreement.damaged('');
       },
       onFatal: this.#options.onFatal,
     });

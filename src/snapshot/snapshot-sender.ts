@@ -2,7 +2,7 @@
 // at once, those that ask meanwhile share it. Tells the core how each ended; one that failed is
 // tried again after a pause, because the core would ask again at once.
 import { snapshotFormatVersion } from '#db/snapshot/snapshot-file.ts';
-import { tellsOfDamage } from '#db/sqlite/damage.ts';
+import { indicatesCorruption } from '#db/sqlite/damage.ts';
 import type { NodeName } from '#identity/node-name.ts';
 import { type Job, startJob } from '#ipc/job.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
@@ -126,7 +126,7 @@ export class SnapshotSender {
     const fail = (reason: string): void => this.#ended(to, transfer, { kind: 'failed', reason });
     // Its receiver takes the sender for the leader of that term.
     const senderTerm = this.#options.ledTerm();
-    if (made.kind === 'failed' && tellsOfDamage(made.reason)) this.#options.onDamaged(to);
+    if (made.kind === 'failed' && indicatesCorruption(made.reason)) this.#options.onDamaged(to);
     if (made.kind === 'failed') fail(made.reason);
     else if (this.#stopped) fail('this node is stopping');
     else if (senderTerm === undefined) fail('this node leads no more');

@@ -7,7 +7,7 @@ import { keywordOf, type Token, tokensOf } from './tokenizer.ts';
 export interface ParsedStatement extends StatementClass {
   readonly text: string;
   /** Trailing comments and white space, which SQLite includes in result column names. */
-  readonly behind: string;
+  readonly trailing: string;
   readonly tokens: readonly Token[];
   /** Parameter names without their prefix, in index order; undefined for anonymous ones. */
   readonly parameters: readonly (string | undefined)[];
@@ -120,7 +120,7 @@ const parseStatement = (text: string, tokens: readonly Token[], until: number): 
   return {
     ...kind,
     text: substitute ?? own,
-    behind: text.slice(first + own.length, until),
+    trailing: text.slice(first + own.length, until),
     tokens: substitute === undefined ? moved : tokensOf(substitute),
     parameters,
     named: parameters.some((name) => name !== undefined),

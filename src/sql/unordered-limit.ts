@@ -79,7 +79,7 @@ const unordered = (
 };
 
 /** Whether any LIMIT of the statement takes rows in no fixed order. */
-export const takesUnordered = (parsed: ParsedStatement, isUnique: IsUnique): boolean => {
+export const hasUnorderedLimit = (parsed: ParsedStatement, isUnique: IsUnique): boolean => {
   const { text, tokens } = parsed;
   let scope = scopeOf(false);
   const outer: Scope[] = [];

@@ -1,7 +1,7 @@
 // The load process. It parses, runs and validates untrusted input, and can be killed at any time.
 
 import { Upload } from '#db/load/upload.ts';
-import { spillInto } from '#db/sqlite/connection.ts';
+import { setTempDirectory } from '#db/sqlite/connection.ts';
 import { uploadsDirectory } from '#db/storage/generations.ts';
 import { systemEffects } from '#io/effects.ts';
 import { standBack } from '#io/stand-back.ts';
@@ -26,7 +26,7 @@ const serve = <Request, Value>(
   });
 
 serve(startLoad, (dataDirectory) => {
-  spillInto(uploadsDirectory(dataDirectory));
+  setTempDirectory(uploadsDirectory(dataDirectory));
   const upload = new Upload({ dataDirectory, ...systemEffects });
   cleanUp = () => upload.close();
   serve(writeLoad, (bytes) => upload.write(bytes));

@@ -18,7 +18,7 @@ import {
   touchesSchema,
 } from '#sql/statement-text.ts';
 import { nameOf } from '#sql/tokenizer.ts';
-import { takesUnordered } from '#sql/unordered-limit.ts';
+import { hasUnorderedLimit } from '#sql/unordered-limit.ts';
 import { withSingleQuotes } from './double-quoted.ts';
 import { refuseIndexSettings } from './index-commands.ts';
 import { changeOf, initialState, type RequestState, stateAfter } from './request-state.ts';
@@ -215,7 +215,7 @@ export class Authorizer {
       writes: [...reach.writes],
       frees: !isRead && ['DELETE', 'DROP'].includes(parsed.verb) && !this.#addsData(reached),
       unordered:
-        !isRead && createdKind(parsed) !== 'VIEW' && takesUnordered(parsed, schemaDb.isUnique),
+        !isRead && createdKind(parsed) !== 'VIEW' && hasUnorderedLimit(parsed, schemaDb.isUnique),
     };
   }
 

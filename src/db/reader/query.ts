@@ -6,9 +6,9 @@ import { type Bindings, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { explain, loopsOf } from '#db/sqlite/explain.ts';
 import { isMachineError } from '#db/sqlite/machine-errors.ts';
 import {
+  emptyReadText,
   errorText,
   NeedsExact,
-  nothingRead,
   type ResultBounds,
   ResultError,
   type ResultShape,
@@ -120,7 +120,7 @@ export class QueryRunner {
     const cached = this.#texts.get(source);
     if (cached.refusal !== undefined) return errorText(render, cached.refusal.reason, true);
     const ready = this.#prepareAll(cached, statement);
-    if (ready === undefined) return nothingRead(render, (this.#nowMs() - started) / 1000);
+    if (ready === undefined) return emptyReadText(render, (this.#nowMs() - started) / 1000);
     // The unified endpoint has no `rows` beside errors that came before the first row.
     const unified = (render & renderBits.rows) !== 0;
     if ('message' in ready) return errorText(render, ready.message, ready.running || !unified);

@@ -3,7 +3,7 @@
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { nameOf } from '#sql/tokenizer.ts';
 import { type Engine, type EngineStatement, noBindings } from './connection.ts';
-import { ofMachine } from './machine-errors.ts';
+import { runInternal } from './machine-errors.ts';
 import type { SchemaObject } from './schema-objects.ts';
 
 /** The results of changes() and last_insert_rowid(). */
@@ -50,7 +50,7 @@ export class ConnectionCounters {
 
   /** @throws MachineError */
   set({ changes, rowid }: Counters): void {
-    ofMachine(() => {
+    runInternal(() => {
       this.#clear.run(noBindings);
       this.#set.run({ anonymous: [changes, rowid] });
       if (changes > 0n) return;

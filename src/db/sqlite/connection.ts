@@ -232,6 +232,6 @@ export const openEngine = (path: string, options: EngineOptions): Engine => {
  * Makes SQLite create its temporary files in `directory` instead of the shared system directory.
  * Call it before the first connection is opened: SQLite reads the variable once.
  */
-export const spillInto = (directory: string): void => {
+export const setTempDirectory = (directory: string): void => {
   process.env['SQLITE_TMPDIR'] = directory;
 };

@@ -1,7 +1,7 @@
 // Recognises database corruption. The node process imports this, so it must not load SQLite.
 
 /** Whether a message contains SQLite's code for a corrupt or truncated file. */
-export const tellsOfDamage = (message: string): boolean =>
+export const indicatesCorruption = (message: string): boolean =>
   /\(SQLITE_(?:CORRUPT|NOTADB|IOERR_SHORT_READ)\)/.test(message);
 
 /** The hint for a corrupt database. */

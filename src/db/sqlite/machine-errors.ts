@@ -2,7 +2,7 @@
 // error must never become a command's result, because other replicas would not see it.
 import { CodedError } from '#errors.ts';
 import { type SqlError, sqlErrorFrom } from './connection.ts';
-import { damageAdvice, tellsOfDamage } from './damage.ts';
+import { damageAdvice, indicatesCorruption } from './damage.ts';
 
 const machineCodes = [
   'FULL',
@@ -49,7 +49,7 @@ export class MachineError extends Error {
 }
 
 const adviceFor = ({ code }: SqlError): string =>
-  tellsOfDamage(`(${code})`)
+  indicatesCorruption(`(${code})`)
     ? damageAdvice
     : 'check that the disk is healthy and not read-only, then restart';
 
@@ -85,7 +85,7 @@ export const unlessFailing = <Result>(work: () => Result): Result | undefined =>
 };
 
 /** Runs internal SQL, for which every SQL error is a machine error. @throws MachineError */
-export const ofMachine = <Value>(work: () => Value): Value => {
+export const runInternal = <Value>(work: () => Value): Value => {
   try {
     return work();
   } catch (thrown) {

@@ -302,7 +302,7 @@ export const writeText = (
 };
 
 /** The element for a query text that contains no statement. */
-export const nothingRead = (render: number, seconds: number): string => {
+export const emptyReadText = (render: number, seconds: number): string => {
   if (isHrana(render)) return hranaResult('[]', '');
   const rows = (render & renderBits.associative) === 0 ? '' : ',"rows":[]';
   return `{${`${rows}${timing(render, seconds)}`.slice(1)}}`;

@@ -30,7 +30,7 @@ export interface CachedText extends StatementText {
   generation: number;
   /** See connection-counters.ts. */
   readonly seesCounters: boolean;
-  readonly asksForCounters: boolean;
+  readonly callsCounters: boolean;
 }
 
 /** An entry costs about 3 kB, plus 50 bytes per character for tokens and bytecode. */
@@ -84,13 +84,13 @@ export class TextCache {
     if (known !== undefined) return known;
     const parts = parseText(text);
     const seesCounters = parts.statements.some(statementSeesCounters);
-    const asksForCounters = seesCounters && parts.statements.some(statementCallsCounters);
+    const callsCounters = seesCounters && parts.statements.some(statementCallsCounters);
     const made: CachedText = {
       ...parts,
       prepared: [],
       generation: 0,
       seesCounters,
-      asksForCounters,
+      callsCounters,
     };
     this.#texts.set(text, made);
     return made;

@@ -2,7 +2,7 @@
 // every writer would take for its own. Merging keeps that far away (index-commands.ts), except
 // where deletes move single segments from level to level: there the writer looks behind each write.
 import { type Engine, noBindings, type SqlError } from '#db/sqlite/connection.ts';
-import { ofMachine, unlessFailing } from '#db/sqlite/machine-errors.ts';
+import { runInternal, unlessFailing } from '#db/sqlite/machine-errors.ts';
 import { tablesOf } from '#db/sqlite/schema-objects.ts';
 import { quoted } from '#sql/names.ts';
 
@@ -66,8 +66,8 @@ export const watchCrowding = (engine: Engine): (() => SqlError | undefined) => {
     anyIsLong(engine, names.slice(at * indexesPerLook, (at + 1) * indexesPerLook)),
   );
   return () => {
-    if (!ofMachine(() => looks.some((isLong) => isLong()))) return undefined;
-    const name = ofMachine(() => watched.find(({ isCrowded }) => isCrowded?.()))?.name;
+    if (!runInternal(() => looks.some((isLong) => isLong()))) return undefined;
+    const name = runInternal(() => watched.find(({ isCrowded }) => isCrowded?.()))?.name;
     if (name === undefined) return undefined;
     const message = `the full-text index ${name} has too many segments: give it the command 'optimize'`;
     return { code: 'INDEX_CROWDED', message };

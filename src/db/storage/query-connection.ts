@@ -97,7 +97,7 @@ const prepareConnection = (engine: Engine, random: Random): QueryConnection => {
   const opened = stateOf(state);
   return {
     engine,
-    textOf: (parsed) => withVisibleSchema(parsed) + parsed.behind,
+    textOf: (parsed) => withVisibleSchema(parsed) + parsed.trailing,
     begin: () => {
       begin.run(noBindings);
       touch.all(noBindings, false);

@@ -4,7 +4,7 @@
 import { type Engine, type EngineStatement, noBindings } from '#db/sqlite/connection.ts';
 import type { ConnectionCounters } from '#db/sqlite/connection-counters.ts';
 import { explain } from '#db/sqlite/explain.ts';
-import { ofMachine, unlessFailing } from '#db/sqlite/machine-errors.ts';
+import { runInternal, unlessFailing } from '#db/sqlite/machine-errors.ts';
 import { invariant } from '#invariant.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { keywordOf, nameOf } from '#sql/tokenizer.ts';
@@ -98,7 +98,7 @@ export class ForeignKeys {
   /** Whether COMMIT would fail now. @throws MachineError */
   isViolated(): boolean {
     return this.#counters.preserve(() =>
-      ofMachine(() => {
+      runInternal(() => {
         const before = this.#scans;
         this.#insertParent.run(noBindings);
         const scanned = this.#scans > before;

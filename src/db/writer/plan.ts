@@ -26,7 +26,7 @@ export interface Plan {
   readonly command: Command;
   readonly units: readonly Unit[];
   /** A text calls `last_insert_rowid()` or `changes()`. */
-  readonly asksForCounters: boolean;
+  readonly callsCounters: boolean;
   /** It may change the schema or the statistics. */
   readonly touchesSchema: boolean;
 }
@@ -52,7 +52,7 @@ export const planOf = (command: Command, cache: TextCache, firstNumber = 0): Pla
   return {
     command,
     units,
-    asksForCounters: texts.some((text) => text.asksForCounters),
+    callsCounters: texts.some((text) => text.callsCounters),
     touchesSchema: texts.some(({ statements }) => statements.some(touchesSchema)),
   };
 };

@@ -27,10 +27,10 @@ import {
   schemaSeesCounters,
 } from '#db/sqlite/connection-counters.ts';
 import { explain } from '#db/sqlite/explain.ts';
-import { ofMachine, statementErrorFrom, unlessFailing } from '#db/sqlite/machine-errors.ts';
+import { runInternal, statementErrorFrom, unlessFailing } from '#db/sqlite/machine-errors.ts';
 import {
+  emptyReadText,
   errorText,
-  nothingRead,
   type ResultBounds,
   ResultError,
   RowsText,
@@ -104,7 +104,7 @@ export class StatementRunner {
 
   constructor({ engine, transactions, functions, bounds, nowMs }: RunnerParts) {
     this.texts = new TextCache(engine, (parsed) =>
-      parsed.access === 'read' ? withVisibleSchema(parsed) + parsed.behind : parsed.text,
+      parsed.access === 'read' ? withVisibleSchema(parsed) + parsed.trailing : parsed.text,
     );
     this.#engine = engine;
     this.#transactions = transactions;
@@ -122,7 +122,7 @@ export class StatementRunner {
   /** The results of a plan share one bound. `isStep`: later steps may ask for the counters. */
   startPlan(plan: Plan, isStep: boolean): void {
     this.#undoesFailed = !plan.command.transaction;
-    this.#keepsCounters = isStep || plan.asksForCounters;
+    this.#keepsCounters = isStep || plan.callsCounters;
     this.#bytesLeft = this.#bounds.bytesMax;
     this.#merged.startCommand();
   }
@@ -140,7 +140,7 @@ export class StatementRunner {
   reset(): void {
     this.resetPragmas();
     if (!this.#needsReset) return;
-    ofMachine(() => {
+    runInternal(() => {
       if (this.#engine.value(temporaryObjects) !== null) {
         // Changing temp_store discards the TEMP database, including tables that cannot be dropped.
         this.#engine.execute('PRAGMA temp_store = FILE; PRAGMA temp_store = MEMORY');
@@ -228,7 +228,7 @@ export class StatementRunner {
     // A comment, or nothing but semicolons.
     if (parsed === undefined) {
       const asRead = (render & renderBits.rows) !== 0;
-      const text = asRead ? nothingRead(render, 0) : writeText(render, 0n, 0, 0);
+      const text = asRead ? emptyReadText(render, 0) : writeText(render, 0n, 0, 0);
       return { code: '', ...noEffect, text };
     }
     this.#needsReset ||= touchesSchema(parsed);

@@ -6,7 +6,7 @@ import {
   noBindings,
   type SqlError,
 } from '#db/sqlite/connection.ts';
-import { MachineError, ofMachine, statementErrorFrom } from '#db/sqlite/machine-errors.ts';
+import { MachineError, runInternal, statementErrorFrom } from '#db/sqlite/machine-errors.ts';
 import { OutcomeChain } from '#db/storage/outcome-chain.ts';
 import type { Position, PositionStore } from '#db/storage/position.ts';
 import { invariant } from '#invariant.ts';
@@ -203,7 +203,7 @@ export class Transactions {
 }
 
 const run = (statement: EngineStatement): void => {
-  ofMachine(() => {
+  runInternal(() => {
     statement.run(noBindings);
   });
 };

@@ -4,7 +4,7 @@
 import { ChangeReader } from '#db/changes/read-changes.ts';
 import type { Reader } from '#db/reader/reader.ts';
 import { openReader } from '#db/reader/sqlite-reader.ts';
-import { spillInto, sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { setTempDirectory, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { prepareSpillDirectory } from '#db/storage/database-files.ts';
 import { CodedError } from '#errors.ts';
 import { keepCodeCache } from '#io/code-cache.ts';
@@ -69,7 +69,7 @@ channel.serve(startReader, (start, reply) => {
   keepCodeCache();
   try {
     ({ doubleQuotedStrings, directory } = start);
-    spillInto(prepareSpillDirectory(directory, systemEffects.files));
+    setTempDirectory(prepareSpillDirectory(directory, systemEffects.files));
     reader = openReader({
       dataDirectory: start.directory,
       ...systemEffects,

@@ -129,7 +129,7 @@ test('odd parameters are errors, not the end of a writer', async (context) => {
   const { send } = await openTestApiServer(context);
   for (const [body, response] of [
     ['[["SELECT :a, @a", 1, 2]]', /different values/],
-    ['["PRAGMA table_info(?32766)"]', /leave too many out/],
+    ['["PRAGMA table_info(?32766)"]', /have too many gaps/],
   ] as const) {
     assert.match((await send('POST', '/db/execute', { user: 'admin', body })).text, response);
   }

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
-import { tellsOfDamage } from '#db/sqlite/damage.ts';
+import { indicatesCorruption } from '#db/sqlite/damage.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
@@ -76,7 +76,7 @@ test('the damage that kept writers from starting is no trouble of the database t
   for (const path of [`${database}-wal`, database]) writeFileSync(path, 'no database'.repeat(999));
   process.kill(supervisor.pid, 'SIGKILL');
   await until('no writer can start', () => supervisor.trouble !== '');
-  assert.ok(tellsOfDamage(supervisor.trouble), supervisor.trouble);
+  assert.ok(indicatesCorruption(supervisor.trouble), supervisor.trouble);
   supervisor.retire();
   await supervisor.adopt('i1t1');
   assert.equal(supervisor.trouble, '');

@@ -159,43 +159,13 @@ export interface Exception {
 /** Each must be in use: one that no file needs any more fails the test. */
 export const exceptions: readonly Exception[] = [
   {
-    file: 'src/cluster/bootstrap/bootstrap.ts',
-    module: '#server/node-loop-options.ts',
-    reason: 'declared in a higher layer',
-  },
-  {
     file: 'src/cluster/join/admission.ts',
     module: '#server/admin/admin-rpc.ts',
     reason: 'declared in a higher layer',
   },
   {
-    file: 'src/cluster/membership/membership-maintenance.ts',
-    module: '#server/node-loop-options.ts',
-    reason: 'declared in a higher layer',
-  },
-  {
-    file: 'src/cluster/membership/step-down.ts',
-    module: '#server/api/node-rpc.ts',
-    reason: 'declared in a higher layer',
-  },
-  {
     file: 'src/cluster/peers/forwarded-writes.ts',
     module: '#http/error-response.ts',
-    reason: 'declared in a higher layer',
-  },
-  {
-    file: 'src/cluster/peers/peer-calls.ts',
-    module: '#server/api/api-servers.ts',
-    reason: 'declared in a higher layer',
-  },
-  {
-    file: 'src/cluster/peers/peer-calls.ts',
-    module: '#server/api/node-rpc.ts',
-    reason: 'declared in a higher layer',
-  },
-  {
-    file: 'src/cluster/peers/peer-health.ts',
-    module: '#server/disk/disk-monitor.ts',
     reason: 'declared in a higher layer',
   },
   {

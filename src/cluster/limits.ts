@@ -13,16 +13,16 @@ export const tokenAddressesMax = 5;
 /** A request contains two signing requests of less than 1 KiB each. */
 export const joinRequestBytesMax = 16 * kib;
 /** A response contains certificates, the cluster record and the auth file. */
-export const joinAnswerBytesMax = 4 * 1024 * kib;
+export const joinResponseBytesMax = 4 * 1024 * kib;
 
 /** How long the listener waits for the request. */
 export const joinRequestTimeoutMs = 10_000;
 /** The whole join, including an operator's confirmation and the commit. */
 export const joinTimeoutMs = 120_000;
 /** How long a joining node waits for the handshake and the CA certificate. */
-export const joinFirstWordTimeoutMs = 10_000;
+export const joinOfferTimeoutMs = 10_000;
 /** The timeout of the reachability check. */
-export const reachBackTimeoutMs = 5000;
+export const reachabilityTimeoutMs = 5000;
 
 /** The size of the reachability probe. */
 export const probeBytes = 16;

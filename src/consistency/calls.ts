@@ -4,7 +4,7 @@ import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { TableHash } from '#db/reader/content-hash.ts';
 import type { ContentHash } from '#db/reader/reader.ts';
 import type { NodeName } from '#identity/node-name.ts';
-import type { CallAnswer, Transport } from '#transport/transport.ts';
+import type { CallResponse, Transport } from '#transport/transport.ts';
 import { digestEntriesMax } from './limits.ts';
 
 /** One question: its number, and how both sides read what they get. */
@@ -148,7 +148,7 @@ export const answerCall = <Request, Reply>(
   call: AgreementCall<Request, Reply>,
   method: number,
   payload: Buffer,
-  reply: (answer: CallAnswer) => void,
+  reply: (answer: CallResponse) => void,
   answer: (request: Request) => Promise<Reply>,
 ): boolean => {
   if (method !== call.method) return false;

@@ -18,7 +18,7 @@ import type { ApplyFeed } from '#replication/apply-feed.ts';
 import type { Consensus } from '#replication/consensus.ts';
 import { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import type { CallAnswer, Transport } from '#transport/transport.ts';
+import type { CallResponse, Transport } from '#transport/transport.ts';
 import {
   answerCall,
   askForDigests,
@@ -214,7 +214,7 @@ export class ConsistencyChecker {
     from: NodeName,
     method: number,
     payload: Buffer,
-    reply: (answer: CallAnswer) => void,
+    reply: (answer: CallResponse) => void,
   ): boolean {
     const { consensus } = this.#options;
     const { softState } = consensus.raft;

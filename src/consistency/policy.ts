@@ -2,7 +2,7 @@
 // serving its data; a leader that does gives its leadership away first. Where nobody has a majority
 // nobody stops, and people are told.
 
-import { heirOf } from '#cluster/membership/step-down.ts';
+import { transferTarget } from '#cluster/membership/step-down.ts';
 import { isNodeName } from '#identity/node-name.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
@@ -124,9 +124,12 @@ export class Policy {
     drain();
   }
 
-  #heirAmong(heirs: readonly string[]): ReturnType<typeof heirOf> {
+  #heirAmong(heirs: readonly string[]): ReturnType<typeof transferTarget> {
     const { comparison } = this.#options;
-    return heirOf(this.#options, (name) => heirs.includes(name) && !comparison.isQuarantined(name));
+    return transferTarget(
+      this.#options,
+      (name) => heirs.includes(name) && !comparison.isQuarantined(name),
+    );
   }
 
   #resign(): void {

@@ -25,7 +25,7 @@ import {
 import { serveForwarded } from '#http/service/serve-forwarded.ts';
 import { bodyBytesMax, connectionsMax, connectionsUnauthenticatedMax } from '#limits.ts';
 import type { Sample } from '#telemetry/exposition.ts';
-import type { CertificateEnd } from '#tls/certificate-expiry.ts';
+import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import { startApp } from './app.ts';
 import { type ClientCertificateOptions, ClientCertificates } from './client-certificates.ts';
 import { ApiServerCounters } from './counters.ts';
@@ -59,7 +59,7 @@ export interface ApiServerOptions {
   /** Enables authentication by client certificate. */
   readonly certificates?: ClientCertificateOptions;
   /** The expiry of this node's certificates, for `/status`, `/readyz` and `/metrics`. */
-  readonly certificateEnds?: () => readonly CertificateEnd[];
+  readonly certificateEnds?: () => readonly CertificateExpiry[];
   /** The origins whose pages may use this API, such as `https://a.example`. */
   readonly allowOrigins?: readonly string[];
   /** `compat.statusCodes`: every denial has status 401, as in rqlite. */

@@ -38,7 +38,7 @@ export class ClientCertificates {
   }
 
   /** The identity that the connection's certificate proves at this moment. */
-  shownBy(socket: Socket): ClientIdentity {
+  certificatesOf(socket: Socket): ClientIdentity {
     const shown = this.#validate(socket);
     if (shown.kind === 'refused') this.#options.onRefused?.();
     return shown;
@@ -55,7 +55,7 @@ export class ClientCertificates {
   /** Closes connections with an expired or denied certificate or, with `all`, with any. */
   sweep(all: boolean): void {
     for (const socket of this.#named) {
-      if (all || this.shownBy(socket).kind === 'refused') socket.destroy();
+      if (all || this.certificatesOf(socket).kind === 'refused') socket.destroy();
     }
   }
 

@@ -71,10 +71,8 @@ export type AuthorizationResult =
       readonly ofRequest?: boolean;
     };
 
-// Under which schema statements were judged, or rows read.
-
-/** Which schema was seen. */
+/** The schema version under which statements were authorized or rows were read. */
 export interface SeenSchema {
-  /** The last entry that changed it. */
+  /** The index of the last log entry that changed the schema. */
   readonly schemaIndex: number;
 }

@@ -3,25 +3,26 @@ import { membersMax } from './configuration-codec.ts';
 import { ClusterRecordSchema } from './generated/configuration_pb.js';
 import type { ClusterRecord, DeniedRecord } from './member.ts';
 import { decodeProto, encodeProto } from './protobuf.ts';
-import { brokenMessage, checkFormat, formatVersion, tooMany } from './wire.ts';
+import { checkFormat, formatVersion, malformedMessage, tooMany } from './wire.ts';
 
-/** Grants in one record: a token lives for minutes, and nobody pastes more than a few dozen. */
+/** Tokens are short-lived, so a few dozen are enough. */
 export const grantsMax = 64;
-/** Tombstones in one record: the oldest are dropped beyond it, by whoever adds one. */
+/** Above this limit, `withoutMember` drops the oldest tombstones. */
 export const tombstonesMax = 256;
-/** Denials in one record: none is ever dropped, so the next one is refused. */
+/** Denials are never dropped, so further ones are rejected. */
 export const deniedMax = 512;
 
 const checkNames = (items: readonly { readonly name: string }[], what: string, max: number) => {
   if (items.length > max) throw tooMany(what, max);
-  if (items.some(({ name }) => name === '')) throw brokenMessage(`one of the ${what} has no name`);
+  if (items.some(({ name }) => name === ''))
+    throw malformedMessage(`one of the ${what} has no name`);
 };
 
-/** Whoever wrote neither or both meant something that cannot be carried out. */
+/** A denial has either a node name or a serial number, never both. */
 const checkDenied = (denied: readonly DeniedRecord[]): void => {
   if (denied.length > deniedMax) throw tooMany('denials', deniedMax);
   if (denied.some(({ name, serial }) => (name === '') === (serial === ''))) {
-    throw brokenMessage('a denial names a node or a certificate');
+    throw malformedMessage('a denial names a node or a certificate');
   }
 };
 
@@ -33,10 +34,8 @@ const checkRecord = ({ members, grants, tombstones, denied }: ClusterRecord): vo
 };
 
 /**
- * A cluster record's bytes.
- *
- * @throws CodedError `bad_request` for an empty name or more than 256 members, 64 grants, 256
- *   tombstones or 512 denials, or a denial of nothing
+ * Encodes a cluster record.
+ * @throws CodedError `bad_request` for an empty name, an invalid denial or a list over its limit
  */
 export const encodeClusterRecord = (record: ClusterRecord): Buffer => {
   checkRecord(record);

@@ -1,5 +1,5 @@
-// The bytes of a Command (command.proto), written and read by hand because every write takes this
-// path; a test holds them to the generated codec.
+// Encodes and decodes a Command (command.proto). The codec is hand-written for speed, and tested
+// against the generated one.
 import { statementsMax } from '#limits.ts';
 import {
   type Command,
@@ -11,9 +11,9 @@ import {
 } from './command.ts';
 import { checkTable, readStatement, writeStatement } from './statement-codec.ts';
 import {
-  brokenMessage,
   checkFormat,
   formatVersion,
+  malformedMessage,
   pushBounded,
   tagOf,
   WireReader,
@@ -25,11 +25,9 @@ const { varint, bytes } = wireType;
 const writer = new WireWriter();
 
 /**
- * A command's bytes.
- *
- * @throws CodedError `bad_request` beyond a bound of limits.ts, for a text number outside the
- *   table, an integer beyond 64 bits or a text with a lone surrogate (UTF-8 has none, and a silent
- *   U+FFFD would store what nobody sent)
+ * Encodes a command.
+ * @throws CodedError `bad_request` for an exceeded limit, a text index out of range, an integer
+ *   wider than 64 bits, or a lone surrogate (replacing it with U+FFFD would alter the data)
  */
 export const encodeCommand = (command: Command): Buffer => {
   checkTable(command);
@@ -51,12 +49,12 @@ export const encodeCommand = (command: Command): Buffer => {
   return writer.finish();
 };
 
-/** The request that bytes of a command are of; empty when they are no command, or say nothing. */
+/** Extracts the request ID without decoding the statements. Returns '' if there is none. */
 export const requestIdOf = (input: Uint8Array): string => {
   const reader = new WireReader(input);
   while (!reader.done) {
     const tag = reader.tag();
-    // It stands before texts and statements. A step of a load has its user there.
+    // Check the format first: in a load step, field 6 is the user.
     if (tag === tagOf(1, varint)) {
       const format = reader.varint();
       if (format !== formatVersion) return '';
@@ -68,11 +66,9 @@ export const requestIdOf = (input: Uint8Array): string => {
 };
 
 /**
- * The command that `input` holds; blobs are views into it, so it must stay unchanged while they are
- * used.
- *
- * @throws CodedError `bad_request` for anything {@link encodeCommand} could not have made, unknown
- *   fields aside
+ * Decodes a command, skipping unknown fields. Blobs are views into `input`, which must not change
+ * while they are in use.
+ * @throws CodedError `bad_request` for malformed input
  */
 export const decodeCommand = (input: Uint8Array): Command => {
   const reader = new WireReader(input);
@@ -150,20 +146,17 @@ export const decodeCommand = (input: Uint8Array): Command => {
   return command;
 };
 
-// The bytes of an Idempotency (command.proto) inside a command.
-
 const digestBytes = 32;
 const renderMax = 255;
 
-/** @throws CodedError `bad_request` for a key, digest or render that cannot be one */
-export const checkIdempotency = ({ key, digest, render }: Idempotency): void => {
-  if (!isIdempotencyKey(key)) throw brokenMessage('a key of other than printable characters');
-  if (digest.length !== digestBytes) throw brokenMessage(`a digest of ${digest.length} bytes`);
-  if (render > renderMax) throw brokenMessage(`render ${render}`);
+/** Rejects an invalid key, digest or render flags. */
+const checkIdempotency = ({ key, digest, render }: Idempotency): void => {
+  if (!isIdempotencyKey(key)) throw malformedMessage('a key of other than printable characters');
+  if (digest.length !== digestBytes) throw malformedMessage(`a digest of ${digest.length} bytes`);
+  if (render > renderMax) throw malformedMessage(`render ${render}`);
 };
 
-/** Writes it as field number `field` of the message being written. */
-export const writeIdempotency = (
+const writeIdempotency = (
   writer: WireWriter,
   field: number,
   { key, digest, render }: Idempotency,
@@ -177,8 +170,8 @@ export const writeIdempotency = (
 
 const emptyIdempotency: Idempotency = { key: '', digest: Buffer.alloc(0), render: 0 };
 
-/** Reads one whose tag was just read; `before` is what an earlier occurrence said. */
-export const readIdempotency = (reader: WireReader, before = emptyIdempotency): Idempotency => {
+/** `before` is an earlier occurrence of the field: protobuf merges them. */
+const readIdempotency = (reader: WireReader, before = emptyIdempotency): Idempotency => {
   let { key, digest, render } = before;
   const outer = reader.enter();
   while (!reader.done) {
@@ -192,18 +185,15 @@ export const readIdempotency = (reader: WireReader, before = emptyIdempotency): 
   return { key, digest, render };
 };
 
-// The bytes of an Interactive (command.proto) inside a command.
-
 const seedBytes = 16;
 
-/** @throws CodedError `bad_request` for an id or a seed that cannot be one */
-export const checkInteractive = ({ id, seed }: Interactive): void => {
-  if (!isTransactionId(id)) throw brokenMessage('an id that names no transaction');
-  if (seed.length !== seedBytes) throw brokenMessage(`a seed of ${seed.length} bytes`);
+/** Rejects an invalid transaction ID or seed. */
+const checkInteractive = ({ id, seed }: Interactive): void => {
+  if (!isTransactionId(id)) throw malformedMessage('an id that names no transaction');
+  if (seed.length !== seedBytes) throw malformedMessage(`a seed of ${seed.length} bytes`);
 };
 
-/** Writes it as field number `field` of the message being written. */
-export const writeInteractive = (
+const writeInteractive = (
   writer: WireWriter,
   field: number,
   { id, steps, timeMs, seed }: Interactive,
@@ -219,8 +209,8 @@ export const writeInteractive = (
 
 const emptyInteractive: Interactive = { id: '', timeMs: 0, seed: Buffer.alloc(0) };
 
-/** Reads one whose tag was just read; `before` is what an earlier occurrence said. */
-export const readInteractive = (reader: WireReader, before = emptyInteractive): Interactive => {
+/** `before` is an earlier occurrence of the field: protobuf merges them. */
+const readInteractive = (reader: WireReader, before = emptyInteractive): Interactive => {
   let { id, timeMs, seed } = before;
   let commits = before.steps !== undefined;
   const steps = [...(before.steps ?? [])];

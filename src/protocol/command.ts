@@ -1,36 +1,36 @@
-// What is replicated: the statements of one request. Every distinct text is carried once, so that a
-// bulk of a hundred equal INSERTs costs one text, one verdict and one prepared statement.
+// A command holds the replicated statements of one request. Each distinct SQL text appears once, so
+// a bulk of identical INSERTs is stored, authorized and prepared once.
 
-/** One statement: a text by its number in the command's table, and its parameters. */
+/** An index into the command's texts, with parameters. */
 export interface Statement {
   readonly text: number;
   readonly positional: readonly Value[];
   /** Named parameters without their prefix; empty when there are none. */
   readonly named: readonly (readonly [string, Value])[];
   /**
-   * The place of each positional value among all parameters as given, from 1, ascending, names
-   * counted too; absent where no name stands in front of a value.
+   * The 1-based position of each positional value among all parameters, named ones included. Absent
+   * unless a named parameter precedes a positional one.
    */
   readonly places?: readonly number[];
 }
 
-/** A request that may be sent again: under the same key it gets the first outcome. */
+/** Makes a request safe to retry: a repeat with the same key returns the first outcome. */
 export interface Idempotency {
-  /** What {@link isIdempotencyKey} accepts; each user has keys of its own. */
+  /** See {@link isIdempotencyKey}. Keys are scoped to the user. */
   readonly key: string;
-  /** SHA-256 of what was asked, 32 bytes. */
+  /** SHA-256 of the request, 32 bytes. */
   readonly digest: Uint8Array;
-  /** `renderBits` of the outcome that is kept: every replica writes it alike. */
+  /** The `renderBits` with which every replica stores the outcome. */
   readonly render: number;
 }
 
-/** The commit of an interactive transaction, or the question whether it has committed. */
+/** Commits an interactive transaction, or checks whether it has committed. */
 export interface Interactive {
-  /** What {@link isTransactionId} accepts. */
+  /** See {@link isTransactionId}. */
   readonly id: string;
-  /** The encoded Commands of its requests that wrote, in order. Absent in a question. */
+  /** The encoded Commands of its writing requests, in order. Absent in a check. */
   readonly steps?: readonly Uint8Array[];
-  /** When it was opened, by the time of the log: 'now' in its statements, milliseconds. */
+  /** Log time at its start, in milliseconds. This is 'now' in its statements. */
   readonly timeMs: number;
   /** 16 bytes: random() and randomblob() in its statements. */
   readonly seed: Uint8Array;
@@ -38,39 +38,37 @@ export interface Interactive {
 
 const transactionPattern = /^[0-9a-z]{1,11}-[0-9a-f]{32}$/;
 
-/** Whether a text can name a transaction: when it was opened in base 36, and 128 random bits. */
+/** A transaction ID is its start time in base 36, a dash and 128 random bits in hexadecimal. */
 export const isTransactionId = (text: string): boolean => transactionPattern.test(text);
 
-/** Characters of a key: room for two UUIDs and a name. */
+/** Enough for two UUIDs and a name. */
 const keyCharactersMax = 128;
 
 const keyPattern = new RegExp(`^[\\x21-\\x7e]{1,${keyCharactersMax}}$`);
 
-/** Whether a text can be a key: 1 to 128 characters of printable ASCII, without spaces. */
+/** A key is 1 to 128 printable ASCII characters without spaces. */
 export const isIdempotencyKey = (text: string): boolean => keyPattern.test(text);
 
 /** The statements of one request, as proposed to the log. */
 export interface Command {
   readonly texts: readonly string[];
   readonly statements: readonly Statement[];
-  /** All or nothing; without it each statement stands for itself. */
+  /** Whether the statements run in one transaction. */
   readonly transaction: boolean;
   /** The schema that the statements were authorized for. Only the leader compares it. */
   readonly schemaIndex: number;
   /** Some statement changes the schema: if it fails, the later ones do not run. */
   readonly changesSchema: boolean;
-  /** Who asked, and under which request id; for the audit, never for a decision at apply. */
+  /** The authenticated user. Permissions are not checked again when the command is applied. */
   readonly user: string;
   readonly requestId: string;
-  /** Absent: sent again it is applied again. */
+  /** Without it, a repeated request is applied again. */
   readonly idempotency?: Idempotency;
   /** If present, the command has no statements of its own. */
   readonly interactive?: Interactive;
   /** PRAGMA foreign_keys at the start of the request. Absent: the cluster's setting. */
   readonly foreignKeys?: boolean | undefined;
 }
-
-// A parameter of a statement, as SQLite will store it.
 
 /**
  * `bigint` is INTEGER (-2^63 to 2^63 - 1), `number` is REAL, `string` is TEXT, `Uint8Array` is

@@ -1,16 +1,15 @@
-// The bytes of configuration entries (configuration.proto); what their context holds is
-// cluster-record-codec.ts's part. Consensus is handed these functions; names stay plain strings
-// here.
+// Encodes and decodes Raft configuration entries (configuration.proto). Their `context` is opaque
+// here; see cluster-record-codec.ts.
 import type { ConfigurationCodec, Membership } from '#raft/membership.ts';
 import { type NodeId, nodeId } from '#raft/node-id.ts';
 import { ConfigurationSchema } from './generated/configuration_pb.js';
 import { bufferOf, decodeProto, encodeProto } from './protobuf.ts';
-import { brokenMessage, checkFormat, formatVersion, tooMany } from './wire.ts';
+import { checkFormat, formatVersion, malformedMessage, tooMany } from './wire.ts';
 
-/** Most names in one list, as in the peer protocol: a Raft group has a handful. */
+/** The maximum number of names in one list, as in the peer protocol. */
 export const membersMax = 256;
 
-/** Who counts, as a configuration entry records it. */
+/** The content of a configuration entry. */
 export interface ConfigurationRecord {
   readonly voters: readonly string[];
   readonly votersOutgoing: readonly string[];
@@ -23,7 +22,7 @@ export interface ConfigurationRecord {
 
 const checkNames = (names: readonly string[]): void => {
   if (names.length > membersMax) throw tooMany('members', membersMax);
-  if (names.includes('')) throw brokenMessage('a member without a name');
+  if (names.includes('')) throw malformedMessage('a member without a name');
 };
 
 const checkRecord = (record: ConfigurationRecord): void => {
@@ -34,9 +33,8 @@ const checkRecord = (record: ConfigurationRecord): void => {
 };
 
 /**
- * A configuration's bytes.
- *
- * @throws CodedError `bad_request` for an empty name or more than 256 names in a list
+ * Encodes a configuration.
+ * @throws CodedError `bad_request` for an empty name or more than `membersMax` names in a list
  */
 export const encodeConfiguration = (record: ConfigurationRecord): Buffer => {
   checkRecord(record);
@@ -51,10 +49,8 @@ export const encodeConfiguration = (record: ConfigurationRecord): Buffer => {
 };
 
 /**
- * The configuration that `input` holds; `context` is a view into it.
- *
- * @throws CodedError `bad_request` for anything {@link encodeConfiguration} could not have made,
- *   unknown fields aside
+ * Decodes a configuration. `context` is a view into `input`.
+ * @throws CodedError `bad_request` for malformed input
  */
 export const decodeConfiguration = (input: Uint8Array): ConfigurationRecord => {
   const { $typeName, format, context, ...membership } = decodeProto(ConfigurationSchema, input);
@@ -63,8 +59,6 @@ export const decodeConfiguration = (input: Uint8Array): ConfigurationRecord => {
   checkRecord(record);
   return record;
 };
-
-// Configuration entries between the core's types and their bytes.
 
 interface PlainMembership {
   readonly voters: readonly string[];
@@ -76,7 +70,7 @@ interface PlainMembership {
 
 const ids = (names: readonly string[]): readonly NodeId[] => names.map(nodeId);
 
-/** A membership of plain names as the core wants it. */
+/** Converts names to Raft node IDs. */
 export const membershipFrom = (plain: PlainMembership): Membership => ({
   voters: ids(plain.voters),
   votersOutgoing: ids(plain.votersOutgoing),
@@ -85,7 +79,7 @@ export const membershipFrom = (plain: PlainMembership): Membership => ({
   autoLeave: plain.autoLeave,
 });
 
-/** What the core is handed to read and write configuration entries. */
+/** The codec passed to the Raft core. */
 export const configurationCodec: ConfigurationCodec = {
   encode: ({ membership, context }) => encodeConfiguration({ ...membership, context }),
   decode: (bytes) => {

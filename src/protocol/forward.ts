@@ -1,13 +1,14 @@
-// A data request that a follower passes to the leader, under the name of the user who sent it. The
-// leader judges it by its own policy. Only data statements travel this way, never administration.
+// Data requests that a follower forwards to the leader, their responses, and the codec
+// (forward.proto). The leader authorizes the user again. Administrative requests are not forwarded
+// this way.
 import { invariant } from '#invariant.ts';
 import { statementsMax } from '#limits.ts';
 import { isIdempotencyKey, isTransactionId, type Statement } from './command.ts';
 import { checkTable, readStatement, writeStatement } from './statement-codec.ts';
 import {
-  brokenMessage,
   checkFormat,
   formatVersion,
+  malformedMessage,
   noBytes,
   pushBounded,
   tagOf,
@@ -19,10 +20,7 @@ import {
 /** Consistency of a read; `auto` is resolved before anything is forwarded. */
 export type Level = 'none' | 'weak' | 'linearizable' | 'strong';
 
-/**
- * What is asked of the leader; the last four are steps of an interactive transaction. The place of
- * each is its number in forward.proto, counted from 1: what comes later is added at the end.
- */
+/** In the order of ForwardRequest.Kind in forward.proto, which starts at 1. Append only. */
 export const forwardKinds = [
   'execute',
   'query',
@@ -38,7 +36,6 @@ export const forwardKinds = [
   'stream-resume',
 ] as const;
 
-/** One of {@link forwardKinds}. */
 export type ForwardKind = (typeof forwardKinds)[number];
 
 /** Replace `db.foreignKeys` and `compat.doubleQuotedStrings` for one request. */
@@ -47,7 +44,7 @@ export interface SqlOverrides {
   doubleQuotedStrings?: boolean | undefined;
 }
 
-/** What the leader is asked to do. */
+/** A request on behalf of a user that the follower has authenticated. */
 export interface ForwardRequest extends SqlOverrides {
   readonly kind: ForwardKind;
   readonly user: string;
@@ -60,42 +57,38 @@ export interface ForwardRequest extends SqlOverrides {
   readonly texts: readonly string[];
   readonly statements: readonly Statement[];
   readonly timeoutMs: number;
-  /** '': none. */
+  /** Empty if the request has none. */
   readonly idempotencyKey: string;
-  /** Whole milliseconds; 0: as the leader has it. */
+  /** Whole milliseconds. 0 selects the leader's default. */
   readonly linearizableTimeoutMs: number;
   readonly dbTimeoutMs: number;
-  /** The transaction that a step is of; '' for everything else. */
+  /** Empty unless this is a step of an open interactive transaction. */
   readonly transactionId: string;
 }
 
-/**
- * What the leader answered; `body` is the complete JSON body less what only the asked node adds.
- */
+/** The leader's response, from which the follower builds the HTTP response. */
 export interface ForwardReply {
-  /** HTTP status of the answer. */
+  /** The HTTP status. */
   readonly status: number;
   /**
-   * Elements of `results` for status 200 (a whole body where a transaction is opened or ended), a
-   * JSON error body otherwise; UTF-8.
+   * UTF-8. For status 200, the elements of `results`, or the whole body when a transaction is
+   * opened or ended. Otherwise the error body.
    */
   readonly json: Uint8Array;
-  /** Top-level `error` of a 200 answer; empty when there is none. */
+  /** The top-level `error` of a 200 response, or empty. */
   readonly error: string;
-  /** Index of the log entry, 0 for reads that took none. */
+  /** The index of the log entry, or 0 if the request was not logged. */
   readonly raftIndex: number;
   /** host:port of the leader's peer address: the value of X-RQLITE-SERVED-BY. */
   readonly servedBy: string;
   readonly microseconds: number;
-  /** What the user should know of the request: a line for a header; empty when there is nothing. */
+  /** The value of the warning header, or empty. */
   readonly warning: string;
 }
 
-// The bytes of forwarded requests and their replies (forward.proto), between two nodes.
-
 const { varint, bytes } = wireType;
 
-/** The enums of the .proto: a name's place, counted from 1, is its number; 0 is never sent. */
+/** In the order of ForwardRequest.Level in forward.proto, which starts at 1. */
 const levels: readonly Level[] = ['none', 'weak', 'linearizable', 'strong'];
 
 /** `render` is one byte. */
@@ -103,15 +96,14 @@ const renderMax = 255;
 const timeoutMsMax = 2 ** 32 - 1;
 const statusMin = 100;
 const statusMax = 599;
-/** What may stand in a header: another node's bytes become one. */
+/** Prevents header injection by another node. */
 const headerLine = /^[ -~]{0,500}$/;
 
 const writer = new WireWriter();
 
 /**
- * A forwarded request's bytes.
- *
- * @throws CodedError `bad_request` as `encodeCommand` does
+ * Encodes a request.
+ * @throws CodedError `bad_request`, as `encodeCommand`
  */
 export const encodeForwardRequest = (request: ForwardRequest): Buffer => {
   checkTable(request);
@@ -145,18 +137,16 @@ export const encodeForwardRequest = (request: ForwardRequest): Buffer => {
 };
 
 const checkKey = (key: string): void => {
-  if (!isIdempotencyKey(key)) throw brokenMessage('a key of other than printable characters');
+  if (!isIdempotencyKey(key)) throw malformedMessage('a key of other than printable characters');
 };
 
 const checkTransaction = (id: string): void => {
-  if (id !== '' && !isTransactionId(id)) throw brokenMessage('an id that names no transaction');
+  if (id !== '' && !isTransactionId(id)) throw malformedMessage('an id that names no transaction');
 };
 
 /**
- * The request that `input` holds; blobs are views into it.
- *
- * @throws CodedError `bad_request` for anything {@link encodeForwardRequest} could not have made,
- *   unknown fields aside
+ * Decodes a request, skipping unknown fields. Blobs are views into `input`.
+ * @throws CodedError `bad_request` for malformed input
  */
 export const decodeForwardRequest = (input: Uint8Array): ForwardRequest => {
   const reader = new WireReader(input);
@@ -265,19 +255,19 @@ const forwardRequestFrom = (
   checkTransaction(strings.transactionId);
   const kind = forwardKinds[numbers.kind - 1];
   const level = levels[numbers.level - 1];
-  if (kind === undefined) throw brokenMessage(`a forwarded request of kind ${numbers.kind}`);
-  if (level === undefined) throw brokenMessage(`a forwarded request of level ${numbers.level}`);
+  if (kind === undefined) throw malformedMessage(`a forwarded request of kind ${numbers.kind}`);
+  if (level === undefined) throw malformedMessage(`a forwarded request of level ${numbers.level}`);
   const { render, timeoutMs, linearizableTimeoutMs, dbTimeoutMs } = numbers;
   const longestMs = Math.max(timeoutMs, linearizableTimeoutMs, dbTimeoutMs);
-  if (render > renderMax) throw brokenMessage(`render ${render}`);
-  if (longestMs > timeoutMsMax) throw brokenMessage(`a timeout of ${longestMs} ms`);
+  if (render > renderMax) throw malformedMessage(`render ${render}`);
+  if (longestMs > timeoutMsMax) throw malformedMessage(`a timeout of ${longestMs} ms`);
   checkTable(table);
   const transaction = numbers.transaction !== 0;
   const timeouts = { timeoutMs, linearizableTimeoutMs, dbTimeoutMs };
   return { kind, level, render, transaction, ...timeouts, ...strings, ...table };
 };
 
-/** A reply's bytes; the body is copied once unless there is a warning. */
+/** Encodes a response. The body is copied only once unless there is a warning. */
 export const encodeForwardReply = (reply: ForwardReply): Buffer => {
   invariant(reply.status >= statusMin && reply.status <= statusMax, 'a status is 100 to 599');
   writer.start();
@@ -293,9 +283,8 @@ export const encodeForwardReply = (reply: ForwardReply): Buffer => {
 };
 
 /**
- * The reply that `input` holds; `json` is a view into it.
- *
- * @throws CodedError `bad_request` for broken input and a status outside 100 to 599
+ * Decodes a response. `json` is a view into `input`.
+ * @throws CodedError `bad_request` for malformed input or a status outside 100 to 599
  */
 export const decodeForwardReply = (input: Uint8Array): ForwardReply => {
   const reader = new WireReader(input);
@@ -334,7 +323,7 @@ export const decodeForwardReply = (input: Uint8Array): ForwardReply => {
         reader.skip(tag, 7);
     }
   }
-  if (status < statusMin || status > statusMax) throw brokenMessage(`status ${status}`);
-  if (!headerLine.test(warning)) throw brokenMessage('a warning that is no line of a header');
+  if (status < statusMin || status > statusMax) throw malformedMessage(`status ${status}`);
+  if (!headerLine.test(warning)) throw malformedMessage('a warning that is no line of a header');
   return { status, json, error, raftIndex, servedBy, microseconds, warning };
 };

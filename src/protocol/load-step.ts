@@ -1,21 +1,21 @@
 // The log entries that replicate a database file; see docs/formats/load.md.
 import { LoadStepSchema } from './generated/load_pb.js';
 import { decodeProto, encodeProto } from './protobuf.ts';
-import { brokenMessage, tagOf, wireType } from './wire.ts';
+import { malformedMessage, tagOf, wireType } from './wire.ts';
 
 /** After this much log time without a step, a load loses its write lock and may be displaced. */
 export const loadExpiryMs = 30_000;
 
-/** Bytes of one chunk at most: a heartbeat does not wait long behind it. */
+/** Small enough that a chunk does not delay other traffic for long. */
 export const loadChunkBytesMax = 256 * 1024;
 
 /** Bytes of a load's id. */
 export const loadIdBytes = 16;
 
 interface StepBase {
-  /** 16 random bytes: which load. */
+  /** The load's ID: 16 random bytes. */
   readonly load: Uint8Array;
-  /** Who loads, and under which request id; for the audit, never for a decision at apply. */
+  /** For the audit log only. */
   readonly user: string;
   readonly requestId: string;
 }
@@ -25,16 +25,16 @@ export type LoadStep = StepBase &
   (
     | {
         readonly kind: 'chunk';
-        /** How many bytes come before it. */
+        /** The chunk's offset in the file. */
         readonly bytes: number;
         readonly data: Uint8Array;
       }
     | {
-        /** All is there: a database file to use from now on. */
+        /** The upload is complete, and the file replaces the database. */
         readonly kind: 'database';
-        /** How many bytes there are. */
+        /** The file size. */
         readonly bytes: number;
-        /** SHA-256 of them. */
+        /** SHA-256 of the file. */
         readonly digest: Uint8Array;
         /** If not 0, the file extends the database as of this index, and needs the lock. */
         readonly baseIndex: number;
@@ -44,7 +44,7 @@ export type LoadStep = StepBase &
     | { readonly kind: 'abandon' }
   );
 
-// Encodes a LoadStep (load.proto). Its format number tells it from a command in the log.
+// The format number distinguishes a LoadStep (load.proto) from a command in the log.
 
 const loadFormat = 3;
 const digestBytes = 32;
@@ -69,19 +69,20 @@ export const encodeLoadStep = (step: LoadStep): Buffer =>
 export const decodeLoadStep = (input: Uint8Array): LoadStep => {
   const message = decodeProto(LoadStepSchema, input);
   const { format, load, user, requestId, data, digest } = message;
-  if (format !== loadFormat) throw brokenMessage(`a load of format ${format}`);
-  if (load.length !== loadIdBytes) throw brokenMessage(`a load's id of ${load.length} bytes`);
+  if (format !== loadFormat) throw malformedMessage(`a load of format ${format}`);
+  if (load.length !== loadIdBytes) throw malformedMessage(`a load's id of ${load.length} bytes`);
   const kind = kinds[message.kind - 1];
-  if (kind === undefined) throw brokenMessage(`a step of kind ${message.kind}`);
+  if (kind === undefined) throw malformedMessage(`a step of kind ${message.kind}`);
   const bytes = Number(message.bytes);
   switch (kind) {
     case 'chunk':
       if (data.length === 0 || data.length > loadChunkBytesMax) {
-        throw brokenMessage(`a chunk of ${data.length} bytes`);
+        throw malformedMessage(`a chunk of ${data.length} bytes`);
       }
       return { kind, load, user, requestId, bytes, data };
     case 'database':
-      if (digest.length !== digestBytes) throw brokenMessage(`a digest of ${digest.length} bytes`);
+      if (digest.length !== digestBytes)
+        throw malformedMessage(`a digest of ${digest.length} bytes`);
       return { kind, load, user, requestId, bytes, digest, baseIndex: Number(message.baseIndex) };
     case 'lock':
     case 'abandon':

@@ -1,14 +1,11 @@
-// What the leader lets every node do to its database now and then: it stands in the log where a
-// command stands. Its format number is none of a command's (1) or of a step of a load (3), so
-// that no reader takes one for the other. The page docs/formats/command.md describes it.
+// Replicated maintenance commands. Their format number distinguishes them from commands (1) and
+// load steps (3) in the log. See docs/formats/command.md.
 import { tagOf, WireReader, WireWriter, wireType } from './wire.ts';
 
-/**
- * `vacuum`: the file without free pages. `optimize`: statistics for plans, as ANALYZE makes them.
- */
+/** `vacuum` reclaims free pages. `optimize` updates the query planner's statistics. */
 export type MaintenanceKind = 'vacuum' | 'optimize';
 
-/** All of them; a place, counted from 1, is the number. */
+/** In the order of their wire numbers, which start at 1. */
 export const maintenanceKinds: readonly MaintenanceKind[] = ['vacuum', 'optimize'];
 
 const maintenanceFormat = 5;
@@ -17,7 +14,6 @@ const { varint } = wireType;
 
 const writer = new WireWriter();
 
-/** The bytes for the log. */
 export const encodeMaintenance = (kind: MaintenanceKind): Buffer => {
   writer.start();
   writer.varintField(1, maintenanceFormat);
@@ -25,7 +21,7 @@ export const encodeMaintenance = (kind: MaintenanceKind): Buffer => {
   return writer.finish();
 };
 
-/** Whether these bytes, where a command may stand, are maintenance. */
+/** Whether the command of a proposal is a maintenance command. */
 export const isMaintenance = (input: Uint8Array): boolean =>
   input[0] === tagOf(1, varint) && input[1] === maintenanceFormat;
 

@@ -1,7 +1,6 @@
-// What the cluster knows of its members and of who may become one: replicated state, carried as the
-// context of configuration entries, which the consensus core passes on unread.
+// The cluster record: replicated state about members, join grants and denials. It is stored in the
+// context of configuration entries, which is opaque to Raft.
 
-/** One member's particulars. */
 export interface MemberRecord {
   readonly name: string;
   readonly storeId: string;
@@ -11,11 +10,11 @@ export interface MemberRecord {
   readonly peerAddress: string;
   /** https://host:port of the API. */
   readonly apiUrl: string;
-  /** It stays a learner for ever; absent means no. */
+  /** A learner that is not promoted automatically. */
   readonly readReplica?: boolean;
 }
 
-/** The right to join once, under one name, until a moment: the public half of a token. */
+/** Permission to join once under one name: the public part of a join token. */
 export interface GrantRecord {
   readonly name: string;
   /** Ed25519 public key, 32 bytes in lower-case hexadecimal. */
@@ -23,39 +22,35 @@ export interface GrantRecord {
   /** Milliseconds since 1970, by the leader's clock. */
   readonly expiresMs: number;
   readonly readReplica: boolean;
-  /** When somebody joined with it, milliseconds since 1970; 0: nobody did. */
+  /** When the grant was used, in milliseconds since 1970, or 0 if unused. */
   readonly usedMs: number;
-  /** From where (ip:port), for whoever finds it used. */
+  /** The ip:port that used it, reported if it is presented again. */
   readonly usedFrom: string;
 }
 
-/** A member that was removed: its disk and its key are never heard again. */
+/** A removed member. Its store ID and key are rejected from then on. */
 export interface TombstoneRecord {
   readonly name: string;
   readonly storeId: string;
   readonly keyPin: string;
 }
 
-/**
- * What is shut out until it is lifted: a node by its name, or one certificate by its serial number.
- * Nothing here expires, and no CA key is needed for it.
- */
+/** A deny-list entry for a node or a certificate. It never expires and needs no CA key. */
 export interface DeniedRecord {
-  /** A node, with every certificate of it; empty when a certificate is denied. */
+  /** Denies all certificates of this node. Empty if `serial` is set. */
   readonly name: string;
   /** Upper-case hexadecimal without leading zeros; empty when a node is denied. */
   readonly serial: string;
   /** Key identifier of the authority that signed the certificate, lower-case; empty: any. */
   readonly issuer: string;
-  /** Since when, milliseconds since 1970, by the leader's clock. */
+  /** When it was added, in milliseconds since 1970 by the leader's clock. */
   readonly deniedMs: number;
-  /** The key pin of the member whose certificate is denied; absent: no member's, or not known. */
+  /** The key pin of the member that held the certificate, if known. */
   readonly keyPin?: string;
-  /** For whoever reads the list or is turned away. */
+  /** Shown in the list and sent to the denied node. */
   readonly reason: string;
 }
 
-/** All of it. */
 export interface ClusterRecord {
   readonly members: readonly MemberRecord[];
   /** Encoded settings that all nodes share; the database reads them. */
@@ -67,7 +62,7 @@ export interface ClusterRecord {
   readonly users?: string;
 }
 
-/** What is known before the first configuration. */
+/** The record before the first configuration entry. */
 export const noClusterRecord: ClusterRecord = {
   members: [],
   grants: [],

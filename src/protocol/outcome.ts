@@ -1,8 +1,8 @@
-// What became of a command, as the writer reports it to whoever proposed it.
+// The result of a command as reported by the writer, and its codec (outcome.proto).
 import { unreachable } from '#invariant.ts';
-import { brokenMessage, noBytes, tagOf, WireReader, WireWriter, wireType } from './wire.ts';
+import { malformedMessage, noBytes, tagOf, WireReader, WireWriter, wireType } from './wire.ts';
 
-/** Results as JSON text, or a refusal that every replica reached alike. */
+/** Results as JSON text, or the reason why the command did not run. */
 export type Outcome =
   | {
       readonly kind: 'results';
@@ -14,28 +14,28 @@ export type Outcome =
       readonly microseconds: number;
     }
   | { readonly kind: 'schema-changed'; readonly schemaIndex: number }
-  /** It was carried out before, as entry `index`: what came of it then; nothing was done now. */
+  /** The request already ran as entry `index`. This is its stored outcome. */
   | {
       readonly kind: 'repeated';
       readonly index: number;
       readonly json: Uint8Array;
       readonly error: string;
-      /** What came of it was not kept: `json` and `error` say nothing. */
+      /** The outcome was not stored, so `json` and `error` are meaningless. */
       readonly lost: boolean;
     }
-  /** Its key was used for another request; nothing was done. */
+  /** The idempotency key belongs to a different request. Nothing ran. */
   | { readonly kind: 'key-reused' }
-  /** The interactive transaction that was asked about has not committed. */
+  /** The interactive transaction has not committed. */
   | { readonly kind: 'conflict' };
 
-/** How results are written; bits of one byte that travels beside a command, never in it. */
+/** Flags that select the result format. They fit one byte. */
 export const renderBits = {
-  /** A result is wanted at all. */
+  /** Results are rendered only if this is set. */
   wanted: 1,
   timings: 2,
   associative: 4,
   blobArray: 8,
-  /** The unified endpoint: reads among writes show their rows. */
+  /** Include the rows of reads, for /db/request. */
   rows: 16,
   qualifyColumns: 32,
   /** Declared types do not turn values into booleans or times. */
@@ -43,8 +43,6 @@ export const renderBits = {
   /** Results of libSQL's protocol instead of rqlite's; see db/sqlite/hrana-results.ts. */
   hrana: 128,
 } as const;
-
-// The bytes of an Outcome (outcome.proto), on the way from the writer to whoever proposed.
 
 const { varint, bytes } = wireType;
 const kindResults = 1;
@@ -55,7 +53,7 @@ const kindConflict = 5;
 
 const writer = new WireWriter();
 
-/** An outcome's bytes; the results are copied once. */
+/** Encodes an outcome, copying the results only once. */
 export const encodeOutcome = (outcome: Outcome): Buffer => {
   writer.start();
   switch (outcome.kind) {
@@ -87,9 +85,8 @@ export const encodeOutcome = (outcome: Outcome): Buffer => {
 };
 
 /**
- * The outcome that `input` holds; `json` is a view into it.
- *
- * @throws CodedError `bad_request` for broken input and for a kind that this version does not know
+ * Decodes an outcome. `json` is a view into `input`.
+ * @throws CodedError `bad_request` for malformed input or an unknown kind
  */
 export const decodeOutcome = (input: Uint8Array): Outcome => {
   const reader = new WireReader(input);
@@ -133,5 +130,5 @@ export const decodeOutcome = (input: Uint8Array): Outcome => {
   if (kind === kindRepeated) return { kind: 'repeated', index, json, error, lost };
   if (kind === kindKeyReused) return { kind: 'key-reused' };
   if (kind === kindConflict) return { kind: 'conflict' };
-  throw brokenMessage(`an outcome of kind ${kind}`);
+  throw malformedMessage(`an outcome of kind ${kind}`);
 };

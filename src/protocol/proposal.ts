@@ -1,11 +1,11 @@
-// The data of a `command` entry: the command and what the leader adds so that every replica
-// computes the same. `timeMs` never goes back from entry to entry.
+// The data of a `command` entry and its codec (proposal.proto): a command and the inputs that make
+// its execution deterministic. `timeMs` never decreases from entry to entry.
 import { invariant } from '#invariant.ts';
 import type { Allocate } from './slab-allocator.ts';
 import {
-  brokenMessage,
   checkFormat,
   formatVersion,
+  malformedMessage,
   noBytes,
   tagOf,
   WireReader,
@@ -29,7 +29,7 @@ export interface Proposal {
 export interface Execution {
   /** 8 bytes, of each statement's result code, rows changed and last insert id. */
   readonly digest: Uint8Array;
-  /** CPU time on the leader. It tells a follower how long is too long. */
+  /** CPU time on the leader, from which followers derive their time limit. */
   readonly cpuMs: number;
   /** Whether the connection enforces foreign keys during this entry. */
   readonly foreignKeys: boolean;
@@ -56,16 +56,13 @@ export interface KeptOutcome {
   readonly results: string | undefined;
 }
 
-// The bytes of a Proposal (proposal.proto): the data of every `command` entry in the log.
-
 const { varint, bytes } = wireType;
 
-/** Bytes of a seed. */
 const seedBytes = 16;
 
 const writer = new WireWriter();
 
-/** A proposal's bytes: a small header, then one copy of the command. */
+/** Encodes a proposal, copying the command only once. */
 export const encodeProposal = (proposal: Proposal, allocate?: Allocate): Buffer => {
   invariant(proposal.seed.length === seedBytes, 'a seed has 16 bytes');
   writer.start();
@@ -77,9 +74,8 @@ export const encodeProposal = (proposal: Proposal, allocate?: Allocate): Buffer 
 };
 
 /**
- * The proposal that `input` holds; seed and command are views into it.
- *
- * @throws CodedError `bad_request` for broken input; the command inside is not looked into
+ * Decodes a proposal, but not the command inside. Seed and command are views into `input`.
+ * @throws CodedError `bad_request` for malformed input
  */
 export const decodeProposal = (input: Uint8Array): Proposal => {
   const reader = new WireReader(input);
@@ -111,7 +107,7 @@ export const decodeProposal = (input: Uint8Array): Proposal => {
     }
   }
   checkFormat('proposal', format);
-  if (seed.length !== seedBytes) throw brokenMessage(`a seed of ${seed.length} bytes`);
+  if (seed.length !== seedBytes) throw malformedMessage(`a seed of ${seed.length} bytes`);
   return execution === undefined ? { timeMs, seed, command } : { timeMs, seed, command, execution };
 };
 

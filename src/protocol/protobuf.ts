@@ -10,7 +10,7 @@ import {
   ScalarType,
   toBinary,
 } from '@bufbuild/protobuf';
-import { brokenMessage, tooMany, WireReader, wireType } from './wire.ts';
+import { malformedMessage, tooMany, WireReader, wireType } from './wire.ts';
 
 /** The longest list in any of these messages. Each codec checks its own lower limits. */
 const listLengthMax = 512;
@@ -38,7 +38,7 @@ export const decodeProto = <Schema extends DescMessage>(
   try {
     return fromBinary(schema, input, { readUnknownFields: false });
   } catch {
-    throw brokenMessage(`an invalid ${schema.name}`);
+    throw malformedMessage(`an invalid ${schema.name}`);
   }
 };
 
@@ -61,12 +61,12 @@ const checkFields = (schema: DescMessage, input: Uint8Array): void => {
     const isDelimited =
       message !== undefined || scalar === ScalarType.STRING || scalar === ScalarType.BYTES;
     if (tag % 8 !== (isDelimited ? wireType.bytes : wireType.varint)) {
-      throw brokenMessage(`${name} has wire type ${tag % 8}`);
+      throw malformedMessage(`${name} has wire type ${tag % 8}`);
     }
     if (message !== undefined) checkFields(message, reader.bytes());
     else if (isDelimited) reader.skip(tag);
     else if (reader.varint() >= 2 ** 32 && scalar !== ScalarType.UINT64) {
-      throw brokenMessage(`${name} exceeds 32 bits`);
+      throw malformedMessage(`${name} exceeds 32 bits`);
     }
   }
 };

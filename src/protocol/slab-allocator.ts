@@ -1,17 +1,16 @@
-// Memory for bytes that stay for long, side by side with others of their kind. Small buffers come
-// from a pool of Node.js that all of a process shares: one that stays keeps its whole piece of the
-// pool, with all that was in it for a moment only. Entries of the log, kept for followers, held
-// five times their own bytes that way.
+// Allocates long-lived buffers from dedicated slabs. A small buffer from Node's shared pool retains
+// its whole slab, short-lived neighbours included. That made cached log entries use five times
+// their size.
 
 const slabBytes = 64 * 1024;
-/** Larger ones have memory of their own: at most a quarter of a slab is left empty. */
+/** Larger buffers are allocated separately, so at most a quarter of a slab is wasted. */
 const sharedBytesMax = slabBytes / 4;
 
-/** Gives memory that holds anything; what it gave first should be let go of first. */
+/** Returns uninitialized memory. */
 export type Allocate = (bytes: number) => Buffer;
 
-/** An allocator for one kind of bytes; memory is free when all of a slab is let go of. */
-export const lastingBytes = (): Allocate => {
+/** A slab is freed with its last buffer, so buffers should be released in allocation order. */
+export const slabAllocator = (): Allocate => {
   let slab = Buffer.alloc(0);
   let used = 0;
   return (bytes) => {

@@ -1,11 +1,10 @@
-// The bytes of statements and their parameters, as commands and forwarded requests carry them
-// (command.proto), and the bounds that hold for both. Writing refuses what reading would refuse: a
-// command that was replicated and cannot be read would stop every node.
+// Encodes statements and parameters for commands and forwarded requests (command.proto). Encoding
+// enforces the same limits as decoding, because an undecodable log entry would stop every node.
 import { CodedError } from '#errors.ts';
 import { parametersMax, statementBytesMax, statementsMax } from '#limits.ts';
 import type { Statement, Value } from './command.ts';
 import {
-  brokenMessage,
+  malformedMessage,
   pushBounded,
   tagOf,
   tooMany,
@@ -16,10 +15,10 @@ import {
 
 const { varint, fixed64, bytes } = wireType;
 
-/** NULL_VALUE: the number itself says nothing, that the field is there says NULL. */
+/** NULL_VALUE. Only the presence of the field matters. */
 const nullValue = 0;
 
-/** One request's texts and the statements that name them by number. */
+/** A request's SQL texts and the statements that refer to them by index. */
 export interface StatementTable {
   readonly texts: readonly string[];
   readonly statements: readonly Statement[];
@@ -37,7 +36,7 @@ const checkText = (text: string): void => {
 
 const checkStatement = (statement: Statement, texts: number): void => {
   if (!Number.isInteger(statement.text) || statement.text < 0 || statement.text >= texts) {
-    throw brokenMessage(`statement text ${statement.text} of ${texts}`);
+    throw malformedMessage(`statement text ${statement.text} of ${texts}`);
   }
   if (statement.positional.length + statement.named.length > parametersMax) {
     throw tooMany('parameters of a statement', parametersMax);
@@ -48,20 +47,20 @@ const checkStatement = (statement: Statement, texts: number): void => {
 const checkPlaces = (places: readonly number[], { positional, named }: Statement): void => {
   let last = 0;
   for (const place of places) {
-    if (!Number.isInteger(place) || place <= last) throw brokenMessage(`a value at place ${place}`);
+    if (!Number.isInteger(place) || place <= last)
+      throw malformedMessage(`a value at place ${place}`);
     last = place;
   }
   const some = places.length > 0 && last > places.length;
   if (!some || places.length !== positional.length || last > positional.length + named.length) {
-    throw brokenMessage(`${places.length} places of ${positional.length} values, the last ${last}`);
+    throw malformedMessage(
+      `${places.length} places of ${positional.length} values, the last ${last}`,
+    );
   }
 };
 
 /**
- * What holds for every table, written or read: at most `statementsMax` statements and texts of at
- * most `statementBytesMax` bytes, at most `parametersMax` parameters each, every text number in the
- * table.
- *
+ * Checks the statement count, text sizes, parameter counts and text indexes.
  * @throws CodedError `bad_request`
  */
 export const checkTable = ({ texts, statements }: StatementTable): void => {
@@ -97,7 +96,7 @@ export const writeStatement = (writer: WireWriter, field: number, statement: Sta
   writer.end(start);
 };
 
-/** Reads one Value; `before` is what an earlier occurrence of the same field said. */
+/** `before` is an earlier occurrence of the field: protobuf merges them. */
 const readValue = (reader: WireReader, before?: Value): Value => {
   let value = before;
   const outer = reader.enter();
@@ -128,7 +127,7 @@ const readValue = (reader: WireReader, before?: Value): Value => {
     }
   }
   reader.leave(outer);
-  if (value === undefined) throw brokenMessage('a parameter of no known kind');
+  if (value === undefined) throw malformedMessage('a parameter of no known kind');
   return value;
 };
 
@@ -143,14 +142,14 @@ const readNamed = (reader: WireReader): readonly [string, Value] => {
     else reader.skip(tag, 2);
   }
   reader.leave(outer);
-  if (value === undefined) throw brokenMessage('a named parameter without a value');
+  if (value === undefined) throw malformedMessage('a named parameter without a value');
   return [name, value];
 };
 
 const push = <Item>(list: Item[], item: Item): void =>
   pushBounded(list, item, parametersMax, 'parameters of a statement');
 
-/** Writers of protobuf may pack numbers, and readers must take both forms. */
+/** Protobuf decoders must accept both packed and unpacked repeated numbers. */
 const readPacked = (reader: WireReader, into: number[]): void => {
   const outer = reader.enter();
   while (!reader.done) push(into, reader.varint());

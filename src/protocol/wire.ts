@@ -1,6 +1,5 @@
-// The Protocol Buffers wire format, as far as the hot messages need it: they are read and written
-// by hand, to the same bytes that the generated codec makes (a test holds them to it). Input is
-// hostile: every length is checked against what is there before anything is allocated or read.
+// The subset of the Protocol Buffers wire format that the hand-written codecs need. Input is
+// untrusted: every length is checked before anything is allocated or read.
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import type { Allocate } from './slab-allocator.ts';
@@ -8,17 +7,17 @@ import type { Allocate } from './slab-allocator.ts';
 /** Wire types of the encoding (protobuf.dev, "Encoding", message structure). */
 export const wireType = { varint: 0, fixed64: 1, bytes: 2, fixed32: 5 } as const;
 
-/** What a field of bytes is until it is read: even an empty buffer costs much to make. */
+/** A shared default, because even an empty Buffer is expensive to create. */
 export const noBytes: Buffer = Buffer.alloc(0);
 
 const initialBytes = 1024;
-/** A writer's buffer that grew beyond this is given away with the message instead of kept. */
+/** A writer does not reuse a buffer that has grown beyond this size. */
 const keptBytesMax = 256 * 1024;
-/** Up to here a string is tried as ASCII, char by char: cheaper than two native calls. */
+/** Up to this length, copying ASCII in a loop is faster than two native calls. */
 const shortTextMax = 42;
 
-/** The error for input that is not a message of ours. */
-export const brokenMessage = (why: string): CodedError =>
+/** The error for malformed input. */
+export const malformedMessage = (why: string): CodedError =>
   new CodedError('bad_request', `broken message: ${why}`);
 
 /** The tag of a field, as `WireReader.tag` returns it. */
@@ -27,8 +26,8 @@ export const tagOf = (field: number, type: number): number => field * 8 + type;
 const pooled: Allocate = (bytes) => Buffer.allocUnsafe(bytes);
 
 /**
- * Writes fields into one growing buffer; `finish` gives the bytes and starts again. Values that the
- * format cannot hold throw: the writer then holds half a message until `start`.
+ * Writes fields into a growing buffer. A value that cannot be encoded throws and leaves a partial
+ * message, so call `start` before each message.
  */
 export class WireWriter {
   #bytes = Buffer.allocUnsafeSlow(initialBytes);
@@ -39,12 +38,12 @@ export class WireWriter {
     return this.#length;
   }
 
-  /** Forgets what was written: the half message that an error left behind. */
+  /** Discards any partial message. */
   start(): void {
     this.#length = 0;
   }
 
-  /** What was written, to keep; the writer is empty afterwards. */
+  /** Returns the message, which the caller owns, and resets the writer. */
   finish(): Buffer {
     const written = this.#bytes.subarray(0, this.#length);
     this.#length = 0;
@@ -53,7 +52,7 @@ export class WireWriter {
     return written;
   }
 
-  /** `finish` without a copy, for who makes one at once: valid until something is written again. */
+  /** Like `finish` without the copy. The result is valid until the next write. */
   lend(): Buffer {
     if (this.#bytes.length > keptBytesMax) return this.finish();
     const written = this.#bytes.subarray(0, this.#length);
@@ -62,22 +61,20 @@ export class WireWriter {
   }
 
   /**
-   * `finish` with one more field of type bytes behind the rest: a large value is copied once, to
-   * memory that `allocate` gives.
+   * Like `finish` with a final bytes field, which is copied only once, into memory from `allocate`.
    */
   finishWith(field: number, value: Uint8Array, allocate: Allocate = pooled): Buffer {
     if (value.length === 0) return this.finish();
     this.tag(field, wireType.bytes);
     this.#varint(value.length);
     const message = allocate(this.#length + value.length);
-    // A few bytes: a view of them would cost more.
+    // For a few bytes, a loop is faster than creating a view.
     for (let at = 0; at < this.#length; at++) message[at] = this.#bytes[at] ?? 0;
     message.set(value, this.#length);
     this.#length = 0;
     return message;
   }
 
-  /** The start of a field. */
   tag(field: number, type: number): void {
     this.#varint(field * 8 + type);
   }
@@ -97,11 +94,10 @@ export class WireWriter {
       this.#varint(number >= 0 ? number * 2 : -number * 2 - 1);
       return;
     }
-    if (BigInt.asIntN(64, value) !== value) throw brokenMessage('an integer beyond 64 bits');
+    if (BigInt.asIntN(64, value) !== value) throw malformedMessage('an integer beyond 64 bits');
     this.#bigVarint(BigInt.asUintN(64, (value << 1n) ^ (value >> 63n)));
   }
 
-  /** double. */
   doubleField(field: number, value: number): void {
     this.tag(field, wireType.fixed64);
     this.#reserve(8);
@@ -121,23 +117,21 @@ export class WireWriter {
   stringField(field: number, value: string): void {
     this.tag(field, wireType.bytes);
     if (value.length <= shortTextMax && this.#shortAscii(value)) return;
-    if (!value.isWellFormed()) throw brokenMessage('text with half of a surrogate pair');
+    if (!value.isWellFormed()) throw malformedMessage('text with half of a surrogate pair');
     const bytes = Buffer.byteLength(value);
     this.#varint(bytes);
     this.#reserve(bytes);
     this.#length += this.#bytes.write(value, this.#length, bytes, 'utf8');
   }
 
-  /**
-   * An embedded message: write its fields after `begin`, then call `end` with what `begin` gave.
-   */
+  /** Starts an embedded message. Write its fields, then pass the result to `end`. */
   begin(field: number): number {
     this.tag(field, wireType.bytes);
     this.#reserve(1);
     return this.#length++;
   }
 
-  /** Closes the message that `begin` opened: puts its length in front of it. */
+  /** Ends an embedded message by writing its length prefix. */
   end(start: number): void {
     const size = this.#length - start - 1;
     if (size < 0x80) {
@@ -197,7 +191,7 @@ export class WireWriter {
   }
 }
 
-/** Integers up to here become their zigzag form as plain numbers, beyond it as BigInt. */
+/** Zigzag encoding needs BigInt above this value. */
 const zigzagNumberMax = 2 ** 52 - 1;
 
 const varintBytes = (value: number): number => {
@@ -206,7 +200,7 @@ const varintBytes = (value: number): number => {
   return bytes;
 };
 
-/** Parameters are mostly small: these are made once. */
+/** Cached because most integer parameters are small. */
 const smallIntegers = Array.from({ length: 1024 }, (_, value) => BigInt(value));
 
 /** Reads fields of one message; every method throws CodedError `bad_request` on broken input. */
@@ -231,7 +225,7 @@ export class WireReader {
   /** The next tag: `field * 8 + type`. */
   tag(): number {
     const tag = this.varint();
-    if (tag < 8 || tag > 0xffff_ffff) throw brokenMessage(`field number ${Math.floor(tag / 8)}`);
+    if (tag < 8 || tag > 0xffff_ffff) throw malformedMessage(`field number ${Math.floor(tag / 8)}`);
     return tag;
   }
 
@@ -248,12 +242,12 @@ export class WireReader {
       const byte = this.#byte();
       value += (byte & 0x7f) * factor;
       if (byte < 0x80) {
-        if (!Number.isSafeInteger(value)) throw brokenMessage('a number beyond 2^53 - 1');
+        if (!Number.isSafeInteger(value)) throw malformedMessage('a number beyond 2^53 - 1');
         return value;
       }
       factor *= 0x80;
     }
-    throw brokenMessage('a number of more than ten bytes');
+    throw malformedMessage('a number of more than ten bytes');
   }
 
   /** sint64. */
@@ -274,7 +268,6 @@ export class WireReader {
     return this.#bigSigned();
   }
 
-  /** double. */
   double(): number {
     this.#need(8);
     const value = this.#bytes.readDoubleLE(this.#at);
@@ -282,7 +275,7 @@ export class WireReader {
     return value;
   }
 
-  /** An embedded message: reads its length and enters it; hand what it gives to `leave`. */
+  /** Enters an embedded message. Pass the result to `leave`. */
   enter(): number {
     const length = this.varint();
     this.#need(length);
@@ -291,7 +284,7 @@ export class WireReader {
     return outer;
   }
 
-  /** Goes on behind the embedded message, after `done`. */
+  /** Returns to the enclosing message. Call it once `done` is true. */
   leave(outer: number): void {
     this.#end = outer;
   }
@@ -305,7 +298,7 @@ export class WireReader {
     return value;
   }
 
-  /** string. Invalid UTF-8 is broken input: our own writers never make it. */
+  /** Reads a string and rejects invalid UTF-8. */
   string(): string {
     const length = this.varint();
     this.#need(length);
@@ -316,21 +309,21 @@ export class WireReader {
       text.includes('\ufffd') &&
       !Buffer.from(text).equals(this.#bytes.subarray(start, this.#at))
     ) {
-      throw brokenMessage('text that is not UTF-8');
+      throw malformedMessage('text that is not UTF-8');
     }
     return text;
   }
 
   /**
-   * Skips a field that this version does not know; groups (types 3 and 4) are refused, and so is a
-   * known field (1 to `knownMax`) that comes with a wire type of another kind.
+   * Skips an unknown field. Rejects groups (wire types 3 and 4), and fields 1 to `knownMax`, which
+   * get here only if their wire type is wrong.
    */
   skip(tag: number, knownMax = 0): void {
-    if (tag < knownMax * 8 + 8) throw brokenMessage(`field ${tag >> 3} of wire type ${tag % 8}`);
+    if (tag < knownMax * 8 + 8) throw malformedMessage(`field ${tag >> 3} of wire type ${tag % 8}`);
     switch (tag % 8) {
       case wireType.varint:
         for (let count = 0; count < 10; count++) if (this.#byte() < 0x80) return;
-        throw brokenMessage('a number of more than ten bytes');
+        throw malformedMessage('a number of more than ten bytes');
       case wireType.fixed64:
         this.#need(8);
         this.#at += 8;
@@ -346,7 +339,7 @@ export class WireReader {
         this.#at += 4;
         return;
       default:
-        throw brokenMessage(`wire type ${tag % 8}`);
+        throw malformedMessage(`wire type ${tag % 8}`);
     }
   }
 
@@ -356,46 +349,46 @@ export class WireReader {
       const byte = this.#byte();
       value |= BigInt(byte & 0x7f) << shift;
       if (byte < 0x80) {
-        if (value > 0xffff_ffff_ffff_ffffn) throw brokenMessage('a number beyond 64 bits');
+        if (value > 0xffff_ffff_ffff_ffffn) throw malformedMessage('a number beyond 64 bits');
         return (value >> 1n) ^ -(value & 1n);
       }
     }
-    throw brokenMessage('a number of more than ten bytes');
+    throw malformedMessage('a number of more than ten bytes');
   }
 
   #byte(): number {
     const byte = this.#at < this.#end ? this.#bytes[this.#at] : undefined;
-    if (byte === undefined) throw brokenMessage('it ends in the middle of a field');
+    if (byte === undefined) throw malformedMessage('it ends in the middle of a field');
     this.#at += 1;
     return byte;
   }
 
   #need(bytes: number): void {
-    if (bytes > this.#end - this.#at) throw brokenMessage('a length beyond its end');
+    if (bytes > this.#end - this.#at) throw malformedMessage('a length beyond its end');
   }
 }
 
-// The format number that every log record and every message between nodes starts with.
+// The first field of commands, proposals and other versioned messages.
 
 export const formatVersion = 1;
 
 /** @throws CodedError `bad_request` when `format` is not {@link formatVersion} */
 export const checkFormat = (what: string, format: number): void => {
   if (format !== formatVersion) {
-    throw brokenMessage(`a ${what} of format ${format}, this version reads ${formatVersion}`);
+    throw malformedMessage(`a ${what} of format ${format}, this version reads ${formatVersion}`);
   }
 };
 
-// Lists that are read from hostile input: a bound is checked before an item is added, so that many
-// tiny items cannot become many large objects.
-
-/** The error for more of something than a message may hold. */
+/** The error for a list that exceeds its limit. */
 export const tooMany = (what: string, max: number): CodedError =>
   new CodedError('bad_request', `more than ${max} ${what} in one message`, {
     hint: 'split it into several smaller ones',
   });
 
-/** Adds to a list that is being read. @throws CodedError `bad_request` when it has `max` items */
+/**
+ * Appends to a list being decoded. The limit stops many tiny items from exhausting memory.
+ * @throws CodedError `bad_request` if the list already has `max` items
+ */
 export const pushBounded = <Item>(list: Item[], item: Item, max: number, what: string): void => {
   if (list.length >= max) throw tooMany(what, max);
   list.push(item);

@@ -179,10 +179,14 @@ export const acknowledge = (progress: Progress, index: LogIndex): boolean => {
 };
 
 /**
- * The follower does not have the entry at `rejected`; `meetAt` is where the logs may meet. Returns
+ * The follower does not have the entry at `rejected`; `exchangeIntroductions` is where the logs may meet. Returns
  * whether the answer was news: an answer to an older message tells nothing (3.5).
  */
-export const retreat = (progress: Progress, rejected: LogIndex, meetAt: LogIndex): boolean => {
+export const retreat = (
+  progress: Progress,
+  rejected: LogIndex,
+  exchangeIntroductions: LogIndex,
+): boolean => {
   if (progress.state === 'snapshot') return false;
   if (progress.state === 'replicate') {
     if (rejected <= progress.match) return false;
@@ -192,7 +196,10 @@ export const retreat = (progress: Progress, rejected: LogIndex, meetAt: LogIndex
   }
   if (progress.next !== rejected + 1) return false;
   // Behind the entry to try next, at least one back from the last, never at what is acknowledged.
-  progress.next = laterOf(earlierOf(indexAfter(meetAt), rejected), indexAfter(progress.match));
+  progress.next = laterOf(
+    earlierOf(indexAfter(exchangeIntroductions), rejected),
+    indexAfter(progress.match),
+  );
   progress.probeSent = false;
   progress.probeEnd = indexAfter(progress.next, -1);
   return true;

@@ -56,8 +56,8 @@ const rejected = (
   }
   const { log } = state;
   // The follower's hint, moved back to where this log could hold the same entry (3.5).
-  const meetAt = log.lastAtMost(message.hintIndex, message.hintTerm) ?? indexZero;
-  retreat(progress, message.rejectedIndex, meetAt);
+  const exchangeIntroductions = log.lastAtMost(message.hintIndex, message.hintTerm) ?? indexZero;
+  retreat(progress, message.rejectedIndex, exchangeIntroductions);
 };
 
 /**

@@ -3,7 +3,7 @@
 
 import { openScheduledBackups } from '#backup/scheduled/scheduled-backups.ts';
 import { openWebhook } from '#cdc/webhook.ts';
-import { PeerVitals } from '#cluster/peers/peer-health.ts';
+import { PeerHealth } from '#cluster/peers/peer-health.ts';
 import { ConsistencyChecker } from '#consistency/consistency-checker.ts';
 import type { TakenSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import { databaseSizes } from '#db/storage/database-files.ts';
@@ -44,7 +44,7 @@ export interface LoopParts extends Opened {
   readonly snapshots: Snapshots;
   readonly agreement: ConsistencyChecker;
   readonly disk: DiskMonitor;
-  readonly vitals: PeerVitals;
+  readonly vitals: PeerHealth;
   readonly own: BackgroundTasks;
   readonly numbers: RaftMetrics;
 }
@@ -209,7 +209,7 @@ export const joinParts = (
       else writes.sequencer.outcomesUnknown(Number.POSITIVE_INFINITY);
     },
   });
-  const vitals = new PeerVitals({
+  const vitals = new PeerHealth({
     ...{ raft, monotonicMs, transport: opened.transport, alarms: agreement.alarms },
     self: options.identity.name,
     wallMs: () => effects.clock.wallMs(),
@@ -295,7 +295,7 @@ export const deposed = (parts: LoopParts): void => {
 /** The node stops: nothing more is begun, then peers and log are closed. */
 export const stopParts = async (parts: LoopParts): Promise<void> => {
   parts.upkeep.close();
-  parts.acquaintances.close();
+  parts.addressRefresh.close();
   parts.membership.close();
   parts.disk.stop();
   parts.own.stop();

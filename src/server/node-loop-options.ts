@@ -1,12 +1,12 @@
 // What the loop of a node is opened with, and what is open before it runs.
 
-import type { Acquaintances } from '#cluster/bootstrap/address-refresh.ts';
+import type { AddressRefresh } from '#cluster/bootstrap/address-refresh.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
 import type { Members } from '#cluster/membership/members.ts';
 import type { MembershipChanges } from '#cluster/membership/membership-changes.ts';
-import type { MembershipUpkeep } from '#cluster/membership/membership-maintenance.ts';
+import type { MembershipMaintenance } from '#cluster/membership/membership-maintenance.ts';
 import type { PeerGate } from '#cluster/peers/peer-gate.ts';
-import type { RemovalWord } from '#cluster/peers/removal-notice.ts';
+import type { RemovalNotices } from '#cluster/peers/removal-notice.ts';
 import type { Engines } from '#cluster/peers/sqlite-versions.ts';
 import type { NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
@@ -16,7 +16,7 @@ import type { Consensus } from '#replication/consensus.ts';
 import type { RestoreAtStart } from '#server/recovery/restore-at-start.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import type { OwnKnocks } from '#transport/tls-self-test.ts';
+import type { ProbeTracker } from '#transport/tls-self-test.ts';
 import type { Transport } from '#transport/transport.ts';
 import type { OpenWriter } from '#workers/writer/writer-process.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
@@ -35,7 +35,7 @@ export interface NodeLoopOptions {
   /** Where other nodes may be. */
   readonly discovery: Discovery;
   /** Refusals of these are told in one line, by whoever knocks. */
-  readonly knocks: OwnKnocks;
+  readonly probes: ProbeTracker;
   /** What the cluster is to begin with; undefined: with nothing, or it is there. */
   readonly restore: RestoreAtStart | undefined;
   readonly onFatal: (error: Error) => void;
@@ -48,8 +48,8 @@ export interface Opened {
   readonly engines: Engines;
   readonly members: Members;
   readonly membership: MembershipChanges;
-  readonly upkeep: MembershipUpkeep;
-  readonly removal: RemovalWord;
-  readonly acquaintances: Acquaintances;
+  readonly upkeep: MembershipMaintenance;
+  readonly removal: RemovalNotices;
+  readonly addressRefresh: AddressRefresh;
   readonly gate: PeerGate;
 }

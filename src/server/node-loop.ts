@@ -5,7 +5,7 @@ import type { AuditLog } from '#audit/audit-log.ts';
 import { type HandOver, handOver, stepDown } from '#cluster/membership/step-down.ts';
 import { ForwardedWrites } from '#cluster/peers/forwarded-writes.ts';
 import { answerPeer, type PeerCallsContext, peerCalls } from '#cluster/peers/peer-calls.ts';
-import { askEveryMs } from '#cluster/peers/peer-health.ts';
+import { healthPollIntervalMs } from '#cluster/peers/peer-health.ts';
 import { addressText } from '#config/config.ts';
 import type { TakenSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import { indicatesCorruption } from '#db/sqlite/damage.ts';
@@ -267,13 +267,13 @@ export class NodeLoop {
     this.#parts.gate.attachAlarms(this.#parts.agreement.alarms);
     this.setPeersLater();
     this.#timers.push(
-      setInterval(() => driver.turn(removal.feelsTime(leads())), consensus.tickMs),
+      setInterval(() => driver.turn(removal.shouldTick(leads())), consensus.tickMs),
       setInterval(() => {
         this.#parts.transport.sweep();
         this.#parts.gate.reviewAlarms();
         this.#forwarded?.flush();
       }, sweepEveryMs),
-      setInterval(() => this.#parts.vitals.look(), askEveryMs),
+      setInterval(() => this.#parts.vitals.poll(), healthPollIntervalMs),
     );
     // Alone there is nobody to wait for.
     const { voters } = consensus.raft.membership;

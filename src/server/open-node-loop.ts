@@ -1,6 +1,6 @@
 // Opens log, core and peer port of a node and joins them to its loop.
 
-import { Acquaintances } from '#cluster/bootstrap/address-refresh.ts';
+import { AddressRefresh } from '#cluster/bootstrap/address-refresh.ts';
 import { Members } from '#cluster/membership/members.ts';
 import type { MembershipChanges } from '#cluster/membership/membership-changes.ts';
 import { openMembership } from '#cluster/membership/membership-maintenance.ts';
@@ -61,7 +61,7 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
         members,
         transport: () => transport,
         monotonicMs: () => effects.clock.monotonicMs(),
-        onTold: () => loop?.setPeersLater(),
+        onAddressChanged: () => loop?.setPeersLater(),
       });
       const engines = new Engines((await early) ?? (await supervisor.engine()));
       const throttled = new ThrottledLog(log, () => effects.clock.monotonicMs());
@@ -77,7 +77,7 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
         onAddressChanged: () => loop?.setPeersLater(),
       });
       let changes: MembershipChanges | undefined;
-      let acquaintances: Acquaintances | undefined;
+      let addressRefresh: AddressRefresh | undefined;
       const opening = await openTransport({
         cluster: identity.cluster,
         self: identity.name,
@@ -90,9 +90,9 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
         denied: (proved) => members.denial(proved),
         admit: (peer) => gate.admit(peer),
         policy: gate,
-        onMeeting: (socket, proved) => {
-          if (acquaintances === undefined) socket.destroy();
-          else acquaintances.answer(socket, proved);
+        onIntroduction: (socket, proved) => {
+          if (addressRefresh === undefined) socket.destroy();
+          else addressRefresh.answer(socket, proved);
         },
         onMessages: (_from, messages) => loop?.onMessages(messages),
         onCall: (from, method, payload, reply) => {
@@ -114,7 +114,7 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
           }
         },
         onRefused: (address, reason, why) => {
-          if (options.knocks.isRefusalOf(address)) return;
+          if (options.probes.isRefusalOf(address)) return;
           loop?.onRefused(why);
           throttled.warn(why, { address, reason }, 'a connection to the peer port was refused');
         },
@@ -129,13 +129,13 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
           (await loop?.stepDown({ to, waitMs })) ?? refused('not_ready', 'this node is starting'),
       });
       changes = opened.membership;
-      acquaintances = new Acquaintances({
+      addressRefresh = new AddressRefresh({
         ...options,
         random: effects.random,
         members,
         isUp: (name) => opened.membership.isUp(name),
         ask: () => introductions.ask(),
-        onTold: () => loop?.setPeersLater(),
+        onAddressChanged: () => loop?.setPeersLater(),
       });
       const parts = {
         consensus,
@@ -144,7 +144,7 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
         gate,
         removal: gate.removal,
         engines,
-        acquaintances,
+        addressRefresh,
         ...opened,
       };
       loop = new NodeLoop(options, parts);

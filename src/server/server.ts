@@ -5,7 +5,7 @@
 import { AuditLog } from '#audit/audit-log.ts';
 import { anonymousPermissionsDefault, authFileFrom } from '#auth/auth-file.ts';
 import { formCluster } from '#cluster/bootstrap/bootstrap.ts';
-import { forgetPledge } from '#cluster/bootstrap/commitment-file.ts';
+import { removeCommitment } from '#cluster/bootstrap/commitment-file.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
 import { openDiscovery } from '#cluster/discovery/discovery-config.ts';
 import { watchPeerCertificates } from '#cluster/peers/peer-certificates.ts';
@@ -30,10 +30,10 @@ import { type ApiServerStart, pushCertificates, pushDenied } from '#server/api/n
 import { freeReserveForStart } from '#server/disk/disk-monitor.ts';
 import { prepareRestore } from '#server/recovery/restore-at-start.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import { endsOfPeer } from '#tls/certificate-expiry.ts';
+import { peerExpiries } from '#tls/certificate-expiry.ts';
 import type { ReloadableMaterial } from '#tls/reloadable-material.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import { OwnKnocks } from '#transport/tls-self-test.ts';
+import { ProbeTracker } from '#transport/tls-self-test.ts';
 import { version } from '#version.ts';
 import type { OpenWriter } from '#workers/writer/writer-process.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
@@ -146,7 +146,7 @@ const startOn = async (options: NodeOptions, opened: Opened): Promise<RunningNod
   }
   const isEmpty = !identity.hasLog && database.appliedIndex === 0;
   const bootstrap = await bootstrapOf(options, opened);
-  const knocks = new OwnKnocks();
+  const probes = new ProbeTracker();
   const restore = await prepareRestore({
     ...{ effects, log, directory: config.node.data, restore: config.restore },
     creates: bootstrap !== undefined && isEmpty,
@@ -163,17 +163,17 @@ const startOn = async (options: NodeOptions, opened: Opened): Promise<RunningNod
     supervisor,
     database,
     discovery,
-    knocks,
+    probes,
     onFatal: options.onFatal,
   });
   removeBootstrap(config.node.data, effects.files);
-  forgetPledge(config.node.data, effects.files);
+  removeCommitment(config.node.data, effects.files);
   return closingOnFailure(
     () => peers.loop.stop(),
     async () => {
       const { peerPort } = peers.loop;
       // The API servers get ready meanwhile, and listen when nobody got in.
-      const proved = verifyPeerPort(options, identity, material.current(), peerPort, knocks);
+      const proved = verifyPeerPort(options, identity, material.current(), peerPort, probes);
       // Told there; here only in case that they fail first.
       proved.catch(() => undefined);
       return startApiServers(options, opened, peers, proved);
@@ -237,7 +237,7 @@ const startWithUsers = async (
     view: () => loop.view(),
     authText: () => users.text,
     denied: () => members.committed.denied,
-    certificates: () => endsOfPeer(material.current()),
+    certificates: () => peerExpiries(material.current()),
     onChannel: (channel) => {
       loop.serveApiServer(channel);
       users.serveApiServer(channel);

@@ -12,7 +12,7 @@ import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { certificateBlocksIn } from '#tls/certificate.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import { type OwnKnocks, type Probe, provePosture } from '#transport/tls-self-test.ts';
+import { type Probe, type ProbeTracker, runTlsSelfTest } from '#transport/tls-self-test.ts';
 
 const isKeyOf = (text: string, authorities: readonly X509Certificate[]): boolean => {
   // The certificate tool's own form for a key under a passphrase: only CA keys have it.
@@ -96,18 +96,18 @@ export const verifyPeerPort = async (
   { cluster, name }: DirectoryIdentity,
   material: PeerMaterial,
   port: number,
-  knocks: OwnKnocks,
+  probes: ProbeTracker,
 ): Promise<void> => {
-  const probed = await provePosture({
+  const probed = await runTlsSelfTest({
     host: config.peer.listen.host,
     port,
     cluster,
     self: name,
     material,
     nowMs: effects.clock.wallMs(),
-    knocks,
+    probes,
   });
-  await knocks.heard();
+  await probes.drain();
   const wrong = probed.filter(({ outcome }) => outcome !== 'refused');
   if (wrong.length === 0) {
     const refused = probed.map(({ probe }) => described[probe]).join(', ');

@@ -14,11 +14,7 @@ import { type NodeId, nodeId } from '#raft/node-id.ts';
 import type { Raft } from '#raft/raft.ts';
 import { term } from '#raft/term.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import type {
-  IncomingSnapshot,
-  SnapshotAnnouncement,
-  SnapshotTaker,
-} from '#transport/transport.ts';
+import type { IncomingSnapshot, SnapshotAnnouncement, SnapshotSink } from '#transport/transport.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import {
   discardIntake,
@@ -240,7 +236,7 @@ export interface SnapshotIntakeOptions {
 }
 
 /** See the head of this file. */
-export class SnapshotIntakeProcess implements SnapshotTaker {
+export class SnapshotIntakeProcess implements SnapshotSink {
   readonly ended: Promise<unknown>;
   readonly #options: SnapshotIntakeOptions;
   readonly #process: Job;

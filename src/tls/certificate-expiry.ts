@@ -8,7 +8,7 @@ import { certificateBlocksIn } from './certificate.ts';
 import type { HttpsMaterial, PeerMaterial } from './tls-options.ts';
 
 /** The certificate in a file that expires first. */
-export interface CertificateEnd {
+export interface CertificateExpiry {
   /** `peer`, `peer-ca`, `https` or `client-ca`. */
   readonly name: string;
   /** Milliseconds since 1970. */
@@ -17,57 +17,64 @@ export interface CertificateEnd {
 }
 
 /** Renewal is due at `ageing` and urgent at `ending`. */
-export type CertificateAge = 'good' | 'ageing' | 'ending' | 'ended';
+export type ExpiryState = 'good' | 'ageing' | 'ending' | 'ended';
 
 const ageingBelow = 1 / 3;
 const endingBelow = 1 / 10;
 const dayMs = 86_400_000;
 
-export const ageOf = (end: CertificateEnd, nowMs: number): CertificateAge => {
-  const leftMs = end.notAfterMs - nowMs;
+export const ageOf = (expiry: CertificateExpiry, nowMs: number): ExpiryState => {
+  const leftMs = expiry.notAfterMs - nowMs;
   if (leftMs <= 0) return 'ended';
-  const share = leftMs / (end.notAfterMs - end.notBeforeMs);
+  const share = leftMs / (expiry.notAfterMs - expiry.notBeforeMs);
   if (share < endingBelow) return 'ending';
   return share < ageingBelow ? 'ageing' : 'good';
 };
 
 /** Days until expiry, to one decimal. Negative after expiry. */
-export const daysLeft = ({ notAfterMs }: CertificateEnd, nowMs: number): number =>
+export const daysLeft = ({ notAfterMs }: CertificateExpiry, nowMs: number): number =>
   Math.round((10 * (notAfterMs - nowMs)) / dayMs) / 10;
 
-const iso = ({ notAfterMs }: CertificateEnd): string => new Date(notAfterMs).toISOString();
+const iso = ({ notAfterMs }: CertificateExpiry): string => new Date(notAfterMs).toISOString();
 
 /** Describes a certificate that needs renewal. */
-export const endText = (end: CertificateEnd, nowMs: number): string =>
-  ageOf(end, nowMs) === 'ended'
-    ? `certificate ${end.name} expired on ${iso(end)}: renew it with stockade-certs renew`
-    : `certificate ${end.name} ends in ${daysLeft(end, nowMs)} days`;
+export const endText = (expiry: CertificateExpiry, nowMs: number): string =>
+  ageOf(expiry, nowMs) === 'ended'
+    ? `certificate ${expiry.name} expired on ${iso(expiry)}: renew it with stockade-certs renew`
+    : `certificate ${expiry.name} ends in ${daysLeft(expiry, nowMs)} days`;
 
 /** Lines for `/readyz`. Only an expired certificate makes the node unready. */
-export const readyLines = (ends: readonly CertificateEnd[], nowMs: number): readonly string[] =>
-  ends
-    .filter((end) => ageOf(end, nowMs) !== 'good')
-    .map((end) => `[+]${endText(end, nowMs)}${ageOf(end, nowMs) === 'ended' ? '' : ' ok'}`);
+export const readyLines = (
+  expiries: readonly CertificateExpiry[],
+  nowMs: number,
+): readonly string[] =>
+  expiries
+    .filter((expiry) => ageOf(expiry, nowMs) !== 'good')
+    .map(
+      (expiry) => `[+]${endText(expiry, nowMs)}${ageOf(expiry, nowMs) === 'ended' ? '' : ' ok'}`,
+    );
 
 /** The certificate section of `/status`. */
-export const statusOfEnds = (ends: readonly CertificateEnd[], nowMs: number): unknown =>
-  ends.map((end) => ({
-    name: end.name,
-    not_after: iso(end),
-    days_left: daysLeft(end, nowMs),
-    state: ageOf(end, nowMs),
+export const expiryStatus = (expiries: readonly CertificateExpiry[], nowMs: number): unknown =>
+  expiries.map((expiry) => ({
+    name: expiry.name,
+    not_after: iso(expiry),
+    days_left: daysLeft(expiry, nowMs),
+    state: ageOf(expiry, nowMs),
   }));
 
 /** The certificate samples of `/metrics`. */
-export const samplesOfEnds = (ends: readonly CertificateEnd[], nowMs: number): readonly Sample[] =>
-  ends.map((end) => ({
+export const expirySamples = (
+  expiries: readonly CertificateExpiry[],
+  nowMs: number,
+): readonly Sample[] =>
+  expiries.map((expiry) => ({
     name: 'stockade_certificate_left_seconds',
-    labels: { certificate: end.name },
-    value: Math.round((end.notAfterMs - nowMs) / 1000),
+    labels: { certificate: expiry.name },
+    value: Math.round((expiry.notAfterMs - nowMs) / 1000),
   }));
 
-
-const endOf = (name: string, pem: string): CertificateEnd => {
+const earliestExpiry = (name: string, pem: string): CertificateExpiry => {
   const certificates = certificateBlocksIn(pem).map((block) => new X509Certificate(block));
   const notAfterMs = Math.min(...certificates.map((one) => one.validToDate.getTime()));
   const first = certificates.find((one) => one.validToDate.getTime() === notAfterMs);
@@ -75,69 +82,67 @@ const endOf = (name: string, pem: string): CertificateEnd => {
 };
 
 /** The earliest expiry in each file of the peer port. The material must have been validated. */
-export const endsOfPeer = ({ certificate, ca }: PeerMaterial): readonly CertificateEnd[] => [
-  endOf('peer', certificate),
-  endOf('peer-ca', ca),
+export const peerExpiries = ({ certificate, ca }: PeerMaterial): readonly CertificateExpiry[] => [
+  earliestExpiry('peer', certificate),
+  earliestExpiry('peer-ca', ca),
 ];
 
 /** Cached because `/readyz` is unauthenticated and parsing certificates is expensive. */
-const knownEnds = new WeakMap<HttpsMaterial, readonly CertificateEnd[]>();
+const expiryCache = new WeakMap<HttpsMaterial, readonly CertificateExpiry[]>();
 
 /** The earliest expiry in each file of the API. The material must have been validated. */
-export const endsOfHttps = (material: HttpsMaterial): readonly CertificateEnd[] => {
+export const httpsExpiries = (material: HttpsMaterial): readonly CertificateExpiry[] => {
   const { certificate, clientCa } = material;
-  const ends = knownEnds.get(material) ?? [
-    endOf('https', certificate),
-    ...(clientCa === undefined ? [] : [endOf('client-ca', clientCa)]),
+  const expiries = expiryCache.get(material) ?? [
+    earliestExpiry('https', certificate),
+    ...(clientCa === undefined ? [] : [earliestExpiry('client-ca', clientCa)]),
   ];
-  knownEnds.set(material, ends);
-  return ends;
+  expiryCache.set(material, expiries);
+  return expiries;
 };
 
+export const expiryCheckIntervalMs = 10_000;
 
-
-export const countdownEveryMs = 10_000;
-
-interface Told {
+interface Logged {
   readonly age: string;
   readonly atMs: number;
 }
 
 /**
- * Logs each change of a certificate's state, and repeats daily while renewal is due. Call `look`
+ * Logs each change of a certificate's state, and repeats daily while renewal is due. Call `poll`
  * periodically and after a reload.
  */
-export class CertificateCountdown {
-  readonly #ends: () => readonly CertificateEnd[];
+export class ExpiryMonitor {
+  readonly #expiries: () => readonly CertificateExpiry[];
   readonly #log: Pick<Logger, 'info' | 'warn' | 'error'>;
   readonly #wallMs: () => number;
-  readonly #told = new Map<string, Told>();
+  readonly #logged = new Map<string, Logged>();
 
   constructor(
-    ends: () => readonly CertificateEnd[],
+    expiries: () => readonly CertificateExpiry[],
     log: Pick<Logger, 'info' | 'warn' | 'error'>,
     wallMs: () => number,
   ) {
-    this.#ends = ends;
+    this.#expiries = expiries;
     this.#log = log;
     this.#wallMs = wallMs;
   }
 
-  look(): void {
+  poll(): void {
     const nowMs = this.#wallMs();
-    for (const end of this.#ends()) {
-      const age = ageOf(end, nowMs);
-      const told = this.#told.get(end.name) ?? { age: 'good', atMs: 0 };
-      const due = age !== 'good' && nowMs - told.atMs >= dayMs;
-      if (age === told.age && !due) continue;
-      this.#told.set(end.name, { age, atMs: nowMs });
-      this.#say(end, age, nowMs);
+    for (const expiry of this.#expiries()) {
+      const age = ageOf(expiry, nowMs);
+      const logged = this.#logged.get(expiry.name) ?? { age: 'good', atMs: 0 };
+      const due = age !== 'good' && nowMs - logged.atMs >= dayMs;
+      if (age === logged.age && !due) continue;
+      this.#logged.set(expiry.name, { age, atMs: nowMs });
+      this.#report(expiry, age, nowMs);
     }
   }
 
-  #say(end: CertificateEnd, age: string, nowMs: number): void {
-    const fields = { certificate: end.name, ends: new Date(end.notAfterMs).toISOString() };
-    const text = endText(end, nowMs);
+  #report(expiry: CertificateExpiry, age: string, nowMs: number): void {
+    const fields = { certificate: expiry.name, ends: new Date(expiry.notAfterMs).toISOString() };
+    const text = endText(expiry, nowMs);
     if (age === 'good') this.#log.info(fields, text);
     else if (age === 'ageing') this.#log.warn(fields, text);
     else this.#log.error(fields, text);

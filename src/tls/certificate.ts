@@ -58,7 +58,7 @@ export const notAfterMsOf = (certificate: X509Certificate): number =>
  */
 const constraintsOfAuthority = /0603551d13(?:0101ff)?04..30..0101ff/;
 
-const saysAuthority = (certificate: X509Certificate): boolean =>
+const hasCaConstraint = (certificate: X509Certificate): boolean =>
   constraintsOfAuthority.test(certificate.raw.toString('hex'));
 
 /**
@@ -86,7 +86,7 @@ export const certificateIdentityOf = (
   certificate: X509Certificate,
   purposes: readonly string[],
 ): CertificateIdentity | Refused => {
-  if (certificate.ca || saysAuthority(certificate)) return refusedFor('certificate_authority');
+  if (certificate.ca || hasCaConstraint(certificate)) return refusedFor('certificate_authority');
   // Node's `keyUsage` holds the *extended* key usages; undefined when there are none.
   const usages: readonly string[] = certificate.keyUsage ?? [];
   if (!purposes.every((oid) => usages.includes(oid))) return refusedFor('wrong_purpose');
@@ -102,7 +102,6 @@ export const certificateIdentityOf = (
   if (uri === undefined || uris.length !== 1) return refusedFor('not_one_uri');
   return identityFromUri(uri.slice('URI:'.length)) ?? refusedFor('uri_malformed');
 };
-
 
 /** The longest chain that is followed. */
 const chainLengthMax = 5;
@@ -123,7 +122,6 @@ export const isStillTrusted = (certificate: X509Certificate, ca: string): boolea
   }
   return false;
 };
-
 
 /** Always allowed: no other site can own these names, and port forwarding uses them. */
 const loopback = ['localhost', '127.0.0.1', '::1'];

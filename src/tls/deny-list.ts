@@ -4,7 +4,7 @@ import type { X509Certificate } from 'node:crypto';
 import type { DeniedRecord } from '#protocol/member.ts';
 
 /** The fields by which the deny-list identifies a certificate. */
-export interface CertificateMarks {
+export interface CertificateId {
   /** Serial number, upper-case hexadecimal without leading zeros. */
   readonly serial: string;
   /** The authority key identifier in lower-case hexadecimal, or empty if absent. */
@@ -22,7 +22,7 @@ export const canonicalSerial = (serial: string): string =>
     .toUpperCase()
     .replace(/^0+(?=.)/, '');
 
-export const marksOf = (certificate: X509Certificate): CertificateMarks => {
+export const marksOf = (certificate: X509Certificate): CertificateId => {
   const [, size = '00', rest = ''] =
     authorityKeyIdentifier.exec(certificate.raw.toString('hex')) ?? [];
   return {
@@ -34,7 +34,7 @@ export const marksOf = (certificate: X509Certificate): CertificateMarks => {
 /** Whether a deny-list entry matches the node name or the certificate. */
 export const isDeniedBy = (
   denial: Pick<DeniedRecord, 'name' | 'serial' | 'issuer'>,
-  { serial, issuer }: CertificateMarks,
+  { serial, issuer }: CertificateId,
   node?: string,
 ): boolean =>
   (denial.name !== '' && denial.name === node) ||
@@ -45,6 +45,6 @@ export const isDeniedBy = (
 /** The first entry that matches the node name or the certificate. */
 export const denialOf = (
   denied: readonly DeniedRecord[],
-  marks: CertificateMarks,
+  marks: CertificateId,
   node?: string,
 ): DeniedRecord | undefined => denied.find((denial) => isDeniedBy(denial, marks, node));

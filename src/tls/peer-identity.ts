@@ -15,8 +15,8 @@ import {
   type Refused,
   refusedFor,
 } from './certificate.ts';
-import { type CertificateMarks, marksOf } from './deny-list.ts';
-import { joinAlpn, type meetAlpn, peerAlpn } from './tls-options.ts';
+import { type CertificateId, marksOf } from './deny-list.ts';
+import { type introductionAlpn, joinAlpn, peerAlpn } from './tls-options.ts';
 
 export interface HandshakeFacts {
   /** The chain leads to our peer CA and is within its dates. */
@@ -30,11 +30,11 @@ export interface ExpectedPeer {
   readonly cluster: ClusterId;
   readonly name: NodeName | undefined;
   /** Defaults to `peerAlpn`. */
-  readonly protocol?: typeof peerAlpn | typeof meetAlpn;
+  readonly protocol?: typeof peerAlpn | typeof introductionAlpn;
 }
 
 /** A node of this cluster, authenticated by its certificate. */
-export interface ProvedNode extends CertificateMarks {
+export interface AuthenticatedNode extends CertificateId {
   readonly kind: 'node';
   readonly name: NodeName;
   /** SHA-256 of the public key (SPKI), hexadecimal. */
@@ -53,7 +53,7 @@ export const peerIdentityOf = (
   certificate: X509Certificate | undefined,
   facts: HandshakeFacts,
   expected: ExpectedPeer,
-): ProvedNode | Refused => {
+): AuthenticatedNode | Refused => {
   if (!facts.authorized) return refusedFor('not_authorized');
   if (facts.sessionReused) return refusedFor('session_reused');
   // Node accepts clients that offer no ALPN protocol, so HTTP clients must be rejected here.
@@ -76,8 +76,11 @@ export const peerIdentityOf = (
   };
 };
 
-/** Identifies the node on a socket. Call it only once per connection; see `ProvedNode`. */
-export const identifyPeer = (socket: TLSSocket, expected: ExpectedPeer): ProvedNode | Refused =>
+/** Identifies the node on a socket. Call it only once per connection; see `AuthenticatedNode`. */
+export const identifyPeer = (
+  socket: TLSSocket,
+  expected: ExpectedPeer,
+): AuthenticatedNode | Refused =>
   peerIdentityOf(
     socket.getPeerX509Certificate(),
     {
@@ -88,7 +91,6 @@ export const identifyPeer = (socket: TLSSocket, expected: ExpectedPeer): ProvedN
     expected,
   );
 
-
 /** The node that serves a join request. */
 export interface JoinServer {
   readonly kind: 'node';
@@ -97,7 +99,7 @@ export interface JoinServer {
 
 /** A client of the join listener. Its first connection presents no key. */
 export type Applicant =
-  | { readonly kind: 'stranger' }
+  | { readonly kind: 'anonymous' }
   | { readonly kind: 'key'; readonly keyPin: string };
 
 const isJoin = (socket: TLSSocket): boolean =>
@@ -121,13 +123,12 @@ export const identifyJoinServer = (socket: TLSSocket, cluster: ClusterId): JoinS
 export const identifyApplicant = (socket: TLSSocket): Applicant | Refused => {
   if (!isJoin(socket)) return refusedFor('wrong_protocol');
   const certificate = socket.getPeerX509Certificate();
-  if (certificate === undefined) return { kind: 'stranger' };
+  if (certificate === undefined) return { kind: 'anonymous' };
   return { kind: 'key', keyPin: keyPinOf(certificate) };
 };
 
-
 /** A user of this cluster, authenticated by a certificate from the client CA. */
-export interface ProvedUser extends CertificateMarks {
+export interface CertificateUser extends CertificateId {
   readonly kind: 'user';
   readonly name: UserName;
   /** Expiry in milliseconds since 1970. It applies to open connections, with no grace period. */
@@ -147,7 +148,7 @@ export const userIdentityOf = (
   certificate: X509Certificate | undefined,
   facts: { readonly authorized: boolean; readonly sessionReused: boolean },
   cluster: ClusterId,
-): ProvedUser | NoCertificate | Refused => {
+): CertificateUser | NoCertificate | Refused => {
   if (facts.sessionReused) return refusedFor('session_reused');
   if (certificate === undefined) return { kind: 'none' };
   if (!facts.authorized) return refusedFor('not_authorized');
@@ -167,7 +168,7 @@ export const userIdentityOf = (
 export const identifyUser = (
   socket: TLSSocket,
   cluster: ClusterId,
-): ProvedUser | NoCertificate | Refused =>
+): CertificateUser | NoCertificate | Refused =>
   userIdentityOf(
     socket.getPeerX509Certificate(),
     { authorized: socket.authorized, sessionReused: socket.isSessionReused() },

@@ -47,9 +47,8 @@ export const reloadableMaterial = <M>(load: () => M): ReloadableMaterial<M> => {
   };
 };
 
-
 /** The polling interval. A poll takes about a millisecond, mostly to verify signatures. */
-export const materialLookEveryMs = 5000;
+export const materialPollIntervalMs = 5000;
 
 export interface MaterialWatchOptions<M> {
   readonly material: ReloadableMaterial<M>;
@@ -65,19 +64,19 @@ export interface MaterialWatchOptions<M> {
 /** Reloads changed files and logs the result. A repeated failure is logged once. */
 export class MaterialWatch<M> {
   readonly #options: MaterialWatchOptions<M>;
-  #toldFault = '';
+  #lastError = '';
 
   constructor(options: MaterialWatchOptions<M>) {
     this.#options = options;
   }
 
   /** Checks the files now. */
-  look(): Reload {
+  poll(): Reload {
     const { material, what, log, accept, onReloaded } = this.#options;
     const before = material.current();
     const reload = material.tryReload(accept);
-    if (reload.kind === 'kept') this.#tellFault(reload.error);
-    else this.#toldFault = '';
+    if (reload.kind === 'kept') this.#logError(reload.error);
+    else this.#lastError = '';
     if (reload.kind === 'reloaded') {
       log.info({ certificate: what }, 'certificate files changed and are in use');
       onReloaded(before, material.current());
@@ -85,10 +84,13 @@ export class MaterialWatch<M> {
     return reload;
   }
 
-  #tellFault(error: CodedError): void {
-    if (error.message === this.#toldFault) return;
-    this.#toldFault = error.message;
+  #logError(error: CodedError): void {
+    if (error.message === this.#lastError) return;
+    this.#lastError = error.message;
     const { what, log } = this.#options;
-    log.error({ certificate: what, err: error }, 'certificate files cannot be used; keeping the previous certificates');
+    log.error(
+      { certificate: what, err: error },
+      'certificate files cannot be used; keeping the previous certificates',
+    );
   }
 }

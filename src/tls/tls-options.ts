@@ -8,7 +8,7 @@ import { handshakeTimeoutMs } from '#limits.ts';
 /** The ALPN protocol of the peer port. Both sides require it. */
 export const peerAlpn = 'stockade-peer/1';
 /** A single exchange of introductions on the peer port, with the same certificate checks. */
-export const meetAlpn = 'stockade-meet/1';
+export const introductionAlpn = 'stockade-meet/1';
 /** The ALPN protocol of the join listener. */
 export const joinAlpn = 'stockade-join/1';
 /** The ALPN protocol of the API. */
@@ -104,7 +104,7 @@ export const joinDialOptions = (material: PeerMaterial): ConnectionOptions => ({
 /** For `tls.createServer` of the peer port and for each `setSecureContext` of it. */
 export const peerServerOptions = (material: PeerMaterial): TlsOptions => ({
   ...peer,
-  ALPNProtocols: [peerAlpn, meetAlpn],
+  ALPNProtocols: [peerAlpn, introductionAlpn],
   cert: material.certificate,
   key: material.key,
   ca: material.ca,
@@ -124,9 +124,9 @@ export const peerDialOptions = (material: PeerMaterial): ConnectionOptions => ({
 });
 
 /** Like `peerDialOptions`, for exchanging introductions. */
-export const meetDialOptions = (material: PeerMaterial): ConnectionOptions => ({
+export const introductionDialOptions = (material: PeerMaterial): ConnectionOptions => ({
   ...peerDialOptions(material),
-  ALPNProtocols: [meetAlpn],
+  ALPNProtocols: [introductionAlpn],
 });
 
 /**

@@ -1,45 +1,41 @@
-// The calls of one connection that wait for their reply. Each ends exactly once: by its reply, by
-// its deadline or by the end of the connection. Has no timer of its own; `expire` is called from
-// outside.
+// Request-response calls on a peer connection, and their codec. Each call completes exactly once:
+// with a reply, at its deadline, or when the connection closes.
 import { CallSchema, ReplySchema } from '#protocol/generated/peer_pb.js';
 import { bufferOf, decodeProto, encodeProto } from '#protocol/protobuf.ts';
 import { outstandingCallsMax } from './limits.ts';
 import type { CallReply } from './transport.ts';
 import { broken, type Decoded, decoded } from './wire-fields.ts';
 
-/** How a caller hears the end of its call. */
 export type CallDone = (reply: CallReply) => void;
 
 interface Outstanding {
   readonly done: CallDone;
   readonly deadlineMs: number;
-  /** The link's write count when the call was queued: at a higher one it has left. */
+  /** The link's flush count when the call was queued. A higher count means that it was sent. */
   readonly queuedAtFlush: number;
 }
 
-/** Calls by number. */
+/** The pending calls of one connection. The owner must call `expire` periodically. */
 export class OutstandingCalls {
   readonly #calls = new Map<number, Outstanding>();
   #lastId = 0;
 
-  /** How many wait. */
   get size(): number {
     return this.#calls.size;
   }
 
-  /** Whether one more may be asked. */
   get full(): boolean {
     return this.#calls.size >= outstandingCallsMax;
   }
 
-  /** Notes a call and gives it its number. */
+  /** Registers a call and returns its ID. */
   add(done: CallDone, deadlineMs: number, queuedAtFlush: number): number {
     this.#lastId += 1;
     this.#calls.set(this.#lastId, { done, deadlineMs, queuedAtFlush });
     return this.#lastId;
   }
 
-  /** Ends the call that a reply belongs to; a reply that came too late belongs to none. */
+  /** Completes a call. A late reply is ignored. */
   settle(reply: ReplyFrame): void {
     const call = this.#calls.get(reply.id);
     if (call === undefined) return;
@@ -47,12 +43,12 @@ export class OutstandingCalls {
     call.done(callReplyOf(reply));
   }
 
-  /** Ends what is past its deadline. */
+  /** Fails the calls that are past their deadline. */
   expire(nowMs: number, flushes: number): void {
     this.#fail('no reply in time', flushes, (call) => call.deadlineMs <= nowMs);
   }
 
-  /** Ends all: no reply will come any more. */
+  /** Fails all calls when the connection closes. */
   failAll(reason: string, flushes: number): void {
     this.#fail(reason, flushes, () => true);
   }
@@ -71,7 +67,7 @@ const callReplyOf = (reply: ReplyFrame): CallReply => {
     case 'ok':
       return { kind: 'reply', payload: reply.payload };
     case 'declined':
-      return { kind: 'failed', reason: 'it does not take the call now', sent: false };
+      return { kind: 'failed', reason: 'the peer declined the call', sent: false };
     case 'lost':
       return {
         kind: 'failed',
@@ -81,10 +77,7 @@ const callReplyOf = (reply: ReplyFrame): CallReply => {
   }
 };
 
-// Calls and their replies. A call's number is the caller's own, counted per connection; the reply
-// carries it back.
-
-/** A question to the other node; `method` is defined by the layer above. */
+/** A request. The caller numbers its calls per connection; the cluster layer defines `method`. */
 export interface CallFrame {
   readonly id: number;
   readonly method: number;
@@ -94,7 +87,6 @@ export interface CallFrame {
 /** `declined`: the call was not acted on. `lost`: it may have been, and there is no result. */
 export type ReplyOutcome = 'ok' | 'declined' | 'lost';
 
-/** The answer to a call. */
 export interface ReplyFrame {
   readonly id: number;
   readonly outcome: ReplyOutcome;

@@ -1,5 +1,4 @@
-// Keeps one connection to one peer: dials it, and dials again when it fails or ends, the first time
-// at once and then with a growing, spread wait. Knows nothing of what travels on it.
+// Maintains one outgoing connection to a peer, reconnecting with exponential backoff and jitter.
 
 import { connect, type TLSSocket } from 'node:tls';
 import type { NodeName } from '#identity/node-name.ts';
@@ -12,8 +11,7 @@ import { dialTimeoutMs, redialFirstMs, redialMaxMs } from './limits.ts';
 import { addressesOf, hostPortFrom } from './peer-address.ts';
 import { type ConnectionOwner, PeerConnection } from './peer-connection.ts';
 
-/** What a dialler is for. */
-export interface DiallerOptions {
+export interface DialerOptions {
   readonly name: NodeName;
   readonly kind: ConnectionKind;
   /** host:port */
@@ -25,18 +23,18 @@ export interface DiallerOptions {
   readonly onFailed: (reason: string) => void;
 }
 
-/** See the head of this file. Starts at once; `stop` ends it and its connection. */
-export class Dialler {
-  readonly #options: DiallerOptions;
+/** Dials on construction and continues until `stop`. */
+export class Dialer {
+  readonly #options: DialerOptions;
   #stopped = false;
-  readonly #wait = new RedialWait();
+  readonly #wait = new RedialBackoff();
   #attempts = 0;
   #timer: NodeJS.Timeout | undefined;
   #socket: TLSSocket | undefined;
   #connection: PeerConnection | undefined;
   #readySinceMs: number | undefined;
 
-  constructor(options: DiallerOptions) {
+  constructor(options: DialerOptions) {
     this.#options = options;
     void this.#dial();
   }
@@ -81,8 +79,7 @@ export class Dialler {
     };
     socket.setTimeout(dialTimeoutMs, () => socket.setTimeout(handshakeGraceMs, overdue));
     const onError = (error: Error): void => {
-      // For a certificate Node's sentence advises to trust the system's authorities; its code does
-      // not.
+      // Prefer the code: Node's message for certificate errors advises trusting the system CAs.
       const { authorizationError } = socket;
       why = authorizationError ? String(authorizationError) : error.message;
     };
@@ -96,7 +93,7 @@ export class Dialler {
     });
   }
 
-  /** The server is not believed to be up before its hello: here it has not judged us yet. */
+  /** The peer may still reject this node. The connection is ready only after its hello. */
   #onSecure(socket: TLSSocket): void {
     const { name, kind, owner } = this.#options;
     const proved = identifyPeer(socket, { cluster: owner.options.cluster, name });
@@ -138,24 +135,22 @@ export class Dialler {
   }
 }
 
-// How long a dialler waits before it dials again: not at all after a connection that lasted or that
-// this node cut itself, then longer each time. A peer that takes connections only to end them is
-// never dialled in a tight loop.
-
-/** See the head of this file; one for each dialler. */
-export class RedialWait {
+/** The reconnect delay. It grows even if the peer accepts connections and then closes them. */
+export class RedialBackoff {
   #failures = 0;
 
   /**
-   * A connection ended that had been ready for so long (milliseconds). `cut`: this node's own sweep
-   * ended it. There is one sweep a change, and what it cut is judged again in the next handshake,
-   * so that a peer cannot make one happen.
+   * Resets the backoff after a stable connection, or one that this node's own sweep closed (`cut`).
+   * A peer cannot trigger sweeps, so it cannot cause a tight loop.
    */
   ended(readyForMs: number, cut: boolean): void {
     if (cut || readyForMs >= redialMaxMs) this.#failures = 0;
   }
 
-  /** The wait before the next attempt, milliseconds. @param random from 0 to 1 */
+  /**
+   * The next delay in milliseconds.
+   * @param random from 0 to 1
+   */
   next(random: number): number {
     const failures = this.#failures;
     this.#failures += 1;

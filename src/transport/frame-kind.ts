@@ -1,10 +1,9 @@
-// What a frame between nodes can be. The numbers are the wire format, documented beside the
-// payloads in src/protocol/peer.proto; they are never reused.
+// The frame kinds of the peer protocol (src/protocol/peer.proto). Never reuse a number.
 import type { Message } from '#raft/message.ts';
 
 /**
- * What a connection is for: a large frame must never delay a heartbeat, nor a snapshot anything
- * else. A connection for a snapshot carries one and then ends.
+ * Separate connections keep large frames from delaying heartbeats, and snapshots from delaying
+ * replication. A snapshot connection closes after one transfer.
  */
 export type ConnectionKind = 'heartbeat' | 'bulk' | 'snapshot';
 
@@ -35,8 +34,8 @@ export const messageFrameKind = {
 export type FrameName = keyof typeof frameKind | keyof typeof messageFrameKind;
 
 /**
- * Which connection a Raft message travels on. A snapshot message never travels by itself: the
- * receiver makes it from a snapshot that it has checked. One that comes without is refused.
+ * The connection for each Raft message. A `snapshot` message is rejected on the wire: the receiver
+ * creates it locally after verifying the snapshot.
  */
 export const connectionOf: Readonly<Record<Message['kind'], ConnectionKind>> = {
   append: 'bulk',

@@ -1,29 +1,23 @@
-// Frames over one byte stream between two nodes. Everything sent in one turn of the event loop
-// leaves as one buffer in one write. What arrives is hostile until proven otherwise: a frame's
-// length is checked before anything is kept for it, against a cap that starts tiny.
-//
-// Frame: [length u32 LE, of what follows][kind u8][payload]. Kinds are in frame-kind.ts, payloads
-// in src/protocol/peer.proto.
+// Framing over a byte stream: [length of the rest, u32 LE][kind u8][payload]. Frames sent in one
+// turn of the event loop are batched into one write. The length of an incoming frame is checked
+// before it is buffered, against a limit that is small until the peer is admitted.
 import { aliveAfterMs } from './limits.ts';
 
-/** What a link needs of a socket. */
+/** The subset of a socket that a link uses. */
 export interface ByteStream {
   readonly writableLength: number;
   write(bytes: Buffer): boolean;
   on(event: 'data', listener: (chunk: Buffer) => void): unknown;
 }
 
-/** Settings of a link. */
 export interface FrameLinkOptions {
   /** Cap of one frame until {@link FrameLink.raiseCap}. */
   readonly frameBytesMax: number;
-  /**
-   * `payload` is never written to again: it may be kept. Returns false to stop reading for good.
-   */
+  /** The callback may keep `payload`. Returning false stops the link permanently. */
   readonly onFrame: (kind: number, payload: Buffer) => boolean;
-  /** All frames of one chunk were handed over. */
+  /** Called after the last complete frame of each chunk. */
   readonly onChunkEnd: () => void;
-  /** A frame outside the cap: whoever owns the stream must close it. */
+  /** Called for an invalid frame length. The owner must close the stream. */
   readonly onBroken: (why: string) => void;
   readonly monotonicMs: () => number;
 }
@@ -37,7 +31,7 @@ const writeFrame = (bytes: Buffer, at: number, kind: number, payload: Uint8Array
   return at + headerBytes + payload.length;
 };
 
-/** One frame by itself. */
+/** Encodes a single frame. */
 export const frameOf = (kind: number, payload: Uint8Array): Buffer => {
   const bytes = Buffer.allocUnsafe(headerBytes + payload.length);
   writeFrame(bytes, 0, kind, payload);
@@ -58,7 +52,7 @@ export class FrameLink {
   /** When the first byte of the frame that is still incomplete arrived; undefined when none is. */
   #partialSinceMs: number | undefined;
   #receivedMs: number;
-  /** For how long nothing has arrived, and until when that is counted. */
+  /** Idle time accumulated up to #countedMs. */
   #silentMs = 0;
   #countedMs: number;
   #sentMs: number;
@@ -79,20 +73,19 @@ export class FrameLink {
     return this.#queuedBytes + this.#stream.writableLength;
   }
 
-  /** Counts the writes: what was queued at a lower count has been handed to the stream. */
+  /** The number of writes. Frames queued at a lower count have been written to the stream. */
   get flushes(): number {
     return this.#flushes;
   }
 
-  /** When a byte last arrived, on the clock that was handed in. */
+  /** The monotonic time at which data last arrived. */
   get receivedMs(): number {
     return this.#receivedMs;
   }
 
   /**
-   * For how long nothing has arrived, by looks that follow each other. One counts for no more than
-   * a sign of life, however late it comes: when this machine stood still, the other side may have
-   * done so with it.
+   * The time since data last arrived, accumulated over periodic calls. Each call adds at most one
+   * keepalive interval, because a pause of this machine may have paused the peer too.
    */
   silentMs(nowMs: number): number {
     const sinceMs = Math.max(0, nowMs - this.#countedMs);
@@ -111,7 +104,7 @@ export class FrameLink {
     return this.#partialSinceMs;
   }
 
-  /** Lets larger frames in: the other side is known now. */
+  /** Raises the frame size limit once the peer is admitted. */
   raiseCap(frameBytesMax: number): void {
     this.#frameBytesMax = frameBytesMax;
   }
@@ -125,7 +118,7 @@ export class FrameLink {
     if (this.#queued.length === 1) setImmediate(() => this.flush());
   }
 
-  /** Hands everything queued to the stream now, in one write. */
+  /** Writes all queued frames now. */
   flush(): void {
     if (this.#stopped || this.#queued.length === 0) return;
     const bytes = Buffer.allocUnsafe(this.#queuedBytes);
@@ -137,7 +130,7 @@ export class FrameLink {
     this.#stream.write(bytes);
   }
 
-  /** Nothing is read or sent any more. */
+  /** Stops reading and writing, and discards buffered data. */
   stop(): void {
     this.#stopped = true;
     this.#queued = [];
@@ -170,7 +163,7 @@ export class FrameLink {
     this.#partialSinceMs = this.#receivedMs;
   }
 
-  /** Hands over the complete frames and returns how many bytes they took. */
+  /** Delivers the complete frames and returns the number of bytes consumed. */
   #consume(bytes: Buffer): number {
     let at = 0;
     this.#needed = 4;

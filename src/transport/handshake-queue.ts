@@ -42,7 +42,7 @@ export class SocketPool {
   }
 
   add(socket: Socket): void {
-    if (this.#addresses.size >= this.#sizeMax) this.#makeRoom();
+    if (this.#addresses.size >= this.#sizeMax) this.#evictOne();
     const address = socket.remoteAddress ?? '';
     this.#addresses.set(socket, address);
     this.#byAddress.set(address, (this.#byAddress.get(address) ?? new Set<Socket>()).add(socket));
@@ -76,7 +76,7 @@ export class SocketPool {
     for (const socket of this.#addresses.keys()) socket.destroy();
   }
 
-  #makeRoom(): void {
+  #evictOne(): void {
     let largest = new Set<Socket>();
     for (const sockets of this.#byAddress.values()) {
       if (sockets.size > largest.size) largest = sockets;

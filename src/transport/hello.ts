@@ -1,11 +1,11 @@
-// The first frame of either side of a connection, and the last one when it is refused. A hello
-// never proves anything: the name in it must be the certificate's.
+// The hello that each side sends first, its validation, and the refusal frame. A hello does not
+// authenticate: its name must match the certificate.
 import { type ClusterId, clusterIdFrom } from '#identity/cluster-id.ts';
 import type { NodeName } from '#identity/node-name.ts';
 import { type StoreId, storeIdFrom } from '#identity/store-id.ts';
 import { HelloSchema, RefusalSchema } from '#protocol/generated/peer_pb.js';
 import { bufferOf, decodeProto, encodeProto } from '#protocol/protobuf.ts';
-import type { ProvedNode } from '#tls/peer-identity.ts';
+import type { AuthenticatedNode } from '#tls/peer-identity.ts';
 import type { ConnectionKind } from './frame-kind.ts';
 import { addressBytesMax, engineBytesMax, reasonBytesMax } from './limits.ts';
 import type { Admission, PeerIdentity } from './transport.ts';
@@ -21,13 +21,13 @@ import {
 /** Version of everything that nodes exchange, log entries included. Peers must have the same. */
 export const protocolVersion = 2;
 
-/** What a node says of itself. */
+/** A node's description of itself. */
 export interface Hello {
   readonly version: number;
   readonly cluster: ClusterId;
   readonly name: NodeName;
   readonly storeId: StoreId;
-  /** 16 random bytes of this run of the node, hexadecimal. */
+  /** 16 random bytes in hexadecimal, chosen at process start. */
   readonly boot: string;
   readonly connection: ConnectionKind;
   readonly engine: string;
@@ -85,33 +85,28 @@ export const encodeRefusal = (reason: string): Buffer =>
 export const decodeRefusal = (payload: Buffer): Decoded<string> =>
   decoded(() => printableText(decodeProto(RefusalSchema, payload).reason, reasonBytesMax));
 
-// What a hello must say before its sender is heard. Pure: the certificate's word is in `proved`,
-// the rest is the other side's claim and compared with it.
-
-/** What this side knows when a hello arrives. */
-export interface GreetingContext {
+export interface HelloContext {
   readonly cluster: ClusterId;
   readonly self: NodeName;
-  readonly proved: ProvedNode;
+  readonly proved: AuthenticatedNode;
   /** What the connection was dialled for; undefined on the accepting side. */
-  readonly dialledFor: ConnectionKind | undefined;
+  readonly dialedFor: ConnectionKind | undefined;
   readonly admit: (peer: PeerIdentity) => Admission;
 }
 
-/** What becomes of the connection. */
-export type Greeted =
-  | { readonly kind: 'heard'; readonly peer: PeerIdentity; readonly connection: ConnectionKind }
+export type HelloResult =
+  | { readonly kind: 'admitted'; readonly peer: PeerIdentity; readonly connection: ConnectionKind }
   | { readonly kind: 'refused'; readonly reason: string };
 
-const refused = (reason: string): Greeted => ({ kind: 'refused', reason });
+const refused = (reason: string): HelloResult => ({ kind: 'refused', reason });
 
-/** The peer of a hello, or the reason that it is told. */
-export const greetedBy = (hello: Hello, context: GreetingContext): Greeted => {
+/** Checks a hello against the certificate and the admission policy. */
+export const checkHello = (hello: Hello, context: HelloContext): HelloResult => {
   const { proved } = context;
   if (hello.cluster !== context.cluster) return refused('other_cluster');
   if (hello.name !== proved.name) return refused('identity_mismatch');
   if (hello.name === context.self) return refused('own_name');
-  if (context.dialledFor !== undefined && hello.connection !== context.dialledFor) {
+  if (context.dialedFor !== undefined && hello.connection !== context.dialedFor) {
     return refused('other_connection_kind');
   }
   const peer: PeerIdentity = {
@@ -126,5 +121,5 @@ export const greetedBy = (hello: Hello, context: GreetingContext): Greeted => {
   };
   const admission = context.admit(peer);
   if (admission.kind === 'refused') return refused(admission.reason);
-  return { kind: 'heard', peer, connection: hello.connection };
+  return { kind: 'admitted', peer, connection: hello.connection };
 };

@@ -1,20 +1,19 @@
-// What the log says of a link to another node that came or went, with what to do where the reason
-// alone says it to nobody.
+// Log fields for peer connection changes, with hints for reasons that need explanation.
 
 const hints = [
   {
-    // OpenSSL's words, heard by whoever was away while the CA was replaced.
+    // OpenSSL reports these on a node that was offline during a CA rotation.
     of: /^(?:SELF_SIGNED_CERT_IN_CHAIN|UNABLE_TO_)/,
     hint: 'Its certificate is of an authority that peer.ca does not hold. If the CA was replaced meanwhile: "A node that was away" in docs/CERTIFICATES.md.',
   },
   {
-    // A restarted node never hears it: its former process is gone.
+    // A normal restart does not cause this, because the previous process has exited.
     of: /another run of this node took its place/,
     hint: "Another process runs with this node's name, key and disk: a copy of its directory. Stop the copy: together they can lose what was acknowledged.",
   },
 ] as const;
 
-/** The fields of such a line. */
+/** The fields to log when a peer connects or disconnects. */
 export const linkFields = (peer: string, up: boolean, reason: string): object => {
   const known = up ? undefined : hints.find(({ of }) => of.test(reason));
   return { peer, up, reason, ...(known === undefined ? {} : { hint: known.hint }) };

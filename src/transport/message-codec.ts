@@ -1,7 +1,6 @@
-// Raft messages to bytes and back, as src/protocol/peer.proto documents them. Decoding takes
-// nothing on trust: what leaves here satisfies everything the consensus core may assume about a
-// message's form, so that no invariant of it can be broken from outside. An entry's data stays a
-// view of the frame.
+// Encodes and decodes Raft messages (src/protocol/peer.proto). Decoding checks every structural
+// assumption of the Raft core, so that a malformed message cannot violate an invariant. Entry data
+// is a view into the frame.
 
 import { unreachable } from '#invariant.ts';
 import { WireReader, WireWriter, wireType } from '#protocol/wire.ts';
@@ -154,8 +153,8 @@ const envelopeOf = (fields: WireFields): Envelope => ({
   term: term(fields.varint(3)),
 });
 
-/** The envelope of a message that only a node in leadership or in an election sends. */
-const envelopeInLeadership = (fields: WireFields): Envelope => {
+/** For messages from a leader or candidate, whose term cannot be 0. */
+const envelopeWithTerm = (fields: WireFields): Envelope => {
   const envelope = envelopeOf(fields);
   if (envelope.term === 0) throw broken('term 0 has no leader and no election');
   return envelope;
@@ -164,13 +163,13 @@ const envelopeInLeadership = (fields: WireFields): Envelope => {
 const indexOf = (fields: WireFields, field: number): LogIndex => logIndex(fields.varint(field));
 const termOf = (fields: WireFields, field: number): Term => term(fields.varint(field));
 
-/** An entry and a term belong together: index 0 is before the log and has term 0, no other has. */
+/** Index 0, and only index 0, has term 0. */
 const requirePlace = (index: number, itsTerm: number, latest: number): void => {
   if ((index === 0) !== (itsTerm === 0)) throw broken(`index ${index} with term ${itsTerm}`);
   if (itsTerm > latest) throw broken(`a log of term ${itsTerm} in a message of term ${latest}`);
 };
 
-/** By hand and without {@link WireFields}: entries are the one thing that comes by the thousand. */
+/** Avoids {@link WireFields} for speed: one append can contain thousands of entries. */
 const decodeEntry = (bytes: Buffer, index: number): Entry => {
   const reader = new WireReader(bytes);
   let itsTerm = 0;
@@ -193,7 +192,7 @@ const decodeEntry = (bytes: Buffer, index: number): Entry => {
 
 const decodeAppend = (payload: Buffer): Append => {
   const fields = new WireFields(payload, appendTypes, appendEntriesMax);
-  const envelope = envelopeInLeadership(fields);
+  const envelope = envelopeWithTerm(fields);
   const prevIndex = indexOf(fields, 4);
   const prevTerm = termOf(fields, 5);
   requirePlace(prevIndex, prevTerm, envelope.term);
@@ -236,7 +235,7 @@ const decodeAppendReply = (payload: Buffer): AppendReply => {
 
 const decodeVoteRequest = (payload: Buffer): Message => {
   const fields = new WireFields(payload, voteRequestTypes, 1);
-  const envelope = envelopeInLeadership(fields);
+  const envelope = envelopeWithTerm(fields);
   const lastIndex = indexOf(fields, 6);
   const lastTerm = termOf(fields, 7);
   requirePlace(lastIndex, lastTerm, envelope.term);
@@ -273,7 +272,7 @@ const decodeMembership = (bytes: Buffer): Membership => {
 
 const decodeSnapshot = (payload: Buffer): Snapshot => {
   const fields = new WireFields(payload, snapshotTypes, 1);
-  const envelope = envelopeInLeadership(fields);
+  const envelope = envelopeWithTerm(fields);
   const index = indexOf(fields, 4);
   const indexTerm = termOf(fields, 5);
   if (index === 0) throw broken('a snapshot of nothing');
@@ -287,7 +286,7 @@ const decodeHeartbeat = (payload: Buffer): Message => {
   const leaderCommitIndex = indexOf(fields, 6);
   return {
     kind: 'heartbeat',
-    ...envelopeInLeadership(fields),
+    ...envelopeWithTerm(fields),
     commitIndex: indexOf(fields, 4),
     readContext: fields.varint(5),
     ...(leaderCommitIndex === 0 ? {} : { leaderCommitIndex }),
@@ -327,13 +326,13 @@ const decodeByKind = (frameKind: number, payload: Buffer): Message => {
     case messageFrameKind['timeout-now']:
       return {
         kind: 'timeout-now',
-        ...envelopeInLeadership(new WireFields(payload, timeoutNowTypes, 1)),
+        ...envelopeWithTerm(new WireFields(payload, timeoutNowTypes, 1)),
       };
     default:
       throw broken(`frame kind ${frameKind}`);
   }
 };
 
-/** The message in a frame, or why there is none. */
+/** Decodes a frame. Malformed input is returned as a result, not thrown. */
 export const decodeMessage = (frameKind: number, payload: Buffer): Decoded<Message> =>
   decoded(() => decodeByKind(frameKind, payload));

@@ -1,12 +1,11 @@
-// From what configuration says of a peer's place to an address that can be dialled. Names are
-// resolved with c-ares, never with getaddrinfo: that blocks one of the four pool threads of the
-// process for as long as a DNS server is silent. The hosts file and search domains are therefore
-// not consulted.
+// Parses and resolves peer addresses. Resolution uses c-ares, because getaddrinfo blocks one of the
+// four libuv threads while a DNS server is unresponsive. The hosts file and search domains are
+// therefore not used.
 import { promises as dns } from 'node:dns';
 import { isIP } from 'node:net';
 import { resolveTimeoutMs } from './limits.ts';
 
-/** A place to dial: a name or an address, and a port. */
+/** A host name or IP address, and a port. */
 export interface HostPort {
   readonly host: string;
   readonly port: number;
@@ -29,6 +28,6 @@ export const addressesOf = async (host: string): Promise<readonly string[]> => {
   if (isIP(host) !== 0) return [host];
   if (host === 'localhost') return ['127.0.0.1', '::1'];
   const resolver = new dns.Resolver({ timeout: resolveTimeoutMs, tries: 1 });
-  const answers = await Promise.allSettled([resolver.resolve4(host), resolver.resolve6(host)]);
-  return answers.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value : []));
+  const responses = await Promise.allSettled([resolver.resolve4(host), resolver.resolve6(host)]);
+  return responses.flatMap((response) => (response.status === 'fulfilled' ? response.value : []));
 };

@@ -1,13 +1,12 @@
-// One connection to a proved node, from the end of its handshake to its close: greeting, then Raft
-// messages and calls. Which connection is used for what, and when a new one is dialled, is decided
-// outside. Nothing the other side sends may throw here: it closes the connection.
+// One connection to an authenticated node: the hello exchange, then Raft messages, calls or a
+// snapshot. Invalid input closes the connection and must never throw.
 
 import type { TLSSocket } from 'node:tls';
 import { invariant } from '#invariant.ts';
 import { frameBytesMax, helloBytesMax } from '#limits.ts';
 import type { Message } from '#raft/message.ts';
 import { isStillTrusted } from '#tls/certificate.ts';
-import type { ProvedNode } from '#tls/peer-identity.ts';
+import type { AuthenticatedNode } from '#tls/peer-identity.ts';
 import {
   type CallDone,
   decodeCall,
@@ -25,11 +24,11 @@ import {
 } from './frame-kind.ts';
 import { FrameLink } from './frame-link.ts';
 import {
+  checkHello,
   decodeHello,
   decodeRefusal,
   encodeHello,
   encodeRefusal,
-  greetedBy,
   protocolVersion,
 } from './hello.ts';
 import {
@@ -47,22 +46,21 @@ import {
 } from './limits.ts';
 import { decodeMessage, encodeMessage } from './message-codec.ts';
 import type { SnapshotFrames } from './snapshot-transfer.ts';
-import type { CallAnswer, PeerIdentity, TransportOptions } from './transport.ts';
+import type { CallResponse, PeerIdentity, TransportOptions } from './transport.ts';
 
-/** What a connection tells its owner. */
+/** The transport's settings and lifecycle callbacks. */
 export interface ConnectionOwner {
   readonly options: TransportOptions;
-  /** This run of the node, 16 random bytes in hexadecimal. */
+  /** 16 random bytes in hexadecimal, chosen at process start. */
   readonly boot: string;
-  /** The handshake is over, the greeting begins. */
+  /** Called after the TLS handshake, before the hello. */
   readonly onOpened: (connection: PeerConnection) => void;
   /** The peer is known and admitted: the connection may be used. */
   readonly onReady: (connection: PeerConnection, peer: PeerIdentity) => void;
-  /** Once, whether it was ready or not. */
+  /** Called once, even if the connection never became ready. */
   readonly onClosed: (connection: PeerConnection, reason: string) => void;
 }
 
-/** How much of a frame is its kind. */
 const kindBytes = 1;
 const empty = Buffer.alloc(0);
 
@@ -80,10 +78,9 @@ const frameBytesMaxOf: Readonly<Record<ConnectionKind, number>> = {
   snapshot: snapshotFrameBytesMax,
 };
 
-/** See the head of this file. */
 export class PeerConnection {
-  readonly proved: ProvedNode;
-  readonly dialledFor: ConnectionKind | undefined;
+  readonly proved: AuthenticatedNode;
+  readonly dialedFor: ConnectionKind | undefined;
   readonly remoteAddress: string;
   readonly calls = new OutstandingCalls();
   readonly #socket: TLSSocket;
@@ -95,22 +92,22 @@ export class PeerConnection {
   #boot = '';
   #closed = false;
   #arrived: Message[] = [];
-  /** The authorities by which the peer was last found trusted. */
+  /** The CA file against which the peer was last verified. */
   #trustedBy = '';
-  /** On the connection of a snapshot: what its frames go to. */
+  /** The frame handler of a snapshot connection. */
   #snapshot: SnapshotFrames | undefined;
   #repliesOwed = 0;
   #swept = false;
 
   constructor(
     socket: TLSSocket,
-    proved: ProvedNode,
-    dialledFor: ConnectionKind | undefined,
+    proved: AuthenticatedNode,
+    dialedFor: ConnectionKind | undefined,
     owner: ConnectionOwner,
   ) {
     this.proved = proved;
-    this.dialledFor = dialledFor;
-    this.#kind = dialledFor;
+    this.dialedFor = dialedFor;
+    this.#kind = dialedFor;
     this.#socket = socket;
     this.#owner = owner;
     this.remoteAddress = `${socket.remoteAddress}:${socket.remotePort}`;
@@ -128,21 +125,21 @@ export class PeerConnection {
     socket.on('end', () => this.close('the peer closed the connection'));
     socket.on('close', () => this.close('the connection was closed'));
     owner.onOpened(this);
-    if (dialledFor !== undefined) this.#sendHello(dialledFor);
+    if (dialedFor !== undefined) this.#sendHello(dialedFor);
   }
 
-  /** What the connection is for; only known when it is ready. */
+  /** Available once the connection is ready. */
   get kind(): ConnectionKind {
-    invariant(this.#kind !== undefined, 'a connection is asked for its kind when it is ready');
+    invariant(this.#kind !== undefined, 'the connection kind is read only after the hello');
     return this.#kind;
   }
 
-  /** Which run of the peer this is a connection to; empty before it is ready. */
+  /** The peer's boot ID. Empty until the connection is ready. */
   get boot(): string {
     return this.#boot;
   }
 
-  /** Whether a sweep of this node ended it. */
+  /** Whether `sweep` closed the connection. */
   get wasSwept(): boolean {
     return this.#swept;
   }
@@ -152,7 +149,7 @@ export class PeerConnection {
     return this.#link.receivedMs;
   }
 
-  /** Queues a message, or drops it when too much waits already. */
+  /** Queues a message, or drops it if the send buffer is full. */
   send(message: Message): void {
     const bound = this.kind === 'bulk' ? bulkUnsentBytesMax : heartbeatUnsentBytesMax;
     if (this.#closed || this.#link.unsentBytes > bound) return;
@@ -161,7 +158,7 @@ export class PeerConnection {
     this.#link.send(messageFrameKind[message.kind], payload);
   }
 
-  /** Asks the other node; returns why that cannot be, else `done` is called later. */
+  /** Starts a call. If it cannot, returns the reason and does not call `done`. */
   call(
     method: number,
     payload: Uint8Array,
@@ -169,16 +166,16 @@ export class PeerConnection {
     done: CallDone,
   ): string | undefined {
     if (this.calls.full) return 'too many calls are open';
-    if (this.#link.unsentBytes > bulkUnsentBytesMax) return 'too much waits to be sent';
-    // The envelope of a call takes a few dozen bytes; a kibibyte is more than that.
+    if (this.#link.unsentBytes > bulkUnsentBytesMax) return 'the send buffer is full';
+    // Reserves 1 KiB for the call's envelope.
     if (payload.length > frameBytesMax - 1024) return 'the call is larger than a frame';
     const id = this.calls.add(done, deadlineMs, this.#link.flushes);
     this.#link.send(frameKind.call, encodeCall(id, method, payload));
     return undefined;
   }
 
-  /** On a connection for a snapshot: its frames go there from now on. */
-  carrySnapshot(snapshot: SnapshotFrames): void {
+  /** Sets the frame handler of a snapshot connection. */
+  setSnapshotHandler(snapshot: SnapshotFrames): void {
     invariant(
       this.kind === 'snapshot' && this.#snapshot === undefined,
       'a connection carries one snapshot',
@@ -186,13 +183,15 @@ export class PeerConnection {
     this.#snapshot = snapshot;
   }
 
-  /** Queues a frame about a snapshot; whoever sends them keeps to the receiver's window. */
+  /** Queues a snapshot frame. The caller must respect the receiver's window. */
   sendSnapshotFrame(kind: number, payload: Uint8Array): void {
     invariant(payload.length + kindBytes <= this.#cap(), 'a frame of a snapshot fits');
     this.#link.send(kind, payload);
   }
 
-  /** Runs the admission again and looks at the certificate: its end, and whether it is trusted. */
+  /**
+   * Checks admission, certificate expiry and CA trust again, and closes the connection on failure.
+   */
   sweep(): void {
     const peer = this.#peer;
     if (peer === undefined) return;
@@ -210,7 +209,7 @@ export class PeerConnection {
     this.refuse(reason);
   }
 
-  /** Looks only when the authorities are others than at the last look. */
+  /** Verifies the chain only if the CA file has changed. */
   #isTrusted(): boolean {
     const { ca } = this.#owner.options.material();
     if (ca === this.#trustedBy) return true;
@@ -219,8 +218,8 @@ export class PeerConnection {
     return true;
   }
 
-  /** Looks at every timeout of the connection; called again and again. */
-  upkeep(nowMs: number): void {
+  /** Enforces timeouts and sends keepalives. Called periodically. */
+  checkTimeouts(nowMs: number): void {
     const link = this.#link;
     if (this.#peer === undefined) {
       if (nowMs - this.#openedMs >= helloTimeoutMs) this.#violation('no hello in time');
@@ -231,7 +230,7 @@ export class PeerConnection {
       return;
     }
     if (link.partialSinceMs !== undefined && nowMs - link.partialSinceMs >= frameTimeoutMs) {
-      this.#violation('a frame that is not completed in time');
+      this.#violation('timed out reading a frame');
       return;
     }
     const overdue = this.#snapshot?.overdue(nowMs);
@@ -244,21 +243,21 @@ export class PeerConnection {
     this.calls.expire(nowMs, this.#link.flushes);
   }
 
-  /** Tells the other side why, then closes. */
+  /** Reports a refusal, sends the reason to the peer and closes. */
   refuse(reason: string): void {
     if (this.#closed) return;
     this.#owner.options.onRefused(this.remoteAddress, reason, 'certificate');
     this.decline(reason);
   }
 
-  /** The same for what is no fault of the other side. */
+  /** Like `refuse` without the report, for when the peer is not at fault. */
   decline(reason: string): void {
     if (this.#closed) return;
     this.#link.send(frameKind.refusal, encodeRefusal(reason));
     this.close(reason);
   }
 
-  /** Sends what is queued and closes; `reason` is for this side only. */
+  /** Flushes and closes. `reason` is not sent to the peer. */
   close(reason: string): void {
     if (this.#closed) return;
     this.#closed = true;
@@ -296,7 +295,7 @@ export class PeerConnection {
   /** Returns whether to go on reading. */
   #onFrame(kind: number, payload: Buffer): boolean {
     if (kind === frameKind.refusal) this.#onRefusal(payload);
-    else if (this.#peer === undefined) this.#onGreeting(kind, payload);
+    else if (this.#peer === undefined) this.#onHello(kind, payload);
     else this.#onReadyFrame(kind, payload, this.#peer);
     return !this.#closed;
   }
@@ -309,12 +308,12 @@ export class PeerConnection {
     }
     const reason = decodeRefusal(payload);
     this.close(reason.kind === 'ok' ? `refused by the peer: ${reason.value}` : reason.why);
-    if (reason.kind === 'ok' && this.dialledFor !== undefined) {
+    if (reason.kind === 'ok' && this.dialedFor !== undefined) {
       policy.onDialRefused(this.proved, reason.value);
     }
   }
 
-  #onGreeting(kind: number, payload: Buffer): void {
+  #onHello(kind: number, payload: Buffer): void {
     if (kind !== frameKind.hello) {
       this.#violation(`frame kind ${kind} before the hello`);
       return;
@@ -325,18 +324,18 @@ export class PeerConnection {
       return;
     }
     const { cluster, self, admit } = this.#owner.options;
-    const { proved, dialledFor } = this;
-    const greeted = greetedBy(hello.value, { cluster, self, proved, dialledFor, admit });
-    if (greeted.kind === 'refused') {
-      this.refuse(greeted.reason);
+    const { proved, dialedFor } = this;
+    const result = checkHello(hello.value, { cluster, self, proved, dialedFor, admit });
+    if (result.kind === 'refused') {
+      this.refuse(result.reason);
       return;
     }
-    this.#kind = greeted.connection;
-    this.#peer = greeted.peer;
+    this.#kind = result.connection;
+    this.#peer = result.peer;
     this.#boot = hello.value.boot;
     this.#link.raiseCap(this.#cap());
-    if (dialledFor === undefined) this.#sendHello(greeted.connection);
-    this.#owner.onReady(this, greeted.peer);
+    if (dialedFor === undefined) this.#sendHello(result.connection);
+    this.#owner.onReady(this, result.peer);
   }
 
   #onReadyFrame(kind: number, payload: Buffer, peer: PeerIdentity): void {
@@ -380,7 +379,7 @@ export class PeerConnection {
     }
   }
 
-  /** Hands over what one chunk brought, in one call. */
+  /** Delivers the messages of one chunk as a batch. */
   #deliver(): void {
     if (this.#arrived.length === 0 || this.#closed) return;
     const messages = this.#arrived;
@@ -394,7 +393,7 @@ export class PeerConnection {
       this.#violation(call.kind === 'broken' ? call.why : 'a call on a heartbeat connection');
       return;
     }
-    const { id, method, payload: question } = call.value;
+    const { id, method, payload: request } = call.value;
     const { policy } = this.#owner.options;
     if (this.#repliesOwed >= outstandingCallsMax || !policy.allowsCall(peer, method)) {
       this.#reply(id, 'declined');
@@ -402,21 +401,21 @@ export class PeerConnection {
     }
     this.#repliesOwed += 1;
     let replied = false;
-    this.#owner.options.onCall(peer.name, method, question, (answer) => {
+    this.#owner.options.onCall(peer.name, method, request, (response) => {
       invariant(!replied, 'a call is replied to once');
       replied = true;
       this.#repliesOwed -= 1;
-      this.#reply(id, answer);
+      this.#reply(id, response);
     });
   }
 
-  #reply(id: number, answer: CallAnswer): void {
+  #reply(id: number, response: CallResponse): void {
     if (this.#closed) return;
     if (this.#link.unsentBytes > 2 * bulkUnsentBytesMax) {
-      this.close('the peer does not take the replies it asked for');
+      this.close('the peer is not reading its replies');
       return;
     }
-    const sent = answer.length > frameBytesMax - 1024 ? 'lost' : answer;
+    const sent = response.length > frameBytesMax - 1024 ? 'lost' : response;
     const frame =
       typeof sent === 'string' ? encodeReply(id, sent, empty) : encodeReply(id, 'ok', sent);
     this.#link.send(frameKind.reply, frame);
@@ -428,7 +427,7 @@ export class PeerConnection {
     else this.calls.settle(reply.value);
   }
 
-  /** The other side does not keep to the protocol. */
+  /** Reports a protocol violation and closes. */
   #violation(why: string): void {
     if (this.#closed) return;
     this.#owner.options.onRefused(this.remoteAddress, why, 'handshake');

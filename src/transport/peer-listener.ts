@@ -1,36 +1,37 @@
-// The peer port: accepts TLS 1.3 with a certificate of our peer CA and nothing else, and hands over
-// sockets whose node is proved. Bounds what strangers cost until then.
+// The peer port. It accepts only TLS 1.3 with a node certificate from the peer CA, and limits the
+// resources that unauthenticated clients can use.
 import { type AddressInfo, createServer, type Server, Socket } from 'node:net';
 import { createServer as createSecureServer, type TLSSocket } from 'node:tls';
 import { CodedError } from '#errors.ts';
 import type { ClusterId } from '#identity/cluster-id.ts';
 import { handshakeGraceMs } from '#limits.ts';
-import { identifyPeer, type ProvedNode } from '#tls/peer-identity.ts';
-import { meetAlpn, type PeerMaterial, peerAlpn, peerServerOptions } from '#tls/tls-options.ts';
+import { type AuthenticatedNode, identifyPeer } from '#tls/peer-identity.ts';
+import {
+  introductionAlpn,
+  type PeerMaterial,
+  peerAlpn,
+  peerServerOptions,
+} from '#tls/tls-options.ts';
 import { HandshakeQueue, listenBacklog, priorityName } from './handshake-queue.ts';
 import type { RefusedFor } from './transport.ts';
 
-/** Settings of the port. */
 export interface PeerListenerOptions {
   readonly host: string;
   readonly port: number;
   readonly cluster: ClusterId;
   readonly material: () => PeerMaterial;
-  /**
-   * `identified` is to be called once the peer is known as a member: until then it may be evicted.
-   */
-  readonly onProved: (socket: TLSSocket, proved: ProvedNode, identified: () => void) => void;
-  /** A node of the cluster wants to meet this one; it counts as a stranger for as long. */
-  readonly onMeeting: (socket: TLSSocket, proved: ProvedNode) => void;
+  /** Call `identified` once the peer is known to be a member. Until then it may be evicted. */
+  readonly onProved: (socket: TLSSocket, proved: AuthenticatedNode, identified: () => void) => void;
+  /** Receives a connection for an introduction. It remains subject to eviction. */
+  readonly onIntroduction: (socket: TLSSocket, proved: AuthenticatedNode) => void;
   readonly onRefused: (remoteAddress: string, reason: string, why: RefusedFor) => void;
   /** This node's store id. Members know it from the cluster record, and get priority with it. */
   readonly storeId: string;
 }
 
-/** An open port. */
 export interface PeerListener {
   readonly port: number;
-  /** Takes no new connections and ends those that have not been handed over. */
+  /** Stops listening and closes the connections that are not yet identified. */
   close(): Promise<void>;
 }
 
@@ -61,12 +62,12 @@ export const openPeerListener = async (options: PeerListenerOptions): Promise<Pe
   });
   const server = createServer((socket) => queue.accept(socket));
   const secured = new WeakSet<TLSSocket>();
-  // Node only *tells* of a failed or overdue handshake; the socket would stay open for ever (D3).
+  // Node reports a failed or timed-out handshake but does not close the socket.
   secure.on('tlsClientError', (error: NodeJS.ErrnoException, socket) => {
     const endpoint = endpointOf(tcpSocketOf(socket));
     const refuse = (): void => {
       if (secured.has(socket)) return;
-      // Why a certificate was refused stands here only; the error says "socket hang up".
+      // For a rejected certificate the error is only "socket hang up".
       const { authorizationError } = socket;
       const why = authorizationError ? 'certificate' : 'handshake';
       options.onRefused(endpoint, String(authorizationError || error.message), why);
@@ -78,8 +79,8 @@ export const openPeerListener = async (options: PeerListenerOptions): Promise<Pe
   secure.on('secureConnection', (socket) => {
     secured.add(socket);
     const tcpSocket = tcpSocketOf(socket);
-    const meets = socket.alpnProtocol === meetAlpn;
-    const protocol = meets ? meetAlpn : peerAlpn;
+    const meets = socket.alpnProtocol === introductionAlpn;
+    const protocol = meets ? introductionAlpn : peerAlpn;
     const proved = identifyPeer(socket, { cluster: options.cluster, name: undefined, protocol });
     if (proved.kind === 'refused') {
       options.onRefused(endpointOf(tcpSocket), proved.reason, 'certificate');
@@ -87,12 +88,12 @@ export const openPeerListener = async (options: PeerListenerOptions): Promise<Pe
       socket.destroy();
       return;
     }
-    if (meets) options.onMeeting(socket, proved);
+    if (meets) options.onIntroduction(socket, proved);
     else options.onProved(socket, proved, () => queue.release(tcpSocket));
   });
 
   await listening(server, options);
-  // A connection that could not be accepted (no file descriptors left): the port stays open.
+  // A failed accept, for example at the file descriptor limit, must not close the port.
   server.on('error', (error) => options.onRefused('unknown', error.message, 'limit'));
   return {
     port: (server.address() as AddressInfo).port,

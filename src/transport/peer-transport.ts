@@ -1,22 +1,21 @@
-// Joins listener, diallers and connections to one transport. Two connections are dialled to every
-// peer that configuration names, one for heartbeats and one for the rest; the peer does the same,
-// so each direction has its own and nobody needs to agree which of two crossing ones stays.
+// Implements Transport. Each node dials a heartbeat connection and a bulk connection to every peer.
+// Both directions have their own, so simultaneous dials need no tie-breaking.
 
 import { randomBytes } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
 import { isNodeName, type NodeName } from '#identity/node-name.ts';
 import { invariant } from '#invariant.ts';
 import type { Message } from '#raft/message.ts';
-import type { CertificateMarks } from '#tls/deny-list.ts';
+import type { CertificateId } from '#tls/deny-list.ts';
 import type { CallDone } from './calls.ts';
-import { Dialler } from './dialer.ts';
+import { Dialer } from './dialer.ts';
 import { type ConnectionKind, connectionOf } from './frame-kind.ts';
 import {
   addressBytesMax,
   callDeadlineIntervalMs,
   engineBytesMax,
-  reasonsToldMax,
-  upkeepIntervalMs,
+  reportedReasonsMax,
+  timeoutCheckIntervalMs,
 } from './limits.ts';
 import { type ConnectionOwner, PeerConnection } from './peer-connection.ts';
 import { openPeerListener, type PeerListener } from './peer-listener.ts';
@@ -24,15 +23,14 @@ import { SnapshotReceiving, SnapshotSending } from './snapshot-transfer.ts';
 import type { OutgoingSnapshot, Transport, TransportOptions } from './transport.ts';
 
 /**
- * Opens the peer port and returns the transport; nobody is dialled before `setPeers`.
- *
+ * Opens the peer port. Dialing starts with `setPeers`.
  * @throws CodedError `address_in_use`, `config_invalid`
  */
 export const openTransport = async (options: TransportOptions): Promise<Transport> => {
   const { engine, advertise } = options;
   const plain = /^[\x20-\x7e]*$/.test(engine + advertise);
   const short = engine.length <= engineBytesMax && advertise.length <= addressBytesMax;
-  invariant(plain && short, 'what a hello says of engine and address is short printable ASCII');
+  invariant(plain && short, 'the engine and address in a hello are short printable ASCII');
   const transport = new OpenTransport(options);
   await transport.listen();
   return transport;
@@ -46,36 +44,35 @@ const hangUp = (socket: TLSSocket): void => {
 };
 
 /**
- * Runs `look` again and again, each time after what waits in the sockets was read, with the time of
- * before: a process that was stopped for a while, also between the two, must not take for silence
- * what it has only not read yet.
+ * Runs a periodic check after pending socket reads, with a timestamp from before them. Otherwise a
+ * process that was paused would mistake unread data for an idle peer.
  */
 const afterReading = (
   everyMs: number,
   monotonicMs: () => number,
-  look: (nowMs: number) => void,
-): NodeJS.Timeout => setInterval(() => setImmediate(look, monotonicMs()), everyMs);
+  check: (nowMs: number) => void,
+): NodeJS.Timeout => setInterval(() => setImmediate(check, monotonicMs()), everyMs);
 
-interface DialledPeer {
+interface DialedPeer {
   readonly address: string;
-  readonly diallers: readonly Dialler[];
+  readonly dialers: readonly Dialer[];
 }
 
 class OpenTransport implements Transport {
   readonly #options: TransportOptions;
   readonly #owner: ConnectionOwner;
-  /** Every connection behind its handshake, ready or not. */
+  /** All connections that completed the TLS handshake. */
   readonly #connections = new Set<PeerConnection>();
   readonly #links = new Map<NodeName, PeerLinks>();
-  readonly #dialled = new Map<NodeName, DialledPeer>();
-  /** What `onLink` last said about a peer, and for which reasons while it was down. */
-  readonly #told = new Map<NodeName, { readonly up: boolean; readonly reasons: Set<string> }>();
-  readonly #upkeep: NodeJS.Timeout;
-  /** Snapshots on their way out, by what dials for each. */
-  readonly #outgoing = new Set<Dialler>();
+  readonly #dialed = new Map<NodeName, DialedPeer>();
+  /** The last state passed to `onLink`, and the reasons reported in the current outage. */
+  readonly #reported = new Map<NodeName, { readonly up: boolean; readonly reasons: Set<string> }>();
+  readonly #timeoutTimer: NodeJS.Timeout;
+  /** The dialers of outgoing snapshots. */
+  readonly #outgoing = new Set<Dialer>();
   /** Connections on which a peer offers or sends a snapshot. */
   readonly #incoming = new Map<NodeName, PeerConnection>();
-  /** Runs only while calls wait. */
+  /** Runs only while calls are pending. */
   #callDeadlines: NodeJS.Timeout | undefined;
   #listener: PeerListener | undefined;
   #closed = false;
@@ -89,13 +86,13 @@ class OpenTransport implements Transport {
       onReady: (connection) => this.#onReady(connection),
       onClosed: (connection, reason) => this.#onClosed(connection, reason),
     };
-    this.#upkeep = afterReading(upkeepIntervalMs, options.monotonicMs, (nowMs) => {
-      for (const connection of this.#connections) connection.upkeep(nowMs);
+    this.#timeoutTimer = afterReading(timeoutCheckIntervalMs, options.monotonicMs, (nowMs) => {
+      for (const connection of this.#connections) connection.checkTimeouts(nowMs);
     });
   }
 
   get port(): number {
-    invariant(this.#listener !== undefined, 'a transport is handed out when it listens');
+    invariant(this.#listener !== undefined, 'the transport is listening');
     return this.#listener.port;
   }
 
@@ -119,32 +116,33 @@ class OpenTransport implements Transport {
           const denial = this.#options.denied(proved);
           if (denial !== undefined) connection.refuse(denial);
         },
-        onMeeting: (socket, proved) => {
-          const { denied, onMeeting } = this.#options;
-          if (denied(proved) === undefined && onMeeting !== undefined) onMeeting(socket, proved);
+        onIntroduction: (socket, proved) => {
+          const { denied, onIntroduction } = this.#options;
+          if (denied(proved) === undefined && onIntroduction !== undefined)
+            onIntroduction(socket, proved);
           else hangUp(socket);
         },
       });
     } catch (error) {
-      clearInterval(this.#upkeep);
+      clearInterval(this.#timeoutTimer);
       throw error;
     }
   }
 
   setPeers(peers: ReadonlyMap<NodeName, string>): void {
     if (this.#closed) return;
-    for (const [name, { address, diallers }] of this.#dialled) {
+    for (const [name, { address, dialers }] of this.#dialed) {
       if (peers.get(name) === address) continue;
-      this.#dialled.delete(name);
-      for (const dialler of diallers) dialler.stop('it is no longer dialled at this address');
+      this.#dialed.delete(name);
+      for (const dialer of dialers) dialer.stop('the peer address changed or was removed');
     }
     for (const [name, address] of peers) {
-      if (name === this.#options.self || this.#dialled.has(name)) continue;
-      const diallers = (['heartbeat', 'bulk'] as const).map((kind) => {
-        const onFailed = (reason: string): void => this.#tell(name, reason);
-        return new Dialler({ name, kind, address, owner: this.#owner, onFailed });
+      if (name === this.#options.self || this.#dialed.has(name)) continue;
+      const dialers = (['heartbeat', 'bulk'] as const).map((kind) => {
+        const onFailed = (reason: string): void => this.#report(name, reason);
+        return new Dialer({ name, kind, address, owner: this.#owner, onFailed });
       });
-      this.#dialled.set(name, { address, diallers });
+      this.#dialed.set(name, { address, dialers });
     }
   }
 
@@ -178,7 +176,7 @@ class OpenTransport implements Transport {
   }
 
   sendSnapshot(to: NodeName, snapshot: OutgoingSnapshot): () => void {
-    const address = this.#dialled.get(to)?.address;
+    const address = this.#dialed.get(to)?.address;
     const sending = new SnapshotSending(snapshot, this.#options.monotonicMs());
     if (address === undefined || this.#closed) {
       setImmediate(() => sending.fail('there is no address to dial'));
@@ -186,10 +184,10 @@ class OpenTransport implements Transport {
     }
     const onReady = (connection: PeerConnection): void => sending.start(connection);
     const end = (reason: string): void => {
-      this.#outgoing.delete(dialler);
+      this.#outgoing.delete(dialer);
       sending.fail(reason);
     };
-    const dialler = new Dialler({
+    const dialer = new Dialer({
       name: to,
       kind: 'snapshot',
       address,
@@ -197,10 +195,10 @@ class OpenTransport implements Transport {
       once: true,
       onFailed: (reason) => setImmediate(() => end(reason)),
     });
-    this.#outgoing.add(dialler);
+    this.#outgoing.add(dialer);
     return () => {
-      dialler.stop('the snapshot was given up');
-      end('the snapshot was given up');
+      dialer.stop('the snapshot transfer was cancelled');
+      end('the snapshot transfer was cancelled');
     };
   }
 
@@ -208,7 +206,7 @@ class OpenTransport implements Transport {
     return this.#links.get(name)?.up ?? false;
   }
 
-  shownBy(name: NodeName): readonly CertificateMarks[] {
+  certificatesOf(name: NodeName): readonly CertificateId[] {
     return this.#links.get(name)?.shown ?? [];
   }
 
@@ -225,17 +223,17 @@ class OpenTransport implements Transport {
   async close(): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;
-    clearInterval(this.#upkeep);
-    for (const { diallers } of this.#dialled.values()) {
-      for (const dialler of diallers) dialler.stop('this node is stopping');
+    clearInterval(this.#timeoutTimer);
+    for (const { dialers } of this.#dialed.values()) {
+      for (const dialer of dialers) dialer.stop('this node is stopping');
     }
-    for (const dialler of this.#outgoing) dialler.stop('this node is stopping');
+    for (const dialer of this.#outgoing) dialer.stop('this node is stopping');
     for (const connection of [...this.#connections]) connection.close('this node is stopping');
     clearInterval(this.#callDeadlines);
     await this.#listener?.close();
   }
 
-  /** The core knows names only as its own brand; the map is asked with the same text. */
+  /** NodeId and NodeName are different brands of the same string. */
   #linksOf(node: Message['to']): PeerLinks | undefined {
     const name = String(node);
     return isNodeName(name) ? this.#links.get(name) : undefined;
@@ -268,7 +266,7 @@ class OpenTransport implements Transport {
       this.#links.set(name, links);
     }
     links.add(connection);
-    this.#tell(name, connected);
+    this.#report(name, connected);
   }
 
   #takeSnapshot(connection: PeerConnection, name: NodeName): void {
@@ -285,55 +283,53 @@ class OpenTransport implements Transport {
     const { name } = connection.proved;
     if (this.#incoming.get(name) === connection) this.#incoming.delete(name);
     const links = this.#links.get(name);
-    // One that never was ready, or whose place a newer one has taken.
+    // The connection was never ready, or has been replaced.
     if (links === undefined || !links.remove(connection)) return;
-    this.#tell(name, reason);
-    if (links.empty && !this.#dialled.has(name)) {
+    this.#report(name, reason);
+    if (links.empty && !this.#dialed.has(name)) {
       this.#links.delete(name);
-      this.#told.delete(name);
+      this.#reported.delete(name);
     }
   }
 
-  /** Says whether a peer is up if that changed, and each new reason why it still is not. */
-  #tell(name: NodeName, reason: string): void {
+  /** Reports state changes, and each new failure reason while a peer is down. */
+  #report(name: NodeName, reason: string): void {
     const up = this.isUp(name);
-    const told = this.#told.get(name);
-    // The first half of the connections is not worth a word.
+    const reported = this.#reported.get(name);
+    // Only one of the two connections is ready so far.
     if (!up && reason === connected) return;
-    if (told?.up !== up) {
-      this.#told.set(name, { up, reasons: new Set([reason]) });
+    if (reported?.up !== up) {
+      this.#reported.set(name, { up, reasons: new Set([reason]) });
     } else {
-      if (up || told.reasons.has(reason) || told.reasons.size >= reasonsToldMax) return;
-      told.reasons.add(reason);
+      if (up || reported.reasons.has(reason) || reported.reasons.size >= reportedReasonsMax) return;
+      reported.reasons.add(reason);
     }
     this.#options.onLink(name, up, reason);
   }
 }
 
-// All ready connections to one node: at most one a kind and direction, the newest. What is sent
-// prefers the connection that this node dialled; the accepted one serves a node that must answer a
-// leader it was not told of yet.
-
 const slotOf = (connection: PeerConnection): string =>
-  `${connection.dialledFor === undefined ? 'accepted' : 'dialled'} ${connection.kind}`;
+  `${connection.dialedFor === undefined ? 'accepted' : 'dialled'} ${connection.kind}`;
 
-/** See the head of this file. */
-export class PeerLinks {
+/**
+ * The newest ready connection to one peer for each kind and direction. Sending prefers outgoing
+ * connections. Incoming ones let a node respond to a leader whose address it does not know yet.
+ */
+class PeerLinks {
   readonly #ready = new Map<string, PeerConnection>();
   #lastReceivedMs = Number.NEGATIVE_INFINITY;
 
-  /** Whether there is something to send every kind of message on. */
+  /** Whether both a heartbeat and a bulk connection are ready. */
   get up(): boolean {
     return this.pick('heartbeat') !== undefined && this.pick('bulk') !== undefined;
   }
 
-  /** Whether no connection is ready. */
   get empty(): boolean {
     return this.#ready.size === 0;
   }
 
-  /** The certificates that the node showed on them. */
-  get shown(): readonly CertificateMarks[] {
+  /** The certificates presented on these connections. */
+  get shown(): readonly CertificateId[] {
     return [...this.#ready.values()].map(({ proved }) => proved);
   }
 
@@ -351,8 +347,8 @@ export class PeerLinks {
   }
 
   /**
-   * Takes a ready connection; an older one of the same kind and direction is closed. If that is of
-   * another run of the node, both hear of it: the node was restarted, or there are two of it.
+   * Adds a connection and closes the one it replaces. A different boot ID is reported on both
+   * sides, because the peer has either restarted or been duplicated.
    */
   add(connection: PeerConnection): void {
     const slot = slotOf(connection);
@@ -363,7 +359,7 @@ export class PeerLinks {
     else older.refuse('another run of this node took its place');
   }
 
-  /** Forgets a connection that was closed; returns whether it was one of these. */
+  /** Removes a closed connection. Returns whether it was present. */
   remove(connection: PeerConnection): boolean {
     for (const [slot, ready] of this.#ready) {
       if (ready !== connection) continue;

@@ -1,4 +1,5 @@
-// What the two ends of a snapshot's connection have in common.
+// Transfers one snapshot over a dedicated connection: an offer, then raw chunks, acknowledged by
+// progress frames. A window bounds memory at both ends regardless of snapshot size and disk speed.
 import { SnapshotOfferSchema, SnapshotProgressSchema } from '#protocol/generated/peer_pb.js';
 import { bufferOf, decodeProto, encodeProto } from '#protocol/protobuf.ts';
 import { frameKind } from './frame-kind.ts';
@@ -16,22 +17,22 @@ import type {
   OutgoingSnapshot,
   SnapshotAnnouncement,
   SnapshotEnd,
-  SnapshotTaker,
+  SnapshotSink,
   TransportOptions,
 } from './transport.ts';
 import { broken, type Decoded, decoded } from './wire-fields.ts';
 
-/** Where the frames of such a connection go. */
+/** Handles the frames of a snapshot connection. */
 export interface SnapshotFrames {
-  /** Returns why the frame breaks the protocol, else undefined. */
+  /** Returns a description of the protocol violation, if any. */
   onFrame(kind: number, payload: Buffer): string | undefined;
-  /** Returns why the connection has had its time, else undefined; asked again and again. */
+  /** Polled periodically. Returns a reason if the transfer has timed out. */
   overdue(nowMs: number): string | undefined;
-  /** The connection is gone; called once. */
+  /** Called once when the connection closes. */
   onClosed(reason: string): void;
 }
 
-/** How long a snapshot may take from its offer on, milliseconds; longer once it has arrived. */
+/** The time allowed since the offer, extended for verification once all bytes have arrived. */
 export const snapshotDeadlineMs = (
   { bytes, rawBytes }: Pick<SnapshotAnnouncement, 'bytes' | 'rawBytes'>,
   receivedBytes: number,
@@ -40,10 +41,7 @@ export const snapshotDeadlineMs = (
   (rawBytes / snapshotBytesPerSecondMin) * 1000 +
   (receivedBytes >= bytes ? snapshotCheckMs : 0);
 
-// The sending end of one snapshot: offers it, and sends as much as the receiver's window takes. One
-// chunk at a time is read, so memory stays small whatever the snapshot's size.
-
-/** See the head of this file. */
+/** The sending side. It reads one chunk at a time. */
 export class SnapshotSending implements SnapshotFrames {
   readonly #snapshot: OutgoingSnapshot;
   readonly #sinceMs: number;
@@ -59,16 +57,16 @@ export class SnapshotSending implements SnapshotFrames {
     this.#sinceMs = nowMs;
   }
 
-  /** The connection is ready. */
+  /** Sends the offer on a ready connection. */
   start(connection: PeerConnection): void {
     this.#connection = connection;
-    connection.carrySnapshot(this);
+    connection.setSnapshotHandler(this);
     const offer = encodeSnapshotOffer(this.#snapshot.announcement);
     connection.sendSnapshotFrame(frameKind.snapshotOffer, offer);
   }
 
   onFrame(kind: number, payload: Buffer): string | undefined {
-    if (kind !== frameKind.snapshotProgress) return `frame kind ${kind} in answer to a snapshot`;
+    if (kind !== frameKind.snapshotProgress) return `frame kind ${kind} in response to a snapshot`;
     const progress = decodeSnapshotProgress(payload);
     if (progress.kind === 'broken') return progress.why;
     const { received, taken } = progress.value;
@@ -94,7 +92,7 @@ export class SnapshotSending implements SnapshotFrames {
     this.fail(reason);
   }
 
-  /** It cannot be sent; says so once. */
+  /** Reports failure unless the transfer has already ended. */
   fail(reason: string): void {
     this.#end({ kind: 'failed', reason });
   }
@@ -125,20 +123,16 @@ export class SnapshotSending implements SnapshotFrames {
   }
 }
 
-// The receiving end of one snapshot: takes the offer, hands the bytes on and says how far it has
-// come. The sender never is ahead by more than a window, so a slow disk costs no memory. What the
-// bytes mean is not looked at here.
-
-/** See the head of this file. */
+/** The receiving side. It passes chunks on without interpreting them. */
 export class SnapshotReceiving implements SnapshotFrames, IncomingSnapshot {
   readonly #connection: PeerConnection;
   readonly #options: Pick<TransportOptions, 'onSnapshot' | 'policy' | 'monotonicMs'>;
   #sinceMs: number;
   #snapshot: SnapshotAnnouncement | undefined;
-  #taker: SnapshotTaker | undefined;
+  #sink: SnapshotSink | undefined;
   #arrived = 0;
   #acknowledged = 0;
-  /** Whoever takes the snapshot may be ready only when the connection has ended. */
+  /** Kept because `accept` may be called after the connection has closed. */
   #closedFor: string | undefined;
 
   constructor(
@@ -148,7 +142,7 @@ export class SnapshotReceiving implements SnapshotFrames, IncomingSnapshot {
     this.#connection = connection;
     this.#options = options;
     this.#sinceMs = options.monotonicMs();
-    connection.carrySnapshot(this);
+    connection.setSnapshotHandler(this);
   }
 
   onFrame(kind: number, payload: Buffer): string | undefined {
@@ -169,23 +163,23 @@ export class SnapshotReceiving implements SnapshotFrames, IncomingSnapshot {
 
   onClosed(reason: string): void {
     this.#closedFor = reason;
-    this.#taker?.onClosed(reason);
+    this.#sink?.onClosed(reason);
   }
 
-  accept(taker: SnapshotTaker): void {
-    this.#taker = taker;
-    if (this.#closedFor === undefined) this.#tell(false);
-    else taker.onClosed(this.#closedFor);
+  accept(sink: SnapshotSink): void {
+    this.#sink = sink;
+    if (this.#closedFor === undefined) this.#report(false);
+    else sink.onClosed(this.#closedFor);
   }
 
   acknowledge(bytes: number): void {
     this.#acknowledged += bytes;
-    this.#tell(false);
+    this.#report(false);
   }
 
   taken(): void {
     this.#acknowledged = this.#snapshot?.bytes ?? 0;
-    this.#tell(true);
+    this.#report(true);
     this.#connection.close('the snapshot was taken');
   }
 
@@ -209,7 +203,7 @@ export class SnapshotReceiving implements SnapshotFrames, IncomingSnapshot {
   }
 
   #onChunk(payload: Buffer): string | undefined {
-    if (this.#snapshot === undefined || this.#taker === undefined) return 'bytes of no snapshot';
+    if (this.#snapshot === undefined || this.#sink === undefined) return 'bytes of no snapshot';
     if (payload.length === 0 || payload.length > snapshotChunkBytes) {
       return `${payload.length} bytes of a snapshot at once`;
     }
@@ -217,24 +211,20 @@ export class SnapshotReceiving implements SnapshotFrames, IncomingSnapshot {
     if (this.#arrived > this.#snapshot.bytes) return 'a snapshot longer than announced';
     if (this.#arrived - this.#acknowledged > snapshotWindowBytes)
       return 'more than the window holds';
-    this.#taker.onChunk(payload);
+    this.#sink.onChunk(payload);
     return undefined;
   }
 
-  #tell(taken: boolean): void {
+  #report(taken: boolean): void {
     const progress = encodeSnapshotProgress({ received: this.#acknowledged, taken });
     this.#connection.sendSnapshotFrame(frameKind.snapshotProgress, progress);
   }
 }
 
-// Frames of a connection that carries one snapshot: what it is, and how far it has come. The bytes
-// of the snapshot are frames of their own, without an envelope.
-
-/** How far the receiver has come. */
 export interface SnapshotProgress {
-  /** Bytes that are on its disk; the first of these frames, with 0, accepts the snapshot. */
+  /** Bytes written to the receiver's disk. An initial 0 accepts the offer. */
   readonly received: number;
-  /** All of it is there, checked, and will be used. */
+  /** The snapshot is complete, verified and accepted. */
   readonly taken: boolean;
 }
 

@@ -1,6 +1,6 @@
-// At start a node proves its own posture instead of believing its settings: it knocks at its own
-// peer port the ways a stranger would and must be refused each time. A port that lets one of them
-// in, or that cannot be reached at all, is told; the caller does not start then.
+// The startup self-test of the peer port. The node connects to itself in several unauthorized ways
+// and must be rejected each time. It does not start if a probe is accepted or the port is
+// unreachable.
 
 import { connect as connectPlain, type Socket } from 'node:net';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
@@ -13,17 +13,15 @@ import { frameKind } from './frame-kind.ts';
 import { frameOf } from './frame-link.ts';
 import { encodeHello, protocolVersion } from './hello.ts';
 
-/** A way to knock. */
 export type Probe = 'plain-tcp' | 'no-certificate' | 'foreign-certificate' | 'tls-1.2';
 
-/** What came of a probe; only 'refused' is right. */
+/** The result of a probe. Only 'refused' passes. */
 export interface Probed {
   readonly probe: Probe;
   readonly outcome: 'refused' | 'accepted' | 'unreachable';
 }
 
-/** Which port, and what this node knows. */
-export interface PostureOptions {
+export interface SelfTestOptions {
   readonly host: string;
   readonly port: number;
   readonly cluster: ClusterId;
@@ -31,29 +29,20 @@ export interface PostureOptions {
   readonly material: PeerMaterial;
   /** Milliseconds since 1970. */
   readonly nowMs: number;
-  /** Is told where each knock comes from. */
-  readonly knocks: OwnKnocks;
-  /** See below; for tests. */
+  /** Records the source address of each probe. */
+  readonly probes: ProbeTracker;
+  /** Overrides the default, for tests. */
   readonly refusalTimeoutMs?: number;
 }
 
-/**
- * A connection that is still open after this long was not refused. Shorter than the port's own
- * patience with connections that say nothing, which must not be mistaken for a refusal.
- */
+/** Shorter than the port's idle timeout, so that a timeout is not mistaken for a rejection. */
 const refusalTimeoutDefaultMs = 3000;
 
-/**
- * A port that says nothing for so long may be slow: on a machine without CPU a refusal takes longer
- * than that. It is knocked at again for a minute; one that never refuses has let the stranger in.
- */
+/** An overloaded machine may be slow to reject, so a probe is retried for a minute. */
 const triesMax = 20;
 
-/**
- * What a probe says when it is let in: a hello that is in order, so that nothing else is the
- * reason.
- */
-const helloOf = ({ cluster, self }: PostureOptions): Buffer =>
+/** A valid hello, so that only the TLS policy can cause the rejection. */
+const helloOf = ({ cluster, self }: SelfTestOptions): Buffer =>
   frameOf(
     frameKind.hello,
     encodeHello({
@@ -68,17 +57,17 @@ const helloOf = ({ cluster, self }: PostureOptions): Buffer =>
     }),
   );
 
-/** The one thing that a port may say to bytes that are no TLS is an alert: record type 21. */
+/** The only acceptable response to plaintext is a TLS alert (record type 21). */
 const isAlert = (bytes: Buffer): boolean => bytes[0] === 21;
 
-/** What the time-out leaves: connected and neither let in nor refused, or not even connected. */
+/** The state at a timeout: connected without a response, or not connected. */
 type Undecided = 'open' | 'silent';
 
 const outcomeOf = (
   socket: Socket,
   connected: 'connect' | 'secureConnect',
   hello: Buffer,
-  { timeoutMs, knocks }: { readonly timeoutMs: number; readonly knocks: OwnKnocks },
+  { timeoutMs, probes }: { readonly timeoutMs: number; readonly probes: ProbeTracker },
 ): Promise<Probed['outcome'] | Undecided> =>
   new Promise((resolve) => {
     let reached = false;
@@ -90,7 +79,7 @@ const outcomeOf = (
     const timer = setTimeout(() => end(reached ? 'open' : 'silent'), timeoutMs);
     socket.once('connect', () => {
       reached = true;
-      knocks.knocking(`${socket.localAddress}:${socket.localPort}`);
+      probes.register(`${socket.localAddress}:${socket.localPort}`);
     });
     socket.once(connected, () => socket.write(hello));
     socket.on('data', (bytes) => {
@@ -100,85 +89,80 @@ const outcomeOf = (
     socket.once('close', () => end(reached ? 'refused' : 'unreachable'));
   });
 
-/** Knocks until there is an answer. */
-const knocked = async (
+/** Repeats a probe until its result is conclusive. */
+const runProbe = async (
   connected: 'connect' | 'secureConnect',
-  options: PostureOptions,
+  options: SelfTestOptions,
   dial: () => Socket,
 ): Promise<Probed['outcome']> => {
   const hello = helloOf(options);
-  const { knocks, refusalTimeoutMs: timeoutMs = refusalTimeoutDefaultMs } = options;
+  const { probes, refusalTimeoutMs: timeoutMs = refusalTimeoutDefaultMs } = options;
   for (let tries = 1; ; tries++) {
-    const outcome = await outcomeOf(dial(), connected, hello, { timeoutMs, knocks });
+    const outcome = await outcomeOf(dial(), connected, hello, { timeoutMs, probes });
     if (outcome !== 'open' && outcome !== 'silent') return outcome;
     if (tries === triesMax) return outcome === 'open' ? 'accepted' : 'unreachable';
   }
 };
 
-/** Suites that a TLS 1.2 client offers; with those of 1.3 alone it would refuse itself. */
+/** Without TLS 1.2 suites the probe would fail on the client side. */
 const suites12 = 'ECDHE-ECDSA-AES128-GCM-SHA256:ECDHE-RSA-AES128-GCM-SHA256';
 
-/**
- * Knocks in every way at once; anything but 'refused' for each must keep the node from starting.
- */
-export const provePosture = async (options: PostureOptions): Promise<readonly Probed[]> => {
+/** Runs all probes in parallel. The node must not start unless each result is 'refused'. */
+export const runTlsSelfTest = async (options: SelfTestOptions): Promise<readonly Probed[]> => {
   const { host, port, cluster, self, material, nowMs } = options;
   const ours = { ...peerDialOptions(material), host, port };
   const { cert: _certificate, key: _key, ...anonymous } = ours;
   const foreign = foreignCertificate({ kind: 'node', cluster, name: self }, nowMs);
-  const strangers: readonly (readonly [Probe, ConnectionOptions])[] = [
+  const tlsProbes: readonly (readonly [Probe, ConnectionOptions])[] = [
     ['no-certificate', anonymous],
     ['foreign-certificate', { ...ours, cert: foreign.certificate, key: foreign.key }],
     ['tls-1.2', { ...ours, minVersion: 'TLSv1.2', maxVersion: 'TLSv1.2', ciphers: suites12 }],
   ];
-  const plain = knocked('connect', options, () => connectPlain({ host, port }));
+  const plain = runProbe('connect', options, () => connectPlain({ host, port }));
   return Promise.all([
     plain.then((outcome) => ({ probe: 'plain-tcp' as const, outcome })),
-    ...strangers.map(async ([probe, knock]) => ({
+    ...tlsProbes.map(async ([probe, tlsOptions]) => ({
       probe,
-      outcome: await knocked('secureConnect', options, () => connectTls(knock)),
+      outcome: await runProbe('secureConnect', options, () => connectTls(tlsOptions)),
     })),
   ]);
 };
 
-// Which refusals at the own peer port are of this node's own knocks (prove-posture.ts), so that a
-// log tells them once, in one line, and every stranger's one by one. A knock is known by its end of
-// the connection, which nobody else has while it is open, and excuses one refusal only.
+/** The listener reports a rejection slightly after the probe sees it. */
+const reportTimeoutMs = 1000;
 
-/** How long a knock that was refused is waited for: the port's side hears of it a little later. */
-const heardTimeoutMs = 1000;
-
-/** See the head of this file. */
-export class OwnKnocks {
+/**
+ * Recognizes rejections caused by the self-test, so that they are not logged as attacks. Each probe
+ * is identified by its source address and port, and matches only one rejection.
+ */
+export class ProbeTracker {
   readonly #open = new Set<string>();
-  #onHeard: (() => void) | undefined;
+  #onReported: (() => void) | undefined;
 
-  /** This node knocks from here (address:port). */
-  knocking(from: string): void {
+  /** Registers a probe's source address:port. */
+  register(from: string): void {
     this.#open.add(from);
   }
 
-  /** Whether a refusal that the port tells is of a knock; true once for each. */
+  /** Whether a rejection belongs to a probe. True once per probe. */
   isRefusalOf(from: string): boolean {
     const isOwn = this.#open.delete(from);
-    if (isOwn && this.#open.size === 0) this.#onHeard?.();
+    if (isOwn && this.#open.size === 0) this.#onReported?.();
     return isOwn;
   }
 
-  /**
-   * When the port has told of every knock, or will not: no knock excuses anything from then on.
-   */
-  async heard(): Promise<void> {
+  /** Waits briefly for outstanding rejections, then forgets all probes. */
+  async drain(): Promise<void> {
     if (this.#open.size > 0) {
       await new Promise<void>((resolve) => {
-        const timer = setTimeout(resolve, heardTimeoutMs);
-        this.#onHeard = () => {
+        const timer = setTimeout(resolve, reportTimeoutMs);
+        this.#onReported = () => {
           clearTimeout(timer);
           resolve();
         };
       });
     }
-    this.#onHeard = undefined;
+    this.#onReported = undefined;
     this.#open.clear();
   }
 }

@@ -5,37 +5,37 @@ import type { ClusterId } from '#identity/cluster-id.ts';
 import type { NodeName } from '#identity/node-name.ts';
 import type { StoreId } from '#identity/store-id.ts';
 import type { Message } from '#raft/message.ts';
-import type { CertificateMarks } from '#tls/deny-list.ts';
-import type { ProvedNode } from '#tls/peer-identity.ts';
+import type { CertificateId } from '#tls/deny-list.ts';
+import type { AuthenticatedNode } from '#tls/peer-identity.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import type { FrameName } from './frame-kind.ts';
 
-/** Who is at the other end of a link: proved by its certificate, completed by its hello. */
+/** A peer's identity from its certificate and its hello. */
 export interface PeerIdentity {
   readonly name: NodeName;
   /** SHA-256 of the certificate's public key (SPKI), hexadecimal. */
   readonly keyPin: string;
-  /** The certificate's serial number, upper-case hexadecimal: what a deny-list names. */
+  /** The certificate's serial number in upper-case hexadecimal. */
   readonly serial: string;
-  /** Key identifier of the authority that signed it; empty when it says none. */
+  /** The authority key identifier, or empty if absent. */
   readonly issuer: string;
   /** End of the certificate's validity, milliseconds since 1970. */
   readonly notAfterMs: number;
   readonly storeId: StoreId;
-  /** What computes the node's data (SQLite and its build), opaque here; may be empty. */
+  /** The SQLite engine fingerprint. Opaque here, and may be empty. */
   readonly engine: string;
-  /** host:port where the node says it can be dialled; empty when it says nothing. A claim. */
+  /** The advertised host:port. Unverified, and may be empty. */
   readonly address: string;
 }
 
-/** Where a connection ended: broken TLS, what its certificate or its words say, or too many. */
+/** The category of a refusal: a TLS or protocol error, a rejected identity, or a limit. */
 export type RefusedFor = 'handshake' | 'certificate' | 'limit';
 
-/** What the node decides about a peer whose certificate is in order. */
+/** Whether a peer with a valid certificate may stay connected. */
 export type Admission =
-  /** Its messages count as far as configuration says. */
-  | { readonly kind: 'heard' }
-  /** Told why, then disconnected: denied, tombstoned, another key or another disk than recorded. */
+  /** PeerPolicy still decides what it may send. */
+  | { readonly kind: 'admitted' }
+  /** The reason is sent to the peer before disconnecting. */
   | { readonly kind: 'refused'; readonly reason: string };
 
 /** What the TLS handshake proves about a peer. */
@@ -55,7 +55,7 @@ export interface PeerPolicy {
   onDialRefused(peer: PeerKey, reason: string): void;
 }
 
-/** What is said of a snapshot before its bytes. */
+/** The metadata sent before a snapshot's content. */
 export interface SnapshotAnnouncement {
   readonly formatVersion: number;
   /** The sender's term when it offered the snapshot. */
@@ -63,10 +63,10 @@ export interface SnapshotAnnouncement {
   /** The last entry that the snapshot holds. */
   readonly index: number;
   readonly term: number;
-  /** Bytes of the snapshot as it travels, and of the database in it. */
+  /** The compressed and uncompressed sizes. */
   readonly bytes: number;
   readonly rawBytes: number;
-  /** SHA-256 of the snapshot as it travels, hexadecimal. */
+  /** SHA-256 of the compressed snapshot, in hexadecimal. */
   readonly digest: string;
 }
 
@@ -75,114 +75,97 @@ export type SnapshotEnd =
   | { readonly kind: 'taken' }
   | { readonly kind: 'failed'; readonly reason: string };
 
-/** A snapshot to send. */
 export interface OutgoingSnapshot {
   readonly announcement: SnapshotAnnouncement;
-  /** Exactly these bytes of it, in a buffer that is not written to again. */
+  /** Reads exactly this range into a buffer that will not be reused. */
   readonly read: (position: number, bytes: number) => Promise<Uint8Array>;
   /** Called once, never before `sendSnapshot` returned. */
   readonly onEnd: (end: SnapshotEnd) => void;
 }
 
-/** Where the bytes of an accepted snapshot go. */
-export interface SnapshotTaker {
-  /** `bytes` are the taker's to keep; never more than announced in all. */
+/** Receives the content of an accepted snapshot. */
+export interface SnapshotSink {
+  /** The receiver may keep `bytes`. The total never exceeds the announced size. */
   onChunk(bytes: Buffer): void;
-  /** The connection is gone; called once, also after `taken` and `refuse`. */
+  /** Called once when the connection closes, including after `taken` and `refuse`. */
   onClosed(reason: string): void;
 }
 
 /** A snapshot that a peer offers: accept it, or refuse it now or later. */
 export interface IncomingSnapshot {
-  accept(taker: SnapshotTaker): void;
-  /** This many more bytes are on the disk; the sender sends on. */
+  accept(sink: SnapshotSink): void;
+  /** Reports that this many more bytes are on disk, which advances the sender's window. */
   acknowledge(bytes: number): void;
-  /** All of it is here and will be used. Ends the connection. */
+  /** Reports success and closes the connection. */
   taken(): void;
-  /** Ends the connection; the sender is told why. */
+  /** Sends the reason and closes the connection. */
   refuse(reason: string): void;
 }
 
-/** How a transport is opened. */
 export interface TransportOptions {
   readonly cluster: ClusterId;
   readonly self: NodeName;
   readonly storeId: StoreId;
-  /** At most 512 bytes; told to every peer. */
+  /** The engine fingerprint for the hello, at most 512 bytes. */
   readonly engine: string;
-  /** host:port of this node's peer port as others reach it; told to every peer. */
+  /** The host:port advertised in the hello. */
   readonly advertise: string;
   readonly listenHost: string;
   readonly listenPort: number;
-  /**
-   * Certificates and keys of this node's peer port. Asked again for every connection; the same
-   * object means that nothing changed.
-   */
+  /** Called for each connection. Must return the same object until the material changes. */
   readonly material: () => PeerMaterial;
-  /**
-   * Why a node is not spoken to although its certificate is in order. Asked right after the
-   * handshake, by the accepting and by the dialling side, before anything it says is read.
-   */
-  readonly denied: (proved: ProvedNode) => string | undefined;
+  /** Returns the refusal for a denied peer. Both sides call it right after the TLS handshake. */
+  readonly denied: (proved: AuthenticatedNode) => string | undefined;
   readonly admit: (peer: PeerIdentity) => Admission;
   readonly policy: PeerPolicy;
-  /** A node of the cluster wants to meet this one; absent: nobody is met. */
-  readonly onMeeting?: (socket: TLSSocket, proved: ProvedNode) => void;
-  /** Messages of one chunk, in order; `from` is proved and equals every message's `from`. */
+  /** Receives connections for introductions. Without it they are closed. */
+  readonly onIntroduction?: (socket: TLSSocket, proved: AuthenticatedNode) => void;
+  /** A batch of messages in order. `from` is authenticated and equals each message's `from`. */
   readonly onMessages: (from: NodeName, messages: readonly Message[]) => void;
   /**
-   * A call from a peer. `reply` must be called once, now or later: until then the call counts
-   * against its connection. `payload` is the receiver's to keep.
+   * Handles a call, and may keep `payload`. `reply` must be called exactly once. Until then the
+   * call counts towards the connection's limit.
    */
   readonly onCall: (
     from: NodeName,
     method: number,
     payload: Buffer,
-    reply: (answer: CallAnswer) => void,
+    reply: (response: CallResponse) => void,
   ) => void;
-  /**
-   * A peer offers a snapshot, on a connection of its own; at most one at a time from each peer.
-   */
+  /** Handles a snapshot offer. Each peer can have one transfer at a time. */
   readonly onSnapshot: (
     from: NodeName,
     snapshot: SnapshotAnnouncement,
     incoming: IncomingSnapshot,
   ) => void;
-  /**
-   * A peer can be sent to (heartbeats and bulk), or no longer; also, once per reason, why dialling
-   * a peer fails.
-   */
+  /** Reports that a peer is up or down, and each distinct reason why dialing fails. */
   readonly onLink: (name: NodeName, up: boolean, reason: string) => void;
-  /** A connection was refused or cut for what it said; for log, audit and metrics. */
+  /** Reports a rejected connection, for logging, audit and metrics. */
   readonly onRefused: (remoteAddress: string, reason: string, why: RefusedFor) => void;
   /** A monotonic clock, milliseconds. */
   readonly monotonicMs: () => number;
-  /** The time of day, milliseconds since 1970: for the ends of certificates. */
+  /** Milliseconds since 1970, for certificate expiry. */
   readonly wallMs: () => number;
-  /** From 0 up to, not including, 1; spreads attempts to reconnect. Need not be unpredictable. */
+  /** A value in [0, 1) for reconnect jitter. It need not be cryptographically random. */
   readonly random: () => number;
 }
 
-/** What a call is answered with. `declined`: not acted on; `lost`: perhaps, without a result. */
-export type CallAnswer = Uint8Array | 'declined' | 'lost';
+/** A handler's response. `declined`: not executed. `lost`: possibly executed, without a result. */
+export type CallResponse = Uint8Array | 'declined' | 'lost';
 
 /** How a call ended. */
 export type CallReply =
   | { readonly kind: 'reply'; readonly payload: Buffer }
-  /** `sent` false: the other side did not act on it. */
+  /** If `sent` is false, the peer did not execute the call. */
   | { readonly kind: 'failed'; readonly reason: string; readonly sent: boolean };
 
-/** An open transport. */
 export interface Transport {
   readonly port: number;
-  /** Whom to dial and where (host:port); dialled links to others are closed. */
+  /** Sets the host:port to dial for each peer, and closes other outgoing connections. */
   setPeers(peers: ReadonlyMap<NodeName, string>): void;
-  /** Sends what has a link; the rest is dropped (Raft sends again). */
+  /** Messages for disconnected peers are dropped. Raft retransmits them. */
   send(messages: readonly Message[]): void;
-  /**
-   * Asks a peer; `done` is called exactly once, never before `call` returned. `payload` is copied
-   * before `call` returns.
-   */
+  /** Calls a peer. `done` runs exactly once, asynchronously. `payload` is copied at once. */
   call(
     to: NodeName,
     method: number,
@@ -191,19 +174,17 @@ export interface Transport {
     done: (reply: CallReply) => void,
   ): void;
   /**
-   * Sends a snapshot on a connection of its own, dialled for it, within a deadline that follows
-   * from its size. The function that comes back gives it up.
+   * Sends a snapshot on a new connection, with a size-based deadline. Returns a cancel function.
    */
   sendSnapshot(to: NodeName, snapshot: OutgoingSnapshot): () => void;
   isUp(name: NodeName): boolean;
-  /** The certificates that a node showed on the connections that it has now; none: it has none. */
-  shownBy(name: NodeName): readonly CertificateMarks[];
+  /** The certificates that a peer presented on its open connections. */
+  certificatesOf(name: NodeName): readonly CertificateId[];
   /** Milliseconds since something arrived from this node, Infinity when never. */
   silentMs(name: NodeName): number;
   /**
-   * Runs `admit` again on every live link and cuts those that are refused or whose certificate is
-   * expired for longer than the grace. Call it when membership or the deny-list changes, and once a
-   * minute.
+   * Closes connections that `admit` now refuses, or whose certificate is untrusted or expired
+   * beyond the grace period. Call it when the membership or deny-list changes, and once a minute.
    */
   sweep(): void;
   close(): Promise<void>;

@@ -1,15 +1,13 @@
-// Reads one message of the peer protocol into its fields, strictly: a known field must have its
-// wire type, and only a repeated one may come twice. Unknown fields are skipped: a newer node may
-// send them during a rolling upgrade. What the fields mean is the codecs' part.
+// Strict field-level parsing of peer messages. A known field must have the right wire type and may
+// repeat only if declared so. Unknown fields are skipped, to allow rolling upgrades.
 
 import { CodedError } from '#errors.ts';
 import { isNodeName, type NodeName } from '#identity/node-name.ts';
 import { WireReader, wireType } from '#protocol/wire.ts';
 
-/** What a field can be. */
 export type FieldType = 'varint' | 'bytes' | 'repeated';
 
-/** Broken input; what throws it is caught by {@link decoded}. */
+/** The error for malformed input, caught by {@link decoded}. */
 export const broken = (why: string): CodedError => new CodedError('bad_request', why);
 
 /** A decoded value, or why there is none. */
@@ -17,7 +15,7 @@ export type Decoded<T> =
   | { readonly kind: 'ok'; readonly value: T }
   | { readonly kind: 'broken'; readonly why: string };
 
-/** Runs a decoder; what it says about broken input becomes a result, anything else passes. */
+/** Runs a decoder and converts `bad_request` errors to a result. Other errors propagate. */
 export const decoded = <T>(decode: () => T): Decoded<T> => {
   try {
     return { kind: 'ok', value: decode() };
@@ -78,7 +76,7 @@ export class WireFields {
   /** A flag; false when absent. */
   flag(field: number): boolean {
     const value = this.varint(field);
-    if (value > 1) throw broken(`field ${field} is no flag`);
+    if (value > 1) throw broken(`field ${field} is not a boolean`);
     return value === 1;
   }
 
@@ -92,7 +90,7 @@ export class WireFields {
     return this.#bytes.get(field) ?? [];
   }
 
-  /** A node's name; it must be there. */
+  /** A required node name. */
   nodeName(field: number): NodeName {
     return nodeNameOf(this.bytes(field));
   }

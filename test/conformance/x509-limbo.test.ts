@@ -56,7 +56,7 @@ const stopOf = (reason: string): Stop => {
 };
 
 /** As an attacker shows it: no rule of this side may keep a weak key back. */
-const shownBy = (one: LimboCase): ConnectionOptions => ({
+const certificatesOf = (one: LimboCase): ConnectionOptions => ({
   cert: [one.peer_certificate, ...one.untrusted_intermediates].join('\n'),
   key: one.peer_certificate_key ?? '',
   ciphers: 'DEFAULT:@SECLEVEL=0',
@@ -70,7 +70,7 @@ const trustOf = (one: LimboCase): string =>
 const dial = (one: LimboCase, port: number, alpn: string): TLSSocket | undefined => {
   try {
     const socket = connect({
-      ...shownBy(one),
+      ...certificatesOf(one),
       host: '127.0.0.1',
       port,
       rejectUnauthorized: false,
@@ -96,7 +96,7 @@ const atPeerPort = async (one: LimboCase): Promise<Stop> => {
     onProved: () => {
       proved = true;
     },
-    onMeeting: (socket) => socket.destroy(),
+    onIntroduction: (socket) => socket.destroy(),
     onRefused: (_address, reason) => refused.push(reason),
     storeId: '',
   });
@@ -136,7 +136,7 @@ const atDialler = async (one: LimboCase): Promise<Stop> => {
   let heard = 0;
   let server: ReturnType<typeof createTls>;
   try {
-    const { cert, key, ciphers, minVersion } = shownBy(one);
+    const { cert, key, ciphers, minVersion } = certificatesOf(one);
     const options = { cert, key, ciphers, minVersion, ALPNProtocols: ['stockade-peer/1'] };
     server = createTls(options, (socket) => {
       socket.on('error', () => undefined);

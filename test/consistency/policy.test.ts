@@ -31,22 +31,22 @@ const leader = ({ stalled = '', quarantined = '', down = '', behind = '' } = {})
   return { policy: new Policy(options as unknown as PolicyOptions), done };
 };
 
-const heirOf = (heirs: readonly string[], how = {}): string | undefined => {
+const transferTarget = (heirs: readonly string[], how = {}): string | undefined => {
   const { policy, done } = leader(how);
   policy.handOver(heirs);
   return done[0];
 };
 
 test('the leadership goes to the longest log of those who may have it', () => {
-  assert.equal(heirOf(['n2', 'n3', 'n4']), 'n4');
-  assert.equal(heirOf(['n1', 'n2', 'n3']), 'n3');
-  assert.equal(heirOf(['n1']), undefined);
+  assert.equal(transferTarget(['n2', 'n3', 'n4']), 'n4');
+  assert.equal(transferTarget(['n1', 'n2', 'n3']), 'n3');
+  assert.equal(transferTarget(['n1']), undefined);
 });
 
 test('who is quarantined, not there or stands still behind its log is passed over', () => {
   for (const reason of ['stalled', 'quarantined', 'down']) {
-    assert.equal(heirOf(['n3', 'n4'], { [reason]: 'n4' }), 'n3', reason);
-    assert.equal(heirOf(['n4'], { [reason]: 'n4' }), undefined, reason);
+    assert.equal(transferTarget(['n3', 'n4'], { [reason]: 'n4' }), 'n3', reason);
+    assert.equal(transferTarget(['n4'], { [reason]: 'n4' }), undefined, reason);
   }
 });
 

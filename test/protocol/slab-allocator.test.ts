@@ -1,11 +1,11 @@
 // Memory of what stays: nothing of what is short-lived beside it.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { lastingBytes } from '#protocol/slab-allocator.ts';
+import { slabAllocator } from '#protocol/slab-allocator.ts';
 
 test('small ones lie side by side, apart from others; large ones have memory of their own', () => {
-  const allocate = lastingBytes();
-  const others = lastingBytes();
+  const allocate = slabAllocator();
+  const others = slabAllocator();
   const given = Array.from({ length: 1000 }, (_, at) => {
     const bytes = allocate(300).fill(at % 256);
     others(300).fill(255);

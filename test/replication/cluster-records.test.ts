@@ -59,7 +59,7 @@ test('a removal counts for who is a member at once, and shuts out only when it i
   const members = new Members(nodeNameFrom('n1'), records);
   assert.equal(members.appended([removalAt(5, 2)]), true);
   assert.equal(members.record('n2'), undefined);
-  assert.equal(members.admit(peer).kind, 'heard');
+  assert.equal(members.admit(peer).kind, 'admitted');
   assert.equal(members.committedTo(logIndex(5)), true);
   const refusal = members.admit(peer);
   assert.ok(refusal.kind === 'refused' && refusal.reason.startsWith('removed_from_cluster:'));
@@ -77,7 +77,7 @@ test('a removal that another leader truncates never happened', () => {
   assert.equal(members.appended([barrier]), true);
   assert.equal(members.committedTo(logIndex(5)), false);
   assert.equal(members.record('n2')?.name, 'n2');
-  assert.equal(members.admit(peer).kind, 'heard');
+  assert.equal(members.admit(peer).kind, 'admitted');
   assert.equal(members.termAt(logIndex(5)), undefined);
 });
 
@@ -97,7 +97,7 @@ test('AMNESIA a member with another disk is refused; another key under its name 
 
 test('a removed node is not dialled any more, whatever address it told', () => {
   const members = new Members(nodeNameFrom('n1'), started());
-  members.told(peer.name, 'elsewhere.lan:4002');
+  members.setAddress(peer.name, 'elsewhere.lan:4002');
   members.appended([removalAt(5, 2)]);
   assert.deepEqual([...members.addresses()], [['n2', 'elsewhere.lan:4002']]);
   members.committedTo(logIndex(5));

@@ -137,7 +137,7 @@ const joinDoor: Door = {
   letsIn: async (client) => {
     const before = applications.length;
     const bytes = await said({ ...client, port: joinListener.port }, Buffer.from('let me in'));
-    return bytes[4] === joinFrame.answer || applications.length > before;
+    return bytes[4] === joinFrame.response || applications.length > before;
   },
   close: () => joinListener.close(),
 };

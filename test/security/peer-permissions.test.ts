@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { type TestContext, test } from 'node:test';
-import { Members, recoveredSentence, removedSentence } from '#cluster/membership/members.ts';
+import { Members, recoveredMessage, removedMessage } from '#cluster/membership/members.ts';
 import { Introductions } from '#cluster/peers/introductions.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { isolatedAfterMs, PeerGate } from '#cluster/peers/peer-gate.ts';
@@ -108,7 +108,7 @@ const openTarget = async (t: TestContext) => {
     transport: (): Transport => node.transport,
     monotonicMs: () => clock.ms,
   };
-  const introductions = new Introductions({ ...shared, onTold: () => undefined });
+  const introductions = new Introductions({ ...shared, onAddressChanged: () => undefined });
   const gate: PeerGate = new PeerGate({
     ...shared,
     engines,
@@ -301,7 +301,7 @@ for (const [role, peer] of Object.entries(peers)) {
     assert.equal(engines.others.has(peer.name), isExpected(peer, 'engine'));
   });
 
-  for (const reason of [recoveredSentence(self.name), removedSentence(self.name)]) {
+  for (const reason of [recoveredMessage(self.name), removedMessage(self.name)]) {
     test(`PEER-02 ${role} says ${reason}`, async (t) => {
       const { exchange, dial, gate, alarms } = await openTarget(t);
       await exchange(peer, {}, (link) => link.sendFrame(frameKind.refusal, encodeRefusal(reason)));

@@ -21,7 +21,7 @@ import { openNodeLoop } from '#server/open-node-loop.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { commandEntry, temporaryDirectory } from '#test/db/support.ts';
 import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
-import { OwnKnocks } from '#transport/tls-self-test.ts';
+import { ProbeTracker } from '#transport/tls-self-test.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 
 const { files } = systemEffects;
@@ -43,7 +43,7 @@ const openLoop = async (path: string) => {
     material: () => material.current(),
     bootstrap: readBootstrap(directory, files),
     discovery: openDiscovery(config, files),
-    knocks: new OwnKnocks(),
+    probes: new ProbeTracker(),
     restore: undefined,
     onFatal: assert.fail,
   });

@@ -11,11 +11,7 @@ import { bytesOf, cluster, filledWriter, leftIn, snapshotOf } from '#test/db/sna
 import { temporaryDirectory } from '#test/db/support.ts';
 import { createLedCluster } from '#test/raft/cluster.ts';
 import { until } from '#test/transport/nodes.ts';
-import type {
-  IncomingSnapshot,
-  SnapshotAnnouncement,
-  SnapshotTaker,
-} from '#transport/transport.ts';
+import type { IncomingSnapshot, SnapshotAnnouncement, SnapshotSink } from '#transport/transport.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 
 const silent = createLogger('fatal', 'json', { node: 'b', part: 'test' });
@@ -23,7 +19,7 @@ const leader = nodeNameFrom('a');
 
 interface Offered {
   readonly incoming: IncomingSnapshot;
-  taker: SnapshotTaker | undefined;
+  taker: SnapshotSink | undefined;
   acknowledged: number;
   end: string | undefined;
 }

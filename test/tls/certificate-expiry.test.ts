@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { jsonOf, openTestApiServer, testCertificate } from '#test/http/test-api-server.ts';
-import { ageOf, type CertificateEnd, daysLeft, endsOfHttps } from '#tls/certificate-expiry.ts';
+import { ageOf, type CertificateExpiry, daysLeft, httpsExpiries } from '#tls/certificate-expiry.ts';
 
 const dayMs = 86_400_000;
 const born = Date.UTC(2026, 0, 1);
-const end = (days: number, name = 'peer'): CertificateEnd => ({
+const end = (days: number, name = 'peer'): CertificateExpiry => ({
   name,
   notBeforeMs: born,
   notAfterMs: born + days * dayMs,
@@ -63,11 +63,11 @@ test('EXP-03 /readyz, /status and /metrics count down; a node whose certificate 
 test('the files are parsed once, however often a stranger asks whether the node is ready', () => {
   const { cert: certificate, key, ca } = testCertificate();
   const material = { certificate, key, clientCa: ca };
-  const ends = endsOfHttps(material);
+  const ends = httpsExpiries(material);
   assert.deepEqual(
     ends.map(({ name }) => name),
     ['https', 'client-ca'],
   );
-  assert.equal(endsOfHttps(material), ends);
-  assert.equal(endsOfHttps({ ...material, clientCa: undefined }).length, 1);
+  assert.equal(httpsExpiries(material), ends);
+  assert.equal(httpsExpiries({ ...material, clientCa: undefined }).length, 1);
 });

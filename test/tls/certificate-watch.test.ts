@@ -8,7 +8,7 @@ import { watchPeerCertificates } from '#cluster/peers/peer-certificates.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom } from '#identity/cluster-id.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
-import { CertificateCountdown } from '#tls/certificate-expiry.ts';
+import { ExpiryMonitor } from '#tls/certificate-expiry.ts';
 import { MaterialWatch, reloadableMaterial } from '#tls/reloadable-material.ts';
 
 const dayMs = 86_400_000;
@@ -29,12 +29,12 @@ test('EXP-01 the log counts down: once at each age, once a day while it is not g
   let nowMs = 0;
   let notAfterMs = 300 * dayMs;
   const ends = () => [{ name: 'peer', notBeforeMs: 0, notAfterMs }];
-  const countdown = new CertificateCountdown(ends, log, () => nowMs);
+  const expiryMonitor = new ExpiryMonitor(ends, log, () => nowMs);
   const lookAt = (days: number): readonly string[] => {
     nowMs = days * dayMs;
     lines.length = 0;
-    countdown.look();
-    countdown.look();
+    expiryMonitor.poll();
+    expiryMonitor.poll();
     return [...lines];
   };
   assert.deepEqual(lookAt(0), []);
@@ -61,17 +61,19 @@ test('TLS-26 changed files are taken up when in order; else the old ones stay an
     log,
     onReloaded: (before, now) => taken.push(`${before.certificate} to ${now.certificate}`),
   });
-  watch.look();
+  watch.poll();
   assert.deepEqual([lines, taken], [[], []]);
   file.fault = 'the key does not belong to it';
-  watch.look();
-  watch.look();
-  assert.deepEqual(lines.splice(0), ['error certificate files cannot be used; keeping the previous certificates']);
+  watch.poll();
+  watch.poll();
+  assert.deepEqual(lines.splice(0), [
+    'error certificate files cannot be used; keeping the previous certificates',
+  ]);
   assert.deepEqual(material.current(), { certificate: 'first' });
   file.fault = '';
   file.content = 'second';
-  watch.look();
-  watch.look();
+  watch.poll();
+  watch.poll();
   assert.deepEqual(lines, ['info certificate files changed and are in use']);
   assert.deepEqual(taken, ['first to second']);
 });

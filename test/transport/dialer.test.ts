@@ -1,28 +1,28 @@
 // When a peer is dialled again.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { RedialWait } from '#transport/dialer.ts';
+import { RedialBackoff } from '#transport/dialer.ts';
 import { redialMaxMs } from '#transport/limits.ts';
 
-const next = (wait: RedialWait, count: number): readonly number[] =>
+const next = (wait: RedialBackoff, count: number): readonly number[] =>
   Array.from({ length: count }, () => wait.next(1));
 
 test('the first attempt after a failure is immediate, the next ones wait longer each time, to a bound', () => {
-  const waits = next(new RedialWait(), 12);
+  const waits = next(new RedialBackoff(), 12);
   assert.deepEqual(waits.slice(0, 4), [0, 50, 100, 200]);
   assert.equal(waits.at(-1), redialMaxMs);
-  assert.equal(new RedialWait().next(0), 0);
+  assert.equal(new RedialBackoff().next(0), 0);
 });
 
 test('ROLL-01 a connection that this node cut itself is dialled again at once, however young it was and however often it had failed before', () => {
-  const wait = new RedialWait();
+  const wait = new RedialBackoff();
   next(wait, 12);
   wait.ended(1, true);
   assert.deepEqual(next(wait, 2), [0, 50]);
 });
 
 test('a peer that lets in only to hang up is dialled ever more slowly', () => {
-  const wait = new RedialWait();
+  const wait = new RedialBackoff();
   const waits = Array.from({ length: 12 }, () => {
     wait.ended(redialMaxMs - 1, false);
     return wait.next(1);

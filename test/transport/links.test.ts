@@ -160,7 +160,7 @@ test('a peer that leaves the list is no longer dialled; one with a new address i
 test('REV-02 a sweep cuts the links of a peer that is no longer admitted, which stays out', async () => {
   const denied = new Set<string>();
   const admit = ({ name }: PeerIdentity): Admission =>
-    denied.has(name) ? { kind: 'refused', reason: 'denied' } : { kind: 'heard' };
+    denied.has(name) ? { kind: 'refused', reason: 'denied' } : { kind: 'admitted' };
   const nodes = await Promise.all([openStill('n1', { admit }), openStill('n2'), openStill('n3')]);
   const [n1, other, third] = nodes;
   try {
@@ -225,7 +225,10 @@ test('ROLL-01 an authority is replaced step by step, each node in turn, and no l
         assert.ok(n1.transport.isUp(n2) && other.transport.isUp(n1.name), 'links stay');
         // New links are made with what is in use now.
         for (const node of nodes) node.transport.setPeers(new Map());
-        const left = () => [...n1.transport.shownBy(n2), ...other.transport.shownBy(n1.name)];
+        const left = () => [
+          ...n1.transport.certificatesOf(n2),
+          ...other.transport.certificatesOf(n1.name),
+        ];
         await until('all are down', () => left().length === 0);
         await connectAll(nodes);
       }

@@ -66,7 +66,7 @@ export const openNode = async (
     listenPort: 0,
     material: () => material,
     denied: () => undefined,
-    admit: () => ({ kind: 'heard' }),
+    admit: () => ({ kind: 'admitted' }),
     policy: allowEverything,
     onMessages: (_from, arrived) => messages.push(...arrived),
     onCall: (_from, _method, payload, reply) => reply(Buffer.from(payload).reverse()),
@@ -111,7 +111,7 @@ export const connectAll = async (nodes: readonly TestNode[]): Promise<void> => {
     nodes.every(({ transport, name }) =>
       nodes.every(
         (other) =>
-          other.name === name || transport.shownBy(other.name).length === connectionsOfPair,
+          other.name === name || transport.certificatesOf(other.name).length === connectionsOfPair,
       ),
     ),
   );

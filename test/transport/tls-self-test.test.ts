@@ -11,7 +11,7 @@ import { test } from 'node:test';
 import { createServer, type TlsOptions } from 'node:tls';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { peerServerOptions } from '#tls/tls-options.ts';
-import { OwnKnocks, type Probed, provePosture } from '#transport/tls-self-test.ts';
+import { type Probed, ProbeTracker, runTlsSelfTest } from '#transport/tls-self-test.ts';
 import { cluster, materialOf, openNode, until } from './nodes.ts';
 
 const material = materialOf('n1');
@@ -19,16 +19,16 @@ const material = materialOf('n1');
 const prove = (
   port: number,
   refusalTimeoutMs?: number,
-  knocks = new OwnKnocks(),
+  probes = new ProbeTracker(),
 ): Promise<readonly Probed[]> =>
-  provePosture({
+  runTlsSelfTest({
     host: '127.0.0.1',
     port,
     cluster,
     self: nodeNameFrom('n1'),
     material,
     nowMs: Date.now(),
-    knocks,
+    probes,
     ...(refusalTimeoutMs === undefined ? {} : { refusalTimeoutMs }),
   });
 
@@ -56,11 +56,11 @@ test('our own port refuses every stranger', async () => {
 });
 
 test('TLS-07 the port tells whose refusals were of these knocks; a stranger at the same time is told as one', async () => {
-  const knocks = new OwnKnocks();
+  const probes = new ProbeTracker();
   const strangers: string[] = [];
   const node = await openNode('n1', {
     onRefused: (from, reason) => {
-      if (!knocks.isRefusalOf(from)) strangers.push(`${from} ${reason}`);
+      if (!probes.isRefusalOf(from)) strangers.push(`${from} ${reason}`);
     },
   });
   try {
@@ -70,13 +70,13 @@ test('TLS-07 the port tells whose refusals were of these knocks; a stranger at t
     await once(stranger, 'connect');
     const from = `${stranger.localAddress}:${stranger.localPort}`;
     stranger.write('GET / HTTP/1.1\r\n\r\n');
-    const probed = await prove(port, patientMs, knocks);
-    await knocks.heard();
+    const probed = await prove(port, patientMs, probes);
+    await probes.drain();
     await until('the stranger is told', () => strangers.length > 0);
     assert.deepEqual(notRefused(probed), []);
     assert.equal(strangers.length, 1, strangers.join());
     assert.ok(strangers[0]?.startsWith(from), 'with its address');
-    assert.equal(knocks.isRefusalOf(from), false, 'nobody is excused afterwards');
+    assert.equal(probes.isRefusalOf(from), false, 'nobody is excused afterwards');
   } finally {
     await node.transport.close();
   }

@@ -8,7 +8,7 @@ import { dataOption, httpPortOption, peerPortOption } from '#cli/cluster/options
 import type { Command, CommandInput } from '#cli/command.ts';
 import { report } from '#cli/process-io.ts';
 import { type Joined, joinCluster } from '#cluster/join/join-client.ts';
-import { showProbe } from '#cluster/join/reachability-check.ts';
+import { serveProbe } from '#cluster/join/reachability-check.ts';
 import { type JoinToken, requireUnexpired, tokenFrom } from '#cluster/join/token.ts';
 import { probeBytes, tokenTextBytesMax } from '#cluster/limits.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
@@ -118,9 +118,9 @@ const becomeMember = async (
   const probe = cryptoRandom.bytes(probeBytes);
   // Check that the API port is free, to avoid adding a member that cannot start.
   const api = { ...addresses.httpListen, what: 'port of the API', option: '--http-port' };
-  await (await showProbe(api, Buffer.alloc(0))).close();
+  await (await serveProbe(api, Buffer.alloc(0))).close();
   const peer = { ...addresses.peerListen, what: 'peer port', option: '--peer-port' };
-  const probeListener = await showProbe(peer, probe);
+  const probeListener = await serveProbe(peer, probe);
   try {
     const claim = {
       cluster,

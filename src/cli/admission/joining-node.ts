@@ -12,7 +12,7 @@ import {
   textWriter,
 } from '#cli/atomic-directory.ts';
 import { type NodeDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
-import type { JoinAnswer } from '#cluster/join/join-messages.ts';
+import type { JoinResponse } from '#cluster/join/join-messages.ts';
 import { foreignKeysIn } from '#config/config.ts';
 import { identityFileName, identityFrom, identityText } from '#data-directory/identity-file.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
@@ -100,7 +100,7 @@ export const completeJoiningDirectory = (
   directory: NodeDirectory,
   joiningNode: JoiningNodeName,
   addresses: NodeAddresses,
-  response: JoinAnswer,
+  response: JoinResponse,
   effects: DirectoryEffects,
 ): void => {
   const put = (path: string, text: string, mode?: number): void =>
@@ -155,7 +155,7 @@ export const joiningNodeRequests = (
  * @throws CodedError `certificate_invalid`, `certificate_expired`
  */
 export const requireUsable = (
-  response: Omit<JoinAnswer, 'authFile' | 'clusterRecord'>,
+  response: Omit<JoinResponse, 'authFile' | 'clusterRecord'>,
   expected: JoiningNodeName,
   { peerKey, httpsKey }: Pick<JoiningDirectory, 'peerKey' | 'httpsKey'>,
 ): void => {

@@ -9,11 +9,11 @@ import type { CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { report } from '#cli/process-io.ts';
 import {
-  type CarriedAdmission,
-  type CarriedRequest,
-  carriedAdmissionFrom,
-  carriedAdmissionText,
-  carriedRequestFrom,
+  type OfflineAdmission,
+  type OfflineRequest,
+  offlineAdmissionFrom,
+  offlineAdmissionText,
+  offlineRequestFrom,
 } from '#cluster/join/offline-files.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
@@ -55,7 +55,7 @@ export const admitOffline = async (
   { data, authority, passphrase }: OfflineAdmitOptions,
 ): Promise<number> => {
   const path = resolve(input.text('request'));
-  const request = carriedRequestFrom(path, readPublicText(path, systemFiles));
+  const request = offlineRequestFrom(path, readPublicText(path, systemFiles));
   const out = resolve(input.given('out') ? input.text('out') : `${request.name}.admission`);
   requireReplaceable(out, request);
   const keyPin = requestedPin(request);
@@ -107,7 +107,7 @@ export const admitOffline = async (
 };
 
 /** Returns the certificates for a request whose key has this pin. */
-type Sign = (request: CarriedRequest, keyPin: string) => SignedCertificates;
+type Sign = (request: OfflineRequest, keyPin: string) => SignedCertificates;
 
 /** @throws CodedError `config_invalid` if the CA is missing or being rotated */
 const signerFor = (input: CommandInput, path: string, passphrase: Passphrase | undefined): Sign => {
@@ -128,7 +128,7 @@ const signerFor = (input: CommandInput, path: string, passphrase: Passphrase | u
 };
 
 /** Only an earlier admission file for the same node may be overwritten. */
-const requireReplaceable = (out: string, { name, cluster }: CarriedRequest): void => {
+const requireReplaceable = (out: string, { name, cluster }: OfflineRequest): void => {
   if (systemFiles.status(out) === undefined) return;
   const earlier = admissionIn(out);
   if (earlier?.name === name && earlier.cluster === cluster) return;
@@ -137,9 +137,9 @@ const requireReplaceable = (out: string, { name, cluster }: CarriedRequest): voi
   });
 };
 
-const admissionIn = (path: string): CarriedAdmission | undefined => {
+const admissionIn = (path: string): OfflineAdmission | undefined => {
   try {
-    return carriedAdmissionFrom(path, readPublicText(path, systemFiles));
+    return offlineAdmissionFrom(path, readPublicText(path, systemFiles));
   } catch {
     return undefined;
   }
@@ -150,7 +150,7 @@ const admissionIn = (path: string): CarriedAdmission | undefined => {
  *
  * @throws CodedError `certificate_invalid`
  */
-const requestedPin = (request: CarriedRequest): string => {
+const requestedPin = (request: OfflineRequest): string => {
   const holder = { kind: 'node', name: nodeNameFrom(request.name) } as const;
   const validation = validateCsr(request.peerRequest, holder, clusterIdFrom(request.cluster));
   if (validation.kind === 'accepted') return validation.keyPin;
@@ -185,11 +185,11 @@ const certificatesIn = (directory: string): SignedCertificates => {
 
 const writeAdmission = (
   path: string,
-  { name, cluster }: CarriedRequest,
+  { name, cluster }: OfflineRequest,
   signed: SignedCertificates,
   given: AdminOfflineJoined,
 ): void => {
-  const text = carriedAdmissionText({ name, cluster, ...signed, ...given });
+  const text = offlineAdmissionText({ name, cluster, ...signed, ...given });
   const effects = { files: systemFiles, random: cryptoRandom };
   writeFileAtomically({ path, content: Buffer.from(text) }, effects);
 };

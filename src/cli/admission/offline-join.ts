@@ -11,10 +11,10 @@ import type { CommandInput } from '#cli/command.ts';
 import { exitCodes } from '#cli/exit-code.ts';
 import { report } from '#cli/process-io.ts';
 import {
-  type CarriedRequest,
-  carriedAdmissionFrom,
-  carriedRequestFrom,
-  carriedRequestText,
+  type OfflineRequest,
+  offlineAdmissionFrom,
+  offlineRequestFrom,
+  offlineRequestText,
 } from '#cluster/join/offline-files.ts';
 import { identityFileName, identityFrom } from '#data-directory/identity-file.ts';
 import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
@@ -67,7 +67,7 @@ export const prepareOfflineJoin = async (
   const requests = joiningNodeRequests(joiningNode, addresses, joining);
   const put = (path: string, text: string): void =>
     writeFileAtomically({ path, content: Buffer.from(text), mode: publicMode }, effects);
-  const request: CarriedRequest = {
+  const request: OfflineRequest = {
     ...joiningNode,
     storeId: joining.store,
     peerAddress: addresses.peerAddress,
@@ -75,7 +75,7 @@ export const prepareOfflineJoin = async (
     ...requests,
   };
   const path = requestFile(root, name);
-  put(path, carriedRequestText(request));
+  put(path, offlineRequestText(request));
   put(join(joining.directory.certs, 'peer.csr'), requests.peerRequest);
   put(join(joining.directory.certs, 'https.csr'), requests.httpsRequest);
   report(`the words of this machine's key: ${fingerprintOf(pinOf(joining))}`);
@@ -97,7 +97,7 @@ export const completeOfflineJoin = async (
 ): Promise<number> => {
   const root = resolve(input.text('data'));
   const path = resolve(input.text('certificate'));
-  const admission = carriedAdmissionFrom(path, readPrivateText(path, effects.files));
+  const admission = offlineAdmissionFrom(path, readPrivateText(path, effects.files));
   const joining = openPrepared(root, effects);
   const { request } = joining;
   for (const [what, own, given] of [
@@ -130,7 +130,7 @@ export const completeOfflineJoin = async (
 };
 
 interface Prepared extends JoiningDirectory {
-  readonly request: CarriedRequest;
+  readonly request: OfflineRequest;
   readonly addresses: NodeAddresses;
 }
 
@@ -150,7 +150,7 @@ const openPrepared = (root: string, effects: DirectoryEffects): Prepared => {
   }
   const identity = identityFrom(identityPath, readPrivateText(identityPath, files));
   const path = requestFile(root, identity.name);
-  const request = carriedRequestFrom(path, readPublicText(path, files));
+  const request = offlineRequestFrom(path, readPublicText(path, files));
   const peer = hostPortFrom(request.peerAddress);
   const api = hostPortFrom(request.apiUrl.slice('https://'.length));
   if (peer === undefined || api === undefined) {

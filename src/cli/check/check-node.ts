@@ -19,7 +19,13 @@ import { requirePrivate } from '#io/private-path.ts';
 import { recoverSegments } from '#log/recover-log.ts';
 import { refuseWeakening } from '#server/environment.ts';
 import { refuseAuthorityKeys } from '#server/startup-checks.ts';
-import { ageOf, endsOfHttps, endsOfPeer, endText, type FileEnd } from '#tls/certificate-expiry.ts';
+import {
+  ageOf,
+  endText,
+  type FileEnd,
+  httpsExpiries,
+  peerExpiries,
+} from '#tls/certificate-expiry.ts';
 
 /** The result of one check. */
 export interface CheckLine {
@@ -153,8 +159,8 @@ export const checkNode = async (options: CheckOptions): Promise<Checked> => {
     (users) => `${users.size} users, passwords as bcrypt hashes; the file is private`,
   );
   const ends = [
-    ...(peer?.value === undefined ? [] : endsOfPeer(peer.value)),
-    ...(https.value === undefined ? [] : endsOfHttps(https.value)),
+    ...(peer?.value === undefined ? [] : peerExpiries(peer.value)),
+    ...(https.value === undefined ? [] : httpsExpiries(https.value)),
   ];
   const keys = runCheck(
     'CA keys',

@@ -10,17 +10,22 @@ import type { ClusterId } from '#identity/cluster-id.ts';
 import { storeIdFrom } from '#identity/store-id.ts';
 import type { Random } from '#io/random.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import type { ProvedNode } from '#tls/peer-identity.ts';
+import type { AuthenticatedNode } from '#tls/peer-identity.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { type Introduction, ownInitialMember } from './introduction.ts';
-import { answerMeeting, type MeetingSocket, type Met, meetAll } from './introduction-exchange.ts';
+import {
+  type Contact,
+  contactAll,
+  type IntroductionSocket,
+  respondToIntroduction,
+} from './introduction-exchange.ts';
 
 /** Each poll also renews this node's registration in Consul or etcd. */
-const lookEveryMs = 5000;
+const pollIntervalMs = 5000;
 /** Short, because this node may itself have restarted at a new address. */
-const firstLookMs = 500;
+const firstPollMs = 500;
 
-export interface AcquaintancesContext {
+export interface AddressRefreshContext {
   readonly config: NodeConfig;
   readonly identity: DirectoryIdentity;
   readonly random: Random;
@@ -32,20 +37,20 @@ export interface AcquaintancesContext {
   /** Requests the other members' addresses from the reachable voters. */
   readonly ask: () => void;
   /** Called when a peer address has changed. */
-  readonly onTold: () => void;
+  readonly onAddressChanged: () => void;
 }
 
-export class Acquaintances {
-  readonly #context: AcquaintancesContext;
+export class AddressRefresh {
+  readonly #context: AddressRefreshContext;
   readonly #run: string;
   #timer: NodeJS.Timeout;
   #closed = false;
   #failure = '';
 
-  constructor(context: AcquaintancesContext) {
+  constructor(context: AddressRefreshContext) {
     this.#context = context;
     this.#run = Buffer.from(context.random.bytes(16)).toString('hex');
-    this.#timer = setTimeout(() => void this.#look(), firstLookMs);
+    this.#timer = setTimeout(() => void this.#poll(), firstPollMs);
   }
 
   close(): void {
@@ -54,56 +59,73 @@ export class Acquaintances {
   }
 
   /** Responds to an incoming introduction. */
-  answer(socket: MeetingSocket, proved: ProvedNode): void {
-    answerMeeting(socket, proved, (met) => {
-      const stranger = this.#judge(met, proved);
-      return this.#introduction(stranger);
+  answer(socket: IntroductionSocket, proved: AuthenticatedNode): void {
+    respondToIntroduction(socket, proved, (met) => {
+      const nonMemberReason = this.#checkMember(met, proved);
+      return this.#introduction(nonMemberReason);
     });
   }
 
   /** Returns why the node is not a member. For a member, records its address and returns ''. */
-  #judge({ says }: Met, proved: Pick<ProvedNode, 'name' | 'keyPin'>): string {
-    const { members, onTold } = this.#context;
-    const stranger = members.strangeness({ ...proved, storeId: storeIdFrom(says.storeId) });
-    const isBelieved = peerPermissions.hello.address.includes(members.roleOf(proved));
-    if (stranger === '' && isBelieved && members.told(proved.name, says.peerAddress)) onTold();
-    return stranger;
+  #checkMember(
+    { introduction }: Contact,
+    proved: Pick<AuthenticatedNode, 'name' | 'keyPin'>,
+  ): string {
+    const { members, onAddressChanged } = this.#context;
+    const nonMemberReason = members.nonMemberReason({
+      ...proved,
+      storeId: storeIdFrom(introduction.storeId),
+    });
+    const isTrusted = peerPermissions.hello.address.includes(members.roleOf(proved));
+    if (
+      nonMemberReason === '' &&
+      isTrusted &&
+      members.setAddress(proved.name, introduction.peerAddress)
+    )
+      onAddressChanged();
+    return nonMemberReason;
   }
 
-  #introduction(stranger: string): Introduction {
+  #introduction(nonMemberReason: string): Introduction {
     const { config, identity, material, members } = this.#context;
     const { storeId, peerAddress, apiUrl } = ownInitialMember(config, identity, material());
     return {
-      storeId, peerAddress, apiUrl, run: this.#run,
+      storeId,
+      peerAddress,
+      apiUrl,
+      run: this.#run,
       stage: members.all.length === 0 ? 'joining' : 'member',
       expect: 0,
       seen: [],
-      obstacle: '', pledge: '', founding: '', ask: '',
-      stranger,
+      obstacle: '',
+      commitment: '',
+      proposal: '',
+      ask: '',
+      nonMemberReason,
     };
   }
 
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     const { discovery, identity, material, log } = this.#context;
     try {
-      if (this.#someoneIsMissing()) {
+      if (this.#hasMissingMember()) {
         this.#context.ask();
         const cluster: ClusterId = identity.cluster;
-        const round = await meetAll(discovery, this.#introduction(''), { cluster, material });
+        const round = await contactAll(discovery, this.#introduction(''), { cluster, material });
         for (const met of round.met) {
-          if (met.says.run !== this.#run) this.#judge(met, met);
+          if (met.introduction.run !== this.#run) this.#checkMember(met, met);
         }
-      } else await discovery.places();
+      } else await discovery.targets();
       this.#failure = '';
     } catch (error) {
       const failure = error instanceof Error ? error.message : String(error);
       if (failure !== this.#failure) log.warn({ failure }, 'discovery failed');
       this.#failure = failure;
     }
-    if (!this.#closed) this.#timer = setTimeout(() => void this.#look(), lookEveryMs);
+    if (!this.#closed) this.#timer = setTimeout(() => void this.#poll(), pollIntervalMs);
   }
 
-  #someoneIsMissing(): boolean {
+  #hasMissingMember(): boolean {
     const { members, identity, isUp } = this.#context;
     const { all } = members;
     return all.length === 0 || all.some(({ name }) => name !== identity.name && !isUp(name));

@@ -1,37 +1,51 @@
 // Forms a new cluster with the discovered nodes, or detects that it already exists. Until then the
 // node serves only introductions. initial-configuration.ts makes the decisions; this module does
 // the network and disk I/O.
+
 import type { Discovery } from '#cluster/discovery/discovery.ts';
+import type { NodeConfig } from '#config/config.ts';
+import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { writeBootstrap } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { storeIdFrom } from '#identity/store-id.ts';
+import type { NodeEffects } from '#io/effects.ts';
 import type { MemberRecord } from '#protocol/member.ts';
-import type { NodeLoopOptions } from '#server/node-loop-options.ts';
+import type { Logger } from '#telemetry/logger.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
+import type { PeerMaterial } from '#tls/tls-options.ts';
 import { openPeerListener, type PeerListener } from '#transport/peer-listener.ts';
-import { forgetPledge, readPledge, writePledge } from './commitment-file.ts';
+import { readCommitment, removeCommitment, writeCommitment } from './commitment-file.ts';
 import {
+  type Commitment,
   decide,
   initialMemberOf,
   isReleased,
-  type MetAt,
+  type LocatedContact,
   obstacleText,
   othersOf,
-  type Pledge,
   type View,
 } from './initial-configuration.ts';
 import { type InitialMember, type Introduction, ownInitialMember } from './introduction.ts';
-import { answerMeeting, type Met, meetAll, meetAt } from './introduction-exchange.ts';
+import {
+  type Contact,
+  contactAll,
+  exchangeIntroductions,
+  respondToIntroduction,
+} from './introduction-exchange.ts';
 
 const roundEveryMs = 500;
 /** How often an unchanged reason for waiting is logged. */
-const sayAgainMs = 30_000;
+const logRepeatMs = 30_000;
 /** No commitment is made from a view older than this. */
 const viewMsMax = 10_000;
 
-export interface FormingOptions
-  extends Pick<NodeLoopOptions, 'config' | 'effects' | 'log' | 'identity' | 'material'> {
+export interface BootstrapOptions {
+  readonly config: NodeConfig;
+  readonly effects: NodeEffects;
+  readonly log: Logger;
+  readonly identity: DirectoryIdentity;
+  readonly material: () => PeerMaterial;
   readonly discovery: Discovery;
 }
 
@@ -41,9 +55,9 @@ export interface FormingOptions
  * @throws CodedError `config_invalid` if waiting cannot resolve the problem
  */
 export const formCluster = async (
-  options: FormingOptions,
+  options: BootstrapOptions,
 ): Promise<readonly MemberRecord[] | undefined> => {
-  const forming = new Forming(options);
+  const forming = new Bootstrap(options);
   const { config, identity, material, effects, log } = options;
   const throttled = new ThrottledLog(log, () => effects.clock.monotonicMs());
   const listener: PeerListener = await openPeerListener({
@@ -54,8 +68,8 @@ export const formCluster = async (
       socket.on('error', () => undefined);
       socket.destroy();
     },
-    onMeeting: (socket, proved) => {
-      answerMeeting(socket, proved, (met) => forming.answer(met));
+    onIntroduction: (socket, proved) => {
+      respondToIntroduction(socket, proved, (met) => forming.answer(met));
     },
     onRefused: (address, reason, why) => {
       throttled.warn(why, { address, reason }, 'a connection to the peer port was refused');
@@ -70,26 +84,26 @@ export const formCluster = async (
   }
 };
 
-class Forming {
-  readonly #options: FormingOptions;
+class Bootstrap {
+  readonly #options: BootstrapOptions;
   readonly #self: InitialMember;
   readonly #run: string;
-  #pledge: Pledge | undefined;
+  #commitment: Commitment | undefined;
   #view: View;
   #viewMs = Number.NEGATIVE_INFINITY;
   /** Digest of the initial configuration that this node is proposing, or empty. */
-  #founding = '';
+  #proposal = '';
   #ended = false;
-  #said = '';
-  #saidMs = Number.NEGATIVE_INFINITY;
+  #lastReason = '';
+  #lastLoggedMs = Number.NEGATIVE_INFINITY;
 
-  constructor(options: FormingOptions) {
+  constructor(options: BootstrapOptions) {
     const { config, identity, effects, material } = options;
     this.#options = options;
     this.#self = ownInitialMember(config, identity, material());
     this.#run = Buffer.from(effects.random.bytes(16)).toString('hex');
-    this.#pledge = readPledge(config.node.data, effects.files);
-    this.#view = this.#viewOf([], ['discovery has not run yet'], this.#pledge);
+    this.#commitment = readCommitment(config.node.data, effects.files);
+    this.#view = this.#viewOf([], ['discovery has not run yet'], this.#commitment);
   }
 
   /** Stops making commitments. */
@@ -100,7 +114,7 @@ class Forming {
   async run(): Promise<readonly MemberRecord[] | undefined> {
     const { log } = this.#options;
     for (;;) {
-      await this.#look();
+      await this.#poll();
       const decision = decide(this.#view);
       switch (decision.kind) {
         case 'refuse':
@@ -108,17 +122,19 @@ class Forming {
         case 'follow':
           log.info({ by: decision.by }, 'the cluster exists, and this node is a member');
           return undefined;
-        case 'found': {
-          const why = await this.#maybeFound(decision.initialMembers, decision.digest);
+        case 'create': {
+          const why = await this.#collectCommitments(decision.initialMembers, decision.digest);
           if (why === undefined) return this.#create(decision.initialMembers);
-          this.#say(why);
+          this.#logWaiting(why);
           break;
         }
         case 'agree':
-          this.#say(`all nodes found; waiting for ${decision.creator.name} to create the cluster`);
+          this.#logWaiting(
+            `all nodes found; waiting for ${decision.creator.name} to create the cluster`,
+          );
           break;
         case 'wait':
-          this.#say(decision.why);
+          this.#logWaiting(decision.why);
           break;
       }
       await new Promise((resolve) => setTimeout(resolve, roundEveryMs));
@@ -126,90 +142,113 @@ class Forming {
   }
 
   /** Responds to an introduction. A commitment is persisted before it is reported. */
-  answer(met: Met): Introduction {
-    if (met.says.ask !== '') this.#maybePromise(met);
+  answer(met: Contact): Introduction {
+    if (met.introduction.commitRequest !== '') this.#maybeCommit(met);
     return this.#introduction('');
   }
 
-  #maybePromise({ name, keyPin, says }: Met): void {
+  #maybeCommit({ name, keyPin, introduction }: Contact): void {
     const { effects, config, log } = this.#options;
-    if (this.#ended || this.#founding !== '') return;
+    if (this.#ended || this.#proposal !== '') return;
     if (effects.clock.monotonicMs() - this.#viewMs > viewMsMax) return;
     const decision = decide(this.#view);
-    if (decision.kind !== 'agree' || decision.digest !== says.ask) return;
+    if (decision.kind !== 'agree' || decision.digest !== introduction.commitRequest) return;
     const { creator } = decision;
     if (creator.name !== name || creator.keyPin !== keyPin) return;
-    if (creator.storeId !== says.storeId) return;
-    const pledge = { founding: says.ask, creator: name, creatorStoreId: says.storeId };
-    writePledge(config.node.data, pledge, effects);
-    this.#pledge = pledge;
+    if (creator.storeId !== introduction.storeId) return;
+    const commitment = {
+      proposal: introduction.commitRequest,
+      creator: name,
+      creatorStoreId: introduction.storeId,
+    };
+    writeCommitment(config.node.data, commitment, effects);
+    this.#commitment = commitment;
     log.info({ creator: name }, 'committed to an initial cluster configuration');
   }
 
   /** Exchanges introductions with every discovered address. */
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     const { discovery, effects, config, identity, material } = this.#options;
     // Only responses requested after a commitment was made can release it.
-    const pledge = this.#pledge;
-    const { met, unexplained } = await meetAll(discovery, this.#introduction(''), {
+    const commitment = this.#commitment;
+    const { met, failures } = await contactAll(discovery, this.#introduction(''), {
       cluster: identity.cluster,
       material,
     });
-    if (pledge !== undefined && pledge === this.#pledge && isReleased(pledge, met)) {
-      forgetPledge(config.node.data, effects.files);
-      this.#pledge = undefined;
+    if (
+      commitment !== undefined &&
+      commitment === this.#commitment &&
+      isReleased(commitment, met)
+    ) {
+      removeCommitment(config.node.data, effects.files);
+      this.#commitment = undefined;
     }
-    this.#view = this.#viewOf(met, unexplained, this.#pledge);
+    this.#view = this.#viewOf(met, failures, this.#commitment);
     this.#viewMs = effects.clock.monotonicMs();
   }
 
-  #viewOf(met: readonly MetAt[], unexplained: readonly string[], pledge: Pledge | undefined): View {
+  #viewOf(
+    met: readonly LocatedContact[],
+    failures: readonly string[],
+    commitment: Commitment | undefined,
+  ): View {
     const { bootstrapExpect: expect } = this.#options.config.cluster;
-    return { self: this.#self, run: this.#run, expect, met, unexplained, pledge };
+    return { self: this.#self, run: this.#run, expect, met, failures, commitment };
   }
 
-  #introduction(ask: string): Introduction {
+  #introduction(commitRequest: string): Introduction {
     const { storeId, peerAddress, apiUrl } = this.#self;
     return {
-      storeId, peerAddress, apiUrl, run: this.#run,
+      storeId,
+      peerAddress,
+      apiUrl,
+      run: this.#run,
       stage: 'forming',
       expect: this.#view.expect,
       seen: [this.#self, ...othersOf(this.#view).map(initialMemberOf)],
-      obstacle: obstacleText({ ...this.#view, pledge: this.#pledge }),
-      pledge: this.#pledge?.founding ?? '',
-      founding: this.#founding,
-      ask,
-      stranger: '',
+      obstacle: obstacleText({ ...this.#view, commitment: this.#commitment }),
+      commitment: this.#commitment?.proposal ?? '',
+      proposal: this.#proposal,
+      commitRequest,
+      nonMemberReason: '',
     };
   }
 
   /** Collects commitments from the other initial members. Returns the reason if that fails. */
-  async #maybeFound(
+  async #collectCommitments(
     initialMembers: readonly InitialMember[],
     digest: string,
   ): Promise<string | undefined> {
-    this.#founding = digest;
+    this.#proposal = digest;
     const promises = await Promise.all(
       initialMembers
         .filter(({ name }) => name !== this.#self.name)
-        .map((initialMember) => this.#promiseOf(initialMember, digest)),
+        .map((initialMember) => this.#requestCommitment(initialMember, digest)),
     );
     const missing = promises.find((why) => why !== undefined);
     if (missing === undefined) return this.#claim(initialMembers, digest);
-    this.#founding = '';
+    this.#proposal = '';
     return missing;
   }
 
-  async #promiseOf(initialMember: InitialMember, digest: string): Promise<string | undefined> {
+  async #requestCommitment(
+    initialMember: InitialMember,
+    digest: string,
+  ): Promise<string | undefined> {
     const { identity, material } = this.#options;
     const { name, keyPin, storeId } = initialMember;
     const address = this.#view.met.find((met) => met.name === name)?.at;
     if (address === undefined) return `${name} has no address`;
     const context = { cluster: identity.cluster, material };
-    const met = await meetAt(address.host, address.port, this.#introduction(digest), context);
+    const met = await exchangeIntroductions(
+      address.host,
+      address.port,
+      this.#introduction(digest),
+      context,
+    );
     if (typeof met === 'string') return `${name} did not commit to the bootstrap: ${met}`;
-    const same = met.name === name && met.keyPin === keyPin && met.says.storeId === storeId;
-    if (same && met.says.pledge === digest) return undefined;
+    const same = met.name === name && met.keyPin === keyPin && met.introduction.storeId === storeId;
+    if (same && met.introduction.commitment === digest) return undefined;
     return `${name} has not committed to the bootstrap yet`;
   }
 
@@ -220,17 +259,17 @@ class Forming {
   ): Promise<string | undefined> {
     const names = initialMembers.map(({ name }) => name).join(', ');
     const wanted = `${digest} ${names}`;
-    let stands: string;
+    let stored: string;
     try {
-      stands = await this.#options.discovery.claim(wanted);
+      stored = await this.#options.discovery.claim(wanted);
     } catch (error) {
-      this.#founding = '';
+      this.#proposal = '';
       return `cannot write the bootstrap key: ${error instanceof Error ? error.message : 'unknown error'}`;
     }
-    if (stands === wanted) return undefined;
+    if (stored === wanted) return undefined;
     throw new CodedError(
       'config_invalid',
-      `a cluster was already bootstrapped with other members: ${stands.replace(/^\S+ /, '').slice(0, 200)}`,
+      `a cluster was already bootstrapped with other members: ${stored.replace(/^\S+ /, '').slice(0, 200)}`,
       {
         hint: 'Join that cluster with a token. If it no longer exists, delete the key `bootstrap` from the discovery store.',
       },
@@ -241,8 +280,11 @@ class Forming {
     const { config, effects, log } = this.#options;
     const members = initialMembers.map(
       ({ name, storeId, keyPin, peerAddress, apiUrl }): MemberRecord => ({
-        name: nodeNameFrom(name), storeId: storeIdFrom(storeId),
-        keyPin, peerAddress, apiUrl,
+        name: nodeNameFrom(name),
+        storeId: storeIdFrom(storeId),
+        keyPin,
+        peerAddress,
+        apiUrl,
       }),
     );
     writeBootstrap(config.node.data, members, effects);
@@ -250,11 +292,11 @@ class Forming {
     return members;
   }
 
-  #say(why: string): void {
+  #logWaiting(why: string): void {
     const nowMs = this.#options.effects.clock.monotonicMs();
-    if (why === this.#said && nowMs - this.#saidMs < sayAgainMs) return;
-    this.#said = why;
-    this.#saidMs = nowMs;
+    if (why === this.#lastReason && nowMs - this.#lastLoggedMs < logRepeatMs) return;
+    this.#lastReason = why;
+    this.#lastLoggedMs = nowMs;
     this.#options.log.info({ why }, 'no cluster yet');
   }
 }

@@ -3,20 +3,20 @@
 // responded, and each node must have durably committed to the same configuration. The node with the
 // smallest name then creates the cluster. No I/O.
 import type { HostPort } from '#transport/peer-address.ts';
-import { foundingDigest, type InitialMember } from './introduction.ts';
-import type { Met } from './introduction-exchange.ts';
+import { configurationDigest, type InitialMember } from './introduction.ts';
+import type { Contact } from './introduction-exchange.ts';
 
 /** A node's persisted commitment to one initial configuration. */
-export interface Pledge {
+export interface Commitment {
   /** Digest of the initial configuration. */
-  readonly founding: string;
+  readonly proposal: string;
   /** Only this node, with this store ID, can create that cluster. */
   readonly creator: string;
   readonly creatorStoreId: string;
 }
 
 /** A node at an address. */
-export interface MetAt extends Met {
+export interface LocatedContact extends Contact {
   /** The address as configured or discovered, for messages. */
   readonly address: string;
   /** The resolved address that responded. */
@@ -28,10 +28,10 @@ export interface View {
   readonly self: InitialMember;
   readonly run: string;
   readonly expect: number;
-  readonly met: readonly MetAt[];
+  readonly met: readonly LocatedContact[];
   /** One message for each address that did not respond. */
-  readonly unexplained: readonly string[];
-  readonly pledge: Pledge | undefined;
+  readonly failures: readonly string[];
+  readonly commitment: Commitment | undefined;
 }
 
 export type Decision =
@@ -42,7 +42,7 @@ export type Decision =
   | { readonly kind: 'follow'; readonly by: string }
   /** All nodes agree. This node creates the cluster once the others have committed. */
   | {
-      readonly kind: 'found';
+      readonly kind: 'create';
       readonly initialMembers: readonly InitialMember[];
       readonly digest: string;
     }
@@ -53,19 +53,19 @@ const wait = (why: string): Decision => ({ kind: 'wait', why });
 const refuse = (why: string, hint: string): Decision => ({ kind: 'refuse', why, hint });
 
 /** The other nodes, deduplicated because a node may respond at several addresses. */
-export const othersOf = ({ met, run }: Pick<View, 'met' | 'run'>): readonly MetAt[] => {
-  const byRun = new Map(met.map((node) => [node.says.run, node]));
+export const othersOf = ({ met, run }: Pick<View, 'met' | 'run'>): readonly LocatedContact[] => {
+  const byRun = new Map(met.map((node) => [node.introduction.run, node]));
   byRun.delete(run);
   return [...byRun.values()];
 };
 
 /** The member record for a contacted node. */
-export const initialMemberOf = ({ name, keyPin, says }: Met): InitialMember => ({
+export const initialMemberOf = ({ name, keyPin, introduction }: Contact): InitialMember => ({
   name,
   keyPin,
-  storeId: says.storeId,
-  peerAddress: says.peerAddress,
-  apiUrl: says.apiUrl,
+  storeId: introduction.storeId,
+  peerAddress: introduction.peerAddress,
+  apiUrl: introduction.apiUrl,
 });
 
 export const decide = (view: View): Decision => obstacleTo(view) ?? agreed(view, othersOf(view));
@@ -74,11 +74,11 @@ export const decide = (view: View): Decision => obstacleTo(view) ?? agreed(view,
 const obstacleTo = (view: View): Decision | undefined => {
   const others = othersOf(view);
   return (
-    twins(view, others) ??
+    duplicateNames(view, others) ??
     existing(view, others) ??
     contradiction(view, others) ??
     incomplete(view, others) ??
-    pledged(view, others)
+    conflictingCommitment(view, others)
   );
 };
 
@@ -88,7 +88,10 @@ export const obstacleText = (view: View): string => {
   return obstacle === undefined || !('why' in obstacle) ? '' : obstacle.why.slice(0, 400);
 };
 
-const twins = ({ self }: View, others: readonly MetAt[]): Decision | undefined => {
+const duplicateNames = (
+  { self }: View,
+  others: readonly LocatedContact[],
+): Decision | undefined => {
   const own = others.find(({ name }) => name === self.name);
   if (own !== undefined) {
     return refuse(
@@ -97,10 +100,10 @@ const twins = ({ self }: View, others: readonly MetAt[]): Decision | undefined =
     );
   }
   for (const node of others) {
-    const schemaDb = others.find((other) => other !== node && other.name === node.name);
-    if (schemaDb === undefined) continue;
+    const duplicate = others.find((other) => other !== node && other.name === node.name);
+    if (duplicate === undefined) continue;
     return refuse(
-      `two processes are ${node.name}, at ${node.address} and at ${schemaDb.address}`,
+      `two processes are ${node.name}, at ${node.address} and at ${duplicate.address}`,
       'Stop the one that does not belong here, and revoke its certificate if it is not yours.',
     );
   }
@@ -108,25 +111,25 @@ const twins = ({ self }: View, others: readonly MetAt[]): Decision | undefined =
 };
 
 /** Prevents bootstrapping an existing cluster a second time. */
-const existing = ({ self }: View, others: readonly MetAt[]): Decision | undefined => {
-  const members = others.filter(({ says }) => says.stage === 'member');
-  const host = members.find(({ says }) => says.stranger === '');
+const existing = ({ self }: View, others: readonly LocatedContact[]): Decision | undefined => {
+  const members = others.filter(({ introduction }) => introduction.stage === 'member');
+  const host = members.find(({ introduction }) => introduction.nonMemberReason === '');
   if (host !== undefined) return { kind: 'follow', by: host.name };
   const [member] = members;
   if (member === undefined) return undefined;
   return refuse(
-    `${member.name} at ${member.address} is a member of a cluster already, and not with this node: ${member.says.stranger}`,
+    `${member.name} at ${member.address} is a member of a cluster already, and not with this node: ${member.introduction.nonMemberReason}`,
     `Join with a token (stockade admit ${self.name}). If that cluster is obsolete, stop ${member.name} and empty its data directory.`,
   );
 };
 
-const contradiction = (view: View, others: readonly MetAt[]): Decision | undefined => {
+const contradiction = (view: View, others: readonly LocatedContact[]): Decision | undefined => {
   const { self, expect } = view;
-  const forming = others.filter(({ says }) => says.stage === 'forming');
-  const other = forming.find(({ says }) => says.expect !== expect);
+  const forming = others.filter(({ introduction }) => introduction.stage === 'forming');
+  const other = forming.find(({ introduction }) => introduction.expect !== expect);
   if (other !== undefined) {
     return refuse(
-      `${other.name} expects ${other.says.expect} nodes and ${self.name} expects ${expect}`,
+      `${other.name} expects ${other.introduction.expect} nodes and ${self.name} expects ${expect}`,
       'Set cluster.bootstrapExpect to the same number on all of them.',
     );
   }
@@ -140,55 +143,63 @@ const contradiction = (view: View, others: readonly MetAt[]): Decision | undefin
   return undefined;
 };
 
-const incomplete = (view: View, others: readonly MetAt[]): Decision | undefined => {
-  const joining = others.find(({ says }) => says.stage === 'joining');
+const incomplete = (view: View, others: readonly LocatedContact[]): Decision | undefined => {
+  const joining = others.find(({ introduction }) => introduction.stage === 'joining');
   if (joining !== undefined) return wait(`${joining.name} waits for its cluster`);
   const missing = view.expect - others.length - 1;
   if (missing > 0) {
     const names = [view.self.name, ...others.map(({ name }) => name)].sort().join(', ');
-    const where = view.unexplained.length === 0 ? '' : `; ${view.unexplained.join('; ')}`;
+    const where = view.failures.length === 0 ? '' : `; ${view.failures.join('; ')}`;
     return wait(`${missing} of ${view.expect} nodes missing, met: ${names}${where}`);
   }
-  const [unexplained] = view.unexplained;
-  if (unexplained === undefined) return undefined;
-  return wait(`${view.expect} nodes have met, but an address is left: ${unexplained}`);
+  const [failures] = view.failures;
+  if (failures === undefined) return undefined;
+  return wait(`${view.expect} nodes have met, but an address is left: ${failures}`);
 };
 
 /** A commitment holds until its creator reports that it has abandoned that configuration. */
-const pledged = ({ pledge, self }: View, others: readonly MetAt[]): Decision | undefined => {
-  if (pledge === undefined) return undefined;
+const conflictingCommitment = (
+  { commitment, self }: View,
+  others: readonly LocatedContact[],
+): Decision | undefined => {
+  if (commitment === undefined) return undefined;
   const initialMembers = [self, ...others.map(initialMemberOf)];
-  if (pledge.founding === foundingDigest(initialMembers)) return undefined;
+  if (commitment.proposal === configurationDigest(initialMembers)) return undefined;
   return wait(
-    `this node committed to a different initial configuration from ${pledge.creator}; start ${pledge.creator} or empty this node's data directory`,
+    `this node committed to a different initial configuration from ${commitment.creator}; start ${commitment.creator} or empty this node's data directory`,
   );
 };
 
-const agreed = ({ self }: View, others: readonly MetAt[]): Decision => {
+const agreed = ({ self }: View, others: readonly LocatedContact[]): Decision => {
   const initialMembers = [self, ...others.map(initialMemberOf)].sort((a, b) =>
     a.name < b.name ? -1 : 1,
   );
-  const digest = foundingDigest(initialMembers);
+  const digest = configurationDigest(initialMembers);
   const [creator = self] = initialMembers;
-  const different = others.find(({ says }) => foundingDigest(says.seen) !== digest);
+  const different = others.find(
+    ({ introduction }) => configurationDigest(introduction.seen) !== digest,
+  );
   if (different !== undefined) {
     return wait(`${different.name} has found different nodes than ${self.name} so far`);
   }
-  const blocked = others.find(({ says }) => says.obstacle !== '');
-  if (blocked !== undefined) return wait(`${blocked.name} waits: ${blocked.says.obstacle}`);
-  const bound = others.find(({ says }) => says.pledge !== '' && says.pledge !== digest);
-  if (bound !== undefined) return wait(`${bound.name} committed to a different initial configuration`);
+  const blocked = others.find(({ introduction }) => introduction.obstacle !== '');
+  if (blocked !== undefined) return wait(`${blocked.name} waits: ${blocked.introduction.obstacle}`);
+  const bound = others.find(
+    ({ introduction }) => introduction.commitment !== '' && introduction.commitment !== digest,
+  );
+  if (bound !== undefined)
+    return wait(`${bound.name} committed to a different initial configuration`);
   return creator.name === self.name
-    ? { kind: 'found', initialMembers, digest }
+    ? { kind: 'create', initialMembers, digest }
     : { kind: 'agree', creator, digest };
 };
 
 /** Whether the creator, with the same store ID, no longer proposes the committed configuration. */
-export const isReleased = (pledge: Pledge, met: readonly Met[]): boolean =>
+export const isReleased = (commitment: Commitment, met: readonly Contact[]): boolean =>
   met.some(
-    ({ name, says }) =>
-      name === pledge.creator &&
-      says.storeId === pledge.creatorStoreId &&
-      says.stage === 'forming' &&
-      says.founding !== pledge.founding,
+    ({ name, introduction }) =>
+      name === commitment.creator &&
+      introduction.storeId === commitment.creatorStoreId &&
+      introduction.stage === 'forming' &&
+      introduction.proposal !== commitment.proposal,
   );

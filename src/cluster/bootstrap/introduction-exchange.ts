@@ -2,13 +2,13 @@
 // in each direction. This identifies the node at an address and does not change the membership.
 
 import { connect, type TLSSocket } from 'node:tls';
-import type { Discovery, Place } from '#cluster/discovery/discovery.ts';
+import type { Discovery, Target } from '#cluster/discovery/discovery.ts';
 import type { ClusterId } from '#identity/cluster-id.ts';
 import type { NodeName } from '#identity/node-name.ts';
-import { identifyPeer, type ProvedNode } from '#tls/peer-identity.ts';
-import { meetAlpn, meetDialOptions, type PeerMaterial } from '#tls/tls-options.ts';
+import { type AuthenticatedNode, identifyPeer } from '#tls/peer-identity.ts';
+import { introductionAlpn, introductionDialOptions, type PeerMaterial } from '#tls/tls-options.ts';
 import { FrameLink, frameOf } from '#transport/frame-link.ts';
-import type { MetAt } from './initial-configuration.ts';
+import type { LocatedContact } from './initial-configuration.ts';
 import {
   decodeIntroduction,
   encodeIntroduction,
@@ -17,39 +17,39 @@ import {
 } from './introduction.ts';
 
 /** Covers connecting, the handshake, the request and the response. */
-const meetTimeoutMs = 5000;
+const exchangeTimeoutMs = 5000;
 const introductionFrame = 1;
 
 /** An incoming connection that negotiated the introduction protocol. */
-export type MeetingSocket = TLSSocket;
+export type IntroductionSocket = TLSSocket;
 
 /** An authenticated node and its introduction. */
-export interface Met {
+export interface Contact {
   readonly name: NodeName;
   readonly keyPin: string;
-  readonly says: Introduction;
+  readonly introduction: Introduction;
 }
 
-export interface MeetContext {
+export interface ExchangeContext {
   readonly cluster: ClusterId;
   readonly material: () => PeerMaterial;
 }
 
 /** Exchanges introductions with one address. Returns the reason as a string on failure. */
-export const meetAt = (
+export const exchangeIntroductions = (
   host: string,
   port: number,
   own: Introduction,
-  { cluster, material }: MeetContext,
-): Promise<Met | string> =>
+  { cluster, material }: ExchangeContext,
+): Promise<Contact | string> =>
   new Promise((resolve) => {
-    const socket = connect({ ...meetDialOptions(material()), host, port });
+    const socket = connect({ ...introductionDialOptions(material()), host, port });
     let why = 'the connection closed without a response';
     const overdue = setTimeout(() => {
       why = 'timed out';
       socket.destroy();
-    }, meetTimeoutMs);
-    let proved: ProvedNode | undefined;
+    }, exchangeTimeoutMs);
+    let proved: AuthenticatedNode | undefined;
     socket.on('error', (error: NodeJS.ErrnoException) => {
       const { authorizationError } = socket;
       why = authorizationError
@@ -61,7 +61,7 @@ export const meetAt = (
       resolve(why);
     });
     socket.once('secureConnect', () => {
-      const peer = identifyPeer(socket, { cluster, name: undefined, protocol: meetAlpn });
+      const peer = identifyPeer(socket, { cluster, name: undefined, protocol: introductionAlpn });
       if (peer.kind === 'refused') {
         why = `not a node of this cluster (${peer.reason})`;
         socket.destroy();
@@ -70,13 +70,13 @@ export const meetAt = (
       proved = peer;
       socket.write(frameOf(introductionFrame, encodeIntroduction(own)));
     });
-    hearOne(
+    readOneFrame(
       socket,
       (payload) => {
-        const says = decodeIntroduction(payload);
+        const introduction = decodeIntroduction(payload);
         if (proved === undefined) return;
-        if (says === undefined) why = 'malformed introduction';
-        else resolve({ name: proved.name, keyPin: proved.keyPin, says });
+        if (introduction === undefined) why = 'malformed introduction';
+        else resolve({ name: proved.name, keyPin: proved.keyPin, introduction });
         socket.destroy();
       },
       (what) => {
@@ -87,30 +87,32 @@ export const meetAt = (
   });
 
 /** Reads one introduction, sends the response and closes the connection. */
-export const answerMeeting = (
-  socket: MeetingSocket,
-  { name, keyPin }: ProvedNode,
-  answer: (met: Met) => Introduction,
+export const respondToIntroduction = (
+  socket: IntroductionSocket,
+  { name, keyPin }: AuthenticatedNode,
+  answer: (met: Contact) => Introduction,
 ): void => {
-  const overdue = setTimeout(() => socket.destroy(), meetTimeoutMs);
+  const overdue = setTimeout(() => socket.destroy(), exchangeTimeoutMs);
   socket.on('error', () => undefined);
   socket.once('close', () => clearTimeout(overdue));
-  hearOne(
+  readOneFrame(
     socket,
     (payload) => {
-      const says = decodeIntroduction(payload);
-      if (says === undefined) socket.destroy();
+      const introduction = decodeIntroduction(payload);
+      if (introduction === undefined) socket.destroy();
       else {
-        socket.end(frameOf(introductionFrame, encodeIntroduction(answer({ name, keyPin, says }))));
+        socket.end(
+          frameOf(introductionFrame, encodeIntroduction(answer({ name, keyPin, introduction }))),
+        );
       }
     },
     () => socket.destroy(),
   );
 };
 
-const hearOne = (
+const readOneFrame = (
   socket: TLSSocket,
-  onHeard: (payload: Buffer) => void,
+  onPayload: (payload: Buffer) => void,
   onBroken: (why: string) => void,
 ): void => {
   new FrameLink(socket, {
@@ -119,48 +121,47 @@ const hearOne = (
     onChunkEnd: () => undefined,
     onBroken,
     onFrame: (kind, payload) => {
-      if (kind === introductionFrame) onHeard(Buffer.from(payload));
+      if (kind === introductionFrame) onPayload(Buffer.from(payload));
       else onBroken('unexpected frame kind');
       return false;
     },
   });
 };
 
-
 export interface Round {
-  readonly met: readonly MetAt[];
+  readonly met: readonly LocatedContact[];
   /** One message for each failure. */
-  readonly unexplained: readonly string[];
+  readonly failures: readonly string[];
 }
 
 /** Contacts all discovered addresses in parallel. Never rejects: failures are in the result. */
-export const meetAll = async (
+export const contactAll = async (
   discovery: Discovery,
   own: Introduction,
-  context: MeetContext,
+  context: ExchangeContext,
 ): Promise<Round> => {
-  let places: readonly Place[];
+  let targets: readonly Target[];
   try {
-    places = await discovery.places();
+    targets = await discovery.targets();
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error);
-    return { met: [], unexplained: [`the addresses cannot be looked up: ${why}`] };
+    return { met: [], failures: [`the addresses cannot be looked up: ${why}`] };
   }
-  const found = await Promise.all(places.map((place) => meetAtPlace(place, own, context)));
+  const found = await Promise.all(targets.map((target) => contactTarget(target, own, context)));
   return {
     met: found.filter((met) => typeof met !== 'string'),
-    unexplained: found.filter((met) => typeof met === 'string'),
+    failures: found.filter((met) => typeof met === 'string'),
   };
 };
 
-const meetAtPlace = async (
-  { text, addresses }: Place,
+const contactTarget = async (
+  { text, addresses }: Target,
   own: Introduction,
-  context: MeetContext,
-): Promise<MetAt | string> => {
+  context: ExchangeContext,
+): Promise<LocatedContact | string> => {
   let why = 'host not found';
   for (const at of addresses) {
-    const met = await meetAt(at.host, at.port, own, context);
+    const met = await exchangeIntroductions(at.host, at.port, own, context);
     if (typeof met !== 'string') return { ...met, address: text, at };
     why = met;
   }

@@ -12,7 +12,7 @@ const formatVersion = 1;
 /** A message takes a few hundred bytes per listed node. */
 export const introductionBytesMax = 64 * 1024;
 /** Far more nodes than ever bootstrap together. */
-export const companionsMax = 64;
+export const listedNodesMax = 64;
 const textLengthMax = 400;
 
 /** A node's entry in the initial configuration. */
@@ -47,17 +47,17 @@ export interface Introduction {
   /** Why the sender cannot bootstrap, or empty. */
   readonly obstacle: string;
   /** Digest of the configuration that the sender has committed to, or empty. */
-  readonly pledge: string;
+  readonly commitment: string;
   /** Digest of the configuration that the sender is proposing, or empty. */
-  readonly founding: string;
+  readonly proposal: string;
   /** Digest of the configuration that the receiver should commit to, or empty. */
-  readonly ask: string;
+  readonly commitRequest: string;
   /** Sent by members: why the receiver is not a member, or empty if it is. */
-  readonly stranger: string;
+  readonly nonMemberReason: string;
 }
 
 /** Identifies an initial configuration, regardless of member order. */
-export const foundingDigest = (initialMembers: readonly InitialMember[]): string =>
+export const configurationDigest = (initialMembers: readonly InitialMember[]): string =>
   hash(
     'sha256',
     JSON.stringify(
@@ -103,28 +103,38 @@ const isUrl = (value: unknown): value is string =>
 const introductionFrom = (value: unknown): Introduction | undefined => {
   if (!isObject(value) || value['version'] !== formatVersion) return undefined;
   const { storeId, run, peerAddress, apiUrl, stage, expect, seen, obstacle } = value;
-  const { pledge, founding, ask, stranger } = value;
+  const { commitment, proposal, commitRequest, nonMemberReason } = value;
   const known = isStoreId(storeId) && isText(run) && isAddress(peerAddress) && isUrl(apiUrl);
-  const said = isText(obstacle) && isText(pledge) && isText(founding);
-  if (!known || !said || !isText(ask) || !isText(stranger) || !isStage(stage)) return undefined;
+  const hasTexts = isText(obstacle) && isText(commitment) && isText(proposal);
+  if (!known || !hasTexts || !isText(commitRequest) || !isText(nonMemberReason) || !isStage(stage))
+    return undefined;
   if (typeof expect !== 'number' || !Number.isSafeInteger(expect)) return undefined;
-  if (!Array.isArray(seen) || seen.length > companionsMax) return undefined;
+  if (!Array.isArray(seen) || seen.length > listedNodesMax) return undefined;
   const initialMembers = seen.map(initialMemberFrom);
   if (!initialMembers.every((initialMember) => initialMember !== undefined)) return undefined;
   return {
-    storeId, run, peerAddress, apiUrl, stage, expect, seen: initialMembers,
-    obstacle, pledge, founding, ask, stranger,
+    storeId,
+    run,
+    peerAddress,
+    apiUrl,
+    stage,
+    expect,
+    seen: initialMembers,
+    obstacle,
+    commitment,
+    proposal,
+    commitRequest,
+    nonMemberReason,
   };
 };
 
 const initialMemberFrom = (value: unknown): InitialMember | undefined => {
   if (!isObject(value)) return undefined;
   const { name, storeId, keyPin, peerAddress, apiUrl } = value;
-  const sound =
+  const isValid =
     isText(name) && isStoreId(storeId) && isText(keyPin) && isAddress(peerAddress) && isUrl(apiUrl);
-  return sound ? { name, storeId, keyPin, peerAddress, apiUrl } : undefined;
+  return isValid ? { name, storeId, keyPin, peerAddress, apiUrl } : undefined;
 };
-
 
 /** This node's entry for the initial configuration. */
 export const ownInitialMember = (

@@ -1,18 +1,18 @@
 // Discovery through Consul's key-value store. Each node registers its address under a session, so
 // the key is deleted when the node stops renewing it. An expired session is recreated.
 import {
+  bootstrapKey,
   type Discovery,
-  foundingKey,
   fromBase64,
   nodeKey,
   nodesPrefix,
-  placeOf,
-  placesMax,
   type Registration,
   registrationTtlSeconds,
+  resolveTarget,
+  targetsMax,
   valueAt,
 } from './discovery.ts';
-import { askStore, type StoreAccess, type StoreRequest } from './json-request.ts';
+import { requestStore, type StoreAccess, type StoreRequest } from './json-request.ts';
 
 export interface ConsulSettings extends Registration {
   readonly access: StoreAccess;
@@ -34,7 +34,7 @@ class ConsulDiscovery implements Discovery {
     this.#settings = settings;
   }
 
-  async places(): ReturnType<Discovery['places']> {
+  async targets(): ReturnType<Discovery['targets']> {
     await this.#register();
     const { status, text } = await this.#send(
       'GET',
@@ -45,15 +45,15 @@ class ConsulDiscovery implements Discovery {
     const values: unknown = JSON.parse(text);
     if (!Array.isArray(values)) throw new Error('Consul did not return a list of keys');
     return Promise.all(
-      values.slice(0, placesMax).map((kv) => placeOf(fromBase64(valueAt(kv, 'Value')))),
+      values.slice(0, targetsMax).map((kv) => resolveTarget(fromBase64(valueAt(kv, 'Value')))),
     );
   }
 
-  async claim(founding: string): Promise<string> {
-    const path = `/v1/kv/${pathOf(foundingKey(this.#settings))}`;
+  async claim(proposal: string): Promise<string> {
+    const path = `/v1/kv/${pathOf(bootstrapKey(this.#settings))}`;
     // cas=0 writes the key only if it does not exist.
-    const put = await this.#send('PUT', path, { cas: '0' }, founding);
-    if (put.text.trim() === 'true') return founding;
+    const put = await this.#send('PUT', path, { cas: '0' }, proposal);
+    if (put.text.trim() === 'true') return proposal;
     const { text } = await this.#send('GET', path, { consistent: '' });
     return fromBase64(valueAt(JSON.parse(text), 0, 'Value'));
   }
@@ -97,20 +97,20 @@ class ConsulDiscovery implements Discovery {
     path: string,
     query: Readonly<Record<string, string>>,
     body?: string,
-  ): ReturnType<typeof askStore> {
+  ): ReturnType<typeof requestStore> {
     const { access, token, datacenter } = this.#settings;
     const parameters = new URLSearchParams(
       datacenter === '' ? query : { ...query, dc: datacenter },
     );
-    const answer = await askStore(access, {
+    const response = await requestStore(access, {
       method,
       path: parameters.size === 0 ? path : `${path}?${parameters.toString()}`,
       headers: token === '' ? {} : { 'x-consul-token': token },
       ...(body === undefined ? {} : { body }),
     });
-    const gone = answer.status === 404;
-    if (answer.status === 200 || gone) return answer;
-    throw new Error(`Consul refuses ${path}: ${answer.status} ${answer.text.slice(0, 200)}`);
+    const gone = response.status === 404;
+    if (response.status === 200 || gone) return response;
+    throw new Error(`Consul refuses ${path}: ${response.status} ${response.text.slice(0, 200)}`);
   }
 }
 

@@ -11,7 +11,7 @@ import { isLoopback } from '#identity/loopback.ts';
 import { unreachable } from '#invariant.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { consulDiscovery } from './consul-discovery.ts';
-import { type Discovery, listedPlaces } from './discovery.ts';
+import { type Discovery, staticDiscovery } from './discovery.ts';
 import { dnsDiscovery, dnsSrvDiscovery } from './dns-discovery.ts';
 import { etcdDiscovery } from './etcd-discovery.ts';
 import type { StoreAccess } from './json-request.ts';
@@ -32,9 +32,9 @@ export const openDiscovery = (
   files: FileSystem,
 ): Discovery => {
   const { discovery, join } = cluster;
-  if (discovery === undefined) return listedPlaces(join);
+  if (discovery === undefined) return staticDiscovery(join);
   const { mode, name } = discovery;
-  const given = particularsOf(discovery, files);
+  const given = readSettings(discovery, files);
   const dns = {
     name,
     port: given.whole('port', peer.advertise.port, 65_535),
@@ -63,7 +63,7 @@ export const openDiscovery = (
   }
 };
 
-interface Particulars {
+interface SettingsReader {
   readonly path: string;
   text(key: string): string;
   list(key: string): readonly string[];
@@ -71,7 +71,7 @@ interface Particulars {
   family(): 0 | 4 | 6;
 }
 
-const particularsOf = ({ mode, file }: DiscoveryConfig, files: FileSystem): Particulars => {
+const readSettings = ({ mode, file }: DiscoveryConfig, files: FileSystem): SettingsReader => {
   const path = file ?? '';
   const fields = file === undefined ? {} : fieldsOf(file, readPrivateText(file, files));
   const known = keysOf[mode];
@@ -93,12 +93,16 @@ const particularsOf = ({ mode, file }: DiscoveryConfig, files: FileSystem): Part
     list: (key) => {
       const value = fields[key] ?? [];
       if (Array.isArray(value) && value.every((item) => typeof item === 'string')) return value;
-      throw wrong(path, `${key} must be a list of strings`, 'For example ["10.0.0.1:2379", "10.0.0.2:2379"].');
+      throw wrong(
+        path,
+        `${key} must be a list of strings`,
+        'For example ["10.0.0.1:2379", "10.0.0.2:2379"].',
+      );
     },
     whole: (key, standard, max) => {
       const value = fields[key] ?? standard;
-      const sound = typeof value === 'number' && Number.isSafeInteger(value);
-      if (sound && value > 0 && value <= max) return value;
+      const isValid = typeof value === 'number' && Number.isSafeInteger(value);
+      if (isValid && value > 0 && value <= max) return value;
       throw wrong(path, `${key} must be an integer in range`, `Use 1 to ${max}.`);
     },
     family: () => {
@@ -117,16 +121,21 @@ const fieldsOf = (path: string, text: string): Readonly<Record<string, unknown>>
     throw wrong(path, 'it is not JSON', 'Check its syntax.');
   }
   if (typeof value === 'object' && value !== null && !Array.isArray(value)) return { ...value };
-  throw wrong(path, 'expected a JSON object', 'For example {"endpoints": ["https://10.0.0.1:2379"]}.');
+  throw wrong(
+    path,
+    'expected a JSON object',
+    'For example {"endpoints": ["https://10.0.0.1:2379"]}.',
+  );
 };
 
 const wrong = (path: string, why: string, hint: string): CodedError =>
   new CodedError('config_invalid', `${path}: ${why}`, { hint });
 
-const accessOf = (given: Particulars, files: FileSystem): StoreAccess => {
+const accessOf = (given: SettingsReader, files: FileSystem): StoreAccess => {
   const { path } = given;
   const endpoints = given.list('endpoints');
-  if (endpoints.length === 0) throw wrong(path, 'it has no endpoints', 'Set "endpoints" to the URLs of the store.');
+  if (endpoints.length === 0)
+    throw wrong(path, 'it has no endpoints', 'Set "endpoints" to the URLs of the store.');
   for (const endpoint of endpoints) {
     const url = URL.canParse(endpoint) ? new URL(endpoint) : undefined;
     const clear = url?.protocol === 'http:' && isLoopback(url.hostname);

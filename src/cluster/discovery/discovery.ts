@@ -4,7 +4,7 @@
 import { addressesOf, type HostPort, hostPortFrom } from '#transport/peer-address.ts';
 
 /** A discovered host and port, with its resolved addresses. Any of them may be used. */
-export interface Place {
+export interface Target {
   /** host:port before resolution, for messages. */
   readonly text: string;
   readonly addresses: readonly HostPort[];
@@ -15,40 +15,39 @@ export interface Discovery {
    * Returns the current targets, possibly including this node.
    * @throws Error if the lookup fails
    */
-  places(): Promise<readonly Place[]>;
+  targets(): Promise<readonly Target[]>;
   /**
    * Sets the bootstrap key unless it exists, and returns its value. Providers without storage
    * return the argument.
    */
-  claim(founding: string): Promise<string>;
+  claim(proposal: string): Promise<string>;
   /** Deregisters this node. */
   close(): Promise<void>;
 }
 
 /** Further results of a lookup are ignored. */
-export const placesMax = 64;
+export const targetsMax = 64;
 
 /** One target for each resolved address. */
-export const placesAt = (addresses: readonly HostPort[]): readonly Place[] =>
-  addresses.slice(0, placesMax).map(({ host, port }) => ({
+export const targetsAt = (addresses: readonly HostPort[]): readonly Target[] =>
+  addresses.slice(0, targetsMax).map(({ host, port }) => ({
     text: host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`,
     addresses: [{ host, port }],
   }));
 
 /** Static discovery from a list of host:port. */
-export const listedPlaces = (list: readonly string[]): Discovery => ({
-  places: () => Promise.all(list.map(placeOf)),
-  claim: (founding) => Promise.resolve(founding),
+export const staticDiscovery = (list: readonly string[]): Discovery => ({
+  targets: () => Promise.all(list.map(resolveTarget)),
+  claim: (proposal) => Promise.resolve(proposal),
   close: () => Promise.resolve(),
 });
 
 /** Resolves host:port. An unknown host yields no addresses. */
-export const placeOf = async (text: string): Promise<Place> => {
-  const place = hostPortFrom(text);
-  const hosts = place === undefined ? [] : await addressesOf(place.host);
-  return { text, addresses: hosts.map((host) => ({ host, port: place?.port ?? 0 })) };
+export const resolveTarget = async (text: string): Promise<Target> => {
+  const target = hostPortFrom(text);
+  const hosts = target === undefined ? [] : await addressesOf(target.host);
+  return { text, addresses: hosts.map((host) => ({ host, port: target?.port ?? 0 })) };
 };
-
 
 /** A node's entry in Consul or etcd. */
 export interface Registration {
@@ -68,8 +67,8 @@ export const nodesPrefix = ({ prefix }: Pick<Registration, 'prefix'>): string =>
 export const nodeKey = (registration: Registration): string =>
   `${nodesPrefix(registration)}${registration.name}`;
 /** The key that records the initial members. It is written once. */
-export const foundingKey = ({ prefix }: Pick<Registration, 'prefix'>): string =>
-  `${prefix}/founding`;
+export const bootstrapKey = ({ prefix }: Pick<Registration, 'prefix'>): string =>
+  `${prefix}/bootstrap`;
 
 /** The value at a path in parsed JSON, or undefined. */
 export const valueAt = (value: unknown, ...path: readonly (string | number)[]): unknown =>

@@ -3,7 +3,7 @@
 import { promises as dns } from 'node:dns';
 import { isIP } from 'node:net';
 import { resolveTimeoutMs } from '#transport/limits.ts';
-import { type Discovery, type Place, placesAt, placesMax } from './discovery.ts';
+import { type Discovery, type Target, targetsAt, targetsMax } from './discovery.ts';
 
 export interface DnsSettings {
   readonly name: string;
@@ -15,7 +15,7 @@ export interface DnsSettings {
   readonly family: 0 | 4 | 6;
 }
 
-const triesPerQuestion = 2;
+const triesPerQuery = 2;
 
 /** A missing record is an empty result, not a failure. */
 const isNone = (error: unknown): boolean =>
@@ -23,9 +23,9 @@ const isNone = (error: unknown): boolean =>
   'code' in error &&
   (error.code === 'ENODATA' || error.code === 'ENOTFOUND');
 
-const orNone = async <Record>(asked: Promise<Record[]>): Promise<readonly Record[]> => {
+const orNone = async <Record>(request: Promise<Record[]>): Promise<readonly Record[]> => {
   try {
-    return await asked;
+    return await request;
   } catch (error) {
     if (isNone(error)) return [];
     throw error;
@@ -33,7 +33,7 @@ const orNone = async <Record>(asked: Promise<Record[]>): Promise<readonly Record
 };
 
 const resolverFor = ({ servers }: DnsSettings): dns.Resolver => {
-  const resolver = new dns.Resolver({ timeout: resolveTimeoutMs, tries: triesPerQuestion });
+  const resolver = new dns.Resolver({ timeout: resolveTimeoutMs, tries: triesPerQuery });
   if (servers.length > 0) resolver.setServers([...servers]);
   return resolver;
 };
@@ -51,31 +51,31 @@ const hostsOf = async (
   return [...v4, ...v6].sort();
 };
 
-const noMemory = {
-  claim: (founding: string) => Promise.resolve(founding),
+const stateless = {
+  claim: (proposal: string) => Promise.resolve(proposal),
   close: () => Promise.resolve(),
 };
 
 /** Discovers one node per A or AAAA record. */
 export const dnsDiscovery = (settings: DnsSettings): Discovery => ({
-  places: async () => {
+  targets: async () => {
     const hosts = await hostsOf(resolverFor(settings), settings.name, settings.family);
-    return placesAt(hosts.map((host) => ({ host, port: settings.port })));
+    return targetsAt(hosts.map((host) => ({ host, port: settings.port })));
   },
-  ...noMemory,
+  ...stateless,
 });
 
 /** Discovers one node per SRV record. */
 export const dnsSrvDiscovery = (settings: DnsSettings): Discovery => ({
-  places: async () => {
+  targets: async () => {
     const resolver = resolverFor(settings);
     const records = await orNone(resolver.resolveSrv(settings.name));
     return Promise.all(
-      records.slice(0, placesMax).map(async ({ name, port }): Promise<Place> => {
+      records.slice(0, targetsMax).map(async ({ name, port }): Promise<Target> => {
         const hosts = await hostsOf(resolver, name, settings.family);
         return { text: `${name}:${port}`, addresses: hosts.map((host) => ({ host, port })) };
       }),
     );
   },
-  ...noMemory,
+  ...stateless,
 });

@@ -1,20 +1,20 @@
 // Discovery through the JSON gateway of etcd 3.4 or later. Each node registers its address under a
 // lease. An expired lease is replaced.
 import {
+  bootstrapKey,
   type Discovery,
-  foundingKey,
   fromBase64,
   listAt,
   nodeKey,
   nodesPrefix,
-  placeOf,
-  placesMax,
   type Registration,
   registrationTtlSeconds,
+  resolveTarget,
+  targetsMax,
   toBase64,
   valueAt,
 } from './discovery.ts';
-import { askStore, type StoreAccess } from './json-request.ts';
+import { requestStore, type StoreAccess } from './json-request.ts';
 
 export interface EtcdSettings extends Registration {
   readonly access: StoreAccess;
@@ -39,54 +39,56 @@ class EtcdDiscovery implements Discovery {
     this.#settings = settings;
   }
 
-  async places(): ReturnType<Discovery['places']> {
+  async targets(): ReturnType<Discovery['targets']> {
     await this.#register();
     const prefix = nodesPrefix(this.#settings);
-    const range = await this.#ask('/v3/kv/range', {
+    const range = await this.#request('/v3/kv/range', {
       key: toBase64(prefix),
       range_end: toBase64(rangeEndOf(prefix)),
-      limit: placesMax,
+      limit: targetsMax,
     });
-    return Promise.all(listAt(range, 'kvs').map((kv) => placeOf(fromBase64(valueAt(kv, 'value')))));
+    return Promise.all(
+      listAt(range, 'kvs').map((kv) => resolveTarget(fromBase64(valueAt(kv, 'value')))),
+    );
   }
 
-  async claim(founding: string): Promise<string> {
-    const key = toBase64(foundingKey(this.#settings));
+  async claim(proposal: string): Promise<string> {
+    const key = toBase64(bootstrapKey(this.#settings));
     // A missing key has create_revision 0, so this writes only if the key does not exist.
-    const done = await this.#ask('/v3/kv/txn', {
+    const done = await this.#request('/v3/kv/txn', {
       compare: [{ key, target: 'CREATE', result: 'EQUAL', create_revision: '0' }],
-      success: [{ request_put: { key, value: toBase64(founding) } }],
+      success: [{ request_put: { key, value: toBase64(proposal) } }],
       failure: [{ request_range: { key } }],
     });
-    if (valueAt(done, 'succeeded') === true) return founding;
+    if (valueAt(done, 'succeeded') === true) return proposal;
     return fromBase64(valueAt(done, 'responses', 0, 'response_range', 'kvs', 0, 'value'));
   }
 
   async close(): Promise<void> {
-    if (this.#lease !== '') await this.#ask('/v3/lease/revoke', { ID: this.#lease });
+    if (this.#lease !== '') await this.#request('/v3/lease/revoke', { ID: this.#lease });
   }
 
   async #register(): Promise<void> {
     if (this.#lease !== '') {
-      const alive = await this.#ask('/v3/lease/keepalive', { ID: this.#lease });
+      const alive = await this.#request('/v3/lease/keepalive', { ID: this.#lease });
       if (Number(valueAt(alive, 'result', 'TTL') ?? 0) > 0) return;
     }
-    const granted = await this.#ask('/v3/lease/grant', { TTL: registrationTtlSeconds });
+    const granted = await this.#request('/v3/lease/grant', { TTL: registrationTtlSeconds });
     const lease = valueAt(granted, 'ID');
     if (typeof lease !== 'string') throw new Error('etcd did not return a lease ID');
     const { address } = this.#settings;
     const key = toBase64(nodeKey(this.#settings));
-    await this.#ask('/v3/kv/put', { key, value: toBase64(address), lease });
+    await this.#request('/v3/kv/put', { key, value: toBase64(address), lease });
     this.#lease = lease;
   }
 
   /** Sends a request. If the auth token has expired, authenticates and retries once. */
-  async #ask(path: string, body: Record<string, unknown>): Promise<unknown> {
+  async #request(path: string, body: Record<string, unknown>): Promise<unknown> {
     if (this.#settings.user !== '' && this.#token === '') await this.#authenticate();
-    const answer = await this.#send(path, body);
-    if (answer.status === 200) return JSON.parse(answer.text);
-    const expired = answer.status === 401 || /invalid auth token/.test(answer.text);
-    if (!expired || this.#settings.user === '') throw refusedBy(path, answer);
+    const response = await this.#send(path, body);
+    if (response.status === 200) return JSON.parse(response.text);
+    const expired = response.status === 401 || /invalid auth token/.test(response.text);
+    if (!expired || this.#settings.user === '') throw refusedBy(path, response);
     await this.#authenticate();
     const again = await this.#send(path, body);
     if (again.status !== 200) throw refusedBy(path, again);
@@ -96,16 +98,16 @@ class EtcdDiscovery implements Discovery {
   async #authenticate(): Promise<void> {
     const { user, password } = this.#settings;
     this.#token = '';
-    const answer = await this.#send('/v3/auth/authenticate', { name: user, password });
-    const token = answer.status === 200 ? valueAt(JSON.parse(answer.text), 'token') : undefined;
+    const response = await this.#send('/v3/auth/authenticate', { name: user, password });
+    const token = response.status === 200 ? valueAt(JSON.parse(response.text), 'token') : undefined;
     if (typeof token !== 'string') throw new Error(`etcd authentication failed for user ${user}`);
     this.#token = token;
   }
 
-  #send(path: string, body: Record<string, unknown>): ReturnType<typeof askStore> {
+  #send(path: string, body: Record<string, unknown>): ReturnType<typeof requestStore> {
     const headers = this.#token === '' ? {} : { authorization: this.#token };
     const { access } = this.#settings;
-    return askStore(access, { method: 'POST', path, headers, body: JSON.stringify(body) });
+    return requestStore(access, { method: 'POST', path, headers, body: JSON.stringify(body) });
   }
 }
 

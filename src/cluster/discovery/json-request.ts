@@ -22,13 +22,13 @@ export interface StoreRequest {
 }
 
 /** A response with a status below 500. */
-export interface StoreAnswer {
+export interface StoreResponse {
   readonly status: number;
   readonly text: string;
 }
 
 const requestTimeoutMs = 3000;
-const answerBytesMax = 1024 * 1024;
+const responseBytesMax = 1024 * 1024;
 const rounds = 2;
 const pauseMs = 250;
 
@@ -36,15 +36,18 @@ const pauseMs = 250;
  * Returns the first response.
  * @throws Error with the last failure if no endpoint responded
  */
-export const askStore = async (access: StoreAccess, asked: StoreRequest): Promise<StoreAnswer> => {
+export const requestStore = async (
+  access: StoreAccess,
+  request: StoreRequest,
+): Promise<StoreResponse> => {
   let why = 'no endpoint is set';
   for (let round = 0; round < rounds; round++) {
     if (round > 0) await new Promise((resolve) => setTimeout(resolve, pauseMs));
     for (const endpoint of access.endpoints) {
       try {
-        const answer = await ask(endpoint, access, asked);
-        if (answer.status < 500) return answer;
-        why = `${endpoint} answers ${answer.status}`;
+        const response = await sendRequest(endpoint, access, request);
+        if (response.status < 500) return response;
+        why = `${endpoint} answers ${response.status}`;
       } catch (error) {
         why = `${endpoint}: ${error instanceof Error ? error.message : String(error)}`;
       }
@@ -53,11 +56,11 @@ export const askStore = async (access: StoreAccess, asked: StoreRequest): Promis
   throw new Error(why);
 };
 
-const ask = (
+const sendRequest = (
   endpoint: string,
   { ca, certificate, key }: StoreAccess,
   { method, path, headers, body }: StoreRequest,
-): Promise<StoreAnswer> =>
+): Promise<StoreResponse> =>
   new Promise((resolve, reject) => {
     const url = new URL(path, endpoint);
     const options = {
@@ -82,7 +85,7 @@ const ask = (
       response.on('data', (chunk: Buffer) => {
         chunks.push(chunk);
         bytes += chunk.length;
-        if (bytes > answerBytesMax) response.destroy(new Error('the response is too large'));
+        if (bytes > responseBytesMax) response.destroy(new Error('the response is too large'));
       });
       response.on('error', reject);
       response.on('end', () => {

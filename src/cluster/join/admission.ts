@@ -29,8 +29,8 @@ import { certificateIdentityOf, keyPinOf, purpose } from '#tls/certificate.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { hostPortFrom } from '#transport/peer-address.ts';
 import { grantSigned } from './grant-key.ts';
-import { type Application, type JoinListener, openJoinListener } from './join-listener.ts';
-import { type JoinAnswer, proofOf } from './join-messages.ts';
+import { type JoinAttempt, type JoinListener, openJoinListener } from './join-listener.ts';
+import { type JoinResponse, proofOf } from './join-messages.ts';
 import { requireReachable } from './reachability-check.ts';
 
 /** How often to check whether the join listener can be closed. */
@@ -106,13 +106,13 @@ export class Admission {
   /**
    * Admits a node from an offline request. The operator's command replaces the token, and the
    * signed certificate replaces the handshake's proof of the key.
-   * @throws CodedError `bad_request`, `certificate_invalid`, or as MembershipChanges.admitCarried
+   * @throws CodedError `bad_request`, `certificate_invalid`, or as MembershipChanges.admitOffline
    */
-  async admitCarried(carried: AdminOfflineJoin): Promise<AdminOfflineJoined> {
+  async admitOffline(request: AdminOfflineJoin): Promise<AdminOfflineJoined> {
     const { cluster, members, membership, log, authFile, material } = this.#context;
-    const { peerCertificate, readReplica } = carried;
+    const { peerCertificate, readReplica } = request;
     const keyPin = keyPinOf(certificateFrom(peerCertificate));
-    const joiningNode = joiningNodeOf(carried, keyPin);
+    const joiningNode = joiningNodeOf(request, keyPin);
     requireSigned(peerCertificate, {
       cluster,
       name: nodeNameFrom(joiningNode.name),
@@ -120,7 +120,7 @@ export class Admission {
       ca: material().ca,
     });
     const users = authFile();
-    await membership.admitCarried(joiningNode, readReplica);
+    await membership.admitOffline(joiningNode, readReplica);
     log.info({ audit: 'joined', name: joiningNode.name, from: 'a file', keyPin }, 'a node joined');
     const record = Buffer.from(encodeClusterRecord({ ...members.committed, users: '' }));
     return { authFile: users, clusterRecord: record.toString('base64') };
@@ -156,7 +156,7 @@ export class Admission {
       host: config.join.listen.host,
       port: config.join.listen.port,
       material,
-      admit: (application) => this.#admit(application),
+      admit: (attempt) => this.#admit(attempt),
       grantKeys: () =>
         members.latest.record.grants
           .filter(({ name }) => this.#signers.has(name))
@@ -198,11 +198,11 @@ export class Admission {
     this.#listener = undefined;
   }
 
-  async #admit(application: Application): Promise<JoinAnswer> {
+  async #admit(attempt: JoinAttempt): Promise<JoinResponse> {
     const { members, membership, wallMs, log, authFile } = this.#context;
-    const { request, keyPin, from } = application;
+    const { request, keyPin, from } = attempt;
     // Errors are logged, so none may quote the request before the token is proved.
-    const publicKey = this.#proved(application);
+    const publicKey = this.#proved(attempt);
     if (request.probe.length !== probeBytes) throw malformed();
     const joiningNode = joiningNodeOf(request, keyPin);
     // Fail early, before signing. The check is repeated when the change is proposed.
@@ -210,7 +210,7 @@ export class Admission {
     // Reading can fail, so do it before committing.
     const users = authFile();
     await requireReachable(joiningNode.name, joiningNode.peerAddress, request.probe);
-    const signed = await this.#sign(application, joiningNode);
+    const signed = await this.#sign(attempt, joiningNode);
     await membership.admit(publicKey, joiningNode, from);
     log.info({ audit: 'joined', name: joiningNode.name, from, keyPin }, 'a node joined');
     return {
@@ -221,7 +221,7 @@ export class Admission {
   }
 
   /** Returns the public key of the grant that signed the request for this connection. */
-  #proved({ request, keyPin, binding }: Application): string {
+  #proved({ request, keyPin, binding }: JoinAttempt): string {
     if (request.cluster !== this.#context.cluster) {
       throw new CodedError('permission_denied', 'the token is of another cluster', {
         hint: 'Use the token of this cluster.',
@@ -237,7 +237,7 @@ export class Admission {
   }
 
   async #sign(
-    { request, keyPin, from }: Application,
+    { request, keyPin, from }: JoinAttempt,
     { name, peerAddress, apiUrl }: MemberRecord,
   ): Promise<SignedCertificates> {
     const signer = this.#signers.get(name);
@@ -302,8 +302,7 @@ const certificateFrom = (pem: string): X509Certificate => {
   }
 };
 
-
-export interface WantedCertificate {
+interface WantedCertificate {
   readonly cluster: ClusterId;
   readonly name: NodeName;
   readonly keyPin: string;
@@ -317,7 +316,7 @@ const certificateBlock = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE--
  * Detects a wrong CA, name or key before the member is committed.
  * @throws CodedError `certificate_invalid` if members would reject the certificate
  */
-export const requireSigned = (pem: string, wanted: WantedCertificate): void => {
+const requireSigned = (pem: string, wanted: WantedCertificate): void => {
   const certificate = new X509Certificate(pem);
   const identity = certificateIdentityOf(certificate, [purpose.serverAuth, purpose.clientAuth]);
   const ours = (wanted.ca.match(certificateBlock) ?? [])

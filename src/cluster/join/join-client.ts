@@ -3,7 +3,7 @@
 // request.
 import { X509Certificate } from 'node:crypto';
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
-import { joinAnswerBytesMax, joinFirstWordTimeoutMs, joinTimeoutMs } from '#cluster/limits.ts';
+import { joinOfferTimeoutMs, joinResponseBytesMax, joinTimeoutMs } from '#cluster/limits.ts';
 import { CodedError, type ErrorCode, errorMeanings } from '#errors.ts';
 import { awakeTimeout } from '#io/awake-timeout.ts';
 import { keyPinOf } from '#tls/certificate.ts';
@@ -16,12 +16,12 @@ import { grantKeyFrom } from './grant-key.ts';
 import {
   bindingBytes,
   bindingLabel,
-  decodeAnswer,
   decodeOffer,
   decodeRefusal,
+  decodeResponse,
   encodeRequest,
-  type JoinAnswer,
   type JoinClaim,
+  type JoinResponse,
   joinFrame,
   proofOf,
 } from './join-messages.ts';
@@ -37,7 +37,7 @@ export interface JoiningNode {
 
 /** The response and the node that sent it. */
 export interface Joined {
-  readonly answer: JoinAnswer;
+  readonly answer: JoinResponse;
   /** The pinned authority, PEM. */
   readonly ca: string;
   readonly by: string;
@@ -59,7 +59,7 @@ export const joinCluster = async (joiningNode: JoiningNode): Promise<Joined> => 
         : await fetchAuthority(host, place.port, joiningNode.token, address);
     if (typeof ca === 'string') failures.push(`${address}: ${ca}`);
     else if (host !== undefined && place !== undefined) {
-      return ask(host, place.port, ca.pem, joiningNode);
+      return requestJoin(host, place.port, ca.pem, joiningNode);
     }
   }
   throw new CodedError('unreachable', `cannot reach a join listener at ${failures.join('; ')}`, {
@@ -81,9 +81,9 @@ const fetchAuthority = async (
   address: string,
 ): Promise<FetchedAuthority | string> => {
   const options = { ...joinFetchOptions(), host, port, servername: serverNameOf(token) };
-  const heard = await conversation(options, joinFirstWordTimeoutMs);
-  if (heard.kind === 'nothing') return heard.why;
-  const offer = heard.frame === joinFrame.offer ? decodeOffer(heard.payload) : undefined;
+  const received = await exchange(options, joinOfferTimeoutMs);
+  if (received.kind === 'nothing') return received.why;
+  const offer = received.frame === joinFrame.offer ? decodeOffer(received.payload) : undefined;
   const pinned = offer?.kind === 'ok' ? authorityWithPin(offer.value, token.caPin) : undefined;
   if (pinned !== undefined) return { pem: pinned };
   throw new CodedError(
@@ -107,7 +107,7 @@ const authorityWithPin = (pem: string, pin: string): string | undefined =>
     }
   });
 
-const ask = async (
+const requestJoin = async (
   host: string,
   port: number,
   ca: string,
@@ -120,7 +120,7 @@ const ask = async (
     port,
     servername: serverNameOf(token),
   };
-  const heard = await conversation(options, joinTimeoutMs, (socket) => {
+  const received = await exchange(options, joinTimeoutMs, (socket) => {
     const server = identifyJoinServer(socket, token.cluster);
     if (server.kind === 'refused') return server.reason;
     by = server.name;
@@ -130,16 +130,17 @@ const ask = async (
     socket.write(frameOf(joinFrame.request, encodeRequest({ ...claim, signature })));
     return undefined;
   });
-  if (heard.kind === 'nothing') throw unheard(heard.why);
-  if (heard.frame === joinFrame.refusal) throw refusalOf(heard.payload);
-  const answer = heard.frame === joinFrame.answer ? decodeAnswer(heard.payload) : undefined;
-  if (answer?.kind !== 'ok') throw unheard('malformed response');
+  if (received.kind === 'nothing') throw connectionError(received.why);
+  if (received.frame === joinFrame.refusal) throw refusalOf(received.payload);
+  const answer =
+    received.frame === joinFrame.response ? decodeResponse(received.payload) : undefined;
+  if (answer?.kind !== 'ok') throw connectionError('malformed response');
   return { answer: answer.value, ca, by };
 };
 
 const pinOfOwn = (certificate: string): string => keyPinOf(new X509Certificate(certificate));
 
-const unheard = (why: string): CodedError => {
+const connectionError = (why: string): CodedError => {
   const clock = /NOT_YET_VALID|HAS_EXPIRED/.test(why);
   return clock
     ? new CodedError(
@@ -156,23 +157,23 @@ const isErrorCode = (code: string): code is ErrorCode => Object.hasOwn(errorMean
 
 const refusalOf = (payload: Buffer): CodedError => {
   const refusal = decodeRefusal(payload);
-  if (refusal.kind === 'broken') return unheard(refusal.why);
+  if (refusal.kind === 'broken') return connectionError(refusal.why);
   const { code, message, hint } = refusal.value;
   return new CodedError(isErrorCode(code) ? code : 'internal', message, {
     ...(hint === '' ? {} : { hint }),
   });
 };
 
-type Heard =
+type Received =
   | { readonly kind: 'frame'; readonly frame: number; readonly payload: Buffer }
   | { readonly kind: 'nothing'; readonly why: string };
 
 /** Connects and reads one frame. `begin` may write a request, or return a reason to abort. */
-const conversation = (
+const exchange = (
   options: ConnectionOptions,
   timeoutMs: number,
   begin: (socket: TLSSocket) => string | undefined = () => undefined,
-): Promise<Heard> =>
+): Promise<Received> =>
   new Promise((resolve) => {
     const socket = connect(options);
     let why = 'the connection closed without a response';
@@ -195,7 +196,7 @@ const conversation = (
       socket.destroy();
     });
     new FrameLink(socket, {
-      frameBytesMax: joinAnswerBytesMax,
+      frameBytesMax: joinResponseBytesMax,
       monotonicMs: () => performance.now(),
       onChunkEnd: () => undefined,
       onBroken: (what) => {

@@ -13,16 +13,16 @@ import {
   bindingBytes,
   bindingLabel,
   decodeRequest,
-  encodeAnswer,
   encodeOffer,
   encodeRefusal,
-  type JoinAnswer,
+  encodeResponse,
   type JoinRequest,
+  type JoinResponse,
   joinFrame,
 } from './join-messages.ts';
 
 /** A join request and the properties of its connection. */
-export interface Application {
+export interface JoinAttempt {
   readonly request: JoinRequest;
   /** The pin of the client's key in the handshake. */
   readonly keyPin: string;
@@ -39,7 +39,7 @@ export interface JoinListenerOptions {
   /** Public keys of the open join tokens. Their holders get priority during a flood. */
   readonly grantKeys?: () => readonly string[];
   /** Admits the node. A CodedError that it throws is sent to the client. */
-  readonly admit: (application: Application) => Promise<JoinAnswer>;
+  readonly admit: (attempt: JoinAttempt) => Promise<JoinResponse>;
   readonly onRefused: (from: string, reason: string) => void;
 }
 
@@ -87,7 +87,7 @@ const serve = (socket: TLSSocket, options: JoinListenerOptions): void => {
   if (applicant.kind === 'refused') {
     options.onRefused(from, applicant.reason);
     socket.destroy();
-  } else if (applicant.kind === 'stranger') {
+  } else if (applicant.kind === 'anonymous') {
     socket.end(frameOf(joinFrame.offer, encodeOffer(options.material().ca)));
   } else {
     serveApplicant(socket, applicant.keyPin, from, options);
@@ -128,15 +128,15 @@ const serveApplicant = (
 
 const answer = (
   socket: TLSSocket,
-  application: Application,
+  attempt: JoinAttempt,
   { admit, onRefused }: JoinListenerOptions,
 ): void => {
-  admit(application).then(
-    (member) => socket.end(frameOf(joinFrame.answer, encodeAnswer(member))),
+  admit(attempt).then(
+    (member) => socket.end(frameOf(joinFrame.response, encodeResponse(member))),
     (error: unknown) => {
       const coded = error instanceof CodedError ? error : undefined;
       const message = coded?.message ?? 'internal error; see the log of the admitting node';
-      onRefused(application.from, error instanceof Error ? error.message : message);
+      onRefused(attempt.from, error instanceof Error ? error.message : message);
       const refusal = { code: coded?.code ?? 'internal', message, hint: coded?.details.hint ?? '' };
       socket.end(frameOf(joinFrame.refusal, encodeRefusal(refusal)));
     },

@@ -2,17 +2,17 @@
 import { hash } from 'node:crypto';
 import { joinRequestBytesMax } from '#cluster/limits.ts';
 import {
-  JoinAnswerSchema,
   JoinOfferSchema,
   JoinRefusalSchema,
   JoinRequestSchema,
+  JoinResponseSchema,
 } from '#protocol/generated/join_pb.js';
 import { decodeProto, encodeProto } from '#protocol/protobuf.ts';
 import { checkFormat, formatVersion } from '#protocol/wire.ts';
 import { type Decoded, decoded, printableText } from '#transport/wire-fields.ts';
 
 /** Frame kinds, in protocol order. */
-export const joinFrame = { offer: 1, request: 2, answer: 3, refusal: 4 } as const;
+export const joinFrame = { offer: 1, request: 2, response: 3, refusal: 4 } as const;
 
 /** The signed part of a join request. */
 export interface JoinClaim {
@@ -35,7 +35,7 @@ export interface JoinRequest extends JoinClaim {
 }
 
 /** The certificates (PEM) and initial state for a new member. */
-export interface JoinAnswer {
+export interface JoinResponse {
   readonly peerCertificate: string;
   readonly peerCa: string;
   readonly httpsCertificate: string;
@@ -82,13 +82,13 @@ export const decodeRequest = (payload: Uint8Array): Decoded<JoinRequest> =>
     return request;
   });
 
-export const encodeAnswer = (answer: JoinAnswer): Buffer =>
-  encodeProto(JoinAnswerSchema, { format: formatVersion, ...answer });
+export const encodeResponse = (answer: JoinResponse): Buffer =>
+  encodeProto(JoinResponseSchema, { format: formatVersion, ...answer });
 
-export const decodeAnswer = (payload: Uint8Array): Decoded<JoinAnswer> =>
+export const decodeResponse = (payload: Uint8Array): Decoded<JoinResponse> =>
   decoded(() => {
-    const { $typeName, format, ...answer } = decodeProto(JoinAnswerSchema, payload);
-    checkFormat('join answer', format);
+    const { $typeName, format, ...answer } = decodeProto(JoinResponseSchema, payload);
+    checkFormat('join response', format);
     return answer;
   });
 

@@ -5,7 +5,7 @@ import { CodedError } from '#errors.ts';
 const formatVersion = 1;
 
 /** The request. It contains no secrets. */
-export interface CarriedRequest {
+export interface OfflineRequest {
   readonly name: string;
   readonly cluster: string;
   readonly storeId: string;
@@ -19,7 +19,7 @@ export interface CarriedRequest {
 }
 
 /** The response. It is secret because it contains the auth file. */
-export interface CarriedAdmission {
+export interface OfflineAdmission {
   readonly name: string;
   readonly cluster: string;
   /** The certificates are PEM. */
@@ -33,14 +33,25 @@ export interface CarriedAdmission {
 }
 
 const requestKeys = [
-  'name', 'cluster', 'storeId', 'peerAddress', 'apiUrl',
-  'peerRequest', 'httpsRequest',
-] as const satisfies readonly (keyof CarriedRequest)[];
+  'name',
+  'cluster',
+  'storeId',
+  'peerAddress',
+  'apiUrl',
+  'peerRequest',
+  'httpsRequest',
+] as const satisfies readonly (keyof OfflineRequest)[];
 
 const admissionKeys = [
-  'name', 'cluster', 'peerCertificate', 'peerCa', 'httpsCertificate',
-  'clientCa', 'authFile', 'clusterRecord',
-] as const satisfies readonly (keyof CarriedAdmission)[];
+  'name',
+  'cluster',
+  'peerCertificate',
+  'peerCa',
+  'httpsCertificate',
+  'clientCa',
+  'authFile',
+  'clusterRecord',
+] as const satisfies readonly (keyof OfflineAdmission)[];
 
 const textOf = (kind: string, fields: object): string =>
   `${JSON.stringify({ stockade: kind, version: formatVersion, ...fields }, null, 2)}\n`;
@@ -74,16 +85,16 @@ const fieldsFrom = <Key extends string>(
   return Object.fromEntries(wanted) as Readonly<Record<Key, string>>;
 };
 
-export const carriedRequestText = (request: CarriedRequest): string =>
+export const offlineRequestText = (request: OfflineRequest): string =>
   textOf('join request', request);
 
 /** @throws CodedError `config_invalid` */
-export const carriedRequestFrom = (path: string, text: string): CarriedRequest =>
+export const offlineRequestFrom = (path: string, text: string): OfflineRequest =>
   fieldsFrom('join request', requestKeys, path, text);
 
-export const carriedAdmissionText = (admission: CarriedAdmission): string =>
+export const offlineAdmissionText = (admission: OfflineAdmission): string =>
   textOf('admission', admission);
 
 /** @throws CodedError `config_invalid` */
-export const carriedAdmissionFrom = (path: string, text: string): CarriedAdmission =>
+export const offlineAdmissionFrom = (path: string, text: string): OfflineAdmission =>
   fieldsFrom('admission', admissionKeys, path, text);

@@ -4,13 +4,13 @@
 
 import { hash } from 'node:crypto';
 import { createServer, connect as dial, type Socket } from 'node:net';
-import { probeBytes, reachBackTimeoutMs } from '#cluster/limits.ts';
+import { probeBytes, reachabilityTimeoutMs } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
 import { awakeTimeout } from '#io/awake-timeout.ts';
 import { addressesOf, hostPortFrom } from '#transport/peer-address.ts';
 
 /** When a join is repeated, every member may already be dialing with two connections. */
-const visitorsMax = 128;
+const connectionsMax = 128;
 
 /**
  * What a joining node serves for its probe. It is a hash because the node chooses the probe, and
@@ -34,7 +34,7 @@ export interface ProbePlace {
 }
 
 /** Serves the response to a probe. @throws CodedError `address_in_use`, `config_invalid` */
-export const showProbe = (
+export const serveProbe = (
   { host, port, what, option }: ProbePlace,
   bytes: Uint8Array,
 ): Promise<Probe> =>
@@ -44,12 +44,12 @@ export const showProbe = (
       open.add(socket);
       socket.once('close', () => open.delete(socket));
       socket.on('error', () => undefined);
-      socket.setTimeout(reachBackTimeoutMs, () => socket.destroy());
+      socket.setTimeout(reachabilityTimeoutMs, () => socket.destroy());
       socket.end(probeResponse(bytes));
       // Discard TLS handshakes from members that are already dialing, so that their close is seen.
       socket.resume();
     });
-    server.maxConnections = visitorsMax;
+    server.maxConnections = connectionsMax;
     server.once('error', (cause: NodeJS.ErrnoException) => {
       const taken = cause.code === 'EADDRINUSE';
       reject(
@@ -76,8 +76,8 @@ const shownAt = (host: string, port: number): Promise<Buffer | string> =>
   new Promise((resolve) => {
     const socket = dial({ host, port });
     let shown = Buffer.alloc(0);
-    const inTime = awakeTimeout(reachBackTimeoutMs, () => {
-      resolve(`no response within ${reachBackTimeoutMs / 1000} seconds`);
+    const inTime = awakeTimeout(reachabilityTimeoutMs, () => {
+      resolve(`no response within ${reachabilityTimeoutMs / 1000} seconds`);
       socket.destroy();
     });
     socket.on('data', (chunk) => {
@@ -104,9 +104,7 @@ export const requireReachable = async (
   const hosts = place === undefined ? [] : await addressesOf(place.host);
   const [host] = hosts;
   const shown =
-    place === undefined || host === undefined
-      ? 'host not found'
-      : await shownAt(host, place.port);
+    place === undefined || host === undefined ? 'host not found' : await shownAt(host, place.port);
   if (typeof shown !== 'string' && shown.equals(probeResponse(probe))) return;
   const why = typeof shown === 'string' ? shown : 'another service is listening there';
   throw new CodedError('unreachable', `${name} is not reachable at ${address}: ${why}`, {

@@ -77,12 +77,13 @@ export const tokenFrom = (text: string): JoinToken => {
     throw notAToken(`this is not a join token: one begins with ${prefix}`, copyAgain);
   }
   const bytes = base32From(encoded);
-  const sound =
+  const isValid =
     bytes !== undefined &&
     isNodeName(name) &&
     bytes.length > fixedBytes + sumBytes &&
     bytes.subarray(-sumBytes).equals(sumOf(name, bytes.subarray(0, -sumBytes)));
-  if (!sound) throw notAToken('the token is mistyped or truncated: its checksum is wrong', copyAgain);
+  if (!isValid)
+    throw notAToken('the token is mistyped or truncated: its checksum is wrong', copyAgain);
   if (bytes[0] !== version) {
     throw notAToken(
       'the token is of a later version of this program',

@@ -11,13 +11,13 @@ import type { Logger } from '#telemetry/logger.ts';
 import type { Transport } from '#transport/transport.ts';
 
 /** The target that means any voter. An empty target means the caller. */
-const anybody = '?';
+const anyVoter = '?';
 
 /** How long the leader may take to acknowledge a transfer request. */
 const handOverMs = 1000;
 /** How long the transfer may then take. */
 const transferMs = 5000;
-const lookEveryMs = 25;
+const pollIntervalMs = 25;
 
 export interface LeadershipContext {
   readonly self: NodeName;
@@ -48,7 +48,7 @@ export class Leadership {
    */
   async take(untilMs: number): Promise<void> {
     const { raft, self, monotonicMs } = this.#context;
-    let askAtMs = 0;
+    let retryAtMs = 0;
     while (raft.softState.role !== 'leader') {
       if (!raft.membership.voters.includes(nodeId(self))) {
         throw new CodedError('not_leader', `${self} is no voter and cannot change the cluster`, {
@@ -61,9 +61,9 @@ export class Leadership {
           hint: 'Check that a majority of the voters are running and connected, then try again.',
         });
       }
-      if (monotonicMs() >= askAtMs) {
-        askAtMs = monotonicMs() + handOverMs;
-        void this.#ask('', handOverMs);
+      if (monotonicMs() >= retryAtMs) {
+        retryAtMs = monotonicMs() + handOverMs;
+        void this.#request('', handOverMs);
       }
       await pause();
     }
@@ -84,22 +84,26 @@ export class Leadership {
     if (to === self) await this.take(monotonicMs() + transferMs);
     else if (raft.softState.role === 'leader') done(await stepDown(to, transferMs));
     else if (to !== before || to === '') {
-      const refusal = await this.#ask(to === '' ? anybody : to, transferMs);
+      const refusal = await this.#request(to === '' ? anyVoter : to, transferMs);
       if (refusal !== '') throw new CodedError('unreachable', refusal);
     }
     const leads = (leader: NodeId): boolean => (to === '' ? leader !== before : leader === to);
     const leader = await this.#leaderIn(transferMs, leads);
     if (leader !== undefined) return leader;
-    throw new CodedError('timeout', `the leadership transfer${to === '' ? '' : ` to ${to}`} has not completed`, {
-      hint: 'Check the current leader with: stockade nodes',
-    });
+    throw new CodedError(
+      'timeout',
+      `the leadership transfer${to === '' ? '' : ` to ${to}`} has not completed`,
+      {
+        hint: 'Check the current leader with: stockade nodes',
+      },
+    );
   }
 
   /**
    * Steps down if this node is the leader. Returns the leader.
    * @throws CodedError if no other node becomes leader
    */
-  async lay(): Promise<NodeName> {
+  async resign(): Promise<NodeName> {
     const { raft, self, stepDown } = this.#context;
     if (raft.softState.role === 'leader') done(await stepDown('', transferMs));
     // A former leader learns of its successor only after the election.
@@ -128,15 +132,15 @@ export class Leadership {
     reply: (payload: Uint8Array) => void,
   ): boolean {
     if (method !== peerCalls.handOver) return false;
-    const wish = payload.toString('utf8');
-    if (wish === '') {
+    const target = payload.toString('utf8');
+    if (target === '') {
       void this.#giveTo(from);
       reply(Buffer.alloc(0));
       return true;
     }
     const { stepDown, log } = this.#context;
-    log.info({ to: wish, askedBy: from }, 'leadership transfer requested');
-    void stepDown(wish === anybody ? '' : wish, 0).then((given) => {
+    log.info({ to: target, requestedBy: from }, 'leadership transfer requested');
+    void stepDown(target === anyVoter ? '' : target, 0).then((given) => {
       reply(Buffer.from(given.kind === 'done' ? '' : given.message));
     });
     return true;
@@ -149,19 +153,19 @@ export class Leadership {
   }
 
   /** Requests a transfer from the leader. Returns the error message, or '' on success. */
-  #ask(wish: string, waitMs: number): Promise<string> {
+  #request(target: string, waitMs: number): Promise<string> {
     const { raft, transport } = this.#context;
     const { leader } = raft.softState;
     if (leader === undefined || !isNodeName(leader)) return Promise.resolve('there is no leader');
     return new Promise((resolve) => {
-      transport.call(leader, peerCalls.handOver, Buffer.from(wish), waitMs, (reply) => {
+      transport.call(leader, peerCalls.handOver, Buffer.from(target), waitMs, (reply) => {
         resolve(reply.kind === 'reply' ? reply.payload.toString('utf8') : reply.reason);
       });
     });
   }
 }
 
-const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, lookEveryMs));
+const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
 
 /** Throws a refusal as a CodedError. */
 const done = (reply: { kind: 'done' } | BackendRefusal): void => {

@@ -13,19 +13,19 @@ import type { Entry } from '#raft/entry.ts';
 import type { LogIndex } from '#raft/log-index.ts';
 import type { Membership } from '#raft/membership.ts';
 import { ClusterRecords, type PlacedRecord } from '#replication/cluster-records.ts';
-import { type CertificateMarks, denialOf } from '#tls/deny-list.ts';
+import { type CertificateId, denialOf } from '#tls/deny-list.ts';
 import type { Admission, PeerIdentity, PeerKey } from '#transport/transport.ts';
 
 /** The start of the refusal sent to a removed node. removal-notice.ts matches it. */
-export const removedSentence = (name: NodeName): string =>
+export const removedMessage = (name: NodeName): string =>
   `removed_from_cluster: ${name} was removed from this cluster`;
 
 /** The start of the refusal sent to a node that a recovery excluded. */
-export const recoveredSentence = (name: NodeName): string =>
+export const recoveredMessage = (name: NodeName): string =>
   `recovered_without: this cluster was recovered without ${name}`;
 
 /** The prefix of the refusal sent to a denied node. */
-const deniedWord = 'denied';
+const deniedPrefix = 'denied';
 
 export class Members {
   readonly #self: NodeName;
@@ -36,7 +36,7 @@ export class Members {
   /** Voters according to other voters, whose records may be newer. */
   readonly #introduced = new Map<string, MemberRecord>();
   /** Addresses advertised by peers. */
-  readonly #told = new Map<NodeName, string>();
+  readonly #advertised = new Map<NodeName, string>();
 
   readonly #term: () => number;
 
@@ -87,12 +87,12 @@ export class Members {
   }
 
   /** The refusal for a node on the deny-list, or undefined if it is not denied. */
-  denial(node: CertificateMarks & { readonly name: string }): string | undefined {
+  denial(node: CertificateId & { readonly name: string }): string | undefined {
     const denial = denialOf(this.committed.denied, node, node.name);
     if (denial === undefined) return undefined;
     const what = denial.name === '' ? `certificate ${denial.serial}` : `node ${denial.name}`;
     const why = denial.reason === '' ? '' : ` (${denial.reason})`;
-    return `${deniedWord}: ${what} is shut out of this cluster${why}; an operator lifts it with: stockade deny --lift`;
+    return `${deniedPrefix}: ${what} is shut out of this cluster${why}; an operator lifts it with: stockade deny --lift`;
   }
 
   /** The record in the log's newest configuration entry. */
@@ -153,15 +153,16 @@ export class Members {
   }
 
   /** Records a peer's advertised address. Returns true if it changed. */
-  told(name: NodeName, address: string): boolean {
-    if (name === this.#self || address === '' || this.#told.get(name) === address) return false;
-    this.#told.set(name, address);
+  setAddress(name: NodeName, address: string): boolean {
+    if (name === this.#self || address === '' || this.#advertised.get(name) === address)
+      return false;
+    this.#advertised.set(name, address);
     return true;
   }
 
   /** The address that a peer last advertised, if any. */
-  toldBy(name: NodeName): string | undefined {
-    return this.#told.get(name);
+  advertisedAddress(name: NodeName): string | undefined {
+    return this.#advertised.get(name);
   }
 
   /** The addresses to dial, excluding denied nodes. Advertised addresses override the record. */
@@ -170,7 +171,7 @@ export class Members {
     for (const { name, peerAddress } of this.#byName.values()) {
       if (name !== this.#self) addresses.set(nodeNameFrom(name), peerAddress);
     }
-    for (const [name, address] of this.#told) addresses.set(name, address);
+    for (const [name, address] of this.#advertised) addresses.set(name, address);
     for (const { name } of this.committed.denied) if (isNodeName(name)) addresses.delete(name);
     return addresses;
   }
@@ -184,11 +185,11 @@ export class Members {
     const denial = this.denial(peer);
     if (denial !== undefined) return { kind: 'refused', reason: denial };
     const reason = this.#fault(peer);
-    return reason === undefined ? { kind: 'heard' } : { kind: 'refused', reason };
+    return reason === undefined ? { kind: 'admitted' } : { kind: 'refused', reason };
   }
 
   /** Why a node is not a member, or '' if its name, key and store ID match the record. */
-  strangeness(node: Pick<PeerIdentity, 'name' | 'keyPin' | 'storeId'>): string {
+  nonMemberReason(node: Pick<PeerIdentity, 'name' | 'keyPin' | 'storeId'>): string {
     const unknown = this.#byName.has(node.name) ? '' : `${node.name} is not in the cluster record`;
     return this.#fault(node) ?? unknown;
   }
@@ -202,10 +203,10 @@ export class Members {
       (tombstone) => tombstone.storeId === storeId || tombstone.keyPin === keyPin,
     );
     if (removed && epochOf(this.#term()) > 0) {
-      return `${recoveredSentence(name)}; to bring the machine back, join again with an empty directory`;
+      return `${recoveredMessage(name)}; to bring the machine back, join again with an empty directory`;
     }
     if (removed) {
-      return `${removedSentence(name)}; to bring the machine back, join again with an empty directory`;
+      return `${removedMessage(name)}; to bring the machine back, join again with an empty directory`;
     }
     const record = this.#knownAs(name);
     if (record === undefined) return undefined;
@@ -238,11 +239,11 @@ export class Members {
   #forgetRemoved(): void {
     const { members, tombstones } = this.committed;
     for (const { name } of tombstones) {
-      if (!members.some((member) => member.name === name)) this.#told.delete(nodeNameFrom(name));
+      if (!members.some((member) => member.name === name))
+        this.#advertised.delete(nodeNameFrom(name));
     }
   }
 }
-
 
 /** The names of all voters; in a joint configuration those of both halves. */
 export const votingNames = ({ voters, votersOutgoing }: Membership): ReadonlySet<string> =>

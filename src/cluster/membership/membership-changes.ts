@@ -8,29 +8,34 @@ import type { GrantRecord, MemberRecord } from '#protocol/member.ts';
 import type { Entry } from '#raft/entry.ts';
 import type { LogIndex } from '#raft/log-index.ts';
 import { nodeId } from '#raft/node-id.ts';
-import type { CertificateMarks } from '#tls/deny-list.ts';
+import type { CertificateId } from '#tls/deny-list.ts';
 import type { Transport } from '#transport/transport.ts';
 import { Leadership, type LeadershipContext } from './leadership.ts';
 import { type Members, votingNames } from './members.ts';
 import {
   asVoter,
   type Deniable,
-  requireHeardOf,
+  requireKnownName,
   withDenied,
   withGrants,
   withMember,
   withoutDenied,
   withoutMember,
 } from './membership-records.ts';
-import { changeMsMax, type MakeChange, type Means, RecordChanges } from './record-changes.ts';
 import {
-  judgedDenials,
+  changeMsMax,
+  type LeadershipMode,
+  type MakeChange,
+  RecordChanges,
+} from './record-changes.ts';
+import {
+  type LeaderView,
   ownNode,
   promotionProblem,
   refuseOwnDenial,
   removalProblem,
-  type Sight,
   type VotersSeen,
+  validateDenials,
 } from './safety-checks.ts';
 
 /** A learner within this many entries of the commit index has caught up. */
@@ -39,9 +44,9 @@ const closeEntries = 256;
 export interface MembershipContext extends LeadershipContext {
   /** Processes the pending output of the Raft core. */
   readonly drain: () => void;
-  readonly transport: Pick<Transport, 'isUp' | 'shownBy' | 'call' | 'silentMs'>;
+  readonly transport: Pick<Transport, 'isUp' | 'certificatesOf' | 'call' | 'silentMs'>;
   /** Identifies this node's current certificate. */
-  readonly ownCertificate: () => CertificateMarks;
+  readonly ownCertificate: () => CertificateId;
   readonly members: Members;
   readonly wallMs: () => number;
 }
@@ -73,8 +78,8 @@ export class MembershipChanges {
   }
 
   /** See {@link RecordChanges.change}. */
-  change(make: MakeChange, means?: Means): Promise<void> {
-    return this.#changes.change(make, means);
+  change(make: MakeChange, mode?: LeadershipMode): Promise<void> {
+    return this.#changes.change(make, mode);
   }
 
   /** Whether a change is in progress or queued. */
@@ -102,7 +107,7 @@ export class MembershipChanges {
   }
 
   /** Why a learner cannot be promoted yet, or undefined. Meaningful only on the leader. */
-  unripe(learner: string): string | undefined {
+  promotionBlocker(learner: string): string | undefined {
     const { raft } = this.#context;
     if (!this.isUp(learner)) return `${learner} does not answer`;
     const behind = raft.commitIndex - (raft.matchOf(nodeId(learner)) ?? 0);
@@ -133,13 +138,13 @@ export class MembershipChanges {
     payload: Buffer,
     reply: (payload: Uint8Array) => void,
   ): boolean {
-    if (method === peerCalls.leave) this.#letGo(from, reply);
+    if (method === peerCalls.leave) this.#handleLeave(from, reply);
     else return this.leadership.answer(from, method, payload, reply);
     return true;
   }
 
   /** Removes a member at its own request. */
-  #letGo(name: NodeName, reply: (payload: Uint8Array) => void): void {
+  #handleLeave(name: NodeName, reply: (payload: Uint8Array) => void): void {
     const { log } = this.#context;
     this.remove(name, 'hold').then(
       () => {
@@ -169,7 +174,7 @@ export class MembershipChanges {
         nowMs: this.#context.wallMs(),
         from,
       });
-      this.#requireHeardOfRemoval(joiningNode.name);
+      this.#requireRemovalReplicated(joiningNode.name);
       const present = record.members.some(({ name }) => name === joiningNode.name);
       const node = nodeId(joiningNode.name);
       return { changes: present ? [] : [{ kind: 'add-learner', node }], record: next };
@@ -180,7 +185,7 @@ export class MembershipChanges {
    * Adds a member without a token, by creating and consuming a grant in one entry. Idempotent.
    * @throws CodedError as `withGrants`, `withMember` and `admit`
    */
-  async admitCarried(joiningNode: MemberRecord, readReplica: boolean): Promise<void> {
+  async admitOffline(joiningNode: MemberRecord, readReplica: boolean): Promise<void> {
     const { name, keyPin, storeId } = joiningNode;
     await this.change((record) => {
       const same = record.members.some(
@@ -192,7 +197,7 @@ export class MembershipChanges {
       const grant = { name, publicKey: keyPin, expiresMs: nowMs, readReplica };
       const granted = withGrants(record, [{ ...grant, usedMs: 0, usedFrom: '' }], nowMs);
       const next = withMember(granted, keyPin, joiningNode, { nowMs, from: 'a file' });
-      this.#requireHeardOfRemoval(name);
+      this.#requireRemovalReplicated(name);
       return { changes: [{ kind: 'add-learner', node: nodeId(name) }], record: next };
     });
   }
@@ -202,11 +207,11 @@ export class MembershipChanges {
    * @throws CodedError `not_found`, `not_ready` if quorum would be lost, `bad_request` for this
    *   node
    */
-  async remove(name: string, means: Means = 'take'): Promise<void> {
+  async remove(name: string, mode: LeadershipMode = 'take'): Promise<void> {
     if (name === this.#context.self) {
       throw ownNode(name, 'removes');
     }
-    this.#requireHeardOf(name);
+    this.#requireKnownName(name);
     await this.change((record) => {
       const next = withoutMember(record, name);
       const problem = removalProblem(this.votersSeen, name);
@@ -216,16 +221,16 @@ export class MembershipChanges {
         });
       }
       return { changes: [{ kind: 'remove', node: nodeId(name) }], record: next };
-    }, means);
+    }, mode);
   }
 
   /**
    * Rejects a mistyped name before causing a leadership transfer. Skipped without a leader, when
    * the record may be stale.
    */
-  #requireHeardOf(name: string): void {
+  #requireKnownName(name: string): void {
     const { raft, members } = this.#context;
-    if (raft.softState.leader !== undefined) requireHeardOf(members.latest.record, name);
+    if (raft.softState.leader !== undefined) requireKnownName(members.latest.record, name);
   }
 
   /**
@@ -234,7 +239,7 @@ export class MembershipChanges {
    *   or lagging, or if its failure would lose the quorum
    */
   async promote(name: string): Promise<void> {
-    this.#requireHeardOf(name);
+    this.#requireKnownName(name);
     // The role is committed before the vote. Every later quorum then includes a voter that can
     // confirm the role to nodes that missed both entries (peer-gate.ts).
     await this.change((record) => {
@@ -248,8 +253,8 @@ export class MembershipChanges {
           hint: 'Start the unreachable voters, or remove them first: stockade remove NAME',
         });
       }
-      const unripe = this.unripe(name);
-      if (unripe !== undefined) return unripe;
+      const promotionBlocker = this.promotionBlocker(name);
+      if (promotionBlocker !== undefined) return promotionBlocker;
       return { changes: [], record: next };
     });
     await this.change((record) => ({
@@ -280,21 +285,21 @@ export class MembershipChanges {
   async deny(wanted: readonly Deniable[], reason: string): Promise<void> {
     const { members, wallMs } = this.#context;
     // Check this first, to avoid a needless leadership transfer.
-    refuseOwnDenial(members.latest.record, wanted, this.#sight);
+    refuseOwnDenial(members.latest.record, wanted, this.#view);
     await this.change((record) => {
-      const denials = judgedDenials(record, wanted, this.#sight);
+      const denials = validateDenials(record, wanted, this.#view);
       return { changes: [], record: withDenied(record, denials, { reason, nowMs: wallMs() }) };
     });
   }
 
-  get #sight(): Sight {
+  get #view(): LeaderView {
     const { self, transport, ownCertificate } = this.#context;
     return {
       self,
       voters: this.votersSeen,
-      shownBy: (name) => {
+      certificatesOf: (name) => {
         if (name === self) return [ownCertificate()];
-        return isNodeName(name) ? transport.shownBy(name) : [];
+        return isNodeName(name) ? transport.certificatesOf(name) : [];
       },
     };
   }
@@ -310,7 +315,7 @@ export class MembershipChanges {
    */
   async leave(): Promise<void> {
     const { self, transport } = this.#context;
-    const leader = await this.leadership.lay();
+    const leader = await this.leadership.resign();
     const refusal = await new Promise<string>((resolve) => {
       transport.call(leader, peerCalls.leave, Buffer.alloc(0), changeMsMax, (reply) => {
         resolve(reply.kind === 'reply' ? reply.payload.toString('utf8') : reply.reason);
@@ -325,7 +330,7 @@ export class MembershipChanges {
    * A name can be reused only when every member has its removal in the log. A member without it
    * would reject the new node, and would do so indefinitely as leader.
    */
-  #requireHeardOfRemoval(name: string): void {
+  #requireRemovalReplicated(name: string): void {
     const { members, raft, self } = this.#context;
     const { record, index } = members.latest;
     if (!record.tombstones.some((tombstone) => tombstone.name === name)) return;

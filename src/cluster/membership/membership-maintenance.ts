@@ -4,13 +4,16 @@
 
 import { X509Certificate } from 'node:crypto';
 import { describeNode } from '#cluster/peers/peer-calls.ts';
+import type { NodeConfig } from '#config/config.ts';
 import { addressText } from '#config/config.ts';
+import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
+import type { NodeEffects } from '#io/effects.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Consensus } from '#replication/consensus.ts';
-import type { NodeLoopOptions } from '#server/node-loop-options.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { marksOf } from '#tls/deny-list.ts';
+import type { PeerMaterial } from '#tls/tls-options.ts';
 import { hostPortFrom } from '#transport/peer-address.ts';
 import type { Transport } from '#transport/transport.ts';
 import type { Members } from './members.ts';
@@ -18,9 +21,9 @@ import { MembershipChanges, type MembershipContext } from './membership-changes.
 import { asVoter, withAddresses } from './membership-records.ts';
 import { promotionProblem, reapProblem } from './safety-checks.ts';
 
-const lookEveryMs = 200;
+const pollIntervalMs = 200;
 /** The delay before retrying after a failed change. */
-const restMs = 5000;
+const retryDelayMs = 5000;
 
 /** How long a member may be unreachable before it is removed. Undefined disables removal. */
 export interface ReapSettings {
@@ -29,12 +32,12 @@ export interface ReapSettings {
 }
 
 /** A node's advertised host:port and https://host:port. */
-export interface ToldAddresses {
+export interface AdvertisedAddresses {
   readonly peerAddress: string;
   readonly apiUrl: string;
 }
 
-export interface UpkeepContext {
+export interface MembershipMaintenanceContext {
   readonly self: string;
   readonly raft: Raft;
   readonly members: Members;
@@ -42,67 +45,71 @@ export interface UpkeepContext {
   readonly transport: Pick<Transport, 'silentMs'>;
   readonly reap: ReapSettings;
   /** Fetches a member's advertised addresses. Undefined if it does not respond. */
-  readonly addressesOf: (name: string) => Promise<ToldAddresses | undefined>;
+  readonly addressesOf: (name: string) => Promise<AdvertisedAddresses | undefined>;
   readonly log: Pick<Logger, 'info' | 'warn'>;
   readonly monotonicMs: () => number;
 }
 
-export class MembershipUpkeep {
-  readonly #context: UpkeepContext;
+export class MembershipMaintenance {
+  readonly #context: MembershipMaintenanceContext;
   readonly #timer: NodeJS.Timeout;
-  #looking = false;
+  #polling = false;
   /** Downtime counts from here, since a new leader may have had no contact with a member. */
   #leadingSinceMs: number | undefined;
-  #restUntilMs = 0;
+  #retryAtMs = 0;
   /** Unreachable voters whose refused removal has been logged. */
   readonly #kept = new Set<string>();
   /** Members whose addresses were fetched since they connected. */
-  readonly #asked = new Set<string>();
+  readonly #fetched = new Set<string>();
 
-  constructor(context: UpkeepContext) {
+  constructor(context: MembershipMaintenanceContext) {
     this.#context = context;
-    this.#timer = setInterval(() => void this.#look(), lookEveryMs);
+    this.#timer = setInterval(() => void this.#poll(), pollIntervalMs);
   }
 
   close(): void {
     clearInterval(this.#timer);
   }
 
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     const { raft, membership, monotonicMs, log } = this.#context;
     if (raft.softState.role !== 'leader') {
       this.#leadingSinceMs = undefined;
-      this.#asked.clear();
+      this.#fetched.clear();
       return;
     }
     this.#leadingSinceMs ??= monotonicMs();
-    if (this.#looking || membership.busy || monotonicMs() < this.#restUntilMs) return;
-    this.#looking = true;
+    if (this.#polling || membership.busy || monotonicMs() < this.#retryAtMs) return;
+    this.#polling = true;
     try {
       if (await this.#promote()) return;
       if (await this.#reap()) return;
       await this.#recordAddresses();
     } catch (error) {
-      this.#restUntilMs = monotonicMs() + restMs;
+      this.#retryAtMs = monotonicMs() + retryDelayMs;
       log.warn({ err: error }, 'automatic membership change failed; will retry');
     } finally {
-      this.#looking = false;
+      this.#polling = false;
     }
   }
 
   async #promote(): Promise<boolean> {
     const { raft, members, membership, log } = this.#context;
-    const ripe = raft.membership.learners.find((learner) => {
+    const caughtUp = raft.membership.learners.find((learner) => {
       const record = members.record(learner);
       if (record === undefined || record.readReplica === true) return false;
-      return membership.unripe(learner) === undefined;
+      return membership.promotionBlocker(learner) === undefined;
     });
-    if (ripe === undefined || promotionProblem(membership.votersSeen) !== undefined) return false;
+    if (caughtUp === undefined || promotionProblem(membership.votersSeen) !== undefined)
+      return false;
     await membership.change(
-      (record) => ({ changes: [{ kind: 'add-voter', node: ripe }], record: asVoter(record, ripe) }),
+      (record) => ({
+        changes: [{ kind: 'add-voter', node: caughtUp }],
+        record: asVoter(record, caughtUp),
+      }),
       'hold',
     );
-    log.info({ member: ripe }, 'promoted a learner that has caught up');
+    log.info({ member: caughtUp }, 'promoted a learner that has caught up');
     return true;
   }
 
@@ -142,18 +149,19 @@ export class MembershipUpkeep {
   async #recordAddresses(): Promise<void> {
     const { self, members, membership, addressesOf, log } = this.#context;
     for (const { name } of members.all) {
-      if (name !== self && !membership.isUp(name)) this.#asked.delete(name);
-      else if (!this.#asked.has(name)) {
-        this.#asked.add(name);
-        const told = await addressesOf(name);
+      if (name !== self && !membership.isUp(name)) this.#fetched.delete(name);
+      else if (!this.#fetched.has(name)) {
+        this.#fetched.add(name);
+        const advertised = await addressesOf(name);
         const record = members.record(name);
-        if (told === undefined || record === undefined || !areSound(told)) continue;
-        if (record.peerAddress === told.peerAddress && record.apiUrl === told.apiUrl) continue;
+        if (advertised === undefined || record === undefined || !areValid(advertised)) continue;
+        if (record.peerAddress === advertised.peerAddress && record.apiUrl === advertised.apiUrl)
+          continue;
         await membership.change(
-          (latest) => ({ changes: [], record: withAddresses(latest, name, told) }),
+          (latest) => ({ changes: [], record: withAddresses(latest, name, advertised) }),
           'hold',
         );
-        log.info({ member: name, ...told }, 'a member has a new address');
+        log.info({ member: name, ...advertised }, 'a member has a new address');
         return;
       }
     }
@@ -161,15 +169,14 @@ export class MembershipUpkeep {
 }
 
 /** Recorded addresses are dialed and returned to clients, so they must be well formed. */
-const areSound = ({ peerAddress, apiUrl }: ToldAddresses): boolean => {
+const areValid = ({ peerAddress, apiUrl }: AdvertisedAddresses): boolean => {
   const api = /^https:\/\/(.+)$/.exec(apiUrl)?.[1] ?? '';
   return hostPortFrom(peerAddress) !== undefined && hostPortFrom(api) !== undefined;
 };
 
-
 export interface OpenMembership {
   readonly membership: MembershipChanges;
-  readonly upkeep: MembershipUpkeep;
+  readonly upkeep: MembershipMaintenance;
 }
 
 /** The timeout for fetching a member's addresses. */
@@ -178,9 +185,17 @@ const describeMs = 1000;
 /** The Raft driver operations that membership changes need. */
 export type LoopHandles = Pick<MembershipContext, 'drain' | 'stepDown'>;
 
+interface MembershipOptions {
+  readonly config: NodeConfig;
+  readonly effects: NodeEffects;
+  readonly log: Logger;
+  readonly identity: DirectoryIdentity;
+  readonly material: () => PeerMaterial;
+}
+
 /** Creates the membership operations and starts automatic maintenance. */
 export const openMembership = (
-  { config, identity, effects, log, material }: NodeLoopOptions,
+  { config, identity, effects, log, material }: MembershipOptions,
   { raft }: Consensus,
   members: Members,
   transport: Transport,
@@ -191,24 +206,27 @@ export const openMembership = (
   const shared = { raft, members, transport, log, monotonicMs: () => clock.monotonicMs() };
   const wallMs = (): number => clock.wallMs();
   const membership = new MembershipChanges({
-    ...shared, ...handles, self, wallMs,
+    ...shared,
+    ...handles,
+    self,
+    wallMs,
     ownCertificate: () => marksOf(new X509Certificate(material().certificate)),
   });
   const own = {
     peerAddress: addressText(config.peer.advertise),
     apiUrl: `https://${addressText(config.http.advertise)}`,
   };
-  const addressesOf = async (name: string): Promise<ToldAddresses | undefined> => {
+  const addressesOf = async (name: string): Promise<AdvertisedAddresses | undefined> => {
     if (name === self) return own;
-    const asked = { self, apiUrl: own.apiUrl, transport };
-    const { description } = await describeNode(asked, name, describeMs);
-    const peerAddress = members.toldBy(nodeNameFrom(name));
+    const caller = { self, apiUrl: own.apiUrl, transport };
+    const { description } = await describeNode(caller, name, describeMs);
+    const peerAddress = members.advertisedAddress(nodeNameFrom(name));
     if (description === undefined || peerAddress === undefined) return undefined;
     return { peerAddress, apiUrl: description.apiUrl };
   };
   const { reap } = config.cluster;
   return {
     membership,
-    upkeep: new MembershipUpkeep({ ...shared, self, membership, reap, addressesOf }),
+    upkeep: new MembershipMaintenance({ ...shared, self, membership, reap, addressesOf }),
   };
 };

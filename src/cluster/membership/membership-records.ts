@@ -115,10 +115,10 @@ export const withMember = (
       'Join with an empty directory, not a copy from another node.',
     );
   }
-  const buried = record.tombstones.some(
+  const wasRemoved = record.tombstones.some(
     (tombstone) => tombstone.storeId === storeId || tombstone.keyPin === keyPin,
   );
-  if (buried) {
+  if (wasRemoved) {
     throw noPermission(
       `the disk or the key of ${name} is of a node that was removed`,
       'Join with an empty directory.',
@@ -144,7 +144,7 @@ const unknownMember = (record: ClusterRecord, name: string): CodedError =>
  * become members.
  * @throws CodedError `not_found` if the record does not mention the name
  */
-export const requireHeardOf = (record: ClusterRecord, name: string): void => {
+export const requireKnownName = (record: ClusterRecord, name: string): void => {
   const named = [...record.members, ...record.grants, ...record.tombstones];
   if (!named.some((one) => one.name === name)) throw unknownMember(record, name);
 };
@@ -220,8 +220,8 @@ export const withDenied = (
 ): ClusterRecord => {
   const fresh = wanted.filter((what) => !record.denied.some((denial) => isSame(what, denial)));
   if (fresh.length === 0) return record;
-  const nobody = fresh.find(({ name }) => name !== '' && !isExpected(record, name));
-  if (nobody !== undefined) throw unknownMember(record, nobody.name);
+  const unknown = fresh.find(({ name }) => name !== '' && !isExpected(record, name));
+  if (unknown !== undefined) throw unknownMember(record, unknown.name);
   const denied = [...record.denied, ...fresh.map((what) => ({ ...what, deniedMs: nowMs, reason }))];
   if (denied.length > deniedMax) {
     throw new CodedError('queue_full', `the cluster remembers at most ${deniedMax} denials`, {

@@ -14,7 +14,7 @@ import type { Members } from './members.ts';
 
 /** After this time, the outcome of an uncommitted change is reported as unknown. */
 export const changeMsMax = 10_000;
-const lookEveryMs = 25;
+const pollIntervalMs = 25;
 
 interface RecordContext {
   readonly raft: Raft;
@@ -35,14 +35,14 @@ interface Change {
 export type MakeChange = (record: ClusterRecord) => Change | string;
 
 /** `take` acquires leadership for the change. `hold` fails unless this node is the leader. */
-export type Means = 'take' | 'hold';
+export type LeadershipMode = 'take' | 'hold';
 
-type Fate = 'committed' | 'lost' | 'unknown';
+type ChangeOutcome = 'committed' | 'lost' | 'unknown';
 
 interface Proposed {
   readonly index: LogIndex;
   readonly term: Term;
-  readonly done: (fate: Fate) => void;
+  readonly done: (outcome: ChangeOutcome) => void;
 }
 
 export class RecordChanges {
@@ -88,9 +88,9 @@ export class RecordChanges {
    * @throws CodedError from `make`, `not_leader`, `no_leader`, `not_ready`, or `timeout` if the
    *   outcome is unknown
    */
-  change(make: MakeChange, means: Means = 'take'): Promise<void> {
+  change(make: MakeChange, mode: LeadershipMode = 'take'): Promise<void> {
     this.#changing += 1;
-    const turn = this.#turn.then(() => this.#attempt(make, means));
+    const turn = this.#turn.then(() => this.#attempt(make, mode));
     this.#turn = turn
       .catch(() => undefined)
       .then(() => {
@@ -99,11 +99,11 @@ export class RecordChanges {
     return turn;
   }
 
-  async #attempt(make: MakeChange, means: Means): Promise<void> {
+  async #attempt(make: MakeChange, mode: LeadershipMode): Promise<void> {
     const { raft, members, drain, monotonicMs } = this.#context;
     const untilMs = monotonicMs() + changeMsMax;
     for (;;) {
-      if (means === 'take') await this.#leadership.take(untilMs);
+      if (mode === 'take') await this.#leadership.take(untilMs);
       else if (raft.softState.role !== 'leader') throw noLeadership();
       const made = make(members.latest.record);
       if (typeof made === 'string') {
@@ -117,9 +117,9 @@ export class RecordChanges {
       const proposed = raft.proposeConfiguration(changes, encodeClusterRecord(record));
       drain();
       if (proposed.kind === 'accepted') {
-        const fate = await this.#fateOf(proposed.index, proposed.term, untilMs);
-        if (fate === 'committed') return;
-        if (fate === 'unknown') throw uncertain();
+        const outcome = await this.#outcomeOf(proposed.index, proposed.term, untilMs);
+        if (outcome === 'committed') return;
+        if (outcome === 'unknown') throw uncertain();
       } else if (proposed.refusal.kind === 'invalid' || monotonicMs() > untilMs) {
         throw notNow(proposed.refusal);
       } else {
@@ -128,16 +128,16 @@ export class RecordChanges {
     }
   }
 
-  #fateOf(index: LogIndex, term: Term, untilMs: number): Promise<Fate> {
+  #outcomeOf(index: LogIndex, term: Term, untilMs: number): Promise<ChangeOutcome> {
     return new Promise((resolve) => {
       const timer = setTimeout(
         () => this.#proposed?.done('unknown'),
         untilMs - this.#context.monotonicMs(),
       );
-      const done = (fate: Fate): void => {
+      const done = (outcome: ChangeOutcome): void => {
         clearTimeout(timer);
         this.#proposed = undefined;
-        resolve(fate);
+        resolve(outcome);
       };
       // In a single-node cluster the entry may already be committed.
       if (this.#context.raft.commitIndex >= index) {
@@ -147,7 +147,7 @@ export class RecordChanges {
   }
 }
 
-const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, lookEveryMs));
+const pause = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
 
 const uncertain = (): CodedError =>
   new CodedError('timeout', 'the outcome of the change is unknown: no quorum in time', {

@@ -2,7 +2,7 @@
 // these pure functions on its current view before proposing a change.
 import { CodedError } from '#errors.ts';
 import type { ClusterRecord, MemberRecord } from '#protocol/member.ts';
-import { type CertificateMarks, isDeniedBy } from '#tls/deny-list.ts';
+import { type CertificateId, isDeniedBy } from '#tls/deny-list.ts';
 import type { Deniable } from './membership-records.ts';
 
 /** The voters, and those that are reachable, including the leader. */
@@ -18,9 +18,9 @@ export const removalProblem = ({ voters, up }: VotersSeen, name: string): string
   if (!voters.includes(name)) return undefined;
   const rest = voters.filter((voter) => voter !== name);
   if (rest.length === 0) return `${name} is the last voter`;
-  const living = rest.filter((voter) => up.includes(voter));
+  const reachable = rest.filter((voter) => up.includes(voter));
   const needed = majorityOf(rest.length);
-  if (living.length >= needed) return undefined;
+  if (reachable.length >= needed) return undefined;
   const dead = rest.filter((voter) => !up.includes(voter));
   return `of the ${rest.length} voters that would be left, ${needed} must answer and ${dead.join(' and ')} ${dead.length === 1 ? 'does' : 'do'} not`;
 };
@@ -36,11 +36,11 @@ export const denialProblem = (
 ): string | undefined => {
   if (!wanted.some((name) => voters.includes(name) && !denied.includes(name))) return undefined;
   const out = new Set([...wanted, ...denied]);
-  const living = voters.filter((voter) => !out.has(voter) && up.includes(voter)).length;
+  const reachable = voters.filter((voter) => !out.has(voter) && up.includes(voter)).length;
   const needed = majorityOf(voters.length);
-  if (living >= needed) return undefined;
+  if (reachable >= needed) return undefined;
   const without = wanted.length === 1 ? 'it' : 'them';
-  return `of the ${voters.length} voters ${needed} must answer, and without ${without} ${living} would`;
+  return `of the ${voters.length} voters ${needed} must answer, and without ${without} ${reachable} would`;
 };
 
 /**
@@ -50,9 +50,9 @@ export const denialProblem = (
 export const promotionProblem = ({ voters, up }: VotersSeen): string | undefined => {
   if (voters.length <= 1) return undefined;
   const needed = majorityOf(voters.length + 1);
-  const living = voters.filter((voter) => up.includes(voter));
-  if (living.length >= needed) return undefined;
-  return `with one more voter ${needed} must answer, and of the present ones only ${living.length} do`;
+  const reachable = voters.filter((voter) => up.includes(voter));
+  if (reachable.length >= needed) return undefined;
+  return `with one more voter ${needed} must answer, and of the present ones only ${reachable.length} do`;
 };
 
 /**
@@ -70,17 +70,19 @@ export const reapProblem = (seen: VotersSeen, name: string): string | undefined 
   return removalProblem(seen, name);
 };
 
-
 /** The leader's view of the members. */
-export interface Sight {
+export interface LeaderView {
   readonly self: string;
   readonly voters: VotersSeen;
   /** The certificates that a member, or this node, currently presents. Empty if disconnected. */
-  readonly shownBy: (name: string) => readonly CertificateMarks[];
+  readonly certificatesOf: (name: string) => readonly CertificateId[];
 }
 
-const showsIt = (denial: Deniable, { name }: MemberRecord, { shownBy }: Sight): boolean =>
-  shownBy(name).some((marks) => isDeniedBy(denial, marks, name));
+const presentsDenied = (
+  denial: Deniable,
+  { name }: MemberRecord,
+  { certificatesOf }: LeaderView,
+): boolean => certificatesOf(name).some((marks) => isDeniedBy(denial, marks, name));
 
 /**
  * The member affected by a denial, if any. A certificate is matched by key pin if available, and
@@ -89,31 +91,33 @@ const showsIt = (denial: Deniable, { name }: MemberRecord, { shownBy }: Sight): 
 const memberOf = (
   denial: Deniable,
   { members }: ClusterRecord,
-  sight: Sight,
+  view: LeaderView,
 ): MemberRecord | undefined =>
   members.find((member) =>
     denial.name === ''
-      ? member.keyPin === denial.keyPin || showsIt(denial, member, sight)
+      ? member.keyPin === denial.keyPin || presentsDenied(denial, member, view)
       : member.name === denial.name,
   );
 
 /** Members blocked by existing denials, excluding those that now present another certificate. */
-const keptAway = (record: ClusterRecord, sight: Sight): readonly string[] =>
+const blockedMembers = (record: ClusterRecord, view: LeaderView): readonly string[] =>
   record.members
     .filter((member) =>
-      record.denied.some((denial) => denial.name === member.name || showsIt(denial, member, sight)),
+      record.denied.some(
+        (denial) => denial.name === member.name || presentsDenied(denial, member, view),
+      ),
     )
     .map(({ name }) => name);
 
 /** Pairs each denial, in its stored form, with the affected member. */
-const judged = (record: ClusterRecord, wanted: readonly Deniable[], sight: Sight) =>
+const resolveDenials = (record: ClusterRecord, wanted: readonly Deniable[], view: LeaderView) =>
   wanted.map(({ name, serial, issuer, ...shown }) => {
-    const member = memberOf({ name, serial, issuer, ...shown }, record, sight);
+    const member = memberOf({ name, serial, issuer, ...shown }, record, view);
     const of = name === '' && member !== undefined ? { keyPin: member.keyPin } : {};
     return { member: member?.name, denial: { name, serial, issuer, ...of } };
   });
 
-const refuseSelf = (all: ReturnType<typeof judged>, { self }: Sight): void => {
+const refuseSelf = (all: ReturnType<typeof resolveDenials>, { self }: LeaderView): void => {
   if (all.some(({ member }) => member === self)) throw ownNode(self, 'denies');
 };
 
@@ -124,23 +128,23 @@ const refuseSelf = (all: ReturnType<typeof judged>, { self }: Sight): void => {
 export const refuseOwnDenial = (
   record: ClusterRecord,
   wanted: readonly Deniable[],
-  sight: Sight,
-): void => refuseSelf(judged(record, wanted, sight), sight);
+  view: LeaderView,
+): void => refuseSelf(resolveDenials(record, wanted, view), view);
 
 /**
  * Validates denials and returns their stored form, which has a key pin only for a member's
  * certificate.
  * @throws CodedError `bad_request` for this node, `not_ready` if quorum would be lost
  */
-export const judgedDenials = (
+export const validateDenials = (
   record: ClusterRecord,
   wanted: readonly Deniable[],
-  sight: Sight,
+  view: LeaderView,
 ): readonly Deniable[] => {
-  const all = judged(record, wanted, sight);
-  refuseSelf(all, sight);
+  const all = resolveDenials(record, wanted, view);
+  refuseSelf(all, view);
   const members = [...new Set(all.flatMap(({ member }) => member ?? []))];
-  const problem = denialProblem(sight.voters, members, keptAway(record, sight));
+  const problem = denialProblem(view.voters, members, blockedMembers(record, view));
   if (problem !== undefined) {
     const names = members.join(' and ');
     throw new CodedError('not_ready', `denying ${names} would lose the quorum: ${problem}`, {

@@ -7,10 +7,9 @@ import type { NodeId } from '#raft/node-id.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Refusal } from '#raft/ready.ts';
 import type { RaftDriver } from '#replication/raft-driver.ts';
-import type { StepDownRequest } from '#server/api/node-rpc.ts';
 import type { Transport } from '#transport/transport.ts';
 
-const lookEveryMs = 10;
+const pollIntervalMs = 10;
 
 /** Raft aborts a transfer after one election timeout (dissertation 3.10). */
 const electionsMax = 2;
@@ -18,16 +17,16 @@ const electionsMax = 2;
 /** Starts a transfer and, unless `waitMs` is 0, waits for another node to become leader. */
 export const stepDown = async (
   context: HandOver,
-  { to, waitMs }: StepDownRequest,
+  { to, waitMs }: { readonly to: string; readonly waitMs: number },
   electionMs: number,
 ): Promise<DoneReply> => {
   const { raft, driver, clock } = context;
   if (raft.softState.role !== 'leader') return refused('not_leader', 'this node is not the leader');
-  const heir = to === '' ? heirOf(context) : named(context, to);
+  const successor = to === '' ? transferTarget(context) : named(context, to);
   // This message and those for invalid targets match rqlite's, for clients that test them.
-  if (heir === undefined) return refused('unreachable', 'cannot find peer');
-  if (typeof heir !== 'string') return heir;
-  const refusal = raft.transferLeadership(heir);
+  if (successor === undefined) return refused('unreachable', 'cannot find peer');
+  if (typeof successor !== 'string') return successor;
+  const refusal = raft.transferLeadership(successor);
   if (refusal !== undefined) return refusalOf(refusal);
   driver.drain();
   if (waitMs === 0) return { kind: 'done' };
@@ -37,10 +36,10 @@ export const stepDown = async (
     if (role !== 'leader' && leader !== undefined) return { kind: 'done' };
     const passedMs = clock.monotonicMs() - begunMs;
     if (role === 'leader' && passedMs > electionsMax * electionMs) {
-      return refused('unreachable', `${heir} did not take over`);
+      return refused('unreachable', `${successor} did not take over`);
     }
     if (passedMs > waitMs) return tooLate;
-    await new Promise((resolve) => setTimeout(resolve, lookEveryMs));
+    await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
   }
 };
 
@@ -67,10 +66,8 @@ const refusalOf = (refusal: Refusal): BackendRefusal =>
     ? refused('not_ready', 'a leadership transfer is already in progress')
     : backendRefusalOf(refusal);
 
-
 /** How long shutdown waits for the transfer. */
 const handOverMs = 2000;
-
 
 export interface HandOver {
   readonly raft: Pick<Raft, 'softState' | 'membership' | 'followers' | 'transferLeadership'>;
@@ -84,7 +81,7 @@ export interface HandOver {
  * Returns the reachable voter with the longest log whose database is not stalled, if any.
  * @param isWanted excludes further voters
  */
-export const heirOf = (
+export const transferTarget = (
   context: Pick<HandOver, 'transport'> & {
     readonly raft: Pick<Raft, 'membership' | 'followers'>;
   },
@@ -92,22 +89,22 @@ export const heirOf = (
 ): NodeId | undefined => {
   const { raft, transport } = context;
   const isThere = (name: NodeId): boolean => isNodeName(name) && transport.isUp(name);
-  const heirs = raft.followers
+  const candidates = raft.followers
     .filter(({ node, isStalled }) => raft.membership.voters.includes(node) && !isStalled)
     .filter(({ node }) => isThere(node) && isWanted(node))
     .sort((left, right) => right.match - left.match);
-  return heirs[0]?.node;
+  return candidates[0]?.node;
 };
 
 /** Tries to transfer leadership before shutdown, which saves the cluster an election timeout. */
 export const handOver = async (context: HandOver): Promise<void> => {
   const { raft, driver, clock } = context;
   if (raft.softState.role !== 'leader') return;
-  const heir = heirOf(context);
-  if (heir === undefined || raft.transferLeadership(heir) !== undefined) return;
+  const successor = transferTarget(context);
+  if (successor === undefined || raft.transferLeadership(successor) !== undefined) return;
   driver.drain();
   const until = clock.monotonicMs() + handOverMs;
   while (raft.softState.role === 'leader' && clock.monotonicMs() < until) {
-    await new Promise((resolve) => setTimeout(resolve, lookEveryMs));
+    await new Promise((resolve) => setTimeout(resolve, pollIntervalMs));
   }
 };

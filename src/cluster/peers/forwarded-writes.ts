@@ -6,7 +6,7 @@ import type { Members } from '#cluster/membership/members.ts';
 import { codedBody, errorResponse } from '#http/error-response.ts';
 import type { NodeName } from '#identity/node-name.ts';
 import { encodeForwardReply, forwardKinds } from '#protocol/forward.ts';
-import type { CallAnswer } from '#transport/transport.ts';
+import type { CallResponse } from '#transport/transport.ts';
 import { decoded, WireFields } from '#transport/wire-fields.ts';
 
 /** Users recorded by name, per node and interval. A hostile node can invent any number. */
@@ -47,7 +47,7 @@ export class ForwardedWrites {
   }
 
   /** Returns the response that refuses an encoded ForwardRequest, or undefined to serve it. */
-  check(from: NodeName, request: Buffer): CallAnswer | undefined {
+  check(from: NodeName, request: Buffer): CallResponse | undefined {
     // Skips the statements, and rejects duplicate fields that the API server might read
     // differently.
     const header = decoded(() => new WireFields(request, fieldTypes, 1));

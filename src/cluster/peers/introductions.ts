@@ -10,8 +10,8 @@ import type { Transport } from '#transport/transport.ts';
 import { peerCalls } from './peer-calls.ts';
 import { peerPermissions } from './peer-permissions.ts';
 
-const answerMs = 1000;
-const askEveryMs = 200;
+const responseTimeoutMs = 1000;
+const requestIntervalMs = 200;
 
 export interface IntroductionsContext {
   readonly self: NodeName;
@@ -19,12 +19,12 @@ export interface IntroductionsContext {
   readonly transport: () => Pick<Transport, 'isUp' | 'call' | 'sweep'> | undefined;
   readonly monotonicMs: () => number;
   /** Called when a peer address has changed. */
-  readonly onTold: () => void;
+  readonly onAddressChanged: () => void;
 }
 
 export class Introductions {
   readonly #context: IntroductionsContext;
-  #askedMs = Number.NEGATIVE_INFINITY;
+  #requestedMs = Number.NEGATIVE_INFINITY;
 
   constructor(context: IntroductionsContext) {
     this.#context = context;
@@ -44,29 +44,34 @@ export class Introductions {
   /** Requests the member list from each connected voter. Rate limited. */
   ask(): void {
     const nowMs = this.#context.monotonicMs();
-    if (nowMs - this.#askedMs < askEveryMs) return;
-    this.#askedMs = nowMs;
+    if (nowMs - this.#requestedMs < requestIntervalMs) return;
+    this.#requestedMs = nowMs;
     for (const name of this.known) {
       const nothing = Buffer.alloc(0);
-      this.#context.transport()?.call(name, peerCalls.introduce, nothing, answerMs, (reply) => {
-        if (reply.kind === 'reply') this.#take(reply.payload);
-      });
+      this.#context
+        .transport()
+        ?.call(name, peerCalls.introduce, nothing, responseTimeoutMs, (reply) => {
+          if (reply.kind === 'reply') this.#take(reply.payload);
+        });
     }
   }
 
   /** Handles a request for the member list. Returns false for other methods. */
   answer(method: number, reply: (payload: Uint8Array) => void): boolean {
     if (method !== peerCalls.introduce) return false;
-    const members = this.#context.members.all.map(this.#whereItIs);
+    const members = this.#context.members.all.map(this.#withCurrentAddress);
     reply(encodeClusterRecord({ ...noClusterRecord, members }));
     return true;
   }
 
   /** Prefers a connected member's advertised address, which may be newer than its record. */
-  readonly #whereItIs = (member: MemberRecord): MemberRecord => {
+  readonly #withCurrentAddress = (member: MemberRecord): MemberRecord => {
     const name = nodeNameFrom(member.name);
     if (this.#context.transport()?.isUp(name) !== true) return member;
-    return { ...member, peerAddress: this.#context.members.toldBy(name) ?? member.peerAddress };
+    return {
+      ...member,
+      peerAddress: this.#context.members.advertisedAddress(name) ?? member.peerAddress,
+    };
   };
 
   /** Updates only the address. The node there must still match the recorded key and store ID. */
@@ -75,7 +80,7 @@ export class Introductions {
     const known = members.record(name);
     const isNews = known !== undefined && known.peerAddress !== peerAddress;
     const who = nodeNameFrom(name);
-    return isNews && transport()?.isUp(who) !== true && members.told(who, peerAddress);
+    return isNews && transport()?.isUp(who) !== true && members.setAddress(who, peerAddress);
   }
 
   #take(payload: Buffer): void {
@@ -83,7 +88,8 @@ export class Introductions {
     try {
       const introduced = decodeClusterRecord(payload).members;
       members.introduce(introduced);
-      if (introduced.filter((member) => this.#hasMoved(member)).length > 0) this.#context.onTold();
+      if (introduced.filter((member) => this.#hasMoved(member)).length > 0)
+        this.#context.onAddressChanged();
     } catch (error) {
       // Ignore a malformed response, or one from a later version.
       if (error instanceof CodedError) return;

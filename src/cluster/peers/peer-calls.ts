@@ -6,9 +6,7 @@ import type { BackendRefusal, ClusterNode, ReadIndexReply } from '#protocol/back
 import { refused } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { ReadRounds } from '#replication/read-rounds.ts';
-import type { ApiServers } from '#server/api/api-servers.ts';
-import type { ApiServerForward, ApiServerForwarded } from '#server/api/node-rpc.ts';
-import type { CallAnswer, Transport } from '#transport/transport.ts';
+import type { CallResponse, Transport } from '#transport/transport.ts';
 import { version } from '#version.ts';
 
 /**
@@ -16,10 +14,21 @@ import { version } from '#version.ts';
  * the caller's removal, and `introduce` the member list. `abandon` cancels a forwarded query.
  */
 export const peerCalls = {
-  forward: 1, describe: 2, readIndex: 3, handOver: 4,
-  prepareCheck: 5, collectCheck: 6, orderQuarantine: 7,
-  askForSnapshot: 8, askForReport: 9, askForDigests: 10,
-  leave: 11, vitals: 12, introduce: 13, changesSent: 14, abandon: 15,
+  forward: 1,
+  describe: 2,
+  readIndex: 3,
+  handOver: 4,
+  prepareCheck: 5,
+  collectCheck: 6,
+  orderQuarantine: 7,
+  askForSnapshot: 8,
+  askForReport: 9,
+  askForDigests: 10,
+  leave: 11,
+  vitals: 12,
+  introduce: 13,
+  changesSent: 14,
+  abandon: 15,
   usersDigest: 20,
 } as const;
 
@@ -54,8 +63,8 @@ const noLeader = refused('no_leader', 'no node leads at the moment');
 /** Passes a data request to the leader. */
 export const forwardToLeader = (
   context: PeerCallsContext,
-  { request, deadlineMs }: ApiServerForward,
-  done: (reply: ApiServerForwarded) => void,
+  { request, deadlineMs }: { readonly request: Uint8Array; readonly deadlineMs: number },
+  done: (reply: { readonly kind: 'reply'; readonly bytes: Buffer } | BackendRefusal) => void,
 ): void => {
   const { leader } = context.raft.softState;
   if (leader === undefined || !isNodeName(leader)) {
@@ -88,7 +97,12 @@ export const leaderReadIndex = (
   const nothing = Buffer.alloc(0);
   context.transport.call(leader, peerCalls.readIndex, nothing, readIndexMs, (reply) => {
     if (reply.kind === 'failed') {
-      done(refused('unreachable', `the read index request to the leader ${leader} failed: ${reply.reason}`));
+      done(
+        refused(
+          'unreachable',
+          `the read index request to the leader ${leader} failed: ${reply.reason}`,
+        ),
+      );
     } else done(readIndexFrom(reply.payload));
   });
 };
@@ -194,13 +208,19 @@ const descriptionFrom = (payload: Buffer): NodeDescription => {
 const encodeDescription = (description: NodeDescription): Buffer =>
   Buffer.from(JSON.stringify(description));
 
+/** Executes and cancels forwarded requests. The node's API servers implement it. */
+interface ForwardHandler {
+  serveForwarded(request: Uint8Array, done: (response: CallResponse) => void): void;
+  kill(id: string): Promise<unknown>;
+}
+
 /** Handles the calls of this module and declines all others. */
 export const answerPeer = (
   context: PeerCallsContext,
-  apiServers: ApiServers | undefined,
+  apiServers: ForwardHandler | undefined,
   method: number,
   payload: Buffer,
-  reply: (answer: CallAnswer) => void,
+  reply: (answer: CallResponse) => void,
 ): void => {
   if (method === peerCalls.describe) {
     reply(encodeDescription(ownDescription(context.apiUrl)));

@@ -6,14 +6,14 @@ import { CodedError } from '#errors.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { keyPinOf } from '#tls/certificate.ts';
 import {
-  CertificateCountdown,
-  type CertificateEnd,
-  countdownEveryMs,
-  endsOfPeer,
+  type CertificateExpiry,
+  ExpiryMonitor,
+  expiryCheckIntervalMs,
+  peerExpiries,
 } from '#tls/certificate-expiry.ts';
 import {
   MaterialWatch,
-  materialLookEveryMs,
+  materialPollIntervalMs,
   type Reload,
   type ReloadableMaterial,
 } from '#tls/reloadable-material.ts';
@@ -26,7 +26,7 @@ export interface PeerCertificatesOptions {
   /** This node's key pin in the cluster record, or undefined if it has no record yet. */
   readonly keyPinOnRecord: () => string | undefined;
   /** Called after a reload, so that open connections can be checked again. */
-  readonly onReloaded: (ends: readonly CertificateEnd[]) => void;
+  readonly onReloaded: (ends: readonly CertificateExpiry[]) => void;
 }
 
 export interface PeerCertificates {
@@ -55,25 +55,25 @@ const requireSameKey = (
 /** Polls the certificate files until `stop` is called. */
 export const watchPeerCertificates = (options: PeerCertificatesOptions): PeerCertificates => {
   const { material, log, wallMs, onReloaded } = options;
-  const ends = (): readonly CertificateEnd[] => endsOfPeer(material.current());
-  const countdown = new CertificateCountdown(ends, log, wallMs);
+  const ends = (): readonly CertificateExpiry[] => peerExpiries(material.current());
+  const expiryMonitor = new ExpiryMonitor(ends, log, wallMs);
   const watch = new MaterialWatch({
     material,
     what: 'peer',
     log,
     accept: (loaded) => requireSameKey(loaded, options),
     onReloaded: () => {
-      countdown.look();
+      expiryMonitor.poll();
       onReloaded(ends());
     },
   });
-  countdown.look();
+  expiryMonitor.poll();
   const timers = [
-    setInterval(() => watch.look(), materialLookEveryMs),
-    setInterval(() => countdown.look(), countdownEveryMs),
+    setInterval(() => watch.poll(), materialPollIntervalMs),
+    setInterval(() => expiryMonitor.poll(), expiryCheckIntervalMs),
   ];
   return {
-    reload: () => watch.look(),
+    reload: () => watch.poll(),
     stop: () => {
       for (const timer of timers) clearInterval(timer);
     },

@@ -20,7 +20,7 @@ import type {
 import type { Introductions } from './introductions.ts';
 import { peerCalls } from './peer-calls.ts';
 import { framesWhileIsolated, type PeerRole, peerPermissions } from './peer-permissions.ts';
-import { RemovalWord } from './removal-notice.ts';
+import { RemovalNotices } from './removal-notice.ts';
 import type { Engines } from './sqlite-versions.ts';
 
 /** Several redial intervals, so that a restart or a dropped connection is not isolation. */
@@ -48,7 +48,7 @@ export interface PeerGateOptions {
 }
 
 export class PeerGate implements PeerPolicy {
-  readonly removal: RemovalWord;
+  readonly removal: RemovalNotices;
   readonly #options: PeerGateOptions;
   readonly #startedMs: number;
   #alarms: Pick<Alarms, 'raise' | 'clear'> | undefined;
@@ -62,7 +62,7 @@ export class PeerGate implements PeerPolicy {
   constructor(options: PeerGateOptions) {
     this.#options = options;
     this.#startedMs = options.monotonicMs();
-    this.removal = new RemovalWord(options.self, () => options.members.otherVoters.length);
+    this.removal = new RemovalNotices(options.self, () => options.members.otherVoters.length);
   }
 
   attachAlarms(alarms: Pick<Alarms, 'raise' | 'clear'>): void {
@@ -77,7 +77,8 @@ export class PeerGate implements PeerPolicy {
     let admission = members.admit(peer);
     if (hello.engine.includes(role)) admission = engines.admit(peer, admission);
     if (admission.kind === 'refused') return admission;
-    if (hello.address.includes(role) && members.told(peer.name, peer.address)) onAddressChanged();
+    if (hello.address.includes(role) && members.setAddress(peer.name, peer.address))
+      onAddressChanged();
     return admission;
   }
 
@@ -112,15 +113,15 @@ export class PeerGate implements PeerPolicy {
     const { raft, members } = this.#options;
     if (term <= raft.softState.term) return this.allowsFrame(peer, frame);
     const role = members.roleOf(peer);
-    const isBelieved = peerPermissions.claims.newerTerm.includes(role);
+    const isTrusted = peerPermissions.claims.newerTerm.includes(role);
     if (!isReachableTerm(term, raft.softState.term, raft.lastTerm, this.#extraTerms)) {
-      if (isBelieved || raft.lastTerm === 0) this.#extraTerms += 1;
+      if (isTrusted || raft.lastTerm === 0) this.#extraTerms += 1;
       if (this.isMember(peer)) this.#raiseTermAlarm(peer, term);
       return this.#drop(peer, role, 'an impossible term');
     }
     if (!this.allowsFrame(peer, frame)) return false;
     return (
-      isBelieved || framesWhileIsolated.includes(frame) || this.#drop(peer, role, 'a newer term')
+      isTrusted || framesWhileIsolated.includes(frame) || this.#drop(peer, role, 'a newer term')
     );
   }
 

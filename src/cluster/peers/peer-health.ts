@@ -5,12 +5,11 @@
 import { isNodeName, type NodeName } from '#identity/node-name.ts';
 import { nodeId } from '#raft/node-id.ts';
 import type { Raft } from '#raft/raft.ts';
-import type { DiskMonitor } from '#server/disk/disk-monitor.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Transport } from '#transport/transport.ts';
 import { peerCalls } from './peer-calls.ts';
 
-export const askEveryMs = 1000;
+export const healthPollIntervalMs = 1000;
 /** A slower response is too imprecise for comparing clocks. */
 const roundTripMsMax = 1000;
 /** How long a response stays valid. */
@@ -25,7 +24,7 @@ const stalledMsMax = 1000;
 /** Wall clock in ms (u64), time the database has been stalled in ms (u64), disk full (u8). */
 const replyBytes = 17;
 
-export interface VitalsContext {
+export interface PeerHealthContext {
   readonly self: NodeName;
   readonly raft: Pick<Raft, 'softState' | 'membership' | 'reportStalled'>;
   readonly transport: Pick<Transport, 'isUp' | 'call'>;
@@ -34,28 +33,28 @@ export interface VitalsContext {
   readonly monotonicMs: () => number;
   /** How long this node's database has made no progress on committed entries. */
   readonly stalledMs: () => number;
-  readonly disk: Pick<DiskMonitor, 'appends' | 'votersAreFull'>;
+  readonly disk: { readonly appends: boolean; votersAreFull(names: readonly string[]): void };
   /** Transfers leadership to another node. */
   readonly giveUpLeadership: () => void;
 }
 
-interface Vitals {
+interface HealthReport {
   /** The peer's clock minus this node's. */
   readonly offsetMs: number;
   readonly atMs: number;
   readonly isFull: boolean;
 }
 
-export class PeerVitals {
-  readonly #context: VitalsContext;
-  readonly #known = new Map<string, Vitals>();
+export class PeerHealth {
+  readonly #context: PeerHealthContext;
+  readonly #known = new Map<string, HealthReport>();
 
-  constructor(context: VitalsContext) {
+  constructor(context: PeerHealthContext) {
     this.#context = context;
   }
 
-  /** Evaluates the last responses and polls again. Call it every `askEveryMs`. */
-  look(): void {
+  /** Evaluates the last responses and polls again. Call it every `healthPollIntervalMs`. */
+  poll(): void {
     const { raft, transport, alarms, self, disk } = this.#context;
     if (raft.softState.role !== 'leader') {
       this.#known.clear();
@@ -63,10 +62,10 @@ export class PeerVitals {
       disk.votersAreFull([]);
       return;
     }
-    this.#judge();
-    this.#judgeDisks();
+    this.#checkClocks();
+    this.#checkDisks();
     for (const name of raft.membership.voters) {
-      if (name !== nodeId(self) && isNodeName(name) && transport.isUp(name)) this.#ask(name);
+      if (name !== nodeId(self) && isNodeName(name) && transport.isUp(name)) this.#request(name);
     }
   }
 
@@ -82,13 +81,13 @@ export class PeerVitals {
     return true;
   }
 
-  #ask(name: NodeName): void {
+  #request(name: NodeName): void {
     const { raft, transport, monotonicMs, wallMs } = this.#context;
-    const askedMs = monotonicMs();
+    const requestedMs = monotonicMs();
     transport.call(name, peerCalls.vitals, new Uint8Array(), roundTripMsMax, (reply) => {
       if (reply.kind === 'failed' || reply.payload.length < replyBytes) return;
       const atMs = monotonicMs();
-      const halfWayMs = wallMs() - (atMs - askedMs) / 2;
+      const halfWayMs = wallMs() - (atMs - requestedMs) / 2;
       this.#known.set(name, {
         offsetMs: Number(reply.payload.readBigUInt64LE(0)) - halfWayMs,
         atMs,
@@ -99,7 +98,7 @@ export class PeerVitals {
     });
   }
 
-  #fresh(name: string): Vitals | undefined {
+  #fresh(name: string): HealthReport | undefined {
     const vitals = this.#known.get(name);
     return vitals !== undefined && this.#context.monotonicMs() - vitals.atMs <= freshMs
       ? vitals
@@ -109,7 +108,7 @@ export class PeerVitals {
   /**
    * Voters with full disks still acknowledge heartbeats, so writes would wait until they time out.
    */
-  #judgeDisks(): void {
+  #checkDisks(): void {
     const { raft, self, disk, transport } = this.#context;
     const { voters } = raft.membership;
     const full = voters.filter((name) => this.#fresh(name)?.isFull === true);
@@ -121,7 +120,7 @@ export class PeerVitals {
   }
 
   /** Needs readings from a quorum of voters. */
-  #judge(): void {
+  #checkClocks(): void {
     const { raft, alarms, self, giveUpLeadership } = this.#context;
     const { voters } = raft.membership;
     const offsets = new Map<string, number>();
@@ -133,7 +132,7 @@ export class PeerVitals {
     const median = medianOf([...offsets.values()]);
     const off = [...offsets].filter(([, offsetMs]) => Math.abs(offsetMs - median) > offMsMax);
     if (off.length === 0) alarms.clear('clock_differs');
-    else alarms.raise('clock_differs', sentenceOf(off, median));
+    else alarms.raise('clock_differs', describeSkew(off, median));
     if ((offsets.get(self) ?? median) - median > aheadMsMax) giveUpLeadership();
   }
 }
@@ -145,7 +144,7 @@ const medianOf = (values: readonly number[]): number => {
 };
 
 /** Rounds to seconds, so that jitter does not change the alarm text. */
-const sentenceOf = (off: readonly (readonly [string, number])[], median: number): string => {
+const describeSkew = (off: readonly (readonly [string, number])[], median: number): string => {
   const parts = off.map(([name, offsetMs]) => {
     const seconds = Math.round(Math.abs(offsetMs - median) / 1000);
     return `the clock of ${name} is about ${seconds} s ${offsetMs > median ? 'ahead of' : 'behind'}`;

@@ -2,10 +2,10 @@
 // majority of the other voters. One voter is enough to report a recovery that excluded this node,
 // because it may be the only survivor, and the excluded nodes must not form a second cluster.
 
-import { recoveredSentence, removedSentence } from '#cluster/membership/members.ts';
+import { recoveredMessage, removedMessage } from '#cluster/membership/members.ts';
 import type { NodeName } from '#identity/node-name.ts';
 
-export class RemovalWord {
+export class RemovalNotices {
   readonly #self: NodeName;
   readonly #otherVoters: () => number;
   readonly #removedBy = new Set<NodeName>();
@@ -35,15 +35,15 @@ export class RemovalWord {
   }
 
   /** Whether Raft gets ticks. A removed leader needs them to notice that it has no quorum. */
-  feelsTime(leads: boolean): boolean {
+  shouldTick(leads: boolean): boolean {
     return leads || !this.removed;
   }
 
   /** A voter refused a connection from this node. */
   refused(voter: NodeName, reason: string): void {
     const [sentence] = reason.split(';');
-    if (sentence === removedSentence(this.#self)) this.#removedBy.add(voter);
-    if (sentence === recoveredSentence(this.#self)) this.#recoveredBy.add(voter);
+    if (sentence === removedMessage(this.#self)) this.#removedBy.add(voter);
+    if (sentence === recoveredMessage(this.#self)) this.#recoveredBy.add(voter);
   }
 
   accepted(voter: NodeName): void {

@@ -21,7 +21,7 @@ import { isLoadStep } from '#protocol/load-step.ts';
 import { isMaintenance, maintenanceFrom } from '#protocol/maintenance-codec.ts';
 import { encodeOutcome, type Outcome } from '#protocol/outcome.ts';
 import { decodeProposal, type Proposal } from '#protocol/proposal.ts';
-import { brokenMessage, noBytes } from '#protocol/wire.ts';
+import { malformedMessage, noBytes } from '#protocol/wire.ts';
 import { asMachine, LoadApplier, type LoadEffects, takeIntoUse } from './apply-load.ts';
 import { Commands, type Job } from './commands.ts';
 import { StatementRunner } from './statement-runner.ts';
@@ -272,7 +272,7 @@ export class StateMachine {
   #maintain(entry: CommittedEntry, proposal: Proposal): Outcome {
     const { txState } = this;
     const kind = maintenanceFrom(proposal.command);
-    if (kind === undefined) throw brokenMessage('maintenance of an unknown kind');
+    if (kind === undefined) throw malformedMessage('maintenance of an unknown kind');
     if (kind === 'optimize') this.execute(this.commands.jobOf(proposal, analyze), entry, 0);
     else this.#vacuum(entry, proposal);
     if (txState.begun) txState.store.writeValue(maintainedKey(kind), proposal.timeMs);

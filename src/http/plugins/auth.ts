@@ -67,7 +67,7 @@ class Authenticator {
 
   check(request: FastifyRequest, done: Done): void {
     const header = request.headers.authorization;
-    const certificate = this.#options.certificates?.shownBy(request.socket);
+    const certificate = this.#options.certificates?.certificatesOf(request.socket);
     // An invalid certificate is never treated as absent, whatever else the request carries.
     if (certificate?.kind === 'refused') done(this.#deny(request, '', unauthenticated));
     else if (header !== undefined) this.#checkHeader(request, header, done);

@@ -14,7 +14,7 @@ import type { ConsoleFiles } from '#http/routes/console.ts';
 import type { ChangeStreams } from '#http/service/change-streams.ts';
 import type { DataService } from '#http/service/data-service.ts';
 import { invariant } from '#invariant.ts';
-import type { CertificateEnd } from '#tls/certificate-expiry.ts';
+import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import type { RequestAudit } from './audit.ts';
 import type { RequestBodies } from './bodies.ts';
 import type { UnsentResponses } from './responses.ts';
@@ -57,7 +57,7 @@ export interface Services {
   /** The `host:port` at which clients reach this node. */
   readonly advertisedAddress: string;
   readonly allowOrigins: ReadonlySet<string>;
-  readonly certificateEnds: () => readonly CertificateEnd[];
+  readonly certificateEnds: () => readonly CertificateExpiry[];
   /** Logs an unexpected error. */
   readonly onFault: (requestId: string, error: unknown) => void;
   /** Milliseconds since 1970. */

@@ -4,7 +4,7 @@ import type { NodeNumbers, NodeView } from '#http/backend.ts';
 import { leaderSilentMs } from '#http/backend.ts';
 import { exposition, expositionType, type Sample, summed } from '#telemetry/exposition.ts';
 import { families } from '#telemetry/families.ts';
-import { samplesOfEnds } from '#tls/certificate-expiry.ts';
+import { expirySamples } from '#tls/certificate-expiry.ts';
 
 export const metricsRoutes = async (app: FastifyInstance): Promise<void> => {
   app.route({
@@ -24,7 +24,7 @@ export const metricsRoutes = async (app: FastifyInstance): Promise<void> => {
         ...samplesOfView(backend.view, leaderSilentMs(backend)),
         ...samplesOfNode(numbers),
         ...numbers.samples,
-        ...samplesOfEnds(certificateEnds(), wallMs()),
+        ...expirySamples(certificateEnds(), wallMs()),
       ];
       return reply.type(expositionType).send(exposition(families, samples));
     },

@@ -9,7 +9,7 @@ import { contactElections, contactMsMin } from '#http/limits.ts';
 import { principalOf } from '#http/plugins/auth.ts';
 import type { Services } from '#http/plugins/context.ts';
 import type { WriteQueue } from '#http/queue/write-queue.ts';
-import { readyLines, statusOfEnds } from '#tls/certificate-expiry.ts';
+import { expiryStatus, readyLines } from '#tls/certificate-expiry.ts';
 import { catchUp, sendJson, toJson } from './replies.ts';
 
 export const statusRoutes = async (app: FastifyInstance): Promise<void> => {
@@ -99,7 +99,7 @@ const withHttp = (
   const at = entries.findIndex(([key]) => key === 'store') + 1;
   const place = at === 0 ? entries.length : at;
   const ends = services.certificateEnds();
-  const certificates = ends.length === 0 ? [] : [statusOfEnds(ends, services.wallMs())];
+  const certificates = ends.length === 0 ? [] : [expiryStatus(ends, services.wallMs())];
   return Object.fromEntries([
     ...entries.slice(0, place),
     ['http', http],

@@ -15,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
 export declare const file_log: GenFile;
 
 /**
- * What one write and one fdatasync make durable, in this order; the payload of one frame.
+ * The payload of one frame: the records made durable by one write and one fdatasync.
  *
  * @generated from message stockade.log.v1.Batch
  */
@@ -33,7 +33,7 @@ export declare type Batch = Message<"stockade.log.v1.Batch"> & {
 export declare const BatchSchema: GenMessage<Batch>;
 
 /**
- * One step of the log's history. A reader that does not know a record's kind must refuse the log.
+ * A decoder must reject a log that contains a record of unknown kind.
  *
  * @generated from message stockade.log.v1.Record
  */
@@ -140,7 +140,7 @@ export declare type HardState = Message<"stockade.log.v1.HardState"> & {
 export declare const HardStateSchema: GenMessage<HardState>;
 
 /**
- * Entries from `from` on are gone.
+ * Deletes the entries from index `from` on.
  *
  * @generated from message stockade.log.v1.Truncate
  */
@@ -151,7 +151,7 @@ export declare type Truncate = Message<"stockade.log.v1.Truncate"> & {
   from: bigint;
 
   /**
-   * Term of the entry before `from`: needed when the log has been trimmed up to it.
+   * The term of the entry before `from`, needed if that entry has been compacted.
    *
    * @generated from field: uint64 previous_term = 2;
    */
@@ -165,7 +165,7 @@ export declare type Truncate = Message<"stockade.log.v1.Truncate"> & {
 export declare const TruncateSchema: GenMessage<Truncate>;
 
 /**
- * A snapshot was adopted: the log is empty behind this entry, the hard state is kept.
+ * A snapshot was installed. The log restarts after this index and keeps its hard state.
  *
  * @generated from message stockade.log.v1.Snapshot
  */
@@ -201,7 +201,7 @@ export declare type SegmentHeader = Message<"stockade.log.v1.SegmentHeader"> & {
   number: bigint;
 
   /**
-   * Random; starts the checksums of this segment, so that older content of the file never passes.
+   * Random. Seeds the checksums, so that stale content of a reused file fails them.
    *
    * @generated from field: bytes salt = 2;
    */
@@ -215,7 +215,7 @@ export declare type SegmentHeader = Message<"stockade.log.v1.SegmentHeader"> & {
   firstFrame: bigint;
 
   /**
-   * State at the segment's beginning: what all frames before it came to.
+   * The state after all earlier segments.
    *
    * @generated from field: stockade.log.v1.HardState hard_state = 4;
    */
@@ -232,7 +232,7 @@ export declare type SegmentHeader = Message<"stockade.log.v1.SegmentHeader"> & {
   previousTerm: bigint;
 
   /**
-   * The size of the file: one that is shorter has lost its end.
+   * The file size, to detect truncation.
    *
    * @generated from field: uint64 bytes = 7;
    */

@@ -1,4 +1,4 @@
-// What travels between nodes, inside mutual TLS 1.3 with ALPN "stockade-peer/1". Raft messages
+// The peer protocol, over mutual TLS 1.3 with ALPN "stockade-peer/1". Raft messages
 // have a hand-written codec in src/transport; the others use the code generated from this file.
 //
 // Stream: frames of [length u32 little-endian, of what follows][kind u8][payload]. A frame is at
@@ -10,19 +10,19 @@
 //   kind  payload                        on
 //      1  Hello                          all
 //      2  Refusal                        all
-//      3  none: "alive", a sign of life  all
+//      3  none (keepalive)               all
 //      4  Call                           bulk
 //      5  Reply                          bulk
-//      6  SnapshotOffer                     snapshot, from who dialled
-//      7  bytes of the snapshot             snapshot, from who dialled
-//      8  SnapshotProgress                  snapshot, from who accepted
+//      6  SnapshotOffer                  snapshot, from the sender
+//      7  bytes of the snapshot          snapshot, from the sender
+//      8  SnapshotProgress               snapshot, from the receiver
 //     16  Append                         bulk
 //     17  AppendReply                    bulk
 //     18  VoteRequest                    heartbeat
 //     19  VoteReply                      heartbeat
 //     20  Heartbeat                      heartbeat
 //     21  HeartbeatReply                 heartbeat
-//     22  Snapshot                       none: the receiver makes it of a snapshot that it checked
+//     22  Snapshot                       none: created locally from a verified snapshot
 //     23  TimeoutNow                     heartbeat
 //
 // The connection of a snapshot carries one snapshot and ends with it. The offer comes first; progress
@@ -51,7 +51,7 @@ export declare const file_peer: GenFile;
  */
 export declare type Hello = Message<"stockade.peer.v1.Hello"> & {
   /**
-   * 2. Of another version nothing else is read.
+   * Always 2. With any other version the remaining fields are not read.
    *
    * @generated from field: uint32 version = 1;
    */
@@ -65,7 +65,7 @@ export declare type Hello = Message<"stockade.peer.v1.Hello"> & {
   cluster: Uint8Array;
 
   /**
-   * Must be the certificate's.
+   * Must match the certificate.
    *
    * @generated from field: string name = 3;
    */
@@ -79,7 +79,7 @@ export declare type Hello = Message<"stockade.peer.v1.Hello"> & {
   storeId: Uint8Array;
 
   /**
-   * 16 random bytes of this run of the sender.
+   * 16 random bytes, chosen when the sender starts.
    *
    * @generated from field: bytes boot = 5;
    */
@@ -91,7 +91,7 @@ export declare type Hello = Message<"stockade.peer.v1.Hello"> & {
   connection: ConnectionKind;
 
   /**
-   * What computes the sender's data; printable ASCII, at most 512 bytes.
+   * The SQLite engine fingerprint: printable ASCII, at most 512 bytes.
    *
    * @generated from field: string engine = 8;
    */
@@ -214,7 +214,7 @@ export declare type SnapshotOffer = Message<"stockade.peer.v1.SnapshotOffer"> & 
   term: bigint;
 
   /**
-   * Bytes of the snapshot as it travels, and of the database in it.
+   * The compressed and uncompressed sizes.
    *
    * @generated from field: uint64 bytes = 5;
    */
@@ -226,7 +226,7 @@ export declare type SnapshotOffer = Message<"stockade.peer.v1.SnapshotOffer"> & 
   rawBytes: bigint;
 
   /**
-   * SHA-256 of the snapshot as it travels: 32 bytes.
+   * SHA-256 of the compressed snapshot: 32 bytes.
    *
    * @generated from field: bytes digest = 7;
    */
@@ -251,7 +251,7 @@ export declare type SnapshotProgress = Message<"stockade.peer.v1.SnapshotProgres
   received: bigint;
 
   /**
-   * All of it is there, checked, and will be used.
+   * The snapshot is complete, verified and accepted.
    *
    * @generated from field: bool taken = 2;
    */
@@ -265,7 +265,7 @@ export declare type SnapshotProgress = Message<"stockade.peer.v1.SnapshotProgres
 export declare const SnapshotProgressSchema: GenMessage<SnapshotProgress>;
 
 /**
- * Fields come in this order, and no others. The index is not written: it follows from the place.
+ * Exactly these fields, in this order. The index is implied by the position in the Append.
  *
  * @generated from message stockade.peer.v1.Entry
  */
@@ -372,7 +372,7 @@ export declare type AppendReply = Message<"stockade.peer.v1.AppendReply"> & {
   matchIndex: bigint;
 
   /**
-   * When not.
+   * When rejected.
    *
    * @generated from field: uint64 rejected_index = 6;
    */
@@ -514,8 +514,8 @@ export declare type Heartbeat = Message<"stockade.peer.v1.Heartbeat"> & {
   readContext: bigint;
 
   /**
-   * The sender's, also where the receiver's log ends before it: says how old a replica's data is,
-   * and commits nothing. 0: not said.
+   * The leader's commit index, even beyond the receiver's log. It measures staleness and commits
+   * nothing. 0 if absent.
    *
    * @generated from field: uint64 leader_commit_index = 6;
    */
@@ -553,7 +553,7 @@ export declare type HeartbeatReply = Message<"stockade.peer.v1.HeartbeatReply"> 
   readContext: bigint;
 
   /**
-   * An OutcomeNote; absent from nodes that do not know it.
+   * An optional OutcomeNote.
    *
    * @generated from field: bytes note = 5;
    */
@@ -567,13 +567,13 @@ export declare type HeartbeatReply = Message<"stockade.peer.v1.HeartbeatReply"> 
 export declare const HeartbeatReplySchema: GenMessage<HeartbeatReply>;
 
 /**
- * What a replica did, for the leader to compare. A note that cannot be read is as good as none.
+ * A replica's recent outcomes, for the consistency check. A malformed note is ignored.
  *
  * @generated from message stockade.peer.v1.OutcomeNote
  */
 export declare type OutcomeNote = Message<"stockade.peer.v1.OutcomeNote"> & {
   /**
-   * 1; of another version nothing else is read.
+   * Always 1. With any other version the remaining fields are not read.
    *
    * @generated from field: uint32 version = 1;
    */
@@ -594,7 +594,7 @@ export declare type OutcomeNote = Message<"stockade.peer.v1.OutcomeNote"> & {
   marks: OutcomeMark[];
 
   /**
-   * The sender serves no reads: it was told that its data is not that of the others.
+   * The sender has diverged and serves no reads.
    *
    * @generated from field: bool quarantined = 4;
    */
@@ -775,7 +775,7 @@ export enum ReplyOutcome {
   OK = 0,
 
   /**
-   * The call was not acted on: too many are open, or nothing there takes it now.
+   * The call was not executed: too many are pending, or no handler accepts it.
    *
    * @generated from enum value: REPLY_OUTCOME_BUSY = 1;
    */

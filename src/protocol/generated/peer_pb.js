@@ -1,4 +1,4 @@
-// What travels between nodes, inside mutual TLS 1.3 with ALPN "stockade-peer/1". Raft messages
+// The peer protocol, over mutual TLS 1.3 with ALPN "stockade-peer/1". Raft messages
 // have a hand-written codec in src/transport; the others use the code generated from this file.
 //
 // Stream: frames of [length u32 little-endian, of what follows][kind u8][payload]. A frame is at
@@ -10,19 +10,19 @@
 //   kind  payload                        on
 //      1  Hello                          all
 //      2  Refusal                        all
-//      3  none: "alive", a sign of life  all
+//      3  none (keepalive)               all
 //      4  Call                           bulk
 //      5  Reply                          bulk
-//      6  SnapshotOffer                     snapshot, from who dialled
-//      7  bytes of the snapshot             snapshot, from who dialled
-//      8  SnapshotProgress                  snapshot, from who accepted
+//      6  SnapshotOffer                  snapshot, from the sender
+//      7  bytes of the snapshot          snapshot, from the sender
+//      8  SnapshotProgress               snapshot, from the receiver
 //     16  Append                         bulk
 //     17  AppendReply                    bulk
 //     18  VoteRequest                    heartbeat
 //     19  VoteReply                      heartbeat
 //     20  Heartbeat                      heartbeat
 //     21  HeartbeatReply                 heartbeat
-//     22  Snapshot                       none: the receiver makes it of a snapshot that it checked
+//     22  Snapshot                       none: created locally from a verified snapshot
 //     23  TimeoutNow                     heartbeat
 //
 // The connection of a snapshot carries one snapshot and ends with it. The offer comes first; progress

@@ -13,20 +13,20 @@ import type { Message } from "@bufbuild/protobuf";
 export declare const file_proposal: GenFile;
 
 /**
- * A command and what the leader adds so that every replica computes the same.
+ * A command and the inputs that make its execution deterministic.
  *
  * @generated from message stockade.v1.Proposal
  */
 export declare type Proposal = Message<"stockade.v1.Proposal"> & {
   /**
-   * Always 1; a reader refuses any other.
+   * Always 1. Other values are rejected.
    *
    * @generated from field: uint32 format = 1;
    */
   format: number;
 
   /**
-   * Milliseconds since 1970 UTC, never behind an earlier entry's.
+   * Milliseconds since 1970 UTC. Never decreases from entry to entry.
    *
    * @generated from field: uint64 time_ms = 2;
    */
@@ -47,8 +47,7 @@ export declare type Proposal = Message<"stockade.v1.Proposal"> & {
   execution?: Execution | undefined;
 
   /**
-   * An encoded Command; bytes, so that relaying does not take it apart. Last, so that it is copied
-   * once.
+   * An encoded Command, so that it can be relayed without decoding. It is last to save a copy.
    *
    * @generated from field: bytes command = 5;
    */

@@ -79,7 +79,7 @@ export const serveAdmin = (channel: Channel, context: AdminContext): void => {
     audited(`admit ${names}`, reply, () => admission.grant(channel, grants, ttlMs));
   });
   channel.serve(adminAdmitOffline, (carried, reply) => {
-    audited(`admit ${carried.name} by file`, reply, () => admission.admitCarried(carried));
+    audited(`admit ${carried.name} by file`, reply, () => admission.admitOffline(carried));
   });
   channel.serve(adminSignFor, ({ names }, reply) => {
     audited(`sign for ${names.join(', ')}`, reply, () =>

@@ -25,14 +25,14 @@ import { ProcessMetrics, residentBytesOf, residentSamples } from '#telemetry/pro
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
 import { knownHosts } from '#tls/certificate.ts';
 import {
-  CertificateCountdown,
-  type CertificateEnd,
-  countdownEveryMs,
-  endsOfHttps,
+  type CertificateExpiry,
+  ExpiryMonitor,
+  expiryCheckIntervalMs,
+  httpsExpiries,
 } from '#tls/certificate-expiry.ts';
 import { denialOf } from '#tls/deny-list.ts';
 import { identifyUser } from '#tls/peer-identity.ts';
-import { MaterialWatch, materialLookEveryMs } from '#tls/reloadable-material.ts';
+import { MaterialWatch, materialPollIntervalMs } from '#tls/reloadable-material.ts';
 import { httpsServerOptions } from '#tls/tls-options.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
 import { spawnReader } from '#workers/reader/reader-process.ts';
@@ -109,7 +109,7 @@ const openApiServer = async (
   new WalWatch(() => walBytesIn(start.dataDirectory, systemEffects.files), readers, nowMs).start();
   const backend = new ApiServerBackend(start, channel, readers, nowMs);
   channel.hear(pushView, (view) => backend.update(view, machineMs()));
-  const ends = (): readonly CertificateEnd[] => endsOfHttps(material.current());
+  const ends = (): readonly CertificateExpiry[] => httpsExpiries(material.current());
   const denials = new ThrottledLog(log, nowMs);
   const apiServer = await createApiServer({
     tls: httpsServerOptions(material.current()),
@@ -172,10 +172,10 @@ const openApiServer = async (
       if (before.clientCa !== now.clientCa) apiServer.sweepCertificates(true);
     },
   });
-  setInterval(() => watch.look(), materialLookEveryMs).unref();
-  const countdown = new CertificateCountdown(ends, log, () => systemClock.wallMs());
-  setInterval(() => countdown.look(), countdownEveryMs).unref();
-  countdown.look();
+  setInterval(() => watch.poll(), materialPollIntervalMs).unref();
+  const expiryMonitor = new ExpiryMonitor(ends, log, () => systemClock.wallMs());
+  setInterval(() => expiryMonitor.poll(), expiryCheckIntervalMs).unref();
+  expiryMonitor.poll();
   channel.serve(serveForwarded, (request, reply) => {
     apiServer.serveForwarded(Buffer.from(request), reply);
   });
@@ -200,7 +200,7 @@ const openApiServer = async (
     apiServer,
     readers,
     reload: () => {
-      const certificate = watch.look();
+      const certificate = watch.poll();
       const kept = certificate.kind === 'kept' ? ` (${certificate.error.message})` : '';
       return `https certificate ${certificate.kind}${kept}`;
     },
@@ -230,7 +230,7 @@ const listeningHandle = handleFromParent();
 
 let open: OpenApiServer | undefined;
 /** Both told before the API server is started, so that it never serves without. */
-let nodeEnds: readonly CertificateEnd[] = [];
+let nodeEnds: readonly CertificateExpiry[] = [];
 let denied: readonly DeniedRecord[] = [];
 
 const channel = new Channel(pipeToParent(), {

@@ -9,7 +9,7 @@ import { type Child, spawnChild } from '#ipc/child.ts';
 import { watchAnswers } from '#ipc/watch-responses.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
-import type { CertificateEnd } from '#tls/certificate-expiry.ts';
+import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import type { ListeningHandle } from './listening-handle.ts';
 import {
   type ApiServerStart,
@@ -48,7 +48,7 @@ export interface ApiServerState {
   /** Whom the cluster shuts out. */
   readonly denied: () => readonly DeniedRecord[];
   /** When the node's own certificates end. */
-  readonly certificates: () => readonly CertificateEnd[];
+  readonly certificates: () => readonly CertificateExpiry[];
 }
 
 /** One API server process. */

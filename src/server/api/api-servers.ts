@@ -13,7 +13,7 @@ import type { Channel, ChannelEvent } from '#ipc/channel.ts';
 import type { Child } from '#ipc/child.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import type { CallAnswer } from '#transport/transport.ts';
+import type { CallResponse } from '#transport/transport.ts';
 import {
   type ApiServerProcess,
   type ApiServerState,
@@ -99,7 +99,7 @@ export class ApiServers {
   }
 
   /** Answers what a follower forwarded, through one of the API servers. */
-  serveForwarded(request: Uint8Array, done: (answer: CallAnswer) => void): void {
+  serveForwarded(request: Uint8Array, done: (answer: CallResponse) => void): void {
     const running = this.#running.filter((apiServer) => apiServer !== undefined);
     const apiServer = running[this.#next % Math.max(1, running.length)];
     this.#next += 1;

@@ -34,7 +34,7 @@ import type {
 import type { DeniedRecord } from '#protocol/member.ts';
 import { noBytes, WireReader, WireWriter, wireType } from '#protocol/wire.ts';
 import type { Sample } from '#telemetry/exposition.ts';
-import type { CertificateEnd } from '#tls/certificate-expiry.ts';
+import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import type { TransactionReply, TransactionStep } from '#transactions/transactions.ts';
 
 /** One writer for all: the link copies what it is lent, and no encoding calls another one. */
@@ -337,7 +337,7 @@ export const pushView: ChannelEvent<ViewPush> = { kind: 2, value: viewCodec };
 export const pushDenied: ChannelEvent<readonly DeniedRecord[]> = { kind: 7, value: jsonCodec() };
 
 /** Node to API server: when the node's own certificates end; at the start and after a reload. */
-export const pushCertificates: ChannelEvent<readonly CertificateEnd[]> = {
+export const pushCertificates: ChannelEvent<readonly CertificateExpiry[]> = {
   kind: 8,
   value: jsonCodec(),
 };

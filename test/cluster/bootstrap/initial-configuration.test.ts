@@ -4,14 +4,14 @@ import { test } from 'node:test';
 import {
   decide,
   isReleased,
-  type MetAt,
+  type LocatedContact,
   obstacleText,
   type View,
 } from '#cluster/bootstrap/initial-configuration.ts';
 import {
+  configurationDigest,
   decodeIntroduction,
   encodeIntroduction,
-  foundingDigest,
   type InitialMember,
   type Introduction,
 } from '#cluster/bootstrap/introduction.ts';
@@ -25,33 +25,47 @@ const initialMember = (at: number): InitialMember => ({
   apiUrl: `https://192.0.2.${at}:4001`,
 });
 const three = [1, 2, 3].map(initialMember);
-const digest = foundingDigest(three);
+const digest = configurationDigest(three);
 
 const introduction = (at: number, changes: Partial<Introduction> = {}): Introduction => {
   const { storeId, peerAddress, apiUrl } = initialMember(at);
   return {
-    storeId, peerAddress, apiUrl, run: `run ${at}`, stage: 'forming', expect: 3,
-    seen: three, obstacle: '', pledge: '', founding: '', ask: '', stranger: '',
+    storeId,
+    peerAddress,
+    apiUrl,
+    run: `run ${at}`,
+    stage: 'forming',
+    expect: 3,
+    seen: three,
+    obstacle: '',
+    commitment: '',
+    proposal: '',
+    commitRequest: '',
+    nonMemberReason: '',
     ...changes,
   };
 };
 
-const met = (at: number, changes: Partial<Introduction> = {}, name = `n${at}`): MetAt => ({
+const met = (at: number, changes: Partial<Introduction> = {}, name = `n${at}`): LocatedContact => ({
   name: nodeNameFrom(name),
   keyPin: initialMember(at).keyPin,
-  says: introduction(at, changes),
+  introduction: introduction(at, changes),
   address: `n${at}.lan:4002`,
   at: { host: `192.0.2.${at}`, port: 4002 },
 });
 
 /** What node `self` sees: itself, at its own address too, and the others. */
-const viewOf = (self: number, others: readonly MetAt[], changes: Partial<View> = {}): View => ({
+const viewOf = (
+  self: number,
+  others: readonly LocatedContact[],
+  changes: Partial<View> = {},
+): View => ({
   self: initialMember(self),
   run: `run ${self}`,
   expect: 3,
   met: [met(self), ...others],
-  unexplained: [],
-  pledge: undefined,
+  failures: [],
+  commitment: undefined,
   ...changes,
 });
 
@@ -62,18 +76,18 @@ const whyOf = (view: View): string => {
 
 test('of three that have all met each other the smallest name founds, the others agree to it', () => {
   const first = decide(viewOf(1, [met(2), met(3)]));
-  assert.deepEqual(first, { kind: 'found', initialMembers: three, digest });
+  assert.deepEqual(first, { kind: 'create', initialMembers: three, digest });
   const second = decide(viewOf(2, [met(3), met(1)]));
   assert.deepEqual(second, { kind: 'agree', creator: initialMember(1), digest });
 });
 
 test('a node that was met at two addresses is one node', () => {
-  assert.equal(decide(viewOf(1, [met(2), met(2), met(3)])).kind, 'found');
+  assert.equal(decide(viewOf(1, [met(2), met(2), met(3)])).kind, 'create');
 });
 
 test('nothing is founded while one is missing, an address is left, or somebody has met others', () => {
   assert.match(whyOf(viewOf(1, [met(2)])), /^wait: 1 of 3 nodes missing, met: n1, n2$/);
-  const left = viewOf(1, [met(2), met(3)], { unexplained: ['n4.lan:4002: ECONNREFUSED'] });
+  const left = viewOf(1, [met(2), met(3)], { failures: ['n4.lan:4002: ECONNREFUSED'] });
   assert.match(whyOf(left), /^wait: 3 nodes have met, but an address is left: n4\.lan/);
   assert.match(obstacleText(left), /an address is left/);
   const apart = viewOf(1, [met(2, { seen: [initialMember(1), initialMember(2)] }), met(3)]);
@@ -101,51 +115,54 @@ test('waiting does not help when there are too many, two of a name, or other num
 
 test('a cluster that exists is followed by who is on its record, and founded again by nobody', () => {
   const host = met(3, { stage: 'member' });
-  const deaf = met(2, { stage: 'member', stranger: 'n1 is not in the cluster record' });
+  const deaf = met(2, { stage: 'member', nonMemberReason: 'n1 is not in the cluster record' });
   assert.deepEqual(decide(viewOf(1, [deaf, host])), { kind: 'follow', by: 'n3' });
   assert.match(whyOf(viewOf(1, [deaf, met(3)])), /^refuse: n2 .* member of a cluster already/);
 });
 
-const pledge = { founding: digest, creator: 'n1', creatorStoreId: initialMember(1).storeId };
+const commitment = { proposal: digest, creator: 'n1', creatorStoreId: initialMember(1).storeId };
 
 test('a promise binds to one founding; another one waits, there and at its creator', () => {
-  assert.equal(decide(viewOf(2, [met(1), met(3)], { pledge })).kind, 'agree');
+  assert.equal(decide(viewOf(2, [met(1), met(3)], { commitment })).kind, 'agree');
   const others = [initialMember(2), initialMember(3), initialMember(4)];
-  const view = viewOf(2, [met(3, { seen: others }), met(4, { seen: others })], { pledge });
-  assert.match(whyOf(view), /^wait: this node committed to a different initial configuration from n1/);
-  const bound = viewOf(1, [met(2, { pledge: 'another' }), met(3)]);
+  const view = viewOf(2, [met(3, { seen: others }), met(4, { seen: others })], { commitment });
+  assert.match(
+    whyOf(view),
+    /^wait: this node committed to a different initial configuration from n1/,
+  );
+  const bound = viewOf(1, [met(2, { commitment: 'another' }), met(3)]);
   assert.match(whyOf(bound), /^wait: n2 committed to a different initial configuration/);
 });
 
 test('only its creator, on the same disk and while it forms, voids a promise', () => {
-  assert.equal(isReleased(pledge, [met(1)]), true);
-  assert.equal(isReleased(pledge, [met(1, { founding: digest })]), false);
-  assert.equal(isReleased(pledge, [met(1, { storeId: 'f'.repeat(32) })]), false);
-  assert.equal(isReleased(pledge, [met(1, { stage: 'member' })]), false);
-  assert.equal(isReleased(pledge, [met(2), met(3)]), false);
+  assert.equal(isReleased(commitment, [met(1)]), true);
+  assert.equal(isReleased(commitment, [met(1, { proposal: digest })]), false);
+  assert.equal(isReleased(commitment, [met(1, { storeId: 'f'.repeat(32) })]), false);
+  assert.equal(isReleased(commitment, [met(1, { stage: 'member' })]), false);
+  assert.equal(isReleased(commitment, [met(2), met(3)]), false);
 });
 
 test('the digest of a founding is the same in any order, and another one with any other disk or key', () => {
-  assert.equal(foundingDigest([...three].reverse()), digest);
+  assert.equal(configurationDigest([...three].reverse()), digest);
   for (const change of [{ storeId: 'f'.repeat(32) }, { keyPin: 'x' }, { name: 'n9' }]) {
     assert.notEqual(
-      foundingDigest([{ ...initialMember(1), ...change }, initialMember(2), initialMember(3)]),
+      configurationDigest([{ ...initialMember(1), ...change }, initialMember(2), initialMember(3)]),
       digest,
     );
   }
 });
 
 test('an introduction is read as it was written, and nothing else is read as one', () => {
-  const sound = introduction(1);
-  assert.deepEqual(decodeIntroduction(encodeIntroduction(sound)), sound);
+  const isValid = introduction(1);
+  assert.deepEqual(decodeIntroduction(encodeIntroduction(isValid)), isValid);
   const wrong: readonly Readonly<Record<string, unknown>>[] = [
     ...[{ version: 2 }, { storeId: 'x' }, { peerAddress: 'n1' }, { apiUrl: 'http://n1:1' }],
     ...[{ stage: 'leader' }, { expect: 1.5 }, { seen: 'all' }, { seen: [{ name: 'n1' }] }],
-    ...[{ obstacle: 'a\nline' }, { pledge: 1 }, { stranger: undefined }],
+    ...[{ obstacle: 'a\nline' }, { commitment: 1 }, { nonMemberReason: undefined }],
     { seen: Array.from({ length: 65 }, () => initialMember(1)) },
   ];
   for (const change of wrong) {
-    const text = JSON.stringify({ version: 1, ...sound, ...change });
+    const text = JSON.stringify({ version: 1, ...isValid, ...change });
     assert.equal(decodeIntroduction(Buffer.from(text)), undefined, JSON.stringify(change));
   }
   for (const text of ['', '{', '[]', 'null']) {

@@ -7,11 +7,15 @@ import { ConsulServer } from './consul-server.ts';
 
 const nodeAt = (server: ConsulServer, name: string, token = server.token): Discovery =>
   consulDiscovery({
-    prefix: 'db/stockade', name, address: `192.0.2.${name.slice(1)}:4002`,
-    token, datacenter: 'dc1', access: { endpoints: ['http://127.0.0.1:9', server.endpoint] },
+    prefix: 'db/stockade',
+    name,
+    address: `192.0.2.${name.slice(1)}:4002`,
+    token,
+    datacenter: 'dc1',
+    access: { endpoints: ['http://127.0.0.1:9', server.endpoint] },
   });
 
-const textsOf = async (discovery: Discovery) => (await discovery.places()).map(({ text }) => text);
+const textsOf = async (discovery: Discovery) => (await discovery.targets()).map(({ text }) => text);
 
 test('nodes find each other under their prefix, keep their session, and are forgotten when they go', async (context) => {
   const server = await ConsulServer.start('a secret');
@@ -42,5 +46,5 @@ test('a server that fails for a moment is asked again; a wrong token is told', a
   context.after(() => server.close());
   server.failures = 1;
   assert.deepEqual(await textsOf(nodeAt(server, 'n1')), ['192.0.2.1:4002']);
-  await assert.rejects(nodeAt(server, 'n2', 'wrong').places(), /Consul refuses .*: 403/);
+  await assert.rejects(nodeAt(server, 'n2', 'wrong').targets(), /Consul refuses .*: 403/);
 });

@@ -21,7 +21,7 @@ test('each address of a name is a place, of both families or of one', async (con
   context.after(() => server.close());
   const texts = async (family: 0 | 4 | 6, name = 'peers.example') => {
     const settings = { name, port: 4002, servers: [server.address], family };
-    return (await dnsDiscovery(settings).places()).map(({ text }) => text);
+    return (await dnsDiscovery(settings).targets()).map(({ text }) => text);
   };
   assert.deepEqual(await texts(0), ['192.0.2.1:4002', '192.0.2.2:4002', '[::1]:4002']);
   assert.deepEqual(await texts(4), ['192.0.2.1:4002', '192.0.2.2:4002']);
@@ -33,12 +33,12 @@ test('each target of a service is a place with its port; one without an address 
   const server = await DnsServer.start(zone);
   context.after(() => server.close());
   const settings = { port: 0, servers: [server.address], family: 0 } as const;
-  const places = await dnsSrvDiscovery({ ...settings, name: '_stockade._tcp.example' }).places();
-  assert.deepEqual(places, [
+  const targets = await dnsSrvDiscovery({ ...settings, name: '_stockade._tcp.example' }).targets();
+  assert.deepEqual(targets, [
     { text: 'n1.example:4002', addresses: [{ host: '192.0.2.1', port: 4002 }] },
     { text: 'gone.example:5002', addresses: [] },
   ]);
-  assert.deepEqual(await dnsSrvDiscovery({ ...settings, name: '_no._tcp.example' }).places(), []);
+  assert.deepEqual(await dnsSrvDiscovery({ ...settings, name: '_no._tcp.example' }).targets(), []);
 });
 
 test('a name server that does not answer is a failure, not an empty answer', async () => {
@@ -46,5 +46,5 @@ test('a name server that does not answer is a failure, not an empty answer', asy
   const { address } = server;
   server.close();
   const settings = { name: 'peers.example', port: 4002, servers: [address], family: 4 } as const;
-  await assert.rejects(dnsDiscovery(settings).places(), /ECONNREFUSED|ETIMEOUT/);
+  await assert.rejects(dnsDiscovery(settings).targets(), /ECONNREFUSED|ETIMEOUT/);
 });

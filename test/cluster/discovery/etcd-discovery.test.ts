@@ -6,7 +6,7 @@ import { after, before, test } from 'node:test';
 import { createAuthority } from '#certs-tool/pki/authority.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
 import { etcdDiscovery } from '#cluster/discovery/etcd-discovery.ts';
-import { askStore, type StoreAccess } from '#cluster/discovery/json-request.ts';
+import { requestStore, type StoreAccess } from '#cluster/discovery/json-request.ts';
 import { clusterIdFromBytes } from '#identity/cluster-id.ts';
 import { EtcdServer, hasEtcd } from './etcd-server.ts';
 
@@ -17,8 +17,8 @@ let etcd: EtcdServer;
 let access: StoreAccess;
 
 const post = async (path: string, body: unknown): Promise<void> => {
-  const asked = { method: 'POST', path, headers: {}, body: JSON.stringify(body) } as const;
-  const { status, text } = await askStore(access, asked);
+  const request = { method: 'POST', path, headers: {}, body: JSON.stringify(body) } as const;
+  const { status, text } = await requestStore(access, request);
   assert.equal(status, 200, text);
 };
 
@@ -38,11 +38,15 @@ after(async () => {
 
 const nodeAt = (name: string, secret = password): Discovery =>
   etcdDiscovery({
-    prefix: 'db/stockade', name, address: `192.0.2.${name.slice(1)}:4002`,
-    user: 'root', password: secret, access,
+    prefix: 'db/stockade',
+    name,
+    address: `192.0.2.${name.slice(1)}:4002`,
+    user: 'root',
+    password: secret,
+    access,
   });
 
-const textsOf = async (discovery: Discovery) => (await discovery.places()).map(({ text }) => text);
+const textsOf = async (discovery: Discovery) => (await discovery.targets()).map(({ text }) => text);
 
 test('nodes find each other in etcd over TLS as a user, keep their lease, and are forgotten when they go', {
   skip,
@@ -75,12 +79,16 @@ test('who founds is written once in etcd; whoever comes later reads it', { skip 
 test('a wrong password is told, and a certificate of another authority is not trusted', {
   skip,
 }, async () => {
-  await assert.rejects(nodeAt('n1', 'wrong').places(), /etcd authentication failed for user root/);
+  await assert.rejects(nodeAt('n1', 'wrong').targets(), /etcd authentication failed for user root/);
   const cluster = clusterIdFromBytes(Buffer.alloc(16, 8));
   const ca = createAuthority({ kind: 'client', cluster }).certificate;
-  const stranger = etcdDiscovery({
-    prefix: 'p', name: 'n1', address: '192.0.2.1:4002', user: '', password: '',
+  const nonMemberReason = etcdDiscovery({
+    prefix: 'p',
+    name: 'n1',
+    address: '192.0.2.1:4002',
+    user: '',
+    password: '',
     access: { ...access, ca },
   });
-  await assert.rejects(stranger.places(), /certificate|unable to verify/);
+  await assert.rejects(nonMemberReason.targets(), /certificate|unable to verify/);
 });

@@ -74,13 +74,13 @@ export class EtcdServer {
   #answers(): Promise<boolean> {
     const ca = readFileSync(this.caFile);
     return new Promise((resolve) => {
-      const asked = request(`${this.endpoint}/health`, { ca, timeout: 2000 }, (response) => {
+      const probe = request(`${this.endpoint}/health`, { ca, timeout: 2000 }, (response) => {
         response.resume();
         resolve(response.statusCode === 200);
       });
-      asked.on('timeout', () => asked.destroy());
-      asked.on('error', () => resolve(false));
-      asked.end();
+      probe.on('timeout', () => probe.destroy());
+      probe.on('error', () => resolve(false));
+      probe.end();
     });
   }
 }

@@ -8,7 +8,7 @@ import { createAuthority, issueNode } from '#certs-tool/pki/authority.ts';
 import { newKeyPair } from '#certs-tool/x509/key-pair.ts';
 import { type JoinListener, openJoinListener } from '#cluster/join/join-listener.ts';
 import { decodeOffer, joinFrame } from '#cluster/join/join-messages.ts';
-import { probeResponse, requireReachable, showProbe } from '#cluster/join/reachability-check.ts';
+import { probeResponse, requireReachable, serveProbe } from '#cluster/join/reachability-check.ts';
 import { joinRequestBytesMax } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom } from '#identity/cluster-id.ts';
@@ -96,7 +96,7 @@ test('FRM-01 FRM-05 a frame that is too large, of another kind or no request end
   tooLarge.writeUInt32LE(joinRequestBytesMax + 1);
   for (const said of [
     tooLarge,
-    frameOf(joinFrame.answer, Buffer.from('0801', 'hex')),
+    frameOf(joinFrame.response, Buffer.from('0801', 'hex')),
     frameOf(joinFrame.request, Buffer.from('garbage')),
   ]) {
     assert.equal((await dial(joinDialOptions(own), said)).length, 0);
@@ -115,7 +115,7 @@ test('one request a connection: a second one in the same breath is never looked 
 test('JOIN-01 a joining node is reached back where it shows its probe, and nowhere else', async (t) => {
   const probe = Buffer.alloc(16, 3);
   const taken = { host: '127.0.0.1', port: listener.port, what: 'peer port', option: '--x' };
-  await assert.rejects(showProbe(taken, probe), { code: 'address_in_use', message: /peer port/ });
+  await assert.rejects(serveProbe(taken, probe), { code: 'address_in_use', message: /peer port/ });
 
   let shown = probeResponse(probe);
   const server = createServer((socket) => socket.end(shown));

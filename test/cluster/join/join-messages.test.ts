@@ -4,22 +4,22 @@ import { test } from 'node:test';
 import { create, toBinary } from '@bufbuild/protobuf';
 import { grantKeyFrom, grantSigned } from '#cluster/join/grant-key.ts';
 import {
-  decodeAnswer,
   decodeOffer,
   decodeRefusal,
   decodeRequest,
-  encodeAnswer,
+  decodeResponse,
   encodeOffer,
   encodeRefusal,
   encodeRequest,
+  encodeResponse,
   type JoinRequest,
   proofOf,
 } from '#cluster/join/join-messages.ts';
 import {
-  JoinAnswerSchema,
   JoinOfferSchema,
   JoinRefusalSchema,
   JoinRequestSchema,
+  JoinResponseSchema,
 } from '#protocol/generated/join_pb.js';
 import { fc } from '#test/steady-draws.ts';
 
@@ -51,12 +51,12 @@ test('the messages are those of join.proto, byte for byte, and are read as writt
     authFile: '[]',
     clusterRecord: Buffer.from([8, 1]),
   };
-  const asAnswer = create(JoinAnswerSchema, {
+  const asResponse = create(JoinResponseSchema, {
     format: 1,
     ...answer,
   });
-  assert.deepEqual(encodeAnswer(answer), Buffer.from(toBinary(JoinAnswerSchema, asAnswer)));
-  assert.deepEqual(decodeAnswer(encodeAnswer(answer)), { kind: 'ok', value: answer });
+  assert.deepEqual(encodeResponse(answer), Buffer.from(toBinary(JoinResponseSchema, asResponse)));
+  assert.deepEqual(decodeResponse(encodeResponse(answer)), { kind: 'ok', value: answer });
 
   const refusal = { code: 'unreachable', message: 'no', hint: 'try' };
   const asRefusal = create(JoinRefusalSchema, { format: 1, ...refusal });
@@ -73,7 +73,7 @@ test('FRM-06 damaged or foreign bytes are broken messages, never another error',
   for (let cut = 0; cut < whole.length; cut++) decodeRequest(whole.subarray(0, cut));
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), (input) => {
-      for (const decode of [decodeRequest, decodeAnswer, decodeRefusal, decodeOffer]) {
+      for (const decode of [decodeRequest, decodeResponse, decodeRefusal, decodeOffer]) {
         decode(input);
       }
     }),

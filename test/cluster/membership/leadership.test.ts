@@ -31,11 +31,11 @@ const leadershipOf = (heardAt: number) => {
 };
 
 test('a node that just handed over waits to hear of the next leader before it leaves', async () => {
-  assert.equal(await leadershipOf(4).lay(), 'n2');
+  assert.equal(await leadershipOf(4).resign(), 'n2');
 });
 
 test('when nobody takes the leadership in time, that is what it says', async () => {
-  await assert.rejects(leadershipOf(1000).lay(), { code: 'no_leader' });
+  await assert.rejects(leadershipOf(1000).resign(), { code: 'no_leader' });
 });
 
 test('leadership that a node asks for goes the way of every other hand-over, which may refuse it', () => {

@@ -80,7 +80,12 @@ const leader = (context: TestContext) => {
     self: nodeNameFrom('n1'),
     raft,
     members,
-    transport: { isUp: () => true, shownBy: () => [], call: () => undefined, silentMs: () => 0 },
+    transport: {
+      isUp: () => true,
+      certificatesOf: () => [],
+      call: () => undefined,
+      silentMs: () => 0,
+    },
     log: { info: () => undefined, warn: () => undefined },
     drain,
     ownCertificate: () => ({ serial: 'A1', issuer: '' }),

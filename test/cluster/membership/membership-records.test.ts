@@ -155,11 +155,11 @@ test('a new address replaces the old one and nothing else; the same one changes 
   assert.throws(() => withAddresses(one, 'n2', moved), { code: 'not_found' });
 });
 
-const nobody = { name: '', serial: '', issuer: '' };
+const unknown = { name: '', serial: '', issuer: '' };
 
 test('REV-01 denials are added once, keep their reason, and are lifted by what they name', () => {
-  const n2 = { ...nobody, name: 'n2' };
-  const leaf = { ...nobody, serial: 'A1', issuer: 'ca' };
+  const n2 = { ...unknown, name: 'n2' };
+  const leaf = { ...unknown, serial: 'A1', issuer: 'ca' };
   const record = withDenied(joined, [n2, leaf], { reason: 'stolen', nowMs });
   assert.deepEqual(record.denied, [
     { ...n2, deniedMs: nowMs, reason: 'stolen' },
@@ -177,7 +177,7 @@ test('REV-01 denials are added once, keep their reason, and are lifted by what t
 });
 
 test('a name that is neither a member nor invited is not denied: it would look like safety', () => {
-  const nope = [{ ...nobody, name: 'nope' }];
+  const nope = [{ ...unknown, name: 'nope' }];
   assert.throws(() => withDenied(joined, nope, { reason: '', nowMs }), {
     code: 'not_found',
     message: 'there is no member nope',
@@ -185,15 +185,15 @@ test('a name that is neither a member nor invited is not denied: it would look l
 });
 
 test('REV-07 REV-08 the deny-list forgets nothing and never expires: beyond its bound the next denial is refused', () => {
-  const many = Array.from({ length: deniedMax }, (_, at) => ({ ...nobody, serial: `A${at}` }));
+  const many = Array.from({ length: deniedMax }, (_, at) => ({ ...unknown, serial: `A${at}` }));
   const full = withDenied(one, many, { reason: '', nowMs });
   assert.equal(full.denied.length, deniedMax);
-  const more = [{ ...nobody, serial: 'B1' }];
+  const more = [{ ...unknown, serial: 'B1' }];
   assert.throws(() => withDenied(full, more, { reason: '', nowMs }), { code: 'queue_full' });
 });
 
 test('ID-04 a denied name does not join, whatever its token', () => {
-  const record = withDenied(granted, [{ ...nobody, name: 'n2' }], { reason: '', nowMs });
+  const record = withDenied(granted, [{ ...unknown, name: 'n2' }], { reason: '', nowMs });
   assert.throws(
     () => withMember(record, 'key of n2', memberOf('n2'), at),
     denied(/n2 is denied in this cluster/),

@@ -4,11 +4,11 @@ import { test } from 'node:test';
 import { type Deniable, withDenied } from '#cluster/membership/membership-records.ts';
 import {
   denialProblem,
-  judgedDenials,
+  type LeaderView,
   promotionProblem,
   reapProblem,
   removalProblem,
-  type Sight,
+  validateDenials,
 } from '#cluster/membership/safety-checks.ts';
 import { type ClusterRecord, noClusterRecord } from '#protocol/member.ts';
 
@@ -70,10 +70,10 @@ const record: ClusterRecord = {
     apiUrl: '',
   })),
 };
-const sight: Sight = {
+const view: LeaderView = {
   self: 'n1',
   voters: { voters: names, up: names },
-  shownBy: (name) => [{ serial: `SERIAL ${name}`, issuer: 'ca' }],
+  certificatesOf: (name) => [{ serial: `SERIAL ${name}`, issuer: 'ca' }],
 };
 const byName = (name: string): Deniable => ({ name, serial: '', issuer: '' });
 const bySerial = (serial: string): Deniable => ({ name: '', serial, issuer: '' });
@@ -86,17 +86,17 @@ const lost = { code: 'not_ready', message: /would lose the quorum/ };
 test('REV-01 two of three voters are not denied, in one call or one after the other, however each is named', () => {
   for (const second of ways) {
     for (const third of ways) {
-      assert.throws(() => judgedDenials(record, [second('n2'), third('n3')], sight), {
+      assert.throws(() => validateDenials(record, [second('n2'), third('n3')], view), {
         ...lost,
         message: /denying n2 and n3 would lose the quorum/,
       });
-      const denials = judgedDenials(record, [second('n2')], sight);
+      const denials = validateDenials(record, [second('n2')], view);
       const before = withDenied(record, denials, when);
       // Its links are cut, as soon as this node comes to it.
       for (const up of second === byKey ? [['n1', 'n3']] : [names, ['n1', 'n3']]) {
-        const seen = { ...sight, voters: { voters: names, up } };
-        assert.throws(() => judgedDenials(before, [third('n3')], seen), lost);
-        assert.doesNotThrow(() => judgedDenials(before, [third('n2'), bySerial('A1')], seen));
+        const seen = { ...view, voters: { voters: names, up } };
+        assert.throws(() => validateDenials(before, [third('n3')], seen), lost);
+        assert.doesNotThrow(() => validateDenials(before, [third('n2'), bySerial('A1')], seen));
       }
     }
   }
@@ -104,21 +104,21 @@ test('REV-01 two of three voters are not denied, in one call or one after the ot
 
 test('a node does not deny itself, whether by its name, its certificate or its serial number', () => {
   for (const way of ways) {
-    assert.throws(() => judgedDenials(record, [way('n1')], sight), { code: 'bad_request' });
+    assert.throws(() => validateDenials(record, [way('n1')], view), { code: 'bad_request' });
   }
-  assert.doesNotThrow(() => judgedDenials(record, [byKey('n4'), bySerial('A1')], sight));
+  assert.doesNotThrow(() => validateDenials(record, [byKey('n4'), bySerial('A1')], view));
 });
 
 test("a serial number of another authority is no member's, and a member with a new certificate counts again", () => {
   const foreign = { ...bySerial('SERIAL n1'), issuer: 'other ca' };
-  assert.deepEqual(judgedDenials(record, [foreign], sight), [foreign]);
-  const before = withDenied(record, judgedDenials(record, [byKey('n2')], sight), when);
-  assert.doesNotThrow(() => judgedDenials(before, [byName('n3')], sight));
+  assert.deepEqual(validateDenials(record, [foreign], view), [foreign]);
+  const before = withDenied(record, validateDenials(record, [byKey('n2')], view), when);
+  assert.doesNotThrow(() => validateDenials(before, [byName('n3')], view));
 });
 
 test("a denial of a member's certificate is recorded with its key pin, another one without any", () => {
   const wanted = [bySerial('SERIAL n2'), byKey('n2'), byKey('n4'), byName('n2')];
-  assert.deepEqual(judgedDenials(record, wanted, sight), [
+  assert.deepEqual(validateDenials(record, wanted, view), [
     { ...bySerial('SERIAL n2'), keyPin: 'pin of n2' },
     byKey('n2'),
     bySerial('OTHER'),

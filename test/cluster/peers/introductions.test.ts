@@ -31,7 +31,7 @@ test('a node that slept asks the member it knows, and learns of the one that cam
   const isIntroduced = (name: string): boolean =>
     slept.roleOf({ name: nodeNameFrom(name), keyPin: 'key' }) === 'voter';
   let nowMs = 0;
-  const base = { monotonicMs: () => nowMs, onTold: () => undefined };
+  const base = { monotonicMs: () => nowMs, onAddressChanged: () => undefined };
   const answering = new Introductions({
     ...base,
     self: nodeNameFrom('n2'),
@@ -77,7 +77,7 @@ test('a node that slept asks the member it knows, and learns of the one that cam
 test('who is asked also says where a member is by now; a member that is connected is not looked for', () => {
   const awake = membersOf('n2', ['n1', 'n2', 'n3', 'n4']);
   const slept = membersOf('n1', ['n1', 'n2', 'n3', 'n4']);
-  for (const name of ['n3', 'n4']) awake.told(nodeNameFrom(name), `${name}.new:4002`);
+  for (const name of ['n3', 'n4']) awake.setAddress(nodeNameFrom(name), `${name}.new:4002`);
   /** Who is connected to the node, and what a call of it comes to. */
   const wired = (up: readonly string[], called?: Introductions) => () => ({
     isUp: (name: string) => up.includes(name),
@@ -87,7 +87,7 @@ test('who is asked also says where a member is by now; a member that is connecte
     },
   });
   let told = 0;
-  const base = { monotonicMs: () => 0, onTold: () => (told += 1) };
+  const base = { monotonicMs: () => 0, onAddressChanged: () => (told += 1) };
   const self = nodeNameFrom('n2');
   const transport = wired(['n1', 'n3']);
   const answering = new Introductions({ ...base, self, members: awake, transport });

@@ -1,9 +1,9 @@
 // What a leader makes of the clocks and the databases of the other voters.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { heirOf } from '#cluster/membership/step-down.ts';
+import { transferTarget } from '#cluster/membership/step-down.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import { PeerVitals } from '#cluster/peers/peer-health.ts';
+import { PeerHealth } from '#cluster/peers/peer-health.ts';
 import { type NodeName, nodeNameFrom } from '#identity/node-name.ts';
 import { membershipFrom } from '#protocol/configuration-codec.ts';
 import { logIndex } from '#raft/log-index.ts';
@@ -75,7 +75,7 @@ const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
     },
   };
   const isUp = (name: NodeName): boolean => peers[name]?.isUp !== false;
-  const vitals: PeerVitals = new PeerVitals({
+  const vitals: PeerHealth = new PeerHealth({
     ...effects,
     self: nodeNameFrom('n1'),
     raft,
@@ -85,7 +85,7 @@ const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
       call: (to, method, _question, _deadlineMs, done) => {
         const { offsetMs = 0, stalledMs = 0, tripMs = 0 } = peers[to] ?? {};
         // The other side's own answer, half way of the trip.
-        const other = new PeerVitals({
+        const other = new PeerHealth({
           ...effects,
           self: to,
           raft,
@@ -108,9 +108,9 @@ const leaderOf = (peers: Readonly<Record<string, Peer>>) => {
   });
   /** Asks, and a second later judges what came. */
   const look = (): void => {
-    vitals.look();
+    vitals.poll();
     state.nowMs += 1000;
-    vitals.look();
+    vitals.poll();
   };
   return { vitals, state, look, raft, isUp };
 };
@@ -153,11 +153,11 @@ test('less than a quorum of clocks, and clocks that were told long ago, say noth
   assert.equal(alone.state.alarm, '');
   const peers = { n2: { ...far, isUp: true }, n3: { ...far, isUp: true } };
   const late = leaderOf(peers);
-  late.vitals.look();
+  late.vitals.poll();
   peers.n2.isUp = false;
   peers.n3.isUp = false;
   late.state.nowMs += 5001;
-  late.vitals.look();
+  late.vitals.poll();
   assert.equal(late.state.alarm, '');
 });
 
@@ -183,15 +183,15 @@ test('leadership goes to nobody whose database stood still for a second, and to 
   const { look, raft, isUp } = leaderOf({ n2, n3: { offsetMs: 0, stalledMs: 999 } });
   look();
   const context = { raft, transport: { isUp } };
-  assert.equal(heirOf(context), 'n3');
+  assert.equal(transferTarget(context), 'n3');
   assert.equal(
-    heirOf(context, (name) => name === 'n2'),
+    transferTarget(context, (name) => name === 'n2'),
     undefined,
   );
   n2.stalledMs = 0;
   look();
   assert.equal(
-    heirOf(context, (name) => name === 'n2'),
+    transferTarget(context, (name) => name === 'n2'),
     'n2',
   );
 });

@@ -20,7 +20,7 @@ const peer = (engine: string): PeerIdentity => ({
   address: '',
 });
 
-const heard = { kind: 'heard' } as const;
+const heard = { kind: 'admitted' } as const;
 
 test('another architecture or arithmetic is refused with both named, another version is not', () => {
   const refusal = engineRefusal(own, own.replace('x64', 'arm64')) ?? '';

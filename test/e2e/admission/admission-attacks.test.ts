@@ -20,7 +20,7 @@ import { authorityConstraints, subjectAltName } from '#certs-tool/x509/extension
 import { publicKeyInfo } from '#certs-tool/x509/key-pair.ts';
 import { oidExtensionRequest } from '#certs-tool/x509/oid.ts';
 import { openJoinListener } from '#cluster/join/join-listener.ts';
-import { showProbe } from '#cluster/join/reachability-check.ts';
+import { serveProbe } from '#cluster/join/reachability-check.ts';
 import { type JoinToken, tokenFrom, tokenText } from '#cluster/join/token.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { storeIdFrom } from '#identity/store-id.ts';
@@ -181,7 +181,7 @@ test('a joining node that nobody can reach back at its advertised address is tol
 
 /** A door that shows what `claimOf` says. */
 const doorAt = (port: number) =>
-  showProbe(
+  serveProbe(
     { host: '127.0.0.1', port, what: 'peer port', option: '--peer-port' },
     Buffer.alloc(16, 5),
   );
@@ -375,7 +375,7 @@ test('ID-04 a valid certificate of a name that never joined leads nobody, depose
     listenPort: 0,
     material: () => material,
     denied: () => undefined,
-    admit: () => ({ kind: 'heard' }),
+    admit: () => ({ kind: 'admitted' }),
     policy: allowEverything,
     onMessages: (_from, messages) => answered.push(...messages),
     onCall: () => undefined,

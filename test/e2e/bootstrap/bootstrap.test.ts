@@ -58,7 +58,7 @@ test('three nodes, the creator last: two wait and touch nothing, then all three 
     const path = '/db/query?level=linearizable&q=SELECT%20a%20FROM%20t';
     assert.match(await nodes.ask(at, path), /\[\[7\]\]/);
     await eventually('its promise is kept', () =>
-      Promise.resolve(!existsSync(join(nodes.data(at), 'pledge.json'))),
+      Promise.resolve(!existsSync(join(nodes.data(at), 'bootstrap-commitment.json'))),
     );
   }
   // An empty disk of n3 is not let in by meeting: it has forgotten its votes.

@@ -132,6 +132,6 @@ test('three processes find each other in Consul (a stand-in) and form one cluste
     datacenter: 'dc1',
   });
   await assertOneCluster(nodes, () => flags);
-  assert.ok([...consul.keys.keys()].some((key) => key.endsWith('founding')));
+  assert.ok([...consul.keys.keys()].some((key) => key.endsWith('bootstrap')));
   assert.deepEqual(consul.refused, []);
 });

@@ -138,7 +138,7 @@ const thiefOfThird = async (heard: string[]): Promise<Transport> => {
     listenPort: cluster.portBase + 21,
     material: () => material,
     denied: () => undefined,
-    admit: () => ({ kind: 'heard' }),
+    admit: () => ({ kind: 'admitted' }),
     policy: allowEverything,
     onMessages: () => undefined,
     onCall: () => undefined,

@@ -11,9 +11,9 @@ import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import { signingAuthority } from '#certs-tool/ca/directory.ts';
 import { issueNode } from '#certs-tool/pki/authority.ts';
 import { authorityMachine, noPassphrase, openAuthority } from '#cli/admission/authority.ts';
-import { showProbe } from '#cluster/join/reachability-check.ts';
+import { serveProbe } from '#cluster/join/reachability-check.ts';
 import { type JoinToken, tokenFrom } from '#cluster/join/token.ts';
-import { recoveredSentence } from '#cluster/membership/members.ts';
+import { recoveredMessage } from '#cluster/membership/members.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { nodeNameFrom } from '#identity/node-name.ts';
 import { storeIdFrom } from '#identity/store-id.ts';
@@ -102,7 +102,7 @@ test('JOIN-01 PEER-07 a joining node cannot choose its hosts, and its text is no
   const key = hostileKey(token);
   const port = cluster.portBase + 59;
   const honest = claimOf(token, key.key, `${host}:${port}`);
-  const probe = await showProbe({ host, port, what: '', option: '' }, honest.probe);
+  const probe = await serveProbe({ host, port, what: '', option: '' }, honest.probe);
   t.after(() => probe.close());
   const open = () => hostileConnection(token, key, fileOf(0, 'certs/peer-ca.crt'));
   for (const field of ['name', 'storeId', 'cluster', 'peerAddress', 'apiUrl']) {
@@ -165,7 +165,7 @@ test('PEER-02 a certificate that was never admitted cannot stop a node', async (
   const peer = fakePeerOn(connectTls({ ...options, host, port: cluster.portBase + 1 }), 'x9');
   peer.sendHello({ cluster: token.cluster });
   await peer.frame(frameKind.hello);
-  peer.sendFrame(frameKind.refusal, encodeRefusal(recoveredSentence(n1)));
+  peer.sendFrame(frameKind.refusal, encodeRefusal(recoveredMessage(n1)));
   await leader.says(/"peer":"x9","role":"non-member","sent":"refusal"/);
   assert.equal((await cluster.ask(0, '/readyz')).status, 200);
   assert.doesNotMatch(leader.stderr, /recovered_without|"alarm":"removed"/);

@@ -94,7 +94,7 @@ const exchange = (socket: TLSSocket, request: JoinRequest): Promise<string> =>
       const bytes = Buffer.concat(chunks);
       const refusal = bytes[4] === joinFrame.refusal ? decodeRefusal(bytes.subarray(5)) : undefined;
       resolve(
-        bytes[4] === joinFrame.answer
+        bytes[4] === joinFrame.response
           ? 'let in'
           : refusal?.kind === 'ok'
             ? refusal.value.message

@@ -259,7 +259,7 @@ test('FRM-04 a frame that is never completed closes the connection', async () =>
         peer.write(Buffer.of(0));
         await until('it is heard', () => node.transport.silentMs(name) === 0 || peer.closed);
       }
-      await cutOff(node, peer, /not completed in time/);
+      await cutOff(node, peer, /timed out reading a frame/);
     },
     { monotonicMs: () => nowMs },
   );

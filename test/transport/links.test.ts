@@ -340,7 +340,7 @@ test('a peer that takes nothing costs a bounded number of bytes and is left in t
     const refusal = await callTo(n1, n2, Buffer.from('x'));
     assert.deepEqual(refusal, {
       kind: 'failed',
-      reason: 'too much waits to be sent',
+      reason: 'the send buffer is full',
       sent: false,
     });
   } finally {

@@ -195,7 +195,7 @@ test('FRM-06 a field of another type, or twice, is broken; an unknown field is p
       'vote-reply',
       withField(() => writer.varintField(4, 2)),
     ),
-    /no flag/,
+    /not a boolean/,
   );
   const newer = withField(() => writer.stringField(100, 'from a later version'));
   assert.deepEqual(decodeMessage(messageFrameKind['timeout-now'], newer), {

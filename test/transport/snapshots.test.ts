@@ -129,7 +129,7 @@ test('heartbeats pass while a snapshot is under way; a receiver that does not wr
   await until('one more', () => receiver.chunks.length === windowChunks + 1);
   assert.equal(reads.length, windowChunks + 1);
   giveUp();
-  assert.deepEqual(ends, [{ kind: 'failed', reason: 'the snapshot was given up' }]);
+  assert.deepEqual(ends, [{ kind: 'failed', reason: 'the snapshot transfer was cancelled' }]);
   await until('the receiver hears of it', () => receiver.closed.length === 1);
   assert.ok(receiver.node.transport.isUp(sender.name));
 });

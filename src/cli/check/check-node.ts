@@ -22,7 +22,7 @@ import { refuseAuthorityKeys } from '#server/startup-checks.ts';
 import {
   ageOf,
   endText,
-  type FileEnd,
+  type CertificateExpiry,
   httpsExpiries,
   peerExpiries,
 } from '#tls/certificate-expiry.ts';
@@ -74,7 +74,7 @@ const runCheck = <T>(
   }
 };
 
-const endLine = (end: FileEnd, nowMs: number): CheckLine => {
+const endLine = (end: CertificateExpiry, nowMs: number): CheckLine => {
   const isGood = ageOf(end, nowMs) === 'good';
   return {
     what: 'certificate end',

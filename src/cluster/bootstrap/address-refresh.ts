@@ -100,7 +100,7 @@ export class AddressRefresh {
       obstacle: '',
       commitment: '',
       proposal: '',
-      ask: '',
+      commitRequest: '',
       nonMemberReason,
     };
   }

@@ -4,7 +4,7 @@ import type { Worker } from 'node:worker_threads';
 import { startThread } from '#io/start-thread.ts';
 
 /** `busy`: the queue is full. `failed`: the thread died. */
-export type HashVerdict = 'match' | 'mismatch' | 'busy' | 'failed';
+export type HashResult = 'match' | 'mismatch' | 'busy' | 'failed';
 
 /** About 20 seconds of work at the default cost. */
 const jobsMax = 64;
@@ -15,7 +15,7 @@ const turnsPerSuspect = 4;
 interface Job {
   readonly password: string;
   readonly hash: string;
-  readonly done: (verdict: HashVerdict) => void;
+  readonly done: (result: HashResult) => void;
 }
 
 /** Compares passwords with hashes in a thread of its own, one at a time. */
@@ -47,7 +47,7 @@ export class Hasher {
     address: string,
     password: string,
     hash: string,
-    done: (verdict: HashVerdict) => void,
+    done: (result: HashResult) => void,
   ): void {
     const jobs = this.#waiting.get(address) ?? [];
     if (this.isFull && !this.#makeRoomFor(address)) {

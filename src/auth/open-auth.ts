@@ -26,7 +26,7 @@ import {
   normalPassword,
   passwordFault,
 } from './credentials.ts';
-import { Hasher, type HashVerdict } from './hasher.ts';
+import { Hasher, type HashResult } from './hasher.ts';
 import { type Attempt, type Connection, LoginLimiter } from './login-limiter.ts';
 import { type Login, Principal } from './principal.ts';
 
@@ -246,23 +246,23 @@ export class Auth {
       ? new Promise((resolve) => setTimeout(resolve, floodFailureMs))
       : undefined;
     const needsDummy = credential.kind === 'none' && !isFlood;
-    const verdict = await this.#compare(attempt, needsDummy ? this.#dummyFor(user) : credential);
+    const result = await this.#compare(attempt, needsDummy ? this.#dummyFor(user) : credential);
     const stored = storedPassword(credential);
-    if (verdict === 'match' && stored !== undefined) {
+    if (result === 'match' && stored !== undefined) {
       const nowMs = this.#options.nowMs();
       const login = this.#accept(attempt, { user, stored, provedMs: nowMs, usedMs: nowMs });
       if (login !== undefined) return { kind: 'proved', login };
     }
     await padding;
-    if (verdict === 'busy' || verdict === 'failed') return this.#defer(user, busySeconds);
+    if (result === 'busy' || result === 'failed') return this.#defer(user, busySeconds);
     // A reload in the meantime may have made this password right.
     if (users === this.#users) this.#rejected.set(addressKey(attempt), true);
     return this.#reject(user, 'wrong user, password or address');
   }
 
-  #compare({ source, password }: PasswordAttempt, credential: Credential): Promise<HashVerdict> {
+  #compare({ source, password }: PasswordAttempt, credential: Credential): Promise<HashResult> {
     if (credential.kind === 'none') {
-      // The same verdict as the hasher would give for a real user.
+      // The same result as the hasher would give for a real user.
       const isBusy = this.#hasher.isFull && this.#limiter.failuresFrom(source) > 0;
       return Promise.resolve(isBusy ? 'busy' : 'mismatch');
     }

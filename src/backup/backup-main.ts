@@ -1,5 +1,5 @@
-// The main program of the process that makes one backup and hands out its bytes. It ends when the
-// node lets go of it, or is gone, and leaves nothing on the disk.
+// The process that makes one backup and streams it. When its IPC channel closes, it removes its
+// files and exits.
 
 import { gzipChunks } from '#db/backup/compression.ts';
 import { makeBackup } from '#db/backup/make-backup.ts';
@@ -9,25 +9,24 @@ import { standBack } from '#io/stand-back.ts';
 import { failureOf, serveJob } from '#ipc/job.ts';
 import { type BackupOrder, beginBackup, nextChunk } from './backup-rpc.ts';
 
-/** Bytes of a file in one chunk. */
 const chunkBytes = 1024 * 1024;
 
-/** What both kinds of backup have in common. */
+/** The content of a database file or SQL dump. */
 interface Chunks {
   readonly bytes: number | undefined;
   next(): Buffer | undefined;
   close(): void;
 }
 
-/** Chunks as they are handed out. */
-interface Taken {
+/** The same after optional compression. */
+interface Output {
   readonly bytes: number | undefined;
   next(): Promise<Buffer | undefined>;
   close(): void;
 }
 
-let chunks: Taken | undefined;
-/** A copy under way is finished before this process ends, so that it can be removed. */
+let chunks: Output | undefined;
+/** Awaited before exit, so that a copy in progress can be removed. */
 let opening: Promise<void> | undefined;
 
 const channel = serveJob(async () => {
@@ -58,27 +57,27 @@ const fileChunks = async (request: BackupOrder): Promise<Chunks> => {
   };
 };
 
-const asTheyAre = (made: Chunks): Taken => ({
-  bytes: made.bytes,
-  next: () => Promise.resolve(made.next()),
-  close: () => made.close(),
+const passThrough = (source: Chunks): Output => ({
+  bytes: source.bytes,
+  next: () => Promise.resolve(source.next()),
+  close: () => source.close(),
 });
 
-const compressed = (made: Chunks): Taken => {
-  const gzip = gzipChunks(() => made.next());
+const compressed = (source: Chunks): Output => {
+  const gzip = gzipChunks(() => source.next());
   return {
     bytes: undefined,
     next: () => gzip.next(),
     close: () => {
       gzip.close();
-      made.close();
+      source.close();
     },
   };
 };
 
-const open = async (request: BackupOrder): Promise<Taken> => {
-  const made = await uncompressed(request);
-  return request.compress ? compressed(made) : asTheyAre(made);
+const open = async (request: BackupOrder): Promise<Output> => {
+  const source = await uncompressed(request);
+  return request.compress ? compressed(source) : passThrough(source);
 };
 
 const uncompressed = async (request: BackupOrder): Promise<Chunks> => {
@@ -100,8 +99,8 @@ channel.serve(beginBackup, (request, reply) => {
 });
 
 channel.serve(nextChunk, (_request, reply) => {
-  const taken = async (): Promise<Buffer | undefined> => chunks?.next();
-  taken().then(
+  const next = async (): Promise<Buffer | undefined> => chunks?.next();
+  next().then(
     (bytes) => reply(bytes === undefined ? { kind: 'end' } : { kind: 'bytes', bytes }),
     (error: unknown) => reply(failureOf(error)),
   );

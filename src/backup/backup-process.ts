@@ -1,5 +1,5 @@
-// A backup seen from whoever sends it on: chunks that are made as they are taken, by a process of
-// their own. Whatever goes wrong on the way is an error of the iteration, never a shorter backup.
+// Starts the backup process and streams its output. Any failure makes the iteration throw, so a
+// truncated backup never looks complete.
 
 import { join } from 'node:path';
 import { backupsDirectory } from '#db/storage/generations.ts';
@@ -7,15 +7,15 @@ import { systemEffects } from '#io/effects.ts';
 import { type Job, startJob } from '#ipc/job.ts';
 import { type BackupRequest, beginBackup, nextChunk } from './backup-rpc.ts';
 
-/** A backup that can be fetched, once. */
+/** A backup that can be read once. */
 export interface Backup {
-  /** Undefined for SQL: its length is not known before its end. */
+  /** The total size; undefined for SQL and for compressed output. */
   readonly bytes: number | undefined;
-  /** All of it, in order; lets go of the process when it ends, however it ends. */
+  /** Ending the iteration in any way releases the process. */
   readonly chunks: AsyncIterableIterator<Buffer>;
-  /** Nobody wants it (any longer); harmless when it was done before. */
+  /** Cancels the backup. May be called more than once. */
   release(): void;
-  /** Resolves when the process is gone, and its files with it. */
+  /** Resolves when the process has exited and its files are removed. */
   readonly ended: Promise<unknown>;
 }
 
@@ -31,7 +31,7 @@ async function* chunksFrom(job: Job): AsyncIterableIterator<Buffer> {
   }
 }
 
-/** A process that was killed has left a copy of the database. */
+/** Removes the database copy that a killed process leaves. */
 const removeLeftovers = (dataDirectory: string, prefix: string): void => {
   const { files } = systemEffects;
   const directory = backupsDirectory(dataDirectory);
@@ -40,7 +40,7 @@ const removeLeftovers = (dataDirectory: string, prefix: string): void => {
       if (name.startsWith(prefix)) files.remove(join(directory, name));
     }
   } catch {
-    // There is no such directory, or the disk fails: the next start empties it.
+    // The directory is missing or the disk is failing. The next start empties it.
   }
 };
 

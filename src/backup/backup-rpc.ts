@@ -1,41 +1,38 @@
-// What the node says to a process that makes a backup: begun once, then asked for one chunk after
-// the other, so that it is never ahead of whoever takes them.
+// The IPC methods of the backup process. Chunks are requested one at a time, for backpressure.
 
 import { unreachable } from '#invariant.ts';
 import { type ChannelCodec, emptyCodec, jsonCodec, type Method } from '#ipc/channel.ts';
 import type { JobFailure } from '#ipc/job.ts';
 
-/** Which backup of which directory. */
+/** The data directory to back up, and the options. */
 export interface BackupRequest {
   readonly directory: string;
   /** A database file or SQL text. */
   readonly format: 'file' | 'sql';
-  /** Of a file: without free pages. */
+  /** For `file`: omit free pages. */
   readonly vacuum: boolean;
-  /** Of SQL: only these tables; none: all. */
+  /** For `sql`: the tables to dump; empty for all. */
   readonly tables: readonly string[];
   /** As a gzip file. */
   readonly compress: boolean;
 }
 
-/** A request as its process gets it. */
 export interface BackupOrder extends BackupRequest {
-  /** Of the names of its files. */
+  /** The name prefix of the process's temporary files. */
   readonly prefix: string;
 }
 
-/** A backup whose chunks may be asked for; the bytes of SQL are not known before its end. */
+/** `bytes` is the total size, if it is known in advance. */
 export type BackupBegun =
   | { readonly kind: 'begun'; readonly bytes: number | undefined }
   | JobFailure;
 
-/** The next bytes. */
 export type BackupChunk =
   | { readonly kind: 'bytes'; readonly bytes: Buffer }
   | { readonly kind: 'end' }
   | JobFailure;
 
-/** First byte of an answer. */
+/** The tag in the first byte of an encoded chunk. */
 const [bytesFollow, endFollows, failureFollows] = [0, 1, 2];
 
 const chunkCodec: ChannelCodec<BackupChunk> = {
@@ -59,14 +56,13 @@ const chunkCodec: ChannelCodec<BackupChunk> = {
   },
 };
 
-/** Begins; the only request of its kind. */
+/** Called once, before `nextChunk`. */
 export const beginBackup: Method<BackupOrder, BackupBegun> = {
   kind: 1,
   request: jsonCodec(),
   reply: jsonCodec(),
 };
 
-/** The next chunk. */
 export const nextChunk: Method<undefined, BackupChunk> = {
   kind: 2,
   request: emptyCodec,

@@ -1,6 +1,5 @@
-// Takes a backup out of a store, or from a file, into a file of this machine, and looks whether it
-// is what it should be, before anybody uses it: size and digest of what was stored, a sound
-// database, and the content hash of the state that it was taken from.
+// Copies a backup to a local file and verifies it before use: the size and digest of the stored
+// object, the integrity of the database, and its content hash.
 
 import { createHash } from 'node:crypto';
 import { dirname } from 'node:path';
@@ -13,22 +12,22 @@ import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
 import { CodedError } from '#errors.ts';
 import type { FileSystem, OpenFile } from '#io/file-system.ts';
 
-/** Room on the disk is looked at this often while something of unknown size is written. */
-const roomEveryBytes = 16 * 1024 * 1024;
+/** Free disk space is checked at this interval, since the final size may be unknown. */
+const spaceCheckBytes = 16 * 1024 * 1024;
 
-/** What a fetched file is known to hold. */
+/** The verified content of a fetched file. */
 export interface FetchedContent extends FileContent {
-  /** Of the database file. */
+  /** The size of the database file. */
   readonly bytes: number;
 }
 
 const invalid = (why: string): CodedError =>
   new CodedError('backup_invalid', `the backup ${why}`, {
-    hint: 'Take another one: stockade backups --store FILE shows what is there.',
+    hint: 'Use another backup. To list them, run stockade backups --store FILE.',
   });
 
-/** Takes what is stored, counting it; ends with an error when it is not what was described. */
-async function* counted(
+/** Passes chunks through, and throws if their size or digest differs from the manifest. */
+async function* verified(
   chunks: AsyncIterable<Buffer>,
   { bytes: wanted, sha256 }: Pick<Manifest, 'bytes' | 'sha256'>,
 ): AsyncGenerator<Buffer> {
@@ -36,15 +35,15 @@ async function* counted(
   let bytes = 0;
   for await (const chunk of chunks) {
     bytes += chunk.length;
-    if (bytes > wanted) throw invalid('is longer than its description says');
+    if (bytes > wanted) throw invalid('is longer than its manifest says');
     hash.update(chunk);
     yield chunk;
   }
-  if (bytes !== wanted) throw invalid(`has ${bytes} bytes, its description says ${wanted}`);
+  if (bytes !== wanted) throw invalid(`has ${bytes} bytes, its manifest says ${wanted}`);
   if (hash.digest('hex') !== sha256) throw invalid('is not what was stored: its digest differs');
 }
 
-/** Compressed or not, the first bytes say. */
+/** Decompresses the stream if it starts with the gzip signature. */
 export async function* uncompressed(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   const iterator = chunks[Symbol.asyncIterator]();
   const first = await iterator.next();
@@ -61,7 +60,7 @@ export async function* uncompressed(chunks: AsyncIterable<Buffer>): AsyncGenerat
   else yield* all();
 }
 
-const written = async (
+const writeChunks = async (
   chunks: AsyncIterable<Buffer>,
   file: OpenFile,
   path: string,
@@ -69,15 +68,15 @@ const written = async (
   files: FileSystem,
 ): Promise<number> => {
   let bytes = 0;
-  let looked = 0;
+  let nextCheckBytes = 0;
   try {
     for await (const chunk of chunks) {
       if (bytesMax !== undefined && bytes + chunk.length > bytesMax) {
-        throw invalid('holds a larger database than its description says');
+        throw invalid('holds a larger database than its manifest says');
       }
-      if (bytes >= looked) {
-        requireDiskSpace(dirname(path), roomEveryBytes, files);
-        looked = bytes + roomEveryBytes;
+      if (bytes >= nextCheckBytes) {
+        requireDiskSpace(dirname(path), spaceCheckBytes, files);
+        nextCheckBytes = bytes + spaceCheckBytes;
       }
       file.write([chunk], bytes);
       bytes += chunk.length;
@@ -94,23 +93,28 @@ const written = async (
 };
 
 /**
- * Writes the database of a backup to `path`, where nothing is, and checks it.
+ * Writes the database of a backup to the new file `path` and verifies it. Removes it on failure.
  *
- * @throws CodedError `backup_invalid`, `disk_full`, and what the chunks throw; the file is gone
- * then
+ * @throws CodedError `backup_invalid`, `disk_full`, and whatever `chunks` throws
  */
 export const fetchChunks = async (
   chunks: AsyncIterable<Buffer>,
-  described: Manifest | undefined,
+  manifest: Manifest | undefined,
   path: string,
   files: FileSystem,
 ): Promise<FetchedContent> => {
   const file = files.create(path);
   try {
-    const source = described === undefined ? chunks : counted(chunks, described);
-    const bytes = await written(uncompressed(source), file, path, described?.databaseBytes, files);
+    const source = manifest === undefined ? chunks : verified(chunks, manifest);
+    const bytes = await writeChunks(
+      uncompressed(source),
+      file,
+      path,
+      manifest?.databaseBytes,
+      files,
+    );
     const content = contentOfFile(path, true);
-    if (described !== undefined && content.digest !== described.content) {
+    if (manifest !== undefined && content.digest !== manifest.content) {
       throw invalid('does not hold the state that it was taken from: its content hash differs');
     }
     return { ...content, bytes };
@@ -120,10 +124,10 @@ export const fetchChunks = async (
   }
 };
 
-/** What an uncompressed file holds, as it lies there. @throws CodedError `backup_invalid` */
+/** Verifies an uncompressed file without copying it. @throws CodedError `backup_invalid` */
 export const contentInPlace = (path: string): FileContent => contentOfFile(path);
 
-/** A backup that lies in a file of this machine now. */
+/** A backup that was copied to a local file. */
 export interface FetchedBackup extends FetchedContent {
   readonly name: string;
   readonly manifest: Manifest;

@@ -1,19 +1,19 @@
-// Bounds of the webhook, with their reasons.
+// Limits of the webhook.
 
-/** A sender looks so many bytes of events ahead; one entry has 3 MiB at most by itself. */
+/** How much the sender reads at a time. A single entry can have up to 3 MiB. */
 export const aheadBytesMax = 1024 * 1024;
 
-/** An answer is read so far: a receiver has nothing to say that is of use. */
-export const answerBytesMax = 64 * 1024;
+/** How much of a response is read. Its body is not used. */
+export const responseBytesMax = 64 * 1024;
 
-/** Of a file with a key or a token. */
+/** The maximum size of a key or token file. */
 export const secretBytesMax = 4096;
 
-/** So many failures in a row are an alarm; fewer are a receiver that restarts. */
+/** Consecutive failures that raise an alarm. Fewer may just be a receiver restarting. */
 export const failuresBeforeAlarm = 3;
 
-/** A sender that ended by itself is started again behind this pause, milliseconds. */
+/** The delay before a failed sender process is restarted. */
 export const restartPauseMs = 1000;
 
-/** A sender that is let go of ends at once; by then it is killed, milliseconds. */
+/** How long a released sender process has to exit before it is killed. */
 export const senderGraceMs = 2000;

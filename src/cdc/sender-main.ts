@@ -1,5 +1,5 @@
-// The main program of the process that posts captured changes. It ends when the node lets go of it,
-// or is gone: whoever leads next goes on behind what was taken.
+// The process that posts captured changes. It exits when the node closes its IPC channel. The next
+// sender resumes after the high-water mark.
 
 import { ChangeReader } from '#db/changes/read-changes.ts';
 import { systemEffects } from '#io/effects.ts';
@@ -11,7 +11,7 @@ import { Sender } from './sender.ts';
 import { senderState, startSender } from './sender-rpc.ts';
 import { WebhookClient } from './webhook-client.ts';
 
-const givenUp = new AbortController();
+const cancellation = new AbortController();
 
 const channel = new Channel(pipeToParent(), { frameBytesMax, onClose: () => exitNow(0) });
 
@@ -22,7 +22,9 @@ channel.serve(startSender, ({ directory, node, webhook }, reply) => {
     let reader: ChangeReader | undefined;
     const opened = (): ChangeReader | undefined => (reader ??= ChangeReader.open(directory, files));
     const sender = new Sender({
-      ...{ node, settings: webhook, signal: givenUp.signal },
+      node,
+      settings: webhook,
+      signal: cancellation.signal,
       highWater: opened()?.highWater() ?? 0,
       read: (after, bytesMax) => opened()?.read({ after, bytesMax }),
       post: (body) => client.post(body),
@@ -32,7 +34,7 @@ channel.serve(startSender, ({ directory, node, webhook }, reply) => {
       },
     });
     reply({ error: '' });
-    // Whatever breaks it ends the process: the node says so and starts another one.
+    // A rejection ends the process. The node logs that and starts another.
     void sender.run();
   } catch (error) {
     reply({ error: error instanceof Error ? error.message : String(error) });

@@ -1,35 +1,33 @@
-// What the node says to the process that posts captured changes. Keys stay in their files: it reads
-// them by itself.
+// The IPC methods of the sender process. It reads secrets from their files itself.
 
 import { type ChannelEvent, jsonCodec, type Method } from '#ipc/channel.ts';
 import type { WebhookSettings } from './webhook-settings.ts';
 
-/** What a sender needs. */
 export interface SenderStart {
   readonly directory: string;
-  /** Name of this node, as receivers are told. */
+  /** Sent to the receiver as `node_id`. */
   readonly node: string;
   readonly webhook: WebhookSettings;
 }
 
-/** How posting stands. */
+/** The sender's progress. */
 export interface SenderState {
-  /** Everything up to this entry was taken by the receiver, or is not for it. */
+  /** All changes up to this log index were delivered or filtered out. */
   readonly highWater: number;
-  /** Since the sender began. */
+  /** Totals since the process started. */
   readonly sent: { readonly requests: number; readonly events: number };
   readonly failures: number;
   readonly failuresInRow: number;
-  /** Why the last attempt failed, while it was not followed by one that did not. */
+  /** The error of the last attempt; empty after a success. */
   readonly problem: string;
 }
 
-/** Begins to post; the answer is the reason why not, or empty. */
+/** Starts posting. `error` is empty on success. */
 export const startSender: Method<SenderStart, { readonly error: string }> = {
   kind: 1,
   request: jsonCodec(),
   reply: jsonCodec(),
 };
 
-/** How posting stands, after each change of it. */
+/** Sent whenever the state changes. */
 export const senderState: ChannelEvent<SenderState> = { kind: 2, value: jsonCodec() };

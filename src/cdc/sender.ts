@@ -1,5 +1,5 @@
-// Posts captured changes, in order, until the receiver has taken each: at least once. What the
-// receiver has taken is remembered elsewhere, so that whoever goes on begins behind it.
+// Delivers captured changes in order, at least once. The node stores the high-water mark, so that
+// the next sender can resume after it.
 import { isGap } from '#db/changes/change-event.ts';
 import type { ChangesFound, ReadEntry, ReadEvent } from '#db/changes/read-changes.ts';
 import { jsonString } from '#db/sqlite/json-text.ts';
@@ -7,23 +7,21 @@ import { aheadBytesMax } from './limits.ts';
 import type { SenderState } from './sender-rpc.ts';
 import type { WebhookSettings } from './webhook-settings.ts';
 
-/** What a sender works with. */
 export interface SenderOptions {
   readonly node: string;
   readonly settings: WebhookSettings;
-  /** What was taken already, as far as this node knows; 0: nothing. */
+  /** The last log index known to be delivered, or 0. */
   readonly highWater: number;
-  /** Undefined: nothing is captured yet. */
+  /** Returns undefined if nothing has been captured yet. */
   readonly read: (after: number, bytesMax: number) => ChangesFound | undefined;
-  /** Why the receiver has not taken it; undefined: it has. */
+  /** Resolves to an error message, or undefined on success. */
   readonly post: (body: Buffer) => Promise<string | undefined>;
   readonly wait: (ms: number) => Promise<void>;
   readonly onState: (state: SenderState) => void;
-  /** Nothing more is begun once it is aborted. */
+  /** Stops the sender before its next request. */
   readonly signal: AbortSignal;
 }
 
-/** See the head of this file. */
 export class Sender {
   readonly #options: SenderOptions;
   readonly #filter: RegExp;
@@ -37,7 +35,7 @@ export class Sender {
     this.#state = { highWater, sent, failures: 0, failuresInRow: 0, problem: '' };
   }
 
-  /** Posts until it is given up. */
+  /** Posts until the signal is aborted. */
   async run(): Promise<void> {
     const { signal, read, wait, settings } = this.#options;
     while (!signal.aborted) {
@@ -46,15 +44,15 @@ export class Sender {
         await wait(settings.maxBatchDelayMs);
         continue;
       }
-      await this.#sendAll(this.#wanted(found));
+      await this.#sendAll(this.#entriesToSend(found));
       if (!signal.aborted) this.#moveTo(found.through);
-      // What comes together is posted together.
+      // Let a batch accumulate.
       if (found.entries.length < settings.maxBatchSize) await wait(settings.maxBatchDelayMs);
     }
   }
 
-  /** Entries with what the receiver wants of them, a hole in front of them told. */
-  #wanted({ entries, droppedIndex }: ChangesFound): readonly ReadEntry[] {
+  /** Applies the table filter, and prepends a GAP event if undelivered changes were dropped. */
+  #entriesToSend({ entries, droppedIndex }: ChangesFound): readonly ReadEntry[] {
     const wanted = entries
       .map((entry) => ({
         ...entry,
@@ -62,7 +60,7 @@ export class Sender {
       }))
       .filter(({ events }) => events.length > 0);
     const { highWater } = this.#state;
-    // Before anything was ever sent there is no stream that could have a hole.
+    // There can be no gap before the first delivery.
     if (highWater === 0 || highWater >= droppedIndex) return wanted;
     const head = `"op":"GAP","from":${highWater + 1},"error":"dropped"`;
     const gap = { index: droppedIndex, timeMs: 0, events: [{ table: '', head, images: '' }] };
@@ -73,7 +71,7 @@ export class Sender {
     const { signal, settings } = this.#options;
     for (let at = 0; at < entries.length && !signal.aborted; at += settings.maxBatchSize) {
       const batch = entries.slice(at, at + settings.maxBatchSize);
-      if (!(await this.#sendSurely(this.#bodyOf(batch)))) return;
+      if (!(await this.#sendWithRetries(this.#bodyOf(batch)))) return;
       const events = batch.reduce((sum, entry) => sum + entry.events.length, 0);
       const { requests, events: before } = this.#state.sent;
       this.#update({ sent: { requests: requests + 1, events: before + events } });
@@ -81,8 +79,8 @@ export class Sender {
     }
   }
 
-  /** However often it takes; false when it was given up. */
-  async #sendSurely(body: Buffer): Promise<boolean> {
+  /** Retries without limit. Returns false if aborted. */
+  async #sendWithRetries(body: Buffer): Promise<boolean> {
     const { signal, post, wait } = this.#options;
     while (!signal.aborted) {
       const problem = await post(body);
@@ -92,12 +90,12 @@ export class Sender {
       }
       const failuresInRow = this.#state.failuresInRow + 1;
       this.#update({ problem, failuresInRow, failures: this.#state.failures + 1 });
-      await wait(this.#pauseMs(failuresInRow));
+      await wait(this.#backoffMs(failuresInRow));
     }
     return false;
   }
 
-  #pauseMs(failuresInRow: number): number {
+  #backoffMs(failuresInRow: number): number {
     const { policy, minBackoffMs, maxBackoffMs } = this.#options.settings.retry;
     const doublings = policy === 'exponential' ? Math.min(failuresInRow - 1, 30) : 0;
     return Math.min(minBackoffMs * 2 ** doublings, maxBackoffMs);

@@ -1,5 +1,5 @@
-// Posts one body to the receiver: over TLS 1.2 or newer, without redirects, bounded in time and in
-// what is read of the answer. No secret gets into an error.
+// The webhook's HTTP client. It requires TLS 1.2 or newer, follows no redirects, and limits the
+// time and size of responses. Errors never contain secrets.
 import { createHmac } from 'node:crypto';
 import type { ClientRequest, IncomingMessage } from 'node:http';
 import { Agent, request as secureRequest } from 'node:https';
@@ -7,22 +7,22 @@ import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { plainHttp } from '#io/plain-http.ts';
 import { readPrivateFile } from '#io/private-path.ts';
-import { answerBytesMax, secretBytesMax } from './limits.ts';
+import { responseBytesMax, secretBytesMax } from './limits.ts';
 import type { WebhookSettings } from './webhook-settings.ts';
 
-/** Shorter ones can be guessed. */
+/** Shorter keys can be guessed. */
 const signatureKeyLengthMin = 32;
 
 const secretFrom = (path: string, files: FileSystem): string | undefined => {
   if (path === '') return undefined;
   const text = readPrivateFile(path, secretBytesMax, files).toString('utf8').trim();
   if (text !== '' && !/[^\x21-\x7e]/.test(text)) return text;
-  throw new CodedError('config_invalid', `${path} holds no key`, {
-    hint: 'One line of printable characters without blanks.',
+  throw new CodedError('config_invalid', `${path} does not contain a valid key`, {
+    hint: 'Use one line of printable characters without spaces.',
   });
 };
 
-/** Of a PEM file: a chain of many certificates. */
+/** Enough for a long certificate chain. */
 const pemBytesMax = 65_536;
 
 const pemFrom = (path: string, files: FileSystem): string | undefined => {
@@ -51,8 +51,8 @@ export class WebhookClient {
     this.#wallMs = wallMs;
     this.#signatureKey = secretFrom(signatureKeyFile, files);
     if ((this.#signatureKey?.length ?? signatureKeyLengthMin) < signatureKeyLengthMin) {
-      throw new CodedError('config_invalid', `${signatureKeyFile} holds too short a key`, {
-        hint: `At least ${signatureKeyLengthMin} characters: openssl rand -hex 32.`,
+      throw new CodedError('config_invalid', `the key in ${signatureKeyFile} is too short`, {
+        hint: `Use at least ${signatureKeyLengthMin} characters: openssl rand -hex 32.`,
       });
     }
     this.#bearer = secretFrom(bearerFile, files);
@@ -69,7 +69,7 @@ export class WebhookClient {
     this.#agent = new Agent({ keepAlive: true, maxSockets: 1, minVersion: 'TLSv1.2', ...given });
   }
 
-  /** Why the receiver has not taken it; undefined: it has. */
+  /** Resolves to an error message, or undefined for a 2xx response. */
   post(body: Buffer): Promise<string | undefined> {
     return new Promise((resolve) => {
       const { endpoint, transmitTimeoutMs } = this.#settings;
@@ -84,20 +84,24 @@ export class WebhookClient {
         resolve(problem);
       };
       const timer = setTimeout(() => {
-        end(`no answer within ${transmitTimeoutMs} ms`);
+        end(`no response within ${transmitTimeoutMs} ms`);
         request.destroy();
       }, transmitTimeoutMs);
       request.on('error', (error) => end(error.message === '' ? String(error) : error.message));
-      request.on('response', (answer: IncomingMessage) => {
+      request.on('response', (response: IncomingMessage) => {
         let bytes = 0;
-        answer.on('data', (chunk: Buffer) => {
+        response.on('data', (chunk: Buffer) => {
           bytes += chunk.length;
-          if (bytes > answerBytesMax) request.destroy();
+          if (bytes > responseBytesMax) request.destroy();
         });
-        answer.on('error', () => undefined);
-        const { statusCode = 0 } = answer;
-        answer.on('close', () =>
-          end(statusCode >= 200 && statusCode < 300 ? undefined : `it answered ${statusCode}`),
+        response.on('error', () => undefined);
+        const { statusCode = 0 } = response;
+        response.on('close', () =>
+          end(
+            statusCode >= 200 && statusCode < 300
+              ? undefined
+              : `the receiver returned ${statusCode}`,
+          ),
         );
       });
       request.end(body);

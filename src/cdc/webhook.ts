@@ -1,6 +1,6 @@
-// Posting captured changes, seen from the node: on the leader only, by a process of its own. What
-// the receiver has taken (the high-water mark) is told to all members over their links, so that
-// the next leader goes on there; a mark counts from the present leader only.
+// Supervises the process that posts captured changes, which runs only on the leader. The leader
+// broadcasts the last delivered index (the high-water mark), so that its successor can resume
+// there.
 
 import { fileURLToPath } from 'node:url';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
@@ -19,11 +19,10 @@ import { failuresBeforeAlarm, restartPauseMs, senderGraceMs } from './limits.ts'
 import { type SenderState, senderState, startSender } from './sender-rpc.ts';
 import type { WebhookSettings } from './webhook-settings.ts';
 
-/** What it needs of the node. */
 export interface WebhookOptions {
   readonly directory: string;
   readonly self: NodeName;
-  /** Undefined: marks are only kept, for the day on which something is posted from here. */
+  /** If undefined, this node posts nothing but still stores the mark. */
   readonly webhook: WebhookSettings | undefined;
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
   readonly log: Logger;
@@ -34,21 +33,20 @@ export interface WebhookOptions {
   readonly memberNames: () => readonly string[];
   readonly transport: () => Pick<Transport, 'call' | 'isUp'>;
   readonly appliedIndex: () => number;
-  /** Keeps a mark in the store of changes. */
-  readonly keep: (highWater: number) => void;
+  /** Persists the high-water mark. */
+  readonly saveMark: (highWater: number) => void;
   readonly monotonicMs: () => number;
 }
 
-/** A mark is told again at the next turn: nobody waits for an answer. */
-const tellMs = 1000;
-/** A mark between nodes: the index, little-endian. */
+/** A lost broadcast is harmless, because the next tick repeats it. */
+const broadcastTimeoutMs = 1000;
+/** The mark is sent as a little-endian 64-bit index. */
 const markBytes = 8;
 
 interface RunningSender {
   readonly release: () => void;
 }
 
-/** See the head of this file. */
 export class Webhook {
   readonly #options: WebhookOptions;
   readonly #timer: NodeJS.Timeout | undefined;
@@ -56,16 +54,16 @@ export class Webhook {
   #restartMs = 0;
   #highWater = 0;
   #state: SenderState | undefined;
-  /** Of senders that are gone. */
+  /** The totals of previous sender processes. */
   readonly #before = { requests: 0, events: 0, failures: 0 };
 
   constructor(options: WebhookOptions) {
     this.#options = options;
     if (options.webhook === undefined) return;
-    this.#timer = setInterval(() => this.#look(), options.webhook.highWatermarkIntervalMs);
+    this.#timer = setInterval(() => this.#tick(), options.webhook.highWatermarkIntervalMs);
   }
 
-  /** A peer's call; false when it is another one. Only the leader's mark counts. */
+  /** Accepts a high-water mark from the current leader. Returns false for other peer calls. */
   answer(
     from: NodeName,
     method: number,
@@ -75,13 +73,13 @@ export class Webhook {
     if (method !== peerCalls.changesSent) return false;
     const index = payload.length === markBytes ? Number(payload.readBigUInt64LE()) : 0;
     if (from === this.#options.leader() && index <= this.#options.appliedIndex()) {
-      this.#move(index);
+      this.#advanceMark(index);
     }
     reply(Buffer.alloc(0));
     return true;
   }
 
-  /** For `/status`; undefined: nothing is posted from here. No secret is in it. */
+  /** The section of `/status`, without secrets; undefined if no webhook is configured. */
   status(): Record<string, unknown> | undefined {
     const { webhook } = this.#options;
     if (webhook === undefined) return undefined;
@@ -113,7 +111,7 @@ export class Webhook {
 
   stop(): void {
     clearInterval(this.#timer);
-    this.#end();
+    this.#stopSender();
   }
 
   #totals(): { readonly requests: number; readonly events: number; readonly failures: number } {
@@ -125,33 +123,34 @@ export class Webhook {
     };
   }
 
-  #look(): void {
+  #tick(): void {
     if (!this.#options.mayRun()) {
-      this.#end();
+      this.#stopSender();
       return;
     }
-    if (this.#sender === undefined && this.#options.monotonicMs() >= this.#restartMs) this.#begin();
-    if (this.#highWater > 0) this.#tell();
+    if (this.#sender === undefined && this.#options.monotonicMs() >= this.#restartMs)
+      this.#startSender();
+    if (this.#highWater > 0) this.#broadcastMark();
   }
 
-  #tell(): void {
+  #broadcastMark(): void {
     const { self, memberNames, transport } = this.#options;
     const payload = Buffer.alloc(markBytes);
     payload.writeBigUInt64LE(BigInt(this.#highWater));
     const links = transport();
     for (const name of memberNames()) {
       if (name === self || !isNodeName(name) || !links.isUp(name)) continue;
-      links.call(name, peerCalls.changesSent, payload, tellMs, () => undefined);
+      links.call(name, peerCalls.changesSent, payload, broadcastTimeoutMs, () => undefined);
     }
   }
 
-  #move(index: number): void {
+  #advanceMark(index: number): void {
     if (index <= this.#highWater) return;
     this.#highWater = index;
-    this.#options.keep(index);
+    this.#options.saveMark(index);
   }
 
-  #begin(): void {
+  #startSender(): void {
     const { directory, self, webhook, log } = this.#options;
     if (webhook === undefined) return;
     const child = spawnChild({
@@ -165,7 +164,7 @@ export class Webhook {
       frameBytesMax,
       onClose: () => {
         if (this.#sender !== sender) return;
-        log.error('the process that posts changes ended; it is started again');
+        log.error('the webhook sender exited; restarting it');
         this.#restartMs = this.#options.monotonicMs() + restartPauseMs;
         this.#forget();
       },
@@ -173,28 +172,29 @@ export class Webhook {
     const sender = { release: letGo(child, channel, senderGraceMs) };
     this.#sender = sender;
     channel.hear(senderState, (state) => {
-      if (this.#sender === sender) this.#heard(state);
+      if (this.#sender === sender) this.#onState(state);
     });
-    channel.call(startSender, { directory, node: self, webhook }, (answer) => {
-      if (this.#sender !== sender || answer.kind === 'gone' || answer.reply.error === '') return;
-      this.#options.alarms.raise('cdc_failed', `changes are not posted: ${answer.reply.error}`);
+    channel.call(startSender, { directory, node: self, webhook }, (response) => {
+      if (this.#sender !== sender || response.kind === 'gone' || response.reply.error === '')
+        return;
+      this.#options.alarms.raise('cdc_failed', `changes are not posted: ${response.reply.error}`);
       this.#restartMs = this.#options.monotonicMs() + restartPauseMs;
       this.#forget();
       sender.release();
     });
   }
 
-  #heard(state: SenderState): void {
+  #onState(state: SenderState): void {
     const { alarms } = this.#options;
     this.#state = state;
-    this.#move(state.highWater);
+    this.#advanceMark(state.highWater);
     if (state.problem === '') alarms.clear('cdc_failed');
     else if (state.failuresInRow >= failuresBeforeAlarm) {
       alarms.raise('cdc_failed', `changes cannot be posted: ${state.problem}; see docs/CDC.md`);
     }
   }
 
-  /** It is gone or on its way out: what it counted is kept. */
+  /** Drops the current sender and keeps its counters. */
   #forget(): void {
     const totals = this.#totals();
     Object.assign(this.#before, totals);
@@ -202,7 +202,7 @@ export class Webhook {
     this.#sender = undefined;
   }
 
-  #end(): void {
+  #stopSender(): void {
     const sender = this.#sender;
     if (sender === undefined) return;
     this.#forget();
@@ -211,17 +211,14 @@ export class Webhook {
   }
 }
 
-// From settings to the posting of captured changes.
-
-/** What it is opened with. */
 export interface OpenWebhookOptions
-  extends Omit<WebhookOptions, 'directory' | 'webhook' | 'keep' | 'transport'> {
+  extends Omit<WebhookOptions, 'directory' | 'webhook' | 'saveMark' | 'transport'> {
   readonly config: NodeConfig;
   readonly supervisor: Pick<WriterSupervisor, 'noteHighWater'>;
   readonly transport: ReturnType<WebhookOptions['transport']>;
 }
 
-/** Undefined: changes are not captured here. */
+/** Returns undefined if change capture is disabled. */
 export const openWebhook = (options: OpenWebhookOptions): Webhook | undefined => {
   const { config, supervisor, transport, ...others } = options;
   if (config.cdc === undefined) return undefined;
@@ -229,7 +226,7 @@ export const openWebhook = (options: OpenWebhookOptions): Webhook | undefined =>
     ...others,
     directory: config.node.data,
     webhook: config.cdc.webhook,
-    keep: (index) => supervisor.noteHighWater(index),
+    saveMark: (index) => supervisor.noteHighWater(index),
     transport: () => transport,
   });
 };

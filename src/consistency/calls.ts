@@ -1,5 +1,5 @@
-// What nodes ask each other about agreement, over the calls of the peer protocol, in JSON: it is
-// rare, and read by nobody else. An answer that is not in order is none.
+// The peer calls of the consistency checker. They are rare, so they use JSON. A malformed reply
+// counts as no reply.
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { TableHash } from '#db/reader/content-hash.ts';
 import type { ContentHash } from '#db/reader/reader.ts';
@@ -7,14 +7,14 @@ import type { NodeName } from '#identity/node-name.ts';
 import type { CallResponse, Transport } from '#transport/transport.ts';
 import { digestEntriesMax } from './limits.ts';
 
-/** One question: its number, and how both sides read what they get. */
-export interface AgreementCall<Request, Reply> {
+/** A call's method number and its parsers. */
+export interface ConsistencyCall<Request, Reply> {
   readonly method: number;
   readonly readRequest: (fields: JsonFields) => Request;
   readonly readReply: (fields: JsonFields) => Reply;
 }
 
-/** Whether something that was asked for is done, or will be. */
+/** Whether the peer accepted the request. */
 export interface Done {
   readonly done: boolean;
 }
@@ -24,7 +24,7 @@ export interface CheckId {
   readonly id: string;
 }
 
-/** What came of a node's part of a content check; `content` undefined: why there is none. */
+/** One node's result of a content check. Without `content`, `reason` explains the failure. */
 export interface HashedPart {
   readonly content: ContentHash | undefined;
   readonly reason: string;
@@ -38,8 +38,8 @@ export interface EntryDigest {
 
 const idLength = 32;
 const digestLength = 64;
-const sentenceMax = 1000;
-/** SQLite's own bound on the number of tables is far lower in practice; a name has at most this. */
+const reasonLengthMax = 1000;
+/** Far above any real schema. */
 const tablesMax = 100_000;
 const tableNameMax = 10_000;
 /** A report names every member a few times. */
@@ -65,45 +65,45 @@ const readContent = (fields: JsonFields): ContentHash => ({
   tables: fields.list('tables', tablesMax, readTable),
 });
 
-/** Leader to all: get ready for the content check of this id. */
-export const prepareCheck: AgreementCall<CheckId, Done> = {
+/** Leader to all members: start a reader for this content check. */
+export const prepareCheck: ConsistencyCall<CheckId, Done> = {
   method: peerCalls.prepareCheck,
   readRequest: readId,
   readReply: readDone,
 };
 
-/** Leader to all: what came of it, once that is known. */
-export const collectCheck: AgreementCall<CheckId, HashedPart> = {
+/** Leader to all members: return the hash when it is ready. */
+export const collectCheck: ConsistencyCall<CheckId, HashedPart> = {
   method: peerCalls.collectCheck,
   readRequest: readId,
   readReply: (fields) => ({
     content: fields.object('content', readContent),
-    reason: fields.text('reason', sentenceMax),
+    reason: fields.text('reason', reasonLengthMax),
   }),
 };
 
-/** Leader to a follower: your data is not that of the others. */
-export const orderQuarantine: AgreementCall<
+/** Leader to a follower whose data differs: stop serving it. */
+export const orderQuarantine: ConsistencyCall<
   { readonly reason: string; readonly index: number },
   Done
 > = {
   method: peerCalls.orderQuarantine,
   readRequest: (fields) => ({
-    reason: fields.text('reason', sentenceMax),
+    reason: fields.text('reason', reasonLengthMax),
     index: fields.count('index'),
   }),
   readReply: readDone,
 };
 
-/** Follower to leader: send a snapshot, whatever the log says. */
-export const askForSnapshot: AgreementCall<Record<string, never>, Done> = {
+/** Follower to leader: send a snapshot even if the log would suffice. */
+export const askForSnapshot: ConsistencyCall<Record<string, never>, Done> = {
   method: peerCalls.askForSnapshot,
   readRequest: () => ({}),
   readReply: readDone,
 };
 
-/** Follower to leader: the report of /consistency as text, with a new check when asked to. */
-export const askForReport: AgreementCall<
+/** Follower to leader: return the `/consistency` report, optionally after a new check. */
+export const askForReport: ConsistencyCall<
   { readonly check: boolean; readonly waitMs: number },
   { readonly report: string }
 > = {
@@ -112,8 +112,8 @@ export const askForReport: AgreementCall<
   readReply: (fields) => ({ report: fields.text('report', reportMax) }),
 };
 
-/** Follower to leader: what these entries of your log are; those that are gone are left out. */
-export const askForDigests: AgreementCall<
+/** Follower to leader: return the digests of these entries, omitting compacted ones. */
+export const askForDigests: ConsistencyCall<
   { readonly from: number; readonly through: number },
   { readonly entries: readonly EntryDigest[]; readonly appliedIndex: number }
 > = {
@@ -128,70 +128,67 @@ export const askForDigests: AgreementCall<
   }),
 };
 
-/** Asks a peer; undefined when it does not answer, or not in order. Never rejects. */
-export const askPeer = <Request, Reply>(
+/** Resolves to undefined if the call fails or the reply is malformed. Never rejects. */
+export const callPeer = <Request, Reply>(
   transport: Pick<Transport, 'call'>,
   to: NodeName,
-  { method, readReply }: AgreementCall<Request, Reply>,
+  { method, readReply }: ConsistencyCall<Request, Reply>,
   request: Request,
   deadlineMs: number,
 ): Promise<Reply | undefined> =>
   new Promise((resolve) => {
     const payload = Buffer.from(JSON.stringify(request));
-    transport.call(to, method, payload, deadlineMs, (answer) => {
-      resolve(answer.kind === 'failed' ? undefined : JsonFields.from(answer.payload, readReply));
+    transport.call(to, method, payload, deadlineMs, (response) => {
+      resolve(
+        response.kind === 'failed' ? undefined : JsonFields.from(response.payload, readReply),
+      );
     });
   });
 
-/** Answers one kind of call; false when `method` is another one. */
-export const answerCall = <Request, Reply>(
-  call: AgreementCall<Request, Reply>,
+/** Serves one kind of call. Returns false if `method` is another. */
+export const serveCall = <Request, Reply>(
+  call: ConsistencyCall<Request, Reply>,
   method: number,
   payload: Buffer,
-  reply: (answer: CallResponse) => void,
-  answer: (request: Request) => Promise<Reply>,
+  reply: (response: CallResponse) => void,
+  handler: (request: Request) => Promise<Reply>,
 ): boolean => {
   if (method !== call.method) return false;
   const request = JsonFields.from(payload, call.readRequest);
   if (request === undefined) reply('declined');
   else
-    void answer(request).then(
+    void handler(request).then(
       (value) => reply(Buffer.from(JSON.stringify(value))),
       () => reply('lost'),
     );
   return true;
 };
 
-// Reads JSON that a peer sent, strictly: what is not as it should be is no answer at all.
+/** Thrown by the accessors of `JsonFields` and caught by `JsonFields.from`. */
+class MalformedJson extends Error {}
 
-/** Why something was not read; caught where the reading began. */
-class Unreadable extends Error {}
-
-/** The fields of one object. */
+/** Validating accessors for an untrusted JSON object. */
 export class JsonFields {
   readonly #fields: Readonly<Record<string, unknown>>;
 
   private constructor(value: unknown) {
-    if (typeof value !== 'object' || value === null) throw new Unreadable();
+    if (typeof value !== 'object' || value === null) throw new MalformedJson();
     this.#fields = { ...value };
   }
 
-  /**
-   * What `read` makes of the object in a payload; undefined when anything in it is not in order.
-   */
+  /** Parses a payload with `read`. Returns undefined if it is malformed. */
   static from<Value>(payload: Buffer, read: (fields: JsonFields) => Value): Value | undefined {
     try {
       return read(new JsonFields(JSON.parse(payload.toString('utf8'))));
     } catch (error) {
-      if (error instanceof Unreadable || error instanceof SyntaxError) return undefined;
+      if (error instanceof MalformedJson || error instanceof SyntaxError) return undefined;
       throw error;
     }
   }
 
-  /** A text of at most so many characters. */
   text(key: string, lengthMax: number): string {
     const value = this.#fields[key];
-    if (typeof value !== 'string' || value.length > lengthMax) throw new Unreadable();
+    if (typeof value !== 'string' || value.length > lengthMax) throw new MalformedJson();
     return value;
   }
 
@@ -199,26 +196,26 @@ export class JsonFields {
   count(key: string): number {
     const value = this.#fields[key];
     if (typeof value !== 'number' || !Number.isSafeInteger(value) || value < 0) {
-      throw new Unreadable();
+      throw new MalformedJson();
     }
     return value;
   }
 
-  /** Exactly true counts. */
+  /** Any value other than `true` is false. */
   flag(key: string): boolean {
     return this.#fields[key] === true;
   }
 
-  /** An object under a key; undefined when there is none. */
+  /** An optional nested object. */
   object<Value>(key: string, read: (fields: JsonFields) => Value): Value | undefined {
     const value = this.#fields[key];
     return value === undefined ? undefined : read(new JsonFields(value));
   }
 
-  /** A list of at most so many objects. */
+  /** An array of objects. */
   list<Value>(key: string, lengthMax: number, read: (fields: JsonFields) => Value): Value[] {
     const value = this.#fields[key];
-    if (!Array.isArray(value) || value.length > lengthMax) throw new Unreadable();
+    if (!Array.isArray(value) || value.length > lengthMax) throw new MalformedJson();
     return value.map((item: unknown) => read(new JsonFields(item)));
   }
 }

@@ -1,9 +1,9 @@
-// What the leader knows of its followers' outcome chains, from the notes in their answers to
-// heartbeats, and who differs by them.
+// Compares the outcome chains that followers report in heartbeat replies, and decides by majority
+// which replicas have diverged.
 import { type ChainMark, type Compared, OutcomeMarks, type OutcomeNote } from './outcome-chain.ts';
 
 /** What is known of one follower. */
-interface Heard {
+interface FollowerState {
   readonly marks: OutcomeMarks;
   appliedIndex: number;
   quarantined: boolean;
@@ -22,46 +22,45 @@ export interface ComparedNode {
   readonly quarantined: boolean;
 }
 
-/** See the head of this file. */
+/** The leader's record of every member's outcome chain. */
 export class Comparison {
   /** This node's own chain. */
   readonly own = new OutcomeMarks();
-  readonly #heard = new Map<string, Heard>();
+  readonly #followers = new Map<string, FollowerState>();
 
-  /** A follower told how it stands. */
-  hear(name: string, { appliedIndex, marks, quarantined }: OutcomeNote): void {
-    const known = this.#heard.get(name) ?? {
+  /** Records a follower's report. */
+  record(name: string, { appliedIndex, marks, quarantined }: OutcomeNote): void {
+    const known = this.#followers.get(name) ?? {
       marks: new OutcomeMarks(),
       appliedIndex: 0,
       quarantined: false,
     };
-    // Another database is in use there: what the old one did says nothing of it.
+    // The follower has installed a snapshot, so its earlier marks no longer apply.
     if (known.quarantined && !quarantined) known.marks.forget();
-    known.marks.forgetBehind(appliedIndex);
+    known.marks.forgetAfter(appliedIndex);
     for (const mark of marks) known.marks.add(mark);
     known.appliedIndex = appliedIndex;
     known.quarantined = quarantined;
-    this.#heard.set(name, known);
+    this.#followers.set(name, known);
   }
 
-  /** This node leads again, or no more: what was heard before may be of long ago. */
+  /** Drops the followers' reports, which may be stale after a change of term. */
   forgetOthers(): void {
-    this.#heard.clear();
+    this.#followers.clear();
   }
 
-  /** How far a follower's database is; 0 when it has not told. */
+  /** A follower's applied index; 0 if it has not reported. */
   appliedIndexOf(name: string): number {
-    return this.#heard.get(name)?.appliedIndex ?? 0;
+    return this.#followers.get(name)?.appliedIndex ?? 0;
   }
 
-  /** Whether a follower says that its data is not served. */
   isQuarantined(name: string): boolean {
-    return this.#heard.get(name)?.quarantined ?? false;
+    return this.#followers.get(name)?.quarantined ?? false;
   }
 
-  /** Who differs. Those that are quarantined are known to, and are not asked about again. */
-  verdict(self: string, voters: readonly string[], all: readonly string[]): Verdict {
-    return verdictOf({
+  /** Finds the replicas that differ, ignoring those already in quarantine. */
+  result(self: string, voters: readonly string[], all: readonly string[]): ComparisonResult {
+    return compareReplicas({
       self,
       voters,
       others: all.filter((name) => name !== self && !this.isQuarantined(name)),
@@ -69,7 +68,7 @@ export class Comparison {
     });
   }
 
-  /** One node, for people. */
+  /** Describes a node for `/consistency`. */
   describe(self: string, name: string): ComparedNode {
     const last = (marks: OutcomeMarks): ChainMark => marks.last ?? { index: 0, chain: '' };
     if (name === self) {
@@ -77,35 +76,31 @@ export class Comparison {
       const own = { id: name, appliedIndex: index, index, chain };
       return { ...own, agrees: true, quarantined: false };
     }
-    const heard = this.#heard.get(name);
-    const compared: Compared = heard?.marks.compare(this.own) ?? { kind: 'unknown' };
+    const follower = this.#followers.get(name);
+    const compared: Compared = follower?.marks.compare(this.own) ?? { kind: 'unknown' };
     const index = compared.kind === 'unknown' ? 0 : compared.index;
     return {
       id: name,
-      appliedIndex: heard?.appliedIndex ?? 0,
+      appliedIndex: follower?.appliedIndex ?? 0,
       index,
-      chain: heard?.marks.at(index) ?? '',
+      chain: follower?.marks.at(index) ?? '',
       agrees: compared.kind === 'unknown' ? undefined : compared.kind === 'same',
-      quarantined: heard?.quarantined ?? false,
+      quarantined: follower?.quarantined ?? false,
     };
   }
 
   #relation(self: string, left: string, right: string): Relation {
     const marksOf = (name: string): OutcomeMarks | undefined =>
-      name === self ? this.own : this.#heard.get(name)?.marks;
+      name === self ? this.own : this.#followers.get(name)?.marks;
     const [a, b] = [marksOf(left), marksOf(right)];
     return a === undefined || b === undefined ? 'unknown' : a.compare(b).kind;
   }
 }
 
-// Who is wrong when replicas differ: a pure function of who agrees with whom. Only voters decide,
-// and only a majority of all of them is believed; who is not known counts for nobody.
-
 /** How two nodes compare. */
 export type Relation = 'same' | 'different' | 'unknown';
 
-/** What the leader knows. */
-export interface VerdictQuestion {
+export interface ReplicaRelations {
   /** The leader. */
   readonly self: string;
   /** Every voter, the leader too. */
@@ -115,19 +110,21 @@ export interface VerdictQuestion {
   readonly relation: (left: string, right: string) => Relation;
 }
 
-/** What follows from it. */
-export type Verdict =
+export type ComparisonResult =
   | { readonly kind: 'agree' }
-  /** A majority does as the leader does; these do not. */
+  /** A majority matches the leader; `nodes` do not. */
   | { readonly kind: 'followers-differ'; readonly nodes: readonly string[] }
-  /** A majority agrees, and the leader is not of it. */
+  /** `nodes` form a majority that differs from the leader. */
   | { readonly kind: 'leader-differs'; readonly nodes: readonly string[] }
-  /** These differ from the leader, and nobody has a majority: who is right is not known. */
+  /** `nodes` differ from the leader, and neither side has a majority. */
   | { readonly kind: 'no-majority'; readonly nodes: readonly string[] };
 
-/** The verdict; `agree` where no difference is known. */
-export const verdictOf = (question: VerdictQuestion): Verdict => {
-  const { self, voters, others, relation } = question;
+/**
+ * Decides which replicas are wrong. Only a majority of all voters counts, and a node whose state is
+ * unknown supports neither side. Returns `agree` if no difference is known.
+ */
+export const compareReplicas = (replicas: ReplicaRelations): ComparisonResult => {
+  const { self, voters, others, relation } = replicas;
   const different = others.filter((other) => relation(self, other) === 'different');
   if (different.length === 0) return { kind: 'agree' };
   const quorum = Math.floor(voters.length / 2) + 1;

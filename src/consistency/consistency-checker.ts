@@ -1,7 +1,7 @@
-// Replicas that prove they agree: what each did is compared in the answers to heartbeats, what each
-// holds now and then and when somebody asks; who differs stops serving. Joins the parts of this
-// directory to the node. Decides nothing that needs a quorum to be safe: the worst it does is to
-// serve no reads, to hand leadership over, and to take the leader's data.
+// Detects replicas that have diverged. Statement outcomes are compared through heartbeat replies,
+// and full content periodically or on request. This module connects the directory's parts to the
+// node. Raft's safety does not depend on it: at worst it stops reads, transfers leadership or
+// installs the leader's snapshot.
 
 import { Buffer } from 'node:buffer';
 import { type Members, votingNames } from '#cluster/membership/members.ts';
@@ -20,19 +20,19 @@ import { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { CallResponse, Transport } from '#transport/transport.ts';
 import {
-  answerCall,
   askForDigests,
   askForReport,
   askForSnapshot,
-  askPeer,
+  callPeer,
   collectCheck,
   orderQuarantine,
   prepareCheck,
+  serveCall,
 } from './calls.ts';
 import { Comparison } from './comparison.ts';
 import { type CheckReport, checkContent } from './content-check.ts';
 import { ContentHasher } from './content-hasher.ts';
-import { answerMsMax, digestEntriesMax, hashMsMax, lookEveryMs } from './limits.ts';
+import { callTimeoutMs, digestEntriesMax, hashMsMax, tickMs } from './limits.ts';
 import { LostHistory } from './lost-history.ts';
 import { decodeNote, encodeNote } from './outcome-chain.ts';
 import { Policy } from './policy.ts';
@@ -40,29 +40,28 @@ import { Quarantine } from './quarantine.ts';
 import { reportText } from './report.ts';
 import { digestsOf, Stall } from './stall.ts';
 
-/** What it needs of the node. */
-export interface AgreementOptions {
+export interface ConsistencyCheckerOptions {
   readonly self: NodeName;
   readonly directory: string;
-  /** Hours between content checks, 0: none but those that are asked for. */
+  /** Hours between content checks; 0 runs them only on request. */
   readonly checkHours: number;
   readonly consensus: Consensus;
   readonly transport: Transport;
   readonly members: Members;
   readonly feed: () => ApplyFeed;
-  /** What keeps this machine from applying anything; empty: nothing is known to. */
+  /** The storage fault that prevents applying entries, or empty. */
   readonly trouble: () => string;
   readonly log: Logger;
   readonly effects: NodeEffects;
-  /** Sends a snapshot of this node's data, whatever the log says. */
+  /** Sends a snapshot even if the log would suffice. */
   readonly sendSnapshot: (to: NodeName) => void;
-  /** Works off what the core has to say. */
+  /** Processes Raft's pending output. */
   readonly drain: () => void;
-  /** Whether the node is to be shown as ready may have changed. */
+  /** Called when the node's readiness may have changed. */
   readonly changed: () => void;
 }
 
-/** How far a replica is, and what it did. */
+/** A replica's applied index and its outcome chain there. */
 export interface AppliedOutcomes {
   readonly index: number;
   /** The outcome chain, hexadecimal. */
@@ -72,18 +71,18 @@ export interface AppliedOutcomes {
 const hourMs = 3_600_000;
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 
-/** Whether the weekly check is due; 0 hours: never. */
+/** Whether the periodic content check is due. Never, if `hours` is 0. */
 export const checkIsDue = (checkedMs: number, nowMs: number, hours: number): boolean =>
   hours > 0 && nowMs - checkedMs >= hours * hourMs;
 
-/** See the head of this file. */
+/** Runs on every node. The leader compares; followers report and obey quarantine orders. */
 export class ConsistencyChecker {
   readonly alarms: Alarms;
   readonly quarantine: Quarantine;
   readonly history: LostHistory;
   /** Entries whose outcomes here differed from their leader's. */
   mismatches = 0;
-  readonly #options: AgreementOptions;
+  readonly #options: ConsistencyCheckerOptions;
   readonly #comparison = new Comparison();
   readonly #hasher: ContentHasher;
   readonly #policy: Policy;
@@ -91,13 +90,13 @@ export class ConsistencyChecker {
   readonly #timer: NodeJS.Timeout;
   #term = -1;
   #isUnfit = false;
-  /** What is found wrong up to this entry was known: a late word must not mark mended data. */
+  /** Orders up to this index concern data that was since repaired, and are ignored. */
   #knownWrong = -1;
   #content: CheckReport | undefined;
   #contentError = '';
   #checking: Promise<void> | undefined;
 
-  constructor(options: AgreementOptions) {
+  constructor(options: ConsistencyCheckerOptions) {
     this.#options = options;
     const { self, directory, consensus, transport, effects, drain, log, trouble } = options;
     const { raft } = consensus;
@@ -126,47 +125,46 @@ export class ConsistencyChecker {
       },
     };
     this.#stall = new Stall({ feed, log: consensus.log, transport, quarantine, alarms, trouble });
-    this.#timer = setInterval(() => this.#look(), lookEveryMs);
+    this.#timer = setInterval(() => this.#tick(), tickMs);
   }
 
-  /** Whether what is here may be read and what is asked for be proposed. */
+  /** Whether this node may serve reads and writes. */
   get isFit(): boolean {
     return this.quarantine.mark === undefined && !this.#stall.isStalled && !this.history.isHere;
   }
 
-  /** The data here is known not to be what the others have. */
+  /** Whether this replica is known to have diverged. */
   get differs(): boolean {
     return this.quarantine.mark !== undefined || this.#policy.differsItself;
   }
 
-  /** Why no proposal is taken; undefined: for all this directory knows, they are. */
+  /** The reason to refuse proposals, if there is one. */
   get closed(): BackendRefusal | undefined {
     if (this.differs) {
-      return refused('not_ready', 'the data of this node is not that of the others; try again');
+      return refused('not_ready', 'this replica differs from the others; try again');
     }
     if (this.#stall.isStalled) {
-      return refused('not_ready', 'the database does not finish an earlier write; try again later');
+      return refused('not_ready', 'the database is stalled on an earlier write; try again later');
     }
     return undefined;
   }
 
-  /** How far this replica is, and what it did. */
   get outcomes(): AppliedOutcomes {
     return this.#comparison.own.last ?? { index: 0, chain: '' };
   }
 
-  /** A writer is there; the database may be another one. */
+  /** Called when a writer has started, possibly on a different database. */
   started(index: number, chain: string): void {
     if (this.quarantine.mark !== undefined) this.#knownWrong = Math.max(index, this.outcomes.index);
     this.#comparison.own.forget();
     this.#comparison.own.add({ index, chain });
     this.quarantine.replaced();
-    // Its entry may have come with the snapshot, or before the writer died: apply will not pause
+    // The check's entry may be in the snapshot or already applied, so apply would never pause
     // there.
     this.#hasher.close();
   }
 
-  /** Entries were applied. */
+  /** Records the outcomes of an applied batch. */
   applied({ appliedIndex, outcomeChain, marks, replaced, mismatches }: AppliedBatch): void {
     // The node goes on, because the leader may be the faulty one. The outcome chains differ from
     // here on, so the next heartbeats let the majority decide.
@@ -183,38 +181,38 @@ export class ConsistencyChecker {
     own.add({ index: appliedIndex, chain: hex(outcomeChain) });
   }
 
-  /** Whether apply pauses behind this entry: it is the one of a content check. */
+  /** Whether apply must pause after this entry for a content check. */
   pausesAfter({ kind, data }: Entry): boolean {
     return kind === 'barrier' && this.#hasher.isAwaited(data);
   }
 
-  /** The database stands at the entry of a content check. */
+  /** Called when apply has paused at the entry of a content check. */
   paused(index: LogIndex, resume: () => void): void {
     this.#hasher.begin(index, resume);
   }
 
-  /** Sends messages; every answer to a heartbeat says how this replica stands. */
+  /** Sends Raft messages, adding this replica's outcome note to heartbeat replies. */
   send(messages: readonly Message[]): void {
     this.#options.transport.send(messages.map((message) => this.#withNote(message)));
   }
 
-  /** Messages of peers, as they are handed to the core. */
+  /** Collects the outcome notes from incoming Raft messages. */
   heard(messages: readonly Message[]): void {
     const { softState } = this.#options.consensus.raft;
     if (softState.role !== 'leader') return;
     for (const message of messages) {
       if (message.kind !== 'heartbeat-reply' || message.note === undefined) continue;
       const note = message.term === softState.term ? decodeNote(message.note) : undefined;
-      if (note !== undefined) this.#comparison.hear(message.from, note);
+      if (note !== undefined) this.#comparison.record(message.from, note);
     }
   }
 
-  /** A peer's call; false when it is not one of agreement's. */
+  /** Serves a peer call. Returns false if the method belongs to another module. */
   answer(
     from: NodeName,
     method: number,
     payload: Buffer,
-    reply: (answer: CallResponse) => void,
+    reply: (response: CallResponse) => void,
   ): boolean {
     const { consensus } = this.#options;
     const { softState } = consensus.raft;
@@ -222,24 +220,24 @@ export class ConsistencyChecker {
     const isFromLeader = softState.leader === nodeId(from);
     const done = (isDone: boolean) => Promise.resolve({ done: isDone });
     return (
-      answerCall(prepareCheck, method, payload, reply, async ({ id }) => ({
+      serveCall(prepareCheck, method, payload, reply, async ({ id }) => ({
         done: isFromLeader && (await this.#hasher.prepare(id)),
       })) ||
-      answerCall(collectCheck, method, payload, reply, ({ id }) => this.#collected(id)) ||
-      answerCall(orderQuarantine, method, payload, reply, ({ reason, index }) => {
-        const isNews = index > this.#knownWrong && !this.history.isHere;
-        if (isFromLeader && isNews) this.#begin(reason, index);
+      serveCall(collectCheck, method, payload, reply, ({ id }) => this.#collected(id)) ||
+      serveCall(orderQuarantine, method, payload, reply, ({ reason, index }) => {
+        const isNew = index > this.#knownWrong && !this.history.isHere;
+        if (isFromLeader && isNew) this.#beginQuarantine(reason, index);
         return done(isFromLeader);
       }) ||
-      answerCall(askForSnapshot, method, payload, reply, () => {
-        const gives = leads && this.isFit;
-        if (gives) this.#options.sendSnapshot(from);
-        return done(gives);
+      serveCall(askForSnapshot, method, payload, reply, () => {
+        const canSend = leads && this.isFit;
+        if (canSend) this.#options.sendSnapshot(from);
+        return done(canSend);
       }) ||
-      answerCall(askForReport, method, payload, reply, async ({ check, waitMs }) => ({
+      serveCall(askForReport, method, payload, reply, async ({ check, waitMs }) => ({
         report: leads ? await this.#ownReport(check, waitMs) : '',
       })) ||
-      answerCall(askForDigests, method, payload, reply, async ({ from: first, through }) => ({
+      serveCall(askForDigests, method, payload, reply, async ({ from: first, through }) => ({
         entries:
           leads && through - first < digestEntriesMax
             ? await digestsOf(consensus.log, first, through, this.quarantine.doubtedIndex)
@@ -249,7 +247,7 @@ export class ConsistencyChecker {
     );
   }
 
-  /** The report of `/consistency`; `check`: of a new content check, waited for so long. */
+  /** The report for `/consistency`. With `check`, waits up to `waitMs` for a new content check. */
   async report(check: boolean, waitMs: number): Promise<ReportReply> {
     const { consensus, transport } = this.#options;
     const { role, leader } = consensus.raft.softState;
@@ -257,22 +255,21 @@ export class ConsistencyChecker {
       return { kind: 'report', report: await this.#ownReport(check, waitMs) };
     }
     if (leader === undefined || !isNodeName(leader)) {
-      return refused('no_leader', 'no node leads at the moment');
+      return refused('no_leader', 'there is no leader');
     }
-    const deadlineMs = waitMs + answerMsMax;
-    const answer = await askPeer(transport, leader, askForReport, { check, waitMs }, deadlineMs);
-    if (answer === undefined || answer.report === '') {
-      return refused('unreachable', `the leader ${leader} did not answer`);
+    const deadlineMs = waitMs + callTimeoutMs;
+    const response = await callPeer(transport, leader, askForReport, { check, waitMs }, deadlineMs);
+    if (response === undefined || response.report === '') {
+      return refused('unreachable', `the leader ${leader} did not respond`);
     }
-    return { kind: 'report', report: answer.report };
+    return { kind: 'report', report: response.report };
   }
 
-  /** This node leads and has found its database damaged: it gives way, if anybody can take over. */
-  damaged(needy: string): void {
-    this.#policy.giveWay(this.#names().voters, needy, this.outcomes.index);
+  /** Called when the leader finds its database damaged. It steps down if another voter can lead. */
+  damaged(recipient: string): void {
+    this.#policy.stepDownIfPossible(this.#names().voters, recipient, this.outcomes.index);
   }
 
-  /** Gives up what is under way. */
   stop(): void {
     clearInterval(this.#timer);
     this.#hasher.close();
@@ -283,13 +280,13 @@ export class ConsistencyChecker {
     const { own } = this.#comparison;
     const note = encodeNote({
       appliedIndex: own.last?.index ?? 0,
-      marks: own.told,
+      marks: own.reported,
       quarantined: this.quarantine.mark !== undefined,
     });
     return { ...message, note };
   }
 
-  #begin(reason: string, index: number): void {
+  #beginQuarantine(reason: string, index: number): void {
     this.quarantine.begin(reason, index);
     this.#options.changed();
   }
@@ -300,23 +297,24 @@ export class ConsistencyChecker {
     return part;
   }
 
-  /** Once a second. */
-  #look(): void {
+  #tick(): void {
     const { consensus, effects } = this.#options;
     const { role, term, leader } = consensus.raft.softState;
     if (term !== this.#term) this.#comparison.forgetOthers();
     this.#term = term;
     const leads = role === 'leader';
-    this.#stall.look(leads ? undefined : leader);
+    this.#stall.tick(leads ? undefined : leader);
     this.quarantine.keep();
-    this.history.look();
-    if (leads) this.#lookAsLeader();
+    this.history.tick();
+    if (leads) this.#tickAsLeader();
     else {
-      this.#policy.rest();
+      this.#policy.tickAsFollower();
       this.#content = undefined;
       if (leader !== undefined && isNodeName(leader) && !this.history.isHere) {
-        if (this.quarantine.shouldAsk(effects.clock.monotonicMs(), this.outcomes.index)) {
-          void askPeer(this.#options.transport, leader, askForSnapshot, {}, answerMsMax);
+        if (
+          this.quarantine.shouldRequestSnapshot(effects.clock.monotonicMs(), this.outcomes.index)
+        ) {
+          void callPeer(this.#options.transport, leader, askForSnapshot, {}, callTimeoutMs);
         }
       }
     }
@@ -325,7 +323,7 @@ export class ConsistencyChecker {
     this.#options.changed();
   }
 
-  #lookAsLeader(): void {
+  #tickAsLeader(): void {
     const { consensus, self } = this.#options;
     const { stuckThrough } = this.#stall;
     const { all, voters } = this.#names();
@@ -335,8 +333,8 @@ export class ConsistencyChecker {
       const past = (name: string) => this.#comparison.appliedIndexOf(name) >= stuckThrough;
       this.#policy.handOver(voters.filter(past));
     } else {
-      const verdict = this.#comparison.verdict(self, voters, all);
-      this.#policy.look(verdict, consensus.raft.commitIndex);
+      const result = this.#comparison.result(self, voters, all);
+      this.#policy.tick(result, consensus.raft.commitIndex);
       this.#maybeCheck();
     }
   }
@@ -349,7 +347,7 @@ export class ConsistencyChecker {
 
   #maybeCheck(): void {
     const { checkHours, effects } = this.#options;
-    // Never yet: the first one comes when the cluster is as old as that.
+    // A new cluster runs its first check after one full interval.
     if (this.quarantine.checkedMs === 0) this.quarantine.checked();
     if (checkIsDue(this.quarantine.checkedMs, effects.clock.wallMs(), checkHours)) {
       this.quarantine.checked();
@@ -357,7 +355,7 @@ export class ConsistencyChecker {
     }
   }
 
-  /** One at a time; who asks meanwhile waits for the one that runs. */
+  /** Starts a content check, or joins the running one. */
   #check(): Promise<void> {
     this.#checking ??= this.#runCheck().finally(() => {
       this.#checking = undefined;
@@ -370,7 +368,12 @@ export class ConsistencyChecker {
     const { raft } = consensus;
     const { term } = raft.softState;
     const end = await checkContent({
-      ...{ self, raft, transport, drain, random: effects.random, hasher: this.#hasher },
+      self,
+      raft,
+      transport,
+      drain,
+      random: effects.random,
+      hasher: this.#hasher,
       members: () => this.#names(),
       wallMs: () => effects.clock.wallMs(),
     });
@@ -379,11 +382,11 @@ export class ConsistencyChecker {
       log.warn({ reason: end.reason }, 'a content check was not finished');
       return;
     }
-    const { index, tookMs, verdict } = end.report;
-    log.info({ index, tookMs, verdict: verdict.kind }, 'a content check ended');
+    const { index, tookMs, result } = end.report;
+    log.info({ index, tookMs, result: result.kind }, 'a content check ended');
     this.quarantine.checked();
     this.#content = end.report;
-    if (raft.softState.term === term) this.#policy.act('content', verdict, index);
+    if (raft.softState.term === term) this.#policy.act('content', result, index);
   }
 
   async #ownReport(check: boolean, waitMs: number): Promise<string> {
@@ -400,7 +403,7 @@ export class ConsistencyChecker {
     return reportText({
       leader: self,
       term: consensus.raft.softState.term,
-      outcomes: this.#comparison.verdict(self, voters, all),
+      outcomes: this.#comparison.result(self, voters, all),
       compared: all.map((name) => this.#comparison.describe(self, name)),
       content: this.#content,
       contentError: this.#contentError,

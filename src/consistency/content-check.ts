@@ -1,17 +1,16 @@
-// The leader's side of a content check: every member hashes all that users stored, at one and the
-// same entry. The entry is a barrier with the check's id, so that it is the log itself that says
-// where; members that are not there, or too far behind, are told as unknown.
+// The leader's side of a content check. Every member hashes all user data at the same log index,
+// marked by a barrier entry with the check's id. Members that are down or too far behind are
+// reported as unknown.
 import { indicatesCorruption } from '#db/sqlite/damage.ts';
 import { isNodeName } from '#identity/node-name.ts';
 import type { Random } from '#io/random.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Transport } from '#transport/transport.ts';
-import { askPeer, collectCheck, type HashedPart, prepareCheck } from './calls.ts';
-import { type Verdict, verdictOf } from './comparison.ts';
+import { callPeer, collectCheck, type HashedPart, prepareCheck } from './calls.ts';
+import { type ComparisonResult, compareReplicas } from './comparison.ts';
 import type { ContentHasher } from './content-hasher.ts';
-import { hashMsMax, prepareMsMax, tablesToldMax } from './limits.ts';
+import { hashMsMax, prepareMsMax, tablesReportedMax } from './limits.ts';
 
-/** What it needs of the node. */
 export interface ContentCheckOptions {
   readonly self: string;
   readonly raft: Pick<Raft, 'proposeBarrier' | 'softState'>;
@@ -20,21 +19,21 @@ export interface ContentCheckOptions {
   readonly random: Random;
   /** Names of all members, and of those that vote. */
   readonly members: () => { readonly all: readonly string[]; readonly voters: readonly string[] };
-  /** Works off what the core has to say. */
+  /** Processes Raft's pending output. */
   readonly drain: () => void;
   readonly wallMs: () => number;
 }
 
-/** One node's content as a report gives it. */
+/** One node's result in a report. */
 export interface CheckedNode {
   readonly id: string;
   readonly digest: string;
   readonly rows: number;
-  /** Undefined: not known. Null would be a third word for it. */
+  /** Undefined if unknown. */
   readonly agrees: boolean | undefined;
-  /** Tables that are not what they are on the leader. */
+  /** Tables that differ from the leader's. */
   readonly differingTables: readonly string[];
-  /** Why nothing is known of it. */
+  /** Why the node has no result. */
   readonly error: string;
 }
 
@@ -43,19 +42,18 @@ export interface CheckReport {
   readonly index: number;
   readonly startedMs: number;
   readonly tookMs: number;
-  readonly verdict: Verdict;
+  readonly result: ComparisonResult;
   readonly nodes: readonly CheckedNode[];
 }
 
-/** What became of a check. */
-export type CheckEnd =
+export type CheckResult =
   | { readonly kind: 'report'; readonly report: CheckReport }
   | { readonly kind: 'failed'; readonly reason: string };
 
 const idBytes = 16;
 
 /** Runs a check on the leader. Never rejects. */
-export const checkContent = async (options: ContentCheckOptions): Promise<CheckEnd> => {
+export const checkContent = async (options: ContentCheckOptions): Promise<CheckResult> => {
   const { self, raft, transport, hasher, random, members, drain, wallMs } = options;
   const startedMs = wallMs();
   const id = Buffer.from(random.bytes(idBytes)).toString('hex');
@@ -65,8 +63,8 @@ export const checkContent = async (options: ContentCheckOptions): Promise<CheckE
     hasher.prepare(id),
     ...others.map(async (name) => {
       if (!isNodeName(name)) return false;
-      const answer = await askPeer(transport, name, prepareCheck, { id }, prepareMsMax);
-      return answer?.done === true;
+      const response = await callPeer(transport, name, prepareCheck, { id }, prepareMsMax);
+      return response?.done === true;
     }),
   ]);
   if (prepared[0] !== true) return { kind: 'failed', reason: 'the reader here did not start' };
@@ -79,35 +77,35 @@ export const checkContent = async (options: ContentCheckOptions): Promise<CheckE
   await Promise.all([
     hasher.collect(id).then((part) => parts.set(self, part)),
     ...others.map(async (name) => {
-      const asked = isNodeName(name)
-        ? await askPeer(transport, name, collectCheck, { id }, hashMsMax)
+      const response = isNodeName(name)
+        ? await callPeer(transport, name, collectCheck, { id }, hashMsMax)
         : undefined;
-      parts.set(name, asked ?? { content: undefined, reason: 'it did not answer' });
+      parts.set(name, response ?? { content: undefined, reason: 'it did not respond' });
     }),
   ]);
   const own = parts.get(self);
   const report = reportOf(self, voters, parts, proposed.index);
-  if (own?.content === undefined && report.verdict.kind === 'agree') {
+  if (own?.content === undefined && report.result.kind === 'agree') {
     return { kind: 'failed', reason: own?.reason ?? '' };
   }
   return { kind: 'report', report: { ...report, startedMs, tookMs: wallMs() - startedMs } };
 };
 
-/** Digests at the entry of the check, and what follows from them. */
+/** Compares the members' hashes at `index`. */
 export const reportOf = (
   self: string,
   voters: readonly string[],
   parts: ReadonlyMap<string, HashedPart>,
   index: number,
-): Pick<CheckReport, 'index' | 'verdict' | 'nodes'> => {
+): Pick<CheckReport, 'index' | 'result' | 'nodes'> => {
   const contentOf = (name: string) => {
     const content = parts.get(name)?.content;
     return content?.appliedIndex === index ? content : undefined;
   };
   const own = contentOf(self);
-  // It differs from whoever can read all. Where nobody can, nobody has anything better to give.
+  // A damaged replica differs from any readable one. If all are damaged, none can repair another.
   const isDamaged = (name: string): boolean => indicatesCorruption(parts.get(name)?.reason ?? '');
-  const found = verdictOf({
+  const found = compareReplicas({
     self,
     voters,
     others: [...parts.keys()].filter((name) => name !== self),
@@ -119,8 +117,10 @@ export const reportOf = (
     },
   });
   // The only voter is a majority by itself, but not for data that it cannot read.
-  const isBlind = own === undefined && found.kind === 'followers-differ';
-  const verdict: Verdict = isBlind ? { kind: 'no-majority', nodes: found.nodes } : found;
+  const isLeaderUnreadable = own === undefined && found.kind === 'followers-differ';
+  const result: ComparisonResult = isLeaderUnreadable
+    ? { kind: 'no-majority', nodes: found.nodes }
+    : found;
   const nodes = [...parts].sort(byName).map(([id, part]): CheckedNode => {
     const content = contentOf(id);
     const unhashed = isDamaged(id) ? false : undefined;
@@ -134,7 +134,7 @@ export const reportOf = (
       error: content === undefined ? part.reason || 'it was at another entry' : '',
     };
   });
-  return { index, verdict, nodes };
+  return { index, result, nodes };
 };
 
 const byName = ([left]: readonly [string, unknown], [right]: readonly [string, unknown]): number =>
@@ -147,5 +147,5 @@ const tablesThatDiffer = (there: Tables, here: Tables): readonly string[] => {
   const names = there.tables.map(({ name }) => name);
   const missing = [...digests.keys()].filter((name) => !names.includes(name));
   const changed = there.tables.filter(({ name, digest }) => digests.get(name) !== digest);
-  return [...changed.map(({ name }) => name), ...missing].slice(0, tablesToldMax);
+  return [...changed.map(({ name }) => name), ...missing].slice(0, tablesReportedMax);
 };

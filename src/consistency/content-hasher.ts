@@ -1,12 +1,12 @@
-// This node's part of a content check: a reader of its own stands ready; when the check's entry is
-// applied here, apply pauses until that reader has its snapshot, which holds exactly that entry,
-// and goes on while it hashes.
+// This node's part of a content check. A dedicated reader is started in advance. At the check's
+// entry, apply pauses until the reader has opened a read transaction, then continues while it
+// hashes.
 import { databaseSizes } from '#db/storage/database-files.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { type ReaderProcess, startReaderProcess } from '#workers/reader/reader-process.ts';
 import { hashContent, type ReaderStart, snapshotOpen } from '#workers/reader/reader-rpc.ts';
 import type { HashedPart } from './calls.ts';
-import { hashedLogBytesMax, hashMsMax, lookEveryMs, pauseMsMax, preparedMsMax } from './limits.ts';
+import { hashedLogBytesMax, hashMsMax, pauseMsMax, preparedMsMax, tickMs } from './limits.ts';
 
 /** One check that this node takes part in. */
 interface Check {
@@ -21,7 +21,7 @@ interface Check {
 
 const failed = (reason: string): HashedPart => ({ content: undefined, reason });
 
-/** See the head of this file. */
+/** Hashes the local database for one check at a time. */
 export class ContentHasher {
   readonly #start: ReaderStart;
   readonly #files: FileSystem;
@@ -33,7 +33,7 @@ export class ContentHasher {
     this.#start = { directory, doubleQuotedStrings: false };
   }
 
-  /** Gets ready for a check; true when the reader is there. An earlier check is given up. */
+  /** Starts the reader, cancelling any earlier check. Resolves to whether it is ready. */
   prepare(id: string): Promise<boolean> {
     this.close();
     const ready = Promise.withResolvers<boolean>();
@@ -50,24 +50,29 @@ export class ContentHasher {
       onEnded: () => finish(failed('the reader ended')),
     });
     const timer = setTimeout(
-      () => finish(failed('the entry of the check did not come')),
+      () => finish(failed('the entry of the check was not applied in time')),
       preparedMsMax,
     );
     this.#check = {
-      ...{ id, reader, finish, timer, begun: false },
-      ...{ ready: ready.promise, part: part.promise },
+      id,
+      reader,
+      finish,
+      timer,
+      begun: false,
+      ready: ready.promise,
+      part: part.promise,
     };
     return ready.promise;
   }
 
-  /** Whether this is the data of the entry that the check of this node is about. */
+  /** Whether a barrier entry's data identifies the prepared check. */
   isAwaited(data: Uint8Array): boolean {
     const check = this.#check;
     if (check === undefined || check.begun || data.length === 0) return false;
     return Buffer.from(data).toString('hex') === check.id;
   }
 
-  /** The database stands at the entry of the check: hashes it; `resume` lets apply go on. */
+  /** Starts hashing while apply is paused at `index`. Calls `resume` when apply may continue. */
   begin(index: number, resume: () => void): void {
     const check = this.#check;
     if (check === undefined || check.begun) {
@@ -77,39 +82,39 @@ export class ContentHasher {
     check.begun = true;
     clearTimeout(check.timer);
     const pause = setTimeout(() => {
-      check.finish(failed('its snapshot came too late'));
+      check.finish(failed('the read transaction did not open in time'));
       resume();
     }, pauseMsMax);
-    const over = setTimeout(() => check.finish(failed('hashing took too long')), hashMsMax);
+    const deadline = setTimeout(() => check.finish(failed('hashing took too long')), hashMsMax);
     const watch = setInterval(() => {
-      if (this.#holdsUpLog())
-        check.finish(failed('writes made too long a write-ahead log meanwhile'));
-    }, lookEveryMs);
+      if (this.#isWalTooLarge())
+        check.finish(failed('the write-ahead log grew too large during the check'));
+    }, tickMs);
     void check.part.then(() => clearInterval(watch));
-    const goOn = (): void => {
+    const resumeApply = (): void => {
       clearTimeout(pause);
       resume();
     };
-    check.reader.channel.hear(snapshotOpen, goOn);
-    check.reader.channel.call(hashContent, undefined, (answer) => {
-      goOn();
-      clearTimeout(over);
-      if (answer.kind === 'gone') check.finish(failed('the reader ended'));
-      else if (answer.reply.kind === 'failed') check.finish(failed(answer.reply.reason));
-      else if (answer.reply.content.appliedIndex !== index) {
-        check.finish(failed('its snapshot is of another entry'));
-      } else check.finish({ content: answer.reply.content, reason: '' });
+    check.reader.channel.hear(snapshotOpen, resumeApply);
+    check.reader.channel.call(hashContent, undefined, (response) => {
+      resumeApply();
+      clearTimeout(deadline);
+      if (response.kind === 'gone') check.finish(failed('the reader ended'));
+      else if (response.reply.kind === 'failed') check.finish(failed(response.reply.reason));
+      else if (response.reply.content.appliedIndex !== index) {
+        check.finish(failed('the reader saw a different log index'));
+      } else check.finish({ content: response.reply.content, reason: '' });
     });
   }
 
-  /** What came of a check, once it is over. */
+  /** Resolves when the check has ended. */
   collect(id: string): Promise<HashedPart> {
     if (this.#check?.id !== id) return Promise.resolve(failed('it was not prepared here'));
     return this.#check.part;
   }
 
-  /** Its snapshot keeps the write-ahead log from beginning again. */
-  #holdsUpLog(): boolean {
+  /** Whether the WAL has grown too large because the read transaction prevents its reset. */
+  #isWalTooLarge(): boolean {
     try {
       const { databaseBytes, logBytes } = databaseSizes(this.#start.directory, this.#files);
       return logBytes > Math.max(hashedLogBytesMax, databaseBytes);
@@ -119,9 +124,9 @@ export class ContentHasher {
     }
   }
 
-  /** Gives up what is under way. */
+  /** Cancels the current check. */
   close(): void {
-    this.#check?.finish(failed('it was given up'));
+    this.#check?.finish(failed('the check was cancelled'));
     this.#check = undefined;
   }
 }

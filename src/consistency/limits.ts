@@ -1,56 +1,45 @@
-// Bounds of comparing replicas, each with its reason.
+// Limits and intervals of the consistency checker.
 
-/** How often the leader looks at what it heard, and a node at itself. */
-export const lookEveryMs = 1000;
-
-/**
- * A difference counts when so many looks in a row saw the same: chains that differ stay different,
- * so waiting costs nothing, and a note that was overtaken by a snapshot is gone by then.
- */
-export const looksUntilBelieved = 3;
+/** The interval at which the checker runs. */
+export const tickMs = 1000;
 
 /**
- * Looks after which a leader that differs stops serving even if nobody took its leadership over.
+ * A difference must persist for this many ticks. Diverged chains stay different, so waiting is
+ * harmless, and it filters out notes that a snapshot has made obsolete.
  */
-export const looksUntilLeaderStops = 10;
+export const ticksUntilConfirmed = 3;
 
-/**
- * Chains at every 256th entry that are kept of each node: 16,384 entries of lag can be compared.
- */
+/** After this many ticks a diverged leader stops serving, even without a successor. */
+export const ticksUntilLeaderStops = 10;
+
+/** Marks kept per node at every 256th entry. They allow comparing across 16,384 entries of lag. */
 export const strideMarksMax = 64;
-/**
- * Chains at other indexes that are kept of each node: where replicas stand when nothing happens.
- */
+/** Marks kept per node at the ends of batches, for comparing idle replicas. */
 export const endMarksMax = 16;
 /** Marks in one note: the newest and three strides; a heartbeat's frame has at most 1 KiB. */
 export const noteMarksMax = 4;
 
-/**
- * A node that differs is given another snapshot at most this often: each costs a copy of the data.
- */
-export const reimagePauseMs = 3_600_000;
-/** A snapshot that was asked for and did not come is asked for again. */
-export const askSnapshotEveryMs = 10_000;
+/** The minimum interval between repair snapshots, since each copies the whole database. */
+export const repairIntervalMs = 3_600_000;
+/** The retry interval of snapshot requests. */
+export const snapshotRetryMs = 10_000;
 
-/**
- * An entry that is not applied by then is an alarm at the next look, so within five seconds; every
- * write that is let through takes less.
- */
-export const stallMs = 5000 - lookEveryMs;
-/** Entries whose digests a node that is stuck compares with the leader's: one frame of apply. */
+/** An entry overdue by this much raises an alarm at the next tick, so within five seconds. */
+export const stallMs = 5000 - tickMs;
+/** The most entries that a stalled node compares with the leader's: one apply batch. */
 export const digestEntriesMax = 1024;
 
-/** Every node has its reader for a content check ready by then. */
+/** The time allowed for starting the reader of a content check. */
 export const prepareMsMax = 10_000;
-/** A reader that was prepared for a check that did not come ends. */
+/** How long that reader waits for the check's entry. */
 export const preparedMsMax = 30_000;
-/** Apply never waits longer for the reader's snapshot; one takes about a millisecond. */
+/** The longest pause of apply. Opening the read transaction normally takes a millisecond. */
 export const pauseMsMax = 2000;
-/** Hashing: a terabyte at 571 rows a millisecond does not fit, 1 billion rows do. */
+/** Enough to hash a billion rows at the measured 571 rows per millisecond. */
 export const hashMsMax = 30 * 60_000;
-/** Hashing ends where the write-ahead log has grown beyond this, and beyond the database. */
+/** Hashing is cancelled when the WAL exceeds both this size and that of the database. */
 export const hashedLogBytesMax = 256 * 1024 * 1024;
-/** Names of tables that a report gives for a node that differs. */
-export const tablesToldMax = 100;
-/** A peer's answer to a question about agreement. */
-export const answerMsMax = 5000;
+/** The most differing tables reported per node. */
+export const tablesReportedMax = 100;
+/** The timeout of ordinary peer calls. */
+export const callTimeoutMs = 5000;

@@ -1,33 +1,33 @@
-// A data directory that was put back from an older copy has forgotten what it had acknowledged. The
-// core refuses to go on from there, whatever side it is on; here this becomes an alarm, and a node
-// that it befell serves no more. Nothing is repaired: the other history may be the one that clients
-// were promised, and only a person knows which directory was put back.
+// Handles a data directory that was restored from an older copy and has lost acknowledged entries.
+// Raft detects this; here it raises an alarm and stops the affected node from serving. Repair is
+// manual, because only an operator knows which history clients rely on.
 
 import type { Alarm as CoreAlarm } from '#raft/alarm.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 
-/** What it needs of the node. */
 export interface LostHistoryOptions {
   readonly self: string;
   readonly raft: Pick<Raft, 'softState' | 'commitIndex'>;
   readonly alarms: Alarms;
   /** The names of all members. */
   readonly members: () => readonly string[];
-  /** Outlives a restart, behind which a leader that has trimmed its log contradicts nothing. */
+  /**
+   * Persistent: after a restart, a leader with a compacted log would not reveal the conflict again.
+   */
   readonly memory: { missingIndex: number };
 }
 
 const advice = 'see "A data directory was put back from a copy" in docs/DISASTERS.md';
-const undecided = `this node serves no more until somebody has decided which history counts: ${advice}`;
+const undecided = `this node has stopped serving until an operator chooses a history: ${advice}`;
 
-/** See the head of this file. */
+/** Maintains the alarm `history_lost`. */
 export class LostHistory {
   readonly #options: LostHistoryOptions;
-  /** This node is well again when so much is committed here. */
+  /** The commit index at which this node has recovered. */
   #missing: number | undefined;
-  /** Other nodes that forgot, as long as this one leads. */
-  readonly #forgetful = new Set<string>();
+  /** Followers that have lost entries; tracked while this node is the leader. */
+  readonly #affectedFollowers = new Set<string>();
 
   constructor(options: LostHistoryOptions) {
     this.#options = options;
@@ -35,16 +35,16 @@ export class LostHistory {
     this.#missing = options.memory.missingIndex;
     options.alarms.raise(
       'history_lost',
-      `what is committed here was found to be another history than the leader's; ${undecided}`,
+      `the committed history of this node differs from the leader's; ${undecided}`,
     );
   }
 
-  /** Whether this node's own data is not what the cluster goes on from. */
+  /** Whether this node's own history differs from the cluster's. */
   get isHere(): boolean {
     return this.#missing !== undefined;
   }
 
-  /** The core saw something; true when it was this, and is told. */
+  /** Handles an alarm from Raft. Returns false if it is not about lost history. */
   heard(alarm: CoreAlarm): boolean {
     const { self, raft, alarms } = this.#options;
     if (alarm.kind === 'committed-entry-contradicted') {
@@ -53,7 +53,7 @@ export class LostHistory {
       this.#options.memory.missingIndex = this.#missing;
       alarms.raise(
         'history_lost',
-        `entry ${alarm.index} is committed here and is another one at ${alarm.node}, which leads: data directories were put back, here or there, or a recovery went on without these entries; ${undecided}`,
+        `entry ${alarm.index} is committed here but differs on the leader ${alarm.node}: a data directory was restored from a copy, or a recovery discarded these entries; ${undecided}`,
       );
       return true;
     }
@@ -62,23 +62,25 @@ export class LostHistory {
     const what = `acknowledged entries up to ${acknowledged} and has them up to ${lastIndex}`;
     if (node === self) {
       this.#missing = acknowledged;
-      alarms.raise('history_lost', `this node ${what}; it serves no more: ${advice}`);
+      alarms.raise('history_lost', `this node ${what}; it has stopped serving: ${advice}`);
     } else {
-      this.#forgetful.add(node);
-      alarms.raise('history_lost', `${node} ${what}; it is sent nothing more: ${advice}`);
+      this.#affectedFollowers.add(node);
+      alarms.raise('history_lost', `${node} ${what}; replication to it has stopped: ${advice}`);
     }
     return true;
   }
 
-  /** Once a second: whether it is over. */
-  look(): void {
+  /** Clears the alarm once its cause is gone. Called once a second. */
+  tick(): void {
     const { raft, alarms, members } = this.#options;
     const leads = raft.softState.role === 'leader';
-    // What a leader has is the history from now on; without its service nothing could be committed.
+    // A leader's history is authoritative, and nothing could commit unless it serves.
     if (leads || raft.commitIndex >= (this.#missing ?? 0)) this.#missing = undefined;
     if (this.#missing === undefined) this.#options.memory.missingIndex = 0;
     const names = leads ? members() : [];
-    for (const name of this.#forgetful) if (!names.includes(name)) this.#forgetful.delete(name);
-    if (this.#missing === undefined && this.#forgetful.size === 0) alarms.clear('history_lost');
+    for (const name of this.#affectedFollowers)
+      if (!names.includes(name)) this.#affectedFollowers.delete(name);
+    if (this.#missing === undefined && this.#affectedFollowers.size === 0)
+      alarms.clear('history_lost');
   }
 }

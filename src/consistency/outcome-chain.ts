@@ -1,6 +1,6 @@
-// The outcome chain of one node at a few indexes: the last ones where it stood, and every 256th of
-// the last thousands, so that two nodes that are not at the same entry now still have one in
-// common.
+// Samples of a node's outcome chain, and the note that carries them in heartbeat replies. Samples
+// are kept for the latest batches and for every 256th entry, so that nodes at different indexes
+// still have one in common.
 import { outcomeMarkStride } from '#db/storage/outcome-chain.ts';
 import { CodedError } from '#errors.ts';
 import { OutcomeNoteSchema } from '#protocol/generated/peer_pb.js';
@@ -13,7 +13,7 @@ export interface ChainMark {
   readonly chain: string;
 }
 
-/** What two nodes did, up to the last index at which both are known. */
+/** The comparison of two chains at their last common index. */
 export type Compared =
   | { readonly kind: 'unknown' }
   | { readonly kind: 'same' | 'different'; readonly index: number };
@@ -25,25 +25,25 @@ const put = (marks: ChainMark[], mark: ChainMark, max: number): void => {
   if (marks.length > max) marks.shift();
 };
 
-/** See the head of this file. */
+/** A bounded set of samples of one node's chain. */
 export class OutcomeMarks {
   #strides: ChainMark[] = [];
   #ends: ChainMark[] = [];
 
-  /** Another mark; one at a known index replaces what was known. */
+  /** Adds a mark, replacing any at the same index. */
   add(mark: ChainMark): void {
     if (mark.index % outcomeMarkStride === 0) put(this.#strides, mark, strideMarksMax);
     else put(this.#ends, mark, endMarksMax);
   }
 
-  /** Nothing is known any more: the database was replaced. */
+  /** Drops all marks, after the database was replaced. */
   forget(): void {
     this.#strides = [];
     this.#ends = [];
   }
 
-  /** Forgets what lies behind the entry at which the node stands. */
-  forgetBehind(appliedIndex: number): void {
+  /** Drops the marks after `appliedIndex`. */
+  forgetAfter(appliedIndex: number): void {
     const isBefore = ({ index }: ChainMark): boolean => index <= appliedIndex;
     this.#strides = this.#strides.filter(isBefore);
     this.#ends = this.#ends.filter(isBefore);
@@ -56,8 +56,8 @@ export class OutcomeMarks {
     return stride.index > end.index ? stride : end;
   }
 
-  /** What is told of them: the newest one of each kind, and the strides before. */
-  get told(): readonly ChainMark[] {
+  /** The marks to send to the leader: the latest batch end and the latest strides. */
+  get reported(): readonly ChainMark[] {
     return [...this.#ends.slice(-1), ...this.#strides.slice(1 - noteMarksMax)];
   }
 
@@ -81,14 +81,10 @@ export class OutcomeMarks {
   }
 }
 
-// The note in the answer to a heartbeat: how far a replica is and what it did (OutcomeNote in
-// src/protocol/peer.proto). What cannot be read is no note: a peer's bytes are never believed.
-
-/** The version of the note. */
 const noteVersion = 1;
 const chainBytes = 32;
 
-/** What a replica tells the leader. */
+/** A replica's report to the leader (`OutcomeNote` in protocol/peer.proto). */
 export interface OutcomeNote {
   readonly appliedIndex: number;
   readonly marks: readonly ChainMark[];
@@ -106,7 +102,7 @@ export const encodeNote = (note: OutcomeNote): Buffer =>
     quarantined: note.quarantined,
   });
 
-/** The note in these bytes; undefined for another version and for anything broken. */
+/** Returns undefined if the note is malformed or has another version. */
 export const decodeNote = (bytes: Uint8Array): OutcomeNote | undefined => {
   try {
     const { version, appliedIndex, marks, quarantined } = decodeProto(OutcomeNoteSchema, bytes);

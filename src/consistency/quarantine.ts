@@ -1,7 +1,7 @@
-// A node whose data is not that of the others: it serves no reads and takes no proposals, votes and
-// logs as always, and is given a snapshot at most once an hour. That it is so survives a restart:
-// the mark lies with the database (db/quarantine-mark.ts), and goes when a snapshot takes its
-// place. A disk that refuses what is written here ends nothing: the node knows it all the same.
+// The quarantine of a diverged node. It serves no reads or writes, still votes and logs, and
+// requests a snapshot at most once an hour. A mark stored with the database preserves the state
+// across restarts until a snapshot replaces it. If the mark cannot be written, the quarantine holds
+// in memory.
 import { join } from 'node:path';
 import {
   type QuarantineMark,
@@ -14,9 +14,8 @@ import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { JsonFields } from './calls.ts';
-import { askSnapshotEveryMs, reimagePauseMs } from './limits.ts';
+import { repairIntervalMs, snapshotRetryMs } from './limits.ts';
 
-/** What it works with. */
 export interface QuarantineOptions {
   readonly directory: string;
   readonly files: FileSystem;
@@ -26,139 +25,138 @@ export interface QuarantineOptions {
   readonly log: Pick<Logger, 'error'>;
 }
 
-const fileName = 'agreement.json';
+const fileName = 'consistency.json';
 const fileBytesMax = 4096;
 const formatVersion = 1;
 
-/** What a node remembers of agreement, whatever its database; milliseconds since 1970, 0: never. */
-interface Remembered {
-  /** When it last took a snapshot because it differed. */
-  readonly imagedMs: number;
+/** State that outlives the database. Times are milliseconds since 1970, or 0 for never. */
+interface StoredState {
+  /** When the last repair snapshot was installed. */
+  readonly repairedMs: number;
   /** The last entry in that snapshot. */
-  readonly imagedIndex: number;
-  /** When the last content check ended that it knows of. */
+  readonly repairedIndex: number;
+  /** When the last content check ended. */
   readonly checkedMs: number;
   /** A leader has contradicted what is committed here: see lost-history.ts. 0: none has. */
   readonly missingIndex: number;
 }
 
-/** See the head of this file. */
 export class Quarantine {
   readonly #options: QuarantineOptions;
   #mark: QuarantineMark | undefined;
-  /** The mark is not on the disk yet. */
-  #isOwed = false;
-  /** A snapshot is about to take the place of the database. */
-  #isImaged = false;
-  /** The last write was refused. */
-  #isRefused = false;
-  #remembered: Remembered;
+  /** The mark has yet to be written to disk. */
+  #isMarkUnsaved = false;
+  /** A snapshot is about to replace the database. */
+  #isSnapshotPending = false;
+  #lastWriteFailed = false;
+  #state: StoredState;
   #heldIndex: number | undefined;
-  #askedMs = Number.NEGATIVE_INFINITY;
+  #requestedMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: QuarantineOptions) {
     this.#options = options;
     this.#mark = readQuarantine(options.directory, options.files);
-    this.#remembered = rememberedIn(options);
-    this.#tell();
+    this.#state = readState(options);
+    this.#updateAlarm();
   }
 
-  /** Why the data here is not served; undefined: it is. */
+  /** The reason for the quarantine; undefined if there is none. */
   get mark(): QuarantineMark | undefined {
     return this.#mark;
   }
 
   /** When the last content check ended, milliseconds since 1970; 0: never. */
   get checkedMs(): number {
-    return this.#remembered.checkedMs;
+    return this.#state.checkedMs;
   }
 
-  /** From now on nothing is read here; a second reason changes nothing. */
+  /** Enters quarantine. Does nothing if the node is already in it. */
   begin(reason: string, index: number): void {
     if (this.#mark !== undefined) return;
     this.#mark = { reason, index, sinceMs: this.#options.wallMs() };
-    this.#isOwed = true;
+    this.#isMarkUnsaved = true;
     this.keep();
-    this.#tell();
+    this.#updateAlarm();
   }
 
-  /** Writes the mark down, if the disk has refused it until now; called once a second. */
+  /** Writes the mark if it is not on disk yet. Called once a second. */
   keep(): void {
     const mark = this.#mark;
-    if (mark === undefined || !this.#isOwed) return;
-    this.#isOwed = !this.#write(() =>
+    if (mark === undefined || !this.#isMarkUnsaved) return;
+    this.#isMarkUnsaved = !this.#write(() =>
       writeQuarantine(this.#options.directory, mark, this.#options),
     );
   }
 
-  /** A snapshot of the entries up to `imagedIndex` takes the place of the database that differs. */
-  snapshotTaken(imagedIndex: number): void {
-    this.#isImaged = true;
-    if (this.#mark !== undefined) this.#remember({ imagedIndex });
+  /** Called before a snapshot that ends at `repairedIndex` replaces the database. */
+  snapshotTaken(repairedIndex: number): void {
+    this.#isSnapshotPending = true;
+    if (this.#mark !== undefined) this.#updateState({ repairedIndex });
   }
 
-  /** Up to here a snapshot has replaced what the log made: the log may be what was wrong. */
+  /** Log entries up to this index are suspect: they may have caused the repaired divergence. */
   get doubtedIndex(): number {
-    return this.#mark === undefined ? this.#remembered.imagedIndex : 0;
+    return this.#mark === undefined ? this.#state.repairedIndex : 0;
   }
 
-  /** A vacuum or a load may have made another generation: the mark goes along. */
+  /** Copies the mark to the new generation after a vacuum or a load. */
   moved(): void {
-    this.#isOwed = this.#mark !== undefined;
+    this.#isMarkUnsaved = this.#mark !== undefined;
     this.keep();
   }
 
-  /** Another generation may be in use. Only that of a snapshot ends a quarantine. */
+  /** Called when the database may have been replaced. Only a snapshot ends the quarantine. */
   replaced(): void {
-    if (!this.#isImaged) {
+    if (!this.#isSnapshotPending) {
       this.moved();
       return;
     }
-    this.#isImaged = false;
+    this.#isSnapshotPending = false;
     const { directory, files, wallMs } = this.#options;
-    // Only now: a snapshot that a crash has kept from being used does not count.
-    if (this.#mark !== undefined) this.#remember({ imagedMs: wallMs() });
+    // Recorded only now, so that a snapshot lost in a crash does not count against the hourly
+    // limit.
+    if (this.#mark !== undefined) this.#updateState({ repairedMs: wallMs() });
     this.#mark = readQuarantine(directory, files);
-    this.#isOwed = false;
+    this.#isMarkUnsaved = false;
     this.#heldIndex = undefined;
-    this.#tell();
+    this.#updateAlarm();
   }
 
-  /** What a node with another history has to have committed to be well again; 0: it is. */
+  /** The commit index at which a node with lost history has recovered; otherwise 0. */
   get missingIndex(): number {
-    return this.#remembered.missingIndex;
+    return this.#state.missingIndex;
   }
 
   set missingIndex(missingIndex: number) {
-    if (missingIndex !== this.missingIndex) this.#remember({ missingIndex });
+    if (missingIndex !== this.missingIndex) this.#updateState({ missingIndex });
   }
 
-  /** A content check ended. */
+  /** Records the end of a content check. */
   checked(): void {
-    this.#remember({ checkedMs: this.#options.wallMs() });
+    this.#updateState({ checkedMs: this.#options.wallMs() });
   }
 
-  /** Whether a snapshot may be taken now; a clock that was set back does not forbid it for ever. */
+  /** Whether a repair snapshot is allowed now. A clock that was set back does not block it. */
   get maySnapshot(): boolean {
-    if (this.#mark === undefined || this.#isImaged) return false;
-    const sinceMs = this.#options.wallMs() - this.#remembered.imagedMs;
-    return sinceMs < 0 || sinceMs >= reimagePauseMs;
+    if (this.#mark === undefined || this.#isSnapshotPending) return false;
+    const sinceMs = this.#options.wallMs() - this.#state.repairedMs;
+    return sinceMs < 0 || sinceMs >= repairIntervalMs;
   }
 
-  /** Behind this entry the log must stay: a snapshot that was asked for goes on from there. */
+  /** The log after this index must be kept, because the requested snapshot continues from it. */
   get heldIndex(): number | undefined {
     return this.#heldIndex;
   }
 
   /** Whether to ask for a snapshot now; true once every few seconds. */
-  shouldAsk(nowMs: number, appliedIndex: number): boolean {
-    if (!this.maySnapshot || nowMs - this.#askedMs < askSnapshotEveryMs) return false;
-    this.#askedMs = nowMs;
+  shouldRequestSnapshot(nowMs: number, appliedIndex: number): boolean {
+    if (!this.maySnapshot || nowMs - this.#requestedMs < snapshotRetryMs) return false;
+    this.#requestedMs = nowMs;
     this.#heldIndex ??= appliedIndex;
     return true;
   }
 
-  #tell(): void {
+  #updateAlarm(): void {
     const { alarms } = this.#options;
     if (this.#mark === undefined) alarms.clear('quarantined');
     else {
@@ -169,11 +167,9 @@ export class Quarantine {
     }
   }
 
-  #remember(news: Partial<Remembered>): void {
-    this.#remembered = { ...this.#remembered, ...news };
-    const content = Buffer.from(
-      `${JSON.stringify({ version: formatVersion, ...this.#remembered })}\n`,
-    );
+  #updateState(change: Partial<StoredState>): void {
+    this.#state = { ...this.#state, ...change };
+    const content = Buffer.from(`${JSON.stringify({ version: formatVersion, ...this.#state })}\n`);
     const path = join(this.#options.directory, fileName);
     this.#write(() => writeFileAtomically({ path, content }, this.#options));
   }
@@ -181,32 +177,33 @@ export class Quarantine {
   #write(write: () => void): boolean {
     try {
       write();
-      this.#isRefused = false;
+      this.#lastWriteFailed = false;
     } catch (error) {
       const { log } = this.#options;
-      if (!this.#isRefused) log.error({ err: error }, 'the disk refuses how the replicas stand');
-      this.#isRefused = true;
+      if (!this.#lastWriteFailed)
+        log.error({ err: error }, 'cannot write the consistency state to disk');
+      this.#lastWriteFailed = true;
     }
-    return !this.#isRefused;
+    return !this.#lastWriteFailed;
   }
 }
 
-/** Without the file, or with one that cannot be read: nothing was ever done. */
-const rememberedIn = ({ directory, files }: QuarantineOptions): Remembered => {
+/** A missing or malformed file yields the initial state. */
+const readState = ({ directory, files }: QuarantineOptions): StoredState => {
   const path = join(directory, fileName);
-  const nothing = { imagedMs: 0, imagedIndex: 0, checkedMs: 0, missingIndex: 0 };
-  if (files.status(path) === undefined) return nothing;
+  const initial = { repairedMs: 0, repairedIndex: 0, checkedMs: 0, missingIndex: 0 };
+  if (files.status(path) === undefined) return initial;
   const file = files.open(path, 'read');
   try {
     const bytes = Buffer.alloc(fileBytesMax);
     const content = bytes.subarray(0, file.read(bytes, 0));
     return (
       JsonFields.from(content, (fields) => ({
-        imagedMs: fields.count('imagedMs'),
-        imagedIndex: fields.count('imagedIndex'),
+        repairedMs: fields.count('repairedMs'),
+        repairedIndex: fields.count('repairedIndex'),
         checkedMs: fields.count('checkedMs'),
         missingIndex: fields.count('missingIndex'),
-      })) ?? nothing
+      })) ?? initial
     );
   } finally {
     file.close();

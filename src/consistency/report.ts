@@ -1,13 +1,12 @@
-// What `/consistency` answers, as docs/HTTP.md describes it.
+// Renders the response of `/consistency`.
 
-import type { ComparedNode, Verdict } from './comparison.ts';
+import type { ComparedNode, ComparisonResult } from './comparison.ts';
 import type { CheckedNode, CheckReport } from './content-check.ts';
 
-/** What a report is made of. */
 export interface ReportSources {
   readonly leader: string;
   readonly term: number;
-  readonly outcomes: Verdict;
+  readonly outcomes: ComparisonResult;
   readonly compared: readonly ComparedNode[];
   /** The last content check that this leader has run. */
   readonly content: CheckReport | undefined;
@@ -16,7 +15,7 @@ export interface ReportSources {
   readonly running: boolean;
 }
 
-const verdictWords = {
+const resultNames = {
   agree: 'agree',
   'followers-differ': 'followers_differ',
   'leader-differs': 'leader_differs',
@@ -41,13 +40,13 @@ const checkedObject = (node: CheckedNode): Record<string, unknown> => ({
   error: node.error,
 });
 
-/** The answer, keys in order. */
+/** Returns the JSON body. */
 export const reportText = (sources: ReportSources): string => {
   const { leader, term, outcomes, compared, content, contentError, running } = sources;
   return JSON.stringify({
     leader,
     term,
-    outcomes: { verdict: verdictWords[outcomes.kind], nodes: compared.map(comparedObject) },
+    outcomes: { result: resultNames[outcomes.kind], nodes: compared.map(comparedObject) },
     content:
       content === undefined
         ? null
@@ -55,7 +54,7 @@ export const reportText = (sources: ReportSources): string => {
             index: content.index,
             at: new Date(content.startedMs).toISOString(),
             took_ms: content.tookMs,
-            verdict: verdictWords[content.verdict.kind],
+            result: resultNames[content.result.kind],
             nodes: content.nodes.map(checkedObject),
           },
     content_error: contentError,

@@ -11,18 +11,17 @@ import { type LogIndex, logIndex } from '#raft/log-index.ts';
 import type { ApplyFeed, StuckEntries } from '#replication/apply-feed.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Transport } from '#transport/transport.ts';
-import { askForDigests, askPeer, type EntryDigest } from './calls.ts';
-import { answerMsMax, digestEntriesMax, stallMs } from './limits.ts';
+import { askForDigests, callPeer, type EntryDigest } from './calls.ts';
+import { callTimeoutMs, digestEntriesMax, stallMs } from './limits.ts';
 import type { Quarantine } from './quarantine.ts';
 
-/** What it needs of the node. */
 export interface StallOptions {
   readonly feed: Pick<ApplyFeed, 'stalledMs' | 'overdueMs' | 'leaderCpuMs' | 'stuckAt'>;
   readonly log: Pick<DurableLog, 'read'>;
   readonly transport: Pick<Transport, 'call'>;
   readonly quarantine: Quarantine;
   readonly alarms: Alarms;
-  /** What keeps this machine from applying anything; empty: nothing is known to. */
+  /** The storage fault that prevents applying entries, or empty. */
   readonly trouble: () => string;
 }
 
@@ -32,12 +31,15 @@ const giveUpFactor = 20;
 
 const digestBytesMax = 1024 * 1024;
 
-/** Looks in a row that found the same entry: after a machine has stood still there was one. */
-const looksMin = 3;
+/**
+ * An entry must be seen on this many consecutive ticks, so that a suspended machine raises no
+ * alarm.
+ */
+const ticksMin = 3;
 
 /**
- * Digests of entries that a log holds, as far as one read goes. Up to `doubtedIndex` they match
- * nobody's: who is stuck there may have the same wrong entry, and is better off with a snapshot.
+ * Returns the digests of log entries, as many as one read yields. Those up to `doubtedIndex` are
+ * empty and match nothing: a peer stalled there may hold the same bad entry and needs a snapshot.
  */
 export const digestsOf = async (
   log: Pick<DurableLog, 'read'>,
@@ -55,36 +57,34 @@ export const digestsOf = async (
     }));
 };
 
-/** See the head of this file. */
+/** Maintains the alarm `apply_stalled`. */
 export class Stall {
   readonly #options: StallOptions;
   #comparing = false;
-  /** What was to be applied next at the last look, and how many looks in a row had found it. */
+  /** The next entry to apply at the last tick. `#ticks` counts how often it was seen. */
   #next: LogIndex | undefined;
-  #looks = 0;
+  #ticks = 0;
 
   constructor(options: StallOptions) {
     this.#options = options;
   }
 
-  /** Whether an entry is not applied for longer than any should take. */
   get isStalled(): boolean {
-    return this.#looks >= looksMin && this.#options.feed.overdueMs >= stallMs;
+    return this.#ticks >= ticksMin && this.#options.feed.overdueMs >= stallMs;
   }
 
-  /** The last entry of those that are stuck; undefined: none is. */
+  /** The last entry of the stalled batch, if there is one. */
   get stuckThrough(): LogIndex | undefined {
     return this.isStalled ? this.#options.feed.stuckAt?.through : undefined;
   }
 
   /**
-   * Raises the alarm or takes it back; compares with the leader, if another node is. Called once a
-   * second.
+   * Updates the alarm and, on a stalled follower, compares with the leader. Called once a second.
    */
-  look(leader: string | undefined): void {
+  tick(leader: string | undefined): void {
     const { alarms, feed } = this.#options;
     const next = feed.stuckAt?.from;
-    this.#looks = next !== undefined && next === this.#next ? this.#looks + 1 : 1;
+    this.#ticks = next !== undefined && next === this.#next ? this.#ticks + 1 : 1;
     this.#next = next;
     const stuck = this.isStalled ? feed.stuckAt : undefined;
     if (stuck === undefined) {
@@ -92,24 +92,24 @@ export class Stall {
       return;
     }
     const { from, through } = stuck;
-    alarms.raise('apply_stalled', this.#sentence(stuck));
+    alarms.raise('apply_stalled', this.#alarmMessage(stuck));
     if (leader !== undefined && isNodeName(leader)) void this.#compare(leader, from, through);
   }
 
-  #sentence({ from, through, suspects }: StuckEntries): string {
+  #alarmMessage({ from, through, suspects }: StuckEntries): string {
     const trouble = this.#options.trouble();
     if (indicatesCorruption(trouble)) {
       return `the database of this node is damaged: ${trouble}; it votes and logs, and gets a snapshot from a leader that is past this; ${damageAdvice}`;
     }
     if (trouble !== '') {
-      return `this machine cannot write its database: ${trouble}; this node votes and logs, and serves no more until it can, which it tries by itself: look at its disk, no entry is to blame`;
+      return `this machine cannot write its database: ${trouble}; this node votes and logs, but serves no requests until a retry succeeds; check its disk, no entry is to blame`;
     }
     const [first, ...more] = suspects;
     const which =
       first === undefined || more.length > 0
         ? `one of the entries ${first ?? from} to ${more.at(-1) ?? through}`
         : `entry ${first}`;
-    return `${which} is committed and is not applied: this node votes and logs, and serves no more until it is; if it never ends, see "An entry that never ends" in docs/DISASTERS.md`;
+    return `${which} is committed and is not applied: this node votes and logs, but serves no requests until it is; if it never ends, see "An entry that never ends" in docs/DISASTERS.md`;
   }
 
   async #compare(leader: string, from: number, through: number): Promise<void> {
@@ -118,7 +118,7 @@ export class Stall {
     if (quarantine.mark !== undefined) return;
     this.#comparing = true;
     const [theirs, ours] = await Promise.all([
-      askPeer(transport, leader, askForDigests, { from, through }, answerMsMax),
+      callPeer(transport, leader, askForDigests, { from, through }, callTimeoutMs),
       digestsOf(log, from, through),
     ]);
     this.#comparing = false;
@@ -131,13 +131,13 @@ export class Stall {
       (theirs?.appliedIndex ?? 0) >= through
     ) {
       quarantine.begin('its database is damaged', from);
-    } else if (this.#isHopeless && (theirs?.appliedIndex ?? 0) >= through) {
+    } else if (this.#shouldGiveUp && (theirs?.appliedIndex ?? 0) >= through) {
       quarantine.begin(`it does not finish entry ${from}, which the leader has applied`, from);
     }
   }
 
   /** A snapshot does not help against a failing disk. */
-  get #isHopeless(): boolean {
+  get #shouldGiveUp(): boolean {
     const { feed, trouble } = this.#options;
     const { stalledMs, leaderCpuMs } = feed;
     if (leaderCpuMs === undefined || trouble() !== '') return false;

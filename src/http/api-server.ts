@@ -18,7 +18,7 @@ import { type ReadConsoleFile, readConsoleFiles } from '#http/routes/console.ts'
 import { ChangeStreams } from '#http/service/change-streams.ts';
 import { DataService, type ReadLimits } from '#http/service/data-service.ts';
 import {
-  type KillVerdict,
+  type KillResult,
   RunningRequests,
   type SlowRequest,
 } from '#http/service/running-requests.ts';
@@ -95,7 +95,7 @@ export interface ApiServer {
   endAbandoned(): void;
   queries(): readonly RunningQuery[];
   /** Cancels a request of this API server, if it has not gone too far. */
-  kill(id: string): KillVerdict;
+  kill(id: string): KillResult;
   samples(): readonly Sample[];
   /** Stops accepting connections, and closes those that remain after `graceMs`. */
   close(graceMs: number): Promise<void>;

@@ -57,7 +57,15 @@ test('AUD-01 a line says what, who and when, and the chain is whole', (context) 
   const { path, lines, verify, head } = written(context);
   const fields = JSON.parse(lines()[1] ?? '') as Record<string, unknown>;
   assert.deepEqual(Object.keys(fields), [
-    ...['v', 'seq', 'node', 'time', 'event', 'user', 'action', 'prev', 'hash'],
+    'v',
+    'seq',
+    'node',
+    'time',
+    'event',
+    'user',
+    'action',
+    'prev',
+    'hash',
   ]);
   assert.equal(fields['seq'], 2);
   assert.match(String(fields['time']), /^\d{4}-\d\d-\d\dT.*Z$/);

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { hashPassword } from '#auth/hash-password.ts';
-import { Hasher, type HashVerdict } from '#auth/hasher.ts';
+import { Hasher, type HashResult } from '#auth/hasher.ts';
 
 const right = 'correct horse';
 const hash = hashPassword(right, 10);
@@ -12,11 +12,11 @@ const opened = (context: TestContext) => {
   const hasher = new Hasher((address) => address.startsWith('bad'));
   context.after(() => hasher.close());
   const order: string[] = [];
-  const ask = (address: string, password = 'wrong'): Promise<HashVerdict> =>
+  const ask = (address: string, password = 'wrong'): Promise<HashResult> =>
     new Promise((resolve) => {
-      hasher.compare(address, password, hash, (verdict) => {
-        order.push(`${address} ${verdict}`);
-        resolve(verdict);
+      hasher.compare(address, password, hash, (result) => {
+        order.push(`${address} ${result}`);
+        resolve(result);
       });
     });
   return { ask, order };
@@ -60,7 +60,7 @@ test('a hasher that is closed answers everybody who waits', async (context) => {
   const { ask } = opened(context);
   const asked = [ask('a'), ask('b'), ask('b')];
   const hasher = new Hasher(() => false);
-  const late = new Promise<HashVerdict>((resolve) => hasher.compare('c', right, hash, resolve));
+  const late = new Promise<HashResult>((resolve) => hasher.compare('c', right, hash, resolve));
   await hasher.close();
   assert.equal(await late, 'failed');
   assert.deepEqual(await Promise.all(asked), ['mismatch', 'mismatch', 'mismatch']);

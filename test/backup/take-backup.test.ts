@@ -7,8 +7,8 @@ import { type TestContext, test } from 'node:test';
 import { gunzipSync } from 'node:zlib';
 import { fetchBackup, fetchChunks } from '#backup/fetch-backup.ts';
 import {
-  type BackupEnd,
   type BackupProgress,
+  type BackupResult,
   type BackupTask,
   takeBackup,
 } from '#backup/scheduled/take-backup.ts';
@@ -36,8 +36,14 @@ const dayMs = 24 * 3_600_000;
 const wholeSecond = (ms: number): number => Math.floor(ms / 1000) * 1000;
 
 const taskOf = (directory: string, more: Partial<BackupTask> = {}): BackupTask => ({
-  ...{ directory, cluster, node: 'n1', version: '0' },
-  ...{ compress: true, vacuum: false, readBack: true, intervalMs: 1 },
+  directory,
+  cluster,
+  node: 'n1',
+  version: '0',
+  compress: true,
+  vacuum: false,
+  readBack: true,
+  intervalMs: 1,
   keep: { count: 0, ageMs: undefined },
   ...more,
 });
@@ -49,7 +55,7 @@ interface Taken {
     store: BackupStore,
     more?: Partial<BackupTask>,
     tell?: (progress: BackupProgress) => void,
-  ) => Promise<BackupEnd>;
+  ) => Promise<BackupResult>;
   /** Moves the clock of the backups. */
   readonly pass: (ms: number) => void;
 }
@@ -70,7 +76,7 @@ const database = (t: TestContext): Taken => {
   };
 };
 
-const stored = (end: BackupEnd): Extract<BackupEnd, { kind: 'stored' }> => {
+const stored = (end: BackupResult): Extract<BackupResult, { kind: 'stored' }> => {
   assert.ok(end.kind === 'stored', JSON.stringify(end));
   return end;
 };
@@ -99,7 +105,10 @@ test('a backup holds the state that its description names; an unchanged state is
   const store = openDirectoryStore(place, systemFiles);
   const phases: string[] = [];
   const first = stored(await take(store, {}, ({ phase }) => phases.push(phase)));
-  assert.deepEqual([...new Set(phases)], ['looking', 'copying', 'sending', 'verifying', 'tidying']);
+  assert.deepEqual(
+    [...new Set(phases)],
+    ['checking', 'copying', 'sending', 'verifying', 'pruning'],
+  );
   assert.equal(first.content, contentHashOf(directory));
   assert.deepEqual(readdirSync(join(directory, 'backups')), []);
   assert.deepEqual(parseBackupName(first.name), {
@@ -257,7 +266,7 @@ test('to a store that speaks S3: signed, verified, and a failure leaves nothing 
   server.fault = ({ method }) =>
     method === 'DELETE' ? { status: 403, code: 'AccessDenied' } : undefined;
   const kept = stored(await take(store, { keep: { count: 1, ageMs: undefined } }));
-  assert.match(kept.tidyingFailed, /AccessDenied/, 'the backup counts all the same');
+  assert.match(kept.pruneError, /AccessDenied/, 'the backup counts all the same');
   assert.equal(completeBackups(await store.list()).length, 2);
 });
 

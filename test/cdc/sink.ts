@@ -36,7 +36,7 @@ export interface Sink {
   /** All requests, and those that were answered with 2xx. */
   readonly requests: SinkRequest[];
   readonly taken: SinkRequest[];
-  answer: () => SinkAnswer;
+  response: () => SinkAnswer;
 }
 
 /** Opens one that is closed when the test ends. */
@@ -44,7 +44,7 @@ export const openSink = async (context: TestContext): Promise<Sink> => {
   const { cert, key, ca } = testCertificate();
   const requests: SinkRequest[] = [];
   const taken: SinkRequest[] = [];
-  const sink = { url: '', ca, requests, taken, answer: (): SinkAnswer => ({ status: 200 }) };
+  const sink = { url: '', ca, requests, taken, response: (): SinkAnswer => ({ status: 200 }) };
   const server = createServer({ cert, key }, (incoming, outgoing) => {
     const chunks: Buffer[] = [];
     incoming.on('data', (chunk: Buffer) => chunks.push(chunk));
@@ -53,11 +53,11 @@ export const openSink = async (context: TestContext): Promise<Sink> => {
       const { payload } = JSON.parse(body) as { payload: SinkMessage[] };
       const request = { headers: incoming.headers, body, payload };
       requests.push(request);
-      const answer = sink.answer();
-      if (answer.silent) return;
-      if (answer.status >= 200 && answer.status < 300) taken.push(request);
-      outgoing.writeHead(answer.status, { ...answer.headers });
-      outgoing.end(answer.body);
+      const response = sink.response();
+      if (response.silent) return;
+      if (response.status >= 200 && response.status < 300) taken.push(request);
+      outgoing.writeHead(response.status, { ...response.headers });
+      outgoing.end(response.body);
     });
   });
   // One that ends an idle connection while a request comes would cost that request an attempt.

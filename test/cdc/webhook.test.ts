@@ -54,7 +54,10 @@ const run = (
   const states: SenderState[] = [];
   const over = new AbortController();
   const sender = new Sender({
-    ...{ node: 'n1', settings, highWater: 0, signal: over.signal },
+    node: 'n1',
+    settings,
+    highWater: 0,
+    signal: over.signal,
     read: (after, bytesMax) => reader?.read({ after, bytesMax }),
     post: (body) => client.post(body),
     wait: (ms) => new Promise((resolve) => setTimeout(resolve, ms)),
@@ -125,7 +128,7 @@ test('what is not answered with 2xx in time is sent again, unchanged and in orde
     { status: 200, silent: true },
   ] as const;
   let at = 0;
-  sink.answer = () => refusals[at++] ?? { status: 202 };
+  sink.response = () => refusals[at++] ?? { status: 202 };
   const { execute, states } = run(t, sink, { 'cdc.transmitTimeoutMs': '5000' });
   execute('CREATE TABLE t(a)', 'INSERT INTO t VALUES (1)', 'INSERT INTO t VALUES (2)');
   // The receiver has taken it before the sender hears so.
@@ -142,7 +145,7 @@ test('what is not answered with 2xx in time is sent again, unchanged and in orde
 
 test('a batch has no more entries than it may, only tables that match, and no values if so set', async (t) => {
   const sink = await openSink(t);
-  sink.answer = () => ({ status: 503 });
+  sink.response = () => ({ status: 503 });
   const { execute } = run(t, sink, {
     'cdc.maxBatchSize': '3',
     'cdc.tableFilter': '^wanted',
@@ -156,7 +159,7 @@ test('a batch has no more entries than it may, only tables that match, and no va
   await until(() => sink.requests.length > 0);
   execute('INSERT INTO not_wanted VALUES (1)');
   for (let count = 0; count < 7; count++) execute('INSERT INTO wanted_1 VALUES (2)');
-  sink.answer = () => ({ status: 200 });
+  sink.response = () => ({ status: 200 });
   await until(() => indexes(sink).length === 8);
   assert.deepEqual(indexes(sink), [3, 5, 6, 7, 8, 9, 10, 11]);
   assert.ok(sink.taken.every(({ payload }) => payload.length <= 3));

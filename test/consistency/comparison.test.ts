@@ -2,13 +2,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { HashedPart } from '#consistency/calls.ts';
-import { type Verdict, verdictOf } from '#consistency/comparison.ts';
+import { type ComparisonResult, compareReplicas } from '#consistency/comparison.ts';
 import { reportOf } from '#consistency/content-check.ts';
 
 /** Nodes by what they hold; `?`: not known. Upper case votes, lower case learns; A leads. */
-const judged = (holds: Readonly<Record<string, string>>): Verdict => {
+const judged = (holds: Readonly<Record<string, string>>): ComparisonResult => {
   const names = Object.keys(holds);
-  return verdictOf({
+  return compareReplicas({
     self: 'A',
     voters: names.filter((name) => name === name.toUpperCase()),
     others: names.filter((name) => name !== 'A'),
@@ -19,7 +19,7 @@ const judged = (holds: Readonly<Record<string, string>>): Verdict => {
   });
 };
 
-const cases: readonly (readonly [string, Readonly<Record<string, string>>, Verdict])[] = [
+const cases: readonly (readonly [string, Readonly<Record<string, string>>, ComparisonResult])[] = [
   ['all agree', { A: 'x', B: 'x', C: 'x' }, { kind: 'agree' }],
   ['nobody is known', { A: 'x', B: '?', C: '?' }, { kind: 'agree' }],
   ['one of three differs', { A: 'x', B: 'x', C: 'y' }, { kind: 'followers-differ', nodes: ['C'] }],
@@ -71,8 +71,13 @@ test('a report names tables that differ, are missing or are more; another entry 
   const content = (digest: string, tables: Readonly<Record<string, string>>, index = 9) => ({
     reason: '',
     content: {
-      ...{ appliedIndex: index, appliedTerm: 1, schemaIndex: 1, outcomeChain: '' },
-      ...{ digest, schemaDigest: 's', rows: 3 },
+      appliedIndex: index,
+      appliedTerm: 1,
+      schemaIndex: 1,
+      outcomeChain: '',
+      digest,
+      schemaDigest: 's',
+      rows: 3,
       tables: Object.entries(tables).map(([name, of]) => ({ name, rows: 1, digest: of })),
     },
   });
@@ -80,34 +85,40 @@ test('a report names tables that differ, are missing or are more; another entry 
     ['n2', content('other', { same: 's', changed: 'two', more: 'm' })],
     ['n1', content('own', { same: 's', changed: 'one', missing: 'x' })],
     ['n3', content('own', {}, 8)],
-    ['n4', { reason: 'it did not answer', content: undefined }],
+    ['n4', { reason: 'it did not respond', content: undefined }],
   ]);
-  const { verdict, nodes } = reportOf('n1', ['n1', 'n2', 'n3'], parts, 9);
-  assert.deepEqual(verdict, { kind: 'no-majority', nodes: ['n2'] });
+  const { result, nodes } = reportOf('n1', ['n1', 'n2', 'n3'], parts, 9);
+  assert.deepEqual(result, { kind: 'no-majority', nodes: ['n2'] });
   assert.deepEqual(
     nodes.map(({ id, agrees, differingTables, error }) => [id, agrees, differingTables, error]),
     [
       ['n1', true, [], ''],
       ['n2', false, ['changed', 'more', 'missing'], ''],
       ['n3', undefined, [], 'it was at another entry'],
-      ['n4', undefined, [], 'it did not answer'],
+      ['n4', undefined, [], 'it did not respond'],
     ],
   );
 });
 
 test('who cannot read its own pages differs from those who can; where nobody can, nobody does', () => {
   const content = {
-    ...{ appliedIndex: 9, appliedTerm: 1, schemaIndex: 1, outcomeChain: '' },
-    ...{ digest: 'd', schemaDigest: 's', rows: 0, tables: [] },
+    appliedIndex: 9,
+    appliedTerm: 1,
+    schemaIndex: 1,
+    outcomeChain: '',
+    digest: 'd',
+    schemaDigest: 's',
+    rows: 0,
+    tables: [],
   };
   const kinds = {
     s: { content, reason: '' },
     d: { content: undefined, reason: 'reading failed: malformed (SQLITE_CORRUPT)' },
-    u: { content: undefined, reason: 'it did not answer' },
+    u: { content: undefined, reason: 'it did not respond' },
   };
   const verdictOn = (...nodes: readonly (keyof typeof kinds)[]): string => {
     const parts = new Map(nodes.map((kind, at) => [`n${at + 1}`, kinds[kind]]));
-    return reportOf('n1', [...parts.keys()], parts, 9).verdict.kind;
+    return reportOf('n1', [...parts.keys()], parts, 9).result.kind;
   };
   assert.equal(verdictOn('s', 's', 'd'), 'followers-differ');
   assert.equal(verdictOn('d', 's', 's'), 'leader-differs');
@@ -115,8 +126,8 @@ test('who cannot read its own pages differs from those who can; where nobody can
   assert.equal(verdictOn('d', 'd', 'd'), 'agree');
   assert.equal(verdictOn('s', 's', 'u'), 'agree');
   const parts = new Map(Object.entries({ n1: kinds.d, n2: kinds.s }));
-  const { verdict, nodes } = reportOf('n1', ['n1'], parts, 9);
-  assert.equal(verdict.kind, 'no-majority', 'the only voter stops no sound read replica');
+  const { result, nodes } = reportOf('n1', ['n1'], parts, 9);
+  assert.equal(result.kind, 'no-majority', 'the only voter stops no sound read replica');
   assert.deepEqual(
     nodes.map(({ agrees }) => agrees),
     [false, undefined],

@@ -18,7 +18,7 @@ const nodeWith = (
   const members = ['n1', 'n2', 'n3'];
   const options = { self: 'n1', raft, alarms, memory, members: () => members };
   const history = new LostHistory(options as unknown as LostHistoryOptions);
-  return { history, raft, members, told: () => alarms.standing.map(({ message }) => message) };
+  return { history, raft, members, reported: () => alarms.standing.map(({ message }) => message) };
 };
 
 const lostBy = (name: string) => ({
@@ -29,48 +29,48 @@ const lostBy = (name: string) => ({
 });
 
 test('a node whose directory forgot what it acknowledged serves no more until it has it again', () => {
-  const { history, raft, told } = nodeWith('follower', 4);
+  const { history, raft, reported } = nodeWith('follower', 4);
   assert.equal(history.heard(lostBy('n1')), true);
-  history.look();
+  history.tick();
   assert.equal(history.isHere, true);
-  assert.match(told()[0] ?? '', /^this node acknowledged entries up to 9 and has them up to 4/);
+  assert.match(reported()[0] ?? '', /^this node acknowledged entries up to 9 and has them up to 4/);
   raft.commitIndex = 9;
-  history.look();
+  history.tick();
   assert.equal(history.isHere, false);
-  assert.deepEqual(told(), []);
+  assert.deepEqual(reported(), []);
 });
 
 test('a node that was elected all the same serves: what it has is what all go on from', () => {
-  const { history, raft, told } = nodeWith('follower', 4);
+  const { history, raft, reported } = nodeWith('follower', 4);
   history.heard(lostBy('n1'));
   raft.softState.role = 'leader';
-  history.look();
+  history.tick();
   assert.equal(history.isHere, false);
-  assert.deepEqual(told(), []);
+  assert.deepEqual(reported(), []);
 });
 
 test('its leader names it, and serves on, until it is removed', () => {
-  const { history, members, told } = nodeWith('leader', 9);
+  const { history, members, reported } = nodeWith('leader', 9);
   history.heard(lostBy('n3'));
-  history.look();
+  history.tick();
   assert.equal(history.isHere, false);
-  assert.match(told()[0] ?? '', /^n3 acknowledged entries up to 9 .* sent nothing more/);
+  assert.match(reported()[0] ?? '', /^n3 acknowledged entries up to 9 .* replication to it has stopped/);
   members.pop();
-  history.look();
-  assert.deepEqual(told(), []);
+  history.tick();
+  assert.deepEqual(reported(), []);
 });
 
 test('a node whose committed entries are contradicted by the leader serves no more', () => {
-  const { history, raft, told } = nodeWith('follower', 9);
+  const { history, raft, reported } = nodeWith('follower', 9);
   const node = nodeId('n2');
   for (const index of [5, 6]) {
     history.heard({ kind: 'committed-entry-contradicted', node, index: logIndex(index) });
   }
-  history.look();
+  history.tick();
   assert.equal(history.isHere, true);
-  assert.match(told()[0] ?? '', /^entry 5 is committed here and is another one at n2/);
+  assert.match(reported()[0] ?? '', /^entry 5 is committed here but differs on the leader n2/);
   raft.commitIndex = 10;
-  history.look();
+  history.tick();
   assert.equal(history.isHere, false);
 });
 
@@ -88,10 +88,10 @@ test('a contradiction is remembered behind a restart, until this node leads', ()
     index: logIndex(4),
   } as const;
   nodeWith('follower', 4, memory).history.heard(alarm);
-  const { history, raft, told } = nodeWith('follower', 4, memory);
-  history.look();
-  assert.deepEqual([history.isHere, told().length], [true, 1]);
+  const { history, raft, reported } = nodeWith('follower', 4, memory);
+  history.tick();
+  assert.deepEqual([history.isHere, reported().length], [true, 1]);
   raft.softState.role = 'leader';
-  history.look();
-  assert.deepEqual([nodeWith('follower', 4, memory).history.isHere, told()], [false, []]);
+  history.tick();
+  assert.deepEqual([nodeWith('follower', 4, memory).history.isHere, reported()], [false, []]);
 });

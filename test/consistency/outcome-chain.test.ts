@@ -35,12 +35,12 @@ test('a lag of thousands of entries is bridged by every 256th, and memory stays 
   const behind = last - outcomeMarkStride * (strideMarksMax - 1);
   follower.add({ index: behind, chain: chain(behind % 251) });
   assert.deepEqual(leader.compare(follower), { kind: 'same', index: behind });
-  assert.equal(leader.told.length, noteMarksMax);
+  assert.equal(leader.reported.length, noteMarksMax);
 });
 
 test('a database that went back forgets what lies behind it, and a mark replaces its like', () => {
   const marks = marksOf([256, 1], [300, 2], [512, 3]);
-  marks.forgetBehind(300);
+  marks.forgetAfter(300);
   assert.equal(marks.last?.index, 300);
   assert.equal(marks.at(512), undefined);
   marks.add({ index: 300, chain: chain(8) });

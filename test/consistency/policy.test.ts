@@ -1,7 +1,7 @@
 // What a leader does whose data is not right, and to whom it gives its leadership.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { looksUntilLeaderStops } from '#consistency/limits.ts';
+import { ticksUntilLeaderStops } from '#consistency/limits.ts';
 import { Policy, type PolicyOptions } from '#consistency/policy.ts';
 import { logIndex } from '#raft/log-index.ts';
 import { nodeId } from '#raft/node-id.ts';
@@ -53,35 +53,35 @@ test('who is quarantined, not there or stands still behind its log is passed ove
 test('a leader that differs hands over first, and stops serving when it leads no more', () => {
   const { policy, done } = leader();
   policy.act('content', { kind: 'leader-differs', nodes: ['n2', 'n3'] }, 7);
-  policy.look({ kind: 'agree' }, 7);
+  policy.tick({ kind: 'agree' }, 7);
   assert.deepEqual([done, policy.differsItself], [['content_differs', 'n3'], true]);
-  policy.rest();
+  policy.tickAsFollower();
   assert.deepEqual(done.slice(2), ['quarantine']);
 });
 
 test('one that finds no heir stops serving all the same', () => {
   const { policy, done } = leader({ down: 'n2' });
   policy.act('content', { kind: 'leader-differs', nodes: ['n2'] }, 7);
-  for (let looks = 1; looks < looksUntilLeaderStops; looks++) policy.look({ kind: 'agree' }, 7);
+  for (let ticks = 1; ticks < ticksUntilLeaderStops; ticks++) policy.tick({ kind: 'agree' }, 7);
   assert.deepEqual(done, ['content_differs']);
-  policy.look({ kind: 'agree' }, 7);
+  policy.tick({ kind: 'agree' }, 7);
   assert.deepEqual(done, ['content_differs', 'quarantine']);
 });
 
 test('without a majority there is an alarm, and nobody stops', () => {
   const { policy, done } = leader();
   policy.act('content', { kind: 'no-majority', nodes: ['n2', 'n3'] }, 7);
-  for (let looks = 0; looks <= looksUntilLeaderStops; looks++) policy.look({ kind: 'agree' }, 7);
-  policy.rest();
+  for (let ticks = 0; ticks <= ticksUntilLeaderStops; ticks++) policy.tick({ kind: 'agree' }, 7);
+  policy.tickAsFollower();
   assert.deepEqual(done, ['content_differs']);
 });
 
 test('a leader whose database is damaged gives way once, and only to one who can take over', () => {
   const givesWay = (how: Parameters<typeof leader>[0]): readonly string[] => {
     const { policy, done } = leader(how);
-    policy.giveWay(['n1', 'n2', 'n3'], 'n2', 7);
-    policy.look({ kind: 'agree' }, 7);
-    policy.rest();
+    policy.stepDownIfPossible(['n1', 'n2', 'n3'], 'n2', 7);
+    policy.tick({ kind: 'agree' }, 7);
+    policy.tickAsFollower();
     return done;
   };
   assert.deepEqual(givesWay({}), ['n3', 'quarantine']);

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { checkIsDue } from '#consistency/consistency-checker.ts';
-import { askSnapshotEveryMs, reimagePauseMs } from '#consistency/limits.ts';
+import { repairIntervalMs, snapshotRetryMs } from '#consistency/limits.ts';
 import { Quarantine } from '#consistency/quarantine.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import { systemClock } from '#io/clock.ts';
@@ -95,21 +95,21 @@ test('a snapshot is asked for every few seconds, and taken once an hour, also af
   const { start, pass } = open(t);
   const quarantine = start();
   quarantine.begin('its content differs', 7);
-  assert.equal(quarantine.shouldAsk(0, 50), true);
-  assert.equal(quarantine.shouldAsk(askSnapshotEveryMs - 1, 60), false);
-  assert.equal(quarantine.shouldAsk(askSnapshotEveryMs, 60), true);
+  assert.equal(quarantine.shouldRequestSnapshot(0, 50), true);
+  assert.equal(quarantine.shouldRequestSnapshot(snapshotRetryMs - 1, 60), false);
+  assert.equal(quarantine.shouldRequestSnapshot(snapshotRetryMs, 60), true);
   assert.equal(quarantine.heldIndex, 50, 'the log stays from the first time on');
   quarantine.snapshotTaken(60);
   assert.deepEqual([quarantine.maySnapshot, start().maySnapshot], [false, true], 'not in use yet');
   // The mark stays, as if the new data differed again.
   quarantine.replaced();
   assert.equal(quarantine.maySnapshot, false);
-  pass(reimagePauseMs - 1);
+  pass(repairIntervalMs - 1);
   assert.equal(start().maySnapshot, false);
   pass(1);
   assert.equal(start().maySnapshot, true);
   // A clock that was set back by years does not forbid it for years.
-  pass(-10 * reimagePauseMs);
+  pass(-10 * repairIntervalMs);
   assert.equal(start().maySnapshot, true);
 });
 

@@ -1,7 +1,12 @@
 // What a quarantined node says and obeys once a snapshot has mended it, on whole loops.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type AgreementCall, askForDigests, askPeer, orderQuarantine } from '#consistency/calls.ts';
+import {
+  askForDigests,
+  type ConsistencyCall,
+  callPeer,
+  orderQuarantine,
+} from '#consistency/calls.ts';
 import { type LoopNode, makeLeader, openLoopPair } from '#test/server/loop-pair.ts';
 import { until } from '#test/transport/nodes.ts';
 import type { Transport } from '#transport/transport.ts';
@@ -12,7 +17,7 @@ process.umask(0o077);
 const ask = <Request, Reply>(
   from: LoopNode,
   to: LoopNode,
-  agreementCall: AgreementCall<Request, Reply>,
+  agreementCall: ConsistencyCall<Request, Reply>,
   request: Request,
 ): Promise<Reply | undefined> => {
   const call: Transport['call'] = (_to, method, payload, _deadlineMs, done) =>
@@ -20,7 +25,7 @@ const ask = <Request, Reply>(
       assert.ok(answer !== 'declined');
       done({ kind: 'reply', payload: Buffer.from(answer) });
     });
-  return askPeer({ call }, to.name, agreementCall, request, 0);
+  return callPeer({ call }, to.name, agreementCall, request, 0);
 };
 
 /** Whether a follower is quarantined behind its leader's order about the data up to `index`. */
@@ -51,7 +56,7 @@ test('behind the snapshot that mends a node nothing counts that came of its wron
   const waiting = first.write('CREATE TABLE t (a)');
   await until('the other one has applied it', () => second.loop.view().schemaIndex > 0);
   await makeLeader(second, first);
-  const imagedIndex = appliedBy(second);
+  const repairedIndex = appliedBy(second);
   await repaired(first, second);
   first.resume();
 
@@ -64,19 +69,19 @@ test('behind the snapshot that mends a node nothing counts that came of its wron
   );
 
   await t.test('a late order about entries that the snapshot holds is not obeyed', async () => {
-    for (const index of [1, imagedIndex]) assert.equal(await obeys(first, second, index), false);
+    for (const index of [1, repairedIndex]) assert.equal(await obeys(first, second, index), false);
   });
 
   await t.test(
     'once it leads, its digests match nobody’s up to the snapshot, and only so far',
     async () => {
-      const range = { from: imagedIndex, through: imagedIndex + 1 };
+      const range = { from: repairedIndex, through: repairedIndex + 1 };
       await second.write('INSERT INTO t VALUES (1)');
       const [inSnapshot, behind] = (await ask(first, second, askForDigests, range))?.entries ?? [];
       assert.deepEqual([inSnapshot?.digest.length, behind?.digest.length], [64, 64]);
       await makeLeader(first, second);
       const answer = await ask(second, first, askForDigests, range);
-      assert.deepEqual(answer?.entries, [{ index: imagedIndex, digest: '' }, behind]);
+      assert.deepEqual(answer?.entries, [{ index: repairedIndex, digest: '' }, behind]);
     },
   );
 

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { openLoad } from '#backup/load/load-process.ts';
 import { ContentHasher } from '#consistency/content-hasher.ts';
-import { hashedLogBytesMax, lookEveryMs } from '#consistency/limits.ts';
+import { hashedLogBytesMax, tickMs } from '#consistency/limits.ts';
 import { uploadsDirectory } from '#db/storage/generations.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { type SnapshotIntakeOptions, SnapshotIntakeProcess } from '#snapshot/snapshot-receiver.ts';
@@ -52,6 +52,6 @@ test('a content check ends where the write-ahead log has outgrown its bound', as
   assert.equal(await hasher.prepare('01'), true);
   t.mock.timers.enable({ apis: ['setInterval'] });
   hasher.begin(0, () => undefined);
-  t.mock.timers.tick(lookEveryMs);
+  t.mock.timers.tick(tickMs);
   assert.match((await hasher.collect('01')).reason, /write-ahead log/);
 });

@@ -1,7 +1,7 @@
 // When an entry counts as one that is never applied.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { lookEveryMs, stallMs } from '#consistency/limits.ts';
+import { stallMs, tickMs } from '#consistency/limits.ts';
 import { Stall, type StallOptions } from '#consistency/stall.ts';
 import { logIndex } from '#raft/log-index.ts';
 import { Alarms } from '#telemetry/alarms.ts';
@@ -24,16 +24,16 @@ const stuckNode = () => {
     },
     pass: (ms: number) => {
       feed.overdueMs += ms;
-      stall.look(undefined);
+      stall.tick(undefined);
     },
   };
 };
 
 test('an entry that is not applied for seconds is an alarm', () => {
   const { stall, alarms, pass } = stuckNode();
-  for (let ms = 0; ms < stallMs; ms += lookEveryMs) {
+  for (let ms = 0; ms < stallMs; ms += tickMs) {
     assert.equal(stall.isStalled, false);
-    pass(lookEveryMs);
+    pass(tickMs);
   }
   assert.equal(stall.isStalled, true);
   assert.match(alarms.standing[0]?.message ?? '', /^entry 7 is committed and is not applied/);
@@ -41,14 +41,14 @@ test('an entry that is not applied for seconds is an alarm', () => {
 
 test('the alarm is up within five seconds, however soon behind a look the entry began', () => {
   const { alarms, pass } = stuckNode();
-  pass(lookEveryMs - 1);
-  for (let ms = 2 * lookEveryMs - 1; ms <= 5000; ms += lookEveryMs) pass(lookEveryMs);
+  pass(tickMs - 1);
+  for (let ms = 2 * tickMs - 1; ms <= 5000; ms += tickMs) pass(tickMs);
   assert.equal(alarms.standing.length, 1);
 });
 
 test('one that was under way when the machine stood still is none', () => {
   const { stall, alarms, pass } = stuckNode();
-  pass(lookEveryMs);
+  pass(tickMs);
   pass(10 * stallMs);
   assert.equal(stall.isStalled, false);
   assert.deepEqual(alarms.standing, []);
@@ -57,8 +57,8 @@ test('one that was under way when the machine stood still is none', () => {
 test('where the disk keeps the database from being written no entry is blamed', () => {
   const { alarms, blame, pass } = stuckNode();
   blame('the database in /data cannot be opened: disk I/O error (SQLITE_IOERR_WRITE)');
-  for (let ms = 0; ms <= stallMs; ms += lookEveryMs) pass(lookEveryMs);
+  for (let ms = 0; ms <= stallMs; ms += tickMs) pass(tickMs);
   const message = alarms.standing[0]?.message ?? '';
-  assert.match(message, /SQLITE_IOERR_WRITE.*look at its disk, no entry is to blame/);
+  assert.match(message, /SQLITE_IOERR_WRITE.*check its disk, no entry is to blame/);
   assert.doesNotMatch(message, /entry 7|DISASTERS/);
 });

@@ -54,7 +54,11 @@ test('a full queue of writes that are refused at once is worked off', async () =
   const depth = 10_000;
   const queue = new WriteQueue({
     ...queueStandard,
-    ...{ depth, batch: depth, firstSequence: 1n, nowMs: () => 0, onFailure: () => undefined },
+    depth,
+    batch: depth,
+    firstSequence: 1n,
+    nowMs: () => 0,
+    onFailure: () => undefined,
     run: (_request, done) =>
       done({ kind: 'error', response: errorResponse('permission_denied', 'no', 'no') }),
   });

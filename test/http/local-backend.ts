@@ -11,7 +11,7 @@ import { openReader } from '#db/reader/sqlite-reader.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
 import type { Backend, BackendRead, NodeView, RunningQuery } from '#http/backend.ts';
-import type { KillVerdict } from '#http/service/running-requests.ts';
+import type { KillResult } from '#http/service/running-requests.ts';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
@@ -247,7 +247,7 @@ export class LocalBackend implements Backend {
    * What this node's API servers have under way, and what becomes of the wish to end some of it.
    */
   running: () => readonly RunningQuery[] = () => [];
-  end: (id: string) => KillVerdict = () => 'unknown';
+  end: (id: string) => KillResult = () => 'unknown';
   queries: Backend['queries'] = () => Promise.resolve(this.running());
   kill: Backend['kill'] = (id) => {
     if (this.refusal !== undefined) return Promise.resolve(this.refusal);

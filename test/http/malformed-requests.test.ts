@@ -19,7 +19,15 @@ const json = { 'Content-Type': 'application/json' };
 
 /** As they stand in a query string. */
 const values = [
-  ...['', '%', '%00', '%ff', '%2e%2e%2fetc', '-1', '1h1', '99999999999999999999999', '__proto__'],
+  '',
+  '%',
+  '%00',
+  '%ff',
+  '%2e%2e%2fetc',
+  '-1',
+  '1h1',
+  '99999999999999999999999',
+  '__proto__',
   'x'.repeat(300),
 ];
 

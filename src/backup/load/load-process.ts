@@ -10,10 +10,10 @@ import { loadBytesPerMsMin } from '#limits.ts';
 import type { LoadJob } from '#protocol/backend.ts';
 import { buildLoad, planLoad, readLoad, startLoad, writeLoad } from './load-rpc.ts';
 
-/** For every call; those that go through all the data get more in proportion. */
+/** The base deadline of a call. Calls that process all the data get more, by size. */
 const stepDeadlineMs = 120_000;
 
-/** Of a process that was killed. What the disk refuses to remove is tried again by the next. */
+/** Removes the files of a killed process. If that fails, the next load tries again. */
 const clearUploads = (directory: string): void => {
   try {
     clearDirectory(uploadsDirectory(directory), systemFiles);
@@ -67,7 +67,7 @@ export const openLoad = async (
     await call(startLoad, directory);
     return { ...load, ended };
   } catch (error) {
-    // The next one may begin when this is thrown, in the same directory.
+    // Wait for cleanup, because the next load uses the same directory.
     await load.release();
     throw error;
   }

@@ -1,6 +1,5 @@
-// The main program of the process that fetches a backup and hands out its bytes: what came from
-// somewhere else is opened here first. It ends when the node lets go of it, or is gone, and leaves
-// nothing on the disk.
+// The process that fetches and verifies a backup for a restore, so that the node never opens an
+// untrusted file. When its IPC channel closes, it removes its files and exits.
 
 import { basename } from 'node:path';
 import { fetchBackup, fetchChunks } from '#backup/fetch-backup.ts';
@@ -20,12 +19,12 @@ import { standBack } from '#io/stand-back.ts';
 import { failureOf, serveJob } from '#ipc/job.ts';
 
 const { files } = systemEffects;
-const givenUp = new AbortController();
+const cancellation = new AbortController();
 let upload: Upload | undefined;
 let work: Promise<void> = Promise.resolve();
 
 const channel = serveJob(async () => {
-  givenUp.abort();
+  cancellation.abort();
   await work;
   upload?.close();
 });
@@ -42,7 +41,7 @@ const contentFrom = async (
     const { rows, digest } = await fetchChunks(stream, undefined, path, files);
     return { name: basename(origin.path), rows, content: digest };
   }
-  const store = await openStore(origin.store, files, givenUp.signal);
+  const store = await openStore(origin.store, files, cancellation.signal);
   try {
     const { name, rows, digest } = await fetchBackup(store, origin.name, path, files);
     return { name, rows, content: digest };
@@ -51,7 +50,7 @@ const contentFrom = async (
   }
 };
 
-/** The database as it may be replicated, made of what was fetched. */
+/** Fetches the backup and builds the database file to replicate. */
 const fetched = async (directory: string, origin: BackupOrigin): Promise<Fetched> => {
   const path = backupPath({ dataDirectory: directory, ...systemEffects });
   const content = await contentFrom(origin, path);
@@ -62,7 +61,7 @@ const fetched = async (directory: string, origin: BackupOrigin): Promise<Fetched
     const { bytes, digest } = await upload.build(Date.now());
     return { kind: 'fetched', ...content, bytes, digest };
   } finally {
-    // A file of somebody else may be in WAL mode and leave others beside it.
+    // A foreign database may be in WAL mode and leave auxiliary files.
     removeBackupFile(path, files);
   }
 };

@@ -1,5 +1,4 @@
-// A backup that was fetched, checked and made ready for the log, seen from the node that restores
-// it.
+// Starts the process that fetches and verifies a backup, and exposes the result for replication.
 
 import {
   type BackupOrigin,
@@ -12,7 +11,7 @@ import { processEnvironment } from '#config/process-environment.ts';
 import { startJob } from '#ipc/job.ts';
 import type { LoadableFile } from '#protocol/backend.ts';
 
-/** Open until released. */
+/** A verified backup, readable until it is released. */
 export interface OpenFetched {
   readonly about: Fetched;
   readonly file: LoadableFile;

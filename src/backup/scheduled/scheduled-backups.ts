@@ -1,4 +1,5 @@
-// How scheduled backups pace themselves; docs/LIMITS.md has the numbers too.
+// Schedules backups on the leader, one at a time, and reports their status. The interval counts
+// from the newest backup in the store. A child process does the work.
 import { describeStore, type StoreSettings } from '#backup/store/backup-store.ts';
 import { credentialEnvironment, readStoreSettings } from '#backup/store/open-store.ts';
 import type { NodeConfig } from '#config/config.ts';
@@ -12,25 +13,21 @@ import type { Sample } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { version } from '#version.ts';
 import { scheduledProgress, takeScheduled } from './scheduled-rpc.ts';
-import type { BackupEnd, BackupProgress, BackupTask } from './take-backup.ts';
+import type { BackupProgress, BackupResult, BackupTask } from './take-backup.ts';
 
 /** A new leader lets its cluster settle first. */
-export const settleMs = 2000;
-/** Behind a failure: doubled each time, up to the second or the interval. */
-export const retryMsMin = 60_000;
-export const retryMsMax = 3_600_000;
-/** Whether it is time is looked at this often. */
-export const lookEveryMs = 1000;
-/** A backup that takes longer is given up: 100 GB at 3 MB/s. */
-export const backupMsMax = 12 * 3_600_000;
+const settleMs = 2000;
+/** The delay after a failure. It doubles up to `retryMsMax` or the backup interval. */
+const retryMsMin = 60_000;
+const retryMsMax = 3_600_000;
+const tickMs = 1000;
+/** A backup that takes longer is cancelled. This allows 100 GB at 3 MB/s. */
+const backupMsMax = 12 * 3_600_000;
 
-// When backups are taken: on the leader only, at intervals that the store remembers, one at a time.
-// The work is another process's; here are the clock, the alarm and the numbers.
-
-/** What they need of the node. */
 export interface ScheduledBackupsOptions {
   /**
-   * Read again each time, so that a new key needs no restart. @throws CodedError `config_invalid`
+   * Called for each backup, so that new credentials need no restart.
+   * @throws CodedError `config_invalid`
    */
   readonly store: () => StoreSettings;
   readonly task: BackupTask;
@@ -42,23 +39,21 @@ export interface ScheduledBackupsOptions {
   readonly wallMs: () => number;
 }
 
-/** What became of attempts, since this node runs. */
-type Counted = 'stored' | 'unchanged' | 'failed';
+type RunResult = 'stored' | 'unchanged' | 'failed';
 
 /** The last backup that this node stored. */
-type LastStored = Extract<BackupEnd, { kind: 'stored' }> & { readonly tookMs: number };
+type LastStored = Extract<BackupResult, { kind: 'stored' }> & { readonly tookMs: number };
 
-/** Until the next attempt, behind so many failures in a row. */
-export const pauseBehindFailures = (failures: number, intervalMs: number): number =>
+/** The delay after a number of consecutive failures. */
+export const retryDelayMs = (failures: number, intervalMs: number): number =>
   Math.min(retryMsMin * 2 ** (failures - 1), retryMsMax, Math.max(intervalMs, retryMsMin));
 
-/** See the head of this file. */
 export class ScheduledBackups {
   readonly #options: ScheduledBackupsOptions;
   readonly #timer: NodeJS.Timeout;
-  #where: string;
-  readonly #counts: Record<Counted, number> = { stored: 0, unchanged: 0, failed: 0 };
-  /** By the monotonic clock; undefined: this node does not lead. */
+  #storeDescription: string;
+  readonly #counts: Record<RunResult, number> = { stored: 0, unchanged: 0, failed: 0 };
+  /** The monotonic time of the next attempt; undefined unless this node is the leader. */
   #nextMs: number | undefined;
   #job: Job | undefined;
   #jobSinceMs = 0;
@@ -66,20 +61,20 @@ export class ScheduledBackups {
   #failuresInRow = 0;
   #lastFailure: { readonly message: string; readonly atMs: number } | undefined;
   #lastStored: LastStored | undefined;
-  /** When the newest backup in the store was taken, as far as this node knows; 0: it does not. */
+  /** The time of the newest backup in the store; 0 if unknown. */
   #newestMs = 0;
 
   constructor(options: ScheduledBackupsOptions) {
     this.#options = options;
-    this.#where = describeStore(options.store());
-    this.#timer = setInterval(() => this.#look(), lookEveryMs);
+    this.#storeDescription = describeStore(options.store());
+    this.#timer = setInterval(() => this.#tick(), tickMs);
   }
 
-  /** For `/status`; whole objects, so that a program can rely on the keys. */
+  /** The section of `/status`. Every key is always present. */
   status(): Record<string, unknown> {
     const { task } = this.#options;
     return {
-      store: this.#where,
+      store: this.#storeDescription,
       interval_seconds: task.intervalMs / 1000,
       running: this.#job === undefined ? null : { pid: this.#job.pid, ...this.#progress },
       runs: { ...this.#counts },
@@ -115,19 +110,19 @@ export class ScheduledBackups {
     ];
   }
 
-  /** Gives up what is under way. */
+  /** Stops the schedule and cancels a running backup. */
   stop(): void {
     clearInterval(this.#timer);
     this.#job?.release();
     this.#job = undefined;
   }
 
-  #look(): void {
+  #tick(): void {
     const { mayRun, monotonicMs, alarms } = this.#options;
     const now = monotonicMs();
     if (!mayRun()) {
       if (this.#nextMs === undefined) return;
-      // Whoever leads now does it, and knows what is wrong.
+      // The new leader takes over the schedule and the alarm.
       this.#nextMs = undefined;
       this.#failuresInRow = 0;
       alarms.clear('backup_failed');
@@ -151,7 +146,7 @@ export class ScheduledBackups {
       this.#failed(error instanceof Error ? error : new Error(String(error)));
       return;
     }
-    this.#where = describeStore(store);
+    this.#storeDescription = describeStore(store);
     const job = startJob(
       new URL('./scheduled-main.ts', import.meta.url),
       'stockade-scheduled-backup',
@@ -162,18 +157,18 @@ export class ScheduledBackups {
     job.channel.hear(scheduledProgress, (progress) => {
       this.#progress = progress;
     });
-    job.channel.call(takeScheduled, { task, store }, (answer) => {
+    job.channel.call(takeScheduled, { task, store }, (response) => {
       job.release();
-      // Given up because another node leads: nothing was done, and nothing failed.
+      // A backup cancelled by a leader change is not a failure.
       if (this.#job !== job) return;
       this.#job = undefined;
-      if (answer.kind === 'gone') this.#failed(new Error('the process that makes it ended'));
-      else if (answer.reply.kind === 'failed') this.#failed(errorOf(answer.reply));
-      else this.#ended(answer.reply);
+      if (response.kind === 'gone') this.#failed(new Error('the backup process exited'));
+      else if (response.reply.kind === 'failed') this.#failed(errorOf(response.reply));
+      else this.#ended(response.reply);
     });
   }
 
-  #ended(end: BackupEnd): void {
+  #ended(end: BackupResult): void {
     const { alarms, log, wallMs, monotonicMs, task } = this.#options;
     this.#failuresInRow = 0;
     this.#newestMs = end.lastMs;
@@ -191,8 +186,8 @@ export class ScheduledBackups {
     }
     this.#lastStored = { ...end, tookMs: Math.round(now - this.#jobSinceMs) };
     log.info({ backup: storedText(this.#lastStored) }, 'a backup is in the store, and verified');
-    if (end.tidyingFailed !== '') {
-      log.warn({ reason: end.tidyingFailed }, 'old backups could not be removed');
+    if (end.pruneError !== '') {
+      log.warn({ reason: end.pruneError }, 'old backups could not be removed');
     }
   }
 
@@ -203,7 +198,7 @@ export class ScheduledBackups {
     const hint = error instanceof CodedError ? ` ${error.details.hint ?? ''}` : '';
     const message = `a scheduled backup failed: ${error.message}.${hint}`.trim();
     this.#lastFailure = { message, atMs: wallMs() };
-    this.#nextMs = monotonicMs() + pauseBehindFailures(this.#failuresInRow, task.intervalMs);
+    this.#nextMs = monotonicMs() + retryDelayMs(this.#failuresInRow, task.intervalMs);
     alarms.raise('backup_failed', message);
   }
 }
@@ -215,9 +210,6 @@ const storedText = ({ kind: _kind, lastMs, ...rest }: LastStored): Record<string
   at: timeText(lastMs),
 });
 
-// From settings to scheduled backups.
-
-/** What they are opened with. */
 export interface OpenScheduledOptions {
   readonly config: NodeConfig;
   readonly effects: NodeEffects;
@@ -228,7 +220,7 @@ export interface OpenScheduledOptions {
   readonly monotonicMs: () => number;
 }
 
-/** Undefined: none are configured. @throws CodedError `config_invalid`, `file_permissions` */
+/** Returns undefined if not configured. @throws CodedError `config_invalid`, `file_permissions` */
 export const openScheduledBackups = (
   options: OpenScheduledOptions,
 ): ScheduledBackups | undefined => {
@@ -241,9 +233,19 @@ export const openScheduledBackups = (
     store,
     task: {
       directory: config.node.data,
-      ...{ cluster, node, version, compress, vacuum, readBack, keep, intervalMs },
+      cluster,
+      node,
+      version,
+      compress,
+      vacuum,
+      readBack,
+      keep,
+      intervalMs,
     },
-    ...{ alarms, log, mayRun, monotonicMs },
+    alarms,
+    log,
+    mayRun,
+    monotonicMs,
     wallMs: () => effects.clock.wallMs(),
   });
 };

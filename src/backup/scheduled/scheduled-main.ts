@@ -1,5 +1,5 @@
-// The main program of the process that takes one scheduled backup. It ends when the node lets go of
-// it, or is gone: an upload is aborted then, and nothing is left on the disk.
+// The process that takes one scheduled backup. When its IPC channel closes, it aborts the upload,
+// removes its files and exits.
 
 import { openStore } from '#backup/store/open-store.ts';
 import { systemEffects } from '#io/effects.ts';
@@ -8,21 +8,21 @@ import { failureOf, serveJob } from '#ipc/job.ts';
 import { scheduledProgress, takeScheduled } from './scheduled-rpc.ts';
 import { takeBackup } from './take-backup.ts';
 
-const givenUp = new AbortController();
+const cancellation = new AbortController();
 let work: Promise<void> = Promise.resolve();
 
 const channel = serveJob(() => {
-  givenUp.abort();
+  cancellation.abort();
   return work;
 });
 
 standBack();
 
 channel.serve(takeScheduled, ({ task, store: settings }, reply) => {
-  work = openStore(settings, systemEffects.files, givenUp.signal)
+  work = openStore(settings, systemEffects.files, cancellation.signal)
     .then((store) =>
       takeBackup(task, store, systemEffects, (progress) => {
-        if (!givenUp.signal.aborted) channel.notify(scheduledProgress, progress);
+        if (!cancellation.signal.aborted) channel.notify(scheduledProgress, progress);
       }).finally(() => store.close()),
     )
     .then(reply, (error: unknown) => reply(failureOf(error)));

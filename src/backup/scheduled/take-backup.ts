@@ -1,5 +1,5 @@
-// One scheduled backup from beginning to end: look whether it is time and whether anything changed,
-// copy, compress, send, verify, describe, remove what is too old. Runs in a process of its own.
+// Takes one scheduled backup: checks that it is due and that the data has changed, then copies,
+// compresses, uploads and verifies it, writes the manifest and removes expired backups.
 
 import { fetchChunks } from '#backup/fetch-backup.ts';
 import type { BackupStore, UploadSource } from '#backup/store/backup-store.ts';
@@ -31,25 +31,24 @@ export interface BackupTask {
   readonly version: string;
   readonly compress: boolean;
   readonly vacuum: boolean;
-  /** Fetch it again and open that; else what was to be sent is opened. */
+  /** Verify by downloading the stored object, instead of checking the local file. */
   readonly readBack: boolean;
   readonly keep: Retention;
-  /** The newest backup in the store is at least this old, or it is too early. */
+  /** No backup is taken while the newest one is younger than this. */
   readonly intervalMs: number;
 }
 
-/** Where a backup is. */
-export type BackupPhase = 'looking' | 'copying' | 'sending' | 'verifying' | 'tidying';
+export type BackupPhase = 'checking' | 'copying' | 'sending' | 'verifying' | 'pruning';
 
-/** How far it is; `bytes` of `bytesAll` are sent. */
+/** `bytes` of `bytesAll` have been uploaded. */
 export interface BackupProgress {
   readonly phase: BackupPhase;
   readonly bytes: number;
   readonly bytesAll: number;
 }
 
-/** What came of it. `lastMs`: when the newest backup in the store was taken. */
-export type BackupEnd =
+/** `lastMs` is the time of the newest backup in the store. */
+export type BackupResult =
   | { readonly kind: 'early'; readonly lastMs: number }
   | { readonly kind: 'unchanged'; readonly lastMs: number }
   | {
@@ -62,10 +61,10 @@ export type BackupEnd =
       readonly databaseBytes: number;
       readonly removed: number;
       /** Why old backups could not be removed; empty when they could. */
-      readonly tidyingFailed: string;
+      readonly pruneError: string;
     };
 
-/** Thrown out of the copying when nothing is new. */
+/** Aborts the copy when the data has not changed. */
 class Unchanged extends Error {}
 
 const lastBackup = async (store: BackupStore, cluster: string): Promise<Manifest | undefined> => {
@@ -73,7 +72,7 @@ const lastBackup = async (store: BackupStore, cluster: string): Promise<Manifest
   return newest === undefined ? undefined : readManifest(store, newest.name);
 };
 
-/** A new leader's clock may be behind: a backup from the future is no reason to wait for it. */
+/** A backup dated in the future causes no delay, since a new leader's clock may be behind. */
 const isEarly = (last: Manifest | undefined, intervalMs: number, nowMs: number): boolean =>
   last !== undefined && last.takenMs <= nowMs && nowMs - last.takenMs < intervalMs;
 
@@ -96,28 +95,27 @@ async function* chunksOf(file: UploadSource): AsyncGenerator<Buffer> {
   }
 }
 
-/** One backup under way. */
-class Taking {
+class BackupRun {
   readonly #task: BackupTask;
   readonly #store: BackupStore;
   readonly #effects: NodeEffects;
-  readonly #tell: (progress: BackupProgress) => void;
+  readonly #onProgress: (progress: BackupProgress) => void;
 
   constructor(
     task: BackupTask,
     store: BackupStore,
     effects: NodeEffects,
-    tell: (progress: BackupProgress) => void,
+    onProgress: (progress: BackupProgress) => void,
   ) {
     this.#task = task;
     this.#store = store;
     this.#effects = effects;
-    this.#tell = tell;
+    this.#onProgress = onProgress;
   }
 
-  async run(): Promise<BackupEnd> {
+  async run(): Promise<BackupResult> {
     const { cluster, intervalMs, compress } = this.#task;
-    this.#phase('looking');
+    this.#phase('checking');
     const last = await lastBackup(this.#store, cluster);
     const takenMs = Math.floor(this.#effects.clock.wallMs() / 1000) * 1000;
     if (last !== undefined && isEarly(last, intervalMs, takenMs)) {
@@ -137,7 +135,8 @@ class Taking {
       if (!(error instanceof Unchanged)) throw error;
       return { kind: 'unchanged', lastMs: last?.takenMs ?? 0 };
     }
-    if (state === undefined) throw new CodedError('internal', 'a copy that nobody looked at');
+    if (state === undefined)
+      throw new CodedError('internal', 'the state of the copy was not recorded');
     const databaseBytes = made.bytes;
     const { files } = this.#effects;
     const form = await storedForm(made, compress, backupPath(this.#source), files);
@@ -153,26 +152,36 @@ class Taking {
   }
 
   #phase(phase: BackupPhase): void {
-    this.#tell({ phase, bytes: 0, bytesAll: 0 });
+    this.#onProgress({ phase, bytes: 0, bytesAll: 0 });
   }
 
   async #send(
     form: StoredForm,
     taken: TakenState & { readonly takenMs: number; readonly databaseBytes: number },
-  ): Promise<BackupEnd> {
+  ): Promise<BackupResult> {
     const { cluster, node, version, compress: compressed } = this.#task;
     const { index, term, takenMs, databaseBytes, digest: content, rows } = taken;
     const { bytes, sha256 } = form;
     const name = formatBackupName({ takenMs, cluster: shortClusterId(cluster), index, compressed });
     const manifest: Manifest = {
       format: manifestFormat,
-      ...{ cluster, node, version, index, term, takenMs, content, rows },
-      ...{ databaseBytes, compressed, bytes, sha256 },
+      cluster,
+      node,
+      version,
+      index,
+      term,
+      takenMs,
+      content,
+      rows,
+      databaseBytes,
+      compressed,
+      bytes,
+      sha256,
     };
     if (!this.#task.readBack) await this.#verify(chunksOf(form), manifest);
-    this.#tell({ phase: 'sending', bytes: 0, bytesAll: bytes });
+    this.#onProgress({ phase: 'sending', bytes: 0, bytesAll: bytes });
     await this.#store.put(name, form, (sent) => {
-      this.#tell({ phase: 'sending', bytes: sent, bytesAll: bytes });
+      this.#onProgress({ phase: 'sending', bytes: sent, bytesAll: bytes });
     });
     try {
       if (this.#task.readBack) await this.#verify(this.#store.get(name), manifest);
@@ -183,8 +192,13 @@ class Taking {
     }
     return {
       kind: 'stored',
-      ...{ name, lastMs: takenMs, index, content, bytes, databaseBytes },
-      ...(await this.#tidy()),
+      name,
+      lastMs: takenMs,
+      index,
+      content,
+      bytes,
+      databaseBytes,
+      ...(await this.#prune()),
     };
   }
 
@@ -196,9 +210,9 @@ class Taking {
     files.remove(path);
   }
 
-  /** Whatever goes wrong here, the backup is there. */
-  async #tidy(): Promise<{ readonly removed: number; readonly tidyingFailed: string }> {
-    this.#phase('tidying');
+  /** Removes expired backups. A failure here does not fail the new backup. */
+  async #prune(): Promise<{ readonly removed: number; readonly pruneError: string }> {
+    this.#phase('pruning');
     let removed = 0;
     try {
       const { cluster, keep } = this.#task;
@@ -207,9 +221,9 @@ class Taking {
         await this.#store.remove(name);
         removed += 1;
       }
-      return { removed, tidyingFailed: '' };
+      return { removed, pruneError: '' };
     } catch (error) {
-      return { removed, tidyingFailed: error instanceof Error ? error.message : String(error) };
+      return { removed, pruneError: error instanceof Error ? error.message : String(error) };
     }
   }
 }
@@ -223,5 +237,5 @@ export const takeBackup = (
   task: BackupTask,
   store: BackupStore,
   effects: NodeEffects,
-  tell: (progress: BackupProgress) => void,
-): Promise<BackupEnd> => new Taking(task, store, effects, tell).run();
+  onProgress: (progress: BackupProgress) => void,
+): Promise<BackupResult> => new BackupRun(task, store, effects, onProgress).run();

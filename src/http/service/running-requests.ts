@@ -11,7 +11,7 @@ import type { DataDone, DataReply, DataRequest } from './data-request.ts';
 export type RunningState = RunningQuery['state'];
 
 /** The result of an attempt to kill a request. */
-export type KillVerdict = 'killed' | 'unknown' | 'proposed' | 'forwarded';
+export type KillResult = 'killed' | 'unknown' | 'proposed' | 'forwarded';
 
 /** A request that took long; for the log. */
 export type SlowRequest = Omit<RunningQuery, 'state'>;
@@ -80,21 +80,21 @@ export class RunningRequests {
   }
 
   /** Kills the requests with this id. Proposed and forwarded requests are only reported. */
-  kill(id: string): KillVerdict {
-    let verdict: KillVerdict = 'unknown';
+  kill(id: string): KillResult {
+    let result: KillResult = 'unknown';
     for (const running of this.#all()) {
       if (running.request.requestId !== id) continue;
       if (running.state === 'proposed' || running.state === 'forwarded') {
         // The steps of a load share one id, so another match may have been killed.
-        if (verdict === 'unknown') verdict = running.state;
+        if (result === 'unknown') result = running.state;
         continue;
       }
-      verdict = 'killed';
+      result = 'killed';
       this.#end(running, killedReply(running.request));
     }
-    if (this.#options.cancel(id)) verdict = 'killed';
-    if (verdict === 'killed') this.killed += 1;
-    return verdict;
+    if (this.#options.cancel(id)) result = 'killed';
+    if (result === 'killed') this.killed += 1;
+    return result;
   }
 
   /** Cancels reads whose client has disconnected. Writes continue. */

@@ -6,7 +6,7 @@ import { cpus } from 'node:os';
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import { CodedError } from '#errors.ts';
 import type { RunningQuery } from '#http/backend.ts';
-import type { KillVerdict } from '#http/service/running-requests.ts';
+import type { KillResult } from '#http/service/running-requests.ts';
 import { invariant } from '#invariant.ts';
 import { closingOnFailure } from '#io/closing-on-failure.ts';
 import type { Channel, ChannelEvent } from '#ipc/channel.ts';
@@ -153,7 +153,7 @@ export class ApiServers {
   }
 
   /** Ends a request, whichever API server has it; what each said. */
-  async kill(id: string): Promise<readonly KillVerdict[]> {
+  async kill(id: string): Promise<readonly KillResult[]> {
     const running = this.#running.filter((apiServer) => apiServer !== undefined);
     return Promise.all(
       running.map(({ channel }) =>

@@ -13,7 +13,7 @@ import type {
   SnapshotReply,
 } from '#http/backend.ts';
 import type { QueueSettings } from '#http/queue/write-queue.ts';
-import type { KillVerdict } from '#http/service/running-requests.ts';
+import type { KillResult } from '#http/service/running-requests.ts';
 import {
   bytesCodec,
   type ChannelCodec,
@@ -514,7 +514,7 @@ export const apiServerQueries: Method<undefined, readonly RunningQuery[]> = {
 };
 
 /** Node to API server: end a request, if it has it. */
-export const killInApiServer: Method<{ readonly id: string }, KillVerdict> = {
+export const killInApiServer: Method<{ readonly id: string }, KillResult> = {
   kind: 53,
   request: jsonCodec(),
   reply: jsonCodec(),

@@ -1,7 +1,6 @@
-// A new cluster that begins with a backup. Only the node that creates the cluster does it, in a
-// directory that never held data: the backup is fetched and checked before the cluster exists, and
-// goes through the log before anything else may be written, so every member has it. Never over
-// data.
+// Initializes a new cluster from a backup. The bootstrapping node fetches and verifies it before it
+// creates the cluster, then replicates it through the log ahead of any other write. Existing data
+// is never overwritten.
 
 import { join } from 'node:path';
 import { type OpenFetched, openFetched } from '#backup/restore/fetch-process.ts';
@@ -17,33 +16,31 @@ import type { FileSystem } from '#io/file-system.ts';
 import { type AtomicWriteEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
 import type { Logger } from '#telemetry/logger.ts';
 
-/** Between two looks whether this node leads, and behind an attempt that failed. */
-const lookMs = 100;
-const againMs = 2000;
+const leaderPollMs = 100;
+const retryMs = 2000;
 
-/** What it is about. */
 export interface RestoreOptions {
   readonly directory: string;
   readonly restore: RestoreConfig | undefined;
   readonly effects: NodeEffects;
   readonly log: Logger;
-  /** This node is about to create a cluster, and there is neither a log nor an entry here. */
+  /** This node has no log and is about to create a cluster. */
   readonly creates: boolean;
   /** Index of the last entry that changed the schema: without one there is no data. */
   readonly schemaIndex: number;
 }
 
-/** What it needs of the running node. */
+/** What the restore needs from the running node. */
 export interface RestoreLoop {
   readonly leads: () => boolean;
   readonly schemaIndex: () => number;
-  /** Proposes although the node takes nothing else. */
+  /** Proposes even though the node refuses other writes. */
   readonly propose: Backend['propose'];
-  /** It is over: the node may serve. */
+  /** Called when the node may start serving. */
   readonly done: () => void;
 }
 
-/** See the head of this file. */
+/** A verified backup that has yet to be replicated. */
 export class RestoreAtStart {
   readonly #options: Pick<RestoreOptions, 'directory' | 'effects' | 'log'>;
   readonly #fetched: OpenFetched;
@@ -58,12 +55,12 @@ export class RestoreAtStart {
     this.#fetched = fetched;
   }
 
-  /** While it is, nothing is read or written here. */
+  /** While this is true, the node serves no reads or writes. */
   get owed(): boolean {
     return this.#owed;
   }
 
-  /** Puts it into the log when this node leads; tries until it is there. */
+  /** Waits for leadership and replicates the backup, retrying until it succeeds. */
   async run(loop: RestoreLoop): Promise<void> {
     const { log } = this.#options;
     while (this.#owed && !this.#stopped) {
@@ -71,11 +68,11 @@ export class RestoreAtStart {
         this.#end(loop);
         log.error('the backup was not restored: the cluster has data already');
       } else if (loop.leads()) await this.#attempt(loop);
-      else await new Promise((resolve) => setTimeout(resolve, lookMs));
+      else await new Promise((resolve) => setTimeout(resolve, leaderPollMs));
     }
   }
 
-  /** Gives up; the mark stays, and the next start goes on. */
+  /** Cancels the restore. The marker file remains, so the next start resumes it. */
   stop(): void {
     this.#stopped = true;
     this.#fetched.release();
@@ -88,7 +85,7 @@ export class RestoreAtStart {
     try {
       await new LoadReplication(
         {
-          data: { run: (request, done) => void answered(loop, request, done) },
+          data: { run: (request, done) => void runStep(loop, request, done) },
           nowMs: () => performance.now(),
         },
         { user: '', requestId: 'restore', clientAddress: '' },
@@ -96,8 +93,8 @@ export class RestoreAtStart {
     } catch (error) {
       if (this.#stopped) return;
       log.error({ err: error }, 'the backup is not restored yet; trying again');
-      await new Promise((resolve) => setTimeout(resolve, againMs));
-      // Its last step may have been applied although nobody said so.
+      await new Promise((resolve) => setTimeout(resolve, retryMs));
+      // The last step may have been applied even though its reply was lost.
       if (loop.schemaIndex() > 0) this.#end(loop);
       return;
     }
@@ -116,8 +113,8 @@ export class RestoreAtStart {
   }
 }
 
-/** Never rejects: what goes wrong is a reply. */
-const answered = async (
+/** Never rejects; errors become replies. */
+const runStep = async (
   loop: RestoreLoop,
   request: DataRequest,
   done: (reply: DataReply) => void,
@@ -133,11 +130,9 @@ const originOf = ({ from }: RestoreConfig, effects: NodeEffects): BackupOrigin =
 };
 
 /**
- * Fetches and checks the backup that the cluster is to begin with; undefined: it begins empty, or
- * is
- * there already.
+ * Fetches and verifies the configured backup. Returns undefined if there is nothing to restore.
  *
- * @throws CodedError why there is none; nothing was created
+ * @throws CodedError if the backup is unusable; nothing was created
  */
 export const prepareRestore = async (
   options: RestoreOptions,
@@ -152,7 +147,7 @@ export const prepareRestore = async (
   try {
     const origin = originOf(restore, effects);
     const fetched = await openFetched(directory, origin);
-    log.info({ name: fetched.about.name }, 'the backup to begin with is here, and sound');
+    log.info({ name: fetched.about.name }, 'fetched and verified the backup to restore');
     if (!marked) writeRestoreMark(directory, fetched.about.name, effects);
     return new RestoreAtStart(options, fetched);
   } catch (error) {
@@ -163,17 +158,16 @@ export const prepareRestore = async (
   }
 };
 
-// The mark of a restore that is owed: it lies in the data directory from before the cluster is
-// created until the backup is in its log, so that a node that is killed in between goes on with it.
+// The marker file exists from before the cluster is created until the backup is in the log, so that
+// a node killed in between resumes the restore.
 
-const markName = 'restore-owed';
+const markName = 'restore-pending';
 
-/** Whether a restore is owed. */
-export const hasRestoreMark = (directory: string, files: FileSystem): boolean =>
+const hasRestoreMark = (directory: string, files: FileSystem): boolean =>
   files.status(join(directory, markName)) !== undefined;
 
-/** From here on it is owed. `what`: for people. */
-export const writeRestoreMark = (
+/** `what` names the backup, for an operator who finds the file. */
+const writeRestoreMark = (
   directory: string,
   what: string,
   effects: AtomicWriteEffects,
@@ -182,8 +176,7 @@ export const writeRestoreMark = (
   writeFileAtomically({ path: join(directory, markName), content }, effects);
 };
 
-/** It is done, or not wanted any more. */
-export const removeRestoreMark = (directory: string, files: FileSystem): void => {
+const removeRestoreMark = (directory: string, files: FileSystem): void => {
   if (!hasRestoreMark(directory, files)) return;
   files.remove(join(directory, markName));
   files.syncDirectory(directory);

@@ -129,8 +129,12 @@ export class S3Server {
     const { accessKeyId, secretAccessKey, region } = this.#options;
     return {
       type: 's3',
-      ...{ endpoint: this.endpoint, region, bucket: this.bucket, pathStyle: true },
-      ...{ accessKeyId, secretAccessKey },
+      endpoint: this.endpoint,
+      region,
+      bucket: this.bucket,
+      pathStyle: true,
+      accessKeyId,
+      secretAccessKey,
       ...more,
     };
   }

@@ -168,12 +168,12 @@ test('PILL-01 a committed write that never ends: alarm, votes go on, and neutral
       const answer = await cluster.ask(leader, '/consistency?timeout=10s', { method: 'POST' });
       const { content } = answer.json as {
         readonly content: null | {
-          readonly verdict: string;
+          readonly result: string;
           readonly nodes: readonly { readonly agrees: boolean | null }[];
         };
       };
       return content?.nodes.every(({ agrees }) => agrees === true) ? content : undefined;
     });
-    assert.equal(report.verdict, 'agree');
+    assert.equal(report.result, 'agree');
   });
 });

@@ -12,7 +12,7 @@ import { ended, endedPid, startNode } from '#test/e2e/support/run-node.ts';
 interface Report {
   readonly leader: string;
   readonly outcomes: {
-    readonly verdict: string;
+    readonly result: string;
     readonly nodes: readonly {
       readonly id: string;
       readonly agrees: boolean | null;
@@ -21,7 +21,7 @@ interface Report {
   };
   readonly content: {
     readonly index: number;
-    readonly verdict: string;
+    readonly result: string;
     readonly nodes: readonly {
       readonly id: string;
       readonly digest: string;
@@ -84,7 +84,7 @@ test('CONSISTENCY: a replica that was changed behind its back is found, quaranti
 
   await t.test('equal replicas have one digest at one index, whichever node is asked', async () => {
     const content = await checked(third);
-    assert.equal(content.verdict, 'agree');
+    assert.equal(content.result, 'agree');
     assert.equal(content.nodes.length, 3);
     assert.equal(new Set(content.nodes.map(({ digest }) => digest)).size, 1);
     assert.ok(content.nodes.every(({ agrees }) => agrees === true));
@@ -92,7 +92,7 @@ test('CONSISTENCY: a replica that was changed behind its back is found, quaranti
       const now = await report(wrong, 'GET');
       return now.outcomes.nodes.every(({ agrees }) => agrees === true) ? now : undefined;
     });
-    assert.equal(again.outcomes.verdict, 'agree');
+    assert.equal(again.outcomes.result, 'agree');
     assert.deepEqual(again.content, content);
   });
 
@@ -104,7 +104,7 @@ test('CONSISTENCY: a replica that was changed behind its back is found, quaranti
       // What is on its disk is what it says, until somebody compares.
       assert.match((await read()).text, /edited/);
       const content = await checked(leader);
-      assert.equal(content.verdict, 'followers_differ');
+      assert.equal(content.result, 'followers_differ');
       const node = content.nodes.find(({ id }) => id === name);
       assert.equal(node?.agrees, false);
       assert.deepEqual(node?.differing_tables, ['t']);
@@ -115,7 +115,7 @@ test('CONSISTENCY: a replica that was changed behind its back is found, quaranti
       );
       await ready();
       const healed = await checked(leader);
-      assert.equal(healed.verdict, 'agree', JSON.stringify(healed));
+      assert.equal(healed.result, 'agree', JSON.stringify(healed));
     },
   );
 
@@ -152,19 +152,19 @@ test('CONSISTENCY: a replica that was changed behind its back is found, quaranti
 
   await t.test('an hour later it gets one, and all agree', async () => {
     if (running !== undefined) await ended(running, 'SIGTERM');
-    const path = join(data, 'agreement.json');
-    const remembered = JSON.parse(readFileSync(path, 'utf8')) as { imagedMs: number };
-    remembered.imagedMs -= 3_600_000;
+    const path = join(data, 'consistency.json');
+    const remembered = JSON.parse(readFileSync(path, 'utf8')) as { repairedMs: number };
+    remembered.repairedMs -= 3_600_000;
     writeFileSync(path, JSON.stringify(remembered));
     running = startNode(t, config);
     await ready();
     await eventually('no alarm stands', async () => (await alarms()).length === 0);
     await cluster.execute(wrong, ["INSERT INTO t (a) VALUES ('four')"]);
-    assert.equal((await checked(wrong)).verdict, 'agree');
+    assert.equal((await checked(wrong)).result, 'agree');
     const { outcomes } = await eventually('the chains are compared', async () => {
       const now = await report(third, 'GET');
       return now.outcomes.nodes.every(({ agrees }) => agrees === true) ? now : undefined;
     });
-    assert.equal(outcomes.verdict, 'agree');
+    assert.equal(outcomes.result, 'agree');
   });
 });

@@ -37,11 +37,11 @@ export const assertReplicasAgree = async (cluster: Cluster): Promise<void> => {
     const { json } = await cluster.ask(0, '/consistency?timeout=30s', { method: 'POST' });
     const { content } = json as {
       readonly content?: {
-        readonly verdict: string;
+        readonly result: string;
         readonly nodes: readonly { readonly agrees: boolean | null }[];
       } | null;
     };
-    return content?.nodes.every(({ agrees }) => agrees !== null) === true && content.verdict;
+    return content?.nodes.every(({ agrees }) => agrees !== null) === true && content.result;
   });
   assert.equal(verdict, 'agree');
   for (const at of cluster.file.nodes.keys()) {

@@ -49,8 +49,14 @@ test('CON-01 the page runs statements, shows schema and cluster, ends a request 
   apiServer.backend.running = () => [
     ...apiServer.apiServer.queries(),
     {
-      ...{ id: 'test-99', user: 'app', address: '10.1.0.7', kind: 'query', text: 'SELECT <b>' },
-      ...{ statements: 1, ms: 8000, state: 'reading' },
+      id: 'test-99',
+      user: 'app',
+      address: '10.1.0.7',
+      kind: 'query',
+      text: 'SELECT <b>',
+      statements: 1,
+      ms: 8000,
+      state: 'reading',
     },
   ];
   apiServer.backend.kill = (id) => {
@@ -69,8 +75,15 @@ SELECT * FROM t; SELECT nonsense`);
   await browser.until(`/^failed: .* in the server/.test(${textOf('announcement')})`);
   const results = String(await browser.value(textOf('results')));
   for (const shown of [
-    ...['9223372036854775807', '<img src=x onerror=alert(1)>; <b>bold</b>', "X'00ff'", '\t-0.5'],
-    ...['NULL', '2 rows', 'done: 2 rows changed', 'no such column: nonsense', '<u> · real'],
+    '9223372036854775807',
+    '<img src=x onerror=alert(1)>; <b>bold</b>',
+    "X'00ff'",
+    '\t-0.5',
+    'NULL',
+    '2 rows',
+    'done: 2 rows changed',
+    'no such column: nonsense',
+    '<u> · real',
   ]) {
     assert.ok(results.includes(shown), `${shown}: ${results}`);
   }

@@ -9,7 +9,7 @@ import { systemFiles } from '#io/file-system.ts';
 import { collectLessOften } from '#io/garbage-collector.ts';
 import { exitNow } from '#ipc/exit.ts';
 import { forbidCoreFiles } from '#ipc/forbid-core-files.ts';
-import { startNode } from '#server/server.ts';
+import { Server } from '#server/server.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import type { CommandInput } from './command.ts';
 import { exitCodes } from './exit-code.ts';
@@ -44,7 +44,7 @@ export const runNode = async (input: CommandInput): Promise<number> => {
     isReloadPending = true;
   };
   process.on('SIGHUP', () => reload());
-  const node = await startNode({
+  const node = await Server.start({
     config,
     effects: systemEffects,
     log,

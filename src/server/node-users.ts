@@ -3,6 +3,7 @@
 // A node follows its auth file until the cluster record holds users. From then on it follows the
 // committed record and keeps the file as a copy. The record is part of the log and of every
 // snapshot, so returning and joining nodes need no further mechanism.
+
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AuditEvent } from '#audit/audit-event.ts';
@@ -13,8 +14,7 @@ import {
   restrictAnonymous,
   usersDigest,
 } from '#auth/auth-file.ts';
-import type { UsersReply } from '#auth/auth-file-watcher.ts';
-import { AuthFileWatcher, keptFor } from '#auth/auth-file-watcher.ts';
+import { AuthFileWatcher, keptFor, type UsersReply } from '#auth/auth-file-watcher.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
@@ -34,7 +34,7 @@ import type { Audited } from '#server/admin/audited.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
 import { recordAudit, reloadAuthFile } from '#server/api/node-rpc.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import type { OpenedNodeLoop } from './open-node-loop.ts';
+import type { RaftNode } from './raft-node.ts';
 
 /** The limit of the auth file, which must be able to hold a copy. */
 const textBytesMax = 1024 * 1024;
@@ -52,7 +52,7 @@ export interface NodeUsersOptions {
   readonly effects: NodeEffects;
   readonly log: Logger;
   readonly audit: AuditLog;
-  readonly cluster: OpenedNodeLoop;
+  readonly node: RaftNode;
 }
 
 export class NodeUsers {
@@ -69,7 +69,7 @@ export class NodeUsers {
 
   /** @throws CodedError `config_invalid`, `file_permissions`, `auth_file_invalid` */
   constructor(options: NodeUsersOptions) {
-    const { config, effects, log, cluster } = options;
+    const { config, effects, log, node } = options;
     this.#options = options;
     this.#markerPath = join(config.node.data, replicatedUsersMarker);
     this.#file = new AuthFileWatcher({
@@ -79,7 +79,7 @@ export class NodeUsers {
       onReloaded: (why, reply, requestId) => this.#record(why, reply, requestId),
       log,
     });
-    if (config.auth.replicate) this.#replicated = cluster.members.committed.users;
+    if (config.auth.replicate) this.#replicated = node.members.committed.users;
     else if (this.#readMarker() !== undefined) effects.files.remove(this.#markerPath);
     this.#digest = usersDigest(this.#replicated ?? this.#file.text);
   }
@@ -108,7 +108,7 @@ export class NodeUsers {
       if (this.#isEdited(this.#file.text)) void this.reload('start');
       else this.#updateFile();
     }
-    this.#options.cluster.members.watchUsers(() => void this.#applyCommitted());
+    this.#options.node.members.watchUsers(() => void this.#applyCommitted());
     void this.#applyCommitted();
   }
 
@@ -148,7 +148,7 @@ export class NodeUsers {
   }
 
   async #replace({ text, basedOn }: UsersChange): Promise<UsersChanged> {
-    const { cluster, rules, effects } = this.#options;
+    const { node, rules, effects } = this.#options;
     if (Buffer.byteLength(text) > textBytesMax) {
       throw new CodedError('auth_file_invalid', `the users exceed ${textBytesMax} bytes`, {
         hint: 'Remove unused users and expired tokens.',
@@ -156,7 +156,7 @@ export class NodeUsers {
     }
     authFileFrom(text, { ...rules, plaintextPasswords: false });
     if (basedOn !== undefined && this.#replicated === undefined) await this.#requireSameFiles();
-    await cluster.membership.change((record) => {
+    await node.cluster.membership.change((record) => {
       if (record.users === text) return { changes: [], record };
       if (basedOn !== undefined && basedOn !== usersDigest(record.users ?? this.#file.text)) {
         throw new CodedError('users_changed', 'another command changed the users meanwhile', {
@@ -168,7 +168,7 @@ export class NodeUsers {
     const untilMs = effects.clock.monotonicMs() + confirmMs;
     for (;;) {
       // A later change includes this one.
-      const wanted = usersDigest(cluster.members.committed.users ?? text);
+      const wanted = usersDigest(node.members.committed.users ?? text);
       const { differing, silent } = await this.#poll(this.#memberNames, wanted);
       if (differing.length === 0 || effects.clock.monotonicMs() > untilMs) {
         return { unconfirmed: [...differing, ...silent] };
@@ -198,8 +198,8 @@ export class NodeUsers {
    * learn, over the same channel, that the node has caught up and is ready.
    */
   async #applyCommitted(): Promise<void> {
-    const { cluster, log } = this.#options;
-    const { users } = cluster.members.committed;
+    const { node, log } = this.#options;
+    const { users } = node.members.committed;
     if (users === undefined || users === this.#replicated) return;
     try {
       const digest = usersDigest(users);
@@ -216,7 +216,7 @@ export class NodeUsers {
   }
 
   async #applyFile(text: string): Promise<UsersReply> {
-    const { cluster, config, rules } = this.#options;
+    const { node, config, rules } = this.#options;
     authFileFrom(text, rules);
     if (this.#replicated === undefined) {
       const reply = await this.#send(text);
@@ -224,11 +224,11 @@ export class NodeUsers {
       return reply;
     }
     if (!this.#isEdited(text)) {
-      cluster.loop.alarmRegistry.clear('auth_file_ignored');
+      node.alarms.clear('auth_file_ignored');
       return this.#send(this.text);
     }
     const message = `users are replicated, so edits of the auth file take effect only with: stockade user apply ${config.auth.file}`;
-    cluster.loop.alarmRegistry.raise('auth_file_ignored', message);
+    node.alarms.raise('auth_file_ignored', message);
     throw new CodedError('auth_file_invalid', message);
   }
 
@@ -245,10 +245,10 @@ export class NodeUsers {
 
   /** Keeps the auth file current, so that editing and applying it restores nothing revoked. */
   #updateFile(): void {
-    const { config, cluster } = this.#options;
+    const { config, node } = this.#options;
     const isWritten = this.#write(config.auth.file, this.text);
     this.#write(this.#markerPath, usersDigest(isWritten ? this.text : this.#file.text));
-    cluster.loop.alarmRegistry.clear('auth_file_ignored');
+    node.alarms.clear('auth_file_ignored');
   }
 
   #write(path: string, text: string): boolean {
@@ -271,34 +271,34 @@ export class NodeUsers {
   }
 
   #record(why: string, reply: UsersReply, requestId?: string): void {
-    const { audit, cluster } = this.#options;
+    const { audit, node } = this.#options;
     audit.record([
       { ...reloadEvent(why, reply), ...(requestId === undefined ? {} : { requestId }) },
     ]);
     if (reply.kind === 'reloaded')
-      cluster.loop.usersChanged([...reply.reload.removed, ...reply.reload.changed]);
+      node.transactions.endThoseOf([...reply.reload.removed, ...reply.reload.changed]);
   }
 
   /** The leader compares its users with every member's, and the others with the leader's. */
   async #compare(): Promise<void> {
-    const { loop } = this.#options.cluster;
-    const { role, leader } = loop.view();
+    const { node } = this.#options;
+    const { role, leader } = node.view();
     if (leader === undefined) return;
     const { differing } = await this.#poll(
       role === 'leader' ? this.#memberNames : [leader.name],
       this.#digest,
     );
     this.#differingRounds = differing.length === 0 ? 0 : this.#differingRounds + 1;
-    if (differing.length === 0) loop.alarmRegistry.clear('users_differ');
+    if (differing.length === 0) node.alarms.clear('users_differ');
     if (this.#differingRounds < differingRoundsMin) return;
-    loop.alarmRegistry.raise(
+    node.alarms.raise(
       'users_differ',
       `the users of this node differ from those of ${differing.join(', ')}: give all nodes the same auth file and auth.source, or run stockade user apply FILE`,
     );
   }
 
   get #memberNames(): readonly string[] {
-    return this.#options.cluster.members.all.map(({ name }) => name);
+    return this.#options.node.members.all.map(({ name }) => name);
   }
 
   async #poll(
@@ -313,10 +313,10 @@ export class NodeUsers {
   }
 
   #digestAt(name: string): Promise<string | undefined> {
-    const { config, cluster } = this.#options;
+    const { config, node } = this.#options;
     if (name === config.node.name) return Promise.resolve(this.#digest);
     return new Promise((resolve) => {
-      cluster.loop.transport.call(
+      node.transport.call(
         nodeNameFrom(name),
         peerCalls.usersDigest,
         Buffer.alloc(0),

@@ -1,32 +1,26 @@
-// The composition root of one node: opens every room in the order in which they depend on each
-// other, joins them, and takes them down in reverse. The loop never blocks: disk, SQL, JSON of
-// requests and password hashing happen in other threads and processes.
+// The composition root. `Server.start` opens the components of a node in dependency order, and
+// `stop` closes them. This process never blocks: disk writes, SQL, request parsing and password
+// hashing run in other threads and processes.
 
 import { AuditLog } from '#audit/audit-log.ts';
 import { anonymousPermissionsDefault, authFileFrom } from '#auth/auth-file.ts';
 import { formCluster } from '#cluster/bootstrap/bootstrap.ts';
 import { removeCommitment } from '#cluster/bootstrap/commitment-file.ts';
-import type { Discovery } from '#cluster/discovery/discovery.ts';
 import { openDiscovery } from '#cluster/discovery/discovery-config.ts';
+import type { Discovery } from '#cluster/discovery/discovery.ts';
 import { watchPeerCertificates } from '#cluster/peers/peer-certificates.ts';
 import { addressText, type NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
-import {
-  peersFilePath,
-  readBootstrap,
-  readIdentity,
-  readPrivateText,
-  removeBootstrap,
-} from '#data-directory/node-files.ts';
+import { peersFilePath, readBootstrap, readIdentity, readPrivateText, removeBootstrap } from '#data-directory/node-files.ts';
 import { openPeerMaterial } from '#data-directory/tls-material.ts';
 import { takeNodeLock } from '#db/storage/node-lock.ts';
-import { closingOnFailure } from '#io/closing-on-failure.ts';
 import type { NodeEffects } from '#io/effects.ts';
-import type { MemberRecord } from '#protocol/member.ts';
-import { openAdmin } from '#server/admin/open-admin.ts';
+import { openAdmin, type OpenAdmin } from '#server/admin/open-admin.ts';
 import { ApiServers } from '#server/api/api-servers.ts';
 import { bindAddress, type ListeningHandle } from '#server/api/listening-handle.ts';
 import { type ApiServerStart, pushCertificates, pushDenied } from '#server/api/node-rpc.ts';
+import { serveApiServer } from '#server/api/node-service.ts';
+import { Permits } from '#server/api/permits.ts';
 import { freeReserveForStart } from '#server/disk/disk-monitor.ts';
 import { prepareRestore } from '#server/recovery/restore-at-start.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -35,59 +29,169 @@ import type { ReloadableMaterial } from '#tls/reloadable-material.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { ProbeTracker } from '#transport/tls-self-test.ts';
 import { version } from '#version.ts';
-import type { OpenWriter } from '#workers/writer/writer-process.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { NodeUsers } from './node-users.ts';
-import { type OpenedNodeLoop, openNodeLoop } from './open-node-loop.ts';
+import { openRaftNode } from './open-raft-node.ts';
+import type { RaftNode } from './raft-node.ts';
 import { refuseAuthorityKeys, verifyPeerPort } from './startup-checks.ts';
 
-/** How long a stopping writer may take to close the database. */
+/** How long the writer may take to close the database. */
 const writerStopMs = 10_000;
 
-/** A running node. */
-export interface RunningNode {
-  /** Resolves when the node answers requests with everything it had committed before. */
-  readonly serving: Promise<void>;
-  /** How often the loop went round so far; it stands still when the loop hangs. */
-  readonly turns: number;
-  /** Reads certificates and users again; what changed goes to the log. */
-  reload(): Promise<void>;
-  /** Finishes running requests, hands leadership over, closes everything. */
-  stop(): Promise<void>;
-}
-
-/** What a node is started with. */
-export interface NodeOptions {
+export interface ServerOptions {
   readonly config: NodeConfig;
   readonly effects: NodeEffects;
   readonly log: Logger;
-  /** The node cannot go on (its disk failed, an invariant broke): the process must end. */
+  /** Called after a disk failure or a broken invariant. The process must exit. */
   readonly onFatal: (error: Error) => void;
 }
 
-/** @throws CodedError with what is wrong and what to do, before anything is served */
-export const startNode = async (options: NodeOptions): Promise<RunningNode> => {
+interface Components {
+  readonly node: RaftNode;
+  readonly handle: ListeningHandle;
+  readonly audit: AuditLog;
+  readonly users: NodeUsers;
+  readonly apiServers: ApiServers;
+  readonly certificates: ReturnType<typeof watchPeerCertificates>;
+  readonly admin: OpenAdmin;
+}
+
+/** One Stockade node with its child processes. */
+export class Server {
+  readonly #components: Components;
+
+  private constructor(components: Components) {
+    this.#components = components;
+  }
+
+  /** @throws CodedError if the node cannot start; everything opened so far is closed again */
+  static async start(options: ServerOptions): Promise<Server> {
+    const { config, effects, log } = options;
+    warnOfWeakSettings(config, log);
+    const identity = readIdentity(config.node.data, config.node.name, effects.files);
+    if (freeReserveForStart(effects.files, config.node.data)) {
+      log.error('the disk is full: the reserve was freed for this start');
+    }
+    const material = openPeerMaterial(config.peer, identity, effects);
+    refuseAuthorityKeys(config, effects.files);
+    const apiSettings = apiServerStartOf(config, identity.cluster);
+    // Validate the auth file now: a node that cannot serve must not win an election first.
+    authFileFrom(readPrivateText(config.auth.file, effects.files), apiSettings);
+    takeNodeLock(config.node.data, effects.files);
+
+    await using onFailure = new AsyncDisposableStack();
+    const node = await startRaftNode(options, identity, material, onFailure);
+    const { members } = node;
+    // The API servers start during this check, but listen only after it has passed.
+    const verified = verifyPeerPort(
+      options,
+      identity,
+      material.current(),
+      node.transport.port,
+      node.options.probes,
+    );
+    // ApiServers.start reports the rejection, unless an earlier step throws.
+    verified.catch(() => undefined);
+
+    const handle = bindAddress(config.http.listen);
+    onFailure.defer(() => handle.close());
+    const audit = openAudit(config, log);
+    onFailure.defer(() => audit.close({ event: 'stop' }));
+    const users = new NodeUsers({ ...options, rules: apiSettings, audit, node });
+    onFailure.defer(() => users.close());
+
+    const permits = new Permits();
+    const apiServers = await ApiServers.start({
+      start: apiSettings,
+      handle: verified.then(() => handle),
+      log,
+      view: () => node.view(),
+      authText: () => users.text,
+      denied: () => members.committed.denied,
+      certificates: () => peerExpiries(material.current()),
+      onChannel: (channel) => {
+        serveApiServer(channel, node, permits);
+        users.serveApiServer(channel);
+      },
+      onBatchEnd: () => node.driver.drain(),
+    });
+    onFailure.defer(() => apiServers.stop(0));
+    // Starting the audit thread earlier would delay the API servers.
+    audit.begin();
+    users.attach(apiServers);
+    node.attachApiServers(apiServers, audit, users);
+    members.watchDenied((denied) => {
+      log.info({ audit: 'deny-list', denied: denied.length }, 'the deny list changed');
+      apiServers.tell(pushDenied, denied);
+    });
+
+    const certificates = watchPeerCertificates({
+      material,
+      log,
+      wallMs: () => effects.clock.wallMs(),
+      keyPinOnRecord: () => members.record(identity.name)?.keyPin,
+      onReloaded: (ends) => {
+        apiServers.tell(pushCertificates, ends);
+        node.setPeersLater();
+      },
+    });
+    onFailure.defer(() => certificates.stop());
+    const admin = await openAdmin(node, audit, users);
+
+    // Startup succeeded: from here on, `stop` closes the components.
+    onFailure.move();
+    return new Server({ node, handle, audit, users, apiServers, certificates, admin });
+  }
+
+  /** Resolves when the node serves everything that it had committed before this start. */
+  get serving(): Promise<void> {
+    return this.#components.node.serving;
+  }
+
+  /** The number of Raft ticks so far. It stops growing if the event loop hangs. */
+  get turns(): number {
+    return this.#components.node.driver.turns;
+  }
+
+  /** Reloads certificates and users, and logs what changed. */
+  async reload(): Promise<void> {
+    const { node, certificates, apiServers, users } = this.#components;
+    const { log } = node.options;
+    log.info({ peer: certificates.reload().kind }, 'peer certificate');
+    for (const report of await apiServers.reload()) log.info({ report }, 'reloaded');
+    await users.reload('SIGHUP');
+  }
+
+  /** Transfers leadership, finishes running requests and closes everything. */
+  async stop(): Promise<void> {
+    const { node, handle, audit, users, apiServers, certificates, admin } = this.#components;
+    const { config, log, discovery } = node.options;
+    users.close();
+    certificates.stop();
+    await admin.close();
+    // Resign while everything still runs, or forwarded writes would end with an unknown outcome.
+    await node.resign();
+    // The API servers finish accepted requests, including queued writes. Release this process's
+    // copy of the socket first, or clients could connect to a port that nothing serves.
+    handle.close();
+    await apiServers.stop(config.node.drainMs);
+    if (config.cluster.leaveOnStop) await leave(node, log);
+    await deregister(discovery, log);
+    await node.stop();
+    await node.supervisor.stop(writerStopMs);
+    await audit.close({ event: 'stop' });
+  }
+}
+
+/** Opens the database, recovers or bootstraps the cluster if necessary, and starts Raft. */
+const startRaftNode = async (
+  options: ServerOptions,
+  identity: DirectoryIdentity,
+  reloadable: ReloadableMaterial<PeerMaterial>,
+  onFailure: AsyncDisposableStack,
+): Promise<RaftNode> => {
   const { config, effects, log } = options;
-  if (config.compat.statusCodes) {
-    log.warn('compat.statusCodes is on: every refusal is a 401, whatever its reason');
-  }
-  if (config.compat.plaintextPasswords) {
-    log.warn('compat.plaintextPasswords is on: whoever reads the auth file can log in');
-  }
-  if (config.insecure.anonymous.length > 0) {
-    const { anonymous } = config.insecure;
-    log.warn({ anonymous }, 'insecure.anonymous is set: requests without a user may do this');
-  }
-  const identity = readIdentity(config.node.data, config.node.name, effects.files);
-  if (freeReserveForStart(effects.files, config.node.data)) {
-    log.error('the disk has no room: the reserve was freed for this start');
-  }
-  const material = openPeerMaterial(config.peer, identity, effects);
-  refuseAuthorityKeys(config, effects.files);
-  // Who cannot serve for want of users must not be elected first.
-  const users = readPrivateText(config.auth.file, effects.files);
-  authFileFrom(users, apiServerStartOf(config, identity.cluster));
-  takeNodeLock(config.node.data, effects.files);
+  const material = (): PeerMaterial => reloadable.current();
   const { supervisor, writer } = await WriterSupervisor.open(
     {
       directory: config.node.data,
@@ -97,67 +201,35 @@ export const startNode = async (options: NodeOptions): Promise<RunningNode> => {
     },
     log,
   );
-  return closingOnFailure(
-    () => supervisor.stop(writerStopMs),
-    () => {
-      const discovery = openDiscovery(config, effects.files);
-      return closingOnFailure(
-        () => forgotten(discovery, log),
-        () =>
-          startOn(options, { identity, material, supervisor, database: writer.started, discovery }),
-      );
-    },
-  );
-};
+  onFailure.defer(() => supervisor.stop(writerStopMs));
+  const database = writer.started;
+  const discovery = openDiscovery(config, effects.files);
+  onFailure.defer(() => deregister(discovery, log));
 
-/** In a store where this node said its address; one that does not answer forgets it by itself. */
-const forgotten = (discovery: Discovery, log: Logger): Promise<void> =>
-  discovery.close().catch((error: unknown) => {
-    log.warn({ err: error }, 'the address of this node stays in discovery for a while');
-  });
-
-/** What is open when the database is. */
-interface Opened {
-  readonly identity: DirectoryIdentity;
-  readonly material: ReloadableMaterial<PeerMaterial>;
-  readonly supervisor: WriterSupervisor;
-  readonly database: OpenWriter;
-  readonly discovery: Discovery;
-}
-
-/** The members of a cluster that this node is to create. A node with a log has one. */
-const bootstrapOf = async (
-  { config, effects, log }: NodeOptions,
-  { identity, material, database, discovery }: Opened,
-): Promise<readonly MemberRecord[] | undefined> => {
-  const prepared = readBootstrap(config.node.data, effects.files);
-  const isEmpty = !identity.hasLog && database.appliedIndex === 0;
-  if (prepared !== undefined || !isEmpty || config.cluster.bootstrapExpect === 0) return prepared;
-  const current = (): PeerMaterial => material.current();
-  return formCluster({ config, effects, log, identity, material: current, discovery });
-};
-
-const startOn = async (options: NodeOptions, opened: Opened): Promise<RunningNode> => {
-  const { config, effects, log } = options;
-  const { identity, material, supervisor, database, discovery } = opened;
   if (effects.files.status(peersFilePath(config.node.data)) !== undefined) {
     const { takePeersFile } = await import('#server/recovery/peers-file.ts');
     await takePeersFile(config.node.data, identity, database, effects, log);
   }
   const isEmpty = !identity.hasLog && database.appliedIndex === 0;
-  const bootstrap = await bootstrapOf(options, opened);
+  let bootstrap = readBootstrap(config.node.data, effects.files);
+  if (bootstrap === undefined && isEmpty && config.cluster.bootstrapExpect > 0) {
+    bootstrap = await formCluster({ config, effects, log, identity, material, discovery });
+  }
   const probes = new ProbeTracker();
   const restore = await prepareRestore({
-    ...{ effects, log, directory: config.node.data, restore: config.restore },
+    effects,
+    log,
+    directory: config.node.data,
+    restore: config.restore,
     creates: bootstrap !== undefined && isEmpty,
     schemaIndex: database.schemaIndex,
   });
-  const peers = await openNodeLoop({
+  const node = await openRaftNode({
     config,
     effects,
     log,
     identity,
-    material: () => material.current(),
+    material,
     bootstrap,
     restore,
     supervisor,
@@ -166,143 +238,32 @@ const startOn = async (options: NodeOptions, opened: Opened): Promise<RunningNod
     probes,
     onFatal: options.onFatal,
   });
+  onFailure.defer(() => node.stop());
   removeBootstrap(config.node.data, effects.files);
   removeCommitment(config.node.data, effects.files);
-  return closingOnFailure(
-    () => peers.loop.stop(),
-    async () => {
-      const { peerPort } = peers.loop;
-      // The API servers get ready meanwhile, and listen when nobody got in.
-      const proved = verifyPeerPort(options, identity, material.current(), peerPort, probes);
-      // Told there; here only in case that they fail first.
-      proved.catch(() => undefined);
-      return startApiServers(options, opened, peers, proved);
-    },
-  );
+  return node;
 };
 
-const startApiServers = async (
-  options: NodeOptions,
-  opened: Opened,
-  peers: OpenedNodeLoop,
-  mayListen: Promise<void>,
-): Promise<RunningNode> => {
-  const handle = bindAddress(options.config.http.listen);
-  return closingOnFailure(
-    async () => handle.close(),
-    () => startOnHandle(options, opened, peers, { handle, mayListen }),
-  );
+const warnOfWeakSettings = (config: NodeConfig, log: Logger): void => {
+  if (config.compat.statusCodes) {
+    log.warn('compat.statusCodes is on: every refusal is a 401, whatever its reason');
+  }
+  if (config.compat.plaintextPasswords) {
+    log.warn('compat.plaintextPasswords is on: anyone who can read the auth file can log in');
+  }
+  if (config.insecure.anonymous.length > 0) {
+    const { anonymous } = config.insecure;
+    log.warn({ anonymous }, 'insecure.anonymous is set: requests without a user may do this');
+  }
 };
 
-const startOnHandle = (
-  options: NodeOptions,
-  opened: Opened,
-  peers: OpenedNodeLoop,
-  door: Pick<Doors, 'handle' | 'mayListen'>,
-): Promise<RunningNode> => {
-  const audit = openAudit(options.config, options.log);
-  return closingOnFailure(
-    () => audit.close({ event: 'stop' }),
-    () => {
-      const rules = apiServerStartOf(options.config, opened.identity.cluster);
-      const users = new NodeUsers({ ...options, rules, audit, cluster: peers });
-      return closingOnFailure(
-        async () => users.close(),
-        () => startWithUsers(options, opened, peers, { ...door, audit, users }),
-      );
-    },
-  );
-};
-
-/** What the API servers and the doors of this machine need besides. */
-interface Doors {
-  readonly handle: ListeningHandle;
-  readonly mayListen: Promise<void>;
-  readonly audit: AuditLog;
-  readonly users: NodeUsers;
-}
-
-const startWithUsers = async (
-  options: NodeOptions,
-  { identity, material, supervisor, discovery }: Opened,
-  peers: OpenedNodeLoop,
-  { handle, mayListen, audit, users }: Doors,
-): Promise<RunningNode> => {
-  const { config, log } = options;
-  const { loop, members } = peers;
-  const apiServers = await ApiServers.start({
-    start: apiServerStartOf(config, identity.cluster),
-    handle: mayListen.then(() => handle),
-    log,
-    view: () => loop.view(),
-    authText: () => users.text,
-    denied: () => members.committed.denied,
-    certificates: () => peerExpiries(material.current()),
-    onChannel: (channel) => {
-      loop.serveApiServer(channel);
-      users.serveApiServer(channel);
-    },
-    onBatchEnd: () => loop.drain(),
+/** A failure is harmless: the registration expires by itself. */
+const deregister = (discovery: Discovery, log: Logger): Promise<void> =>
+  discovery.close().catch((error: unknown) => {
+    log.warn({ err: error }, 'the address of this node stays in discovery for a while');
   });
-  // Its thread would have kept the API servers from getting ready.
-  audit.begin();
-  users.attach(apiServers);
-  loop.attachUsers(users);
-  loop.attachApiServers(apiServers, audit);
-  members.watchDenied((denied) => {
-    log.info({ audit: 'deny-list', denied: denied.length }, 'whom the cluster shuts out');
-    apiServers.tell(pushDenied, denied);
-  });
-  const certificates = watchPeerCertificates({
-    material,
-    log,
-    wallMs: () => options.effects.clock.wallMs(),
-    keyPinOnRecord: () => members.record(identity.name)?.keyPin,
-    onReloaded: (ends) => {
-      apiServers.tell(pushCertificates, ends);
-      loop.setPeersLater();
-    },
-  });
-  const admin = await closingOnFailure(
-    async () => {
-      certificates.stop();
-      await apiServers.stop(0);
-    },
-    () =>
-      openAdmin({ ...options, identity, material: () => material.current() }, peers, audit, users),
-  );
-  return {
-    serving: loop.serving,
-    get turns() {
-      return loop.turns;
-    },
-    reload: async () => {
-      log.info({ peer: certificates.reload().kind }, 'peer certificate');
-      for (const report of await apiServers.reload()) log.info({ report }, 'reloaded');
-      await users.reload('SIGHUP');
-    },
-    stop: async () => {
-      users.close();
-      certificates.stop();
-      await admin.close();
-      // First of all, while all of it still answers: what the others sent to this node as their
-      // leader would be cut off without a word of what became of it.
-      await loop.resign();
-      // The API servers take nothing new, but what they have taken (queued writes too) is still
-      // done. The port closes with the last of them: this process's hold on it would let clients
-      // connect to nobody.
-      handle.close();
-      await apiServers.stop(config.node.drainMs);
-      if (config.cluster.leaveOnStop) await leave(peers, log);
-      await forgotten(discovery, log);
-      await loop.stop();
-      await supervisor.stop(writerStopMs);
-      await audit.close({ event: 'stop' });
-    },
-  };
-};
 
-/** Its first line says under which settings the node runs that weaken it. */
+/** Opens the audit log. Its first line lists the settings that weaken security. */
 const openAudit = ({ node, audit, compat, insecure }: NodeConfig, log: Logger): AuditLog => {
   const { file, fileBytes, filesMax } = audit;
   const opened = new AuditLog({ path: file, node: node.name, fileBytes, filesMax }, log);
@@ -316,10 +277,10 @@ const openAudit = ({ node, audit, compat, insecure }: NodeConfig, log: Logger): 
   return opened;
 };
 
-/** A node that cannot leave stops as a member that is away. */
-const leave = async ({ membership }: OpenedNodeLoop, log: Logger): Promise<void> => {
+/** A node that cannot leave still stops, and remains a member. */
+const leave = async (node: RaftNode, log: Logger): Promise<void> => {
   try {
-    await membership.leave();
+    await node.cluster.membership.leave();
     log.info('this node left the cluster for good');
   } catch (error) {
     log.warn({ err: error }, 'this node stops, but stays a member');

@@ -1,52 +1,23 @@
-// The node's part of `/status`: the keys that rqlite's clients and operators read, and our own.
+// The node's part of `/status`: the keys that rqlite clients read, plus Stockade's own.
 
 import type { AuditState } from '#audit/audit-log.ts';
-import { type Members, votingNames } from '#cluster/membership/members.ts';
-import type { Engines } from '#cluster/peers/sqlite-versions.ts';
+import { votingNames } from '#cluster/membership/members.ts';
 import { addressText, type NodeConfig } from '#config/config.ts';
-import type { AppliedOutcomes } from '#consistency/consistency-checker.ts';
 import { databaseSizes } from '#db/storage/database-files.ts';
 import { goDurationText } from '#duration.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import type { Raft } from '#raft/raft.ts';
 import type { ViewPush } from '#server/api/node-rpc.ts';
 import { looked } from '#server/disk/disk-monitor.ts';
-import type { DiskState } from '#server/disk/disk-space.ts';
-import type { Alarm } from '#telemetry/alarms.ts';
-
-/** What a status is made of. */
-export interface StatusSources {
-  readonly config: NodeConfig;
-  readonly raft: Raft;
-  readonly members: Members;
-  readonly compactor: { readonly compactedIndex: number };
-  readonly engines: Engines;
-  readonly view: ViewPush;
-  readonly cluster: string;
-  readonly storeId: string;
-  readonly startedMs: number;
-  readonly nowMs: number;
-  readonly files: FileSystem;
-  readonly proposalsInFlight: number;
-  /** What this replica did up to an entry: compared with others at equal index. */
-  readonly outcomes: AppliedOutcomes;
-  readonly alarms: readonly Alarm[];
-  /** Of posted changes; undefined: none are posted from here. */
-  readonly cdc: Readonly<Record<string, unknown>> | undefined;
-  /** Of scheduled backups; undefined: there are none. */
-  readonly backups: Readonly<Record<string, unknown>> | undefined;
-  readonly writer: { readonly pid: number; readonly restarts: number };
-  readonly apiServers: { readonly pids: readonly number[]; readonly restarts: number };
-  readonly audit: AuditState | undefined;
-  readonly syncMicroseconds: number;
-  readonly disk: DiskState & { readonly reserveBytes: number };
-  readonly version: string;
-}
+import { version } from '#version.ts';
+import type { RaftNode } from './raft-node.ts';
 
 const rqliteRole = (role: ViewPush['role']): string => role.charAt(0).toUpperCase() + role.slice(1);
 
 /** Absent until the log is open. */
-const auditOf = ({ audit, config }: StatusSources): Readonly<Record<string, unknown>> =>
+const auditOf = (
+  audit: AuditState | undefined,
+  config: NodeConfig,
+): Readonly<Record<string, unknown>> =>
   audit === undefined
     ? {}
     : {
@@ -61,30 +32,34 @@ const auditOf = ({ audit, config }: StatusSources): Readonly<Record<string, unkn
         },
       };
 
-const sizesOf = ({ config, files }: StatusSources): Readonly<Record<string, number>> =>
+const sizesOf = (config: NodeConfig, files: FileSystem): Readonly<Record<string, number>> =>
   looked(() => {
     const { databaseBytes, logBytes } = databaseSizes(config.node.data, files);
     return { size: databaseBytes, wal_size: logBytes };
   });
 
-/** The status as an object, keys in order. */
-export const statusOf = (sources: StatusSources): Record<string, unknown> => {
-  const { config, raft, members, view, nowMs, startedMs } = sources;
+/** The status document. Keys are snake_case. */
+export const statusOf = (node: RaftNode): Record<string, unknown> => {
+  const { raft, members, startedMs, supervisor, apiServers } = node;
+  const { config, identity, effects } = node.options;
+  const { cdc, backups } = node.tasks.status;
+  const view = node.view();
+  const nowMs = effects.clock.wallMs();
   const voting = votingNames(raft.membership);
   return {
     store: {
       open: true,
       node_id: config.node.name,
       addr: addressText(config.peer.advertise),
-      cluster_id: sources.cluster,
-      store_id: sources.storeId,
+      cluster_id: identity.cluster,
+      store_id: identity.store,
       leader: { node_id: view.leader?.name ?? '', addr: view.leader?.peerAddress ?? '' },
       ready: view.ready,
       fsm_index: view.appliedIndex,
       db_applied_index: view.appliedIndex,
       schema_index: view.schemaIndex,
-      outcome_chain: sources.outcomes,
-      proposals_in_flight: sources.proposalsInFlight,
+      outcome_chain: node.checker.outcomes,
+      proposals_in_flight: node.writes.sequencer.size,
       denied: members.committed.denied.map(({ name, serial, issuer, deniedMs, reason }) => ({
         ...(name === '' ? { serial, issuer } : { name }),
         since: new Date(deniedMs).toISOString(),
@@ -103,16 +78,16 @@ export const statusOf = (sources: StatusSources): Record<string, unknown> => {
         applied_index: view.appliedIndex,
         fsm_pending: Math.max(0, view.commitIndex - view.appliedIndex),
         last_log_index: raft.lastIndex,
-        last_snapshot_index: sources.compactor.compactedIndex,
+        last_snapshot_index: node.compactor.compactedIndex,
         num_peers: Math.max(0, voting.size - 1),
-        last_sync_us: sources.syncMicroseconds,
+        last_sync_us: node.lastSyncMicroseconds,
       },
       db_conf: { fk_constraints: config.db.foreignKeys },
-      engine: sources.engines.own,
-      other_engines: Object.fromEntries(sources.engines.others),
+      engine: node.cluster.engines.own,
+      other_engines: Object.fromEntries(node.cluster.engines.others),
       sqlite3: {
-        version: /\bsqlite=(\S+)/.exec(sources.engines.own)?.[1] ?? '',
-        ...sizesOf(sources),
+        version: /\bsqlite=(\S+)/.exec(node.cluster.engines.own)?.[1] ?? '',
+        ...sizesOf(config, effects.files),
         foreign_keys: config.db.foreignKeys,
       },
     },
@@ -121,22 +96,26 @@ export const statusOf = (sources: StatusSources): Record<string, unknown> => {
       current_time: new Date(nowMs).toISOString(),
       uptime: goDurationText(nowMs - startedMs),
     },
-    alarms: sources.alarms.map(({ name, message, sinceMs }) => ({
+    alarms: node.alarms.standing.map(({ name, message, sinceMs }) => ({
       name,
       message,
       since: new Date(sinceMs).toISOString(),
     })),
-    ...(sources.cdc === undefined ? {} : { cdc: sources.cdc }),
-    ...(sources.backups === undefined ? {} : { backups: sources.backups }),
-    processes: { node: process.pid, writer: sources.writer, api_servers: sources.apiServers },
-    disk: {
-      level: sources.disk.level,
-      free_bytes: sources.disk.freeBytes,
-      total_bytes: sources.disk.totalBytes,
-      reserve_bytes: sources.disk.reserveBytes,
+    ...(cdc === undefined ? {} : { cdc }),
+    ...(backups === undefined ? {} : { backups }),
+    processes: {
+      node: process.pid,
+      writer: { pid: supervisor.pid, restarts: supervisor.restarts },
+      api_servers: { pids: apiServers?.pids ?? [], restarts: apiServers?.restarts ?? 0 },
     },
-    ...auditOf(sources),
-    build: { version: sources.version },
+    disk: {
+      level: node.disk.state.level,
+      free_bytes: node.disk.state.freeBytes,
+      total_bytes: node.disk.state.totalBytes,
+      reserve_bytes: node.disk.reserveBytes,
+    },
+    ...auditOf(node.audit?.state, config),
+    build: { version },
     extensions: { names: [] },
   };
 };

@@ -7,7 +7,7 @@ import {
   callPeer,
   orderQuarantine,
 } from '#consistency/calls.ts';
-import { type LoopNode, makeLeader, openLoopPair } from '#test/server/loop-pair.ts';
+import { makeLeader, openNodePair, type PairedNode } from '#test/server/node-pair.ts';
 import { until } from '#test/transport/nodes.ts';
 import type { Transport } from '#transport/transport.ts';
 
@@ -15,13 +15,13 @@ process.umask(0o077);
 
 /** What `to` answers to a call that comes from `from`. */
 const ask = <Request, Reply>(
-  from: LoopNode,
-  to: LoopNode,
+  from: PairedNode,
+  to: PairedNode,
   agreementCall: ConsistencyCall<Request, Reply>,
   request: Request,
 ): Promise<Reply | undefined> => {
   const call: Transport['call'] = (_to, method, payload, _deadlineMs, done) =>
-    to.loop.onCall(from.name, method, Buffer.from(payload), (answer) => {
+    to.raftNode.onCall(from.name, method, Buffer.from(payload), (answer) => {
       assert.ok(answer !== 'declined');
       done({ kind: 'reply', payload: Buffer.from(answer) });
     });
@@ -29,32 +29,32 @@ const ask = <Request, Reply>(
 };
 
 /** Whether a follower is quarantined behind its leader's order about the data up to `index`. */
-const obeys = async (follower: LoopNode, leader: LoopNode, index: number): Promise<boolean> => {
+const obeys = async (follower: PairedNode, leader: PairedNode, index: number): Promise<boolean> => {
   const answer = await ask(leader, follower, orderQuarantine, { reason: 'it differs', index });
   assert.deepEqual(answer, { done: true }, 'or the leader would say it again and again');
-  return follower.loop.view().quarantined;
+  return follower.raftNode.view().quarantined;
 };
 
-const appliedBy = ({ loop }: LoopNode): number => loop.view().appliedIndex;
+const appliedBy = ({ raftNode }: PairedNode): number => raftNode.view().appliedIndex;
 
-const repaired = async (follower: LoopNode, leader: LoopNode): Promise<void> => {
-  const { generation } = follower.loop.view();
+const repaired = async (follower: PairedNode, leader: PairedNode): Promise<void> => {
+  const { generation } = follower.raftNode.view();
   assert.equal(await obeys(follower, leader, appliedBy(follower)), true);
-  await until('a snapshot is in use', () => !follower.loop.view().quarantined);
+  await until('a snapshot is in use', () => !follower.raftNode.view().quarantined);
   assert.equal(
-    follower.loop.view().generation,
+    follower.raftNode.view().generation,
     generation + 1,
     'API servers forget their verdicts',
   );
 };
 
 test('behind the snapshot that mends a node nothing counts that came of its wrong data', async (t) => {
-  const [first, second] = await openLoopPair(t);
+  const [first, second] = await openNodePair(t);
   await makeLeader(first, second);
   // The first one takes a write and never applies it; the snapshot brings it.
   first.halt();
   const waiting = first.write('CREATE TABLE t (a)');
-  await until('the other one has applied it', () => second.loop.view().schemaIndex > 0);
+  await until('the other one has applied it', () => second.raftNode.view().schemaIndex > 0);
   await makeLeader(second, first);
   const repairedIndex = appliedBy(second);
   await repaired(first, second);
@@ -90,9 +90,9 @@ test('behind the snapshot that mends a node nothing counts that came of its wron
     async () => {
       await makeLeader(first, second);
       first.halt();
-      const { schemaIndex } = second.loop.view();
+      const { schemaIndex } = second.raftNode.view();
       const written = first.write('CREATE TABLE u (a)');
-      await until('the follower is ahead', () => second.loop.view().schemaIndex > schemaIndex);
+      await until('the follower is ahead', () => second.raftNode.view().schemaIndex > schemaIndex);
       const wrongIndex = appliedBy(second);
       await repaired(second, first);
       assert.ok(appliedBy(first) < wrongIndex, 'the snapshot is older than what it replaced');

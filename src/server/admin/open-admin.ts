@@ -2,9 +2,8 @@
 
 import type { AuditLog } from '#audit/audit-log.ts';
 import { Admission } from '#cluster/join/admission.ts';
-import type { NodeLoopOptions } from '#server/node-loop-options.ts';
 import type { NodeUsers } from '#server/node-users.ts';
-import type { OpenedNodeLoop } from '#server/open-node-loop.ts';
+import type { RaftNode } from '#server/raft-node.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
 import { serveAdmin } from './admin-service.ts';
 import { openAdminSocket } from './admin-socket.ts';
@@ -17,12 +16,12 @@ export interface OpenAdmin {
 
 /** @throws CodedError `storage_failed` when the socket cannot be opened */
 export const openAdmin = async (
-  options: Pick<NodeLoopOptions, 'config' | 'effects' | 'log' | 'identity' | 'material'>,
-  { loop, members, membership }: OpenedNodeLoop,
+  node: RaftNode,
   audit: AuditLog,
   users: NodeUsers,
 ): Promise<OpenAdmin> => {
-  const { config, effects, log, identity, material } = options;
+  const { config, effects, log, identity, material } = node.options;
+  const { members, membership } = node.cluster;
   const admission = new Admission({
     cluster: identity.cluster,
     config,
@@ -44,8 +43,8 @@ export const openAdmin = async (
       membership,
       admission,
       audited,
-      view: () => loop.view(),
-      alarms: () => loop.alarms().map(({ name, message }) => `${name}: ${message}`),
+      view: () => node.view(),
+      alarms: () => node.alarms.standing.map(({ name, message }) => `${name}: ${message}`),
     });
     return { closed: () => admission.signerGone(channel) };
   });

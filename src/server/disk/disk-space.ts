@@ -128,7 +128,7 @@ export class ReserveFile {
   /**
    * Writes one piece of it; false when it is whole. Throws what the file system does.
    */
-  fillPiece(space: FileSystemSpace): boolean {
+  fillChunk(space: FileSystemSpace): boolean {
     const wanted = reserveBytesOf(space);
     const filling = this.#filling ?? this.#open(wanted);
     if (filling === undefined) return false;

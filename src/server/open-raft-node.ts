@@ -1,4 +1,5 @@
-// Opens log, core and peer port of a node and joins them to its loop.
+// Opens the Raft log, the peer transport and the membership, then starts a RaftNode on them.
+// Events that arrive before the node exists are dropped or declined; peers retry.
 
 import { AddressRefresh } from '#cluster/bootstrap/address-refresh.ts';
 import { Members } from '#cluster/membership/members.ts';
@@ -15,20 +16,12 @@ import { recoverAdoption } from '#snapshot/snapshots.ts';
 import { ThrottledLog } from '#telemetry/throttled-log.ts';
 import { openTransport } from '#transport/peer-transport.ts';
 import type { Transport } from '#transport/transport.ts';
-import { NodeLoop } from './node-loop.ts';
-import type { NodeLoopOptions } from './node-loop-options.ts';
+import { RaftNode, type RaftNodeOptions } from './raft-node.ts';
 
-/** A running loop, and what else the node asks about its cluster. */
-export interface OpenedNodeLoop {
-  readonly loop: NodeLoop;
-  readonly members: Members;
-  readonly membership: MembershipChanges;
-}
-
-/** @throws CodedError with what is wrong and what to do */
-export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNodeLoop> => {
+/** @throws CodedError if the log or the peer port cannot be opened */
+export const openRaftNode = async (options: RaftNodeOptions): Promise<RaftNode> => {
   const { config, effects, identity, bootstrap, database, supervisor, onFatal, log } = options;
-  let loop: NodeLoop | undefined;
+  let node: RaftNode | undefined;
   // Computed while the log is opened; a writer that is replaced meanwhile may not answer.
   const early = supervisor.engine().catch(() => undefined);
   const consensus = await openConsensus({
@@ -37,18 +30,18 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
     database: (log) => recoverAdoption(log, database, supervisor, config.node.data, effects.files),
     bootstrap,
     ...effects,
-    onDurable: (sequence) => loop?.onDurable(sequence),
-    onSynced: (micros) => loop?.onSynced(micros),
+    onDurable: (sequence) => node?.onDurable(sequence),
+    onSynced: (micros) => node?.onSynced(micros),
     onDiskFull: (full) => {
-      if (loop !== undefined) loop.onDiskFull(full);
-      else if (full) log.error('the disk has no room for the Raft log: this start waits for some');
+      if (node !== undefined) node.onDiskFull(full);
+      else if (full) log.error('no disk space for the Raft log; waiting for space before starting');
     },
     onFailed: onFatal,
   });
   return closingOnFailure(
     () => consensus.log.close(),
     async () => {
-      // Nobody makes or receives a snapshot yet.
+      // Safe: no snapshot is being created or received yet.
       await supervisor.removeLeftovers(true);
       const members = new Members(
         identity.name,
@@ -61,7 +54,7 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
         members,
         transport: () => transport,
         monotonicMs: () => effects.clock.monotonicMs(),
-        onAddressChanged: () => loop?.setPeersLater(),
+        onAddressChanged: () => node?.setPeersLater(),
       });
       const engines = new Engines((await early) ?? (await supervisor.engine()));
       const throttled = new ThrottledLog(log, () => effects.clock.monotonicMs());
@@ -74,7 +67,7 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
         transport: () => transport,
         log: throttled,
         monotonicMs: () => effects.clock.monotonicMs(),
-        onAddressChanged: () => loop?.setPeersLater(),
+        onAddressChanged: () => node?.setPeersLater(),
       });
       let changes: MembershipChanges | undefined;
       let addressRefresh: AddressRefresh | undefined;
@@ -94,17 +87,17 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
           if (addressRefresh === undefined) socket.destroy();
           else addressRefresh.answer(socket, proved);
         },
-        onMessages: (_from, messages) => loop?.onMessages(messages),
+        onMessages: (_from, messages) => node?.onMessages(messages),
         onCall: (from, method, payload, reply) => {
           if (introductions.answer(method, reply)) return;
           if (changes?.answer(from, method, payload, reply) === true) return;
-          if (loop === undefined) reply('declined');
-          else loop.onCall(from, method, payload, reply);
+          if (node === undefined) reply('declined');
+          else node.onCall(from, method, payload, reply);
         },
-        onSnapshot: (from, snapshot, incoming) => loop?.onSnapshot(from, snapshot, incoming),
+        onSnapshot: (from, snapshot, incoming) => node?.onSnapshot(from, snapshot, incoming),
         onLink: (name, up, reason) => {
           if (up) gate.onConnected(name);
-          if (members.record(name) !== undefined) loop?.onLink(name, up, reason);
+          if (members.record(name) !== undefined) node?.onLink(name, up, reason);
           else if (up && members.all.length > 0) {
             throttled.warn(
               'non-member',
@@ -115,7 +108,7 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
         },
         onRefused: (address, reason, why) => {
           if (options.probes.isRefusalOf(address)) return;
-          loop?.onRefused(why);
+          node?.onRefused(why);
           throttled.warn(why, { address, reason }, 'a connection to the peer port was refused');
         },
         monotonicMs: () => effects.clock.monotonicMs(),
@@ -124,9 +117,9 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
       });
       transport = opening;
       const opened = openMembership(options, consensus, members, opening, {
-        drain: () => loop?.drain(),
+        drain: () => node?.driver.drain(),
         stepDown: async (to, waitMs) =>
-          (await loop?.stepDown({ to, waitMs })) ?? refused('not_ready', 'this node is starting'),
+          (await node?.stepDown({ to, waitMs })) ?? refused('not_ready', 'this node is starting'),
       });
       changes = opened.membership;
       addressRefresh = new AddressRefresh({
@@ -135,7 +128,7 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
         members,
         isUp: (name) => opened.membership.isUp(name),
         ask: () => introductions.ask(),
-        onAddressChanged: () => loop?.setPeersLater(),
+        onAddressChanged: () => node?.setPeersLater(),
       });
       const parts = {
         consensus,
@@ -147,9 +140,9 @@ export const openNodeLoop = async (options: NodeLoopOptions): Promise<OpenedNode
         addressRefresh,
         ...opened,
       };
-      loop = new NodeLoop(options, parts);
-      loop.start();
-      return { loop, members, membership: opened.membership };
+      node = new RaftNode(options, parts);
+      node.start();
+      return node;
     },
   );
 };

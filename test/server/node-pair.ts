@@ -17,7 +17,9 @@ import { frameBytesMax } from '#limits.ts';
 import type { ProposeReply } from '#protocol/backend.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import { propose } from '#server/api/node-rpc.ts';
-import { openNodeLoop } from '#server/open-node-loop.ts';
+import { serveApiServer } from '#server/api/node-service.ts';
+import { Permits } from '#server/api/permits.ts';
+import { openRaftNode } from '#server/open-raft-node.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { commandEntry, temporaryDirectory } from '#test/db/support.ts';
 import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
@@ -26,7 +28,7 @@ import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 
 const { files } = systemEffects;
 
-const openLoop = async (path: string) => {
+const openNode = async (path: string) => {
   const file = { path, text: readFileSync(path, 'utf8') };
   const config = configFrom({ flags: new Map(), environment: {}, file });
   const { name, data: directory } = config.node;
@@ -38,7 +40,7 @@ const openLoop = async (path: string) => {
   const material = openPeerMaterial(config.peer, identity, effects);
   const start = { directory, cluster: identity.cluster, foreignKeys: config.db.foreignKeys };
   const { supervisor, writer } = await WriterSupervisor.open({ ...start, changeBytes: 0 }, log);
-  const { loop } = await openNodeLoop({
+  const raftNode = await openRaftNode({
     ...{ config, effects, log, identity, supervisor, database: writer.started },
     material: () => material.current(),
     bootstrap: readBootstrap(directory, files),
@@ -50,16 +52,16 @@ const openLoop = async (path: string) => {
   const [near, far] = duplexPair();
   const link = { frameBytesMax, onClose: () => undefined };
   const apiServer = new Channel(near, link);
-  loop.serveApiServer(new Channel(far, link));
+  serveApiServer(new Channel(far, link), raftNode, new Permits());
   const signal = (what: NodeJS.Signals): void => {
     // Without a writer it is 0, which would be the whole process group.
     if (supervisor.pid !== 0) process.kill(supervisor.pid, what);
   };
   return {
-    ...{ name: identity.name, loop, supervisor },
+    ...{ name: identity.name, raftNode, supervisor },
     /** Proposes a statement, as an API server does. */
     write: (text: string): Promise<ProposeReply> => {
-      const judged = { schemaIndex: loop.view().schemaIndex, changesSchema: false };
+      const judged = { schemaIndex: raftNode.view().schemaIndex, changesSchema: false };
       const { command } = decodeProposal(commandEntry(0, [text], judged).data);
       return apiServer.ask(propose, {
         command,
@@ -94,32 +96,32 @@ const openLoop = async (path: string) => {
 };
 
 /** One of the two. */
-export type LoopNode = Awaited<ReturnType<typeof openLoop>>;
+export type PairedNode = Awaited<ReturnType<typeof openNode>>;
 
 /** Resolves when both serve; they end with the test. */
-export const openLoopPair = async (t: TestContext): Promise<readonly [LoopNode, LoopNode]> => {
-  let nodes: readonly LoopNode[] = [];
+export const openNodePair = async (t: TestContext): Promise<readonly [PairedNode, PairedNode]> => {
+  let nodes: readonly PairedNode[] = [];
   // Before their directory goes.
   t.after(async () => {
     for (const node of nodes) node.resume();
-    await Promise.all(nodes.map(({ loop }) => loop.stop()));
+    await Promise.all(nodes.map(({ raftNode }) => raftNode.stop()));
     await Promise.all(nodes.map(({ supervisor }) => supervisor.stop(0)));
   });
   const root = join(temporaryDirectory(t), 'cluster');
   const layout = { root, count: 2, portBase: await freePortBase(2), hashCost: bcryptCostMin };
   prepareDirectory({ ...layout, ...systemEffects, progress: () => undefined });
-  const open = (name: string) => openLoop(join(root, name, 'node.yaml'));
+  const open = (name: string) => openNode(join(root, name, 'node.yaml'));
   const pair = await Promise.all([open('n1'), open('n2')]);
   nodes = pair;
-  await Promise.all(pair.map(({ loop }) => loop.serving));
+  await Promise.all(pair.map(({ raftNode }) => raftNode.serving));
   return pair;
 };
 
 /** Resolves when `heir` leads, `other` knows it, and it has applied its log. */
-export const makeLeader = (heir: LoopNode, other: LoopNode): Promise<true> =>
+export const makeLeader = (heir: PairedNode, other: PairedNode): Promise<true> =>
   eventually(`${heir.name} leads`, async () => {
-    if (other.loop.view().role === 'leader') void other.loop.resign();
-    const { role, appliedIndex, inheritedIndex } = heir.loop.view();
-    const isKnown = other.loop.view().leader?.name === heir.name;
+    if (other.raftNode.view().role === 'leader') void other.raftNode.resign();
+    const { role, appliedIndex, inheritedIndex } = heir.raftNode.view();
+    const isKnown = other.raftNode.view().leader?.name === heir.name;
     return role === 'leader' && appliedIndex >= inheritedIndex && isKnown;
   });
